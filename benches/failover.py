@@ -283,4 +283,5 @@ def main() -> None:
     sys.exit(0 if verdict(results["Drave"]) else 1)
 
 
-main()
+if __name__ == "__main__":
+    main()

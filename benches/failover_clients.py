@@ -90,7 +90,7 @@ class Producer(threading.Thread):
     def __init__(self, bootstrap: str, topic: str, partitions: int, first: int) -> None:
         super().__init__(daemon=True)
         self.bootstrap, self.topic, self.partitions, self.first, self.next = bootstrap, topic, partitions, first, first
-        self.acknowledged: dict[int, tuple[int, int]] = {}
+        self.acknowledged: dict[int, tuple[int, int | None]] = {}
         self.failed: list[str] = []
         self.gaps = Gaps()
         self.times: list[float] = []
@@ -136,7 +136,7 @@ class Producer(threading.Thread):
         return {
             "acknowledged": len(self.acknowledged),
             "read": sum(number in found.places for number in sent),
-            "lost": sum(place not in found.places.get(number, ()) for number, place in self.acknowledged.items()),
+            "lost": sum(not found.has(number, *place) for number, place in self.acknowledged.items()),
             "doubled": sum(len(found.places.get(number, ())) > 1 for number in sent),
             "out of order": sum(number in found.disordered for number in sent),
         }
@@ -201,6 +201,11 @@ class Found:
                         self.disordered.add(number)
                     last[partition] = number
         consumer.close()
+
+    def has(self, number: int, partition: int, offset: int | None) -> bool:
+        """Whether a record is where it was acknowledged. librdkafka knows no offset if it has concluded the success of
+        a batch from that of the next one."""
+        return any(place[0] == partition and offset in (None, place[1]) for place in self.places.get(number, ()))
 
 
 class Group(threading.Thread):
