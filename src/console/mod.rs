@@ -3,7 +3,7 @@
 //! ```text
 //!   browser ──► guard ──► files                                        on the thread for metrics
 //!                  └────► sessions ──► cluster, topics                 from the metadata of this node
-//!                                 └──► records, `drave` commands …     on a thread for blocking work
+//!                                 └──► records, `drave` commands …     on a thread for each request
 //!                                         └──► ClusterClient ──► UserConnection ──► api
 //! ```
 //! The console is a Kafka client within the broker, with the rights of the user who has logged in. Its changes are
@@ -303,8 +303,12 @@ impl Shared {
                 timeout(TIMEOUT, attempt).await.unwrap_or(Err(ConsoleError::Slow))
             })
         };
-        let done = seam::blocking(move || seam::catch_panic(attempt)).await;
-        done.ok().flatten().unwrap_or(Err(ConsoleError::Bug))
+        // Not one of the threads for blocking work: each of them would keep the memory of its last response.
+        let (sender, done) = oneshot::channel();
+        let thread = std::thread::Builder::new().name("console".into());
+        // The browser may have gone.
+        thread.spawn(move || _ = sender.send(seam::catch_panic(attempt))).map_err(|_| ConsoleError::Slow)?;
+        done.await.ok().flatten().unwrap_or(Err(ConsoleError::Bug))
     }
 }
 

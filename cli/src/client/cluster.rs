@@ -3,7 +3,7 @@
 use super::connection::ClientConnection;
 use super::error::ClientError;
 use super::link::{Connector, HostBroker};
-use super::records::MAX_BATCH_BYTES;
+use super::records::{MAX_BATCH_BYTES, PARTITION_BYTES};
 use common::config::{ClientConfig, HostPort};
 use common::types::{ErrorCode, Wall};
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
     BrokerId, DescribeClusterRequest, MetadataRequest, MetadataResponse, TopicName, UnregisterBrokerRequest,
 };
 use kafka_protocol::protocol::{Request, StrBytes};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -110,6 +110,11 @@ impl ClusterClient {
     /// The decompressed bytes of one batch. A broker has less memory for the clients within its process.
     pub(super) fn max_batch_bytes(&self) -> usize {
         if self.connector.host().is_some() { MAX_BATCH_BYTES / 16 } else { MAX_BATCH_BYTES }
+    }
+
+    /// The bytes of a partition in a response, unless its first batch is larger.
+    pub(super) fn max_partition_bytes(&self) -> i32 {
+        if self.connector.host().is_some() { PARTITION_BYTES / 16 } else { PARTITION_BYTES }
     }
 
     /// `id` is that of the first broker, if it is known.
@@ -295,6 +300,22 @@ impl ClusterClient {
             found.and_then(|partition| partition.leader).ok_or_else(|| no_leader(place))
         })
         .await
+    }
+
+    /// The partitions with their leaders of now, instead of earlier ones.
+    pub(super) async fn with_current_leaders(
+        &mut self,
+        partitions: &[(PartitionPlace, i32)],
+    ) -> Result<Vec<(PartitionPlace, i32)>, ClientError> {
+        let names: BTreeSet<&String> = partitions.iter().map(|((topic, _), _)| topic).collect();
+        let topics = self.topics(&names.into_iter().cloned().collect::<Vec<_>>()).await?;
+        let leaders: BTreeMap<PartitionPlace, i32> =
+            topics.iter().flat_map(ClusterTopic::known_leaders).collect();
+        let current = |(place, _): &(PartitionPlace, i32)| {
+            let leader = leaders.get(place).ok_or_else(|| no_leader(place))?;
+            Ok((place.clone(), *leader))
+        };
+        partitions.iter().map(current).collect()
     }
 
     /// Creates missing topics, if the brokers create topics by their use. Waits until they exist.

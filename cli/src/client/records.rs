@@ -18,7 +18,7 @@ use storage::batch::{BatchError, BatchHeader, ProducerFields, RawBatch, Timestam
 const FETCH: i16 = 12;
 const PRODUCE: i16 = 12;
 const FETCH_BYTES: i32 = 50 << 20;
-const PARTITION_BYTES: i32 = 1 << 20;
+pub(super) const PARTITION_BYTES: i32 = 1 << 20;
 /// Decompressed bytes of one batch.
 pub(super) const MAX_BATCH_BYTES: usize = 256 << 20;
 const PRODUCE_TIMEOUT_MS: i32 = 30_000;
@@ -109,7 +109,7 @@ impl ClusterClient {
             let wanted = FetchPartition::default()
                 .with_partition(*partition)
                 .with_fetch_offset(*offset)
-                .with_partition_max_bytes(PARTITION_BYTES);
+                .with_partition_max_bytes(self.max_partition_bytes());
             topics.entry(topic).or_default().push(wanted);
         }
         let topic = |(name, partitions): (&str, Vec<FetchPartition>)| {
@@ -150,11 +150,8 @@ impl ClusterClient {
         match self.append(to, leader, batch.clone()).await {
             Err(error) if error.is_transient() => {
                 self.retry(async |client| {
-                    let topics = client.topics(std::slice::from_ref(&to.0)).await?;
-                    let leaders =
-                        topics.iter().map(|topic| topic.leaders()).collect::<Result<Vec<_>, _>>()?;
-                    let leader = leaders.iter().flatten().find(|(place, _)| place == to);
-                    client.append(to, leader.map_or(-1, |(_, leader)| *leader), batch.clone()).await
+                    let current = client.with_current_leaders(&[(to.clone(), leader)]).await?;
+                    client.append(to, current[0].1, batch.clone()).await
                 })
                 .await
             }

@@ -1,7 +1,7 @@
 //! `kafka-share-groups.sh`
 
 use super::columns::{Columns, or_none, partition_list};
-use super::consumer_groups::{NAME_WIDTH, contains, delete, milliseconds, selected, table};
+use super::consumer_groups::{NAME_WIDTH, delete, list_by_state, milliseconds, table};
 use super::{ConnectionOptions, ToolOptions, print_failure};
 use crate::client::{ClientError, ClusterClient, DescribedShareGroup, PartitionPlace, SharedOffsets};
 use crate::error::CommandError;
@@ -96,7 +96,7 @@ impl ShareGroupsOptions {
     async fn execute(self) -> Result<(), CommandError> {
         let mut cluster = self.connection.connect().await?;
         if self.list {
-            return list(&mut cluster, self.state.as_deref()).await;
+            return list_by_state(cluster.share_groups(), self.state.as_deref(), STATES).await;
         }
         if self.group.is_empty() && !self.all_groups {
             return Err(CommandError::Usage("expected --group or --all-groups".into()));
@@ -196,20 +196,6 @@ impl ShareGroupsOptions {
         }
         Ok(writeln!(stdout(), "\n{}", table(&[(group.to_owned(), offsets)], NAME_WIDTH))?)
     }
-}
-
-/// `states` selects groups. An empty list selects all, and shows the column.
-async fn list(cluster: &mut ClusterClient, states: Option<&str>) -> Result<(), CommandError> {
-    let wanted = selected("state list", states, STATES)?;
-    let mut groups = cluster.share_groups().await?;
-    groups.retain(|group| contains(&wanted, &group.state));
-    if states.is_none() {
-        return Ok(groups.iter().try_for_each(|group| writeln!(stdout(), "{}", group.group))?);
-    }
-    let mut columns = Columns::default();
-    columns.add("GROUP", 15, groups.iter().map(|group| group.group.clone()));
-    columns.add("STATE", 0, groups.iter().map(|group| group.state.clone()));
-    Ok(writeln!(stdout(), "{columns}")?)
 }
 
 fn offsets(name: &str, offsets: &BTreeMap<PartitionPlace, SharedOffsets>, verbose: bool) -> Columns {

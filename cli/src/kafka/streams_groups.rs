@@ -1,7 +1,7 @@
 //! `kafka-streams-groups.sh`
 
 use super::columns::{Columns, or_none};
-use super::consumer_groups::{ResetOptions, contains, delete, delete_offsets, print_resets, selected};
+use super::consumer_groups::{ResetOptions, delete, delete_offsets, list_by_state, print_resets};
 use super::{ConnectionOptions, ToolOptions};
 use crate::client::{
     ClientError, ClusterClient, DescribedStreamsGroup, OffsetAt, PartitionPlace, StreamsThread, ThreadTasks,
@@ -101,7 +101,7 @@ impl StreamsGroupsOptions {
     async fn execute(self) -> Result<(), CommandError> {
         let mut cluster = self.connection.connect().await?;
         if self.list {
-            return list(&mut cluster, self.state.as_deref()).await;
+            return list_by_state(cluster.streams_groups(), self.state.as_deref(), STATES).await;
         }
         if self.group.is_empty() && !self.all_groups {
             return Err(CommandError::Usage("expected --group or --all-groups".into()));
@@ -255,20 +255,6 @@ async fn delete_topics(cluster: &mut ClusterClient, topics: BTreeSet<String>) ->
     let topics: Vec<String> = topics.into_iter().collect();
     topic::delete(cluster, &topics, false).await?;
     Ok(writeln!(stdout(), "These internal topics were deleted: {}", topics.join(", "))?)
-}
-
-/// `states` selects groups. An empty list selects all, and shows the column.
-async fn list(cluster: &mut ClusterClient, states: Option<&str>) -> Result<(), CommandError> {
-    let wanted = selected("state list", states, STATES)?;
-    let mut groups = cluster.streams_groups().await?;
-    groups.retain(|group| contains(&wanted, &group.state));
-    if states.is_none() {
-        return Ok(groups.iter().try_for_each(|group| writeln!(stdout(), "{}", group.group))?);
-    }
-    let mut columns = Columns::default();
-    columns.add("GROUP", 15, groups.iter().map(|group| group.group.clone()));
-    columns.add("STATE", 0, groups.iter().map(|group| group.state.clone()));
-    Ok(writeln!(stdout(), "{columns}")?)
 }
 
 struct ReadPartition {

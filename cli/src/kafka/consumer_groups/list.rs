@@ -1,7 +1,7 @@
 //! `--list`
 
 use super::super::columns::Columns;
-use crate::client::ClusterClient;
+use crate::client::{ClientError, ClusterClient, CoordinatedGroup};
 use crate::error::CommandError;
 use std::io::{Write, stdout};
 
@@ -36,8 +36,26 @@ pub async fn list(
     Ok(writeln!(stdout(), "{columns}")?)
 }
 
+/// Lists share or streams groups, which may have the states `known`. `states` is as in [`list`].
+pub async fn list_by_state(
+    groups: impl Future<Output = Result<Vec<CoordinatedGroup>, ClientError>>,
+    states: Option<&str>,
+    known: &[&'static str],
+) -> Result<(), CommandError> {
+    let wanted = selected("state list", states, known)?;
+    let mut groups = groups.await?;
+    groups.retain(|group| contains(&wanted, &group.state));
+    if states.is_none() {
+        return Ok(groups.iter().try_for_each(|group| writeln!(stdout(), "{}", group.group))?);
+    }
+    let mut columns = Columns::default();
+    columns.add("GROUP", 15, groups.iter().map(|group| group.group.clone()));
+    columns.add("STATE", 0, groups.iter().map(|group| group.state.clone()));
+    Ok(writeln!(stdout(), "{columns}")?)
+}
+
 /// The names in a list, which may ignore case.
-pub fn selected(what: &str, list: Option<&str>, known: &[&'static str]) -> Result<Vec<String>, CommandError> {
+fn selected(what: &str, list: Option<&str>, known: &[&'static str]) -> Result<Vec<String>, CommandError> {
     let names = list.unwrap_or_default().split(',').map(str::trim).filter(|name| !name.is_empty());
     let names: Vec<String> = names.map(str::to_owned).collect();
     let is_known = |name: &String| known.iter().any(|known| known.eq_ignore_ascii_case(name));
@@ -52,6 +70,6 @@ pub fn selected(what: &str, list: Option<&str>, known: &[&'static str]) -> Resul
     }
 }
 
-pub fn contains(selected: &[String], name: &str) -> bool {
+fn contains(selected: &[String], name: &str) -> bool {
     selected.is_empty() || selected.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
 }

@@ -5,7 +5,7 @@ mod describe;
 mod list;
 mod offsets;
 
-pub(super) use list::{contains, selected};
+pub(super) use list::list_by_state;
 pub(super) use offsets::{
     NAME_WIDTH, ResetOptions, delete as delete_offsets, milliseconds, print_resets, table,
 };
