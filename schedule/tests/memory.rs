@@ -1,35 +1,16 @@
 //! The memory of a million waiting records, counted by the allocator.
 
 use schedule::{Schedule, ScheduleProgress};
-use std::alloc::{GlobalAlloc, Layout, System};
-use std::cell::Cell;
 use storage::batch::{BatchBuilder, RawBatch};
 use storage::compress::Compression;
+use storage::testing::MeasuringAllocator;
 
 const RECORDS: u64 = 1_000_000;
 const BATCH: u64 = 1_000;
 const MAX_BYTES: isize = 100 << 20;
 
-struct Counting;
-
-thread_local! {
-    static BYTES: Cell<isize> = const { Cell::new(0) };
-}
-
-unsafe impl GlobalAlloc for Counting {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        BYTES.set(BYTES.get() + layout.size() as isize);
-        unsafe { System.alloc(layout) }
-    }
-
-    unsafe fn dealloc(&self, memory: *mut u8, layout: Layout) {
-        BYTES.set(BYTES.get() - layout.size() as isize);
-        unsafe { System.dealloc(memory, layout) }
-    }
-}
-
 #[global_allocator]
-static ALLOCATOR: Counting = Counting;
+static ALLOCATOR: MeasuringAllocator = MeasuringAllocator;
 
 /// A batch whose records have keys and times without an order.
 fn batch(first: u64) -> RawBatch {
@@ -46,12 +27,12 @@ fn batch(first: u64) -> RawBatch {
 
 #[test]
 fn a_million_waiting_records_take_less_than_100_mib() {
-    let before = BYTES.get();
+    let before = ALLOCATOR.bytes();
     let mut schedule = Schedule::new(&ScheduleProgress::default(), 0);
     for first in (0..RECORDS).step_by(BATCH as usize) {
         schedule.apply(&batch(first)).unwrap();
     }
     assert_eq!(schedule.len() as u64, RECORDS);
-    let bytes = BYTES.get() - before;
+    let bytes = ALLOCATOR.bytes() - before;
     assert!(bytes <= MAX_BYTES, "{bytes} bytes");
 }

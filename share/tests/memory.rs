@@ -5,35 +5,16 @@ use common::types::{Offset, ShareState};
 use share::{
     Acknowledgement, AcquireMode, Acquisition, OffsetRange, ShareLimits, SharePartition, ShareWrite,
 };
-use std::alloc::{GlobalAlloc, Layout, System};
-use std::cell::Cell;
 use std::time::Duration;
+use storage::testing::MeasuringAllocator;
 
 const RECORDS: i64 = 2000;
 const MAX_BYTES: isize = 100 * 1024;
 const ACCEPT: &[i8] = &[1];
 const RELEASE: &[i8] = &[2];
 
-struct Counting;
-
-thread_local! {
-    static BYTES: Cell<isize> = const { Cell::new(0) };
-}
-
-unsafe impl GlobalAlloc for Counting {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        BYTES.set(BYTES.get() + layout.size() as isize);
-        unsafe { System.alloc(layout) }
-    }
-
-    unsafe fn dealloc(&self, memory: *mut u8, layout: Layout) {
-        BYTES.set(BYTES.get() - layout.size() as isize);
-        unsafe { System.dealloc(memory, layout) }
-    }
-}
-
 #[global_allocator]
-static ALLOCATOR: Counting = Counting;
+static ALLOCATOR: MeasuringAllocator = MeasuringAllocator;
 
 fn new_partition() -> SharePartition {
     let state = ShareState {
@@ -82,27 +63,27 @@ fn answer(partition: &mut SharePartition, member: &str, offset: Offset) {
 /// The most memory of a partition whose records members lock in turn and acknowledge one by one, in this order. The
 /// first write takes so long that all other acknowledgements wait for the next one.
 fn most_bytes(members: &[&str], records_at_once: i32, order: impl Fn(i64) -> Offset) -> isize {
-    let before = BYTES.get();
+    let before = ALLOCATOR.bytes();
     let mut partition = new_partition();
     let mut most = 0;
     let fetches = RECORDS / i64::from(records_at_once);
     let member = |offset: Offset| members[(offset / i64::from(records_at_once)) as usize % members.len()];
     for fetch in 0..fetches {
         acquire(&mut partition, member(fetch * i64::from(records_at_once)), records_at_once, fetch as u64);
-        most = most.max(BYTES.get() - before);
+        most = most.max(ALLOCATOR.bytes() - before);
     }
     let mut write: Option<ShareWrite> = None;
     for offset in (0..RECORDS).map(order) {
         answer(&mut partition, member(offset), offset);
         write = write.or_else(|| partition.next_write(time(RECORDS as u64)));
-        most = most.max(BYTES.get() - before);
+        most = most.max(ALLOCATOR.bytes() - before);
     }
     partition.write_committed(write.expect("a write").number, time(RECORDS as u64));
     let write = partition.next_write(time(RECORDS as u64)).expect("a write").number;
-    most = most.max(BYTES.get() - before);
+    most = most.max(ALLOCATOR.bytes() - before);
     partition.write_committed(write, time(RECORDS as u64));
     assert_eq!(partition.figures().delivery_complete_count, RECORDS / 2 - 1);
-    most.max(BYTES.get() - before)
+    most.max(ALLOCATOR.bytes() - before)
 }
 
 #[test]

@@ -285,8 +285,13 @@ mod tests {
         if file.is_cached(8192, 4096) {
             return skipped("this file system keeps all data in memory");
         }
+        // A non-blocking read starts the device, and succeeds if this thread is delayed until the data has arrived.
         let mut refused = None;
-        assert_eq!(without_blocking(|| refused = file.read_at(&mut buf, 8192).err()), None);
+        let is_refused = |_| {
+            fadvise(file.fd().unwrap(), 0, None, Advice::DontNeed).unwrap();
+            without_blocking(|| refused = file.read_at(&mut buf, 8192).err()).is_none()
+        };
+        assert!((0..10).any(is_refused));
         assert_eq!(refused.unwrap().kind(), io::ErrorKind::WouldBlock);
         // Later reads block again.
         assert_eq!((file.read_at(&mut buf, 8192).unwrap(), buf[4095]), (4096, 7));

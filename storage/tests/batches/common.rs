@@ -1,7 +1,6 @@
 //! Random records for batches, and an allocator that records the largest allocation.
 
-use std::alloc::{GlobalAlloc, Layout, System};
-use std::cell::Cell;
+use storage::testing::MeasuringAllocator;
 
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -68,32 +67,5 @@ pub fn seal(mut bytes: Vec<u8>) -> Bytes {
     bytes.into()
 }
 
-struct TrackingAllocator;
-
-thread_local! {
-    static LARGEST: Cell<usize> = const { Cell::new(0) };
-}
-
-// SAFETY: every call is passed to the system's allocator unchanged.
-unsafe impl GlobalAlloc for TrackingAllocator {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        let _ = LARGEST.try_with(|largest| largest.set(largest.get().max(layout.size())));
-        // SAFETY: the caller's guarantees apply to the system's allocator too.
-        unsafe { System.alloc(layout) }
-    }
-
-    unsafe fn dealloc(&self, ptr: *mut u8, layout: Layout) {
-        // SAFETY: as above.
-        unsafe { System.dealloc(ptr, layout) }
-    }
-}
-
 #[global_allocator]
-static ALLOCATOR: TrackingAllocator = TrackingAllocator;
-
-/// The size of the largest single allocation of `work` on this thread.
-pub fn largest_allocation(work: impl FnOnce()) -> usize {
-    LARGEST.set(0);
-    work();
-    LARGEST.get()
-}
+pub static ALLOCATOR: MeasuringAllocator = MeasuringAllocator;

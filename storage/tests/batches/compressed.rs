@@ -1,6 +1,6 @@
 //! A leader accepts exactly the compressed records that Java consumers can read.
 
-use crate::common::largest_allocation;
+use crate::common::ALLOCATOR;
 use crate::frames::{Frame, frames};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -59,7 +59,7 @@ proptest! {
         bytes.truncate(cut.map_or(bytes.len(), |cut| cut.index(frame.bytes.len() + 1)));
         let frame = Frame { bytes: bytes.into(), ..frame };
         let mut seen = (false, false);
-        let largest = largest_allocation(|| seen = outcome(&frame));
+        let largest = ALLOCATOR.largest_allocation(|| seen = outcome(&frame));
         prop_assert_eq!(seen.0, seen.1);
         prop_assert!(largest <= 8 * LIMIT, "one allocation of {} bytes", largest);
     }

@@ -1,6 +1,6 @@
 //! Encoding and decoding of batches with every codec, and malicious input in bounded memory.
 
-use crate::common::{Rec, build, codec, largest_allocation, recs, seal};
+use crate::common::{ALLOCATOR, Rec, build, codec, recs, seal};
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -94,7 +94,7 @@ proptest! {
         }
         bytes[16] = 2;
         let bytes = seal(bytes);
-        let largest = largest_allocation(|| {
+        let largest = ALLOCATOR.largest_allocation(|| {
             let Ok(batch) = RawBatch::first(&bytes) else { return };
             if let Ok(open) = records(&batch, LIMIT) {
                 open.iter().for_each(drop);
@@ -107,7 +107,7 @@ proptest! {
 
     #[test]
     fn malicious_streams_are_handled_in_bounded_memory(codec in codec(), bytes in vec(any::<u8>(), 0..200)) {
-        let largest = largest_allocation(|| drop(decompress(codec, bytes.into(), LIMIT)));
+        let largest = ALLOCATOR.largest_allocation(|| drop(decompress(codec, bytes.into(), LIMIT)));
         prop_assert!(largest <= 8 * LIMIT, "{} bytes in one allocation", largest);
     }
 }
@@ -130,7 +130,7 @@ fn decompression_bombs_are_refused() {
             bomb.write(&[0; LIMIT]).expect("written");
         }
         let bomb: Bytes = bomb.finish().expect("finished").into();
-        let largest = largest_allocation(|| {
+        let largest = ALLOCATOR.largest_allocation(|| {
             assert_eq!(decompress(codec, bomb.clone(), LIMIT), Err(CompressError::TooLarge { limit: LIMIT }));
         });
         assert!(largest <= 8 * LIMIT, "{codec:?}: {largest} bytes in one allocation");
@@ -154,7 +154,7 @@ fn impossible_decompressed_sizes_are_not_allocated() {
     let claim = [0xff, 0xff, 0xff, 0xff, 0x0f, 0x00];
     let framed = [&b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01\0\0\0\x06"[..], &claim].concat();
     for bytes in [claim.to_vec(), framed] {
-        let largest = largest_allocation(|| {
+        let largest = ALLOCATOR.largest_allocation(|| {
             let refused =
                 decompress(Codec::Snappy, bytes.into(), usize::MAX).expect_err("an impossible size");
             assert!(matches!(refused, CompressError::Corrupt { .. }), "{refused}");
