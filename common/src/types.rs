@@ -20,6 +20,7 @@ pub use text::{UTF8_MARK, UTF16_MARKS, decode_text, utf16};
 pub use uuid::Uuid;
 
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
 /// The id of a broker or controller: `node.id`.
 pub type BrokerId = i32;
@@ -27,6 +28,11 @@ pub type BrokerId = i32;
 pub type LeaderEpoch = i32;
 /// Counts the changes of a partition's leader, ISR and replicas (KIP-497).
 pub type PartitionEpoch = i32;
+
+/// A duration of a request, a record or a setting. A negative one counts as zero.
+pub fn millis(ms: impl Into<i64>) -> Duration {
+    Duration::from_millis(u64::try_from(ms.into()).unwrap_or_default())
+}
 
 /// A producer, and the epoch that fences its older instances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use common::types::{ExpiryClock, Uuid, Wall};
 use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::sleep_until;
 
 /// Between two looks at the deleted topics.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -21,7 +21,7 @@ pub async fn finish_deletions(metadata: Metadata, restore_time: Duration, clock:
     let status = metadata.status();
     let mut calendar = ExpiryClock::begin(None, clock.now());
     while status.has_changed().is_ok() {
-        sleep(INTERVAL).await;
+        sleep_until(clock.next_tick(INTERVAL)).await;
         let now = calendar.time(clock.now());
         let is_leader = status.borrow().leader_ready;
         let topics = if is_leader { due(&metadata.image().topics, restore_time, now) } else { vec![] };

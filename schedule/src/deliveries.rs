@@ -5,7 +5,7 @@ use super::progress::{PendingBatch, ScheduleProgress};
 use super::record::DueRecord;
 use super::state::{MAX_BATCH_BYTES, Schedule};
 use bytes::Bytes;
-use common::types::{ErrorCode, Mono, Now, Offset, TopicPartition};
+use common::types::{ErrorCode, Mono, Now, Offset, TopicPartition, millis};
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::time::Duration;
@@ -185,8 +185,7 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
             self.save(self.progress()).await?;
         }
         let until_due = self.schedule.next_due().map(|next| next.due.saturating_sub(now.wall.unix_ms()));
-        let wait =
-            until_due.map_or(CLEANUP_INTERVAL, |ms| Duration::from_millis(ms.max(0) as u64).min(MAX_WAIT));
+        let wait = until_due.map_or(CLEANUP_INTERVAL, |ms| millis(ms).min(MAX_WAIT));
         self.host.wait(self.schedule.applied(), wait).await
     }
 

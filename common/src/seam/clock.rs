@@ -1,7 +1,7 @@
 //! Clocks.
 
 use crate::types::{Mono, Now, Wall};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::Instant;
 
 /// Reads the monotonic clock and the wall clock. The former is tokio's, so that a paused runtime also pauses it.
@@ -28,6 +28,14 @@ impl Clock {
     pub fn mono(&self) -> Mono {
         self.first.plus(self.origin.elapsed())
     }
+
+    /// The next multiple of `period` since the start of this clock. Periodic tasks wait for it instead of sleeping for
+    /// `period`, so that an idle node wakes up once for all of them.
+    pub fn next_tick(&self, period: Duration) -> Instant {
+        let elapsed_ms = self.origin.elapsed().as_millis() as u64;
+        let tick_ms = (elapsed_ms + 1).checked_next_multiple_of(period.as_millis() as u64);
+        self.origin + Duration::from_millis(tick_ms.unwrap_or(elapsed_ms))
+    }
 }
 
 fn first_reading() -> Mono {
@@ -46,4 +54,21 @@ fn wall() -> Wall {
     }
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Wall::from_unix_ms(since_epoch.as_millis() as i64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::time::advance;
+
+    #[tokio::test(start_paused = true)]
+    async fn tasks_that_begin_at_different_times_get_the_same_ticks() {
+        let clock = Clock::start();
+        let tick = |period| (clock.next_tick(Duration::from_millis(period)) - clock.origin).as_millis();
+        assert_eq!([tick(500), tick(1000)], [500, 1000]);
+        advance(Duration::from_millis(700)).await;
+        assert_eq!([tick(500), tick(1000), tick(0)], [1000, 1000, 700]);
+        advance(Duration::from_millis(300)).await;
+        assert_eq!([tick(500), tick(1000)], [1500, 2000]);
+    }
 }

@@ -46,6 +46,24 @@ pub struct SupportedFeature {
 }
 
 impl BrokerRegistration {
+    /// An active broker without listeners or log directories.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn example(id: BrokerId) -> BrokerRegistration {
+        BrokerRegistration {
+            id,
+            incarnation: Uuid::nil(),
+            epoch: 1,
+            listeners: vec![],
+            rack: None,
+            directories: vec![],
+            features: vec![],
+            fenced: false,
+            shutting_down: false,
+            boot_id: String::new(),
+            failed: vec![],
+        }
+    }
+
     /// Whether it may lead partitions and get new replicas.
     pub fn is_active(&self) -> bool {
         !self.fenced && !self.shutting_down
