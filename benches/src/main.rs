@@ -53,6 +53,9 @@ pub struct Options {
     /// Binary of Drave. It is built if this is missing.
     #[arg(long)]
     drave: Option<PathBuf>,
+    /// Binary of an earlier build of Drave, which takes turns with the others. May be repeated.
+    #[arg(long)]
+    earlier: Vec<PathBuf>,
     /// Directory of Apache Kafka. Default: DRAVE_KAFKA_HOME. Without either, Kafka is left out.
     #[arg(long)]
     kafka: Option<PathBuf>,

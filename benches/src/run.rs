@@ -3,8 +3,8 @@
 use crate::Options;
 use crate::record::{Found, Machine, Record, Round};
 use crate::report;
-use crate::system::{Kind, Programs, System, kafka_home};
-use crate::work::{BEDS, Bed, Run, Scale, Work, warm_up};
+use crate::system::{Build, Kind, Programs, System, kafka_home};
+use crate::work::{BEDS, Bed, DRAVE, Run, Scale, Work, warm_up};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -158,7 +158,8 @@ fn kinds(programs: &Programs) -> Vec<Kind> {
     let other =
         |(name, address): &(String, String)| Kind::Other { name: name.clone(), address: address.clone() };
     let kafka = programs.kafka.is_some().then_some(Kind::Kafka);
-    [Kind::Floor, Kind::Drave].into_iter().chain(kafka).chain(programs.others.iter().map(other)).collect()
+    let builds = [&programs.drave].into_iter().chain(&programs.earlier).cloned().map(Kind::Drave);
+    [Kind::Floor].into_iter().chain(builds).chain(kafka).chain(programs.others.iter().map(other)).collect()
 }
 
 fn programs(options: &Options) -> Result<Programs> {
@@ -169,7 +170,13 @@ fn programs(options: &Options) -> Result<Programs> {
         None => eprintln!("Apache Kafka is left out: DRAVE_KAFKA_HOME does not name one"),
     }
     Ok(Programs {
-        drave: options.drave.clone().map_or_else(build, Ok)?,
+        drave: Build::measured(options.drave.clone().map_or_else(build, Ok)?),
+        earlier: options
+            .earlier
+            .iter()
+            .zip(0..)
+            .map(|(program, number)| Build::earlier(program.clone(), number))
+            .collect(),
         kafka: kafka.map(|home| home.canonicalize()).transpose()?,
         kcat: on_path("kcat"),
         others: options.also.clone(),
@@ -224,12 +231,12 @@ fn machine(programs: &Programs) -> Machine {
 }
 
 fn versions(programs: &Programs) -> std::collections::BTreeMap<String, String> {
-    let drave = output(Command::new(&programs.drave).arg("--version"));
+    let drave = output(Command::new(&programs.drave.program).arg("--version"));
     let kafka = programs.kafka.as_deref().and_then(kafka_version);
     let kafka = kafka.map(|version| (Kind::Kafka.name().to_owned(), version));
     let librdkafka = programs.kcat.as_deref().and_then(librdkafka_version);
     let librdkafka = librdkafka.map(|version| ("librdkafka".to_owned(), version));
-    [(Kind::Drave.name().to_owned(), drave)].into_iter().chain(kafka).chain(librdkafka).collect()
+    [(DRAVE.to_owned(), drave)].into_iter().chain(kafka).chain(librdkafka).collect()
 }
 
 /// The version of librdkafka that kcat reports.

@@ -2,7 +2,7 @@
 
 use super::many::Client;
 use super::members::{
-    GroupMember, GroupPlan, REBALANCE_TIMEOUT_MS, RETRY_INTERVAL, Standing, ask, is_starting, text,
+    GroupMember, GroupPlan, REBALANCE_TIMEOUT_MS, RETRY_INTERVAL, Standing, ask, is_starting,
 };
 use super::wire::{accepted, name};
 use anyhow::Result;
@@ -18,6 +18,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use std::time::Duration;
+use transport::wire::text;
 
 const JOIN: i16 = 5;
 const SYNC: i16 = 3;

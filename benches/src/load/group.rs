@@ -11,8 +11,8 @@ use kafka_protocol::messages::{
     FindCoordinatorRequest, FindCoordinatorResponse, GroupId, HeartbeatRequest, HeartbeatResponse,
     JoinGroupRequest, JoinGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
-use kafka_protocol::protocol::StrBytes;
 use std::time::{Duration, Instant};
+use transport::wire::text;
 
 /// Default of Kafka's clients.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
@@ -58,7 +58,7 @@ pub fn heartbeat(
 /// Creates the topic of committed offsets, as any client does by looking for its coordinator.
 pub async fn await_coordinator(address: &str) -> Result<()> {
     let mut client = Client::connect(address).await?;
-    let request = FindCoordinatorRequest::default().with_key(text("group-0".into()));
+    let request = FindCoordinatorRequest::default().with_key(text("group-0"));
     let deadline = Instant::now() + TIMEOUT;
     loop {
         let answer: FindCoordinatorResponse =
@@ -112,13 +112,12 @@ impl Member {
 
 /// Joins `group` in two rounds: the first assigns a member id.
 async fn joined(client: &mut Client, group: &GroupId) -> Result<JoinGroupResponse> {
-    let protocol =
-        JoinGroupRequestProtocol::default().with_name(text("range".into())).with_metadata(Bytes::new());
+    let protocol = JoinGroupRequestProtocol::default().with_name(text("range")).with_metadata(Bytes::new());
     let mut join = JoinGroupRequest::default()
         .with_group_id(group.clone())
         .with_session_timeout_ms(45_000)
         .with_rebalance_timeout_ms(60_000)
-        .with_protocol_type(text("consumer".into()))
+        .with_protocol_type(text("consumer"))
         .with_protocols(vec![protocol]);
     let deadline = Instant::now() + TIMEOUT;
     loop {
@@ -131,8 +130,4 @@ async fn joined(client: &mut Client, group: &GroupId) -> Result<JoinGroupRespons
         join.member_id = answer.member_id;
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
-}
-
-fn text(text: String) -> StrBytes {
-    StrBytes::from_string(text)
 }

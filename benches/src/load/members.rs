@@ -3,12 +3,14 @@
 use super::many::Client;
 use super::wire::{accepted, decode, frame, name};
 use anyhow::Result;
+use common::types::millis;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, GroupId, TopicName};
 use kafka_protocol::protocol::{HeaderVersion, Request, StrBytes};
 use std::time::Duration;
 use transport::messages::StreamsGroupHeartbeatRequest;
 use transport::messages::streams_group_heartbeat_request::{Subtopology, TaskIds, Topology};
+use transport::wire::text;
 
 const CONSUMER_HEARTBEAT: i16 = 1;
 const STREAMS_HEARTBEAT: i16 = 0;
@@ -62,16 +64,8 @@ pub(super) fn is_starting(code: i16) -> bool {
     NOT_YET.contains(&code)
 }
 
-pub(super) fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
-}
-
 fn member_id(nth: usize) -> StrBytes {
-    text(&format!("member-{nth}"))
-}
-
-fn interval(ms: i32) -> Duration {
-    Duration::from_millis(u64::try_from(ms).unwrap_or_default())
+    text(format!("member-{nth}"))
 }
 
 /// A member of the consumer protocol.
@@ -120,7 +114,7 @@ impl GroupMember for ConsumerMember {
             self.owned = owned.collect();
             return Ok(Duration::ZERO);
         }
-        Ok(interval(response.heartbeat_interval_ms))
+        Ok(millis(response.heartbeat_interval_ms))
     }
 
     async fn leave(&mut self, client: &mut Client) -> Result<()> {
@@ -185,7 +179,7 @@ impl GroupMember for StreamsMember {
             self.owned = owned.collect();
             return Ok(Duration::ZERO);
         }
-        Ok(interval(response.heartbeat_interval_ms))
+        Ok(millis(response.heartbeat_interval_ms))
     }
 
     async fn leave(&mut self, client: &mut Client) -> Result<()> {

@@ -21,6 +21,7 @@ use transport::messages::{
     AlterShareGroupOffsetsRequest, FindCoordinatorRequest, GroupId, ShareAcknowledgeRequest,
     ShareFetchRequest,
 };
+use transport::wire::text;
 
 const FIND_COORDINATOR: i16 = 3;
 const ALTER_OFFSETS: i16 = 0;
@@ -193,8 +194,4 @@ impl Member<'_> {
         let mut partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
         partitions.try_for_each(|partition| accepted(partition.error_code, "an acknowledgement"))
     }
-}
-
-fn text(text: String) -> StrBytes {
-    StrBytes::from_string(text)
 }

@@ -1,8 +1,7 @@
 //! Evaluation of rounds: medians, ratios within rounds, and goals.
 
 use crate::record::{Record, Round};
-use crate::system::Kind;
-use crate::work::{Bound, Goal};
+use crate::work::{Bound, DRAVE, Goal};
 
 /// Median, minimum and maximum.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -80,10 +79,9 @@ impl<'a> Rounds<'a> {
 
 /// Drave's value for a goal: the ratio to the other system, or the figure itself.
 pub fn reached(goal: &Goal, rounds: &Rounds<'_>) -> Option<Spread> {
-    let drave = Kind::Drave.name();
     match goal.of {
-        Some(other) => rounds.ratio(goal.figure, drave, other),
-        None => rounds.figure(drave, goal.figure),
+        Some(other) => rounds.ratio(goal.figure, DRAVE, other),
+        None => rounds.figure(DRAVE, goal.figure),
     }
 }
 

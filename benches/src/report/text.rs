@@ -4,8 +4,7 @@ use super::compare::{Rounds, is_met, reached};
 use super::plots::Image;
 use super::table::{Table, factor, number, spread};
 use crate::record::Record;
-use crate::system::Kind;
-use crate::work::{Bed, Bound, Goal, Work};
+use crate::work::{Bed, Bound, DRAVE, Goal, Work};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
@@ -79,7 +78,6 @@ fn shown(image: &Image) -> String {
 
 /// A line for each system, and one for Drave's ratio to each other system.
 fn figures(work: &Work, rounds: &Rounds<'_>) -> Table {
-    let drave = Kind::Drave.name();
     let mut table = Table::new([""].iter().chain(work.columns));
     let systems = rounds.systems();
     let mut line = |name: String, cell: &dyn Fn(&str) -> String| {
@@ -91,9 +89,9 @@ fn figures(work: &Work, rounds: &Rounds<'_>) -> Table {
             |column: &str| rounds.figure(system, column).map_or_else(absent, |figure| spread(Some(figure)));
         line((*system).into(), &cell);
     }
-    if systems.contains(&drave) {
-        for other in systems.iter().filter(|system| **system != drave) {
-            line(format!("{drave} ÷ {other}"), &|column| spread(rounds.ratio(column, drave, other)));
+    if systems.contains(&DRAVE) {
+        for other in systems.iter().filter(|system| **system != DRAVE) {
+            line(format!("{DRAVE} ÷ {other}"), &|column| spread(rounds.ratio(column, DRAVE, other)));
         }
     }
     table
@@ -119,7 +117,7 @@ fn goals(record: &Record, beds: &[Bed]) -> Table {
             let reached = reached(goal, &rounds);
             let met = match reached.map(|reached| is_met(goal.bound, reached.median)) {
                 // A failed round of Drave fails the goal; the other system may lack some.
-                _ if rounds.failed(Kind::Drave.name()).is_some() => "**failed**".into(),
+                _ if rounds.failed(DRAVE).is_some() => "**failed**".into(),
                 Some(true) => "yes".into(),
                 Some(false) => "**no**".into(),
                 None => unmeasured(goal, &rounds),

@@ -1,24 +1,75 @@
-//! Drave, built from this repository.
+//! Drave, built from this repository or from an earlier commit.
 
 use super::process::Process;
 use super::{Setup, properties_of, write_properties};
-use anyhow::Result;
-use std::path::Path;
+use crate::load::topics;
+use crate::work::DRAVE;
+use anyhow::{Result, ensure};
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, Instant};
 
+/// The first port of the measured build.
 const PORT: u16 = 29400;
+/// The first port of the first earlier build, and the distance to that of the next one.
+const EARLIER_PORT: u16 = 30200;
+const EARLIER_DISTANCE: u16 = 200;
+/// The records of a round leave the page cache before the next one, as those of the floor do.
+const DELETE_AT_ONCE: [&str; 4] =
+    ["--override", "drave.topic.restore.ms=0", "--override", "log.segment.delete.delay.ms=0"];
+const DELETE_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub fn start(program: &Path, dir: &Path, setup: &Setup) -> Result<(Vec<String>, Vec<Process>)> {
-    let addresses = write_properties(dir, setup, PORT)?;
-    let mut processes =
-        (1..=setup.nodes).map(|node| spawn(program, dir, node)).collect::<Result<Vec<_>>>()?;
-    for (process, address) in processes.iter_mut().zip(&addresses) {
-        process.await_listener(address)?;
-    }
-    Ok((addresses, processes))
+/// A binary of Drave. Each has ports of its own, so that several can run together.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Build {
+    pub name: String,
+    pub program: PathBuf,
+    port: u16,
 }
 
-pub fn spawn(program: &Path, dir: &Path, node: usize) -> Result<Process> {
-    let log = dir.join(format!("node{node}/log"));
-    Process::start(Command::new(program).arg(properties_of(dir, node)), &log)
+impl Build {
+    pub fn measured(program: PathBuf) -> Build {
+        Build { name: DRAVE.into(), program, port: PORT }
+    }
+
+    /// A build to compare with. Its path is its name.
+    pub fn earlier(program: PathBuf, number: u16) -> Build {
+        Build { name: program.display().to_string(), program, port: EARLIER_PORT + number * EARLIER_DISTANCE }
+    }
+
+    pub(super) fn start(&self, dir: &Path, setup: &Setup) -> Result<(Vec<String>, Vec<Process>)> {
+        let addresses = write_properties(dir, setup, self.port)?;
+        let mut processes =
+            (1..=setup.nodes).map(|node| self.spawn(dir, node)).collect::<Result<Vec<_>>>()?;
+        for (process, address) in processes.iter_mut().zip(&addresses) {
+            process.await_listener(address)?;
+        }
+        Ok((addresses, processes))
+    }
+
+    pub(super) fn spawn(&self, dir: &Path, node: usize) -> Result<Process> {
+        let log = dir.join(format!("node{node}/log"));
+        Process::start(Command::new(&self.program).arg(properties_of(dir, node)).args(DELETE_AT_ONCE), &log)
+    }
+}
+
+/// Waits until no node has files of a deleted topic. Removing them would count as CPU time of the next round.
+pub fn await_removal(dir: &Path, nodes: usize, topic: &str) -> Result<()> {
+    let deadline = Instant::now() + DELETE_TIMEOUT;
+    for node in 1..=nodes {
+        while has_partition(&dir.join(format!("node{node}/data")), topic)? {
+            ensure!(Instant::now() < deadline, "node {node} keeps files of the deleted topic {topic}");
+            topics::pause();
+        }
+    }
+    Ok(())
+}
+
+/// The directory of a partition is `<topic>-<number>`, with a suffix after its deletion.
+fn has_partition(log_dir: &Path, topic: &str) -> Result<bool> {
+    let is_partition = |name: &str| {
+        let number = name.strip_prefix(topic).and_then(|rest| rest.strip_prefix('-')?.split('.').next());
+        number.is_some_and(|number| number.parse::<i32>().is_ok())
+    };
+    Ok(std::fs::read_dir(log_dir)?.flatten().any(|entry| is_partition(&entry.file_name().to_string_lossy())))
 }

@@ -8,6 +8,7 @@ mod process;
 mod sampler;
 
 pub use confined::Confined;
+pub use drave::Build;
 pub use kafka::home as kafka_home;
 pub use process::said_by;
 
@@ -28,7 +29,9 @@ const TLS_DISTANCE: u16 = 50;
 /// Paths and addresses of the systems.
 #[derive(Clone, Debug)]
 pub struct Programs {
-    pub drave: PathBuf,
+    pub drave: Build,
+    /// Builds of Drave to compare with.
+    pub earlier: Vec<Build>,
     /// Directory of Apache Kafka.
     pub kafka: Option<PathBuf>,
     pub kcat: Option<PathBuf>,
@@ -42,7 +45,7 @@ impl Programs {
     /// Installed size in bytes; `None` for a broker at an address.
     pub fn size_of(&self, kind: &Kind) -> Result<Option<u64>> {
         match kind {
-            Kind::Drave => Ok(Some(self.drave.metadata()?.len())),
+            Kind::Drave(build) => Ok(Some(build.program.metadata()?.len())),
             Kind::Kafka => self.kafka.as_ref().map(|home| size_in(&home.join("libs"))).transpose(),
             Kind::Floor | Kind::Other { .. } => Ok(None),
         }
@@ -57,7 +60,7 @@ fn size_in(dir: &Path) -> Result<u64> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kind {
     Floor,
-    Drave,
+    Drave(Build),
     Kafka,
     /// A running broker at an address. Only client-side figures are measured.
     Other {
@@ -70,7 +73,7 @@ impl Kind {
     pub fn name(&self) -> &str {
         match self {
             Kind::Floor => "Floor",
-            Kind::Drave => "Drave",
+            Kind::Drave(build) => &build.name,
             Kind::Kafka => "Apache Kafka",
             Kind::Other { name, .. } => name,
         }
@@ -123,7 +126,7 @@ impl System {
         let dir = self.dir().to_owned();
         (self.addresses, self.processes) = match &self.kind {
             Kind::Floor => floor::start(&dir, &self.setup)?,
-            Kind::Drave => drave::start(&self.programs.drave, &dir, &self.setup)?,
+            Kind::Drave(build) => build.start(&dir, &self.setup)?,
             Kind::Kafka => {
                 kafka::start(self.programs.kafka.as_deref().context("no Apache Kafka")?, &dir, &self.setup)?
             }
@@ -184,7 +187,7 @@ impl System {
         match self.kind {
             // The floor creates files on the first append, and one node leads all of them.
             Kind::Floor => Ok(vec![self.addresses[0].clone(); partitions as usize]),
-            Kind::Drave | Kind::Kafka | Kind::Other { .. } => {
+            Kind::Drave(_) | Kind::Kafka | Kind::Other { .. } => {
                 topics::create(self.address(), topic, partitions, self.nodes().min(3) as i16, configs)
             }
         }
@@ -194,7 +197,7 @@ impl System {
     pub fn topic_id(&self, topic: &str) -> Result<Uuid> {
         match self.kind {
             Kind::Floor => Ok(crate::floor::topic_id(topic)),
-            Kind::Drave | Kind::Kafka | Kind::Other { .. } => {
+            Kind::Drave(_) | Kind::Kafka | Kind::Other { .. } => {
                 topics::id(&mut Wire::connect(self.address())?, topic)
             }
         }
@@ -203,7 +206,11 @@ impl System {
     pub fn delete(&self, topic: &str) -> Result<()> {
         match self.kind {
             Kind::Floor => self.addresses.iter().try_for_each(|address| floor::forget(address)),
-            Kind::Drave | Kind::Kafka | Kind::Other { .. } => topics::delete(self.address(), topic),
+            Kind::Drave(_) => {
+                topics::delete(self.address(), topic)?;
+                drave::await_removal(self.dir(), self.setup.nodes, topic)
+            }
+            Kind::Kafka | Kind::Other { .. } => topics::delete(self.address(), topic),
         }
     }
 
@@ -227,9 +234,7 @@ impl System {
         let dir = self.dir().to_owned();
         let nodes = 1..=self.setup.nodes;
         self.processes = match &self.kind {
-            Kind::Drave => {
-                nodes.map(|node| drave::spawn(&self.programs.drave, &dir, node)).collect::<Result<_>>()?
-            }
+            Kind::Drave(build) => nodes.map(|node| build.spawn(&dir, node)).collect::<Result<_>>()?,
             Kind::Kafka => {
                 let home = self.programs.kafka.as_deref().context("no Apache Kafka")?;
                 nodes.map(|node| kafka::spawn(home, &dir, node)).collect::<Result<_>>()?

@@ -138,6 +138,7 @@ const fn absolute(figure: &'static str, bound: f64) -> Goal {
     Goal { figure, bound: Bound::AtMost(bound), of: None }
 }
 
+pub const DRAVE: &str = "Drave";
 const FLOOR: &str = "Floor";
 const KAFKA: &str = "Apache Kafka";
 
@@ -199,7 +200,7 @@ impl Bed {
             Kind::Floor => self.floor,
             Kind::Other { .. } => self.others,
             Kind::Kafka => self.kafka,
-            Kind::Drave => true,
+            Kind::Drave(_) => true,
         }
     }
 }

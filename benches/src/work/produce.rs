@@ -42,6 +42,9 @@ pub fn pipelined(
         let work = Produce { topic: &topic, partition: 0, acks, batch: &batch, requests, depth: DEPTH };
         // The first request opens files and connections.
         closed::produce_all(leaders, &Produce { requests: 1, ..work })?;
+        // A virtual machine returns free memory to its host, and the next use of such a page takes longer than writing
+        // it. A deleted file leaves pages that are ready for the round.
+        bare_write(system.dir(), scale.bytes + scale.bytes / 4, &batch)?;
         let (latencies, spent) = spent(&system.pids(), || closed::produce_all(leaders, &work))?;
         let all = requests * partitions;
         Ok(costs(&spent, all * batch.len(), all).with_latency(&latencies))

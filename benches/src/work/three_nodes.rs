@@ -37,7 +37,7 @@ fn one_killed(programs: &Programs, kind: &Kind, scale: &Scale) -> Result<Found> 
     let begun = Instant::now();
     let all = scale::create_many(&system, if scale.is_quick { PARTITIONS / 50 } else { PARTITIONS })?;
     let created = begun.elapsed();
-    let idle = scale::idle(&system, &Scale { duration: 2 * scale.duration, ..*scale })?;
+    let idle = scale::idle(&system, &Scale { duration: 4 * scale.duration, ..*scale })?;
     let resident = system.resident()?;
     let begun = Instant::now();
     let killed = system.kill(NODES - 1)?;
