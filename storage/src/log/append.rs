@@ -13,6 +13,9 @@ use super::active::{Addition, Rollback};
 use super::error::{AppendError, LogError};
 use super::writer::LogWriter;
 
+/// The batches that a follower usually receives at a time, at most. A producer has up to five requests in flight.
+const USUAL_BATCHES: usize = 5;
+
 /// The outcome of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Append {
@@ -80,22 +83,17 @@ impl LogWriter {
         self.check_alive()?;
         let found = self.check_follows(records)?;
         let base = self.first_offset_of(&found);
-        let mut rest = records.clone();
         if base < self.log_end_offset {
             self.restart_below(base, now)?;
         }
-        let mut group = Vec::new();
-        let mut found = found.into_iter().peekable();
-        while let Some(batch) = found.next() {
-            group.push(batch);
-            let full = |next: &AppendedBatch| {
-                size(&group) + next.header.size() as u64 > u64::from(self.config.segment_bytes)
-            };
-            if found.peek().is_none_or(full) {
-                let bytes = rest.split_to(size(&group) as usize);
-                self.write(&[IoSlice::new(&bytes)], &group, now)?;
-                group.clear();
-            }
+        let mut batches = &found[..];
+        let mut bytes = &records[..];
+        while !batches.is_empty() {
+            let group;
+            (group, batches) = batches.split_at(count_within(batches, self.config.segment_bytes.into()));
+            let written;
+            (written, bytes) = bytes.split_at(size(group) as usize);
+            self.write(&[IoSlice::new(written)], group, now)?;
         }
         Ok(self.appended(base, self.log_end_offset - 1, -1, records.len() as u64))
     }
@@ -134,7 +132,7 @@ impl LogWriter {
 
     /// Parses `records` and checks that all batches are valid and that none begins before the end of the previous one.
     fn check_follows(&self, records: &Bytes) -> Result<Vec<AppendedBatch>, AppendError> {
-        let mut found = Vec::new();
+        let mut found = Vec::with_capacity(USUAL_BATCHES);
         let mut end = self.log_end_offset;
         for batch in batches(records) {
             let batch = batch?;
@@ -216,6 +214,16 @@ impl LogWriter {
 
 fn size(batches: &[AppendedBatch]) -> u64 {
     batches.iter().map(|b| b.header.size() as u64).sum()
+}
+
+/// The number of first batches that have at most `limit` bytes together, but at least one.
+fn count_within(batches: &[AppendedBatch], limit: u64) -> usize {
+    let mut bytes = 0;
+    let fits = |batch: &&AppendedBatch| {
+        bytes += batch.header.size() as u64;
+        bytes <= limit
+    };
+    batches.iter().take_while(fits).count().max(1)
 }
 
 /// Limit for the decompressed record of a marker, which has a few bytes.

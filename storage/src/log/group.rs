@@ -36,7 +36,7 @@ impl LogWriter {
     ) -> Result<Vec<Result<Append, AppendError>>, AppendError> {
         self.check_alive()?;
         let mut outcomes = Vec::with_capacity(batches.len());
-        let mut group = Group::starting_at(self.log_end_offset);
+        let mut group = Group::new(self.log_end_offset, batches.len());
         for batch in batches {
             let outcome = self.check_next(&mut group, batch, leader_epoch);
             if let Ok(Append::Done(_)) = outcome {
@@ -88,8 +88,13 @@ impl LogWriter {
 }
 
 impl<'a> Group<'a> {
-    fn starting_at(end: Offset) -> Group<'a> {
-        Group { prepared: vec![], batches: vec![], producers: Producers::default(), end }
+    fn new(end: Offset, capacity: usize) -> Group<'a> {
+        Group {
+            prepared: Vec::with_capacity(capacity),
+            batches: Vec::with_capacity(capacity),
+            producers: Producers::default(),
+            end,
+        }
     }
 
     /// Adds a batch that has its offsets.
