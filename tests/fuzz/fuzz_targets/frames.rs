@@ -8,9 +8,10 @@ use libfuzzer_sys::fuzz_target;
 use tokio::time::Instant;
 use transport::every_request;
 use transport::messages::*;
+use transport::wire::bare_heartbeat::BareHeartbeat;
 use transport::wire::replica_stream::{StreamFrame, StreamRequest};
 use transport::wire::single_produce::SingleProduce;
-use transport::wire::{RequestFrame, decode, otlp};
+use transport::wire::{RequestFrame, decode, otlp, text};
 
 /// A decoded request must survive a round trip through the encoder.
 fn check_round_trip<R: Request + 'static>(version: i16, body: &Bytes) {
@@ -47,12 +48,25 @@ fn check_single_produce(frame: &RequestFrame) {
     assert_eq!((partition.index, partition.records.as_ref()), (single.partition, Some(&single.records)));
 }
 
+/// The same for heartbeats without news.
+fn check_bare_heartbeat(frame: &RequestFrame) {
+    let version = frame.header.version;
+    let Some(bare) = BareHeartbeat::read(&frame.body, version) else { return };
+    let expected = ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(text(bare.group).into())
+        .with_member_id(text(bare.member))
+        .with_member_epoch(bare.epoch)
+        .with_instance_id(bare.instance.map(text));
+    assert_eq!(decode::<ConsumerGroupHeartbeatRequest>(frame.body.clone(), version).ok(), Some(expected));
+}
+
 fuzz_target!(|bytes: &[u8]| {
     let _ = otlp::with_attributes(bytes, &[("client_id", "a")], 1 << 20);
     let _ = StreamRequest::decode(bytes);
     let _ = StreamFrame::decode(Bytes::copy_from_slice(bytes));
     let Ok(frame) = RequestFrame::read(Bytes::copy_from_slice(bytes), Instant::now()) else { return };
     check_single_produce(&frame);
+    check_bare_heartbeat(&frame);
     macro_rules! check_as_each {
         ($($request:ident),* $(,)?) => { $(check_if_named::<$request>(&frame);)* };
     }

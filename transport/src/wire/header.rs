@@ -118,6 +118,11 @@ pub(super) fn read_varint(rest: &mut &[u8]) -> Result<u32, HeaderError> {
     Ok(value)
 }
 
+/// A compact string or compact bytes; `None` for null.
+pub(super) fn take_compact<'a>(rest: &mut &'a [u8]) -> Result<Option<&'a [u8]>, HeaderError> {
+    read_varint(rest)?.checked_sub(1).map(|len| take(rest, len as usize)).transpose()
+}
+
 pub(super) fn take<'a>(rest: &mut &'a [u8], len: usize) -> Result<&'a [u8], HeaderError> {
     rest.split_off(..len).ok_or(HeaderError::Short)
 }

@@ -75,15 +75,12 @@ fn skip_length_of_one(rest: &mut &[u8], is_flexible: bool) -> Option<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::wire::text;
     use bytes::BytesMut;
     use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
     use kafka_protocol::messages::{ProduceRequest, RequestHeader, TopicName, TransactionalId};
-    use kafka_protocol::protocol::{Encodable, HeaderVersion, Message, StrBytes};
+    use kafka_protocol::protocol::{Encodable, HeaderVersion, Message};
     use uuid::Uuid;
-
-    fn text(text: &str) -> StrBytes {
-        StrBytes::from_string(text.to_owned())
-    }
 
     fn topic(name: &str, partitions: &[i32], records: &[u8]) -> TopicProduceData {
         let data = |index: &i32| {

@@ -7,7 +7,7 @@ use kafka_protocol::protocol::StrBytes;
 use std::ops::RangeInclusive;
 
 use super::codec::put_response_header;
-use super::header::{read_varint, take};
+use super::header::{read_varint, take_compact};
 use super::response::ResponseFrame;
 use super::varint::put_varint;
 
@@ -17,8 +17,8 @@ const VERSIONS: RangeInclusive<i16> = 9..=13;
 const TOPIC_ID_SINCE: i16 = 13;
 /// The empty tagged fields of the partition, the topic and the request, which follow the records.
 const NO_TAGS: [u8; 3] = [0; 3];
-/// Bytes of a response besides the name of the topic, at most.
-const RESPONSE_LEN: usize = 80;
+/// Bytes of a response besides its topic.
+const RESPONSE_LEN: usize = 4 + 4 + 1 + 1 + 1 + 4 + 2 + 8 + 8 + 8 + RESPONSE_END.len();
 const NO_ERROR: i16 = 0;
 /// No record errors, no message, no tagged fields of the partition and the topic, no throttle time, no tagged fields.
 const RESPONSE_END: [u8; 9] = [1, 0, 0, 0, 0, 0, 0, 0, 0];
@@ -59,18 +59,20 @@ impl SingleProduce {
         let (topic, topic_id) = if version >= TOPIC_ID_SINCE {
             (StrBytes::default(), Uuid::from_u128(rest.try_get_u128().ok()?))
         } else {
-            let name = take_compact(&mut rest)?;
+            let name = take_compact(&mut rest).ok()??;
             (StrBytes::from_utf8(body.slice_ref(name)).ok()?, Uuid::nil())
         };
         skip_length_of_one(&mut rest)?;
         let partition = rest.try_get_i32().ok()?;
-        let records = body.slice_ref(take_compact(&mut rest)?);
+        let records = body.slice_ref(take_compact(&mut rest).ok()??);
         (rest == NO_TAGS).then_some(SingleProduce { acks, timeout_ms, topic, topic_id, partition, records })
     }
 
     /// Encodes the response to this request.
     pub fn response(&self, correlation_id: i32, version: i16, appended: AppendedOffsets) -> ResponseFrame {
-        let mut buf = BytesMut::with_capacity(RESPONSE_LEN + self.topic.len());
+        // Exact for names of up to 126 bytes: a buffer with spare room needs another allocation when it is frozen.
+        let topic_len = if version >= TOPIC_ID_SINCE { size_of::<Uuid>() } else { 1 + self.topic.len() };
+        let mut buf = BytesMut::with_capacity(RESPONSE_LEN + topic_len);
         put_response_header(&mut buf, 0, correlation_id, true);
         put_length_of_one(&mut buf);
         if version >= TOPIC_ID_SINCE {
@@ -88,12 +90,6 @@ impl SingleProduce {
         buf.put_slice(&RESPONSE_END);
         ResponseFrame::around_records(buf, vec![])
     }
-}
-
-/// A string or bytes, not null.
-fn take_compact<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let len = read_varint(rest).ok()?.checked_sub(1)?;
-    take(rest, len as usize).ok()
 }
 
 /// Skips the length of an array, which must be 1.

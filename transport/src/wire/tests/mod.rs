@@ -1,5 +1,6 @@
 //! Tests of all APIs in all versions, with valid, random and hostile bytes.
 
+mod bare_heartbeat;
 mod fetch;
 mod header;
 mod hostile;
