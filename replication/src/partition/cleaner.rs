@@ -3,6 +3,7 @@
 //! Each round runs on a thread of its own with a low priority, up to `log.cleaner.threads` at a time. Producers and
 //! consumers continue meanwhile.
 
+use super::changes::BackgroundTask;
 use super::checkpoint;
 use super::replica::Replica;
 use super::table::PartitionTable;
@@ -10,7 +11,7 @@ use common::config::CleanerSettings;
 use common::quota::Throttle;
 use common::seam::{self, Clock};
 use common::types::{Mono, Now, TopicPartition};
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +33,8 @@ const YIELD_BYTES: u64 = 128 << 10;
 /// The task that starts the rounds.
 pub struct LogCleaner {
     context: RoundContext,
+    /// Logs with the cleanup policy `compact`. The others, often nearly all, are never visited.
+    compacted: BTreeSet<TopicPartition>,
     /// Logs in a running round. A round that panicked stays here, so that its log is not compacted again.
     running: HashSet<TopicPartition>,
     /// Logs whose last round failed, with the time of the next one. `Mono::MAX` for logs that cannot be read.
@@ -69,7 +72,7 @@ type Rounds = JoinSet<Result<(TopicPartition, RoundEnd), JoinError>>;
 impl LogCleaner {
     pub fn new(table: Arc<PartitionTable>, clock: Clock, stopping: watch::Receiver<bool>) -> LogCleaner {
         let context = RoundContext { table, clock, throttle: Arc::default(), stopping };
-        LogCleaner { context, running: HashSet::new(), skipped: HashMap::new() }
+        LogCleaner { context, compacted: BTreeSet::new(), running: HashSet::new(), skipped: HashMap::new() }
     }
 
     /// Runs until the broker stops, and lets running rounds end.
@@ -108,13 +111,24 @@ impl LogCleaner {
     async fn dirtiest(&mut self) -> Option<(Arc<Replica>, Compactable)> {
         let now = self.context.clock.now();
         self.skipped.retain(|_, until| *until > now.mono);
-        let mut replicas = self.context.table.all();
+        let mut replicas = self.compacted_logs();
         replicas.retain(|replica| {
             !self.running.contains(&replica.id()) && !self.skipped.contains_key(&replica.id())
         });
         // A round first needs space for its copy.
         replicas.retain(|replica| !replica.dir().space().is_full());
         seam::run_blocking(move || dirtiest_of(replicas, now)).await
+    }
+
+    fn compacted_logs(&mut self) -> Vec<Arc<Replica>> {
+        let table = &self.context.table;
+        self.compacted.extend(table.take_dirty(BackgroundTask::Cleaner).iter().map(|replica| replica.id()));
+        let open = self.compacted.iter().filter_map(|id| table.get(*id).ok());
+        let replicas: Vec<_> = open.filter(|replica| replica.is_compacted()).collect();
+        if replicas.len() < self.compacted.len() {
+            self.compacted = replicas.iter().map(|replica| replica.id()).collect();
+        }
+        replicas
     }
 
     fn round_ended(&mut self, ended: Result<(TopicPartition, RoundEnd), JoinError>, backoff: Duration) {

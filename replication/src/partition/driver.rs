@@ -8,7 +8,7 @@ use metadata::controller::{Command, ConfirmDeletions, ConfirmReleases, LogsFaile
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Time until failed work is retried, unless a new image arrives first.
+/// Longest time until failed work is retried, unless a new image arrives first.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Applies each new image that contains the registration of this process (`incarnation`), until `stop` is set.
@@ -43,7 +43,7 @@ pub async fn run(
                     Ok(()) => break,
                     Err(_) => return,
                 },
-                () = tokio::time::sleep(RETRY_INTERVAL) => if reconciler.is_waiting() { break },
+                () = tokio::time::sleep_until(clock.next_tick(RETRY_INTERVAL)) => if reconciler.is_waiting() { break },
                 _ = stop.wait_for(|stop| *stop) => return,
             }
         }

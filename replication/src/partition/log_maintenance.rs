@@ -16,6 +16,7 @@ use storage::checkpoint::OffsetFile;
 use storage::dirs::{DirHandle, LogDirs};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinError, JoinSet};
+use tokio::time::{timeout, timeout_at};
 
 /// Time between two rounds.
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
@@ -79,7 +80,7 @@ impl LogMaintenance {
     pub async fn run(mut self, mut stop: watch::Receiver<bool>) {
         self.table.caught_up(1).await;
         let mut rounds = JoinSet::new();
-        while tokio::time::timeout(ROUND_INTERVAL, stop.wait_for(|stop| *stop)).await.is_err() {
+        while timeout_at(self.clock.next_tick(ROUND_INTERVAL), stop.wait_for(|stop| *stop)).await.is_err() {
             while let Some(ended) = rounds.try_join_next() {
                 self.idle.extend(finished_round(ended));
             }
@@ -93,7 +94,7 @@ impl LogMaintenance {
             }
         }
         let finished = async { while rounds.join_next().await.is_some() {} };
-        if tokio::time::timeout(STOP_TIMEOUT, finished).await.is_err() {
+        if timeout(STOP_TIMEOUT, finished).await.is_err() {
             tracing::warn!("log directory is not responding; skipped its final maintenance");
         }
     }
@@ -300,12 +301,13 @@ fn delete_old_segments(replicas: &[Arc<Replica>], now: Now) {
     }
 }
 
-/// True once in each interval. Moves `due` to the next one.
+/// True once in each interval, in the round that is nearest to its end: rounds begin a little early or late, and an
+/// exact comparison would often wait for one more. Moves `due` to the next interval.
 fn is_due(due: &mut Mono, now: Now, interval: Duration) -> bool {
     if now.mono < *due {
         return false;
     }
-    *due = now.mono.plus(interval);
+    *due = now.mono.plus(interval.saturating_sub(ROUND_INTERVAL / 2));
     true
 }
 

@@ -26,9 +26,11 @@ pub enum BackgroundTask {
     IsrCheck,
     /// Visits partitions whose log has failed.
     Reconciler,
+    /// Visits partitions that were opened or configured with the cleanup policy `compact`.
+    Cleaner,
 }
 
-const TASKS: usize = 3;
+const TASKS: usize = 4;
 
 /// The dirty partitions of one broker, a set for each background task.
 #[derive(Debug, Default)]

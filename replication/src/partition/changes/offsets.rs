@@ -66,7 +66,7 @@ impl PartitionOffsets {
     }
 
     /// The result of a wait that began in `epoch`, or `None` if it goes on.
-    pub(super) fn outcome(
+    pub fn outcome(
         &self,
         awaited: AwaitedOffset,
         target: Offset,

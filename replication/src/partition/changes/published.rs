@@ -60,6 +60,7 @@ type WaiterKey = (AwaitedOffset, Offset, u64);
 struct Waiter {
     published: Arc<PublishedOffsets>,
     key: WaiterKey,
+    notify: Arc<Notify>,
 }
 
 impl Interest {
@@ -147,13 +148,11 @@ impl PublishedOffsets {
         target: Offset,
         epoch: LeaderEpoch,
     ) -> Result<(), ErrorCode> {
-        let notify = Arc::new(Notify::new());
         loop {
-            let _waiter = match self.outcome_or_waiter(awaited, target, epoch, &notify) {
+            match self.outcome_or_waiter(awaited, target, epoch) {
                 ControlFlow::Break(outcome) => return outcome,
-                ControlFlow::Continue(waiter) => waiter,
-            };
-            notify.notified().await;
+                ControlFlow::Continue(waiter) => waiter.notify.notified().await,
+            }
         }
     }
 
@@ -168,15 +167,15 @@ impl PublishedOffsets {
         awaited: AwaitedOffset,
         target: Offset,
         epoch: LeaderEpoch,
-        notify: &Arc<Notify>,
     ) -> ControlFlow<Result<(), ErrorCode>, Waiter> {
         let mut inner = self.inner.lock();
         if let Some(outcome) = inner.offsets.outcome(awaited, target, epoch) {
             return ControlFlow::Break(outcome);
         }
         let key = (awaited, target, inner.next_id());
+        let notify = Arc::new(Notify::new());
         inner.waiters.insert(key, notify.clone());
-        ControlFlow::Continue(Waiter { published: self.clone(), key })
+        ControlFlow::Continue(Waiter { published: self.clone(), key, notify })
     }
 
     #[cfg(test)]

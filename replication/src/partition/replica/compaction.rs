@@ -2,6 +2,7 @@
 //! are not.
 
 use super::Replica;
+use crate::partition::changes::BackgroundTask;
 use common::types::{Now, Wall};
 use storage::log::{Compactable, Compacted, CompactionLimits, CompactionRules, LogError, ReadError};
 
@@ -29,6 +30,16 @@ impl Replica {
                 now.wall.unix_ms().saturating_sub(found.oldest_dirty.unix_ms()) > config.max_lag_ms;
             is_overdue || found.dirty_ratio() > config.min_cleanable_dirty_ratio
         }))
+    }
+
+    pub(in crate::partition) fn is_compacted(&self) -> bool {
+        self.settings.load().log.compact
+    }
+
+    pub(super) fn mark_if_compacted(&self) {
+        if self.is_compacted() {
+            self.marker.mark_dirty(BackgroundTask::Cleaner);
+        }
     }
 
     pub(in crate::partition) fn compaction_rules(&self, now: Now) -> CompactionRules {

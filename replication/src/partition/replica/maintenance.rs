@@ -3,7 +3,7 @@
 use super::{Inner, Replica, UnsyncedTail};
 use crate::partition::changes::BackgroundTask;
 use common::metrics::LOG_FLUSHES;
-use common::types::{Mono, Now, Offset, Wall};
+use common::types::{Mono, Now, Offset, Wall, millis};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
@@ -108,7 +108,7 @@ impl Replica {
 
     fn flush_due(&self, inner: &Inner) -> Option<Mono> {
         let unsynced = inner.unsynced.filter(|_| !inner.log.has_failed())?;
-        let limit = Duration::from_millis(self.settings.load().flush_ms.max(0) as u64).min(MAX_UNSYNCED_AGE);
+        let limit = millis(self.settings.load().flush_ms).min(MAX_UNSYNCED_AGE);
         let is_much = unsynced.bytes >= MAX_UNSYNCED_BYTES;
         Some(if is_much { Mono::default() } else { unsynced.since.mono.plus(limit) })
     }

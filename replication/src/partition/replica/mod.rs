@@ -221,6 +221,7 @@ impl Replica {
         inner.state.set_min_insync(min_insync);
         inner.log.set_config(settings.log.clone());
         self.settings.store(settings);
+        self.mark_if_compacted();
         self.log_changed(&mut inner);
         // If `flush.messages` is 1 now, waiting requests need this sync.
         self.flush_if_due(&inner);
@@ -265,6 +266,8 @@ impl Replica {
             self.marker.taken(task);
             self.marker.mark_dirty(task);
         }
+        self.marker.taken(BackgroundTask::Cleaner);
+        self.mark_if_compacted();
         self.marker.taken(BackgroundTask::Reconciler);
         if self.reader.has_failed() {
             self.marker.mark_dirty(BackgroundTask::Reconciler);

@@ -6,17 +6,18 @@ use common::testing::until;
 use metadata::change::ConfigSet;
 use storage::batch::{batches, records};
 
-const SETTINGS: [(&str, &str); 3] =
-    [("cleanup.policy", "compact"), ("internal.segment.bytes", "300"), ("min.cleanable.dirty.ratio", "0")];
-
-fn compacted() -> Arc<MetadataImage> {
+fn with_policy(index: u64, policy: &str) -> Arc<MetadataImage> {
     let fast = ConfigSet {
         resource: image::ConfigResource::all_brokers(),
         key: "log.cleaner.backoff.ms".into(),
         value: "1".into(),
     };
-    let settings = SETTINGS.map(|(key, value)| set(key, value));
-    image(1, &[created(TOPIC, 0), settings.into(), vec![Change::ConfigSet(fast)]].concat())
+    let settings = [
+        set("cleanup.policy", policy),
+        set("internal.segment.bytes", "300"),
+        set("min.cleanable.dirty.ratio", "0"),
+    ];
+    image(index, &[created(TOPIC, 0), settings.into(), vec![Change::ConfigSet(fast)]].concat())
 }
 
 fn put(replica: &Arc<Replica>, key: &str, value: &str) {
@@ -44,7 +45,7 @@ fn entries(replica: &Replica) -> Vec<(String, String)> {
 async fn the_cleaner_compacts_a_log_and_continues_after_a_restart() {
     let disk = Arc::new(FaultDisk::new(50));
     let mut life = BrokerProcess::begin(&disk);
-    life.reconciler.reconcile(compacted(), NOW);
+    life.reconciler.reconcile(with_policy(1, "compact"), NOW);
     let replica = life.replica(TOPIC);
     put(&replica, "a", "only");
     (0..20).for_each(|nth| put(&replica, "b", &nth.to_string()));
@@ -62,6 +63,24 @@ async fn the_cleaner_compacts_a_log_and_continues_after_a_restart() {
     drop((replica, life));
 
     let mut life = BrokerProcess::begin(&disk);
-    life.reconciler.reconcile(compacted(), NOW);
+    life.reconciler.reconcile(with_policy(1, "compact"), NOW);
     assert_eq!((entries(&life.replica(TOPIC)), life.replica(TOPIC).marked().compacted_end), (found, end));
+}
+
+#[tokio::test]
+async fn the_cleaner_follows_the_cleanup_policy_of_an_open_log() {
+    let disk = Arc::new(FaultDisk::new(50));
+    let mut life = BrokerProcess::begin(&disk);
+    life.reconciler.reconcile(with_policy(1, "delete"), NOW);
+    let replica = life.replica(TOPIC);
+    let (_stop, stopping) = watch::channel(false);
+    tokio::spawn(LogCleaner::new(life.table.clone(), Clock::start(), stopping).run());
+    for index in [2, 4] {
+        let before = replica.marked().compacted_end;
+        (0..20).for_each(|nth| put(&replica, "a", &nth.to_string()));
+        life.reconciler.reconcile(with_policy(index, "compact"), NOW);
+        until(|| replica.marked().compacted_end > before).await;
+        life.reconciler.reconcile(with_policy(index + 1, "delete"), NOW);
+        tokio::task::yield_now().await;
+    }
 }

@@ -71,17 +71,11 @@ impl DecidedPartition {
         let mut changes: Vec<Change> = vec![];
         for (id, (epoch, fenced)) in &self.brokers {
             changes.push(Change::BrokerRegistered(BrokerRegistration {
-                id: *id,
                 incarnation: Uuid::from_u128(*epoch as u128),
                 epoch: *epoch,
-                listeners: vec![],
-                rack: None,
                 directories: vec![Uuid::from_u128(1)],
-                features: vec![],
                 fenced: *fenced,
-                shutting_down: false,
-                boot_id: String::new(),
-                failed: vec![],
+                ..BrokerRegistration::example(*id)
             }));
         }
         let replica = |broker| image::ReplicaPlacement { broker, directory: Uuid::from_u128(1) };
