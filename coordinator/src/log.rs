@@ -23,6 +23,9 @@ pub trait ShardLog: Send + Sync + 'static {
     fn load(&self, epoch: LeaderEpoch, replay: &mut dyn FnMut(Offset, Replayed))
     -> Result<Offset, ErrorCode>;
 
+    /// Whether [`ShardLog::committed`] would succeed at once.
+    fn is_committed(&self, end: Offset, epoch: LeaderEpoch) -> bool;
+
     /// Waits until the high watermark reaches `end` in the same `epoch`. Fails as soon as the epoch is over.
     fn committed(&self, end: Offset, epoch: LeaderEpoch) -> BoxFuture<'static, Result<(), ErrorCode>>;
 }

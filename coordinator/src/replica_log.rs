@@ -5,6 +5,7 @@ use super::machine::{BatchKind, CoordinatorRecord, Replayed};
 use bytes::Bytes;
 use common::types::{ErrorCode, LeaderEpoch, Now, Offset};
 use futures_util::future::{BoxFuture, FutureExt};
+use replication::partition::changes::AwaitedOffset;
 use replication::partition::replica::Replica;
 use std::sync::Arc;
 use storage::batch::{BatchBuilder, EndTxn, Outcome, ProducerFields, RawBatch, batches, records};
@@ -61,6 +62,10 @@ impl ShardLog for ReplicaLog {
             }
             next = self.replay_chunk(next, marks.log_end, replay)?;
         }
+    }
+
+    fn is_committed(&self, end: Offset, epoch: LeaderEpoch) -> bool {
+        self.0.published_offsets().outcome(AwaitedOffset::HighWatermark, end, epoch) == Some(Ok(()))
     }
 
     fn committed(&self, end: Offset, epoch: LeaderEpoch) -> BoxFuture<'static, Result<(), ErrorCode>> {

@@ -4,22 +4,25 @@ use super::log::ShardLog;
 use super::machine::{CoordinatorMachine, StepOutput, Ticket};
 use super::shard::{MachineFactory, PendingReply, Shard};
 use common::seam::Clock;
-use common::types::{ErrorCode, LeaderEpoch, Now};
-use std::collections::HashMap;
+use common::types::{ErrorCode, LeaderEpoch, Mono, Now};
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use storage::sync::Mutex;
 use tokio::sync::Notify;
 
 /// All shards of one kind of coordinator on this broker: one for each log partition that it leads.
 pub struct CoordinatorRuntime<M: CoordinatorMachine> {
-    shards: Mutex<HashMap<i32, Arc<Shard<M>>>>,
+    shards: Mutex<BTreeMap<i32, Arc<Shard<M>>>>,
     machine: MachineFactory<M>,
     clock: Clock,
     /// Timeout of a reply that waits for its log end offset to be committed.
     commit_timeout: Duration,
-    /// Notified after each attempt of a shard to load.
+    /// Notified after each attempt of a shard to load, and by [`CoordinatorRuntime::close`].
     load_finished: Arc<Notify>,
+    /// The broker stops. Unlike before an election, a missing shard will not be loaded.
+    is_closed: AtomicBool,
 }
 
 impl<M: CoordinatorMachine> CoordinatorRuntime<M> {
@@ -31,7 +34,14 @@ impl<M: CoordinatorMachine> CoordinatorRuntime<M> {
     ) -> Self {
         let shards = Mutex::default();
         let load_finished = Arc::default();
-        CoordinatorRuntime { shards, machine: Arc::new(machine), clock, commit_timeout, load_finished }
+        CoordinatorRuntime {
+            shards,
+            machine: Arc::new(machine),
+            clock,
+            commit_timeout,
+            load_finished,
+            is_closed: AtomicBool::new(false),
+        }
     }
 
     /// Starts the shard of `partition`, which this broker leads from `epoch` on, and loads it in the background. Must
@@ -63,15 +73,19 @@ impl<M: CoordinatorMachine> CoordinatorRuntime<M> {
 
     /// Drops all shards. Pending requests fail.
     pub fn close(&self) {
-        self.shards.lock().drain().for_each(|(_, shard)| shard.close());
+        std::mem::take(&mut *self.shards.lock()).values().for_each(|shard| shard.close());
+        self.is_closed.store(true, Ordering::SeqCst);
+        self.load_finished.notify_waiters();
     }
 
-    /// Waits until the shard of `partition` has loaded or failed to load, at most for `timeout`.
+    /// Waits until the shard of `partition` has loaded or failed to load, at most for `timeout`. A request must not
+    /// delay the stop of the broker, so the wait also ends once the coordinator is closed.
     pub async fn wait_until_loaded(&self, partition: i32, timeout: Duration) {
         let loaded = async {
             loop {
                 let notified = self.load_finished.notified();
-                if self.shard(partition).is_some_and(|shard| shard.has_finished_loading()) {
+                let is_loaded = self.shard(partition).is_some_and(|shard| shard.has_finished_loading());
+                if is_loaded || self.is_closed.load(Ordering::SeqCst) {
                     return;
                 }
                 notified.await;
@@ -117,6 +131,16 @@ impl<M: CoordinatorMachine> CoordinatorRuntime<M> {
         let (reply, end) = shard.submit(operation)?.received().await?;
         shard.log.committed(end, shard.epoch).await.map_err(coordinator_error)?;
         Ok(reply)
+    }
+
+    /// Runs an operation that has no events and only postpones deadlines. `None` if the caller would have to wait, or
+    /// would get an error: [`CoordinatorRuntime::execute`] handles both.
+    pub fn execute_at_once<R>(
+        &self,
+        partition: i32,
+        operation: impl FnOnce(&mut M, Mono) -> Option<R>,
+    ) -> Option<R> {
+        self.shard(partition)?.run_at_once(operation)
     }
 
     /// The leader epoch in which this broker coordinates the partition.

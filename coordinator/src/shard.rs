@@ -158,6 +158,16 @@ impl<M: CoordinatorMachine> Shard<M> {
         Ok(reply)
     }
 
+    /// Runs an operation that has no events and only postpones deadlines. `None` if the shard is not active, or if its
+    /// state is not committed yet.
+    pub(super) fn run_at_once<R>(&self, operation: impl FnOnce(&mut M, Mono) -> Option<R>) -> Option<R> {
+        let State::Active(active) = &mut *self.state.lock() else { return None };
+        if !self.log.is_committed(active.end, self.epoch) {
+            return None;
+        }
+        operation(&mut active.machine, self.clock.mono())
+    }
+
     /// Runs `notification`. A shard that is loading runs it afterwards.
     pub(super) fn notify(&self, notification: impl FnOnce(&mut M, Now) + Send + 'static) {
         match &mut *self.state.lock() {

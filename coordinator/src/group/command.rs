@@ -121,6 +121,15 @@ pub struct ConsumerHeartbeat {
     pub owned: Option<PartitionSet>,
 }
 
+/// A ConsumerGroupHeartbeat without news: it has no other fields.
+#[derive(Clone, Copy, Debug)]
+pub struct SessionRenewal<'a> {
+    pub group: &'a str,
+    pub member: &'a str,
+    pub epoch: i32,
+    pub instance: Option<&'a str>,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerHeartbeatAccepted {
     pub epoch: i32,

@@ -63,6 +63,15 @@ pub fn by_topic<T>(
     topics
 }
 
+/// Like [`by_topic`], with only the numbers of the partitions.
+pub fn numbers_by_topic<'a>(
+    partitions: impl IntoIterator<Item = &'a TopicPartition>,
+) -> BTreeMap<Uuid, Vec<i32>> {
+    let mut topics: BTreeMap<Uuid, Vec<i32>> = BTreeMap::new();
+    partitions.into_iter().for_each(|at| topics.entry(at.topic).or_default().push(at.partition));
+    topics
+}
+
 /// The target assignment of a member.
 pub fn encode_partitions(partitions: &PartitionSet) -> Bytes {
     let mut out = value(4 * partitions.len());
@@ -72,11 +81,11 @@ pub fn encode_partitions(partitions: &PartitionSet) -> Bytes {
 }
 
 pub fn put_partitions(out: &mut BytesMut, partitions: &PartitionSet) {
-    let topics = by_topic(partitions.iter().map(|at| (*at, ())));
+    let topics = numbers_by_topic(partitions);
     out.compact_array(topics.len());
     for (topic, partitions) in topics {
         out.put_slice(topic.as_bytes());
-        put_numbers(out, partitions.iter().map(|(index, ())| *index));
+        put_numbers(out, partitions.into_iter());
         out.tags(&[]);
     }
 }

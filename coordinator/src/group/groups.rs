@@ -135,6 +135,12 @@ impl GroupCoordinator {
         }
     }
 
+    /// See [`GroupMachine::renew_consumer_session`].
+    pub fn renew_session(&self, renewal: &SessionRenewal<'_>, image: &MetadataImage) -> Option<Duration> {
+        let renew = |machine: &mut GroupMachine, now| machine.renew_consumer_session(renewal, image, now);
+        self.shards.execute_at_once(self.partition_of(renewal.group), renew)
+    }
+
     /// OffsetCommit.
     pub async fn commit(&self, commit: CommitOffsets) -> CommitReply {
         let group = commit.group.clone();

@@ -314,7 +314,7 @@ impl CoordinatorMachine for GroupMachine {
         let is_due = |at: Option<Mono>| at.is_some_and(|at| at <= now.mono);
         if is_due(self.timers.first().map(|(at, _)| *at)) {
             self.run_due_group(now)
-        } else if is_due(self.member_timers.first().map(|(at, _)| *at)) {
+        } else if is_due(self.member_timers.next_visit()) {
             self.run_member_timer(now)
         } else if is_due(self.share_work.deadline()) {
             self.offer_share_work(now)
@@ -349,7 +349,7 @@ impl CoordinatorMachine for GroupMachine {
             return Some(Mono::MIN);
         }
         let timer = self.timers.first().map(|(at, _)| *at);
-        let member_timer = self.member_timers.first().map(|(at, _)| *at);
+        let member_timer = self.member_timers.next_visit();
         let deadlines = [timer, member_timer, self.share_work.deadline(), self.cleanup.deadline()];
         deadlines.into_iter().flatten().min()
     }

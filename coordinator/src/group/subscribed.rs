@@ -40,16 +40,26 @@ impl SubscribedTopics {
         self.subscribers.keys().filter_map(|name| image.topics.by_name(name))
     }
 
+    /// The result of [`SubscribedTopics::hash`], if it was called for this image.
+    pub fn known_hash(&self, image: &MetadataImage) -> Option<i64> {
+        self.hash.filter(|(entry, _)| *entry == image.last_entry).map(|(_, hash)| hash)
+    }
+
     /// See [`topics_hash`].
     pub fn hash(&mut self, image: &MetadataImage) -> i64 {
-        if let Some((entry, hash)) = self.hash
-            && entry == image.last_entry
-        {
+        if let Some(hash) = self.known_hash(image) {
             return hash;
         }
         let hash = topics_hash(self.existing(image));
         self.hash = Some((image.last_entry, hash));
         hash
+    }
+
+    /// Takes over the hash that a copy has computed, unless the copy has other topics.
+    pub fn keep_hash(&mut self, copy: &SubscribedTopics) {
+        if self.subscribers.ptr_eq(&copy.subscribers) {
+            self.hash = copy.hash;
+        }
     }
 }
 

@@ -106,6 +106,10 @@ impl ShardLog for MemoryLog {
         Ok(end)
     }
 
+    fn is_committed(&self, end: Offset, epoch: LeaderEpoch) -> bool {
+        self.committed(end, epoch).now_or_never() == Some(Ok(()))
+    }
+
     fn committed(&self, end: Offset, epoch: LeaderEpoch) -> BoxFuture<'static, Result<(), ErrorCode>> {
         let mut state = self.state.subscribe();
         async move {
@@ -296,6 +300,16 @@ async fn requests_before_the_election_wait_until_the_log_is_loaded() {
     groups.resigned(0, 1);
     groups.wait_until_loaded("g", Duration::from_millis(1)).await;
     assert_eq!(groups.fetch(fetch()).await, Err(ErrorCode::NotCoordinator), "the wait ends with its timeout");
+}
+
+#[tokio::test]
+async fn no_request_waits_for_a_closed_coordinator_to_load() {
+    let groups = groups();
+    let mut waiting = Box::pin(groups.wait_until_loaded("g", Duration::MAX));
+    assert!((&mut waiting).now_or_never().is_none(), "no leader is elected yet");
+    groups.close();
+    assert!(waiting.now_or_never().is_some());
+    assert!(groups.wait_until_loaded("g", Duration::MAX).now_or_never().is_some());
 }
 
 #[tokio::test(start_paused = true)]
@@ -659,4 +673,28 @@ async fn every_share_coordinator_knows_which_records_are_needed() {
     assert_eq!(next.needed_from(0).await, Ok(1));
     assert_eq!(next.keys(0).await, Ok(vec![share_partition("b")]));
     assert_eq!(shares.summary(share_partition("b")).await, Err(ErrorCode::NotCoordinator));
+}
+
+/// The group that a renewal confirms could be lost with the leader.
+#[tokio::test(start_paused = true)]
+async fn a_session_is_renewed_at_once_only_in_a_committed_group() {
+    let log = MemoryLog::new();
+    let groups = loaded_groups(&log).await;
+    let join = ConsumerHeartbeat {
+        group: "g".to_owned(),
+        member: "a".to_owned(),
+        topics: Some(["t".to_owned()].into()),
+        ..ConsumerHeartbeat::default()
+    };
+    for heartbeat in [join.clone(), ConsumerHeartbeat { epoch: 2, ..join }] {
+        let beat =
+            groups.execute("g", |machine, ticket, now| machine.consumer_heartbeat(&heartbeat, ticket, now));
+        assert!(beat.now_or_never().is_none(), "the reply waits for the commit");
+    }
+    let renewal = SessionRenewal { group: "g", member: "a", epoch: 2, instance: None };
+    assert_eq!(groups.renew_session(&renewal, &topics()), None);
+    log.commit_all();
+    assert!(groups.renew_session(&renewal, &topics()).is_some());
+    log.lead(2);
+    assert_eq!(groups.renew_session(&renewal, &topics()), None);
 }

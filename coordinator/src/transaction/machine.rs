@@ -10,7 +10,7 @@ use super::transition::Transition;
 use crate::group::machine::MetadataSource;
 use crate::group::records::STRING_MAX_BYTES;
 use crate::machine::{CoordinatorMachine, CoordinatorRecord, Replayed, StepOutput, Ticket};
-use common::types::{ErrorCode, Mono, Now, ProducerIdAndEpoch, Wall};
+use common::types::{ErrorCode, Mono, Now, ProducerIdAndEpoch, Wall, millis};
 use metadata::features;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -311,7 +311,7 @@ impl TransactionMachine {
 }
 
 fn timeout(record: &TransactionRecord) -> Duration {
-    Duration::from_millis(record.timeout_ms.max(0) as u64)
+    millis(record.timeout_ms)
 }
 
 fn ending(id: &str, record: &TransactionRecord, partitions: BTreeSet<NamedPartition>) -> EndingTransaction {

@@ -5,7 +5,7 @@ use crate::group::records::MemberMetadata;
 use crate::group::step::GroupStep;
 use crate::machine::Ticket;
 use bytes::Bytes;
-use common::types::{ErrorCode, Mono};
+use common::types::{ErrorCode, Mono, millis};
 use std::time::Duration;
 
 /// Limit for a new member that waits for its first generation. Without an id it cannot send heartbeats.
@@ -180,10 +180,6 @@ fn protocols_heap_size(protocols: &[(String, Bytes)]) -> usize {
         PROTOCOL_OVERHEAD_BYTES + NAME_COPIES * name.len() + metadata.len()
     };
     MEMBER_OVERHEAD_BYTES + protocols.iter().map(heap_size).sum::<usize>()
-}
-
-fn millis(millis: i32) -> Duration {
-    Duration::from_millis(u64::try_from(millis).unwrap_or_default())
 }
 
 /// A duration as records have it.

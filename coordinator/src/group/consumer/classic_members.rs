@@ -4,14 +4,14 @@
 //! JoinGroup returns at once, with the member's epoch as the generation, and SyncGroup returns the assignment of the
 //! coordinator. Heartbeat tells the member to join again when it must revoke partitions or can get more.
 
+use super::ConsumerProtocolGroup;
 use super::draft::GroupDraft;
 use super::records::*;
-use super::{ConsumerProtocolGroup, millis};
 use crate::group::classic::{GroupMember, as_millis};
 use crate::group::command::{Heartbeat, JoinGroup, JoinedGroup, SyncGroup, SyncedMember};
 use crate::group::subscription::{self, CONSUMER, ConsumerSubscription, NamedPartitions};
 use bytes::Bytes;
-use common::types::{ErrorCode, Mono, TopicPartition};
+use common::types::{ErrorCode, Mono, TopicPartition, millis};
 use metadata::MetadataImage;
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -187,10 +187,8 @@ pub(super) fn with_ids(partitions: &NamedPartitions, image: &MetadataImage) -> P
 /// The assignment in the version of the member's subscription.
 pub(super) fn serialised(assigned: &PartitionEpochs, metadata: &Bytes, image: &MetadataImage) -> Bytes {
     let version = ConsumerSubscription::parse(metadata).map_or(0, |subscription| subscription.version);
-    let topics = by_topic(assigned.keys().map(|at| (*at, ()))).into_iter();
-    let topics = topics.filter_map(|(id, partitions)| {
-        let partitions = partitions.into_iter().map(|(partition, ())| partition).collect();
-        Some((image.topics.by_id(id)?.name.clone(), partitions))
-    });
+    let topics = numbers_by_topic(assigned.keys()).into_iter();
+    let topics =
+        topics.filter_map(|(id, partitions)| Some((image.topics.by_id(id)?.name.clone(), partitions)));
     subscription::assignment(version, topics.collect())
 }

@@ -10,8 +10,7 @@ use crate::group::records::GroupEvent;
 use crate::group::timers::{MemberTimer, MemberTimerKind};
 use crate::machine::{StepOutput, Ticket};
 use common::config::GroupMigration;
-use common::types::{ErrorCode, Now};
-use std::time::Duration;
+use common::types::{ErrorCode, Now, millis};
 
 impl GroupMachine {
     /// `new_member` is the id to assign if the request has none.
@@ -114,8 +113,7 @@ impl GroupMachine {
 
     /// Limits the time in which the member must join again.
     fn expect_join(&mut self, group: &str, member: &str, found: &ConsumerProtocolGroup, now: Now) {
-        let timeout = found.members.get(member).map_or(0, |member| member.rebalance_timeout_ms);
-        let timeout = Duration::from_millis(u64::try_from(timeout).unwrap_or_default());
+        let timeout = millis(found.members.get(member).map_or(0, |member| member.rebalance_timeout_ms));
         self.member_timers.start(timer(group, member, MemberTimerKind::Join), now.mono.plus(timeout));
     }
 

@@ -2,9 +2,10 @@
 
 use super::draft::GroupDraft;
 use super::records::*;
-use super::{JOIN_EPOCH, PAUSE_EPOCH};
-use crate::group::command::ConsumerHeartbeat;
+use super::{ConsumerProtocolGroup, JOIN_EPOCH, PAUSE_EPOCH};
+use crate::group::command::{ConsumerHeartbeat, SessionRenewal};
 use common::types::ErrorCode;
+use metadata::MetadataImage;
 
 impl GroupDraft<'_> {
     /// Returns the assignment if the client must know it. `max_size` limits the members of the group.
@@ -16,8 +17,7 @@ impl GroupDraft<'_> {
         let id = &heartbeat.member;
         let before = self.group.current(id);
         self.admit(heartbeat, max_size)?;
-        let member = self.group.members.get(id).map(|member| (**member).clone()).unwrap_or_default();
-        let has_changed = self.subscribe(id, heartbeat.updated(member), heartbeat.resolved.clone());
+        let has_changed = self.update(heartbeat);
         self.start_epoch(has_changed);
         self.assign();
         self.reconcile(id, heartbeat.owned.as_ref(), has_changed)?;
@@ -27,6 +27,16 @@ impl GroupDraft<'_> {
             || heartbeat.is_full()
             || !current.assigned.keys().eq(before.assigned.keys());
         Ok(has_news.then(|| current.assigned.keys().copied().collect()))
+    }
+
+    /// Adds or updates the member. Returns whether its subscription has changed.
+    fn update(&mut self, heartbeat: &ConsumerHeartbeat) -> bool {
+        let known = self.group.members.get(&heartbeat.member);
+        if known.is_some_and(|member| !heartbeat.changes(member)) {
+            return false;
+        }
+        let member = known.map(|member| (**member).clone()).unwrap_or_default();
+        self.subscribe(&heartbeat.member, heartbeat.updated(member), heartbeat.resolved.clone())
     }
 
     /// Checks whether the sender is a member or may become one.
@@ -79,11 +89,45 @@ impl GroupDraft<'_> {
     }
 }
 
+impl ConsumerProtocolGroup {
+    /// Whether a heartbeat of a member would change nothing, and get no assignment. A new client id or host of the
+    /// member does not count; the next heartbeat with news records it.
+    pub fn has_no_news_for(&self, renewal: &SessionRenewal<'_>, image: &MetadataImage) -> bool {
+        let is_holder = |instance| self.instances.get(instance).is_some_and(|id| id == renewal.member);
+        renewal.epoch == self.epoch.epoch
+            && self.has_all_reconciled()
+            && self.classic_members == 0
+            && self.regexes.is_empty()
+            && self.subscribed.known_hash(image) == Some(self.epoch.topics_hash)
+            && self.members.contains_key(renewal.member)
+            && renewal.instance.is_none_or(is_holder)
+    }
+}
+
 impl ConsumerHeartbeat {
     /// Whether the request has all fields, as after an error of the client.
     fn is_full(&self) -> bool {
         let has_subscription = self.topics.is_some() || self.regex.is_some();
         self.rebalance_timeout_ms.is_some() && has_subscription && self.owned.is_some()
+    }
+
+    /// Whether the request has news about the member. Nearly all have none, and a member can have many topics.
+    fn changes(&self, member: &ConsumerMember) -> bool {
+        fn differs<T: PartialEq>(value: &Option<T>, known: &T) -> bool {
+            value.as_ref().is_some_and(|value| value != known)
+        }
+        fn replaces(value: &Option<String>, known: &Option<String>) -> bool {
+            value.is_some() && value != known
+        }
+        differs(&self.topics, &member.topics)
+            || differs(&self.regex, &member.regex)
+            || differs(&self.rebalance_timeout_ms, &member.rebalance_timeout_ms)
+            || replaces(&self.instance, &member.instance)
+            || replaces(&self.rack, &member.rack)
+            || replaces(&self.assignor, &member.assignor)
+            || self.client_id != member.client_id
+            || self.client_host != member.client_host
+            || member.classic.is_some()
     }
 
     /// `member` with the fields that the request has.
@@ -101,5 +145,55 @@ impl ConsumerHeartbeat {
         member.client_host.clone_from(&self.client_host);
         member.classic = None;
         member
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn heartbeat() -> ConsumerHeartbeat {
+        ConsumerHeartbeat {
+            group: "g".to_owned(),
+            member: "m".to_owned(),
+            epoch: 1,
+            instance: None,
+            rack: None,
+            client_id: "c".to_owned(),
+            client_host: "/127.0.0.1".to_owned(),
+            rebalance_timeout_ms: None,
+            topics: None,
+            regex: None,
+            resolved: None,
+            assignor: None,
+            owned: None,
+        }
+    }
+
+    #[test]
+    fn a_heartbeat_has_news_if_it_updates_the_member() {
+        let some = |value: &str| Some(value.to_owned());
+        let heartbeats = [
+            heartbeat(),
+            ConsumerHeartbeat { instance: some("i"), ..heartbeat() },
+            ConsumerHeartbeat { rack: some("r"), ..heartbeat() },
+            ConsumerHeartbeat { client_id: "other".to_owned(), ..heartbeat() },
+            ConsumerHeartbeat { client_host: "/::1".to_owned(), ..heartbeat() },
+            ConsumerHeartbeat { rebalance_timeout_ms: Some(7), ..heartbeat() },
+            ConsumerHeartbeat { topics: Some(["t".to_owned()].into()), ..heartbeat() },
+            ConsumerHeartbeat { regex: some("t.*"), ..heartbeat() },
+            ConsumerHeartbeat { assignor: some("range"), ..heartbeat() },
+        ];
+        let classic =
+            ConsumerMember { classic: Some(ClassicProtocols::default()), ..ConsumerMember::default() };
+        let mut members: Vec<_> =
+            heartbeats.iter().map(|sent| sent.updated(ConsumerMember::default())).collect();
+        members.push(classic);
+        for member in &members {
+            for sent in &heartbeats {
+                let is_updated = sent.updated(member.clone()) != *member;
+                assert_eq!(sent.changes(member), is_updated, "{sent:?} {member:?}");
+            }
+        }
     }
 }

@@ -2,14 +2,14 @@
 
 use super::draft::GroupDraft;
 use super::records::*;
-use super::{ConsumerProtocolGroup, JOIN_EPOCH, LEAVE_EPOCH, PAUSE_EPOCH, millis};
+use super::{ConsumerProtocolGroup, JOIN_EPOCH, LEAVE_EPOCH, PAUSE_EPOCH};
 use crate::group::any::{AnyGroup, Group};
 use crate::group::command::*;
 use crate::group::machine::{GroupMachine, GroupOutput};
 use crate::group::records::{GroupEvent, STRING_MAX_BYTES};
 use crate::group::timers::{MemberTimer, MemberTimerKind, heartbeat_interval};
 use crate::machine::{Reply, StepOutput, Ticket};
-use common::types::{ErrorCode, Now};
+use common::types::{ErrorCode, Mono, Now, millis};
 use metadata::MetadataImage;
 use metadata::image::ConfigResource;
 use std::sync::Arc;
@@ -33,6 +33,21 @@ impl GroupMachine {
             }
             Err(error) => StepOutput::reply(ticket, Err(error)),
         }
+    }
+
+    /// Serves a heartbeat without news from a member of a stable group, as nearly all are. Returns the time until the
+    /// next one. `None` if it needs [`GroupMachine::consumer_heartbeat`]; it has had no effect then.
+    pub fn renew_consumer_session(
+        &mut self,
+        renewal: &SessionRenewal<'_>,
+        image: &MetadataImage,
+        now: Mono,
+    ) -> Option<Duration> {
+        self.consumer(renewal.group).filter(|found| found.has_no_news_for(renewal, image))?;
+        let settings = image.configs.of(&ConfigResource::group(renewal.group)).map(|settings| &**settings);
+        let session = MemberTimer::session(renewal.group, renewal.member);
+        let end = now.plus(self.config.consumer.session_timeout(settings));
+        self.member_timers.postpone(&session, end).then(|| self.config.consumer.heartbeat_interval(settings))
     }
 
     fn accept_heartbeat(
@@ -177,6 +192,7 @@ impl GroupMachine {
             && let AnyGroup::Consumer(found) = &mut entry.group
         {
             found.assigned_at = draft.group.assigned_at;
+            found.subscribed.keep_hash(&draft.group.subscribed);
             if found.epoch.epoch != draft.group.epoch.epoch {
                 entry.rebalances.add(now.wall, &reason());
             }
@@ -270,9 +286,7 @@ impl GroupMachine {
     /// Removes a member that missed its session or rebalance timeout. The timer is cancelled when the log has the
     /// removal.
     pub(in crate::group) fn run_member_timer(&mut self, now: Now) -> GroupOutput {
-        let Some((_, timer)) = self.member_timers.first().filter(|(at, _)| *at <= now.mono).cloned() else {
-            return StepOutput::default();
-        };
+        let Some(timer) = self.member_timers.expired(now.mono) else { return StepOutput::default() };
         let MemberTimer { group, member, kind } = &timer;
         match self.group(group) {
             Some(AnyGroup::Share(_)) => return self.expire_share_member(&timer, now),

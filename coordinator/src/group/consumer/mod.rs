@@ -63,6 +63,10 @@ pub struct ConsumerProtocolGroup {
     subscribed: SubscribedTopics,
     /// The number of members with each regular expression.
     regex_members: NameCounts,
+    /// The number of members that use the classic protocol.
+    classic_members: usize,
+    /// The number of entries in `current` that have not reached `target_epoch`.
+    unreconciled: usize,
     memory: usize,
     /// When the last target assignment was computed. Lost with the coordinator.
     assigned_at: Option<Mono>,
@@ -99,10 +103,10 @@ impl Group for ConsumerProtocolGroup {
             "Empty"
         } else if self.epoch.epoch > self.target_epoch {
             "Assigning"
-        } else if !self.members.keys().all(is_reconciled) {
-            "Reconciling"
-        } else {
+        } else if self.has_all_reconciled() || self.members.keys().all(is_reconciled) {
             "Stable"
+        } else {
+            "Reconciling"
         }
     }
 
@@ -173,7 +177,14 @@ impl ConsumerProtocolGroup {
 
     /// Whether all members use the classic protocol, so that the group can be converted to a classic one.
     pub fn is_classic_only(&self) -> bool {
-        !self.is_empty() && self.members.values().all(|member| member.classic.is_some())
+        !self.is_empty() && self.classic_members == self.members.size()
+    }
+
+    /// Whether all members have reached their target in the epoch of the group. Takes constant time.
+    fn has_all_reconciled(&self) -> bool {
+        self.target_epoch == self.epoch.epoch
+            && self.unreconciled == 0
+            && self.current.size() == self.members.size()
     }
 
     /// The error for a member that names another epoch than its own. Clients of the classic protocol know it as a
@@ -190,7 +201,7 @@ impl ConsumerProtocolGroup {
     pub fn apply(&mut self, change: &ConsumerGroupChange) {
         match change {
             ConsumerGroupChange::Epoch(value) => self.epoch = value.unwrap_or_default(),
-            ConsumerGroupChange::TargetEpoch(value) => self.target_epoch = value.unwrap_or_default(),
+            ConsumerGroupChange::TargetEpoch(value) => self.set_target_epoch(value.unwrap_or_default()),
             ConsumerGroupChange::Member(id, value) => self.put_member(id, value.as_ref()),
             ConsumerGroupChange::Target(id, value) => put(&mut self.target, id, value),
             ConsumerGroupChange::Current(id, value) => self.put_current(id, value),
@@ -202,10 +213,16 @@ impl ConsumerProtocolGroup {
         self.current.get(member).cloned().unwrap_or_default()
     }
 
+    fn set_target_epoch(&mut self, epoch: i32) {
+        self.target_epoch = epoch;
+        self.unreconciled = self.current.values().filter(|current| !current.has_reached(epoch)).count();
+    }
+
     fn put_member(&mut self, id: &str, value: Option<&ConsumerMember>) {
         if let Some(previous) = self.members.get(id).cloned() {
             self.members.remove_mut(id);
             self.memory -= heap_size(id, &previous);
+            self.classic_members -= usize::from(previous.classic.is_some());
             self.subscribed.remove(&previous.topics);
             count(&mut self.regex_members, &previous.regex, false);
             if let Some(instance) = &previous.instance
@@ -216,6 +233,7 @@ impl ConsumerProtocolGroup {
         }
         if let Some(member) = value {
             self.memory += heap_size(id, member);
+            self.classic_members += usize::from(member.classic.is_some());
             self.subscribed.add(&member.topics);
             count(&mut self.regex_members, &member.regex, true);
             if let Some(instance) = &member.instance {
@@ -237,6 +255,9 @@ impl ConsumerProtocolGroup {
         for at in value.iter().flat_map(|value| value.assigned.keys().chain(value.revoking.keys())) {
             self.owners.insert_mut(*at, owner.clone());
         }
+        let is_behind = |current: &CurrentAssignment| !current.has_reached(self.target_epoch);
+        self.unreconciled -= usize::from(self.current.contains_key(id) && is_behind(&previous));
+        self.unreconciled += usize::from(value.as_ref().is_some_and(is_behind));
         put(&mut self.current, id, value);
     }
 
@@ -251,11 +272,6 @@ impl ConsumerProtocolGroup {
         }
         put(&mut self.regexes, regex, value);
     }
-}
-
-/// A duration of a record.
-pub(super) fn millis(ms: i32) -> Duration {
-    Duration::from_millis(u64::try_from(ms).unwrap_or_default())
 }
 
 pub(super) fn put<V: Clone>(map: &mut RedBlackTreeMapSync<String, Arc<V>>, key: &str, value: &Option<V>) {

@@ -12,7 +12,7 @@
 //! Kafka before release 4.1 also wrote key 4, which has no effect any more.
 
 use crate::codec::{SchemaReader, SchemaWrite};
-pub use crate::group::fields::{PartitionSet, by_topic};
+pub use crate::group::fields::{PartitionSet, by_topic, numbers_by_topic};
 use crate::group::fields::{
     decode_partitions, decoded, encode_epoch, encode_partitions, names, numbers, put_names, put_numbers,
     value,

@@ -68,6 +68,9 @@ impl ShareDraft<'_> {
     /// Adds or updates a member. Returns whether its subscription has changed.
     fn subscribe(&mut self, heartbeat: &ShareHeartbeat) -> bool {
         let previous = self.group.members.get(&heartbeat.member).cloned();
+        if previous.as_ref().is_some_and(|member| !heartbeat.changes(member)) {
+            return false;
+        }
         let known = previous.as_deref().cloned().unwrap_or_default();
         let member = ShareGroupMember {
             rack: heartbeat.rack.clone().or(known.rack),
@@ -75,9 +78,6 @@ impl ShareDraft<'_> {
             client_host: heartbeat.client_host.clone(),
             topics: heartbeat.topics.clone().unwrap_or(known.topics),
         };
-        if previous.as_deref() == Some(&member) {
-            return false;
-        }
         let has_changed = previous.is_none_or(|previous| previous.topics != member.topics);
         self.change(ShareGroupChange::Member(heartbeat.member.clone(), Some(member)));
         has_changed
@@ -167,6 +167,16 @@ impl ShareDraft<'_> {
         }
         self.remove(id);
         Ok(())
+    }
+}
+
+impl ShareHeartbeat {
+    /// Whether the request has news about the member. Nearly all have none, and a member can have many topics.
+    fn changes(&self, member: &ShareGroupMember) -> bool {
+        self.rack.is_some() && self.rack != member.rack
+            || self.client_id != member.client_id
+            || self.client_host != member.client_host
+            || self.topics.as_ref().is_some_and(|topics| *topics != member.topics)
     }
 }
 

@@ -9,7 +9,7 @@ use crate::group::any::{AnyGroup, Group};
 use crate::group::consumer::{JOIN_EPOCH, LEAVE_EPOCH};
 use crate::group::machine::{GroupMachine, GroupOutput};
 use crate::group::records::{GroupEvent, STRING_MAX_BYTES};
-use crate::group::timers::{MemberTimer, MemberTimerKind, heartbeat_interval};
+use crate::group::timers::{MemberTimer, heartbeat_interval};
 use crate::machine::{StepOutput, Ticket};
 use common::config::ShareGroupSettings;
 use common::types::{ErrorCode, Now, Uuid};
@@ -70,7 +70,7 @@ impl GroupMachine {
             return Err(ErrorCode::GroupMaxSizeReached);
         }
         if heartbeat.epoch != LEAVE_EPOCH {
-            let session = session(&heartbeat.group, &heartbeat.member);
+            let session = MemberTimer::session(&heartbeat.group, &heartbeat.member);
             self.member_timers.set(session, now.mono.plus(settings.session_timeout));
         }
         let waits = !draft.group.is_settled();
@@ -101,6 +101,7 @@ impl GroupMachine {
     pub(super) fn finish_share(&mut self, group: &str, draft: ShareDraft<'_>) -> Vec<GroupEvent> {
         if let Some(AnyGroup::Share(found)) = self.groups.get_mut(group).map(|entry| &mut entry.group) {
             found.assigned_at = draft.group.assigned_at;
+            found.subscribed.keep_hash(&draft.group.subscribed);
         }
         let event = |change| GroupEvent::Share { group: group.to_owned(), change };
         draft.changes.into_iter().map(event).collect()
@@ -134,7 +135,7 @@ impl GroupMachine {
         let Some(found) = self.share(group).cloned() else { return };
         let timeout = self.share_settings(group, &(self.metadata)()).session_timeout;
         for member in found.members.keys() {
-            self.member_timers.set(session(group, member), now.mono.plus(timeout));
+            self.member_timers.set(MemberTimer::session(group, member), now.mono.plus(timeout));
         }
     }
 
@@ -184,10 +185,6 @@ impl GroupMachine {
     pub fn share_group_states(&self, group: &str) -> Result<Arc<ShareGroupStates>, ErrorCode> {
         self.share(group).map(|found| found.states.clone()).ok_or(ErrorCode::GroupIdNotFound)
     }
-}
-
-fn session(group: &str, member: &str) -> MemberTimer {
-    MemberTimer { group: group.to_owned(), member: member.to_owned(), kind: MemberTimerKind::Session }
 }
 
 impl ShareHeartbeat {

@@ -87,7 +87,7 @@ impl ShareWorkQueue {
 
     /// When [`GroupMachine::offer_share_work`] has something to do.
     pub fn deadline(&self) -> Option<Mono> {
-        let due = self.due.first().filter(|_| self.task.is_some()).map(|(at, _)| *at);
+        let due = self.due.next_visit().filter(|_| self.task.is_some());
         let timeout = self.waiting.front().map(|waiting| waiting.until);
         let refused = self.begun.as_ref().map(|_| Mono::MIN);
         [due, timeout, refused].into_iter().flatten().min()
@@ -158,7 +158,7 @@ impl GroupMachine {
         let mut offered = Vec::new();
         while self.share_work.task.is_some()
             && offered.len() < GROUPS_PER_ANSWER
-            && let Some((_, group)) = self.share_work.due.first().filter(|(at, _)| *at <= now.mono).cloned()
+            && let Some(group) = self.share_work.due.expired(now.mono)
         {
             match self.work_of(&group) {
                 Some(work) => {

@@ -8,12 +8,12 @@ use super::tasks::TaskSet;
 use crate::group::any::{AnyGroup, Group};
 use crate::group::command::{JoinGroup, JoinRefused, JoinReply};
 use crate::group::consumer::records::ReconciliationState;
-use crate::group::consumer::{JOIN_EPOCH, LEAVE_EPOCH, millis};
+use crate::group::consumer::{JOIN_EPOCH, LEAVE_EPOCH};
 use crate::group::machine::{GroupMachine, GroupOutput};
 use crate::group::records::{GroupEvent, STRING_MAX_BYTES};
 use crate::group::timers::{MemberTimer, MemberTimerKind, heartbeat_interval};
 use crate::machine::{StepOutput, Ticket};
-use common::types::{ErrorCode, Now};
+use common::types::{ErrorCode, Now, millis};
 use metadata::MetadataImage;
 
 impl GroupMachine {

@@ -76,6 +76,31 @@ fn call<R: Send + 'static>(
     (operation(Ticket::new(ticket)), Box::new(read))
 }
 
+/// Runs a heartbeat. If it can be served as the renewal of a session too, checks that both have the same result.
+fn consumer_heartbeat(
+    machine: &mut GroupMachine,
+    heartbeat: &ConsumerHeartbeat,
+    ticket: Ticket<ConsumerHeartbeatReply>,
+    now: Now,
+) -> GroupOutput {
+    let ConsumerHeartbeat { group, member, epoch, instance, .. } = heartbeat;
+    let renewal = SessionRenewal { group, member, epoch: *epoch, instance: instance.as_deref() };
+    let is_bare = heartbeat.rebalance_timeout_ms.is_none()
+        && [&heartbeat.rack, &heartbeat.regex, &heartbeat.assignor].iter().all(|field| field.is_none())
+        && heartbeat.topics.is_none()
+        && heartbeat.owned.is_none();
+    let image = (machine.metadata)();
+    let renewed = is_bare.then(|| machine.renew_consumer_session(&renewal, &image, now.mono)).flatten();
+    let output = machine.consumer_heartbeat(heartbeat, ticket, now);
+    if let Some(interval) = renewed {
+        let accepted =
+            ConsumerHeartbeatAccepted { epoch: *epoch, interval, assignment: None, stale_regexes: vec![] };
+        assert_eq!(output.replies[0].value.downcast_ref::<ConsumerHeartbeatReply>(), Some(&Ok(accepted)));
+        assert!(output.events.is_empty(), "{:?}", output.events);
+    }
+    output
+}
+
 impl GroupCommand {
     pub fn run(self, machine: &mut GroupMachine, ticket: u64, now: Now) -> (GroupOutput, ReplyReader) {
         match self {
@@ -93,7 +118,7 @@ impl GroupCommand {
             }
             GroupCommand::ConsumerHeartbeat(heartbeat) => {
                 call(ticket, GroupReply::ConsumerHeartbeat, |ticket| {
-                    machine.consumer_heartbeat(&heartbeat, ticket, now)
+                    consumer_heartbeat(machine, &heartbeat, ticket, now)
                 })
             }
             GroupCommand::RegexesResolved(resolved) => {

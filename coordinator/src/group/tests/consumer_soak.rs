@@ -1,6 +1,7 @@
 //! Random heartbeats of clients of the consumer protocol, with lost responses, crashes, refused appends and new
 //! partitions.
 
+use super::SOAK_CASES;
 use super::command::{GroupCommand, GroupReply};
 use super::consumer_runner::topic_id;
 use super::driver::{Driver, config};
@@ -175,12 +176,8 @@ impl Simulation {
 
     /// `None` if the log refused the step.
     fn send(&mut self, heartbeat: ConsumerHeartbeat) -> Option<ConsumerHeartbeatReply> {
-        let (ticket, outcome) = self.driver.command(GroupCommand::ConsumerHeartbeat(heartbeat));
-        self.driver.refuse = 0;
-        let reply = outcome.replies.into_iter().find(|(replied, _)| *replied == ticket);
-        match reply.expect("a reply").1 {
-            Some(GroupReply::ConsumerHeartbeat(reply)) => Some(reply),
-            None => None,
+        match self.driver.reply_to(GroupCommand::ConsumerHeartbeat(heartbeat))? {
+            GroupReply::ConsumerHeartbeat(reply) => Some(reply),
             other => panic!("{other:?}"),
         }
     }
@@ -189,11 +186,7 @@ impl Simulation {
     fn advance(&mut self, time: Duration) {
         self.driver.refuse = 0;
         self.beat_all(|client| client.epoch.is_some());
-        let until = self.driver.now.mono.plus(time);
-        while self.driver.now.mono < until {
-            self.driver.advance(until);
-            while self.driver.tick().is_some() {}
-        }
+        self.driver.wait(time);
     }
 
     fn check(&self) {
@@ -241,7 +234,7 @@ fn described(machine: &GroupMachine) -> Option<ConsumerGroupDescription> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: SOAK_CASES, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn no_partition_has_two_readers(ops in prop::collection::vec(op(), 1..100)) {

@@ -12,6 +12,7 @@ use metadata::MetadataImage;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 pub struct Driver {
     pub config: GroupConfig,
@@ -62,6 +63,22 @@ impl Driver {
         let (output, reader) = command.run(&mut self.machine, self.tickets, self.now);
         self.readers.insert(self.tickets, reader);
         (self.tickets, self.finish(output))
+    }
+
+    /// Runs a command that is answered at once, and ends all refusals. `None` if the log refused the step.
+    pub fn reply_to(&mut self, command: GroupCommand) -> Option<GroupReply> {
+        let (ticket, outcome) = self.command(command);
+        self.refuse = 0;
+        outcome.replies.into_iter().find(|(replied, _)| *replied == ticket).expect("a reply").1
+    }
+
+    /// Lets time pass, and runs each tick when it is due.
+    pub fn wait(&mut self, time: Duration) {
+        let until = self.now.mono.plus(time);
+        while self.now.mono < until {
+            self.advance(until);
+            while self.tick().is_some() {}
+        }
     }
 
     /// Runs a tick if one is due.

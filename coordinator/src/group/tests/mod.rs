@@ -6,6 +6,7 @@ mod consumer_soak;
 mod driver;
 mod golden;
 mod large_group;
+mod renewals;
 mod runner;
 mod scenarios;
 mod share_runner;
@@ -14,3 +15,6 @@ mod soak;
 mod streams_runner;
 mod streams_soak;
 mod transactions;
+
+/// The cases of each random test, few enough to run after every change. `PROPTEST_CASES` sets another number.
+const SOAK_CASES: u32 = 40;

@@ -108,7 +108,7 @@ impl Runner {
         while self.driver.now.mono < until {
             self.driver.advance(until);
             let first = lines.len();
-            if let Some(outcome) = self.driver.tick() {
+            while let Some(outcome) = self.driver.tick() {
                 lines.extend(self.format(outcome));
             }
             let at = self.driver.now.mono.since(START.mono).as_millis();

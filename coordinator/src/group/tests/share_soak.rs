@@ -1,6 +1,7 @@
 //! Random heartbeats and administration of a share group, with lost responses, crashes, refused appends, new and
 //! deleted topics, and share coordinators that fail or lose their answers.
 
+use super::SOAK_CASES;
 use super::command::{GroupCommand, GroupReply};
 use super::consumer_runner::topic_id;
 use super::driver::{Driver, Outcome, TicketId, config};
@@ -400,7 +401,7 @@ fn described(machine: &GroupMachine) -> Option<ShareGroupDescription> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: SOAK_CASES, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn partitions_with_a_state_are_assigned_and_progress_is_kept(ops in prop::collection::vec(op(), 1..100)) {

@@ -1,5 +1,6 @@
 //! Random operations, some refused by the log, with the group's invariants checked after each.
 
+use super::SOAK_CASES;
 use super::command::{GroupCommand, GroupReply};
 use super::driver::TicketId;
 use super::driver::{Driver, config};
@@ -365,7 +366,7 @@ fn commit(group: &str, member: &str, generation: i32, topic: u8, offset: u16) ->
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: SOAK_CASES, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn invariants_hold_after_random_operations(ops in prop::collection::vec(op(), 1..120)) {

@@ -1,6 +1,7 @@
 //! Random heartbeats of the threads of an application, with lost responses, crashes, refused appends and new
 //! partitions.
 
+use super::SOAK_CASES;
 use super::command::{GroupCommand, GroupReply};
 use super::driver::{Driver, config};
 use super::streams_runner::subtopologies;
@@ -164,12 +165,8 @@ impl Simulation {
 
     /// `None` if the log refused the step.
     fn send(&mut self, heartbeat: StreamsHeartbeat) -> Option<StreamsHeartbeatReply> {
-        let (ticket, outcome) = self.driver.command(GroupCommand::StreamsHeartbeat(heartbeat));
-        self.driver.refuse = 0;
-        let reply = outcome.replies.into_iter().find(|(replied, _)| *replied == ticket);
-        match reply.expect("a reply").1 {
-            Some(GroupReply::StreamsHeartbeat(reply)) => Some(reply),
-            None => None,
+        match self.driver.reply_to(GroupCommand::StreamsHeartbeat(heartbeat))? {
+            GroupReply::StreamsHeartbeat(reply) => Some(reply),
             other => panic!("{other:?}"),
         }
     }
@@ -178,11 +175,7 @@ impl Simulation {
     fn advance(&mut self, time: Duration) {
         self.driver.refuse = 0;
         self.beat_all(|client| client.epoch.is_some());
-        let until = self.driver.now.mono.plus(time);
-        while self.driver.now.mono < until {
-            self.driver.advance(until);
-            while self.driver.tick().is_some() {}
-        }
+        self.driver.wait(time);
     }
 
     fn check(&self) {
@@ -231,7 +224,7 @@ fn described(machine: &GroupMachine) -> Option<StreamsGroupDescription> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: SOAK_CASES, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn no_task_has_two_owners(ops in prop::collection::vec(op(), 1..100)) {
