@@ -22,6 +22,7 @@ mod elections;
 mod gaps;
 #[cfg(test)]
 mod golden;
+mod heartbeats;
 mod machine;
 mod message;
 mod network;
@@ -40,6 +41,7 @@ mod types;
 mod voters;
 
 pub use gaps::MessageGaps;
+pub use heartbeats::LeaderHeartbeats;
 pub use machine::{FrozenState, LogPosition, RestoreError, StateMachine};
 pub use quorum::{Committed, InitializeError, MAX_COMMAND, ProposeError, Quorum, StartError};
 pub use settings::{DiskExecutor, DiskPace, QuorumSettings};

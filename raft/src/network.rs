@@ -23,6 +23,7 @@ use crate::applier::RaftSnapshot;
 use crate::candidates::Candidates;
 use crate::codec::weight;
 use crate::elections::ForcedElections;
+use crate::heartbeats::LeaderHeartbeats;
 use crate::message::{Request, Response, SnapshotChunk, is_implausible};
 use crate::round_trips::RoundTrips;
 use crate::settings::DiskExecutor;
@@ -163,25 +164,37 @@ impl PeerNetwork {
     }
 
     /// Measures the round trips between the leader and the other members. The response to a pre-vote needs no disk.
-    pub async fn measure_round_trips(mut self, mut status: watch::Receiver<QuorumStatus>) {
+    /// While heartbeats get their responses as fast as expected, none is sent.
+    pub async fn measure_round_trips(
+        mut self,
+        mut status: watch::Receiver<QuorumStatus>,
+        heartbeats: LeaderHeartbeats,
+    ) {
         // The status also changes with each applied command.
-        let what = |status: &QuorumStatus| {
+        let view = |status: &QuorumStatus| {
             (status.leader, status.voters.len() + status.learners.len(), status.state.clone())
         };
         loop {
             let now = status.borrow().clone();
-            let all = now.voters.iter().chain(&now.learners).filter(|(id, _)| **id != now.node_id);
+            let others = now.voters.iter().chain(&now.learners).filter(|(id, _)| **id != now.node_id);
+            let peers: Vec<_> =
+                others.filter(|(id, _)| now.is_leader() || now.leader == Some(**id)).collect();
             let mut asked = Vec::new();
-            for (id, addr) in all.filter(|(id, _)| now.is_leader() || now.leader == Some(**id)) {
+            for &(id, addr) in &peers {
+                if self.round_trips.confirm_by_heartbeat(*id) {
+                    continue;
+                }
                 let link = self.new_client(*id, &Member { addr: addr.clone() }).await;
                 let probe = probe(now.node_id);
                 asked.push(async move { link.request_vote(probe, Request::PreVote, Duration::ZERO).await });
             }
-            let pause = if asked.is_empty() { Duration::MAX } else { MEASURE_INTERVAL };
             // Members that did not respond are asked again.
             let _ = join_all(asked).await;
-            let changed = status.wait_for(|later| what(later) != what(&now));
-            let has_ended = matches!(timeout(pause, changed).await, Ok(Err(_)));
+            let has_ended = tokio::select! {
+                biased;
+                changed = status.wait_for(|later| view(later) != view(&now)) => changed.is_err(),
+                () = heartbeats.after(Instant::now(), MEASURE_INTERVAL), if !peers.is_empty() => false,
+            };
             if has_ended || status.borrow().state != QuorumState::Running {
                 return;
             }
@@ -223,10 +236,12 @@ impl PeerLink {
     /// Sends heartbeats at `interval` until one gets a response. The interval does not grow with the round trip.
     async fn send_heartbeat(&self, heartbeat: &Request, interval: Duration) -> Result<Response, Failure> {
         let limit = self.round_trips.timeout(self.peer.id, interval);
+        let first_sent = Instant::now();
         let mut sent = FuturesUnordered::new();
         loop {
             sent.push(self.call(heartbeat, limit));
             if let Ok(Some(response)) = timeout(interval, sent.next()).await {
+                self.round_trips.note_heartbeat(self.peer.id, response.is_ok().then(|| first_sent.elapsed()));
                 return response;
             }
         }

@@ -16,6 +16,7 @@ use tokio::time::{sleep, timeout};
 use crate::applier::{Applier, at};
 use crate::candidates::Candidates;
 use crate::elections::{ForcedElections, elect_after_start};
+use crate::heartbeats::LeaderHeartbeats;
 use crate::machine::{LogPosition, StateMachine};
 use crate::network::{Addresses, PeerNetwork};
 use crate::receiver::{Incoming, handle, leads};
@@ -149,7 +150,7 @@ impl Quorum {
         }
         let (status_sender, status) =
             watch::channel(QuorumStatus { node_id: settings.node_id, ..QuorumStatus::default() });
-        tokio::spawn(network.clone().measure_round_trips(status.clone()));
+        tokio::spawn(network.clone().measure_round_trips(status.clone(), incoming.heartbeats.clone()));
         let timers = Timers { raft: raft.clone(), incoming: incoming.clone(), settings: settings.clone() };
         tokio::spawn(timers.run());
         let caught_up = CaughtUp::default();
@@ -250,6 +251,12 @@ impl Quorum {
         self.round_trips.of(member)
     }
 
+    /// Notes how long a member took to respond to a heartbeat that is not one of the quorum. It can replace a
+    /// measurement of the round trip.
+    pub fn note_response_time(&self, member: u64, time: Duration) {
+        self.round_trips.note_heartbeat(member, Some(time));
+    }
+
     /// The term that this member leads, confirmed by a majority within `limit`.
     async fn confirmed_term(&self, limit: Duration) -> Result<u64, ProposeError> {
         // By default openraft waits only for the length of a lease.
@@ -343,6 +350,10 @@ impl Quorum {
         let majority = voters.len() / 2 + 1;
         let others = voters.into_iter().filter(|(id, _)| *id != node_id && Some(*id) != leader);
         self.network.clone().miss_leader(node_id, others.collect(), majority - 1).await
+    }
+
+    pub fn heartbeats(&self) -> &LeaderHeartbeats {
+        &self.incoming.heartbeats
     }
 
     pub fn status(&self) -> watch::Receiver<QuorumStatus> {

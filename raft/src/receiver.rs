@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use crate::applier::Applier;
 use crate::candidates::Candidates;
 use crate::gaps::MessageGaps;
+use crate::heartbeats::LeaderHeartbeats;
 use crate::message::{Request, Response, SnapshotChunk, is_implausible};
 use crate::network::is_leader_query;
 use crate::settings::QuorumSettings;
@@ -32,6 +33,7 @@ pub(crate) struct Incoming {
     leader: Mutex<LeaderContact>,
     settings: QuorumSettings,
     candidates: Candidates,
+    pub heartbeats: LeaderHeartbeats,
 }
 
 /// The requests of the present leader.
@@ -119,7 +121,8 @@ enum Received {
 impl Incoming {
     pub fn new(candidates: Candidates, settings: QuorumSettings) -> Incoming {
         let leader = LeaderContact { started: Instant::now(), leader: None, gaps: MessageGaps::default() };
-        Incoming { snapshot: Mutex::default(), leader: Mutex::new(leader), settings, candidates }
+        let heartbeats = LeaderHeartbeats::new(settings.heartbeat);
+        Incoming { snapshot: Mutex::default(), leader: Mutex::new(leader), settings, candidates, heartbeats }
     }
 
     /// Time since the last request of a leader.
@@ -150,6 +153,7 @@ impl Incoming {
         }
         drop(known);
         self.candidates.note_committed(leader.leader_id.term, committed);
+        self.heartbeats.note();
     }
 
     /// Chunks of two leaders cannot mix, because the checksum covers the whole snapshot.

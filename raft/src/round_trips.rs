@@ -12,6 +12,8 @@ const DEFAULT_ROUND_TRIP: Duration = Duration::from_millis(500);
 const MAX_ROUND_TRIP: Duration = Duration::from_secs(1);
 /// Extra time for the next measurement after a timeout. It doubles with each timeout.
 const MIN_EXTRA: Duration = Duration::from_millis(50);
+/// A heartbeat confirms a round trip if its response has taken at most this much longer.
+const TOLERANCE: Duration = Duration::from_millis(2);
 
 /// The round trips from this member. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -22,6 +24,8 @@ struct RoundTrip {
     /// Rises at once and falls slowly.
     estimate: Option<Duration>,
     extra: Duration,
+    /// The time until the response to the last heartbeat, if there was one since the last measurement.
+    heartbeat: Option<Duration>,
 }
 
 impl RoundTrips {
@@ -49,7 +53,21 @@ impl RoundTrips {
         let mut known = self.0.lock();
         let known = known.entry(member).or_default();
         let fallen = known.estimate.map_or(Duration::ZERO, |before| before - before.saturating_sub(time) / 8);
-        *known = RoundTrip { estimate: Some(time.min(MAX_ROUND_TRIP).max(fallen)), extra: Duration::ZERO };
+        *known = RoundTrip { estimate: Some(time.min(MAX_ROUND_TRIP).max(fallen)), ..RoundTrip::default() };
+    }
+
+    /// Notes the time until the response to a heartbeat; `None` without a response.
+    pub fn note_heartbeat(&self, member: u64, time: Option<Duration>) {
+        self.0.lock().entry(member).or_default().heartbeat = time;
+    }
+
+    /// Takes the last heartbeat as a measurement, unless it was slower than expected: it may have waited for a disk.
+    /// Returns whether it was taken.
+    pub fn confirm_by_heartbeat(&self, member: u64) -> bool {
+        let known = self.0.lock().get(&member).copied().unwrap_or_default();
+        let is_expected =
+            |time: &Duration| known.estimate.is_some_and(|estimate| *time <= estimate + TOLERANCE);
+        known.heartbeat.filter(is_expected).map(|time| self.record(member, time)).is_some()
     }
 
     pub fn timed_out(&self, member: u64) {
@@ -82,5 +100,19 @@ mod tests {
         assert!(trips.of(1) < ms(2));
         (0..100).for_each(|_| trips.timed_out(1));
         assert!(trips.probe_timeout(1, ms(100)) < ms(1200));
+    }
+
+    #[test]
+    fn a_heartbeat_replaces_one_measurement_unless_it_is_slow() {
+        let trips = RoundTrips::default();
+        let confirms = |time| {
+            trips.note_heartbeat(1, time);
+            trips.confirm_by_heartbeat(1)
+        };
+        assert!(!confirms(Some(ms(9))), "not measured yet");
+        trips.record(1, ms(9));
+        assert!(!confirms(Some(ms(50))) && !confirms(None));
+        assert!(confirms(Some(ms(1))) && !trips.confirm_by_heartbeat(1));
+        assert_eq!(trips.of(1), ms(8));
     }
 }

@@ -145,7 +145,8 @@ impl Supervisor {
     /// The only member elects itself at once. It needs no timer, and wakes up the processor only for work.
     async fn elect_only_member(&mut self, metrics: &Metrics) -> Result<(), Fatal<Types>> {
         let term = Some(metrics.current_term);
-        if is_only_member(metrics) && metrics.state == ServerState::Follower && self.last_election < term {
+        let is_alone = is_only_member(metrics.membership_config.membership(), metrics.id);
+        if is_alone && metrics.state == ServerState::Follower && self.last_election < term {
             self.last_election = term;
             self.raft.trigger().elect(false).await?;
         }

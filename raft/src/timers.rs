@@ -15,14 +15,14 @@ use std::time::Duration;
 
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
-use tokio::time::timeout;
 
 use crate::applier::Applier;
 use crate::receiver::Incoming;
 use crate::settings::QuorumSettings;
-use crate::types::Types;
+use crate::types::{Membership, Types};
 
-type Metrics = openraft::RaftMetrics<Types>;
+/// Unlike the other metrics, these do not change with each heartbeat.
+type Metrics = openraft::metrics::RaftServerMetrics<Types>;
 
 pub(crate) struct Timers {
     pub raft: openraft::Raft<Types, Applier>,
@@ -40,7 +40,7 @@ enum Role {
 
 impl Role {
     fn of(metrics: &Metrics) -> Role {
-        if is_only_member(metrics) {
+        if is_only_member(metrics.membership_config.membership(), metrics.id) {
             Role::OnlyMember
         } else if metrics.state == ServerState::Leader {
             Role::Leader
@@ -50,32 +50,35 @@ impl Role {
     }
 }
 
-/// Whether this member is the only voter, and there is no learner.
-pub(crate) fn is_only_member(metrics: &Metrics) -> bool {
-    let membership = metrics.membership_config.membership();
-    membership.voter_ids().eq([metrics.id]) && membership.learner_ids().next().is_none()
+/// Whether `member` is the only voter, and there is no learner.
+pub(crate) fn is_only_member(membership: &Membership, member: u64) -> bool {
+    membership.voter_ids().eq([member]) && membership.learner_ids().next().is_none()
 }
 
 impl Timers {
     /// Runs until openraft has stopped.
     pub async fn run(self) {
-        let mut metrics = self.raft.metrics();
+        let mut metrics = self.raft.server_metrics();
         loop {
             let role = Role::of(&metrics.borrow_watched());
             let until_silent = self.settings.silence.saturating_sub(self.incoming.silence());
             let misses_leader = role == Role::Other && until_silent.is_zero();
             self.raft.runtime_config().tick(misses_leader);
-            if role == Role::Leader && self.raft.trigger().heartbeat().await.is_err() {
-                return;
+            if role == Role::Leader {
+                if self.raft.trigger().heartbeat().await.is_err() {
+                    return;
+                }
+                self.incoming.heartbeats.note();
             }
             let pause = match role {
                 Role::OnlyMember => Duration::MAX,
                 Role::Other if !misses_leader => until_silent,
                 Role::Leader | Role::Other => self.settings.heartbeat,
             };
-            let turn = metrics.wait_until(|metrics| Role::of(metrics) != role);
-            if let Ok(Err(_)) = timeout(pause, turn).await {
-                return;
+            tokio::select! {
+                biased;
+                turn = metrics.wait_until(|metrics| Role::of(metrics) != role) => if turn.is_err() { return },
+                () = self.incoming.heartbeats.next(pause) => {}
             }
         }
     }
