@@ -46,6 +46,7 @@ pub struct Broker {
     controller: Arc<ControllerContext>,
     metadata: MetadataRuntime,
     server: Server,
+    gate: Arc<RequestGate>,
     /// `None` if the node is only a controller.
     registered: Option<RegisteredBroker>,
 }
@@ -59,7 +60,7 @@ pub struct View {
 }
 
 impl Broker {
-    /// Returns once clients are served.
+    /// Returns once the node is ready for [`Broker::admit_clients`].
     pub async fn start(loaded: Loaded) -> Result<Broker, BrokerError> {
         let config = Arc::new(loaded.config);
         let locks = DirectoryLocks { dirs: &config.log_dirs, kind: "log directory", key: "log.dirs" };
@@ -72,8 +73,8 @@ impl Broker {
         let listeners = components::bind(&config, &components.protections)?;
         let advertised = components::advertised(&config, &listeners)?;
         let metadata = MetadataRuntime::start(&components, metadata_locks, loaded.cluster_id).await?;
-        full_disks::watch(&components.reserving, config.log_maintenance.min_free_bytes);
-        hanging_disks::watch(&components.reserving, &metadata);
+        full_disks::watch(&components.reserving, config.log_maintenance.min_free_bytes, components.clock);
+        hanging_disks::watch(&components.reserving, &metadata, components.clock);
         let handles = metadata.handles();
         let controller = Arc::new(ControllerContext::new(
             config.clone(),
@@ -97,7 +98,7 @@ impl Broker {
             metadata.join(&components).await?;
             tokio::spawn(components.protections.clone().follow(config.clone(), metadata.metadata()));
             if config.roles.broker {
-                RegisteredBroker::start(&components, &metadata, advertised, &gate).await.map(Some)
+                RegisteredBroker::start(&components, &metadata, advertised).await.map(Some)
             } else {
                 Ok(None)
             }
@@ -106,7 +107,15 @@ impl Broker {
             registered = join_cluster => registered?,
             failure = metadata.failure() => return Err(failure.into()),
         };
-        Ok(Broker { components, controller, metadata, server, registered })
+        Ok(Broker { components, controller, metadata, server, gate, registered })
+    }
+
+    /// Serves the requests of clients, which wait until then. This is a step of its own, so that a node that has served
+    /// a client has an owner that can stop it cleanly.
+    pub fn admit_clients(&self) {
+        if let Some(registered) = &self.registered {
+            self.gate.open(registered.context().clone());
+        }
     }
 
     /// The components of this node.

@@ -191,6 +191,7 @@ async fn run(loaded: Loaded) -> Result<(), String> {
             return Ok(());
         }
     };
+    broker.admit_clients();
     monitoring.serving(broker.node());
     service::ready(&format!("serves on {}", listeners.join(", ")));
     tracing::info!(node = id, "ready on {} after {:.0?}", listeners.join(", "), started_at.elapsed());

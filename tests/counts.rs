@@ -60,7 +60,7 @@ const KINDS: &[RequestKind] = &[
         is_burst: false,
         allocations: 17.0,
         wakes: 1.0,
-        calls: &[("recvfrom", 1.0), ("sendmsg", 1.0), ("epoll_wait", 1.0)],
+        calls: &[("recvfrom", 1.0), ("send", 1.0), ("epoll_wait", 1.0)],
     },
     RequestKind {
         name: "a record of 1 KiB",
@@ -69,7 +69,7 @@ const KINDS: &[RequestKind] = &[
         is_burst: false,
         allocations: 12.0,
         wakes: 1.0,
-        calls: &[("recvfrom", 1.0), ("sendmsg", 1.0), ("epoll_wait", 1.0), ("pwritev", 1.0)],
+        calls: &[("recvfrom", 1.0), ("send", 1.0), ("epoll_wait", 1.0), ("pwritev", 1.0)],
     },
     RequestKind {
         name: "a batch of 16 KiB, five ahead",
@@ -79,7 +79,7 @@ const KINDS: &[RequestKind] = &[
         // Requests that arrive together form a group, as in the next row.
         allocations: 14.0,
         wakes: 1.0,
-        calls: &[("recvfrom", 0.5), ("sendmsg", 0.5), ("epoll_wait", 0.5), ("pwritev", 0.5)],
+        calls: &[("recvfrom", 0.5), ("send", 0.5), ("epoll_wait", 0.5), ("pwritev", 0.5)],
     },
     RequestKind {
         name: "a batch of 16 KiB, three in one packet",
@@ -88,7 +88,7 @@ const KINDS: &[RequestKind] = &[
         is_burst: true,
         allocations: 14.0,
         wakes: 0.4,
-        calls: &[("recvfrom", 0.4), ("sendmsg", 0.4), ("epoll_wait", 0.4), ("pwritev", 0.34)],
+        calls: &[("recvfrom", 0.4), ("send", 0.4), ("epoll_wait", 0.4), ("pwritev", 0.34)],
     },
     RequestKind {
         name: "a fetch of one batch",
@@ -98,7 +98,7 @@ const KINDS: &[RequestKind] = &[
         allocations: 19.0,
         wakes: 1.0,
         // A single packet, because each one wakes up the consumer.
-        calls: &[("recvfrom", 1.0), ("sendmsg", 1.0), ("epoll_wait", 1.0), ("preadv2", 2.0)],
+        calls: &[("recvfrom", 1.0), ("send", 1.0), ("epoll_wait", 1.0), ("preadv2", 2.0)],
     },
     RequestKind {
         name: "a fetch of many batches",
@@ -109,7 +109,7 @@ const KINDS: &[RequestKind] = &[
         wakes: 1.0,
         calls: &[
             ("recvfrom", 1.0),
-            ("sendmsg", 2.0),
+            ("send", 2.0),
             ("epoll_wait", 1.0),
             ("sendfile", 1.0),
             ("setsockopt", 2.0),
@@ -266,6 +266,7 @@ fn start_in_process(port: &Port, dir: &Path) -> (tokio::runtime::Runtime, Node) 
     let overrides = overrides.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
     let loaded = load(&Args { overrides, ..Args::default() }, []).unwrap();
     let node = runtime.block_on(Node::start(loaded)).unwrap_or_else(|error| panic!("{error}"));
+    node.admit_clients();
     (runtime, node)
 }
 
@@ -353,7 +354,7 @@ fn a_record_with_three_replicas_takes_three_packets() {
             }
         };
         let calls = calls_while(leader, produce);
-        let packets = calls.get("sendmsg").copied().unwrap_or_default() as f64;
+        let packets = calls.get("send").copied().unwrap_or_default() as f64;
         (packets - begun.elapsed().as_secs_f64() * BACKGROUND) / COUNTED as f64
     };
     let each = (0..RUNS).map(run).fold(f64::INFINITY, f64::min);
@@ -374,7 +375,13 @@ fn calls_while(broker: &Broker, work: impl FnOnce()) -> BTreeMap<String, usize> 
     wait_until("strace is attached to the broker", TIMEOUT, || strace.said().contains("attached"));
     work();
     strace.terminate(TIMEOUT);
-    std::fs::read_to_string(&table).unwrap().lines().filter_map(calls_of).collect()
+    let mut calls = BTreeMap::new();
+    for (name, count) in std::fs::read_to_string(&table).unwrap().lines().filter_map(calls_of) {
+        // A response of one piece needs no message header.
+        let name = if ["sendto", "sendmsg"].contains(&&*name) { "send".to_owned() } else { name };
+        *calls.entry(name).or_default() += count;
+    }
+    calls
 }
 
 /// Parses a line of strace's table: share, seconds, time per call, calls, optional errors, name.

@@ -112,9 +112,11 @@ impl FailureDetector {
         let mut leadership: Option<(u64, BrokerSessions)> = None;
         let mut previous_leader = None;
         loop {
-            let now = status.borrow_and_update().clone();
-            self.start_sessions(&now, &mut leadership, previous_leader);
-            previous_leader = self.other_leader(&now).or(previous_leader);
+            {
+                let now = status.borrow_and_update();
+                self.start_sessions(&now, &mut leadership, previous_leader);
+                previous_leader = self.other_leader(&now).or(previous_leader);
+            }
             let next = |(_, sessions): &(u64, BrokerSessions)| {
                 sessions.next_deadline().into_iter().chain(sessions.next_late()).min()
             };
@@ -133,7 +135,7 @@ impl FailureDetector {
             if let Some((_, sessions)) = &mut leadership {
                 self.fence_expired(sessions);
                 self.report_late(sessions);
-                sessions.to_dial(self.clock.mono()).into_iter().for_each(|one| self.verify_broker(one));
+                sessions.to_dial(self.clock.mono()).into_iter().for_each(|broker| self.verify_broker(broker));
             }
         }
     }
@@ -156,9 +158,7 @@ impl FailureDetector {
     }
 
     fn other_leader(&self, status: &QuorumStatus) -> Option<BrokerId> {
-        MemberAddress::parse(status.leader_address()?)
-            .map(|leader| leader.node)
-            .filter(|node| *node != self.node)
+        MemberAddress::node_of(status.leader_address()?).filter(|node| *node != self.node)
     }
 
     /// A new leader starts a session for every broker, and checks at once those without a connection. The previous
@@ -225,11 +225,11 @@ impl FailureDetector {
 
     /// The round trip to a node, which is a member of the quorum like every broker.
     fn round_trip(&self, node: BrokerId) -> Duration {
-        let status = self.quorum.status().borrow().clone();
+        let status = self.quorum.status();
+        let status = status.borrow();
         let mut members = status.voters.iter().chain(&status.learners);
-        let is_node = |at: &str| MemberAddress::parse(at).is_some_and(|at| at.node == node);
-        let member = members.find(|(_, at)| is_node(at)).map_or(status.node_id, |(member, _)| *member);
-        self.quorum.round_trip(member)
+        let found = members.find(|(_, at)| MemberAddress::node_of(at) == Some(node));
+        self.quorum.round_trip(found.map_or(status.node_id, |(member, _)| *member))
     }
 
     fn fence(&self, broker: BrokerId, epoch: i64) {
@@ -253,7 +253,7 @@ impl FailureDetector {
         tokio::spawn(async move {
             if !client.dial(&address, CONNECT_TIMEOUT + round_trip).await {
                 sleep(election_delay(&status, round_trip)).await;
-                let node = MemberAddress::parse(&address).map(|known| known.node);
+                let node = MemberAddress::node_of(&address);
                 tracing::warn!(node, "the active controller has failed; starting an election");
                 quorum.replace_leader(status.term).await;
             }
@@ -277,7 +277,7 @@ pub async fn replace_silent_leaders(quorum: Quorum) {
         }
         let wait = quorum.time_until_silent();
         if !wait.is_zero() {
-            sleep(wait).await;
+            quorum.heartbeats().next(wait).await;
             continue;
         }
         // If this process was delayed, requests of the leader may have arrived and wait to be read.

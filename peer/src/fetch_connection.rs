@@ -130,8 +130,11 @@ impl IdleStream {
     async fn send(&mut self, key: i16, version: i16, body: &[u8], idle_timeout: Duration) -> io::Result<()> {
         let id = self.next_id;
         self.next_id = id.wrapping_add(1);
-        with_timeout(idle_timeout, self.output.write_all(&frame(key, version, id, body))).await?;
-        with_timeout(idle_timeout, self.output.flush()).await
+        let sent = async {
+            self.output.write_all(&frame(key, version, id, body)).await?;
+            self.output.flush().await
+        };
+        with_timeout(idle_timeout, sent).await
     }
 
     async fn receive(&mut self, idle_timeout: Duration) -> io::Result<Bytes> {

@@ -9,10 +9,11 @@ use super::quorum_client::QuorumClient;
 use common::types::{BrokerId, ErrorCode, Uuid};
 use metadata::Metadata;
 use metadata::controller::UnfenceBroker;
+use raft::Quorum;
 use std::pin::pin;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// Between two heartbeats of the active controller to itself. They only unfence its broker if necessary.
 const OWN_INTERVAL: Duration = Duration::from_secs(1);
@@ -38,6 +39,7 @@ pub struct HeartbeatSender {
     pub epoch: i64,
     pub incarnation: Uuid,
     pub metadata: Metadata,
+    pub quorum: Quorum,
     pub client: QuorumClient,
     /// Takes the heartbeats while this node itself leads the quorum.
     pub events: mpsc::Sender<PeerEvent>,
@@ -61,20 +63,23 @@ impl HeartbeatSender {
     pub async fn run(mut self, mut desired: watch::Receiver<DesiredState>) {
         let mut status = self.metadata.status();
         loop {
-            let now = status.borrow_and_update().clone();
-            let leader = now.leader;
-            let interval = if now.is_leader() { self.interval.max(OWN_INTERVAL) } else { self.interval };
+            let (leader, is_leader) = {
+                let now = status.borrow_and_update();
+                (now.leader, now.is_leader())
+            };
+            let interval = if is_leader { self.interval.max(OWN_INTERVAL) } else { self.interval };
             let sent_at = Instant::now();
             let is_accepted = tokio::select! {
                 is_accepted = self.send() => is_accepted,
                 Ok(_) = status.wait_for(|status| status.leader != leader) => continue,
             };
-            let next = sent_at + if is_accepted { interval } else { RETRY_INTERVAL };
+            let period = if is_accepted { interval } else { RETRY_INTERVAL };
             if *desired.borrow() == DesiredState::Serving {
                 self.unfence().await;
             }
             tokio::select! {
-                () = sleep_until(next) => {}
+                // Together with a heartbeat of the quorum, so that each node wakes up once for both.
+                () = self.quorum.heartbeats().after(sent_at, period) => {}
                 // A new leader gets a heartbeat at once.
                 Ok(_) = status.wait_for(|status| status.leader != leader) => {}
                 Ok(_) = desired.wait_for(|desired| *desired == DesiredState::Stopped) => return,
@@ -98,15 +103,16 @@ impl HeartbeatSender {
         let response = match is_late.await {
             Ok(response) => response,
             Err(_) => {
-                let leader = MemberAddress::parse(address).map(|leader| leader.node);
-                self.late.set(leader.into_iter().collect());
+                self.late.set(MemberAddress::node_of(address).into_iter().collect());
                 response.await
             }
         };
         let response = response.ok().and_then(|response| decode_heartbeat_response(&response));
         let Some((HeartbeatResponse::Yes, late)) = response else { return false };
         self.late.set(late);
-        self.response_time = sent_at.elapsed().max(self.response_time * 7 / 8);
+        let time = sent_at.elapsed();
+        self.quorum.note_response_time(leader, time);
+        self.response_time = time.max(self.response_time * 7 / 8);
         true
     }
 

@@ -13,7 +13,7 @@ pub(super) fn lost_majority<'a>(
     answers: &[&NodeDescription],
 ) -> Option<String> {
     let voters: Vec<(u64, Option<BrokerId>)> =
-        voters.map(|(member, at)| (member, MemberAddress::parse(at).map(|at| at.node))).collect();
+        voters.map(|(member, at)| (member, MemberAddress::node_of(at))).collect();
     // The node may have become a voter after `voters` were known here.
     let is_voter = |known: &NodeDescription| known.voters.iter().any(|(member, _)| *member == known.member);
     let is_replaced = |(member, node): &(u64, Option<BrokerId>)| {

@@ -38,6 +38,11 @@ impl fmt::Display for MemberAddress {
 }
 
 impl MemberAddress {
+    /// The node of an address, without parsing the rest.
+    pub fn node_of(text: &str) -> Option<BrokerId> {
+        text.split_once('@')?.0.parse().ok()
+    }
+
     /// The directory is optional: logs of older releases have none.
     pub fn parse(text: &str) -> Option<MemberAddress> {
         let mut parts = text.split(';');

@@ -22,7 +22,7 @@ use metadata::Metadata;
 use raft::{MemberProgress, Quorum, QuorumState, QuorumStatus, VotersError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 /// Timeout of a request to one node.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
@@ -211,12 +211,13 @@ impl MembershipTask {
                     |status: &QuorumStatus| (status.leader, status.leader_ready, status.learners.is_empty());
                 later.state != QuorumState::Running || view(later) != view(&now)
             };
-            let changed = if self.is_idle(&now, &step) {
-                Ok(status.wait_for(has_changed).await.is_ok())
-            } else {
-                timeout(CHECK_INTERVAL, status.wait_for(has_changed)).await.map(|changed| changed.is_ok())
+            let next_check = self.quorum.heartbeats().after(Instant::now(), CHECK_INTERVAL);
+            let has_ended = tokio::select! {
+                biased;
+                changed = status.wait_for(has_changed) => changed.is_err(),
+                () = next_check, if !self.is_idle(&now, &step) => false,
             };
-            if changed == Ok(false) || status.borrow().state != QuorumState::Running {
+            if has_ended || status.borrow().state != QuorumState::Running {
                 return;
             }
         }
@@ -382,7 +383,7 @@ impl MembershipTask {
 /// The observers that the leader should remove. `unheard` is how long it has waited for a member that never responded.
 fn expired(members: &[MemberProgress], unheard: impl Fn(u64) -> Duration) -> Vec<&MemberProgress> {
     let silence = |member: &MemberProgress| member.since_response.unwrap_or_else(|| unheard(member.id));
-    let node = |member: &MemberProgress| MemberAddress::parse(&member.address).map(|address| address.node);
+    let node = |member: &MemberProgress| MemberAddress::node_of(&member.address);
     let is_replaced = |member: &MemberProgress| {
         let same = |other: &&MemberProgress| other.id != member.id && node(other) == node(member);
         members.iter().filter(same).any(|other| silence(other) < REPLACED_TIMEOUT)

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 use storage::sync::Mutex;
 use thiserror::Error;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -25,6 +25,8 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(1);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Bytes of the largest accepted response.
 pub(super) const MAX_RESPONSE: usize = 256 << 20;
+/// Bytes of the first read of a response. That to a heartbeat takes one system call.
+const READ_BUFFER: usize = 512;
 /// Bytes of a response header: the correlation id and the empty tagged fields.
 pub(super) const RESPONSE_HEADER: usize = 5;
 
@@ -232,13 +234,17 @@ async fn write(
     close(&pending);
 }
 
-async fn read(mut input: OwnedInput, pending: Arc<Mutex<PendingRequests>>) {
+async fn read(input: OwnedInput, pending: Arc<Mutex<PendingRequests>>) {
+    let mut input = BufReader::with_capacity(READ_BUFFER, input);
     // Whatever ended the connection, no request gets a response any more.
     let _ended = read_responses(&mut input, &pending).await;
     close(&pending);
 }
 
-async fn read_responses(input: &mut OwnedInput, pending: &Mutex<PendingRequests>) -> io::Result<()> {
+async fn read_responses(
+    input: &mut BufReader<OwnedInput>,
+    pending: &Mutex<PendingRequests>,
+) -> io::Result<()> {
     loop {
         let len = input.read_i32().await?;
         let len = usize::try_from(len).ok().filter(|len| (RESPONSE_HEADER..=MAX_RESPONSE).contains(len));

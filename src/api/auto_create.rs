@@ -231,23 +231,14 @@ fn state_configs(replication_factor: i16, min_isr: i32, segment_bytes: i32) -> V
 mod tests {
     use super::*;
     use common::config::{HostEnvironment, Layers};
-    use common::types::Uuid;
     use metadata::change::Change;
     use metadata::image::BrokerRegistration;
 
     fn fenced(id: i32) -> Change {
         Change::BrokerRegistered(BrokerRegistration {
-            id,
-            incarnation: Uuid::nil(),
             epoch: id.into(),
-            listeners: vec![],
-            rack: None,
-            directories: vec![],
-            features: vec![],
             fenced: true,
-            shutting_down: false,
-            boot_id: String::new(),
-            failed: vec![],
+            ..BrokerRegistration::example(id)
         })
     }
 

@@ -11,7 +11,7 @@ use metadata::MetadataImage;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::sleep_until;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 
@@ -55,7 +55,7 @@ pub fn follow_group_lag(node: Arc<BrokerContext>) -> watch::Receiver<GroupLags> 
                 lags.sort_by(|a, b| a.group.cmp(&b.group));
                 newest.send_replace(lags.into());
             }
-            sleep(INTERVAL).await;
+            sleep_until(node.clock.next_tick(INTERVAL)).await;
         }
     });
     lags

@@ -327,23 +327,6 @@ mod tests {
         assert!(!waits("b", &[1, 3]));
     }
 
-    /// Broker 1.
-    fn broker() -> BrokerRegistration {
-        BrokerRegistration {
-            id: 1,
-            incarnation: Uuid::nil(),
-            epoch: 1,
-            listeners: vec![],
-            rack: None,
-            directories: vec![],
-            features: vec![],
-            fenced: false,
-            shutting_down: false,
-            boot_id: String::new(),
-            failed: vec![],
-        }
-    }
-
     #[test]
     fn a_replica_is_offline_with_its_broker_or_its_log_directory() {
         let [online, failed] = [1, 2].map(Uuid::from_u128);
@@ -353,8 +336,12 @@ mod tests {
             (false, failed, &[1, 2]),
             (true, online, &[1, 2]),
         ] {
-            let broker =
-                BrokerRegistration { directories: vec![online], failed: vec![failed], fenced, ..broker() };
+            let broker = BrokerRegistration {
+                directories: vec![online],
+                failed: vec![failed],
+                fenced,
+                ..BrokerRegistration::example(1)
+            };
             let mut image = MetadataImage::default();
             image.apply_all(&[Change::BrokerRegistered(broker)]).unwrap();
             let replicas = vec![
@@ -369,7 +356,7 @@ mod tests {
     #[test]
     fn a_leader_that_just_failed_is_not_returned() {
         let mut image = MetadataImage::default();
-        image.apply_all(&[Change::BrokerRegistered(broker())]).unwrap();
+        image.apply_all(&[Change::BrokerRegistered(BrokerRegistration::example(1))]).unwrap();
         let leader = |lost: &[BrokerId]| {
             let partition = partition_response(&image, &led_by(1), lost);
             (partition.leader_id.0, partition.error_code, partition.leader_epoch)

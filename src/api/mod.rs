@@ -66,7 +66,7 @@ pub use group_progress::record_progress;
 pub use internal_producer::InternalProducer;
 pub use queues::{ObservedQueue, Queues, delete_finished_records};
 pub use reply::{ApiReply, Handled};
-pub use routes::{ROUTES, Route, serve};
+pub use routes::{ROUTES, Route, serve, serve_usual};
 pub use sasl::{delay_refusal, log_in};
 pub use schedules::{ObservedSchedule, Scheduler};
 pub use share_figures::{SharedPartition, SharedPartitions, follow_share_groups};

@@ -14,7 +14,7 @@ use super::metadata::is_internal;
 use super::transactions::{Verification, verify};
 use super::{Api, ApiReply, Handled, metadata_lag};
 use common::seam;
-use common::types::{ErrorCode, LeaderEpoch, Now, ProducerIdAndEpoch, Uuid, Wall};
+use common::types::{ErrorCode, LeaderEpoch, Now, ProducerIdAndEpoch, Uuid, Wall, millis};
 use futures_util::future::BoxFuture;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::produce_response::*;
@@ -122,7 +122,7 @@ fn respond_or_wait(cx: Context, topics: Vec<TopicOutcome>, timeout_ms: i32) -> A
     if topics.iter().all(TopicOutcome::is_complete) {
         return ApiReply::Now(respond(&cx, topics));
     }
-    let timeout = Duration::from_millis(timeout_ms.max(0) as u64);
+    let timeout = millis(timeout_ms);
     let topics = topics.into_iter().map(TopicOutcome::without_frame).collect();
     ApiReply::Later(wait(cx.parked(), topics, timeout))
 }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use storage::sync::Mutex;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{timeout, timeout_at};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The longest wait for a coordinator. The next attempt follows soon.
@@ -44,7 +44,10 @@ impl Queues {
 
 /// Deletes the finished records of queues until the broker stops.
 pub async fn delete_finished_records(node: Arc<BrokerContext>, mut stopping: watch::Receiver<bool>) {
-    while timeout(INTERVAL, stopping.wait_for(|is_stopping| *is_stopping)).await.is_err() {
+    while timeout_at(node.clock.next_tick(INTERVAL), stopping.wait_for(|is_stopping| *is_stopping))
+        .await
+        .is_err()
+    {
         let mut observed = vec![];
         for replicas in led_queues(&node).chunks(CONCURRENT_PARTITIONS) {
             let deletions = replicas.iter().cloned().map(|replica| delete_finished_in(&node, replica));

@@ -6,7 +6,7 @@ use super::metadata::is_internal;
 use super::topics::by_name;
 use super::{Api, ApiReply, Handled};
 use common::seam;
-use common::types::{ErrorCode, Offset, Uuid};
+use common::types::{ErrorCode, Offset, Uuid, millis};
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::delete_records_response::*;
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, TopicName};
@@ -18,7 +18,6 @@ use replication::partition::checkpoint;
 use replication::partition::replica::Replica;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
-use std::time::Duration;
 use storage::checkpoint::OffsetFile;
 use storage::dirs::DirHandle;
 use tokio::time::Instant;
@@ -28,7 +27,7 @@ const NO_LOW_WATERMARK: Offset = -1;
 
 impl Api for DeleteRecordsRequest {
     async fn handle(self, cx: Context) -> Handled<DeleteRecordsResponse> {
-        let deadline = Instant::now() + Duration::from_millis(self.timeout_ms.max(0) as u64);
+        let deadline = Instant::now() + millis(self.timeout_ms);
         let mut topics: Vec<_> = self.topics.iter().map(|topic| delete_topic(&cx, topic)).collect();
         let undurable = write_checkpoints(&cx, &self.topics).await;
         for topic in &mut topics {

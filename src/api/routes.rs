@@ -1,6 +1,7 @@
 //! The table of APIs, and the dispatch of requests.
 
 use super::context::{BrokerContext, Context, Node, ServingNode};
+use super::groups::serve_bare_heartbeat;
 use super::limits;
 use super::produce::{serve_group, serve_single, serve_singles};
 use super::response_fields::{ResponseFields, response_fields};
@@ -189,6 +190,23 @@ impl Route {
     }
 }
 
+/// Serves the most frequent requests in their usual form, without decoding them into messages. `None` if the request is
+/// left to [`serve`]; it has had no effect then.
+pub fn serve_usual(
+    node: &Arc<BrokerContext>,
+    peer: &Arc<ClientInfo>,
+    frame: &RequestFrame,
+) -> Option<Outgoing> {
+    let serve: fn(&Context, &RequestFrame) -> Option<Outgoing> = match frame.header.api_key {
+        ProduceRequest::KEY if frame.following.is_empty() => |cx, frame| serve_single(cx, &frame.body),
+        ProduceRequest::KEY => |cx, frame| serve_singles(cx, &frame.body, &frame.following),
+        ConsumerGroupHeartbeatRequest::KEY => |cx, frame| serve_bare_heartbeat(cx, &frame.body),
+        _ => return None,
+    };
+    let cx = Context::new(node.clone(), peer.clone(), frame.header.clone(), frame.received);
+    if peer.permits_requests() && cx.limits().is_none() { serve(&cx, frame) } else { None }
+}
+
 /// Serves one request that arrived on a listener of `node`.
 pub async fn serve(node: Node, peer: Arc<ClientInfo>, frame: RequestFrame) -> Outgoing {
     let RequestFrame { header, received, body, following, .. } = frame;
@@ -198,9 +216,10 @@ pub async fn serve(node: Node, peer: Arc<ClientInfo>, frame: RequestFrame) -> Ou
     if header.version == BARE_TOKEN {
         return sasl::serve_bare_token(Context::new(node, peer, header, received), body).await;
     }
-    let Some(route) = ROUTES.iter().find(|route| route.key == header.api_key) else {
+    let Ok(row) = ROUTES.binary_search_by_key(&header.api_key, |route| route.key) else {
         return Outgoing::Close("this node does not serve the API");
     };
+    let route = &ROUTES[row];
     if !(route.min..=route.max).contains(&header.version) {
         return match route.key {
             ApiVersionsRequest::KEY => versions::unsupported_version(&node, header.correlation_id),
@@ -210,19 +229,11 @@ pub async fn serve(node: Node, peer: Arc<ClientInfo>, frame: RequestFrame) -> Ou
     match (&route.handler, node) {
         // Only Produce requests form groups. Boxed, because the other requests need no memory for it.
         (Handler::Broker(_), Node::Broker(node)) if !following.is_empty() => {
-            let cx = Context::new(node, peer, header, received);
-            match serve_singles(&cx, &body, &following) {
-                Some(outgoing) => outgoing,
-                None => Box::pin(serve_group(cx, body, following)).await,
-            }
+            Box::pin(serve_group(Context::new(node, peer, header, received), body, following)).await
         }
         (Handler::AnyNode(run), node) => run(Context::new(node, peer, header, received), body).await,
         (Handler::Broker(run), Node::Broker(node)) => {
-            let cx = Context::new(node, peer, header, received);
-            match serve_single(&cx, &body) {
-                Some(outgoing) => outgoing,
-                None => run(cx, body).await,
-            }
+            run(Context::new(node, peer, header, received), body).await
         }
         (Handler::Broker(_), Node::Controller(_)) => Outgoing::Close("controllers do not serve the API"),
     }

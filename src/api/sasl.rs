@@ -7,11 +7,10 @@ use common::config::Secret;
 use common::config::security::{Mechanism, NodeLogin};
 use common::metrics::{CONNECTIONS, LogThrottle};
 use common::seam::{self, Clock};
-use common::types::ErrorCode;
+use common::types::{ErrorCode, millis};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 use std::sync::LazyLock;
-use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use transport::sasl::{ClientExchange, LoginStep, MechanismChoice};
@@ -181,5 +180,5 @@ fn exchange(cx: &Context<Node>, credentials: NodeLogin) -> bool {
 /// Slows down clients that try passwords.
 pub async fn delay_refusal(cx: &Context<Node>) {
     let delay = cx.node.config.security.logins.failure_delay_ms;
-    sleep(Duration::from_millis(delay.max(0) as u64)).await;
+    sleep(millis(delay)).await;
 }

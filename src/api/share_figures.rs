@@ -9,7 +9,7 @@ use share::ShareFigures;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::sleep_until;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 
@@ -36,7 +36,7 @@ pub fn follow_share_groups(node: Arc<BrokerContext>) -> watch::Receiver<SharedPa
             if let Some((_, found)) = seam::read_file_data(node.clone(), shared_partitions).await {
                 newest.send_replace(found.into());
             }
-            sleep(INTERVAL).await;
+            sleep_until(node.clock.next_tick(INTERVAL)).await;
         }
     });
     partitions

@@ -4,7 +4,7 @@ use super::authorizer::Resource;
 use super::context::{Context, ControllerContext, Node};
 use super::reply::message;
 use super::{Api, ApiReply, Handled};
-use common::types::{ErrorCode, Uuid};
+use common::types::{ErrorCode, Uuid, millis};
 use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;
 use peer::{QuorumError, ReplicaKey};
@@ -40,7 +40,7 @@ async fn add_voter(request: AddRaftVoterRequest, node: &ControllerContext) -> Re
         let why = format!("name a listener of the controllers: {}", names.join(", "));
         return Err(QuorumError { code: ErrorCode::InvalidRequest, why });
     }
-    let limit = Duration::from_millis(request.timeout_ms.max(0) as u64);
+    let limit = millis(request.timeout_ms);
     let limit = limit - RESPONSE_MARGIN.min(limit / 2);
     node.quorum.add_voter(voter, limit).await
 }

@@ -4,6 +4,7 @@
 //! call no function that could wait for a disk.
 
 use super::metadata_runtime::MetadataRuntime;
+use common::seam::Clock;
 use metadata::Metadata;
 use metadata::controller::FenceBroker;
 use peer::DesiredState;
@@ -11,7 +12,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use storage::disk::{Reserve, ReservingDisk};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The log names a disk that has not responded for this time.
@@ -20,17 +21,17 @@ const MAX_UNRESPONSIVE: Duration = Duration::from_secs(10);
 const FENCED_AFTER: Duration = Duration::from_secs(20);
 
 /// Measures for how long the disks have not responded, until the node has dropped `disk`.
-pub fn watch(disk: &ReservingDisk, metadata: &MetadataRuntime) {
+pub fn watch(disk: &ReservingDisk, metadata: &MetadataRuntime, clock: Clock) {
     for reserve in disk.reserves() {
-        metadata.spawn(time_calls(Arc::downgrade(reserve)));
+        metadata.spawn(time_calls(Arc::downgrade(reserve), clock));
     }
 }
 
-async fn time_calls(reserve: Weak<Reserve>) {
+async fn time_calls(reserve: Weak<Reserve>, clock: Clock) {
     let mut last_response = Instant::now();
     let mut last_ended = None;
     loop {
-        sleep(INTERVAL).await;
+        sleep_until(clock.next_tick(INTERVAL)).await;
         let Some(reserve) = reserve.upgrade() else { return };
         let ended = reserve.space().ended_before_others();
         if ended.is_none() || ended != last_ended {
@@ -51,6 +52,7 @@ pub struct HangingDiskFence {
     /// The command that fences this broker. It is idempotent.
     pub fence: FenceBroker,
     pub desired: watch::Sender<DesiredState>,
+    pub clock: Clock,
 }
 
 impl HangingDiskFence {
@@ -68,7 +70,7 @@ impl HangingDiskFence {
                 // Without a controller, the next attempt follows.
                 let _ = timeout(INTERVAL, self.metadata.submit(self.fence.clone())).await;
             }
-            sleep(INTERVAL).await;
+            sleep_until(self.clock.next_tick(INTERVAL)).await;
         }
     }
 

@@ -5,7 +5,6 @@ use super::error::{BrokerError, MetadataRuntimeError};
 use super::hanging_disks::HangingDiskFence;
 use super::metadata_runtime::MetadataRuntime;
 use super::registration::{RETRY_INTERVAL, Registration, register};
-use super::request_gate::RequestGate;
 use super::tasks;
 use crate::api::BrokerContext;
 use common::types::{BrokerId, ErrorCode, Uuid};
@@ -43,12 +42,11 @@ pub struct RegisteredBroker {
 }
 
 impl RegisteredBroker {
-    /// Registers the broker, starts its tasks and serves clients.
+    /// Registers the broker, starts its tasks and unfences it.
     pub async fn start(
         components: &BrokerComponents,
         metadata: &MetadataRuntime,
         advertised: Advertised,
-        gate: &RequestGate,
     ) -> Result<RegisteredBroker, BrokerError> {
         let (reconciler, queues) = tasks::reconciler(components)?;
         let intact = reconciler.intact_dirs(&components.boot_id);
@@ -59,22 +57,20 @@ impl RegisteredBroker {
             tasks::spawn(components, metadata, registration, reconciler, queues, &stopping);
         let desired = watch::Sender::new(DesiredState::Serving);
         let broker = RegisteredBroker { context, registration, disk_tasks, stop, desired };
-        broker.serve(components, metadata, gate).await?;
+        broker.activate(components, metadata).await?;
         Ok(broker)
     }
 
-    /// Unfences the broker and admits clients.
-    async fn serve(
+    /// Unfences the broker, and starts the tasks that keep it unfenced while it can serve.
+    async fn activate(
         &self,
         components: &BrokerComponents,
         metadata: &MetadataRuntime,
-        gate: &RequestGate,
     ) -> Result<(), BrokerError> {
         let heartbeats = metadata.spawn(self.heartbeats(components, metadata).first_accepted());
         let heartbeats =
             heartbeats.await.map_err(|_| MetadataRuntimeError::Failed("its thread ended".into()))?;
         self.unfence(metadata).await?;
-        gate.open(self.context.clone());
         // If the broker is fenced from here on, the sender of its heartbeats unfences it.
         metadata.spawn(heartbeats.run(self.desired.subscribe()));
         metadata.spawn(self.hanging_disk_fence(components, metadata).run());
@@ -91,6 +87,7 @@ impl RegisteredBroker {
             metadata: metadata.metadata(),
             fence: FenceBroker { id: self.id(), epoch: self.registration.epoch },
             desired: self.desired.clone(),
+            clock: components.clock,
         }
     }
 
@@ -101,6 +98,7 @@ impl RegisteredBroker {
             epoch: self.registration.epoch,
             incarnation: self.registration.incarnation,
             metadata: handles.metadata.clone(),
+            quorum: handles.quorum.clone(),
             client: handles.client.clone(),
             events: handles.events.clone(),
             interval: Duration::from_millis(components.config.heartbeats.interval_ms.max(1) as u64),

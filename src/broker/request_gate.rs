@@ -45,7 +45,7 @@ impl RequestGate {
 
     /// Unlike the APIs of the quorum, brokers use these among themselves, also on nodes that are controllers too.
     async fn serve_broker(&self, peer: Arc<ClientInfo>, frame: RequestFrame) -> Outgoing {
-        if !self.controller.is_broker(&peer) || !peer.permits_requests() {
+        if !self.is_broker(&peer) {
             return Outgoing::Close(NOT_A_NODE);
         }
         if frame.header.api_key == ACT_FOR_USER {
@@ -53,11 +53,15 @@ impl RequestGate {
         }
         match self.wait_for_start().await {
             Some(context) if frame.header.api_key == REPLICA_STREAM => {
-                api::serve_stream(context, peer, frame)
+                api::serve_stream(&context, &peer, &frame)
             }
             Some(context) => serve_share_state(context.share_coordinator.clone(), frame),
             None => Outgoing::Close(STARTING),
         }
+    }
+
+    fn is_broker(&self, peer: &ClientInfo) -> bool {
+        self.controller.is_broker(peer) && peer.permits_requests()
     }
 
     async fn wait_for_start(&self) -> Option<Arc<BrokerContext>> {
@@ -71,6 +75,15 @@ impl RequestGate {
 }
 
 impl RequestHandler for Arc<RequestGate> {
+    fn call_at_once(&self, peer: &Arc<ClientInfo>, frame: &RequestFrame) -> Option<Outgoing> {
+        let context = self.context.get()?;
+        if frame.header.api_key == REPLICA_STREAM {
+            self.is_broker(peer).then(|| api::serve_stream(context, peer, frame))
+        } else {
+            api::serve_usual(context, peer, frame)
+        }
+    }
+
     async fn call(&self, peer: Arc<ClientInfo>, frame: RequestFrame) -> Outgoing {
         if BROKER_KEYS.contains(&frame.header.api_key) {
             return self.serve_broker(peer, frame).await;

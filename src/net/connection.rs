@@ -13,16 +13,17 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::{Context, Poll};
-use std::time::Duration;
+use std::task::{Context, Poll, ready};
 
+use bytes::Bytes;
 use thiserror::Error;
 use tokio::task::coop::consume_budget;
-use tokio::time::{Instant, Sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 use tracing::debug;
 
 use super::budget::{Charge, MemoryBudgets};
 use super::disconnect::DisconnectDetector;
+use super::idle::IdleTimer;
 use super::listener::ListenerTerms;
 use super::login::{LOGIN_TIMEOUT, PendingLogin};
 use super::reader::{FrameReader, ReceiveError};
@@ -35,10 +36,7 @@ use common::seam::net::TcpStream;
 use transport::messages::apis::name_or_key;
 use transport::tls::{HandshakeError, Output, Stream, StreamInput};
 use transport::wire::header::{HeaderError, PEER_KEYS};
-use transport::wire::{ClientInfo, Outgoing, RequestFrame};
-
-/// The limit of the idle timeout, which keeps sums of instants in range.
-const MAX_IDLE_LIMIT: Duration = Duration::from_secs(3600 * 24 * 365);
+use transport::wire::{ClientInfo, Outgoing, RequestFrame, RequestHeader};
 
 /// The reason for which a connection closes.
 #[derive(Debug, Error)]
@@ -83,6 +81,12 @@ impl CloseReason {
             | CloseReason::Stalled => true,
         }
     }
+}
+
+/// Adds the API of a request to the reason for which its handler closes the connection.
+fn refusal_of(header: &RequestHeader) -> impl FnOnce(&'static str) -> CloseReason + use<> {
+    let RequestHeader { api_key, version, .. } = *header;
+    move |reason| CloseReason::Service { api: name_or_key(api_key), version, reason }
 }
 
 /// A client whose connection was accepted.
@@ -179,6 +183,14 @@ struct Source<'a> {
     pace: &'a ClientPace,
 }
 
+/// A request after [`Connection::begin_request`].
+struct BegunRequest {
+    /// The number of requests that follow it in its group.
+    grouped: usize,
+    /// Its frame, if it was not handled.
+    waiting: Option<Box<RequestFrame>>,
+}
+
 struct Connection {
     replies: Replies,
     idle: IdleTimer,
@@ -204,8 +216,10 @@ impl Connection {
         let output = output.output();
         let mut source = Source { reader, input, budgets: &shared.budgets, pace: &peer.pace };
         loop {
-            if let Err(reason) = self.one_request(&mut source, output, &service).await {
-                return reason;
+            match self.one_request(&mut source, output, &service).await {
+                Ok(()) => {}
+                Err(reason @ CloseReason::Service { .. }) => return self.close(reason, output).await,
+                Err(reason) => return reason,
             }
         }
     }
@@ -228,47 +242,78 @@ impl Connection {
         if self.peer.pace.is_limited() {
             self.wait_out_pause(output).await?;
         }
-        // Charged until the handler returns. Parked responses to clients keep no request bytes; those to nodes keep the
-        // charge.
         let (bytes, charge) = self.next_frame(source, output).await?;
-        let received = Instant::now();
-        // Each request of a limited client is counted, and its response has a throttle time of its own.
-        let group = if self.peer.pace.is_limited() { vec![] } else { source.reader.take_group(&bytes) };
-        let size = bytes.len() + group.iter().map(|bytes| bytes.len()).sum::<usize>();
-        let following = group.into_iter().map(|bytes| RequestFrame::read(bytes, received));
-        let following = following.collect::<Result<Vec<_>, _>>()?;
-        let frame = if self.peer.expects_bare_token() {
-            RequestFrame::bare_token(bytes, received)
-        } else {
-            RequestFrame::read(bytes, received)?
-        };
-        let mut frame = frame;
-        let mut charge = Some(charge);
-        let grouped = following.len();
-        frame.following = following;
-        self.peer.traffic.received(1 + grouped, size, frame.header.client_id.as_deref());
-        if PEER_KEYS.contains(&frame.header.api_key) {
-            frame.hold = charge.take().and_then(Charge::hold);
-        }
-        if self.pending_login.is_none() {
-            self.idle.last_active = received;
-        }
-        let api_key = frame.header.api_key;
-        let version = frame.header.version;
-        let outgoing = self.outcome(pin!(service.call(self.peer.clone(), frame)), output).await?;
-        if self.pending_login.is_some() && self.peer.is_identified() {
-            self.idle = IdleTimer::new(self.shared.settings.max_idle);
-            self.admit(&mut source.reader);
-        }
-        if let Err(reason) = self.queue(outgoing) {
-            let close = CloseReason::Service { api: name_or_key(api_key), version, reason };
-            return Err(self.close(close, output).await);
+        let BegunRequest { grouped, waiting } = self.begin_request(&mut source.reader, bytes, service)?;
+        if let Some(frame) = waiting {
+            self.finish_request(*frame, charge, output, service).await?;
+            if self.pending_login.is_some() && self.peer.is_identified() {
+                self.idle = IdleTimer::new(self.shared.settings.max_idle);
+                self.admit(&mut source.reader);
+            }
         }
         // A group counts as many requests.
         for _ in 0..grouped {
             consume_budget().await;
         }
         Ok(())
+    }
+
+    /// Handles a request unless its handler may wait.
+    ///
+    /// This is not a part of the connection's future: the memory of a connection that sends little has left the
+    /// processor's caches by the next request, unlike the stack.
+    fn begin_request<S: RequestHandler>(
+        &mut self,
+        reader: &mut FrameReader,
+        bytes: Bytes,
+        service: &S,
+    ) -> Result<BegunRequest, CloseReason> {
+        let frame = self.read_group(reader, bytes)?;
+        let grouped = frame.following.len();
+        let Some(outgoing) = service.call_at_once(&self.peer, &frame) else {
+            return Ok(BegunRequest { grouped, waiting: Some(Box::new(frame)) });
+        };
+        self.queue(outgoing).map_err(refusal_of(&frame.header))?;
+        Ok(BegunRequest { grouped, waiting: None })
+    }
+
+    /// Reads the header of a request, and takes the requests that belong to its group.
+    fn read_group(&mut self, reader: &mut FrameReader, bytes: Bytes) -> Result<RequestFrame, HeaderError> {
+        let received = Instant::now();
+        // Each request of a limited client is counted, and its response has a throttle time of its own.
+        let group = if self.peer.pace.is_limited() { vec![] } else { reader.take_group(&bytes) };
+        let size = bytes.len() + group.iter().map(Bytes::len).sum::<usize>();
+        let mut frame = if self.peer.expects_bare_token() {
+            RequestFrame::bare_token(bytes, received)
+        } else {
+            RequestFrame::read(bytes, received)?
+        };
+        for bytes in group {
+            frame.following.push(RequestFrame::read(bytes, received)?);
+        }
+        self.peer.traffic.received(1 + frame.following.len(), size, frame.header.client_id.as_deref());
+        if self.pending_login.is_none() {
+            self.idle.last_active = received;
+        }
+        Ok(frame)
+    }
+
+    /// Runs the handler of a request. The frame is charged until it returns. Parked responses to clients keep no
+    /// request bytes; those to nodes keep the charge.
+    async fn finish_request<S: RequestHandler>(
+        &mut self,
+        mut frame: RequestFrame,
+        charge: Charge,
+        output: Output<'_>,
+        service: &S,
+    ) -> Result<(), CloseReason> {
+        let mut charge = Some(charge);
+        if PEER_KEYS.contains(&frame.header.api_key) {
+            frame.hold = charge.take().and_then(Charge::hold);
+        }
+        let refusal = refusal_of(&frame.header);
+        let outgoing = self.outcome(pin!(service.call(self.peer.clone(), frame)), output).await?;
+        self.queue(outgoing).map_err(refusal)
     }
 
     /// Queues the responses to a request or a group. Fails if the connection must close.
@@ -310,7 +355,7 @@ impl Connection {
         &mut self,
         source: &mut Source<'_>,
         output: Output<'_>,
-    ) -> Result<(bytes::Bytes, Charge), CloseReason> {
+    ) -> Result<(Bytes, Charge), CloseReason> {
         if !self.replies.should_send()
             && !self.replies.is_full()
             && !self.peer.pace.is_limited()
@@ -337,7 +382,8 @@ impl Connection {
                     return Poll::Ready(Ok(frame?));
                 }
             }
-            self.idle.poll(cx, &self.replies).map(Err)
+            ready!(self.idle.poll(cx));
+            Poll::Ready(Err(if self.replies.is_blocked() { CloseReason::Stalled } else { CloseReason::Idle }))
         })
         .await
     }
@@ -378,37 +424,5 @@ impl Connection {
     /// Makes one attempt to send earlier responses before the connection closes.
     async fn close(&mut self, reason: CloseReason, output: Output<'_>) -> CloseReason {
         poll_fn(|cx| Poll::Ready(self.send(cx, output))).await.err().unwrap_or(reason)
-    }
-}
-
-/// Detects a client that neither completes a request nor receives its responses. Each request only stores the time; the
-/// timer is set again when it expires.
-struct IdleTimer {
-    timer: Pin<Box<Sleep>>,
-    last_active: Instant,
-    limit: Duration,
-}
-
-impl IdleTimer {
-    fn new(limit: Duration) -> IdleTimer {
-        let last_active = Instant::now();
-        let limit = limit.min(MAX_IDLE_LIMIT);
-        IdleTimer { timer: Box::pin(sleep_until(last_active + limit)), last_active, limit }
-    }
-
-    /// Ready once the connection is idle for too long. As in Kafka, this includes a client that waits for a parked
-    /// response: it may have disappeared without closing the connection.
-    fn poll(&mut self, cx: &mut Context<'_>, replies: &Replies) -> Poll<CloseReason> {
-        while self.timer.as_mut().poll(cx).is_ready() {
-            if self.last_active.elapsed() >= self.limit {
-                return Poll::Ready(if replies.is_blocked() {
-                    CloseReason::Stalled
-                } else {
-                    CloseReason::Idle
-                });
-            }
-            self.timer.as_mut().reset(self.last_active + self.limit);
-        }
-        Poll::Pending
     }
 }

@@ -4,6 +4,7 @@ mod accept;
 pub mod budget;
 mod connection;
 mod disconnect;
+mod idle;
 pub mod listener;
 mod login;
 mod memory;

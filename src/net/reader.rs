@@ -51,6 +51,8 @@ thread_local! {
     /// The memory of the last read-ahead on this thread, without content. It is still in the processor's cache, unlike
     /// the block that the allocator would return.
     static RECENT: Cell<BytesMut> = Cell::new(BytesMut::new());
+    /// Likewise the last shared buffer that a connection has emptied. Its frames may still be in use.
+    static EMPTIED: Cell<BytesMut> = Cell::new(BytesMut::new());
 }
 
 /// The first bytes of a TLS client. As a length, they stand for 369 MB.
@@ -232,7 +234,7 @@ impl FrameReader {
     ) -> Result<(), ReceiveError> {
         loop {
             if self.buffer.is_empty() {
-                self.buffer = BytesMut::new();
+                EMPTIED.set(std::mem::take(&mut self.buffer));
             }
             socket.readable().await?;
             // Read-ahead is optional: it does not wait for room.
@@ -249,6 +251,8 @@ impl FrameReader {
                 recent.reserve(buffered + room);
                 recent.extend_from_slice(&self.buffer);
                 self.buffer = recent;
+            } else if buffered == 0 {
+                self.buffer = EMPTIED.take();
             }
             self.buffer.reserve(room);
             if let Some(got) = receive_now(socket, &mut self.buffer, buffered + room).await? {

@@ -23,6 +23,12 @@ use transport::wire::{ClientInfo, Outgoing, RequestFrame};
 /// Handles requests. The next request of a connection waits until the future is ready, so that requests take effect in
 /// order. The frame stays charged to the memory budget until then.
 pub trait RequestHandler: Clone + Send + Sync + 'static {
+    /// Handles a request that takes effect without a wait, and keeps no part of its frame. `None` leaves the request to
+    /// [`RequestHandler::call`], whose future costs more than most of these requests.
+    fn call_at_once(&self, _peer: &Arc<ClientInfo>, _frame: &RequestFrame) -> Option<Outgoing> {
+        None
+    }
+
     fn call(&self, peer: Arc<ClientInfo>, frame: RequestFrame) -> impl Future<Output = Outgoing> + Send;
 }
 

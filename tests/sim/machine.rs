@@ -195,6 +195,7 @@ impl Node {
             Ok(broker) => broker,
             Err(error) => return *self.stage.lock() = Stage::Ended(error.to_string()),
         };
+        broker.admit_clients();
         *self.view.lock() = Some(broker.view());
         *self.stage.lock() = Stage::Serving;
         let why = tokio::select! {

@@ -171,7 +171,7 @@ impl Bootstrap {
         let own = self.me.address.to_string();
         self.pledge.reserve(|_| false).map_err(|founder| reason::pledged(&own, &founder))?;
         let mut others: Vec<_> = voters.iter().filter(|(member, _)| **member != self.me.member).collect();
-        others.sort_by_key(|(_, at)| MemberAddress::parse(at).map(|at| at.node));
+        others.sort_by_key(|(_, at)| MemberAddress::node_of(at));
         for (member, at) in others {
             let request = PledgeRequest { to: *member, from: self.me.member, address: own.clone() };
             let answer = client.call(at, PLEDGE, encode(&request), PLEDGE_TIMEOUT).await.ok();
@@ -205,7 +205,7 @@ impl Bootstrap {
     /// Voters with this node's id and another metadata directory: the one that this node has lost, or that of another
     /// process.
     fn voters_with_own_id(&self, answers: &[Option<NodeDescription>]) -> BTreeMap<u64, String> {
-        let is_own = |at: &str| MemberAddress::parse(at).is_some_and(|at| at.node == self.me.address.node);
+        let is_own = |at: &str| MemberAddress::node_of(at) == Some(self.me.address.node);
         let voters = answers.iter().flatten().flat_map(|answer| &answer.voters);
         let others = voters.filter(|(member, at)| *member != self.me.member && is_own(at));
         others.filter(|_| self.me.address.is_controller).cloned().collect()

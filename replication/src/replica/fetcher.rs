@@ -212,8 +212,10 @@ impl<L: LeaderConnections> Fetcher<L> {
 
     /// Updates the fetch positions of all partitions that may have changed.
     async fn update_session(&mut self) {
-        let mut to_check = std::mem::take(&mut self.to_check);
-        to_check.extend(self.notifier.take_dirty().iter().filter_map(|number| self.numbers.get(number)));
+        let known = std::mem::take(&mut self.to_check);
+        let dirty = self.notifier.take_dirty();
+        let dirty = dirty.iter().filter_map(|number| self.numbers.get(number));
+        let to_check: Vec<_> = dirty.filter(|id| !known.contains(id)).chain(&known).copied().collect();
         self.sync(&to_check).await;
         self.throttled_until = None;
         let throttle = &self.context.table.throttles().follower;
@@ -243,7 +245,7 @@ impl<L: LeaderConnections> Fetcher<L> {
     }
 
     /// Makes records durable before the next request acknowledges them, and log starts before it sends them.
-    async fn sync(&self, to_check: &BTreeSet<TopicPartition>) {
+    async fn sync(&self, to_check: &[TopicPartition]) {
         let mut tasks = vec![];
         let mut log_starts = vec![];
         let followed = to_check.iter().filter_map(|id| self.partitions.get(id));

@@ -95,8 +95,10 @@ impl<A: AlterIsr> IsrManager<A> {
 
     /// Runs until all [`IsrProposals`] are dropped.
     pub async fn run(mut self) {
-        let mut checks = tokio::time::interval((self.lag_max / 2).max(Duration::from_millis(1)));
-        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // With the default settings, the checks coincide with the frames of idle replication streams.
+        let period = (self.lag_max / 3).max(Duration::from_millis(1));
+        let mut checks = tokio::time::interval_at(self.clock.next_tick(period), period);
+        checks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         while self.collect(&mut checks).await {
             self.propose().await;
         }

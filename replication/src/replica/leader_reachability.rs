@@ -84,7 +84,6 @@ fn within(time: Duration, gone: &Mutex<HashMap<BrokerId, Instant>>) -> Vec<Broke
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::types::Uuid;
     use futures_util::FutureExt;
     use metadata::MetadataImage;
     use metadata::change::{BrokerFencingChanged, Change};
@@ -113,7 +112,7 @@ mod tests {
     async fn a_fenced_broker_is_recently_gone_but_not_unreachable() {
         let contact = LeaderReachability::default();
         let mut image = MetadataImage::default();
-        image.apply_all(&[1, 2].map(|id| Change::BrokerRegistered(alive(id)))).unwrap();
+        image.apply_all(&[1, 2].map(|id| Change::BrokerRegistered(BrokerRegistration::example(id)))).unwrap();
         let before = image.brokers.clone();
         let fenced = BrokerFencingChanged { broker: 1, fenced: true, shutting_down: true };
         image.apply_all(&[Change::BrokerFencingChanged(fenced)]).unwrap();
@@ -123,21 +122,5 @@ mod tests {
         assert_eq!((contact.lost(), contact.recently_gone()), (vec![], [1].into()));
         tokio::time::advance(RECENT_TIME / 2).await;
         assert!(contact.recently_gone().is_empty(), "it was fenced long ago");
-    }
-
-    fn alive(id: BrokerId) -> BrokerRegistration {
-        BrokerRegistration {
-            id,
-            incarnation: Uuid::nil(),
-            epoch: 1,
-            listeners: vec![],
-            rack: None,
-            directories: vec![],
-            features: vec![],
-            fenced: false,
-            shutting_down: false,
-            boot_id: String::new(),
-            failed: vec![],
-        }
     }
 }

@@ -18,13 +18,14 @@ use crate::partition::replica::{FollowerEnd, FollowerRead, LeaderOffsets, ReadPo
 use crate::partition::state::LastFetch;
 use crate::partition::table::PartitionTable;
 use common::metrics::TopicCount;
-use common::types::{BrokerId, ErrorCode, LeaderEpoch, Mono, Offset, PartitionEpoch};
+use common::seam::Clock;
+use common::types::{BrokerId, ErrorCode, LeaderEpoch, Mono, Offset, PartitionEpoch, millis};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::disk::without_blocking;
 use storage::sync::Mutex;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout_at;
 use transport::wire::ResponseChunk;
 use transport::wire::replica_stream::{StreamAcknowledgement, StreamPart, StreamStart, StreamStartPartition};
 
@@ -84,7 +85,7 @@ impl LeaderStream {
             follower: FollowerProcess { id: start.replica, broker_epoch: start.broker_epoch },
             last_fetch: Arc::default(),
             notifier: Arc::default(),
-            max_wait: Duration::from_millis(start.max_wait_ms.max(0) as u64),
+            max_wait: millis(start.max_wait_ms),
             max_bytes: start.max_bytes.max(0) as usize,
             state: Mutex::new(StreamState {
                 partitions: Vec::with_capacity(start.partitions.len()),
@@ -178,8 +179,8 @@ impl LeaderStream {
     }
 
     /// Waits for the next frame. `None` if the stream has ended.
-    pub async fn next_frame(&self) -> Option<Vec<SentPart>> {
-        let deadline = Instant::now() + self.max_wait;
+    pub async fn next_frame(&self, clock: Clock) -> Option<Vec<SentPart>> {
+        let deadline = clock.next_tick(self.max_wait);
         let mut is_due = false;
         loop {
             // `None` if a record is not in the page cache.
@@ -209,8 +210,8 @@ impl StreamState {
         if self.has_ended {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        let mut changed = std::mem::take(&mut self.changed);
-        changed.extend(notifier.take_dirty());
+        let mut changed = notifier.take_dirty();
+        changed.append(&mut self.changed);
         let start = self.start;
         let mut parts = vec![];
         let mut bytes = 0;

@@ -17,10 +17,12 @@ const MALFORMED: &str = "a malformed request of a replication stream";
 type ConnectionStream = Mutex<Option<Arc<LeaderStream>>>;
 
 /// Serves a request of a follower, which has the right to act as a broker now.
-pub fn serve_stream(node: Arc<BrokerContext>, follower: Arc<ClientInfo>, frame: RequestFrame) -> Outgoing {
+pub fn serve_stream(node: &Arc<BrokerContext>, follower: &Arc<ClientInfo>, frame: &RequestFrame) -> Outgoing {
     match StreamRequest::decode(&frame.body) {
-        Some(StreamRequest::Start(start)) => begin(&node, &follower, &start, frame.header.correlation_id),
-        Some(StreamRequest::Acknowledge(ends)) => continue_stream(node, follower, &ends, &frame),
+        Some(StreamRequest::Start(start)) => begin(node, follower, &start, frame.header.correlation_id),
+        Some(StreamRequest::Acknowledge(ends)) => {
+            continue_stream(node.clone(), follower.clone(), &ends, frame)
+        }
         None => Outgoing::Close(MALFORMED),
     }
 }
@@ -51,7 +53,7 @@ fn continue_stream(
     timer.kind = RequestKind::FollowerFetch;
     let timer = timer.park();
     Outgoing::Later(Box::pin(async move {
-        let parts = stream.next_frame().await;
+        let parts = stream.next_frame(node.clock).await;
         timer.answered();
         // The follower may have lost its rights since.
         let is_permitted = node.is_broker(&follower) && follower.permits_requests();

@@ -1,13 +1,13 @@
 //! ConsumerGroupHeartbeat (KIP-848).
 
-use super::{authorize, call, find_coordinator, string, text};
+use super::{authorize, call, client_host, client_id, find_coordinator, string, text};
 use crate::api::authorizer::{Authorized, Resource};
 use crate::api::context::Context;
 use crate::api::{Api, ApiReply, Handled};
 use common::seam;
 use common::types::{ErrorCode, TopicPartition, Uuid, whole_match};
 use coordinator::group::command::*;
-use coordinator::group::consumer::records::{PartitionSet, ResolvedRegex, by_topic};
+use coordinator::group::consumer::records::{PartitionSet, ResolvedRegex, numbers_by_topic};
 use coordinator::group::consumer::{Assignor, JOIN_EPOCH, PAUSE_EPOCH};
 use coordinator::group::groups::GroupCoordinator;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions as OwnedPartitions;
@@ -15,9 +15,11 @@ use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, To
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;
-use metadata::features;
+use metadata::{MetadataImage, features};
 use regex::Regex;
 use std::sync::Arc;
+use transport::wire::Outgoing;
+use transport::wire::bare_heartbeat::BareHeartbeat;
 
 /// First version in which the client chooses its member id.
 const MEMBER_ID_SINCE: i16 = 1;
@@ -46,13 +48,32 @@ impl Api for ConsumerGroupHeartbeatRequest {
     }
 }
 
+/// Serves a heartbeat without news from a member of a stable group, with the same result as the handler. `None` for any
+/// other request, which has had no effect then.
+pub fn serve_bare_heartbeat(cx: &Context, body: &[u8]) -> Option<Outgoing> {
+    let heartbeat @ BareHeartbeat { group, member, epoch, instance } =
+        BareHeartbeat::read(body, cx.version())?;
+    let image = cx.node.metadata.peek();
+    if !is_enabled(cx, &image) || !cx.may(&image, Operation::Read, Resource::Group(group)) {
+        return None;
+    }
+    let interval =
+        cx.node.groups.renew_session(&SessionRenewal { group, member, epoch, instance }, &image)?;
+    cx.timer.answered();
+    Some(Outgoing::Now(heartbeat.response(cx.header.correlation_id, interval)))
+}
+
+fn is_enabled(cx: &Context, image: &MetadataImage) -> bool {
+    features::has_consumer_protocol(image) && cx.node.config.consumer_groups.is_enabled()
+}
+
 /// Checks the rights to the group and to the topics that the client names.
 fn authorize_heartbeat(
     cx: &Context,
     request: &ConsumerGroupHeartbeatRequest,
 ) -> Result<Authorized, ErrorCode> {
     let image = cx.image();
-    if !features::has_consumer_protocol(&image) || !cx.node.config.consumer_groups.is_enabled() {
+    if !is_enabled(cx, &image) {
         return Err(ErrorCode::UnsupportedVersion);
     }
     let right = authorize(cx, Operation::Read, &request.group_id)?;
@@ -117,8 +138,8 @@ async fn command(
         epoch: request.member_epoch,
         instance: request.instance_id.as_ref().map(string),
         rack: request.rack_id.as_ref().map(string),
-        client_id: cx.header.client_id.as_ref().map(string).unwrap_or_default(),
-        client_host: format!("/{}", cx.peer.remote.ip().to_canonical()),
+        client_id: client_id(cx),
+        client_host: client_host(cx),
         rebalance_timeout_ms: Some(request.rebalance_timeout_ms).filter(|timeout| *timeout != -1),
         topics: topics.map(|topics| topics.iter().map(|topic| topic.to_string()).collect()),
         regex,
@@ -198,11 +219,8 @@ fn response(member: String, reply: ConsumerHeartbeatReply) -> ConsumerGroupHeart
 }
 
 fn assignment(partitions: PartitionSet) -> Assignment {
-    let topics = by_topic(partitions.into_iter().map(|at| (at, ()))).into_iter();
-    let topic = |(id, partitions): (Uuid, Vec<(i32, ())>)| {
-        let partitions = partitions.into_iter().map(|(partition, ())| partition).collect();
-        TopicPartitions::default().with_topic_id(id).with_partitions(partitions)
-    };
+    let topics = numbers_by_topic(&partitions).into_iter();
+    let topic = |(id, partitions)| TopicPartitions::default().with_topic_id(id).with_partitions(partitions);
     Assignment::default().with_topic_partitions(topics.map(topic).collect())
 }
 

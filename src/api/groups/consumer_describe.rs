@@ -1,114 +1,64 @@
 //! ConsumerGroupDescribe (KIP-848).
 
-use super::admin::names;
-use super::{call, in_order, text};
-use crate::api::authorizer::Resource;
+use super::describe::{DescribeRequest, Description, assigned_topics, describe, may_see};
+use super::text;
 use crate::api::context::Context;
-use crate::api::{Api, ApiReply, Handled};
-use common::types::{ErrorCode, Uuid};
+use crate::api::{Api, Handled};
+use common::types::ErrorCode;
 use coordinator::group::command::*;
-use coordinator::group::consumer::records::{PartitionSet, by_topic};
-use coordinator::group::groups::GroupCoordinator;
+use coordinator::group::consumer::records::PartitionSet;
+use coordinator::group::machine::GroupMachine;
 use kafka_protocol::messages::consumer_group_describe_response::{
     Assignment, DescribedGroup, Member, TopicPartitions,
 };
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId, TopicName,
 };
-use metadata::change::Operation;
+use kafka_protocol::protocol::StrBytes;
 use metadata::{MetadataImage, features};
-use std::sync::Arc;
 
 const CLASSIC_MEMBER: i8 = 0;
 const CONSUMER_MEMBER: i8 = 1;
 
 impl Api for ConsumerGroupDescribeRequest {
     async fn handle(self, cx: Context) -> Handled<ConsumerGroupDescribeResponse> {
-        let has_operations = self.include_authorized_operations;
-        let requested = names(self.group_ids);
-        if !features::has_consumer_protocol(&cx.image()) || !cx.node.config.consumer_groups.is_enabled() {
-            let refused = requested.into_iter().map(|name| failed(name, ErrorCode::UnsupportedVersion));
-            return Ok(ApiReply::Now(
-                ConsumerGroupDescribeResponse::default().with_groups(refused.collect()),
-            ));
-        }
-        let (right, names, denied) = cx.authorize_groups(Operation::Describe, requested);
-        let client = cx.clone();
-        let response = move |replies| describe_response(&client, has_operations, replies, denied);
-        Ok(call(&cx, right, |groups| describe_all(groups, names), response).await)
+        let request =
+            DescribeRequest { groups: self.group_ids, has_operations: self.include_authorized_operations };
+        let response = |groups| ConsumerGroupDescribeResponse::default().with_groups(groups);
+        describe::<ConsumerGroupDescription, _>(cx, request, response).await
     }
 }
 
-fn describe_response(
-    cx: &Context,
-    has_operations: bool,
-    replies: Vec<(String, DescribeConsumerGroupReply)>,
-    denied: Vec<String>,
-) -> ConsumerGroupDescribeResponse {
-    let image = cx.image();
-    let permitted = replies.into_iter().map(|(name, reply)| match reply {
-        Ok(found) => {
-            let operations = cx.authorized_operations(&image, has_operations, Resource::Group(&name));
-            described(cx, &image, name, found).with_authorized_operations(operations)
-        }
-        Err(code) => failed(name, code),
-    });
-    let denied = denied.into_iter().map(|name| failed(name, ErrorCode::GroupAuthorizationFailed));
-    ConsumerGroupDescribeResponse::default().with_groups(permitted.chain(denied).collect())
-}
+impl Description for ConsumerGroupDescription {
+    type Group = DescribedGroup;
+    const KIND: &'static str = "consumer";
 
-async fn describe_all(
-    groups: Arc<GroupCoordinator>,
-    names: Vec<String>,
-) -> Vec<(String, DescribeConsumerGroupReply)> {
-    in_order(names.into_iter().map(|name| describe(&groups, name))).await
-}
-
-async fn describe(groups: &GroupCoordinator, group: String) -> (String, DescribeConsumerGroupReply) {
-    if group.is_empty() {
-        return (group, Err(ErrorCode::InvalidGroupId));
+    fn is_enabled(cx: &Context) -> bool {
+        features::has_consumer_protocol(&cx.image()) && cx.node.config.consumer_groups.is_enabled()
     }
-    let found = groups.query(&group, |machine| machine.describe_consumer_group(&group)).await;
-    (group, found.flatten())
-}
 
-fn failed(name: String, code: ErrorCode) -> DescribedGroup {
-    let message = match code {
-        ErrorCode::GroupIdNotFound => Some(text(format!("Group {name} is not a consumer group."))),
-        ErrorCode::TopicAuthorizationFailed => {
-            Some(text("The client may not describe all topics of the group."))
-        }
-        _ => None,
-    };
-    DescribedGroup::default()
-        .with_group_id(GroupId(text(name)))
-        .with_error_code(code.code())
-        .with_error_message(message)
-}
-
-/// Clients must not learn from a group of which topics exist.
-fn described(
-    cx: &Context,
-    image: &MetadataImage,
-    name: String,
-    found: ConsumerGroupDescription,
-) -> DescribedGroup {
-    let mut partitions = found.members.iter().flat_map(|member| member.assigned.iter().chain(&member.target));
-    let is_visible = |id: Uuid| {
-        let topic = image.topics.by_id(id);
-        topic.is_none_or(|topic| cx.may(image, Operation::Describe, Resource::Topic(&topic.name)))
-    };
-    if !partitions.all(|at| is_visible(at.topic)) {
-        return failed(name, ErrorCode::TopicAuthorizationFailed);
+    fn find(machine: &GroupMachine, group: &str) -> Result<Self, ErrorCode> {
+        machine.describe_consumer_group(group)
     }
-    let members = found.members.into_iter().map(|described| member(image, described)).collect();
-    DescribedGroup::default()
-        .with_group_id(GroupId(text(name)))
-        .with_group_state(text(found.state))
-        .with_group_epoch(found.epoch)
-        .with_assignment_epoch(found.target_epoch)
-        .with_assignor_name(text(found.assignor))
-        .with_members(members)
+
+    fn is_visible(&self, cx: &Context, image: &MetadataImage) -> bool {
+        may_see(cx, image, self.members.iter().flat_map(|member| [&member.assigned, &member.target]))
+    }
+
+    fn into_group(self, image: &MetadataImage, id: GroupId, operations: i32) -> DescribedGroup {
+        DescribedGroup::default()
+            .with_group_id(id)
+            .with_group_state(text(self.state))
+            .with_group_epoch(self.epoch)
+            .with_assignment_epoch(self.target_epoch)
+            .with_assignor_name(text(self.assignor))
+            .with_members(self.members.into_iter().map(|described| member(image, described)).collect())
+            .with_authorized_operations(operations)
+    }
+
+    fn failed(id: GroupId, code: i16, message: Option<StrBytes>) -> DescribedGroup {
+        DescribedGroup::default().with_group_id(id).with_error_code(code).with_error_message(message)
+    }
 }
 
 fn member(image: &MetadataImage, described: ConsumerMemberDescription) -> Member {
@@ -131,12 +81,11 @@ fn member(image: &MetadataImage, described: ConsumerMemberDescription) -> Member
 }
 
 fn assignment(image: &MetadataImage, partitions: PartitionSet) -> Assignment {
-    let topics = by_topic(partitions.into_iter().map(|at| (at, ()))).into_iter();
-    let topics = topics.filter_map(|(id, partitions)| {
-        let name = image.topics.by_id(id)?.name.clone();
-        let partitions = partitions.into_iter().map(|(partition, ())| partition).collect();
-        let topic = TopicPartitions::default().with_topic_id(id).with_partitions(partitions);
-        Some(topic.with_topic_name(TopicName(text(name))))
+    let topics = assigned_topics(image, partitions).map(|topic| {
+        TopicPartitions::default()
+            .with_topic_id(topic.id)
+            .with_topic_name(topic.name)
+            .with_partitions(topic.partitions)
     });
     Assignment::default().with_topic_partitions(topics.collect())
 }

@@ -1,9 +1,9 @@
 //! JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
 
-use super::{authorize, call, code, copied, find_coordinator, string, text};
+use super::{authorize, call, client_host, client_id, code, copied, find_coordinator, string, text};
 use crate::api::context::Context;
 use crate::api::{Api, Handled};
-use common::types::ErrorCode;
+use common::types::{ErrorCode, millis};
 use coordinator::group::command::*;
 use coordinator::group::groups::GroupCoordinator;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
@@ -13,7 +13,6 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// First version of JoinGroup in which a new member must rejoin with the member id from the first response (KIP-394).
 const JOIN_MEMBER_ID_REQUIRED_SINCE: i16 = 4;
@@ -26,10 +25,6 @@ const SYNC_PROTOCOL_SINCE: i16 = 5;
 /// First version of LeaveGroup with several members.
 const LEAVE_BATCH_SINCE: i16 = 3;
 
-fn millis(ms: i32) -> Duration {
-    Duration::from_millis(ms.max(0) as u64)
-}
-
 impl Api for JoinGroupRequest {
     async fn handle(self, cx: Context) -> Handled<JoinGroupResponse> {
         let version = cx.version();
@@ -40,8 +35,8 @@ impl Api for JoinGroupRequest {
             group: self.group_id.to_string(),
             member: string(&self.member_id),
             instance: self.group_instance_id.as_ref().map(string),
-            client_id: cx.header.client_id.as_ref().map(string).unwrap_or_default(),
-            client_host: format!("/{}", cx.peer.remote.ip().to_canonical()),
+            client_id: client_id(&cx),
+            client_host: client_host(&cx),
             session_timeout: millis(self.session_timeout_ms),
             rebalance_timeout: millis(rebalance_timeout),
             protocol_type: string(&self.protocol_type),

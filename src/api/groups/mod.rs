@@ -4,6 +4,7 @@
 mod admin;
 mod consumer;
 mod consumer_describe;
+mod describe;
 mod displaced_offsets;
 mod find_coordinator;
 mod history;
@@ -18,6 +19,7 @@ mod share_work;
 mod streams;
 mod transactional_offsets;
 
+pub(super) use consumer::serve_bare_heartbeat;
 pub(super) use share_offsets::share_positions;
 pub(super) use share_work::spawn_share_work;
 
@@ -77,6 +79,15 @@ async fn in_order<F: Future>(commands: impl Iterator<Item = F>) -> Vec<F::Output
         replies.extend(command.as_mut().take_output());
     }
     replies
+}
+
+fn client_id(cx: &Context) -> String {
+    cx.header.client_id.as_ref().map(string).unwrap_or_default()
+}
+
+/// The address of the client, in the format of DescribeGroups: `/127.0.0.1`.
+fn client_host(cx: &Context) -> String {
+    format!("/{}", cx.peer.host())
 }
 
 fn string(text: &StrBytes) -> String {

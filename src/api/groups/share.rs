@@ -1,11 +1,11 @@
 //! ShareGroupHeartbeat (KIP-932).
 
-use super::{authorize, call, find_coordinator, string, text};
+use super::{authorize, call, client_host, client_id, find_coordinator, string, text};
 use crate::api::authorizer::{Authorized, Resource};
 use crate::api::context::Context;
 use crate::api::{Api, ApiReply, Handled};
-use common::types::{ErrorCode, Uuid};
-use coordinator::group::consumer::records::{PartitionSet, by_topic};
+use common::types::ErrorCode;
+use coordinator::group::consumer::records::{PartitionSet, numbers_by_topic};
 use coordinator::group::consumer::{JOIN_EPOCH, LEAVE_EPOCH};
 use coordinator::group::groups::GroupCoordinator;
 use coordinator::group::machine::GroupMachine;
@@ -81,8 +81,8 @@ fn command(cx: &Context, request: ShareGroupHeartbeatRequest) -> ShareHeartbeat 
         member: string(&request.member_id),
         epoch: request.member_epoch,
         rack: request.rack_id.as_ref().map(string),
-        client_id: cx.header.client_id.as_ref().map(string).unwrap_or_default(),
-        client_host: format!("/{}", cx.peer.remote.ip().to_canonical()),
+        client_id: client_id(cx),
+        client_host: client_host(cx),
         topics: topics.map(|topics| topics.iter().map(|topic| topic.to_string()).collect()),
     }
 }
@@ -107,11 +107,8 @@ fn response(member: String, reply: ShareHeartbeatReply) -> ShareGroupHeartbeatRe
 }
 
 fn assignment(partitions: PartitionSet) -> Assignment {
-    let topics = by_topic(partitions.into_iter().map(|at| (at, ()))).into_iter();
-    let topic = |(id, partitions): (Uuid, Vec<(i32, ())>)| {
-        let partitions = partitions.into_iter().map(|(partition, ())| partition).collect();
-        TopicPartitions::default().with_topic_id(id).with_partitions(partitions)
-    };
+    let topics = numbers_by_topic(&partitions).into_iter();
+    let topic = |(id, partitions)| TopicPartitions::default().with_topic_id(id).with_partitions(partitions);
     Assignment::default().with_topic_partitions(topics.map(topic).collect())
 }
 
@@ -132,7 +129,7 @@ pub(super) fn explanation(code: ErrorCode) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::types::TopicPartition;
+    use common::types::{TopicPartition, Uuid};
     use coordinator::group::share::command::ShareHeartbeatAccepted;
     use kafka_protocol::messages::TopicName;
     use std::time::Duration;

@@ -9,13 +9,12 @@ use crate::api::fetch::session::TopicKey;
 use crate::api::metadata::is_internal;
 use crate::api::reply::parked_frame;
 use bytes::Bytes;
-use common::types::{TopicPartition, Wall};
-use kafka_protocol::messages::{ProduceRequest, TopicName};
-use kafka_protocol::protocol::{Request, StrBytes};
+use common::types::{TopicPartition, Wall, millis};
+use kafka_protocol::messages::TopicName;
+use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;
 use replication::partition::replica::{Acks, AppendOutcome, AppendRejected, LeaderAppend, Replica};
 use std::sync::Arc;
-use std::time::Duration;
 use storage::compress::Codec;
 use tokio::time::timeout;
 use transport::wire::single_produce::{AppendedOffsets, SingleProduce};
@@ -23,20 +22,21 @@ use transport::wire::{Outgoing, RequestFrame};
 
 /// `None` if the request is left to the general path. It has had no effect then.
 pub fn serve_single(cx: &Context, body: &Bytes) -> Option<Outgoing> {
-    if cx.header.api_key != ProduceRequest::KEY || cx.limits().is_some() {
-        return None;
-    }
     let mut request = read(cx, body)?;
     let acks = acks_of(&request)?;
     let replica = led_replica(cx, &request)?;
     let records = std::mem::take(&mut request.records);
-    Some(outgoing(cx, cx.envelope(), request, replica.append(LeaderAppend { records, acks }, cx.now())))
+    let outcome = replica.append(LeaderAppend { records, acks }, cx.now());
+    Some(outgoing(cx, cx.envelope(), request, &replica, outcome))
 }
 
 /// Serves a group of usual requests ([`transport::wire::produce_group`]) like [`serve_single`], with one write.
 pub fn serve_singles(cx: &Context, body: &Bytes, following: &[RequestFrame]) -> Option<Outgoing> {
     let bodies = std::iter::once(body).chain(following.iter().map(|frame| &frame.body));
-    let mut requests = bodies.map(|body| read(cx, body)).collect::<Option<Vec<_>>>()?;
+    let mut requests = Vec::with_capacity(1 + following.len());
+    for body in bodies {
+        requests.push(read(cx, body)?);
+    }
     // Except for their records, all requests of a group are equal.
     let acks = acks_of(&requests[0])?;
     let replica = led_replica(cx, &requests[0])?;
@@ -45,7 +45,7 @@ pub fn serve_singles(cx: &Context, body: &Bytes, following: &[RequestFrame]) -> 
     let headers = std::iter::once(&cx.header).chain(following.iter().map(|frame| &frame.header));
     let responses = requests.into_iter().zip(outcomes).zip(headers).map(|((request, outcome), header)| {
         let envelope = Envelope { correlation_id: header.correlation_id, ..cx.envelope() };
-        outgoing(cx, envelope, request, outcome)
+        outgoing(cx, envelope, request, &replica, outcome)
     });
     Some(Outgoing::Group(responses.collect()))
 }
@@ -67,6 +67,7 @@ fn outgoing(
     cx: &Context,
     envelope: Envelope,
     request: SingleProduce,
+    replica: &Replica,
     outcome: Result<AppendOutcome, AppendRejected>,
 ) -> Outgoing {
     let mut appended = match outcome {
@@ -81,12 +82,13 @@ fn outgoing(
         cx.timer.answered();
         return Outgoing::Now(response);
     };
-    // A copy: the request's frame, which has the records, must not stay in memory.
-    let request = SingleProduce { topic: StrBytes::from_string(request.topic.to_string()), ..request };
+    // The request's frame, which has the name of the topic and the records, must not stay in memory.
+    let request = SingleProduce { topic: StrBytes::default(), ..request };
+    let topic = replica.topic().clone();
     let cx = cx.clone().parked();
     let timer = cx.timer.park();
     Outgoing::Later(Box::pin(async move {
-        let limit = Duration::from_millis(request.timeout_ms.max(0) as u64);
+        let limit = millis(request.timeout_ms);
         let code = match timeout(limit, pending).await {
             Ok(Ok(())) => {
                 timer.answered();
@@ -95,6 +97,7 @@ fn outgoing(
             Ok(Err(code)) => code,
             Err(_) => appended.timed_out(),
         };
+        let request = SingleProduce { topic: StrBytes::from_string(topic.to_string()), ..request };
         parked_frame(envelope, timer, &super::respond(&cx, failed(request, code.into())))
     }))
 }

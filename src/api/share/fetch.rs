@@ -8,7 +8,7 @@ use crate::api::reply;
 use crate::api::response_fields::ResponseFields;
 use crate::api::{Api, ApiReply, Handled};
 use common::quota::QuotaBucket;
-use common::types::{ErrorCode, TopicPartition};
+use common::types::{ErrorCode, TopicPartition, millis};
 use coordinator::group::consumer::records::by_topic;
 use share::AcquireMode;
 use share::leader::{
@@ -33,7 +33,7 @@ impl Api for ShareFetchRequest {
         let member = authorize_member(&cx, self.group_id.as_ref(), self.member_id.as_ref())?;
         let mode = acquire_mode(&self)?;
         let acknowledgements = acknowledgements(&self)?;
-        let max_wait = Duration::from_millis(self.max_wait_ms.max(0) as u64);
+        let max_wait = millis(self.max_wait_ms);
         let session = match session(&cx, &self, member, !acknowledgements.is_empty()) {
             Err(code @ ErrorCode::ShareSessionLimitReached) => {
                 // After an immediate response, the client would repeat the request without a pause.

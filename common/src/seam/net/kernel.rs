@@ -8,7 +8,7 @@ use std::time::Duration;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::sendfile;
 use rustix::io::retry_on_intr;
-use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg, sockopt};
+use rustix::net::{SendAncillaryBuffer, SendFlags, send, sendmsg, sockopt};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use tokio::io::Interest;
 
@@ -74,6 +74,10 @@ pub fn send_memory(socket: Output<'_>, pieces: &[IoSlice<'_>], more: bool) -> io
     let more = if more { SendFlags::MORE } else { SendFlags::empty() };
     socket.try_io(Interest::WRITABLE, || {
         let flags = more | SendFlags::NOSIGNAL;
+        // The kernel copies no message header for a single piece, as most responses are.
+        if let [piece] = pieces {
+            return Ok(retry_on_intr(|| send(socket, piece, flags))?);
+        }
         let mut no_control = SendAncillaryBuffer::default();
         Ok(retry_on_intr(|| sendmsg(socket, pieces, &mut no_control, flags))?)
     })

@@ -86,7 +86,7 @@ impl LeaderConnection for StreamingLeader {
 
     async fn receive(&mut self, _timeout: Duration) -> Option<Bytes> {
         let stream = self.stream.lock().clone().unwrap();
-        let parts = stream.next_frame().await;
+        let parts = stream.next_frame(self.leader.clock).await;
         Some(body_of(parts.map_or_else(|| encode_end(0), |parts| encode_parts(0, parts))))
     }
 }
@@ -176,7 +176,7 @@ async fn only_acknowledgements_raise_the_high_watermark() {
     let high_watermark = || leader.leader.replica.published_offsets().high_watermark;
     for offset in 0..2 {
         leader.leader.replica.append_as_coordinator(batch("a"), None, 0, NOW).unwrap();
-        let parts = stream.next_frame().await.unwrap();
+        let parts = stream.next_frame(leader.leader.clock).await.unwrap();
         assert_eq!((parts[0].log_end, parts[0].records.is_some()), (offset, true));
     }
     assert_eq!(high_watermark(), 0, "two frames were sent");
@@ -184,7 +184,7 @@ async fn only_acknowledgements_raise_the_high_watermark() {
     assert_eq!(high_watermark(), 1);
     stream.acknowledge(&end(3), &leader.leader.isr, NOW.mono);
     assert_eq!(high_watermark(), 1, "the third record does not exist");
-    assert_eq!(stream.next_frame().await, None);
+    assert_eq!(stream.next_frame(leader.leader.clock).await, None);
 }
 
 /// Records are appended before each acknowledgement, and two frames are under way.
@@ -198,14 +198,14 @@ async fn a_follower_stays_in_the_isr_under_constant_load() {
     let stream = start(&leader, 0, NOW.mono).unwrap();
     for _ in 0..2 {
         append();
-        assert!(stream.next_frame().await.is_some());
+        assert!(stream.next_frame(leader.leader.clock).await.is_some());
     }
     let mut now = NOW.mono;
     for log_end in 1..10 {
         append();
         now = now.plus(LAG / 3);
         stream.acknowledge(&end(log_end), &leader.leader.isr, now);
-        assert!(stream.next_frame().await.is_some());
+        assert!(stream.next_frame(leader.leader.clock).await.is_some());
     }
     assert_eq!(replica.isr_tick(now, LAG), None);
 }
@@ -219,7 +219,7 @@ async fn a_delayed_acknowledgement_does_not_take_back_a_later_one() {
     let stream = start(&leader, 0, NOW.mono).unwrap();
     for _ in 0..2 {
         replica.append_as_coordinator(batch("a"), None, 0, NOW).unwrap();
-        assert!(stream.next_frame().await.is_some());
+        assert!(stream.next_frame(leader.leader.clock).await.is_some());
     }
     for log_end in [2, 1] {
         stream.acknowledge(&end(log_end), &leader.leader.isr, NOW.mono);
@@ -235,11 +235,11 @@ async fn an_acknowledgement_counts_only_in_its_leader_epoch() {
     let (leader, _inbox) = StreamingLeader::new(&life);
     let stream = start(&leader, 0, NOW.mono).unwrap();
     leader.leader.replica.append_as_coordinator(batch("a"), None, 0, NOW).unwrap();
-    assert!(stream.next_frame().await.is_some());
+    assert!(stream.next_frame(leader.leader.clock).await.is_some());
     life.reconciler.reconcile(truths[1].image(1), NOW);
     stream.acknowledge(&end(1), &leader.leader.isr, NOW.mono);
     assert_eq!(leader.leader.replica.published_offsets().high_watermark, 0);
-    assert_eq!(stream.next_frame().await, None);
+    assert_eq!(stream.next_frame(leader.leader.clock).await, None);
 }
 
 #[tokio::test]
@@ -253,11 +253,11 @@ async fn a_restarted_follower_acknowledges_nothing_for_its_earlier_process() {
     let (leader, _inbox) = StreamingLeader::new(&life);
     let stream = start(&leader, 0, NOW.mono).unwrap();
     leader.leader.replica.append_as_coordinator(batch("a"), None, 0, NOW).unwrap();
-    assert!(stream.next_frame().await.is_some());
+    assert!(stream.next_frame(leader.leader.clock).await.is_some());
     life.reconciler.reconcile(restarted.image(1), NOW);
     stream.acknowledge(&end(1), &leader.leader.isr, NOW.mono);
     assert_eq!(leader.leader.replica.published_offsets().high_watermark, 0);
-    assert_eq!(stream.next_frame().await, None);
+    assert_eq!(stream.next_frame(leader.leader.clock).await, None);
 }
 
 /// A broker that was fenced for a moment returns to the ISR with a fetch. No record has to come first: producers that
@@ -269,11 +269,11 @@ async fn a_change_of_the_isr_ends_the_stream_of_a_follower_outside() {
     let mut life = broker(1, &[truth(1, 0, &[1, 2, 3])]);
     let (leader, _inbox) = StreamingLeader::new(&life);
     let stream = start(&leader, 0, NOW.mono).unwrap();
-    assert!(stream.next_frame().await.is_some());
+    assert!(stream.next_frame(leader.leader.clock).await.is_some());
     life.reconciler.reconcile(decided(1, &[1, 2]).image(1), NOW);
-    assert!(stream.next_frame().await.is_some());
+    assert!(stream.next_frame(leader.leader.clock).await.is_some());
     life.reconciler.reconcile(decided(2, &[1]).image(2), NOW);
-    assert_eq!(stream.next_frame().await, None);
+    assert_eq!(stream.next_frame(leader.leader.clock).await, None);
 }
 
 #[tokio::test]
@@ -283,11 +283,14 @@ async fn a_throttle_ends_the_stream() {
     life.reconciler.reconcile(Arc::new(image.clone()), NOW);
     let (leader, _inbox) = StreamingLeader::new(&life);
     let stream = start(&leader, 0, NOW.mono).unwrap();
-    assert!(stream.next_frame().await.is_some(), "an empty frame, because nothing was appended in time");
+    assert!(
+        stream.next_frame(leader.leader.clock).await.is_some(),
+        "an empty frame, because nothing was appended in time"
+    );
     image.apply_all(&[set("leader.replication.throttled.replicas", "*")]).unwrap();
     image.applied.index += 1;
     life.reconciler.reconcile(Arc::new(image), NOW);
     leader.leader.replica.append_as_coordinator(batch("a"), None, 0, NOW).unwrap();
-    assert_eq!(stream.next_frame().await, None);
+    assert_eq!(stream.next_frame(leader.leader.clock).await, None);
     assert!(start(&leader, 0, NOW.mono).is_none());
 }

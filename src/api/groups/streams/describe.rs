@@ -1,16 +1,15 @@
 //! StreamsGroupDescribe (KIP-1071).
 
-use super::explanation;
 use crate::api::authorizer::Resource;
 use crate::api::context::Context;
-use crate::api::groups::admin::names;
-use crate::api::groups::{call, in_order};
-use crate::api::{Api, ApiReply, Handled};
+use crate::api::groups::describe::{DescribeRequest, Description, describe};
+use crate::api::{Api, Handled};
 use common::types::ErrorCode;
-use coordinator::group::groups::GroupCoordinator;
+use coordinator::group::machine::GroupMachine;
 use coordinator::group::streams::command::*;
 use coordinator::group::streams::tasks::{TaskRole, TaskSet, by_subtopology};
 use coordinator::group::streams::topology::{self as model, StreamsTopology};
+use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;
 use metadata::{MetadataImage, features};
 use std::sync::Arc;
@@ -20,77 +19,44 @@ use transport::wire::text;
 
 impl Api for StreamsGroupDescribeRequest {
     async fn handle(self, cx: Context) -> Handled<StreamsGroupDescribeResponse> {
-        let has_operations = self.include_authorized_operations;
-        let requested = names(self.group_ids);
-        if !features::has_streams_groups(&cx.image()) {
-            let refused = requested.into_iter().map(|name| failed(name, ErrorCode::UnsupportedVersion));
-            return Ok(ApiReply::Now(StreamsGroupDescribeResponse::default().with_groups(refused.collect())));
-        }
-        let (right, names, denied) = cx.authorize_groups(Operation::Describe, requested);
-        let client = cx.clone();
-        let response = move |replies| describe_response(&client, has_operations, replies, denied);
-        Ok(call(&cx, right, |groups| describe_all(groups, names), response).await)
+        let request =
+            DescribeRequest { groups: self.group_ids, has_operations: self.include_authorized_operations };
+        let response = |groups| StreamsGroupDescribeResponse::default().with_groups(groups);
+        describe::<StreamsGroupDescription, _>(cx, request, response).await
     }
 }
 
-fn describe_response(
-    cx: &Context,
-    has_operations: bool,
-    replies: Vec<(String, DescribeStreamsGroupReply)>,
-    denied: Vec<String>,
-) -> StreamsGroupDescribeResponse {
-    let image = cx.image();
-    let permitted = replies.into_iter().map(|(name, reply)| match reply {
-        Ok(found) if !may_see(cx, &image, &found) => failed(name, ErrorCode::TopicAuthorizationFailed),
-        Ok(found) => {
-            let operations = cx.authorized_operations(&image, has_operations, Resource::Group(&name));
-            described(&image, name, found).with_authorized_operations(operations)
-        }
-        Err(code) => failed(name, code),
-    });
-    let denied = denied.into_iter().map(|name| failed(name, ErrorCode::GroupAuthorizationFailed));
-    StreamsGroupDescribeResponse::default().with_groups(permitted.chain(denied).collect())
-}
+impl Description for StreamsGroupDescription {
+    type Group = DescribedGroup;
+    const KIND: &'static str = "streams";
 
-async fn describe_all(
-    groups: Arc<GroupCoordinator>,
-    names: Vec<String>,
-) -> Vec<(String, DescribeStreamsGroupReply)> {
-    let describe = async |group: String| {
-        if group.is_empty() {
-            return (group, Err(ErrorCode::InvalidGroupId));
-        }
-        let found = groups.query(&group, |machine| machine.describe_streams_group(&group)).await;
-        (group, found.flatten())
-    };
-    in_order(names.into_iter().map(describe)).await
-}
+    fn is_enabled(cx: &Context) -> bool {
+        features::has_streams_groups(&cx.image())
+    }
 
-fn failed(name: String, code: ErrorCode) -> DescribedGroup {
-    let message = match code {
-        ErrorCode::GroupIdNotFound => Some(text(format!("Group {name} is not a streams group."))),
-        _ => explanation(code).map(text),
-    };
-    DescribedGroup::default()
-        .with_group_id(GroupId(text(name)))
-        .with_error_code(code.code())
-        .with_error_message(message)
-}
+    fn find(machine: &GroupMachine, group: &str) -> Result<Self, ErrorCode> {
+        machine.describe_streams_group(group)
+    }
 
-/// Whether the client may describe the topics of the group.
-fn may_see(cx: &Context, image: &MetadataImage, found: &StreamsGroupDescription) -> bool {
-    let mut topics = found.topology.iter().flat_map(|topology| topology.topics());
-    topics.all(|topic| cx.may(image, Operation::Describe, Resource::Topic(topic)))
-}
+    fn is_visible(&self, cx: &Context, image: &MetadataImage) -> bool {
+        let mut topics = self.topology.iter().flat_map(|topology| topology.topics());
+        topics.all(|topic| cx.may(image, Operation::Describe, Resource::Topic(topic)))
+    }
 
-fn described(image: &MetadataImage, name: String, found: StreamsGroupDescription) -> DescribedGroup {
-    DescribedGroup::default()
-        .with_group_id(GroupId(text(name)))
-        .with_group_state(text(found.state))
-        .with_group_epoch(found.epoch)
-        .with_assignment_epoch(found.target_epoch)
-        .with_topology(found.topology.map(|topology| described_topology(image, &topology)))
-        .with_members(found.members.into_iter().map(member).collect())
+    fn into_group(self, image: &MetadataImage, id: GroupId, operations: i32) -> DescribedGroup {
+        DescribedGroup::default()
+            .with_group_id(id)
+            .with_group_state(text(self.state))
+            .with_group_epoch(self.epoch)
+            .with_assignment_epoch(self.target_epoch)
+            .with_topology(self.topology.map(|topology| described_topology(image, &topology)))
+            .with_members(self.members.into_iter().map(member).collect())
+            .with_authorized_operations(operations)
+    }
+
+    fn failed(id: GroupId, code: i16, message: Option<StrBytes>) -> DescribedGroup {
+        DescribedGroup::default().with_group_id(id).with_error_code(code).with_error_message(message)
+    }
 }
 
 fn described_topology(image: &MetadataImage, topology: &StreamsTopology) -> Topology {

@@ -4,7 +4,7 @@ mod describe;
 mod internal_topics;
 mod topology;
 
-use super::{authorize, call, find_coordinator, string, text};
+use super::{authorize, call, client_host, client_id, find_coordinator, string, text};
 use crate::api::authorizer::{Authorized, Resource};
 use crate::api::context::Context;
 use crate::api::reply::message;
@@ -113,8 +113,8 @@ fn command(cx: &Context, request: &StreamsGroupHeartbeatRequest) -> Result<Strea
         epoch: request.member_epoch,
         endpoint_epoch: request.endpoint_information_epoch,
         rack: request.rack_id.as_ref().map(string),
-        client_id: cx.header.client_id.as_ref().map(string).unwrap_or_default(),
-        client_host: format!("/{}", cx.peer.remote.ip().to_canonical()),
+        client_id: client_id(cx),
+        client_host: client_host(cx),
         rebalance_timeout_ms: Some(request.rebalance_timeout_ms).filter(|timeout| *timeout != -1),
         topology: request.topology.as_ref().map(topology::command).transpose()?,
         owned: owned(request),
