@@ -2,6 +2,7 @@
 //! recovers.
 
 mod found_directory;
+mod held_stream;
 mod in_doubt;
 mod lost_log;
 mod lost_vote;
@@ -72,12 +73,13 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 12] = [
+pub const SCENARIOS: [Scenario; 13] = [
     ("trouble", trouble::run),
     ("stalled_disk", stalled_disk::run),
     ("wiped_voters", wiped_voters::run),
     ("lost_vote", lost_vote::run),
     ("in_doubt", in_doubt::run),
+    ("held_stream", held_stream::run),
     ("own_tail", own_tail::run),
     ("found_directory", found_directory::run),
     ("stops", stops::run),

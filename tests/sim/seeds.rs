@@ -37,6 +37,7 @@ const MINIMUM: &[(&str, u64)] = &[
     ("in_doubt", 2),
     ("found_directory", 2),
     ("own_tail", 2),
+    ("held_stream", 2),
 ];
 
 /// A scenario and its seed.

@@ -117,7 +117,7 @@ fn checked(code: i16) -> io::Result<()> {
 }
 
 async fn set_right(admin: &mut Wire, is_granted: bool) -> io::Result<()> {
-    let principal = text(&format!("User:{GUEST}"));
+    let principal = text(format!("User:{GUEST}"));
     if !is_granted {
         let filter = DeleteAclsFilter::default()
             .with_resource_type_filter(TOPIC_TYPE)

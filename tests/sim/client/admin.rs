@@ -2,6 +2,7 @@
 
 use super::wire::text;
 use super::{Client, RETRY_INTERVAL};
+use crate::net::Machine;
 use crate::setup::REPLICAS;
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
@@ -39,7 +40,7 @@ pub(super) async fn try_create(
     configs: &[(&str, &str)],
 ) -> io::Result<()> {
     let config = |(key, value): &(&str, &str)| {
-        CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value)))
+        CreatableTopicConfig::default().with_name(text(*key)).with_value(Some(text(*value)))
     };
     let wanted = CreatableTopic::default()
         .with_name(TopicName(text(topic)))
@@ -94,12 +95,16 @@ pub async fn create_and_delete_topics(client: Client) {
 pub async fn elect(client: Client) {
     while client.phase() == super::Phase::Work {
         client.pause(8_000).await;
-        let request = ElectLeadersRequest::default().with_timeout_ms(3_000).with_topic_partitions(None);
-        if let Ok(mut broker) = client.any_broker().await {
-            // The request may be refused or time out.
-            let _ = broker.call(ELECT, &request).await;
-        }
+        try_elect(&client).await;
         sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Elects the preferred leaders of all partitions. The request may be refused or time out.
+pub async fn try_elect(client: &Client) {
+    let request = ElectLeadersRequest::default().with_timeout_ms(3_000).with_topic_partitions(None);
+    if let Ok(mut broker) = client.any_broker().await {
+        let _ = broker.call(ELECT, &request).await;
     }
 }
 
@@ -110,17 +115,20 @@ pub async fn reassign(client: Client, partitions: Vec<(String, i32)>) {
         let (topic, partition) = &partitions[client.below(partitions.len())];
         let mut left = client.brokers.clone();
         let brokers: Vec<_> = (0..REPLICAS).map(|_| left.remove(client.below(left.len()))).collect();
-        let wanted = ReassignablePartition::default()
-            .with_partition_index(*partition)
-            .with_replicas(Some(brokers.into_iter().map(|broker| BrokerId(broker.into())).collect()));
-        let wanted =
-            ReassignableTopic::default().with_name(TopicName(text(topic))).with_partitions(vec![wanted]);
-        let request =
-            AlterPartitionReassignmentsRequest::default().with_timeout_ms(3_000).with_topics(vec![wanted]);
-        if let Ok(mut broker) = client.any_broker().await {
-            // The request may be refused or time out.
-            let _ = broker.call(REASSIGN, &request).await;
-        }
+        try_reassign(&client, topic, *partition, &brokers).await;
+    }
+}
+
+/// Moves a partition to these brokers. The request may be refused or time out.
+pub async fn try_reassign(client: &Client, topic: &str, partition: i32, brokers: &[Machine]) {
+    let wanted = ReassignablePartition::default()
+        .with_partition_index(partition)
+        .with_replicas(Some(brokers.iter().map(|broker| BrokerId((*broker).into())).collect()));
+    let wanted = ReassignableTopic::default().with_name(TopicName(text(topic))).with_partitions(vec![wanted]);
+    let request =
+        AlterPartitionReassignmentsRequest::default().with_timeout_ms(3_000).with_topics(vec![wanted]);
+    if let Ok(mut broker) = client.any_broker().await {
+        let _ = broker.call(REASSIGN, &request).await;
     }
 }
 

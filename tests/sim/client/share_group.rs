@@ -155,7 +155,7 @@ impl Member {
         let topics = (epoch == JOIN_EPOCH).then(|| vec![TopicName(text(TOPIC))]);
         let request = ShareGroupHeartbeatRequest::default()
             .with_group_id(GroupId(text(GROUP)))
-            .with_member_id(text(&self.id()))
+            .with_member_id(text(self.id()))
             .with_member_epoch(epoch)
             .with_subscribed_topic_names(topics);
         let mut coordinator = committer::coordinator(&self.client, GROUP).await?;

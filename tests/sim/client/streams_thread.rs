@@ -77,14 +77,14 @@ impl Thread {
         let tasks = TaskIds::default().with_subtopology_id(text("0")).with_partitions(partitions);
         let request = StreamsGroupHeartbeatRequest::default()
             .with_group_id(GroupId(text(GROUP)))
-            .with_member_id(text(&self.id()))
+            .with_member_id(text(self.id()))
             .with_member_epoch(epoch)
             .with_rebalance_timeout_ms(REBALANCE_TIMEOUT_MS)
             .with_topology((epoch == JOIN_EPOCH).then(|| topology(&self.topic)))
             .with_active_tasks(Some(if self.tasks.is_empty() { vec![] } else { vec![tasks] }))
             .with_standby_tasks(Some(vec![]))
             .with_warmup_tasks(Some(vec![]))
-            .with_process_id(Some(text(&format!("process-{}", self.number % PROCESSES))));
+            .with_process_id(Some(text(format!("process-{}", self.number % PROCESSES))));
         let answer = wire.call(HEARTBEAT, &request).await?;
         let error = ResponseError::try_from_code(answer.error_code);
         if let Some(UnknownMemberId | FencedMemberEpoch | GroupIdNotFound) = error {
@@ -128,7 +128,7 @@ impl Thread {
             .with_partition_indexes(vec![partition]);
         let group = OffsetFetchRequestGroup::default()
             .with_group_id(GroupId(text(GROUP)))
-            .with_member_id(Some(text(&self.id())))
+            .with_member_id(Some(text(self.id())))
             .with_member_epoch(self.epoch)
             .with_topics(Some(vec![topic]));
         let answer = wire.call(OFFSETS, &OffsetFetchRequest::default().with_groups(vec![group])).await?;
@@ -150,7 +150,7 @@ impl Thread {
         let request = OffsetCommitRequest::default()
             .with_group_id(GroupId(text(GROUP)))
             .with_generation_id_or_member_epoch(self.epoch)
-            .with_member_id(text(&self.id()))
+            .with_member_id(text(self.id()))
             .with_topics(vec![topic]);
         let answer = wire.call(OFFSETS, &request).await?;
         checked(answer.topics[0].partitions[0].error_code)

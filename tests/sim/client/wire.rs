@@ -6,13 +6,14 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
     RequestHeader, ResponseHeader, SaslAuthenticateRequest, SaslHandshakeRequest,
 };
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 use transport::sasl::ClientExchange;
+pub use transport::wire::text;
 
 /// Timeout of a request.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
@@ -100,8 +101,4 @@ async fn with_timeout<T>(work: impl Future<Output = io::Result<T>>) -> io::Resul
 /// Turns the error code of a response into an error.
 pub fn checked(code: i16) -> io::Result<()> {
     ResponseError::try_from_code(code).map_or(Ok(()), |error| Err(io::Error::other(error)))
-}
-
-pub fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
 }
