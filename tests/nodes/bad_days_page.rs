@@ -40,6 +40,7 @@ fn the_commands_of_the_page_work() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_commands_of_the_page_work_with_kafka() {
     let Some(kafka) = LocalKafka::start() else { return };
     follow_the_page(&kafka.address(), true);

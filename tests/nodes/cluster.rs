@@ -8,7 +8,6 @@ use crate::support::wire::{PRODUCE_BY_NAME, Wire, batch_of, producing};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 use kafka_protocol::messages::{BrokerId, FetchRequest, MetadataResponse};
-use rustix::process::Signal;
 use std::io;
 use std::time::{Duration, Instant};
 use storage::testing::skipped;
@@ -128,7 +127,7 @@ fn records_sent_before_the_leader_knows_its_new_topic_are_accepted() {
     let own = [("default.replication.factor", "1"), ("broker.session.timeout.ms", "3600000")];
     let mut cluster = Cluster::of(&[CONTROLLER, BROKER, BROKER], &own);
     let mut early = Wire::connect(&cluster.node(3).address());
-    cluster.node(3).signal(Signal::STOP);
+    cluster.node(3).pause();
     Wire::connect(&cluster.node(2).address()).create_topic(TOPIC, 2);
     let partition = cluster.until(2, TOPIC, "a partition led by the paused broker", |metadata| {
         let mut partitions = metadata.topics.first()?.partitions.iter();
@@ -137,7 +136,7 @@ fn records_sent_before_the_leader_knows_its_new_topic_are_accepted() {
             .map(|partition| partition.partition_index)
     });
     early.send(PRODUCE_BY_NAME, &producing(TOPIC, partition, batch_of(b"first"))).unwrap();
-    cluster.node(3).signal(Signal::CONT);
+    cluster.node(3).resume();
     early.receive().unwrap();
     assert_eq!(early.produce(TOPIC, partition, batch_of(b"second")).unwrap(), 1);
 }
@@ -227,12 +226,12 @@ fn errors_distinguish_too_few_replicas_before_and_after_the_append() {
     });
     assert_eq!(produce_acknowledged(&mut cluster, leads, 0, 0), 1);
     let mut wire = Wire::connect(&cluster.node(leads).address());
-    cluster.node(follows).signal(Signal::STOP);
+    cluster.node(follows).pause();
     // Longer than the paused follower stays in the ISR.
     assert_eq!(produce_error(&mut wire, Duration::from_millis(15_000)), NOT_ENOUGH_REPLICAS_AFTER_APPEND);
     assert_eq!(produce_error(&mut wire, Duration::from_millis(6000)), NOT_ENOUGH_REPLICAS);
     assert!(wire.fetch(topic, 0, 1).unwrap().is_empty(), "unacknowledged records must not be readable");
-    cluster.node(follows).signal(Signal::CONT);
+    cluster.node(follows).resume();
     // One of the two batches was appended. It counts once enough replicas have it.
     assert_eq!(produce_acknowledged(&mut cluster, leads, 0, 2), 3);
 }
@@ -293,9 +292,9 @@ const FAULTS: &[Fault] = &[
     }),
     ("a leader is paused until it is replaced", |cluster| {
         let leads = leader(cluster, 1, 0);
-        cluster.node(leads).signal(Signal::STOP);
+        cluster.node(leads).pause();
         leader(cluster, other(leads), leads);
-        cluster.node(leads).signal(Signal::CONT);
+        cluster.node(leads).resume();
         await_full_isr(cluster, other(leads));
     }),
     ("rolling restart", |cluster| {

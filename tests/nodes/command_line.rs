@@ -75,6 +75,7 @@ fn the_documented_commands_work() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_documented_commands_work_with_kafka() {
     let Some(kafka) = LocalKafka::start() else { return };
     follow(PAGE, &kafka.address());

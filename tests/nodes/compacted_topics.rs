@@ -145,5 +145,5 @@ fn kafkas_compaction_tester_passes() {
     let args = [&["--bootstrap-server", address.as_str()], &load[..]].concat();
     let output = tool("kafka-log-compaction-tester", &args, "").ok();
     assert!(output.contains(" 0 mismatches"), "{output}");
-    assert!(broker.log().contains(COMPACTED_LOG));
+    broker.await_log(COMPACTED_LOG);
 }

@@ -12,7 +12,6 @@ use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, Of
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
-use rustix::process::Signal;
 use std::time::Duration;
 
 /// Long enough for a busy machine.
@@ -41,13 +40,13 @@ fn members_and_committed_offsets_survive_their_coordinator() {
     let others = [dies % 3 + 1, (dies + 1) % 3 + 1];
     // From here on only the coordinator gets the commits. Of several, only the first may be in flight to the
     // followers.
-    others.iter().for_each(|other| cluster.node(*other).signal(Signal::STOP));
+    others.iter().for_each(|other| cluster.node(*other).pause());
     wire.socket.set_read_timeout(Some(READ_TIMEOUT)).unwrap();
     while acknowledged < 30 && matches!(first.try_commit(&mut wire, acknowledged + 1), Ok(0)) {
         acknowledged += 1;
     }
     cluster.node(dies).kill9();
-    others.iter().for_each(|other| cluster.node(*other).signal(Signal::CONT));
+    others.iter().for_each(|other| cluster.node(*other).resume());
 
     let now = coordinator(&mut cluster, GROUP, others[0], dies);
     let mut wire = Wire::connect(&cluster.node(now).address());

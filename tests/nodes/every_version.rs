@@ -221,7 +221,7 @@ fn exercise(wire: &mut Wire, key: i16, version: i16, id: uuid::Uuid) {
         ApiKey::ShareFetch => {
             let request = ShareFetchRequest::default()
                 .with_group_id(Some(group()))
-                .with_member_id(Some(text(&format!("member-{version}"))));
+                .with_member_id(Some(text(format!("member-{version}"))));
             assert_eq!(wire.call(version, &request).error_code, 0, "a new session");
         }
         ApiKey::ShareAcknowledge => {
@@ -479,7 +479,7 @@ fn fetch_offset(wire: &mut Wire, version: i16, id: uuid::Uuid) {
 
 fn membership(wire: &mut Wire, key: i16, version: i16) {
     find_coordinator(wire, 4);
-    let name = GroupId(text(&format!("members-{key}-{version}")));
+    let name = GroupId(text(format!("members-{key}-{version}")));
     let join_version = if key == ApiKey::JoinGroup as i16 { version } else { 3 };
     let (member, generation) = join(wire, join_version, &name);
     match ApiKey::try_from(key).unwrap() {
@@ -549,7 +549,7 @@ fn leave(wire: &mut Wire, version: i16, name: GroupId, member: StrBytes) {
 
 fn consumer_group(wire: &mut Wire, key: i16, version: i16) {
     find_coordinator(wire, 4);
-    let name = || GroupId(text(&format!("consumers-{key}-{version}")));
+    let name = || GroupId(text(format!("consumers-{key}-{version}")));
     let join = ConsumerGroupHeartbeatRequest::default()
         .with_group_id(name())
         .with_member_id(text("member"))
@@ -654,7 +654,7 @@ fn group_admin(wire: &mut Wire, key: i16, version: i16) {
 }
 
 fn topics(wire: &mut Wire, key: i16, version: i16) {
-    let name = TopicName(text(&format!("made-{key}-{version}")));
+    let name = TopicName(text(format!("made-{key}-{version}")));
     let wanted = create_topics_request::CreatableTopic::default()
         .with_name(name.clone())
         .with_num_partitions(if version >= 4 { -1 } else { 1 })

@@ -49,7 +49,7 @@ fn a_node_on_a_full_disk_serves_reads_and_deletions_and_recovers_by_itself() {
         wire = Wire::connect(&node.address());
         wait_until("records are refused", TIMEOUT, || produce(&mut wire, "kept") == KAFKA_STORAGE_ERROR);
         assert!(!wire.fetch(kept, 0, 0).unwrap().is_empty(), "{start}");
-        assert!(node.log().contains("no space left"), "{start}");
+        node.await_log("no space left");
     }
     let large = vec![TopicName(text("large"))];
     let deleted =
@@ -108,7 +108,7 @@ fn the_topic_that_was_deleted_first_makes_room_on_a_nearly_full_disk() {
     }
     disk.fill_except(RESERVE - (4 << 20));
     let given_up = "deleted topic first cannot be restored any more";
-    wait_until(given_up, TIMEOUT, || node.log().contains(given_up));
+    node.await_log(given_up);
     wait_until("records are accepted again", TIMEOUT, || produce(&mut wire, "kept") == 0);
     assert_eq!(user.drave("topic restore first").status.code(), Some(3));
     user.drave("topic restore second").ok();

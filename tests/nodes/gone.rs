@@ -5,7 +5,6 @@ use crate::support::cluster::{BOTH, BROKER, Cluster};
 use crate::support::process::wait_until;
 use crate::support::wire::Wire;
 use kafka_protocol::messages::{BrokerId, DescribeClusterRequest};
-use rustix::process::Signal;
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
@@ -74,7 +73,7 @@ fn a_dead_broker_is_fenced_at_once_however_a_connection_fails() {
 fn a_broker_that_stopped_recently_stays_in_the_metadata() {
     let mut cluster = Cluster::of(&[BOTH, BROKER], &[]);
     // The broker may take longer to close its logs than it stays in the metadata.
-    cluster.node(2).signal(Signal::TERM);
+    cluster.node(2).begin_stop();
     wait_until("the stopping broker is fenced", TIMEOUT, || is_fenced(&mut cluster, 2));
     cluster.until(1, "none", "the stopping broker is listed", |metadata| {
         metadata.brokers.iter().map(|broker| broker.node_id.0).eq([1, 2]).then_some(())

@@ -97,7 +97,7 @@ fn unknown_resources_are_described_briefly() -> Result<()> {
     let resources = (0..MANY).map(|group| {
         describe_configs_request::DescribeConfigsResource::default()
             .with_resource_type(32)
-            .with_resource_name(text(&group.to_string()))
+            .with_resource_name(text(group.to_string()))
             .with_configuration_keys(None)
     });
     let configs = DescribeConfigsRequest::default()

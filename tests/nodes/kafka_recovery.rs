@@ -95,7 +95,7 @@ fn a_log_that_kafka_compacted_is_served_unchanged() {
 fn write_partitions() -> Broker {
     let broker = Broker::start(&[("log.cleaner.backoff.ms", "100")]);
     write_compacted(&broker.address());
-    wait_until("the log is compacted", TIMEOUT, || broker.log().contains("compacted a log"));
+    broker.await_log("compacted a log");
     for topic in TOPICS {
         create(&broker.address(), topic, &[]);
         for codec in ["gzip", "snappy", "lz4", "zstd", "none"] {

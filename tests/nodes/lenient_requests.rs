@@ -79,7 +79,7 @@ fn malformed_client_ids_are_accepted_and_metadata_is_unchanged() {
             .with_name(text("range~"))
             .with_metadata(Bytes::from_static(b"\0~\xff"));
         let join = JoinGroupRequest::default()
-            .with_group_id(GroupId(text(&format!("g{version}"))))
+            .with_group_id(GroupId(text(format!("g{version}"))))
             .with_session_timeout_ms(10_000)
             .with_rebalance_timeout_ms(10_000)
             .with_protocol_type(text("consumer"))

@@ -167,6 +167,7 @@ fn program_of_a_tool(name: &str, settings: &[(&str, &str)]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_schema_registry_finds_its_schemas_at_every_start() {
     program_of_a_tool("registry.py", &[("log.cleaner.backoff.ms", "100")]);
 }

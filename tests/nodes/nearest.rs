@@ -49,7 +49,7 @@ fn fetch(cluster: &mut Cluster, node: i32, version: i16, near: i32, offset: i64)
     let topic = FetchTopic::default().with_topic(TopicName(text(TOPIC))).with_partitions(vec![partition]);
     let request = FetchRequest::default().with_max_bytes(1 << 20).with_topics(vec![topic]);
     let request = match version {
-        11.. => request.with_rack_id(text(&format!("rack-{near}"))),
+        11.. => request.with_rack_id(text(format!("rack-{near}"))),
         _ => request,
     };
     let answer = Wire::connect(&cluster.node(node).address()).call(version, &request);

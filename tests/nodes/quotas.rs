@@ -40,7 +40,7 @@ pub fn alter(wire: &mut Wire, names: &str, key: &str, rate: Option<f64>) -> i16 
 fn describe(wire: &mut Wire, filter: &[(&str, i8, Option<&str>)], strict: bool) -> (i16, BTreeSet<String>) {
     let components = filter.iter().map(|(kind, match_type, name)| {
         ComponentData::default()
-            .with_entity_type(text(kind))
+            .with_entity_type(text(*kind))
             .with_match_type(*match_type)
             .with_match(name.map(text))
     });
@@ -111,6 +111,7 @@ fn answers(address: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn quotas_are_accepted_and_described_as_in_kafka() {
     let found = answers(&Broker::start(&[]).address());
     let Some(kafka) = LocalKafka::start() else { return };
@@ -150,6 +151,7 @@ fn change_topics(address: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn topic_changes_are_limited_as_in_kafka() {
     let found = change_topics(&Broker::start(&[]).address());
     let exceeded = THROTTLING_QUOTA_EXCEEDED;

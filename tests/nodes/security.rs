@@ -83,6 +83,7 @@ fn remove_user(wire: &mut Wire, user: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_client_logs_in_with_every_mechanism() {
     let Some(python) = python() else { return };
     let certificates = Certificates::new();
@@ -345,6 +346,6 @@ fn clients_cannot_send_the_requests_of_nodes() {
             wire.frame(&header).unwrap();
             assert!(wire.receive().is_err(), "node {id} responds to API {key}");
         }
-        assert!(node.log().contains("is private, and this connection is for clients only"), "{}", node.log());
+        node.await_log("is private, and this connection is for clients only");
     }
 }

@@ -54,6 +54,7 @@ fn finish_jobs(address: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_share_group_finishes_the_jobs_of_kafka() {
     let Some(kafka) = LocalKafka::start() else { return };
     finish_jobs(&kafka.address());

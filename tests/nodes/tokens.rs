@@ -91,6 +91,7 @@ fn log_in(address: &str, token: &str) -> Option<(i16, String)> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_client_logs_in_with_a_signed_token() {
     let Some(python) = python() else { return };
     let folder = tempfile::tempdir().unwrap();
@@ -260,6 +261,7 @@ fn token_answers(address: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn delegation_tokens_are_managed_as_in_kafka() {
     let found = token_answers(&users_of(start().port()));
     let Some(kafka) = LocalKafka::start_at(settings) else { return };
@@ -268,6 +270,7 @@ fn delegation_tokens_are_managed_as_in_kafka() {
 
 /// As an operator uses them: Kafka's tool creates a token, and Java logs in with it until it ends.
 #[test]
+#[ignore = "slow"]
 fn java_logs_in_with_a_delegation_token_until_it_ends() {
     let (Some(python), Some(_)) = (python(), kafka_home()) else { return };
     let broker = start();

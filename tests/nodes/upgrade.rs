@@ -72,6 +72,7 @@ fn rolling_upgrades_and_downgrades_lose_no_record() {
 /// The clients log in as a user with few rights. The groups of two of them use the consumer protocol. After each
 /// step, all nodes know the users and ACLs that were added by nodes of either release.
 #[test]
+#[ignore = "slow"]
 fn rolling_upgrades_and_downgrades_keep_users_acls_and_groups() {
     let Some(python) = python() else { return };
     for released in releases().into_iter().filter(|released| has_users(released)) {

@@ -1,8 +1,8 @@
 //! A broker of this build in a process of its own.
 
 use super::port::Port;
-use super::process::poll;
-use rustix::process::{Pid, Signal, kill_process};
+use super::process::{poll, wait_until};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use std::fs::OpenOptions;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -95,9 +95,29 @@ impl Broker {
         assert!(ready.is_some(), "the broker does not become ready");
     }
 
-    /// Sends SIGSTOP, SIGCONT or SIGTERM to the process.
-    pub fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(self.child.as_ref().expect("the broker runs")), signal).unwrap();
+    /// Returns once all threads have stopped. SIGSTOP wakes one of them, and the others run until it is scheduled.
+    pub fn pause(&self) {
+        self.signal(Signal::STOP);
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        let status = waitid(WaitId::Pid(self.process()), options).unwrap();
+        assert!(status.is_some_and(|status| status.stopped()), "the broker has ended");
+    }
+
+    pub fn resume(&self) {
+        self.signal(Signal::CONT);
+    }
+
+    /// Asks the broker to stop, without waiting for it.
+    pub fn begin_stop(&self) {
+        self.signal(Signal::TERM);
+    }
+
+    fn signal(&self, signal: Signal) {
+        kill_process(self.process(), signal).unwrap();
+    }
+
+    fn process(&self) -> Pid {
+        Pid::from_child(self.child.as_ref().expect("the broker runs"))
     }
 
     /// Value of `bootstrap.servers`.
@@ -194,6 +214,11 @@ impl Broker {
     /// The log of all starts.
     pub fn log(&self) -> String {
         std::fs::read_to_string(self.log_path()).unwrap_or_default()
+    }
+
+    /// Waits until the log contains `text`. A thread of its own writes the log, so a response can precede its line.
+    pub fn await_log(&self, text: &str) {
+        wait_until(&format!("the log says: {text}"), TIMEOUT, || self.log().contains(text));
     }
 
     fn log_path(&self) -> PathBuf {

@@ -1,9 +1,9 @@
 //! Small disks that a test can fill, or stop.
 
-use rustix::fs::statvfs;
+use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
+use std::io::{self, BufRead, BufReader, ErrorKind, Write};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -80,8 +80,8 @@ impl SmallDisk {
     pub fn fill_except(&self, left: u64) {
         let found = statvfs(self.at.as_path()).unwrap();
         let bytes = (found.f_bavail * found.f_frsize).saturating_sub(left);
-        let mut ballast = File::create(self.ballast()).unwrap();
-        io::copy(&mut io::repeat(0).take(bytes), &mut ballast).unwrap();
+        // In one call: a busy machine would write for so long that nodes use up the rest, and clients give up.
+        fallocate(File::create(self.ballast()).unwrap(), FallocateFlags::empty(), 0, bytes).unwrap();
     }
 
     /// Deletes the file that fills the disk.

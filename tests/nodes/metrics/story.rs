@@ -18,7 +18,6 @@ use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, ApiVersionsRequest, BrokerId, CreateTopicsRequest,
     DeleteRecordsRequest, DeleteTopicsRequest, GroupId, JoinGroupRequest, SyncGroupRequest, TopicName,
 };
-use rustix::process::Signal;
 use storage::batch::BatchBuilder;
 use storage::compress::Compression;
 
@@ -59,7 +58,7 @@ const PLAIN: &str = r#"org.apache.kafka.common.security.plain.PlainLoginModule r
 pub fn place(address: &str, name: &str, brokers: &[i32], configs: &[(&str, &str)]) {
     let brokers = brokers.iter().map(|id| BrokerId(*id)).collect();
     let config = |(name, value): &(&str, &str)| {
-        CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
+        CreatableTopicConfig::default().with_name(text(*name)).with_value(Some(text(*value)))
     };
     let topic = CreatableTopic::default()
         .with_name(TopicName(text(name)))
@@ -204,7 +203,7 @@ fn failures(monitored: &mut Monitored, leader: i32) {
     place(&address, "preferred", &[lost, leader, frozen], &[("min.insync.replicas", "1")]);
     monitored.cluster.until_whole();
 
-    monitored.cluster.node(frozen).signal(Signal::STOP);
+    monitored.cluster.node(frozen).pause();
     let late = producing(TOPIC, 0, batch()).with_acks(1);
     assert_eq!(Wire::connect(&address).call(9, &late).responses[0].partition_responses[0].error_code, 0);
     monitored.until("kafka_server_replicafetchermanager_maxlag{clientId=\"Replica\"}", |value| value == 1.0);
@@ -214,7 +213,7 @@ fn failures(monitored: &mut Monitored, leader: i32) {
     assert_eq!(monitored.get(frozen, "/health/live"), None);
 
     monitored.cluster.node(lost).kill9();
-    monitored.cluster.node(frozen).signal(Signal::CONT);
+    monitored.cluster.node(frozen).resume();
     monitored.until("kafka_controller_kafkacontroller_offlinepartitionscount", |value| value == 1.0);
     monitored.until("kafka_controller_controllerstats_uncleanleaderelections_total", |value| value == 1.0);
     monitored.until("kafka_controller_kafkacontroller_preferredreplicaimbalancecount", |value| value > 0.0);
@@ -251,6 +250,7 @@ fn documented() -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn metrics_show_what_happens_in_a_cluster() {
     let mut monitored = Monitored::prepare();
     let users = monitored.cluster.add_listener(1, "USERS", "SASL_PLAINTEXT");

@@ -7,7 +7,7 @@ mod requests;
 
 use crate::support::broker::Broker;
 use crate::support::port::Port;
-use crate::support::process::poll;
+use crate::support::process::{coordinated, poll};
 use crate::support::wire::{Wire, text};
 use drave::api::ROUTES;
 use kafka_protocol::messages::create_acls_request::AclCreation;
@@ -147,7 +147,7 @@ fn acl(user: &str, right: &Right) -> AclCreation {
         .with_resource_type(resource)
         .with_resource_name(text(if resource == CLUSTER { "kafka-cluster" } else { "*" }))
         .with_resource_pattern_type(LITERAL)
-        .with_principal(text(&format!("User:{user}")))
+        .with_principal(text(format!("User:{user}")))
         .with_host(text("*"))
         .with_operation(operation)
         .with_permission_type(ALLOW)
@@ -181,12 +181,40 @@ fn results(address: &str) -> String {
 
 const EXPECTED: &str = "tests/data/rights.txt";
 
-#[test]
-fn rights_have_the_effects_that_they_have_in_kafka() {
+/// A broker with all users, and its ports.
+fn start_broker() -> (Broker, Vec<Port>) {
     let ports = Port::reserve_at(&[0, 1]);
     let keys = settings(ports[0].number()).into_iter().map(|(key, value)| format!("{key}={value}"));
     let mut broker = Broker::prepare(ports[0].clone(), keys.collect());
     broker.restart();
+    (broker, ports)
+}
+
+/// Heartbeats without news do not reach the handler that the other requests test.
+#[test]
+fn the_session_of_a_member_is_renewed_only_after_a_login_with_the_right_to_its_group() {
+    const GROUP_AUTHORIZATION_FAILED: i16 = 30;
+    let (broker, _ports) = start_broker();
+    let mut admin = Wire::log_in(&broker.address(), ADMIN, ADMIN);
+    admin.create_topic(requests::TOPIC, 1);
+    admin.call(4, &FindCoordinatorRequest::default().with_coordinator_keys(vec![text("stable")]));
+    let join = requests::consumer_group_heartbeat("stable", requests::TOPIC);
+    let joined = coordinated(|| admin.call(1, &join), |answer| answer.error_code);
+    let renewal = ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(join.group_id)
+        .with_member_id(join.member_id)
+        .with_member_epoch(joined.member_epoch);
+    // The first one is handled as a whole, the second as a renewal.
+    let [handled, renewed] = [(); 2].map(|()| admin.call(1, &renewal));
+    assert_eq!((handled.error_code, &handled), (0, &renewed));
+    let refused = Wire::log_in(&broker.address(), NONE, NONE).call(1, &renewal);
+    assert_eq!(refused.error_code, GROUP_AUTHORIZATION_FAILED);
+    assert!(Wire::connect(&broker.address()).try_call(1, &renewal).is_err(), "the connection closes");
+}
+
+#[test]
+fn rights_have_the_effects_that_they_have_in_kafka() {
+    let (broker, _ports) = start_broker();
     let found = results(&broker.address());
     let expected = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(EXPECTED)).unwrap();
     let free =

@@ -455,7 +455,7 @@ fn offset_delete(name: &str) -> OffsetDeleteRequest {
     OffsetDeleteRequest::default().with_group_id(GroupId(text(GROUP))).with_topics(vec![asked])
 }
 
-fn consumer_group_heartbeat(group: &str, name: &str) -> ConsumerGroupHeartbeatRequest {
+pub fn consumer_group_heartbeat(group: &str, name: &str) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest::default()
         .with_group_id(GroupId(text(group)))
         .with_member_id(text("member"))

@@ -35,7 +35,7 @@ impl Step<'_> {
         });
         let request = ShareGroupHeartbeatRequest::default()
             .with_group_id(self.group())
-            .with_member_id(text(&self.member()))
+            .with_member_id(text(self.member()))
             .with_member_epoch(epoch)
             .with_rack_id(self.words.text("rack").map(|rack| text(&rack)))
             .with_subscribed_topic_names(topics.filter(|_| epoch == 0 || self.words.has("again")));
@@ -91,7 +91,7 @@ impl Step<'_> {
         let wait = self.words.number("wait").unwrap_or(5000);
         let request = ShareFetchRequest::default()
             .with_group_id(Some(self.group()))
-            .with_member_id(Some(text(&self.member())))
+            .with_member_id(Some(text(self.member())))
             .with_share_session_epoch(self.words.number("epoch").unwrap_or_default())
             .with_max_wait_ms(wait)
             .with_min_bytes(self.words.number("min").unwrap_or(1))
@@ -125,7 +125,7 @@ impl Step<'_> {
             |(id, partitions)| AcknowledgeTopic::default().with_topic_id(id).with_partitions(partitions);
         let request = ShareAcknowledgeRequest::default()
             .with_group_id(Some(self.group()))
-            .with_member_id(Some(text(&self.member())))
+            .with_member_id(Some(text(self.member())))
             .with_share_session_epoch(self.words.number("epoch").unwrap_or_default())
             .with_is_renew_ack(self.words.has("renewal"))
             .with_topics(self.by_topic(partition).into_iter().map(topic).collect());

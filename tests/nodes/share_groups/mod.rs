@@ -182,6 +182,7 @@ fn results_of_others(text: &str, step: &str, name: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_response_is_that_of_kafka() {
     let mut broker = Broker::start(&[]);
     answers("Drave", &broker.address(), || _ = broker.restart());

@@ -89,7 +89,7 @@ impl Story {
 
 impl Step<'_> {
     pub fn group(&self) -> GroupId {
-        GroupId(text(&self.words.text("group").unwrap_or_else(|| GROUP.to_owned())))
+        GroupId(text(self.words.text("group").unwrap_or_else(|| GROUP.to_owned())))
     }
 
     pub fn member(&self) -> String {
