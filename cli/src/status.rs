@@ -56,6 +56,12 @@ pub(super) struct Problem {
     remedy: String,
 }
 
+/// The result of the requests to one node.
+struct NodeReport {
+    problems: Vec<Problem>,
+    clock_ahead_ms: Option<i64>,
+}
+
 impl StatusArgs {
     pub async fn run(self) -> Result<(), CommandError> {
         if self.delays {
@@ -91,15 +97,9 @@ pub(super) async fn problems(cluster: &mut ClusterClient) -> Result<Vec<Problem>
     let mut problems = missing_replicas(cluster).await?;
     let mut clocks = vec![];
     for node in cluster.brokers.keys().copied().collect::<Vec<_>>() {
-        match timeout(MAX_RESPONSE_TIME, cluster.log_dirs(node)).await {
-            Err(_) => problems.push(silent_node(node)),
-            // The other nodes do not know it yet.
-            Ok(Err(error)) if error.is_outage() => problems.push(missing_node(node)),
-            Ok(dirs) => {
-                problems.extend(dirs?.iter().filter_map(|dir| disk_problem(node, dir)));
-                clocks.extend(cluster.clock_ahead(node).await?.map(|ahead_ms| (ahead_ms, node)));
-            }
-        }
+        let report = check_node(cluster, node).await?;
+        problems.extend(report.problems);
+        clocks.extend(report.clock_ahead_ms.map(|ahead_ms| (ahead_ms, node)));
     }
     problems.extend(different_clocks(&clocks));
     // The requests above have connected to all of them.
@@ -107,6 +107,22 @@ pub(super) async fn problems(cluster: &mut ClusterClient) -> Result<Vec<Problem>
     problems.extend(cluster.certificate_ends().filter_map(|(node, end)| old_certificate(node, end, now)));
     problems.extend(low_levels(cluster).await?);
     Ok(problems)
+}
+
+/// The time limit is for all requests: a node can begin to hang after any of them.
+async fn check_node(cluster: &mut ClusterClient, node: i32) -> Result<NodeReport, ClientError> {
+    let problem = match timeout(MAX_RESPONSE_TIME, ask_node(cluster, node)).await {
+        Err(_) => silent_node(node),
+        // The other nodes do not know it yet.
+        Ok(Err(error)) if error.is_outage() => missing_node(node),
+        Ok(report) => return report,
+    };
+    Ok(NodeReport { problems: vec![problem], clock_ahead_ms: None })
+}
+
+async fn ask_node(cluster: &mut ClusterClient, node: i32) -> Result<NodeReport, ClientError> {
+    let problems = cluster.log_dirs(node).await?.iter().filter_map(|dir| disk_problem(node, dir)).collect();
+    Ok(NodeReport { problems, clock_ahead_ms: cluster.clock_ahead(node).await? })
 }
 
 /// Missing nodes, and replicas that are not in sync. While there are some, no other node should stop.
@@ -309,7 +325,20 @@ fn names(partitions: &[(&str, &ClusterPartition)]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::client::scripted_broker::client_of;
+    use kafka_protocol::messages::DescribeLogDirsResponse;
     use storage::disk::Volume;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_that_hangs_after_a_response_is_named_in_time() {
+        let mut cluster = client_of(|request| {
+            request.respond(&DescribeLogDirsResponse::default()).filter(|_| request.number == 0)
+        })
+        .await;
+        let begun = Instant::now();
+        assert_eq!(check_node(&mut cluster, 1).await.unwrap().problems, [silent_node(1)]);
+        assert_eq!(begun.elapsed(), MAX_RESPONSE_TIME);
+    }
 
     #[test]
     fn a_problem_names_a_few_partitions() {

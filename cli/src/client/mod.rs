@@ -23,6 +23,8 @@ mod quorum;
 mod quotas;
 mod records;
 mod reopen;
+#[cfg(test)]
+pub mod scripted_broker;
 mod share_groups;
 mod share_membership;
 mod shared_records;

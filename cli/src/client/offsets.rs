@@ -199,99 +199,29 @@ impl ClusterClient {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::{HostAnswer, HostBroker};
-    use kafka_protocol::messages::{ApiKey, MetadataResponse, RequestHeader, ResponseHeader};
-    use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion};
-    use std::io;
-    use std::sync::Arc;
-    use std::sync::atomic::{AtomicUsize, Ordering};
-    use transport::dialer::Dialed;
-    use transport::messages::api_versions_response::ApiVersion;
+    use crate::client::scripted_broker::{ScriptedRequest, client_of};
+    use common::types::ErrorCode;
+    use transport::messages::ListOffsetsResponse;
     use transport::messages::list_offsets_response::ListOffsetsTopicResponse;
-    use transport::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
-    use transport::messages::{ApiVersionsResponse, ListOffsetsResponse};
+    use transport::wire::text;
 
-    const METADATA: i16 = 9;
-    const LIST_OFFSETS: i16 = 6;
-    const NOT_LEADER: i16 = 6;
-
-    /// A broker that learns after some requests that it leads a new partition.
-    #[derive(Debug)]
-    struct NewLeader {
-        requests_before: AtomicUsize,
-    }
-
-    impl NewLeader {
-        fn offset(&self) -> ListOffsetsPartitionResponse {
-            let is_early = self
-                .requests_before
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
-            if is_early.is_ok() {
-                ListOffsetsPartitionResponse::default().with_error_code(NOT_LEADER)
-            } else {
-                ListOffsetsPartitionResponse::default().with_offset(7)
-            }
-        }
-    }
-
-    fn encoded<R: Encodable + HeaderVersion>(id: i32, version: i16, response: &R) -> Bytes {
-        let mut frame = Vec::new();
-        let header = ResponseHeader::default().with_correlation_id(id);
-        header.encode(&mut frame, R::header_version(version)).unwrap();
-        response.encode(&mut frame, version).unwrap();
-        frame.into()
-    }
-
-    fn metadata() -> MetadataResponse {
-        let partition = MetadataResponsePartition::default().with_leader_id(BrokerId(1));
-        let topic = MetadataResponseTopic::default()
-            .with_name(Some(TopicName(StrBytes::from_static_str("t"))))
+    /// Learns after three requests that it leads the partition.
+    fn new_leader(request: &ScriptedRequest) -> Option<Bytes> {
+        let partition = if request.number < 3 {
+            ListOffsetsPartitionResponse::default().with_error_code(ErrorCode::NotLeaderOrFollower.code())
+        } else {
+            ListOffsetsPartitionResponse::default().with_offset(7)
+        };
+        let topic = ListOffsetsTopicResponse::default()
+            .with_name(TopicName(text("t")))
             .with_partitions(vec![partition]);
-        MetadataResponse::default().with_topics(vec![topic])
-    }
-
-    impl HostBroker for NewLeader {
-        fn id(&self) -> i32 {
-            1
-        }
-
-        fn serve(&self, mut request: Bytes) -> HostAnswer<'_, Bytes> {
-            let api = ApiKey::try_from(i16::from_be_bytes([request[0], request[1]])).unwrap();
-            let version = i16::from_be_bytes([request[2], request[3]]);
-            let header = RequestHeader::decode(&mut request, api.request_header_version(version)).unwrap();
-            let id = header.correlation_id;
-            let response = match api {
-                ApiKey::ApiVersions => {
-                    let versions = [(ApiKey::Metadata, METADATA), (ApiKey::ListOffsets, LIST_OFFSETS)];
-                    let range = |(api, max): (ApiKey, i16)| {
-                        ApiVersion::default().with_api_key(api as i16).with_max_version(max)
-                    };
-                    let apis = versions.into_iter().map(range).collect();
-                    encoded(id, version, &ApiVersionsResponse::default().with_api_keys(apis))
-                }
-                ApiKey::Metadata => encoded(id, version, &metadata()),
-                _ => {
-                    let name = TopicName(StrBytes::from_static_str("t"));
-                    let topic = ListOffsetsTopicResponse::default()
-                        .with_name(name)
-                        .with_partitions(vec![self.offset()]);
-                    encoded(id, version, &ListOffsetsResponse::default().with_topics(vec![topic]))
-                }
-            };
-            Box::pin(async { Ok(response) })
-        }
-
-        fn dial(&self, _: i32) -> HostAnswer<'_, Dialed> {
-            Box::pin(async { Err(io::ErrorKind::NotConnected.into()) })
-        }
+        request.respond(&ListOffsetsResponse::default().with_topics(vec![topic]))
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_leader_of_a_new_topic_is_asked_until_it_knows_the_partition() {
-        let leader = NewLeader { requests_before: AtomicUsize::new(3) };
-        let mut client = ClusterClient::within(Arc::new(leader)).await.unwrap();
         let place = ("t".to_owned(), 0);
-        let found = client.offsets(&[(place.clone(), 1)], OffsetAt::End).await.unwrap();
+        let found = client_of(new_leader).await.offsets(&[(place.clone(), 1)], OffsetAt::End).await.unwrap();
         assert_eq!(found, [(place, 7)].into());
     }
 }
