@@ -70,6 +70,8 @@ pub trait CoordinatorMachine: Send + 'static {
     fn tick(&mut self, now: Now) -> StepOutput<Self::Event>;
     /// The only place where durable state changes.
     fn apply(&mut self, event: &Self::Event);
+    /// The log has refused the event, so it is never applied. Its step may have set deadlines for it.
+    fn refused(&mut self, _event: &Self::Event) {}
     /// The offset of the record whose event is applied next, for a machine that decides which records may be deleted.
     /// Meaningless if the step writes a marker.
     fn set_offset(&mut self, _offset: Offset) {}

@@ -203,7 +203,11 @@ impl<M: CoordinatorMachine> Shard<M> {
             return Ok(());
         }
         let records = events.iter().map(M::encode).collect();
-        match self.log.append(records, batch, self.epoch, now) {
+        let appended = self.log.append(records, batch, self.epoch, now);
+        if appended.is_err() {
+            events.iter().for_each(|event| active.machine.refused(event));
+        }
+        match appended {
             Ok(end) => active.end = end,
             // The fault of a producer, which gets the error.
             Err(error) if batch != BatchKind::Ordinary && is_producer_error(error) => return Err(error),

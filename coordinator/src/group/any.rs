@@ -79,6 +79,16 @@ impl AnyGroup {
             AnyGroup::Classic(_) | AnyGroup::Share(_) => None,
         }
     }
+
+    /// Whether the group has this member with a record of its own. Classic groups have one record for all members.
+    pub fn has_member_record(&self, member: &str) -> bool {
+        match self {
+            AnyGroup::Classic(_) => false,
+            AnyGroup::Consumer(group) => group.members.contains_key(member),
+            AnyGroup::Share(group) => group.members.contains_key(member),
+            AnyGroup::Streams(group) => group.members.contains_key(member),
+        }
+    }
 }
 
 impl Default for AnyGroup {

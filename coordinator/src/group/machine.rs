@@ -344,6 +344,15 @@ impl CoordinatorMachine for GroupMachine {
         }
     }
 
+    /// Ends the session of a member whose join has failed. Only members have sessions, so a renewal looks none up.
+    fn refused(&mut self, event: &GroupEvent) {
+        if let Some((group, member)) = event.written_member()
+            && !self.group(group).is_some_and(|found| found.has_member_record(member))
+        {
+            self.member_timers.cancel_all(group, member);
+        }
+    }
+
     fn next_deadline(&self) -> Option<Mono> {
         if !self.deferred.is_empty() || !self.conversions.is_empty() {
             return Some(Mono::MIN);

@@ -105,6 +105,18 @@ pub struct MemberMetadata {
 }
 
 impl GroupEvent {
+    /// The ids of the group and the member, if the event adds or updates the record of a member.
+    pub fn written_member(&self) -> Option<(&str, &str)> {
+        match self {
+            GroupEvent::Consumer { group, change: ConsumerGroupChange::Member(member, Some(_)) }
+            | GroupEvent::Share { group, change: ShareGroupChange::Member(member, Some(_)) }
+            | GroupEvent::Streams { group, change: StreamsGroupChange::Member(member, Some(_)) } => {
+                Some((group, member))
+            }
+            _ => None,
+        }
+    }
+
     /// The log record of this event. The end of a transaction is a control record, which the transaction coordinator
     /// writes.
     pub fn encode(&self) -> CoordinatorRecord {

@@ -3,6 +3,7 @@
 use crate::group::command::*;
 use crate::group::config::GroupConfig;
 use crate::group::groups::GroupCoordinator;
+use crate::group::machine::GroupMachine;
 use crate::group::records::{GroupEvent, OffsetCommit, OffsetKey};
 use crate::log::ShardLog;
 use crate::machine::{BatchKind, CoordinatorRecord, Replayed};
@@ -686,14 +687,21 @@ async fn a_session_is_renewed_at_once_only_in_a_committed_group() {
         topics: Some(["t".to_owned()].into()),
         ..ConsumerHeartbeat::default()
     };
-    for heartbeat in [join.clone(), ConsumerHeartbeat { epoch: 2, ..join }] {
-        let beat =
-            groups.execute("g", |machine, ticket, now| machine.consumer_heartbeat(&heartbeat, ticket, now));
-        assert!(beat.now_or_never().is_none(), "the reply waits for the commit");
+    let beat = |heartbeat: ConsumerHeartbeat| {
+        let step = move |machine: &mut GroupMachine, ticket, now| {
+            machine.consumer_heartbeat(&heartbeat, ticket, now)
+        };
+        groups.execute("g", step).now_or_never()
+    };
+    for heartbeat in [join.clone(), ConsumerHeartbeat { epoch: 2, ..join.clone() }] {
+        assert!(beat(heartbeat).is_none(), "the reply waits for the commit");
     }
     let renewal = SessionRenewal { group: "g", member: "a", epoch: 2, instance: None };
     assert_eq!(groups.renew_session(&renewal, &topics()), None);
     log.commit_all();
+    *log.append_error.lock() = Some(ErrorCode::NotEnoughReplicas);
+    assert!(beat(ConsumerHeartbeat { member: "refused".to_owned(), ..join }).is_some());
+    assert_eq!(groups.renew_session(&SessionRenewal { member: "refused", ..renewal }, &topics()), None);
     assert!(groups.renew_session(&renewal, &topics()).is_some());
     log.lead(2);
     assert_eq!(groups.renew_session(&renewal, &topics()), None);

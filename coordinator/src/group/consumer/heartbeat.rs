@@ -91,7 +91,7 @@ impl GroupDraft<'_> {
 
 impl ConsumerProtocolGroup {
     /// Whether a heartbeat of a member would change nothing, and get no assignment. A new client id or host of the
-    /// member does not count; the next heartbeat with news records it.
+    /// member does not count; the next heartbeat with news records it. The caller checks that the member has a session.
     pub fn has_no_news_for(&self, renewal: &SessionRenewal<'_>, image: &MetadataImage) -> bool {
         let is_holder = |instance| self.instances.get(instance).is_some_and(|id| id == renewal.member);
         renewal.epoch == self.epoch.epoch
@@ -99,7 +99,6 @@ impl ConsumerProtocolGroup {
             && self.classic_members == 0
             && self.regexes.is_empty()
             && self.subscribed.known_hash(image) == Some(self.epoch.topics_hash)
-            && self.members.contains_key(renewal.member)
             && renewal.instance.is_none_or(is_holder)
     }
 }

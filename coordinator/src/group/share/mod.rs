@@ -44,7 +44,7 @@ pub struct ShareProtocolGroup {
     epoch: GroupEpoch,
     /// The group epoch for which the target assignment was computed.
     target_epoch: i32,
-    members: RedBlackTreeMapSync<String, Arc<ShareGroupMember>>,
+    pub(super) members: RedBlackTreeMapSync<String, Arc<ShareGroupMember>>,
     target: RedBlackTreeMapSync<String, Arc<PartitionSet>>,
     current: RedBlackTreeMapSync<String, Arc<ShareMemberAssignment>>,
     states: Arc<ShareGroupStates>,

@@ -45,7 +45,7 @@ pub struct StreamsProtocolGroup {
     topology: Option<Arc<StreamsTopology>>,
     /// The subtopology that reads each topic.
     readers: Arc<BTreeMap<String, Arc<str>>>,
-    members: RedBlackTreeMapSync<String, Arc<StreamsMember>>,
+    pub(super) members: RedBlackTreeMapSync<String, Arc<StreamsMember>>,
     target: RedBlackTreeMapSync<String, Arc<TaskSet>>,
     current: RedBlackTreeMapSync<String, Arc<CurrentTasks>>,
     /// The members that have a task, or have not given it up yet.

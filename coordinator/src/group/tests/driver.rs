@@ -121,6 +121,7 @@ impl Driver {
         let mut outcome = Outcome { refused, ..Outcome::default() };
         if refused {
             self.refuse -= 1;
+            output.events.iter().for_each(|event| self.machine.refused(event));
         } else {
             self.log.extend(output.events.iter().map(GroupMachine::encode));
             output.events.iter().for_each(|event| self.machine.apply(event));
