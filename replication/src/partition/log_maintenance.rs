@@ -349,3 +349,18 @@ pub(super) fn close(table: &PartitionTable, dir: &DirHandle, broker_epoch: i64) 
         tracing::error!(dir = %dir.path().display(), %error, "log directory could not be marked as cleanly shut down");
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_interval_ends_in_a_round_that_begins_a_little_early() {
+        let mut due = Mono::MIN;
+        let is_due_at = |ms| {
+            let now = Now { mono: Mono::from_ms(ms), wall: Wall::from_unix_ms(0) };
+            is_due(&mut due, now, 2 * ROUND_INTERVAL)
+        };
+        assert_eq!([3, 1_002, 2_001, 3_000, 4_000].map(is_due_at), [true, false, true, false, true]);
+    }
+}
