@@ -1,6 +1,7 @@
 //! Deadlines of members and groups.
 
 use common::types::Mono;
+use smol_str::SmolStr;
 use std::collections::{BTreeSet, HashMap};
 use std::hash::Hash;
 use std::time::Duration;
@@ -13,11 +14,12 @@ const WAITING_MEMBERS_MAX: usize = 100;
 /// Postponed deadlines are visited together, a little early, so that thousands of members need few wake-ups.
 const VISIT_INTERVAL_MS: u64 = 1000;
 
-/// A deadline after which a member is removed.
+/// A deadline after which a member is removed. Ids of up to 23 bytes, as clients generate for members, are stored
+/// inline: each heartbeat looks a timer up, and would otherwise wait for two more reads from memory.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MemberTimer {
-    pub group: String,
-    pub member: String,
+    group: SmolStr,
+    member: SmolStr,
     pub kind: MemberTimerKind,
 }
 
@@ -36,8 +38,20 @@ pub enum MemberTimerKind {
 }
 
 impl MemberTimer {
+    pub fn new(group: &str, member: &str, kind: MemberTimerKind) -> MemberTimer {
+        MemberTimer { group: group.into(), member: member.into(), kind }
+    }
+
     pub fn session(group: &str, member: &str) -> MemberTimer {
-        MemberTimer { group: group.to_owned(), member: member.to_owned(), kind: MemberTimerKind::Session }
+        MemberTimer::new(group, member, MemberTimerKind::Session)
+    }
+
+    pub fn group(&self) -> &str {
+        &self.group
+    }
+
+    pub fn member(&self) -> &str {
+        &self.member
     }
 }
 
@@ -121,7 +135,7 @@ impl MemberTimers {
     /// Renews the session of a member until `session`. `revocation` is the end of the time in which it must leave this
     /// epoch, if it has partitions or tasks to revoke.
     pub fn renew(&mut self, group: &str, member: &str, epoch: i32, session: Mono, revocation: Option<Mono>) {
-        let timer = |kind| MemberTimer { group: group.to_owned(), member: member.to_owned(), kind };
+        let timer = |kind| MemberTimer::new(group, member, kind);
         self.set(timer(MemberTimerKind::Session), session);
         let revoking = timer(MemberTimerKind::Revocation(epoch));
         match revocation {
@@ -133,7 +147,7 @@ impl MemberTimers {
     /// Cancels the timers of a member that is gone, except those for a revocation. They have no effect then.
     pub fn cancel_all(&mut self, group: &str, member: &str) {
         for kind in [MemberTimerKind::Session, MemberTimerKind::Join, MemberTimerKind::Sync] {
-            self.cancel(&MemberTimer { group: group.to_owned(), member: member.to_owned(), kind });
+            self.cancel(&MemberTimer::new(group, member, kind));
         }
     }
 }

@@ -54,9 +54,9 @@ impl GroupMachine {
             Err(error) => return refuse(error, join.member),
         };
         self.start_timers(&join.group, &id, &draft.group, &image, now);
-        self.member_timers.cancel(&timer(&join.group, &id, MemberTimerKind::Join));
+        self.member_timers.cancel(&MemberTimer::new(&join.group, &id, MemberTimerKind::Join));
         let sync = now.mono.plus(join.rebalance_timeout);
-        self.member_timers.set(timer(&join.group, &id, MemberTimerKind::Sync), sync);
+        self.member_timers.set(MemberTimer::new(&join.group, &id, MemberTimerKind::Sync), sync);
         let events = self.finished(&join.group, draft, now, || join.reason_to_join());
         StepOutput { events, ..StepOutput::reply(ticket, Ok(joined)) }
     }
@@ -84,7 +84,11 @@ impl GroupMachine {
         let reply = found.sync(sync, &image);
         match &reply {
             Ok(_) => {
-                self.member_timers.cancel(&timer(&sync.group, &sync.member, MemberTimerKind::Sync));
+                self.member_timers.cancel(&MemberTimer::new(
+                    &sync.group,
+                    &sync.member,
+                    MemberTimerKind::Sync,
+                ));
                 self.start_timers(&sync.group, &sync.member, &found, &image, now);
             }
             Err(ErrorCode::RebalanceInProgress) => self.expect_join(&sync.group, &sync.member, &found, now),
@@ -114,7 +118,8 @@ impl GroupMachine {
     /// Limits the time in which the member must join again.
     fn expect_join(&mut self, group: &str, member: &str, found: &ConsumerProtocolGroup, now: Now) {
         let timeout = millis(found.members.get(member).map_or(0, |member| member.rebalance_timeout_ms));
-        self.member_timers.start(timer(group, member, MemberTimerKind::Join), now.mono.plus(timeout));
+        self.member_timers
+            .start(MemberTimer::new(group, member, MemberTimerKind::Join), now.mono.plus(timeout));
     }
 
     pub(in crate::group) fn leave_consumer_group(
@@ -164,8 +169,4 @@ impl GroupMachine {
         let rebalance = self.with_group(group, now, |classic, step| classic.begin_after_return(step));
         rebalance.map(|((), output)| output).unwrap_or_default()
     }
-}
-
-fn timer(group: &str, member: &str, kind: MemberTimerKind) -> MemberTimer {
-    MemberTimer { group: group.to_owned(), member: member.to_owned(), kind }
 }

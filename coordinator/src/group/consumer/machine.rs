@@ -287,7 +287,9 @@ impl GroupMachine {
     /// removal.
     pub(in crate::group) fn run_member_timer(&mut self, now: Now) -> GroupOutput {
         let Some(timer) = self.member_timers.expired(now.mono) else { return StepOutput::default() };
-        let MemberTimer { group, member, kind } = &timer;
+        let group = timer.group();
+        let member = timer.member();
+        let kind = &timer.kind;
         match self.group(group) {
             Some(AnyGroup::Share(_)) => return self.expire_share_member(&timer, now),
             Some(AnyGroup::Streams(_)) => return self.run_streams_timer(&timer, now),
@@ -302,7 +304,7 @@ impl GroupMachine {
         let image = (self.metadata)();
         let config = self.config.clone();
         let mut draft = GroupDraft::new(found, &image, &config.assignors, now.mono);
-        draft.remove(std::slice::from_ref(member));
+        draft.remove(&[member.to_owned()]);
         let reason = || format!("no response in time from {member}");
         StepOutput { events: self.finished(group, draft, now, reason), ..StepOutput::default() }
     }

@@ -141,7 +141,8 @@ impl GroupMachine {
 
     /// Removes a member that missed its session timeout. The timer is cancelled when the log has the removal.
     pub(in crate::group) fn expire_share_member(&mut self, timer: &MemberTimer, now: Now) -> GroupOutput {
-        let MemberTimer { group, member, .. } = timer;
+        let group = timer.group();
+        let member = timer.member();
         let found = self.share(group).filter(|found| found.members.contains_key(member)).cloned();
         let Some(found) = found else {
             self.member_timers.cancel(timer);

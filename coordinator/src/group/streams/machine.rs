@@ -161,7 +161,9 @@ impl GroupMachine {
     /// Removes a member that missed its session or rebalance timeout, or ends the wait for the first members. The timer
     /// of a member is cancelled when the log has the removal.
     pub(in crate::group) fn run_streams_timer(&mut self, timer: &MemberTimer, now: Now) -> GroupOutput {
-        let MemberTimer { group, member, kind } = timer;
+        let group = timer.group();
+        let member = timer.member();
+        let kind = &timer.kind;
         let Some(found) = self.streams(group).filter(|found| found.is_late(member, kind)).cloned() else {
             self.member_timers.cancel(timer);
             return StepOutput::default();
@@ -225,7 +227,7 @@ impl StreamsProtocolGroup {
 
 /// The timer that ends the wait of an empty group for more members.
 fn first_assignment(group: &str) -> MemberTimer {
-    MemberTimer { group: group.to_owned(), member: String::new(), kind: MemberTimerKind::FirstAssignment }
+    MemberTimer::new(group, "", MemberTimerKind::FirstAssignment)
 }
 
 fn accepted(
