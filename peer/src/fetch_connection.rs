@@ -3,43 +3,43 @@
 //! The task that sends a request also reads the response. No other task has to be scheduled in between.
 
 use super::peer_client::{MAX_RESPONSE, PeerUnreachable, RESPONSE_HEADER, frame};
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 use common::config::HostPort;
+use std::future::poll_fn;
 use std::io;
+use std::pin::{Pin, pin};
+use std::task::Poll;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::time::{Instant, timeout};
+use tokio::io::AsyncWriteExt;
+use tokio::time::{Instant, Sleep, sleep};
 use transport::dialer::{Dialed, Dialer};
-use transport::tls::{OwnedInput, OwnedOutput};
-
-/// Bytes of buffer for the first read. Small responses arrive whole.
-const MIN_BUFFER: usize = 4 * 1024;
-/// Bytes of buffer that are kept for the next response.
-const MAX_KEPT_BUFFER: usize = 1 << 20;
+use transport::tls::OwnedOutput;
+use transport::wire::frame_input::FrameInput;
 
 /// Connects on the first request. The host name is resolved for each connection.
 #[derive(Debug)]
 pub struct FetchConnection {
     address: HostPort,
     dialer: Dialer,
-    idle: Option<IdleStream>,
+    idle: Option<Box<IdleStream>>,
 }
 
 /// A connection while it is not in use.
 #[derive(Debug)]
 struct IdleStream {
-    input: OwnedInput,
+    input: FrameInput,
     output: OwnedOutput,
     next_id: i32,
     /// The id of the next response.
     awaited_id: i32,
     /// When the login of this node ends.
     expires: Option<Instant>,
-    /// For the next response. Reused once no part of the previous response is referenced.
-    buffer: BytesMut,
-    /// Expected size of the next response, in bytes.
-    expected: usize,
+    timer: WaitTimer,
 }
+
+/// Limits one wait after the other. Moving a timer to a later time costs far less than setting a new one.
+#[derive(Debug)]
+struct WaitTimer(Pin<Box<Sleep>>);
 
 impl FetchConnection {
     pub fn new(address: HostPort, dialer: Dialer) -> FetchConnection {
@@ -58,8 +58,9 @@ impl FetchConnection {
         let mut idle = match self.take_valid() {
             Some(idle) => idle,
             None => {
-                let connected = with_timeout(idle_timeout, self.dialer.dial(&self.address)).await;
-                IdleStream::new(connected.map_err(|error| self.unreachable(&error, true))?)
+                let mut timer = WaitTimer::new();
+                let connected = timer.limit(idle_timeout, self.dialer.dial(&self.address)).await;
+                Box::new(IdleStream::new(connected.map_err(|error| self.unreachable(&error, true))?, timer))
             }
         };
         let response = idle.call(key, version, body, idle_timeout).await;
@@ -99,9 +100,8 @@ impl FetchConnection {
     }
 
     /// The open connection, unless the login of this node has ended.
-    fn take_valid(&mut self) -> Option<IdleStream> {
-        let is_valid = |idle: &IdleStream| idle.expires.is_none_or(|expires| Instant::now() < expires);
-        self.idle.take().filter(is_valid)
+    fn take_valid(&mut self) -> Option<Box<IdleStream>> {
+        self.idle.take().filter(|idle| idle.expires.is_none_or(|expires| Instant::now() < expires))
     }
 
     fn unreachable(&self, reason: &io::Error, unsent: bool) -> PeerUnreachable {
@@ -110,10 +110,10 @@ impl FetchConnection {
 }
 
 impl IdleStream {
-    fn new(Dialed { stream, expires }: Dialed) -> IdleStream {
+    fn new(Dialed { stream, expires }: Dialed, timer: WaitTimer) -> IdleStream {
         let (input, output) = stream.into_split();
-        let buffer = BytesMut::new();
-        IdleStream { input, output, next_id: 0, awaited_id: 0, expires, buffer, expected: MIN_BUFFER }
+        let input = FrameInput::new(input, &[], RESPONSE_HEADER..=MAX_RESPONSE);
+        IdleStream { input, output, next_id: 0, awaited_id: 0, expires, timer }
     }
 
     async fn call(
@@ -134,7 +134,7 @@ impl IdleStream {
             self.output.write_all(&frame(key, version, id, body)).await?;
             self.output.flush().await
         };
-        with_timeout(idle_timeout, sent).await
+        self.timer.limit(idle_timeout, sent).await
     }
 
     async fn receive(&mut self, idle_timeout: Duration) -> io::Result<Bytes> {
@@ -150,43 +150,41 @@ impl IdleStream {
 
     /// The next frame, without its length.
     async fn response(&mut self, idle_timeout: Duration) -> io::Result<Bytes> {
-        let len = loop {
-            let missing = match self.response_len()? {
-                Some(len) if self.buffer.len() >= 4 + len => break len,
-                Some(len) => 4 + len - self.buffer.len(),
-                None => self.expected,
-            };
-            self.buffer.reserve(missing);
-            if with_timeout(idle_timeout, self.input.read_buf(&mut self.buffer)).await? == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
+        loop {
+            if let Some(response) = self.input.buffered()? {
+                return Ok(response);
             }
-        };
-        self.buffer.advance(4);
-        let response = self.buffer.split_to(len).freeze();
-        self.adapt_buffer(4 + len);
-        Ok(response)
-    }
-
-    /// The length of the next response, once it has arrived.
-    fn response_len(&self) -> io::Result<Option<usize>> {
-        let Some(mut len) = self.buffer.get(..4) else { return Ok(None) };
-        let len = usize::try_from(len.get_i32()).ok();
-        let len = len.filter(|len| (RESPONSE_HEADER..=MAX_RESPONSE).contains(len));
-        len.map(Some).ok_or_else(|| io::ErrorKind::InvalidData.into())
-    }
-
-    /// A response is usually as large as the last one, or a little smaller.
-    fn adapt_buffer(&mut self, size: usize) {
-        self.expected = size.max(self.expected - self.expected / 8).clamp(MIN_BUFFER, MAX_KEPT_BUFFER);
-        if size > 2 * self.expected {
-            self.buffer = BytesMut::from(&*self.buffer);
+            self.timer.limit(idle_timeout, self.input.receive()).await?;
         }
     }
 }
 
-async fn with_timeout<T>(idle_timeout: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let done = timeout(idle_timeout, work).await;
-    done.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "no response within the timeout")))
+impl WaitTimer {
+    fn new() -> WaitTimer {
+        WaitTimer(Box::pin(sleep(Duration::ZERO)))
+    }
+
+    /// Fails if `work` has to wait for `timeout`.
+    async fn limit<T>(
+        &mut self,
+        timeout: Duration,
+        work: impl Future<Output = io::Result<T>>,
+    ) -> io::Result<T> {
+        let mut work = pin!(work);
+        let mut is_set = false;
+        poll_fn(|cx| {
+            if let Poll::Ready(done) = work.as_mut().poll(cx) {
+                return Poll::Ready(done);
+            }
+            if !std::mem::replace(&mut is_set, true) {
+                self.0.as_mut().reset(Instant::now() + timeout);
+            }
+            let timed_out =
+                |()| Err(io::Error::new(io::ErrorKind::TimedOut, "no response within the timeout"));
+            self.0.as_mut().poll(cx).map(timed_out)
+        })
+        .await
+    }
 }
 
 #[cfg(test)]
@@ -194,6 +192,8 @@ mod tests {
     use super::*;
     use crate::peer_client::tests::{SHORT, request, respond};
     use tokio::net::{TcpListener, TcpStream};
+    use tokio::time::timeout;
+    use transport::wire::frame_input::{MAX_KEPT_BUFFER, MIN_BUFFER};
 
     const TIMEOUT: Duration = Duration::from_secs(10);
 

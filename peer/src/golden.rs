@@ -300,7 +300,7 @@ async fn serve(service: &PeerService, request: &str) -> Bytes {
         match service.serve(Arc::new(client), RequestFrame::read(request, Instant::now()).unwrap()).await {
             Outgoing::Now(response) => response,
             Outgoing::Later(response) => response.await,
-            Outgoing::Nothing | Outgoing::Close(_) | Outgoing::Group(_) => panic!("no response"),
+            _ => panic!("no response"),
         };
     match response.0.as_slice() {
         [ResponseChunk::Bytes(bytes)] => bytes.clone(),

@@ -53,7 +53,7 @@ impl RequestGate {
         }
         match self.wait_for_start().await {
             Some(context) if frame.header.api_key == REPLICA_STREAM => {
-                api::serve_stream(&context, &peer, &frame)
+                api::serve_stream(context, peer, &frame)
             }
             Some(context) => serve_share_state(context.share_coordinator.clone(), frame),
             None => Outgoing::Close(STARTING),
@@ -76,12 +76,7 @@ impl RequestGate {
 
 impl RequestHandler for Arc<RequestGate> {
     fn call_at_once(&self, peer: &Arc<ClientInfo>, frame: &RequestFrame) -> Option<Outgoing> {
-        let context = self.context.get()?;
-        if frame.header.api_key == REPLICA_STREAM {
-            self.is_broker(peer).then(|| api::serve_stream(context, peer, frame))
-        } else {
-            api::serve_usual(context, peer, frame)
-        }
+        api::serve_usual(self.context.get()?, peer, frame)
     }
 
     async fn call(&self, peer: Arc<ClientInfo>, frame: RequestFrame) -> Outgoing {

@@ -34,7 +34,9 @@ impl UserConnection {
             Outgoing::Now(response) => read(RecordChunks(response.0)),
             Outgoing::Later(response) => read(RecordChunks(response.await.0)),
             Outgoing::Close(reason) => Err(aborted(reason)),
-            Outgoing::Nothing | Outgoing::Group(_) => Err(aborted("the request has no response")),
+            Outgoing::Nothing | Outgoing::Group(_) | Outgoing::Stream(..) => {
+                Err(aborted("the request has no response"))
+            }
         }
     }
 

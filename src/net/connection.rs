@@ -9,19 +9,18 @@
 //! wake-up.
 
 use std::future::poll_fn;
-use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use thiserror::Error;
 use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::debug;
 
 use super::budget::{Charge, MemoryBudgets};
+use super::close::{CloseReason, refusal_of};
 use super::disconnect::DisconnectDetector;
 use super::idle::IdleTimer;
 use super::listener::ListenerTerms;
@@ -30,64 +29,15 @@ use super::reader::{FrameReader, ReceiveError};
 use super::registry::{ConnectionSlot, ShutdownPhase};
 use super::replies::Replies;
 use super::server::{ConnectionContext, RequestHandler};
+use super::stream::{SocketOutput, receive_requests};
 use common::metrics::{CONNECTIONS, CountedConnection};
 use common::quota::ClientPace;
 use common::seam::net::TcpStream;
-use transport::messages::apis::name_or_key;
-use transport::tls::{HandshakeError, Output, Stream, StreamInput};
+use transport::tls::{Output, Stream, StreamInput};
+use transport::wire::frame_input::FrameInput;
 use transport::wire::header::{HeaderError, PEER_KEYS};
-use transport::wire::{ClientInfo, Outgoing, RequestFrame, RequestHeader};
-
-/// The reason for which a connection closes.
-#[derive(Debug, Error)]
-enum CloseReason {
-    #[error(transparent)]
-    Read(#[from] ReceiveError),
-    #[error("sending failed: {0}")]
-    Send(io::Error),
-    #[error(transparent)]
-    Header(#[from] HeaderError),
-    #[error("{api} version {version}: {reason}")]
-    Service { api: String, version: i16, reason: &'static str },
-    #[error(transparent)]
-    Handshake(#[from] HandshakeError),
-    #[error("the client did not log in within {} s", LOGIN_TIMEOUT.as_secs())]
-    NoLogin,
-    #[error("no complete request within connections.max.idle.ms")]
-    Idle,
-    #[error("responses not received within connections.max.idle.ms")]
-    Stalled,
-    #[error("the server is stopping")]
-    Stopped,
-}
-
-impl CloseReason {
-    /// Whether to log it as a warning.
-    fn is_fault(&self) -> bool {
-        match self {
-            CloseReason::Read(ReceiveError::Eof | ReceiveError::Io(_))
-            | CloseReason::Handshake(
-                HandshakeError::Closed | HandshakeError::HealthCheck | HandshakeError::Io(_),
-            )
-            | CloseReason::Idle
-            | CloseReason::Stopped => false,
-            // The client disconnected, unless a file ended early.
-            CloseReason::Send(e) => e.kind() == io::ErrorKind::UnexpectedEof,
-            CloseReason::Read(_)
-            | CloseReason::Header(_)
-            | CloseReason::Service { .. }
-            | CloseReason::Handshake(_)
-            | CloseReason::NoLogin
-            | CloseReason::Stalled => true,
-        }
-    }
-}
-
-/// Adds the API of a request to the reason for which its handler closes the connection.
-fn refusal_of(header: &RequestHeader) -> impl FnOnce(&'static str) -> CloseReason + use<> {
-    let RequestHeader { api_key, version, .. } = *header;
-    move |reason| CloseReason::Service { api: name_or_key(api_key), version, reason }
-}
+use transport::wire::response_stream::StreamHandler;
+use transport::wire::{ClientInfo, Outgoing, RequestFrame};
 
 /// A client whose connection was accepted.
 pub(super) struct AcceptedClient {
@@ -108,7 +58,7 @@ pub(super) async fn run<S: RequestHandler>(
     let name = accepted.listener.name.clone();
     let _counted = accepted.counted.take();
     let reason = match open(accepted, &shared).await {
-        Ok((mut connection, reader, mut stream)) => connection.serve(&mut stream, reader, service).await,
+        Ok((mut connection, reader, stream)) => connection.serve(stream, reader, service).await,
         Err(reason) => {
             if reason.is_fault() {
                 CONNECTIONS.login(&name, false);
@@ -138,14 +88,10 @@ async fn open(
         Some(tls) => {
             // Boxed, because connections without TLS need no memory for it.
             let handshake = Box::pin(timeout(LOGIN_TIMEOUT, tls.accept(socket)));
-            let stopping = poll_fn(|cx| match slot.control.poll_phase(cx) {
-                ShutdownPhase::Serving => Poll::Pending,
-                _ => Poll::Ready(()),
-            });
             tokio::select! {
                 biased;
                 opened = handshake => opened.map_err(|_| CloseReason::NoLogin)??,
-                () = stopping => return Err(CloseReason::Stopped),
+                () = slot.control.stopping() => return Err(CloseReason::Stopped),
             }
         }
     };
@@ -165,6 +111,7 @@ async fn open(
         slot,
         listener,
         pending_login,
+        stream_handler: None,
         peer,
         shared: shared.clone(),
     };
@@ -199,6 +146,8 @@ struct Connection {
     listener: ListenerTerms,
     /// Set until the client has identified itself.
     pending_login: Option<PendingLogin>,
+    /// Set by a request that turns the connection into a stream.
+    stream_handler: Option<Box<dyn StreamHandler>>,
     peer: Arc<ClientInfo>,
     shared: Arc<ConnectionContext>,
 }
@@ -206,7 +155,7 @@ struct Connection {
 impl Connection {
     async fn serve<S: RequestHandler>(
         &mut self,
-        stream: &mut Stream,
+        mut stream: Stream,
         reader: FrameReader,
         service: S,
     ) -> CloseReason {
@@ -215,12 +164,38 @@ impl Connection {
         let (input, output) = stream.split();
         let output = output.output();
         let mut source = Source { reader, input, budgets: &shared.budgets, pace: &peer.pace };
-        loop {
+        let handler = loop {
             match self.one_request(&mut source, output, &service).await {
                 Ok(()) => {}
                 Err(reason @ CloseReason::Service { .. }) => return self.close(reason, output).await,
                 Err(reason) => return reason,
             }
+            if let Some(handler) = self.stream_handler.take() {
+                break handler;
+            }
+        };
+        let received = source.reader.into_received();
+        // Boxed, because the connections of clients need no memory for it.
+        Box::pin(self.serve_stream(stream, received, &*handler)).await
+    }
+
+    /// Leaves all further requests to `handler`. `received` are the first bytes of them.
+    async fn serve_stream(
+        &mut self,
+        stream: Stream,
+        received: Vec<u8>,
+        handler: &dyn StreamHandler,
+    ) -> CloseReason {
+        let (input, socket) = stream.into_split();
+        let input = FrameInput::new(input, &received, 1..=handler.max_request_len());
+        let output =
+            SocketOutput { socket, replies: std::mem::take(&mut self.replies), peer: self.peer.clone() };
+        let responding = handler.respond(Box::new(output));
+        tokio::select! {
+            biased;
+            Err(reason) = receive_requests(input, handler, &self.peer, &mut self.idle) => reason,
+            error = responding => CloseReason::Send(error),
+            () = self.slot.control.stopping() => CloseReason::Stopped,
         }
     }
 
@@ -324,6 +299,10 @@ impl Connection {
             Outgoing::Nothing => {}
             Outgoing::Close(reason) => return Err(reason),
             Outgoing::Group(all) => all.into_iter().try_for_each(|outgoing| self.queue(outgoing))?,
+            Outgoing::Stream(reply, handler) => {
+                self.replies.push(reply);
+                self.stream_handler = Some(handler);
+            }
         }
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 mod accept;
 pub mod budget;
+mod close;
 mod connection;
 mod disconnect;
 mod idle;
@@ -13,6 +14,7 @@ mod registry;
 mod replies;
 mod send;
 pub mod server;
+mod stream;
 #[cfg(test)]
 mod tests;
 

@@ -137,6 +137,11 @@ impl FrameReader {
         (self.max_frame, self.for_peers) = (max_frame, for_peers);
     }
 
+    /// The bytes that were received after the last frame.
+    pub fn into_received(self) -> Vec<u8> {
+        self.buffer.to_vec()
+    }
+
     /// The next frame if the buffer contains all of it.
     pub fn buffered(&mut self) -> Result<Option<Bytes>, ReceiveError> {
         match self.prefix()? {

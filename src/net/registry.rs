@@ -1,10 +1,11 @@
 //! The registry of open connections: enforces the connection limits, and tells connections to close.
 
 use std::collections::HashMap;
+use std::future::poll_fn;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::task::Context;
+use std::task::{Context, Poll};
 
 use futures_util::task::AtomicWaker;
 use storage::sync::Mutex;
@@ -48,6 +49,14 @@ impl ConnectionControl {
             1 => ShutdownPhase::Draining,
             _ => ShutdownPhase::Closing,
         }
+    }
+
+    /// Waits until the server begins to stop.
+    pub async fn stopping(&self) {
+        poll_fn(
+            |cx| if self.poll_phase(cx) == ShutdownPhase::Serving { Poll::Pending } else { Poll::Ready(()) },
+        )
+        .await;
     }
 }
 

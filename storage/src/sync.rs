@@ -42,6 +42,10 @@ mod turns {
         pub fn lock(&self) -> MutexGuard<'_, T> {
             self.0.lock().expect(NOT_POISONED)
         }
+
+        pub fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
+            self.0.try_lock().ok()
+        }
     }
 
     #[derive(Debug, Default)]

@@ -26,7 +26,12 @@ impl Clock {
     }
 
     pub fn mono(&self) -> Mono {
-        self.first.plus(self.origin.elapsed())
+        self.mono_at(Instant::now())
+    }
+
+    /// The monotonic time at an instant that was read already.
+    pub fn mono_at(&self, instant: Instant) -> Mono {
+        self.first.plus(instant.duration_since(self.origin))
     }
 
     /// The next multiple of `period` since the start of this clock. Periodic tasks wait for it instead of sleeping for

@@ -337,14 +337,14 @@ impl<L: LeaderConnections> Fetcher<L> {
         }
     }
 
-    /// Applies the result for one partition. Returns false if the partition has to wait.
+    /// Applies the result for one partition.
     async fn apply_result(
         &mut self,
         id: TopicPartition,
         fetched_at: FetchedAt,
         partition: ReplicaFetchPartition,
-    ) -> bool {
-        let Some(followed) = self.partitions.get_mut(&id) else { return true };
+    ) {
+        let Some(followed) = self.partitions.get_mut(&id) else { return };
         if followed.replica.is_throttled_follower() {
             let throttle = &self.context.table.throttles().follower;
             throttle.take(partition.records.len(), self.context.clock.mono());
@@ -354,15 +354,17 @@ impl<L: LeaderConnections> Fetcher<L> {
             Ok(()) => {
                 followed.backoff.succeeded();
                 followed.has_committed = followed.replica.published_offsets().log_end >= high_watermark;
-                true
             }
-            Err(code) => {
-                tracing::debug!(partition = %followed.replica.name(), ?code, "a partition could not be fetched");
-                followed.backoff.failed(self.context.settings.fetch_backoff_max);
-                self.to_check.insert(id);
-                false
-            }
+            Err(code) => self.back_off(id, code),
         }
+    }
+
+    /// Leaves a partition out for a while after an error.
+    fn back_off(&mut self, id: TopicPartition, code: ErrorCode) {
+        let Some(followed) = self.partitions.get_mut(&id) else { return };
+        tracing::debug!(partition = %followed.replica.name(), ?code, "a partition could not be fetched");
+        followed.backoff.failed(self.context.settings.fetch_backoff_max);
+        self.to_check.insert(id);
     }
 }
 

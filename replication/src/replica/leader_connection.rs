@@ -29,7 +29,7 @@ pub trait LeaderConnection: Send + Sync + 'static {
         &mut self,
         _key: i16,
         _version: i16,
-        _body: Bytes,
+        _body: &[u8],
         _timeout: Duration,
     ) -> impl Future<Output = bool> + Send {
         ready(false)
@@ -54,8 +54,8 @@ impl LeaderConnection for peer::FetchConnection {
         response.inspect_err(|error| tracing::debug!(%error, "a fetch from a leader failed")).ok()
     }
 
-    async fn send(&mut self, key: i16, version: i16, body: Bytes, timeout: Duration) -> bool {
-        peer::FetchConnection::send(self, key, version, &body, timeout).await.is_ok()
+    async fn send(&mut self, key: i16, version: i16, body: &[u8], timeout: Duration) -> bool {
+        peer::FetchConnection::send(self, key, version, body, timeout).await.is_ok()
     }
 
     async fn receive(&mut self, timeout: Duration) -> Option<Bytes> {

@@ -2,61 +2,78 @@
 
 use crate::api::context::BrokerContext;
 use common::metrics::{RequestKind, RequestTimer};
-use replication::replica::LeaderStream;
+use futures_util::future::BoxFuture;
+use replication::replica::{FollowerConnection, FrameRequest, LeaderStream, TooManyRequests};
+use std::io;
 use std::sync::Arc;
-use storage::sync::Mutex;
 use transport::wire::replica_fetch;
-use transport::wire::replica_stream::{
-    StreamAcknowledgement, StreamRequest, StreamStart, encode_end, encode_parts,
-};
+use transport::wire::replica_stream::{FrameEncoder, KEY, StreamRequest};
+use transport::wire::response_stream::{FrameOutput, StreamHandler};
 use transport::wire::{ClientInfo, Outgoing, RequestFrame};
 
 const MALFORMED: &str = "a malformed request of a replication stream";
 
 /// The stream of a connection, from its start on.
-type ConnectionStream = Mutex<Option<Arc<LeaderStream>>>;
-
-/// Serves a request of a follower, which has the right to act as a broker now.
-pub fn serve_stream(node: &Arc<BrokerContext>, follower: &Arc<ClientInfo>, frame: &RequestFrame) -> Outgoing {
-    match StreamRequest::decode(&frame.body) {
-        Some(StreamRequest::Start(start)) => begin(node, follower, &start, frame.header.correlation_id),
-        Some(StreamRequest::Acknowledge(ends)) => {
-            continue_stream(node.clone(), follower.clone(), &ends, frame)
-        }
-        None => Outgoing::Close(MALFORMED),
-    }
+struct ServedStream {
+    follower: Follower,
+    stream: Arc<LeaderStream>,
+    max_request_len: usize,
 }
 
-fn begin(node: &BrokerContext, follower: &ClientInfo, start: &StreamStart, id: i32) -> Outgoing {
-    let Some(slot) = follower.state::<ConnectionStream>() else { return Outgoing::Close(MALFORMED) };
-    let stream = LeaderStream::start(start, &node.replicas, &node.isr, node.clock.mono());
-    if stream.is_some() {
-        node.follower_sessions.end(start.session_id);
-    }
-    let response = if stream.is_some() { encode_parts(id, vec![]) } else { encode_end(id) };
-    *slot.lock() = stream.map(Arc::new);
-    Outgoing::Now(response)
-}
-
-/// Records acknowledgements. The response waits for records.
-fn continue_stream(
+#[derive(Clone)]
+struct Follower {
     node: Arc<BrokerContext>,
-    follower: Arc<ClientInfo>,
-    ends: &[StreamAcknowledgement],
-    frame: &RequestFrame,
-) -> Outgoing {
-    let stream = follower.state::<ConnectionStream>().and_then(|slot| slot.lock().clone());
-    let Some(stream) = stream else { return Outgoing::Close(MALFORMED) };
-    stream.acknowledge(ends, &node.isr, node.clock.mono());
+    client: Arc<ClientInfo>,
+}
+
+/// Starts the stream of a follower, which has the right to act as a broker now.
+pub fn serve_stream(node: Arc<BrokerContext>, client: Arc<ClientInfo>, frame: &RequestFrame) -> Outgoing {
+    let Some(StreamRequest::Start(start)) = StreamRequest::decode(&frame.body) else {
+        return Outgoing::Close(MALFORMED);
+    };
     let id = frame.header.correlation_id;
-    let mut timer = RequestTimer::begin(replica_fetch::KEY, replica_fetch::VERSION, frame.received);
-    timer.kind = RequestKind::FollowerFetch;
-    let timer = timer.park();
-    Outgoing::Later(Box::pin(async move {
-        let parts = stream.next_frame(node.clock).await;
-        timer.answered();
-        // The follower may have lost its rights since.
-        let is_permitted = node.is_broker(&follower) && follower.permits_requests();
-        parts.filter(|_| is_permitted).map_or_else(|| encode_end(id), |parts| encode_parts(id, parts))
-    }))
+    let Some(stream) = LeaderStream::start(&start, &node.replicas, &node.isr, node.clock.mono()) else {
+        return Outgoing::Now(FrameEncoder::default().end(id).into());
+    };
+    node.follower_sessions.end(start.session_id);
+    let follower = Follower { node, client };
+    let served = ServedStream { follower, stream, max_request_len: start.max_request_len() };
+    Outgoing::Stream(FrameEncoder::default().parts(id).into(), Box::new(served))
+}
+
+impl Follower {
+    /// It may have lost its rights since the start.
+    fn is_permitted(&self) -> bool {
+        self.node.is_broker(&self.client) && self.client.permits_requests()
+    }
+}
+
+impl StreamHandler for ServedStream {
+    fn max_request_len(&self) -> usize {
+        self.max_request_len
+    }
+
+    fn receive(&self, frame: &RequestFrame) -> Result<(), &'static str> {
+        let (KEY, Some(StreamRequest::Acknowledge(ends))) =
+            (frame.header.api_key, StreamRequest::decode(&frame.body))
+        else {
+            return Err(MALFORMED);
+        };
+        if !self.follower.is_permitted() {
+            return Err("the follower has lost the right to act as a broker, or its login has ended");
+        }
+        let mut timer = RequestTimer::begin(replica_fetch::KEY, replica_fetch::VERSION, frame.received);
+        timer.kind = RequestKind::FollowerFetch;
+        let request = FrameRequest { correlation_id: frame.header.correlation_id, timer: timer.park() };
+        let node = &self.follower.node;
+        let accepted = self.stream.acknowledge(&ends, request, &node.isr, node.clock.mono_at(frame.received));
+        accepted.map_err(|TooManyRequests| "too many requests of a replication stream at a time")
+    }
+
+    fn respond(&self, output: Box<dyn FrameOutput>) -> BoxFuture<'_, io::Error> {
+        let follower = self.follower.clone();
+        let connection =
+            FollowerConnection { output, is_permitted: Box::new(move || follower.is_permitted()) };
+        Box::pin(self.stream.send_frames(connection, self.follower.node.clock))
+    }
 }

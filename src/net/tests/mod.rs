@@ -4,3 +4,4 @@ mod closing;
 mod flow;
 mod limits;
 pub(super) mod service;
+mod stream;

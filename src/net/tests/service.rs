@@ -13,6 +13,7 @@
 //! | `c` | the connection closes |
 //! | `b` | a response of 64 KiB |
 //! | `f` | the file of the service |
+//! | `s` | an immediate response; [`RepeatingStream`] takes over the connection |
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -29,6 +30,7 @@ use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use super::stream::RepeatingStream;
 use crate::net::{BoundListener, ConnectionSettings, NodeCheck, Server};
 use transport::wire::header::PEER_KEYS;
 use transport::wire::{Outgoing, RequestFrame, ResponseChunk, ResponseFrame};
@@ -78,6 +80,7 @@ impl TestService {
         let gate = self.gate(id);
         match frame.body[0] {
             b'n' => Outgoing::Now(reply(id, &[ResponseChunk::Bytes(frame.body)])),
+            b's' => Outgoing::Stream(reply(id, &[]), Box::<RepeatingStream>::default()),
             b'x' => Outgoing::Nothing,
             b'c' => Outgoing::Close("requested by the test"),
             b'b' => Outgoing::Now(reply(id, &[ResponseChunk::Bytes(vec![7; BIG_REPLY].into())])),

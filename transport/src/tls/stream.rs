@@ -118,6 +118,15 @@ impl StreamOutput<'_> {
     }
 }
 
+impl OwnedOutput {
+    pub fn output(&self) -> Output<'_> {
+        match self {
+            OwnedOutput::Plain(half) => Output::Plain(net::owned_output(half)),
+            OwnedOutput::Tls(stream) => Output::Tls(stream),
+        }
+    }
+}
+
 impl StreamInput<'_> {
     /// Waits until a read may return data.
     pub async fn readable(&self) -> io::Result<()> {

@@ -11,7 +11,7 @@ use storage::sync::Mutex;
 #[derive(Debug, Default)]
 pub struct OpenClients(Mutex<HashMap<u64, Weak<ClientInfo>>>);
 
-/// The counters of a connection. Its task alone changes them.
+/// The counters of a connection.
 #[derive(Debug, Default)]
 pub struct ClientTraffic {
     requests: AtomicU64,

@@ -15,10 +15,12 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use common::types::{BrokerId, Offset, TopicPartition, Uuid};
+use storage::batch::Prepared;
+use storage::disk::FileSlice;
 
 use super::codec::put_response_header;
 use super::replica_fetch::ReplicaFetchTarget;
-use super::response::{ResponseChunk, ResponseFrame};
+use super::response_stream::BorrowedFrame;
 
 pub use super::header::REPLICA_STREAM as KEY;
 pub const VERSION: i16 = 0;
@@ -34,6 +36,10 @@ const PARTS: u8 = 1;
 
 /// Bytes of a response before its parts, with the length.
 const HEADER_LEN: usize = 4 + 4 + 1 + 1 + 4;
+/// Bytes of the response that ends a stream, without the length.
+const END_LEN: usize = 4 + 1 + 1;
+/// More than the bytes of a request without partitions.
+const MAX_EMPTY_REQUEST: usize = 1024;
 /// Bytes of a partition in each message.
 const START_LEN: usize = 16 + 4 + 4 + 8 + 4 + 8 + 4 + 8;
 const ACKNOWLEDGEMENT_LEN: usize = 4 + 8 + 8;
@@ -87,6 +93,27 @@ pub struct StreamPart<R> {
     pub records: R,
 }
 
+/// The records of a part that the leader sends.
+#[derive(Debug)]
+pub enum SentRecords<'a> {
+    None,
+    /// It is copied into the frame. No earlier part may have records.
+    Batch(&'a Prepared),
+    File(FileSlice),
+}
+
+/// Encodes one response after the other in the same memory. The records come last, so that no bytes follow those of a
+/// file.
+#[derive(Debug, Default)]
+pub struct FrameEncoder {
+    /// The fields of the parts.
+    parts: BytesMut,
+    batch: BytesMut,
+    files: Vec<FileSlice>,
+    record_bytes: usize,
+    encoded: BytesMut,
+}
+
 /// The response to a request.
 #[derive(Clone, Debug, PartialEq)]
 pub enum StreamFrame {
@@ -100,16 +127,7 @@ impl StreamRequest {
         let mut buf = BytesMut::new();
         match self {
             StreamRequest::Start(start) => start.encode(&mut buf),
-            StreamRequest::Acknowledge(all) => {
-                buf.reserve(1 + 4 + all.len() * ACKNOWLEDGEMENT_LEN);
-                buf.put_u8(ACKNOWLEDGE);
-                buf.put_u32(all.len() as u32);
-                for StreamAcknowledgement { number, log_end, log_start } in all {
-                    buf.put_u32(*number);
-                    buf.put_i64(*log_end);
-                    buf.put_i64(*log_start);
-                }
-            }
+            StreamRequest::Acknowledge(ends) => encode_acknowledgements(&mut buf, ends),
         }
         buf.freeze()
     }
@@ -133,7 +151,23 @@ impl StreamRequest {
     }
 }
 
+/// Appends the body of [`StreamRequest::Acknowledge`] to `buf`.
+pub fn encode_acknowledgements(buf: &mut BytesMut, ends: &[StreamAcknowledgement]) {
+    buf.put_u8(ACKNOWLEDGE);
+    buf.put_u32(ends.len() as u32);
+    for StreamAcknowledgement { number, log_end, log_start } in ends {
+        buf.put_u32(*number);
+        buf.put_i64(*log_end);
+        buf.put_i64(*log_start);
+    }
+}
+
 impl StreamStart {
+    /// The length of the largest request that may follow this one, in bytes.
+    pub fn max_request_len(&self) -> usize {
+        MAX_EMPTY_REQUEST + self.partitions.len() * ACKNOWLEDGEMENT_LEN
+    }
+
     fn encode(&self, buf: &mut BytesMut) {
         buf.put_u8(START);
         buf.put_i32(self.replica);
@@ -185,31 +219,62 @@ fn count(body: &mut &[u8], len: usize) -> Option<usize> {
     (body.len() / len >= count).then_some(count)
 }
 
-/// Encodes [`StreamFrame::End`].
-pub fn encode_end(correlation_id: i32) -> ResponseFrame {
-    let mut buf = BytesMut::with_capacity(HEADER_LEN);
-    put_response_header(&mut buf, 0, correlation_id, true);
-    buf.put_u8(END);
-    ResponseFrame::around_records(buf, vec![])
-}
-
-/// Encodes [`StreamFrame::Parts`]. The records come last, so that no bytes follow those of a file.
-pub fn encode_parts(correlation_id: i32, parts: Vec<StreamPart<Option<ResponseChunk>>>) -> ResponseFrame {
-    let mut buf = BytesMut::with_capacity(HEADER_LEN + parts.len() * PART_LEN);
-    put_response_header(&mut buf, 0, correlation_id, true);
-    buf.put_u8(PARTS);
-    buf.put_u32(parts.len() as u32);
-    let mut records = Vec::with_capacity(parts.len());
-    for part in parts {
-        buf.put_u32(part.number);
-        buf.put_i64(part.log_end);
-        buf.put_i64(part.high_watermark);
-        buf.put_i64(part.log_start);
-        buf.put_u32(part.records.as_ref().map_or(0, ResponseChunk::len) as u32);
-        records.extend(part.records);
+impl FrameEncoder {
+    /// Whether the frame has no parts.
+    pub fn is_empty(&self) -> bool {
+        self.parts.is_empty()
     }
-    let end = buf.len();
-    ResponseFrame::around_records(buf, vec![(end, records)])
+
+    pub fn record_bytes(&self) -> usize {
+        self.record_bytes
+    }
+
+    pub fn add(&mut self, part: StreamPart<SentRecords<'_>>) {
+        let len = match part.records {
+            SentRecords::None => 0,
+            SentRecords::Batch(batch) => {
+                assert_eq!(self.record_bytes, 0, "records are in the order of their parts");
+                self.batch.put_slice(&batch.head());
+                self.batch.put_slice(&batch.body);
+                self.batch.len()
+            }
+            SentRecords::File(slice) => self.files.push_mut(slice).len,
+        };
+        self.record_bytes += len;
+        self.parts.put_u32(part.number);
+        self.parts.put_i64(part.log_end);
+        self.parts.put_i64(part.high_watermark);
+        self.parts.put_i64(part.log_start);
+        self.parts.put_u32(len as u32);
+    }
+
+    /// Encodes [`StreamFrame::Parts`] with the parts that were added.
+    pub fn parts(&mut self, correlation_id: i32) -> BorrowedFrame<'_> {
+        let len = HEADER_LEN - 4 + self.parts.len() + self.record_bytes;
+        self.encoded.clear();
+        put_response_header(&mut self.encoded, len, correlation_id, true);
+        self.encoded.put_u8(PARTS);
+        self.encoded.put_u32((self.parts.len() / PART_LEN) as u32);
+        self.encoded.put_slice(&self.parts);
+        self.encoded.put_slice(&self.batch);
+        BorrowedFrame { memory: &self.encoded, files: &self.files }
+    }
+
+    /// Encodes [`StreamFrame::End`].
+    pub fn end(&mut self, correlation_id: i32) -> BorrowedFrame<'_> {
+        self.encoded.clear();
+        put_response_header(&mut self.encoded, END_LEN, correlation_id, true);
+        self.encoded.put_u8(END);
+        BorrowedFrame { memory: &self.encoded, files: &[] }
+    }
+
+    /// Removes all parts, and releases their files.
+    pub fn clear(&mut self) {
+        self.parts.clear();
+        self.batch.clear();
+        self.files.clear();
+        self.record_bytes = 0;
+    }
 }
 
 impl StreamFrame {

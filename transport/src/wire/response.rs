@@ -7,6 +7,8 @@ use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use storage::disk::FileSlice;
 
+use super::response_stream::StreamHandler;
+
 /// Part of a frame, in memory or in a segment file.
 #[derive(Clone, Debug)]
 pub enum ResponseChunk {
@@ -35,6 +37,8 @@ pub enum Outgoing {
     Close(&'static str),
     /// The outcomes of a request with [`following`](super::RequestFrame::following) ones, in order.
     Group(Vec<Outgoing>),
+    /// The response is ready, and the handler takes over the connection.
+    Stream(ResponseFrame, Box<dyn StreamHandler>),
 }
 
 impl ResponseFrame {

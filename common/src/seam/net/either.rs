@@ -67,6 +67,13 @@ pub fn output<'a>(half: &'a WriteHalf<'_>) -> Output<'a> {
     }
 }
 
+pub fn owned_output(half: &OwnedWriteHalf) -> Output<'_> {
+    match half {
+        OwnedWriteHalf::Kernel(half) => Output::Kernel(kernel::owned_output(half)),
+        OwnedWriteHalf::Simulated(SimulatedWriteHalf(stream)) => Output::Simulated(&**stream),
+    }
+}
+
 pub fn whole(stream: &TcpStream) -> Output<'_> {
     match stream {
         TcpStream::Kernel(stream) => Output::Kernel(kernel::whole(stream)),

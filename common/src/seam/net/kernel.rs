@@ -25,6 +25,10 @@ pub fn output<'a>(half: &'a WriteHalf<'_>) -> Output<'a> {
     half.as_ref()
 }
 
+pub fn owned_output(half: &OwnedWriteHalf) -> Output<'_> {
+    half.as_ref()
+}
+
 /// The sending side of a connection that is not split.
 pub fn whole(stream: &TcpStream) -> Output<'_> {
     stream

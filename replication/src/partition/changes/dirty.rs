@@ -12,7 +12,9 @@ pub struct DirtyPartitions<K>(Mutex<Dirty<K>>);
 
 #[derive(Debug)]
 struct Dirty<K> {
-    partitions: BTreeSet<K>,
+    /// A reader that keeps up often finds one partition, which takes no allocation.
+    first: Option<K>,
+    others: BTreeSet<K>,
     /// One of the changes is worth waking the reader.
     is_urgent: bool,
 }
@@ -53,19 +55,29 @@ impl<K> Default for DirtyPartitions<K> {
 
 impl<K> Default for Dirty<K> {
     fn default() -> Dirty<K> {
-        Dirty { partitions: BTreeSet::new(), is_urgent: false }
+        Dirty { first: None, others: BTreeSet::new(), is_urgent: false }
+    }
+}
+
+impl<K: Ord> Dirty<K> {
+    fn insert(&mut self, partition: K) {
+        match &self.first {
+            None => self.first = Some(partition),
+            Some(first) if *first == partition => {}
+            Some(_) => _ = self.others.insert(partition),
+        }
     }
 }
 
 impl<K: Ord> DirtyPartitions<K> {
     pub fn mark_dirty(&self, partition: K) {
-        self.0.lock().partitions.insert(partition);
+        self.0.lock().insert(partition);
     }
 
     /// Marks it dirty, and the set urgent until it is taken.
     pub(super) fn mark_urgent(&self, partition: K) {
         let mut dirty = self.0.lock();
-        dirty.partitions.insert(partition);
+        dirty.insert(partition);
         dirty.is_urgent = true;
     }
 
@@ -75,7 +87,15 @@ impl<K: Ord> DirtyPartitions<K> {
 
     /// Empties the set. The reader must take it before it reads the partitions.
     pub fn take_dirty(&self) -> BTreeSet<K> {
-        std::mem::take(&mut *self.0.lock()).partitions
+        let Dirty { first, mut others, .. } = std::mem::take(&mut *self.0.lock());
+        others.extend(first);
+        others
+    }
+
+    /// Like [`DirtyPartitions::take_dirty`], in no particular order.
+    pub(super) fn drain(&self) -> impl Iterator<Item = K> + use<K> {
+        let Dirty { first, others, .. } = std::mem::take(&mut *self.0.lock());
+        first.into_iter().chain(others)
     }
 
     /// Copies the set without taking it.
@@ -83,7 +103,10 @@ impl<K: Ord> DirtyPartitions<K> {
     where
         K: Clone,
     {
-        self.0.lock().partitions.iter().cloned().collect()
+        let dirty = self.0.lock();
+        let mut all: Vec<K> = dirty.first.iter().chain(&dirty.others).cloned().collect();
+        all.sort_unstable();
+        all
     }
 }
 

@@ -28,7 +28,7 @@ pub struct PartitionOffsets {
 }
 
 /// An offset that a request can wait for. The first two never decrease within a leader epoch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AwaitedOffset {
     /// For acks=all.
     HighWatermark,
@@ -36,6 +36,11 @@ pub enum AwaitedOffset {
     AcknowledgedEnd,
     /// For DeleteRecords.
     LowWatermark,
+}
+
+impl AwaitedOffset {
+    pub(super) const ALL: [AwaitedOffset; 3] =
+        [AwaitedOffset::HighWatermark, AwaitedOffset::AcknowledgedEnd, AwaitedOffset::LowWatermark];
 }
 
 impl PartitionOffsets {

@@ -3,13 +3,14 @@
 //! A wait carries the leader epoch in which it began. In any other epoch it fails with NOT_LEADER_OR_FOLLOWER, even if
 //! this broker leads again: the offset may then belong to another record.
 
+use super::wake_ups::WakeUp;
 use super::{AwaitedOffset, ChangeNotifier, PartitionOffsets, WakeUps};
 use common::types::{ErrorCode, LeaderEpoch, Offset};
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 use storage::sync::Mutex;
-use tokio::sync::Notify;
 
 /// The current offsets of one partition. Only the partition publishes, after its log has what the offsets say.
 #[derive(Debug)]
@@ -20,7 +21,8 @@ pub struct PublishedOffsets {
 #[derive(Debug)]
 struct Inner {
     offsets: PartitionOffsets,
-    waiters: BTreeMap<WaiterKey, Arc<Notify>>,
+    /// For each [`AwaitedOffset`]. A waiter is removed by the publish that ends its wait.
+    waiters: [BTreeMap<WaiterKey, Waker>; AwaitedOffset::ALL.len()],
     subscribers: Vec<Subscriber>,
     last_id: u64,
 }
@@ -52,33 +54,41 @@ pub struct Subscription {
     id: u64,
 }
 
-/// Sorted by offset, so that a publish finds the waiters whose target it reaches. The last part is the waiter's id.
-type WaiterKey = (AwaitedOffset, Offset, u64);
+/// Sorted by target, so that a publish finds the waiters whose target it reaches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct WaiterKey {
+    target: Offset,
+    id: u64,
+}
 
-/// Removes its waiter when it is dropped.
+/// The future of [`PublishedOffsets::wait_for`].
 #[derive(Debug)]
-struct Waiter {
+#[must_use = "futures do nothing unless they are awaited"]
+pub struct OffsetWait {
     published: Arc<PublishedOffsets>,
-    key: WaiterKey,
-    notify: Arc<Notify>,
+    awaited: AwaitedOffset,
+    target: Offset,
+    epoch: LeaderEpoch,
+    /// Set while it may be among the waiters.
+    key: Option<WaiterKey>,
 }
 
 impl Interest {
-    /// Marks the partition dirty for its subscriber. Returns the subscriber if it has to be woken.
-    fn mark<'a>(
+    /// Marks the partition dirty for its subscriber. Returns whether the subscriber has to be woken.
+    fn mark(
         self,
         before: &PartitionOffsets,
         after: &PartitionOffsets,
-        notifier: &'a ChangeNotifier,
+        notifier: &ChangeNotifier,
         number: usize,
-    ) -> Option<&'a Arc<Notify>> {
-        if self.includes(before, after) {
-            return Some(notifier.mark_urgent(number));
-        }
-        if self.other && before != after {
+    ) -> bool {
+        let is_urgent = self.includes(before, after);
+        if is_urgent {
+            notifier.mark_urgent(number);
+        } else if self.other && before != after {
             notifier.mark_dirty(number);
         }
-        None
+        is_urgent
     }
 
     fn includes(self, before: &PartitionOffsets, after: &PartitionOffsets) -> bool {
@@ -92,7 +102,7 @@ impl Interest {
 
 impl PublishedOffsets {
     pub fn new(offsets: PartitionOffsets) -> PublishedOffsets {
-        let waiters = BTreeMap::new();
+        let waiters = Default::default();
         let subscribers = vec![];
         PublishedOffsets { inner: Mutex::new(Inner { offsets, waiters, subscribers, last_id: 0 }) }
     }
@@ -106,12 +116,21 @@ impl PublishedOffsets {
         let mut wake_ups = WakeUps::default();
         let mut inner = self.inner.lock();
         let before = std::mem::replace(&mut inner.offsets, offsets);
-        for Subscriber { interest, notifier, number, .. } in &inner.subscribers {
-            wake_ups.extend(interest.mark(&before, &offsets, notifier, *number).cloned());
+        if before == offsets {
+            return wake_ups;
         }
-        if !inner.waiters.is_empty() {
-            let same_leader = (before.leads, before.leader_epoch) == (offsets.leads, offsets.leader_epoch);
-            wake_ups.extend(inner.take_woken(same_leader));
+        for Subscriber { interest, notifier, number, .. } in &inner.subscribers {
+            if interest.mark(&before, &offsets, notifier, *number) {
+                wake_ups.push(WakeUp::Reader(notifier.clone()));
+            }
+        }
+        let same_leader = (before.leads, before.leader_epoch) == (offsets.leads, offsets.leader_epoch);
+        for awaited in AwaitedOffset::ALL {
+            let reached = if same_leader { offsets.get(awaited) } else { Offset::MAX };
+            let waiters = &mut inner.waiters[awaited as usize];
+            while let Some(waiter) = waiters.first_entry().filter(|first| first.key().target <= reached) {
+                wake_ups.push(WakeUp::Waiter(waiter.remove()));
+            }
         }
         wake_ups
     }
@@ -134,53 +153,31 @@ impl PublishedOffsets {
     ) -> Subscription {
         let mut inner = self.inner.lock();
         let id = inner.next_id();
-        if let Some(subscriber) = interest.mark(seen, &inner.offsets, notifier, number) {
-            subscriber.notify_one();
+        if interest.mark(seen, &inner.offsets, notifier, number) {
+            notifier.wake();
         }
         inner.subscribers.push(Subscriber { id, interest, notifier: notifier.clone(), number });
         Subscription { published: self.clone(), id }
     }
 
     /// Waits until `awaited` is at least `target`, within the leader epoch `epoch`.
-    pub async fn wait_for(
+    pub fn wait_for(
         self: Arc<Self>,
         awaited: AwaitedOffset,
         target: Offset,
         epoch: LeaderEpoch,
-    ) -> Result<(), ErrorCode> {
-        loop {
-            match self.outcome_or_waiter(awaited, target, epoch) {
-                ControlFlow::Break(outcome) => return outcome,
-                ControlFlow::Continue(waiter) => waiter.notify.notified().await,
-            }
-        }
+    ) -> OffsetWait {
+        OffsetWait { published: self, awaited, target, epoch, key: None }
     }
 
     /// Waits until all records below `end` are committed, within the leader epoch `epoch`.
-    pub async fn wait_for_commit(self: Arc<Self>, end: Offset, epoch: LeaderEpoch) -> Result<(), ErrorCode> {
-        self.wait_for(AwaitedOffset::HighWatermark, end, epoch).await
-    }
-
-    /// The result of a wait. If there is none yet, adds a waiter under the same lock, so that no change is missed.
-    fn outcome_or_waiter(
-        self: &Arc<Self>,
-        awaited: AwaitedOffset,
-        target: Offset,
-        epoch: LeaderEpoch,
-    ) -> ControlFlow<Result<(), ErrorCode>, Waiter> {
-        let mut inner = self.inner.lock();
-        if let Some(outcome) = inner.offsets.outcome(awaited, target, epoch) {
-            return ControlFlow::Break(outcome);
-        }
-        let key = (awaited, target, inner.next_id());
-        let notify = Arc::new(Notify::new());
-        inner.waiters.insert(key, notify.clone());
-        ControlFlow::Continue(Waiter { published: self.clone(), key, notify })
+    pub fn wait_for_commit(self: Arc<Self>, end: Offset, epoch: LeaderEpoch) -> OffsetWait {
+        self.wait_for(AwaitedOffset::HighWatermark, end, epoch)
     }
 
     #[cfg(test)]
     pub(super) fn waiters(&self) -> usize {
-        self.inner.lock().waiters.len()
+        self.inner.lock().waiters.iter().map(BTreeMap::len).sum()
     }
 }
 
@@ -189,27 +186,30 @@ impl Inner {
         self.last_id += 1;
         self.last_id
     }
+}
 
-    /// Removes the waiters whose target is reached, or all after a change of the leader or its epoch.
-    fn take_woken(&mut self, same_leader: bool) -> Vec<Arc<Notify>> {
-        if !same_leader {
-            return std::mem::take(&mut self.waiters).into_values().collect();
+impl Future for OffsetWait {
+    type Output = Result<(), ErrorCode>;
+
+    /// Checks the offsets and adds the waiter under the same lock, so that no change is missed.
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let OffsetWait { published, awaited, target, epoch, key } = self.get_mut();
+        let mut inner = published.inner.lock();
+        if let Some(outcome) = inner.offsets.outcome(*awaited, *target, *epoch) {
+            *key = None;
+            return Poll::Ready(outcome);
         }
-        let mut woken = vec![];
-        for awaited in
-            [AwaitedOffset::HighWatermark, AwaitedOffset::AcknowledgedEnd, AwaitedOffset::LowWatermark]
-        {
-            let end = self.offsets.get(awaited).saturating_add(1);
-            let reached = (awaited, Offset::MIN, 0)..(awaited, end, 0);
-            woken.extend(self.waiters.extract_if(reached, |_, _| true).map(|(_, waiter)| waiter));
-        }
-        woken
+        let key = *key.get_or_insert_with(|| WaiterKey { target: *target, id: inner.next_id() });
+        inner.waiters[*awaited as usize].insert(key, cx.waker().clone());
+        Poll::Pending
     }
 }
 
-impl Drop for Waiter {
+impl Drop for OffsetWait {
     fn drop(&mut self) {
-        self.published.inner.lock().waiters.remove(&self.key);
+        if let Some(key) = self.key {
+            self.published.inner.lock().waiters[self.awaited as usize].remove(&key);
+        }
     }
 }
 

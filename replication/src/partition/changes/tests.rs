@@ -4,7 +4,6 @@ use super::*;
 use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid};
 use futures_util::FutureExt;
 use std::sync::Arc;
-use tokio::sync::Notify;
 
 const PARTITION: TopicPartition = TopicPartition { topic: Uuid::from_u128(1), partition: 7 };
 const TASK: BackgroundTask = BackgroundTask::LogMaintenance;
@@ -113,12 +112,15 @@ fn notifications_before_a_take_are_merged() {
 
 #[test]
 fn readers_are_woken_when_the_wake_ups_are_dropped() {
-    let reader = Arc::new(Notify::new());
-    let mut wake_ups = WakeUps::default();
-    wake_ups.extend([reader.clone()]);
-    assert!(reader.notified().now_or_never().is_none());
+    let published = published();
+    let notifier = Arc::<ChangeNotifier>::default();
+    let _subscription = published.subscribe(&published.current(), APPENDED, &notifier, 3);
+    let mut reader = Box::pin(notifier.changed());
+    assert!(reader.as_mut().now_or_never().is_none());
+    let wake_ups = published.publish(log_end(101));
+    assert!(reader.as_mut().now_or_never().is_none());
     drop(wake_ups);
-    assert!(reader.notified().now_or_never().is_some());
+    assert!(reader.now_or_never().is_some());
 }
 
 #[test]

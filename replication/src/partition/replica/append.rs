@@ -1,7 +1,7 @@
 //! Appends records as the leader.
 
 use super::{Inner, Replica, ReplicaSettings, VerificationGuard};
-use crate::partition::changes::{AwaitedOffset, PublishedOffsets};
+use crate::partition::changes::{AwaitedOffset, LatestBatch, PublishedOffsets, WakeUps};
 use crate::partition::flusher;
 use bytes::Bytes;
 use common::metrics::TopicCount;
@@ -12,6 +12,9 @@ use storage::batch::{Prepared, TimestampType};
 use storage::log::{Append as LogAppend, AppendError, Appended as LogAppended};
 use storage::producers::AppendOrigin;
 use storage::validate::{InvalidRecords, validate};
+
+/// The task of a larger append leaves it to the streams of followers to send it, and receives the next request.
+const MAX_SENT_INLINE: usize = 128 << 10;
 
 /// The acknowledgement that a producer waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +39,13 @@ struct AppendTerms {
     /// Needed for the first batch of a transaction.
     guard: Option<VerificationGuard>,
     required_epoch: Option<LeaderEpoch>,
+}
+
+/// A batch in the log.
+struct Written {
+    appended: LogAppended,
+    epoch: LeaderEpoch,
+    wake_ups: WakeUps,
 }
 
 /// The result of an append.
@@ -94,19 +104,27 @@ impl From<ErrorCode> for AppendRejected {
 }
 
 impl Replica {
-    /// Validates and appends a client's records, if this broker leads.
+    /// Validates and appends a client's records, if this broker leads. With `acks=all` it also sends them to the
+    /// followers whose streams are ready.
     pub fn append(self: &Arc<Self>, append: LeaderAppend, now: Now) -> Result<AppendOutcome, AppendRejected> {
-        self.append_verified(append, None, now)
+        let acks = append.acks;
+        let send = |wake_ups, batch: &Prepared| {
+            send_inline(wake_ups, acks, batch.size(), Some(LatestBatch { partition: self.id, batch }));
+        };
+        let outcome = self.try_append(append, None, now, send);
+        self.count_request(&outcome);
+        outcome
     }
 
-    /// Like [`Replica::append`], for a batch that begins a transaction in this partition.
+    /// Like [`Replica::append`], but only wakes the streams of followers: further partitions of the request can share
+    /// the frame. `guard` is for a batch that begins a transaction in this partition.
     pub fn append_verified(
         self: &Arc<Self>,
         append: LeaderAppend,
         guard: Option<VerificationGuard>,
         now: Now,
     ) -> Result<AppendOutcome, AppendRejected> {
-        let outcome = self.try_append(append, guard, now);
+        let outcome = self.try_append(append, guard, now, |wake_ups, _| drop(wake_ups));
         self.count_request(&outcome);
         outcome
     }
@@ -116,14 +134,16 @@ impl Replica {
         append: LeaderAppend,
         guard: Option<VerificationGuard>,
         now: Now,
+        wake_readers: impl FnOnce(WakeUps, &Prepared),
     ) -> Result<AppendOutcome, AppendRejected> {
         self.check_space()?;
         let settings = self.settings.load();
         self.check_queue(&settings)?;
-        let prepared = self.prepare(&append.records, &settings, now)?;
+        let mut batch = self.prepare(&append.records, &settings, now)?;
         drop(append.records);
         let terms = AppendTerms { guard, ..AppendTerms::of_client(append.acks) };
-        let (appended, epoch) = self.append_batch(prepared, terms, now)?;
+        let Written { appended, epoch, wake_ups } = self.append_batch(&mut batch, terms, now)?;
+        wake_readers(wake_ups, &batch);
         Ok(self.outcome(appended, epoch, append.acks, &settings))
     }
 
@@ -209,7 +229,7 @@ impl Replica {
     /// Appends a batch of a coordinator on this broker, if `epoch` is the current leader epoch. Returns the log end.
     pub fn append_as_coordinator(
         self: &Arc<Self>,
-        batch: Prepared,
+        mut batch: Prepared,
         guard: Option<VerificationGuard>,
         epoch: LeaderEpoch,
         now: Now,
@@ -221,27 +241,26 @@ impl Replica {
             guard,
             required_epoch: Some(epoch),
         };
-        let appended = self.append_batch(batch, terms, now);
-        let (appended, _) = appended.map_err(|rejected| rejected.code)?;
-        Ok(appended.last_offset + 1)
+        let written = self.append_batch(&mut batch, terms, now).map_err(|rejected| rejected.code)?;
+        Ok(written.appended.last_offset + 1)
     }
 
     /// Checks role and sequence, writes once, and publishes the new offsets, all under the partition's lock.
     fn append_batch(
         self: &Arc<Self>,
-        mut batch: Prepared,
+        batch: &mut Prepared,
         terms: AppendTerms,
         now: Now,
-    ) -> Result<(LogAppended, LeaderEpoch), AppendRejected> {
+    ) -> Result<Written, AppendRejected> {
         let mut inner = self.inner.lock();
         let epoch = inner.check_append(terms.required_epoch, terms.acks)?;
         inner.check_transaction(&batch.header, terms.guard)?;
-        let appended = match inner.log.append(&mut batch, terms.origin, epoch, now) {
+        let appended = match inner.log.append(batch, terms.origin, epoch, now) {
             Ok(LogAppend::Done(appended)) => appended,
             Ok(LogAppend::Duplicate(appended)) => {
                 // The sync that the first attempt waited for may have failed.
                 self.flush_if_due(&inner);
-                return Ok((appended, epoch));
+                return Ok(Written { appended, epoch, wake_ups: inner.unlock() });
             }
             Err(error) => return Err(self.rejection(&mut inner, error)),
         };
@@ -249,7 +268,7 @@ impl Replica {
         inner.note_unsynced(appended.bytes, now);
         self.log_changed(&mut inner);
         self.flush_if_due(&inner);
-        Ok((appended, epoch))
+        Ok(Written { appended, epoch, wake_ups: inner.unlock() })
     }
 
     /// Like [`Replica::append_batch`] for the batches of a group. Returns an outcome for each.
@@ -284,6 +303,7 @@ impl Replica {
         }
         self.log_changed(&mut inner);
         self.flush_if_due(&inner);
+        send_inline(inner.unlock(), acks, batches.iter().map(Prepared::size).sum(), None);
         outcomes
     }
 
@@ -342,6 +362,13 @@ impl Inner {
             self.state.check_in_sync()?;
         }
         Ok(epoch)
+    }
+}
+
+/// Sends an append of `bytes` to followers from this task, if its response has to wait for them anyway.
+fn send_inline(wake_ups: WakeUps, acks: Acks, bytes: usize, latest: Option<LatestBatch<'_>>) {
+    if acks == Acks::All && bytes <= MAX_SENT_INLINE {
+        wake_ups.run_inline(latest);
     }
 }
 

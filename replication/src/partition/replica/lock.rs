@@ -25,6 +25,13 @@ impl ReplicaLock {
     }
 }
 
+impl Locked<'_> {
+    /// Releases the lock, and leaves the wake-ups to the caller.
+    pub fn unlock(mut self) -> WakeUps {
+        std::mem::take(&mut self.inner.wake_ups)
+    }
+}
+
 impl Deref for Locked<'_> {
     type Target = Inner;
 

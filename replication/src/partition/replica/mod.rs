@@ -378,7 +378,7 @@ impl Inner {
     fn offsets(&self) -> PartitionOffsets {
         let LogOffsets { log_start, log_end, promised_end } = self.state.extent();
         let high_watermark = self.state.high_watermark();
-        let first_unstable = self.log.view().first_unstable_offset;
+        let first_unstable = self.log.producers().first_unstable();
         // DeleteRecords may delete the start of an open transaction.
         let last_stable =
             first_unstable.map_or(high_watermark, |first| first.min(high_watermark)).max(log_start);

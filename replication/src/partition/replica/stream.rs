@@ -26,6 +26,12 @@ pub(crate) struct StreamStep<T> {
     pub isr_change: Option<IsrChange>,
 }
 
+/// The partition after an acknowledgement.
+pub(crate) struct Acknowledged {
+    /// The ISR has fewer members than `min.insync.replicas`.
+    pub is_under_min_isr: bool,
+}
+
 impl Replica {
     /// Records a follower's position like a fetch. It is accepted in the ISR, if the logs do not diverge.
     pub(crate) fn begin_stream(&self, read: &FollowerRead, now: Mono) -> StreamStep<PartitionOffsets> {
@@ -49,23 +55,24 @@ impl Replica {
         end: FollowerEnd,
         last_fetch: &Arc<LastFetch>,
         now: Mono,
-    ) -> Result<StreamStep<()>, ErrorCode> {
+    ) -> Result<StreamStep<Acknowledged>, ErrorCode> {
         self.check_dir()?;
         let FollowerProcess { id, broker_epoch } = end.follower;
         let mut inner = self.inner.lock();
         // An acknowledgement is valid only in its leader epoch.
         inner.state.check_leader(end.epoch)?;
         inner.state.check_fetching(id, broker_epoch)?;
+        let acknowledged = Acknowledged { is_under_min_isr: inner.state.check_in_sync().is_err() };
         if end.log_end < inner.state.acknowledged_end(id) {
             // From an earlier connection. The high watermark would wait for records that the follower has acknowledged.
-            return Ok(StreamStep { accepted: Some(()), isr_change: None });
+            return Ok(StreamStep { accepted: Some(acknowledged), isr_change: None });
         }
         inner.state.set_follower_active(id);
         let fetch = FollowerFetch { broker_epoch, offset: end.log_end, log_start: end.log_start };
         let moved = inner.state.follower_acknowledged(id, fetch, now)?;
         inner.state.set_follower_idle(id, last_fetch);
         self.publish(&mut inner, moved.high_watermark);
-        let accepted = inner.state.is_in_sync(id).then_some(());
+        let accepted = inner.state.is_in_sync(id).then_some(acknowledged);
         Ok(StreamStep { accepted, isr_change: moved.isr_change })
     }
 

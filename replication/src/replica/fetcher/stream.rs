@@ -5,17 +5,18 @@
 //!
 //! [`LeaderStream`]: crate::replica::LeaderStream
 
-use super::{Fetcher, RESPONSE_GRACE, new_partition};
-use crate::partition::replica::FetchedAt;
+use super::{Fetcher, RESPONSE_GRACE};
+use crate::partition::replica::{FetchPosition, FetchedAt, LeaderOffsets, Replica};
 use crate::replica::leader_connection::{LeaderConnection, LeaderConnections};
-use bytes::Bytes;
-use common::types::TopicPartition;
+use bytes::{Bytes, BytesMut};
+use common::types::{LeaderEpoch, Offset, TopicPartition};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
-use transport::wire::replica_fetch::{ReplicaFetchPartition, ReplicaFetchTarget};
+use transport::wire::replica_fetch::ReplicaFetchTarget;
 use transport::wire::replica_stream::{
     FRAMES_IN_FLIGHT, KEY, StreamAcknowledgement, StreamFrame, StreamPart, StreamRequest, StreamStart,
-    StreamStartPartition, VERSION,
+    StreamStartPartition, VERSION, encode_acknowledgements,
 };
 
 /// The time between two attempts to start a stream. A start names all partitions, and the leader may refuse it.
@@ -28,6 +29,17 @@ enum StreamEnd {
     Fetch,
     /// The leader did not respond.
     Failed,
+}
+
+/// A partition of the stream. The fetch session does not follow its position until the stream has ended.
+struct ReceivedPartition {
+    replica: Arc<Replica>,
+    epoch: LeaderEpoch,
+    /// Its number in the fetcher's notifier, by which the partitions of a stream are sorted.
+    notifier_number: usize,
+    /// The last position that the leader was sent.
+    log_end: Offset,
+    log_start: Offset,
 }
 
 impl<L: LeaderConnections> Fetcher<L> {
@@ -48,11 +60,11 @@ impl<L: LeaderConnections> Fetcher<L> {
     pub(super) async fn stream(&mut self) {
         self.next_stream = Some(Instant::now() + START_INTERVAL);
         let Some(mut connection) = self.connection.take() else { return };
-        let (numbers, start) = self.stream_start();
+        let (mut partitions, start) = self.stream_start();
         let timeout = self.context.settings.fetch_wait_max + RESPONSE_GRACE;
         let response = connection.call(KEY, VERSION, StreamRequest::Start(start).encode(), timeout).await;
         let end = match response.and_then(StreamFrame::decode) {
-            Some(StreamFrame::Parts(_)) => self.receive(connection, &numbers, timeout).await,
+            Some(StreamFrame::Parts(_)) => self.receive(connection, &mut partitions, timeout).await,
             Some(StreamFrame::End) => {
                 self.connection = Some(connection);
                 return;
@@ -60,6 +72,7 @@ impl<L: LeaderConnections> Fetcher<L> {
             None => StreamEnd::Failed,
         };
         self.next_stream = Some(Instant::now() + START_INTERVAL);
+        self.to_check.extend(partitions.iter().map(|partition| partition.replica.id()));
         self.session.reset();
         if end == StreamEnd::Failed {
             self.set_reachable(false);
@@ -67,14 +80,23 @@ impl<L: LeaderConnections> Fetcher<L> {
         }
     }
 
-    /// The request for a stream of all partitions, and their numbers in it.
-    fn stream_start(&self) -> (Vec<TopicPartition>, StreamStart) {
+    /// The request for a stream of all partitions, and these in the order of their numbers in it.
+    fn stream_start(&self) -> (Vec<ReceivedPartition>, StreamStart) {
         let partition = |(at, target): (&TopicPartition, &ReplicaFetchTarget)| {
-            let known = self.partitions.get(at).map(|known| known.replica.published_offsets());
-            let high_watermark = known.map_or(-1, |offsets| offsets.high_watermark);
-            StreamStartPartition { at: *at, target: *target, high_watermark }
+            let followed = self.partitions.get(at)?;
+            let high_watermark = followed.replica.published_offsets().high_watermark;
+            let received = ReceivedPartition {
+                replica: followed.replica.clone(),
+                epoch: target.leader_epoch,
+                notifier_number: followed.number,
+                log_end: target.offset,
+                log_start: target.log_start,
+            };
+            Some((received, StreamStartPartition { at: *at, target: *target, high_watermark }))
         };
-        let partitions: Vec<_> = self.session.targets().map(partition).collect();
+        let mut all: Vec<_> = self.session.targets().filter_map(partition).collect();
+        all.sort_unstable_by_key(|(received, _)| received.notifier_number);
+        let (received, partitions) = all.into_iter().unzip();
         let start = StreamStart {
             replica: self.context.me,
             broker_epoch: self.context.broker_epoch,
@@ -83,30 +105,35 @@ impl<L: LeaderConnections> Fetcher<L> {
             max_bytes: self.context.settings.fetch_response_max_bytes,
             partitions,
         };
-        (start.partitions.iter().map(|partition| partition.at).collect(), start)
+        (received, start)
     }
 
     async fn receive(
         &mut self,
         mut connection: L::Connection,
-        numbers: &[TopicPartition],
+        partitions: &mut [ReceivedPartition],
         timeout: Duration,
     ) -> StreamEnd {
-        // The start has named all positions.
-        self.session.next_header();
         let mut ends = vec![];
+        let mut request = BytesMut::new();
         let mut requested = 0;
         loop {
             while requested < FRAMES_IN_FLIGHT {
-                let request = StreamRequest::Acknowledge(std::mem::take(&mut ends)).encode();
-                if !connection.send(KEY, VERSION, request, timeout).await {
+                encode_acknowledgements(&mut request, &ends);
+                if !connection.send(KEY, VERSION, &request, timeout).await {
                     return StreamEnd::Fetch;
                 }
+                ends.clear();
+                request.clear();
                 requested += 1;
             }
             let response = tokio::select! {
+                biased;
+                command = self.commands.recv() => {
+                    self.deferred.extend(command);
+                    return StreamEnd::Fetch;
+                }
                 response = connection.receive(timeout) => response,
-                () = new_partition(&mut self.commands, &mut self.deferred) => return StreamEnd::Fetch,
             };
             requested -= 1;
             let parts = match response.and_then(StreamFrame::decode) {
@@ -114,43 +141,82 @@ impl<L: LeaderConnections> Fetcher<L> {
                 Some(StreamFrame::End) => return StreamEnd::Fetch,
                 None => return StreamEnd::Failed,
             };
-            if !self.append_parts(numbers, parts).await {
+            if self.append_parts(partitions, parts).is_none()
+                || self.acknowledge_changes(partitions, &mut ends).await.is_none()
+            {
                 return StreamEnd::Fetch;
             }
-            self.update_session().await;
-            match self.acknowledgements(numbers) {
-                Some(appended) => ends = appended,
-                None => return StreamEnd::Fetch,
-            }
         }
     }
 
-    /// Appends the records of a frame. Returns false if a partition has to be fetched.
-    async fn append_parts(&mut self, numbers: &[TopicPartition], parts: Vec<StreamPart<Bytes>>) -> bool {
+    /// Appends the records of a frame. `None` if a partition has to be fetched.
+    fn append_parts(
+        &mut self,
+        partitions: &[ReceivedPartition],
+        parts: Vec<StreamPart<Bytes>>,
+    ) -> Option<()> {
+        let now = self.context.clock.now();
         for StreamPart { number, log_end, high_watermark, log_start, records } in parts {
-            let Some(id) = numbers.get(number as usize) else { return false };
-            let Some(target) = self.session.target(id) else { return false };
-            let fetched_at = FetchedAt { epoch: target.leader_epoch, offset: log_end };
-            let diverging_epoch = None;
-            let partition =
-                ReplicaFetchPartition { error: 0, high_watermark, log_start, diverging_epoch, records };
-            if !self.apply_result(*id, fetched_at, partition).await {
-                return false;
+            let ReceivedPartition { replica, epoch, .. } = partitions.get(number as usize)?;
+            if replica.is_throttled_follower() {
+                return None;
+            }
+            let fetched_at = FetchedAt { epoch: *epoch, offset: log_end };
+            let offsets = LeaderOffsets { high_watermark, log_start };
+            if let Err(code) = replica.append_fetched(fetched_at, &records, offsets, now) {
+                self.back_off(replica.id(), code);
+                return None;
             }
         }
-        true
+        Some(())
     }
 
-    /// The partitions whose log has changed since the last acknowledgement. `None` if something else has changed.
-    fn acknowledgements(&mut self, numbers: &[TopicPartition]) -> Option<Vec<StreamAcknowledgement>> {
-        let header = self.session.next_header();
-        if !self.deferred.is_empty() || !self.to_check.is_empty() || !header.forgotten.is_empty() {
-            return None;
+    /// Adds the partitions whose log has changed to `ends`, once the change is as durable as it has to be. `None` if a
+    /// partition has to be fetched.
+    async fn acknowledge_changes(
+        &self,
+        partitions: &mut [ReceivedPartition],
+        ends: &mut Vec<StreamAcknowledgement>,
+    ) -> Option<()> {
+        let mut unsynced = vec![];
+        for dirty in self.notifier.drain_dirty() {
+            let found = partitions.binary_search_by_key(&dirty, |partition| partition.notifier_number);
+            let Ok(number) = found else { continue };
+            match partitions[number].position()? {
+                position if is_durable(&position) => {
+                    ends.extend(partitions[number].move_to(position, number))
+                }
+                _ => unsynced.push(number),
+            }
         }
-        let end = |(id, target): (TopicPartition, ReplicaFetchTarget)| {
-            let number = numbers.binary_search(&id).ok()? as u32;
-            Some(StreamAcknowledgement { number, log_end: target.offset, log_start: target.log_start })
-        };
-        header.changed.into_iter().map(end).collect()
+        if unsynced.is_empty() {
+            return Some(());
+        }
+        let ids: Vec<_> = unsynced.iter().map(|number| partitions[*number].replica.id()).collect();
+        self.sync(&ids).await;
+        for number in unsynced {
+            let position = partitions[number].position().filter(is_durable)?;
+            ends.extend(partitions[number].move_to(position, number));
+        }
+        Some(())
     }
+}
+
+impl ReceivedPartition {
+    fn position(&self) -> Option<FetchPosition> {
+        self.replica.position(self.epoch).ok()
+    }
+
+    /// The acknowledgement of `position`, unless the leader has it.
+    fn move_to(&mut self, position: FetchPosition, number: usize) -> Option<StreamAcknowledgement> {
+        let FetchPosition { offset: log_end, log_start, .. } = position;
+        let is_new = (log_end, log_start) != (self.log_end, self.log_start);
+        (self.log_end, self.log_start) = (log_end, log_start);
+        is_new.then_some(StreamAcknowledgement { number: number as u32, log_end, log_start })
+    }
+}
+
+/// Whether the leader may be sent this position.
+fn is_durable(position: &FetchPosition) -> bool {
+    position.may_acknowledge && position.is_log_start_checkpointed
 }

@@ -1,21 +1,116 @@
 //! Replication streams from broker 1 to broker 2. A function call replaces the network.
 
 use super::*;
+use crate::partition::replica::AppendOutcome;
+use common::metrics::RequestTimer;
 use common::types::Mono;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use kafka_protocol::messages::fetch_request::FetchTopic;
-use std::sync::atomic::AtomicUsize;
+use std::io;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::task::{Context, Poll};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use transport::wire::replica_fetch::ReplicaFetchTarget;
 use transport::wire::replica_stream::{
-    self, StreamAcknowledgement, StreamRequest, StreamStart, StreamStartPartition, encode_end, encode_parts,
+    self, FrameEncoder, StreamAcknowledgement, StreamFrame, StreamPart, StreamRequest, StreamStart,
+    StreamStartPartition,
 };
 use transport::wire::response::ResponseFrame;
+use transport::wire::response_stream::{BorrowedFrame, FrameOutput};
 
-/// A connection to broker 1, which offers streams.
+/// A stream whose task runs only while a test waits for a frame.
+struct OpenStream {
+    stream: Arc<LeaderStream>,
+    isr: IsrProposals,
+    frames: UnboundedReceiver<ResponseFrame>,
+    task: Mutex<BoxFuture<'static, io::Error>>,
+    /// The socket does not take the rest of the last frame.
+    is_socket_full: Arc<AtomicBool>,
+}
+
+struct ChannelOutput {
+    frames: UnboundedSender<ResponseFrame>,
+    is_socket_full: Arc<AtomicBool>,
+}
+
+impl FrameOutput for ChannelOutput {
+    fn send(&mut self, frame: BorrowedFrame<'_>) -> io::Result<()> {
+        self.frames.send(frame.into()).map_err(|_| io::ErrorKind::BrokenPipe.into())
+    }
+
+    fn poll_flush(&mut self, _cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.is_socket_full.load(Ordering::Relaxed) { Poll::Pending } else { Poll::Ready(Ok(())) }
+    }
+}
+
+impl OpenStream {
+    fn start(leader: &StreamingLeader, start: &StreamStart, now: Mono) -> Option<OpenStream> {
+        let Leader { isr, clock, .. } = leader.leader.clone();
+        let stream = LeaderStream::start(start, &leader.table, &isr, now)?;
+        let (sender, frames) = unbounded_channel();
+        let is_socket_full = Arc::<AtomicBool>::default();
+        let output = Box::new(ChannelOutput { frames: sender, is_socket_full: is_socket_full.clone() });
+        let connection = FollowerConnection { output, is_permitted: Box::new(|| true) };
+        let sending = stream.clone();
+        let task = Mutex::new(async move { sending.send_frames(connection, clock).await }.boxed());
+        Some(OpenStream { stream, isr, frames, task, is_socket_full })
+    }
+
+    /// Also requests a frame.
+    fn try_acknowledge(&self, ends: &[StreamAcknowledgement], now: Mono) -> Result<(), TooManyRequests> {
+        let timer = RequestTimer::begin(replica_stream::KEY, 0, tokio::time::Instant::now()).park();
+        self.stream.acknowledge(ends, FrameRequest { correlation_id: 0, timer }, &self.isr, now)
+    }
+
+    fn acknowledge(&self, ends: &[StreamAcknowledgement], now: Mono) {
+        self.try_acknowledge(ends, now).unwrap();
+    }
+
+    async fn receive(&mut self) -> Bytes {
+        tokio::select! {
+            biased;
+            error = self.task.get_mut() => panic!("{error}"),
+            frame = self.frames.recv() => body_of(frame.unwrap()),
+        }
+    }
+
+    /// The response to an earlier request. `None` at the end of the stream.
+    async fn response(&mut self) -> Option<Vec<StreamPart<Bytes>>> {
+        parts_of(self.receive().await)
+    }
+
+    /// Requests a frame without acknowledging anything.
+    async fn next_frame(&mut self) -> Option<Vec<StreamPart<Bytes>>> {
+        self.acknowledge(&[], NOW.mono);
+        self.response().await
+    }
+
+    /// Requests frames, and lets the task wait for records.
+    fn request_frames(&mut self, count: usize) {
+        (0..count).for_each(|_| self.acknowledge(&[], NOW.mono));
+        assert!(self.receive().now_or_never().is_none());
+    }
+
+    /// The frames that were sent while the task did not run.
+    fn sent_inline(&mut self) -> Vec<ResponseFrame> {
+        std::iter::from_fn(|| self.frames.try_recv().ok()).collect()
+    }
+}
+
+fn parts_of(body: Bytes) -> Option<Vec<StreamPart<Bytes>>> {
+    match StreamFrame::decode(body).unwrap() {
+        StreamFrame::Parts(parts) => Some(parts),
+        StreamFrame::End => None,
+    }
+}
+
+/// Broker 1, which offers streams.
 #[derive(Clone)]
 struct StreamingLeader {
     leader: Leader,
     table: Arc<crate::partition::table::PartitionTable>,
-    stream: Arc<Mutex<Option<Arc<LeaderStream>>>>,
+    has_streamed: Arc<AtomicBool>,
     /// The partition of the fetch session.
     fetched: Arc<Mutex<Vec<FetchTopic>>>,
     fetches: Arc<AtomicUsize>,
@@ -23,45 +118,34 @@ struct StreamingLeader {
     starts: Arc<AtomicUsize>,
 }
 
+struct StreamingConnection {
+    to: StreamingLeader,
+    stream: Option<OpenStream>,
+}
+
 impl StreamingLeader {
     fn new(life: &BrokerProcess) -> (StreamingLeader, ProposalReceiver) {
         let (leader, inbox) = lead(life);
-        let (stream, fetched, fetches, starts) = Default::default();
+        let (has_streamed, fetched, fetches, starts) = Default::default();
         let table = life.table.clone();
-        (StreamingLeader { leader, table, stream, fetched, fetches, starts }, inbox)
+        (StreamingLeader { leader, table, has_streamed, fetched, fetches, starts }, inbox)
     }
 
     fn follow(&self, life: &mut BrokerProcess) -> Fetchers<StreamingLeader> {
         follow_by(self.clone(), self.leader.contact.clone(), self.leader.clock, 2, life)
     }
 
+    fn append(&self, value: &str, acks: Acks) -> AppendOutcome {
+        self.leader.replica.append(LeaderAppend { records: record(value), acks }, NOW).unwrap()
+    }
+
     async fn append_and_commit(&self) {
-        let records = LeaderAppend { records: record("value"), acks: Acks::All };
-        let appended = self.leader.replica.append(records, NOW).unwrap();
-        if let Some(pending) = appended.pending {
+        if let Some(pending) = self.append("value", Acks::All).pending {
             pending.await.unwrap();
         }
     }
-}
 
-impl LeaderConnections for StreamingLeader {
-    type Connection = StreamingLeader;
-    fn connect(&self, _to: BrokerId) -> Option<StreamingLeader> {
-        Some(self.clone())
-    }
-}
-
-impl LeaderConnection for StreamingLeader {
-    async fn call(&mut self, key: i16, _version: i16, mut body: Bytes, _timeout: Duration) -> Option<Bytes> {
-        if key == replica_stream::KEY {
-            self.starts.fetch_add(1, Ordering::Relaxed);
-            let Some(StreamRequest::Start(start)) = StreamRequest::decode(&body) else { panic!("no start") };
-            let Leader { isr, clock, .. } = &self.leader;
-            let stream = LeaderStream::start(&start, &self.table, isr, clock.mono());
-            let response = if stream.is_some() { encode_parts(0, vec![]) } else { encode_end(0) };
-            *self.stream.lock() = stream.map(Arc::new);
-            return Some(body_of(response));
-        }
+    async fn fetch(&self, mut body: Bytes) -> Bytes {
         self.fetches.fetch_add(1, Ordering::Relaxed);
         let mut request = FetchRequest::decode(&mut body, VERSION).unwrap();
         if request.topics.is_empty() {
@@ -74,45 +158,62 @@ impl LeaderConnection for StreamingLeader {
         }
         let topics = vec![TopicReply { id: TOPIC, partitions: vec![part], ..TopicReply::default() }];
         let reply = FetchReply { session_id: 9, topics, offers_stream: true, ..FetchReply::default() };
-        Some(body_of(reply.encode(0, VERSION)))
+        body_of(reply.encode(0, VERSION))
+    }
+}
+
+impl LeaderConnections for StreamingLeader {
+    type Connection = StreamingConnection;
+    fn connect(&self, _to: BrokerId) -> Option<StreamingConnection> {
+        Some(StreamingConnection { to: self.clone(), stream: None })
+    }
+}
+
+impl LeaderConnection for StreamingConnection {
+    async fn call(&mut self, key: i16, _version: i16, body: Bytes, _timeout: Duration) -> Option<Bytes> {
+        if key != replica_stream::KEY {
+            return Some(self.to.fetch(body).await);
+        }
+        let Some(StreamRequest::Start(start)) = StreamRequest::decode(&body) else { panic!("no start") };
+        self.stream = OpenStream::start(&self.to, &start, self.to.leader.clock.mono());
+        self.to.has_streamed.fetch_or(self.stream.is_some(), Ordering::Relaxed);
+        self.to.starts.fetch_add(1, Ordering::Relaxed);
+        let mut encoder = FrameEncoder::default();
+        Some(body_of(if self.stream.is_some() { encoder.parts(0) } else { encoder.end(0) }.into()))
     }
 
-    async fn send(&mut self, _key: i16, _version: i16, body: Bytes, _timeout: Duration) -> bool {
-        let Some(StreamRequest::Acknowledge(ends)) = StreamRequest::decode(&body) else { panic!("no ends") };
-        let stream = self.stream.lock().clone().unwrap();
-        stream.acknowledge(&ends, &self.leader.isr, self.leader.clock.mono());
+    async fn send(&mut self, _key: i16, _version: i16, body: &[u8], _timeout: Duration) -> bool {
+        let Some(StreamRequest::Acknowledge(ends)) = StreamRequest::decode(body) else { panic!("no ends") };
+        self.stream.as_ref().unwrap().acknowledge(&ends, self.to.leader.clock.mono());
         true
     }
 
     async fn receive(&mut self, _timeout: Duration) -> Option<Bytes> {
-        let stream = self.stream.lock().clone().unwrap();
-        let parts = stream.next_frame(self.leader.clock).await;
-        Some(body_of(parts.map_or_else(|| encode_end(0), |parts| encode_parts(0, parts))))
+        Some(self.stream.as_mut().unwrap().receive().await)
     }
 }
 
 fn body_of(frame: ResponseFrame) -> Bytes {
-    let bytes = frame.0.into_iter().flat_map(|chunk| match chunk {
-        ResponseChunk::Bytes(bytes) => bytes.to_vec(),
-        ResponseChunk::File(slice) => slice.read().unwrap(),
-    });
-    bytes.collect::<Bytes>().slice(HEADER..)
+    transport::wire::RecordChunks(frame.0).read().unwrap().slice(HEADER..)
 }
 
 /// Broker 2 asks for a stream of the partition from offset 0 on.
-fn start(leader: &StreamingLeader, epoch: i32, now: Mono) -> Option<LeaderStream> {
+fn start(leader: &StreamingLeader, epoch: i32, now: Mono) -> Option<OpenStream> {
+    OpenStream::start(leader, &start_request(epoch), now)
+}
+
+fn start_request(epoch: i32) -> StreamStart {
     let target =
         ReplicaFetchTarget { leader_epoch: epoch, offset: 0, last_epoch: -1, log_start: 0, max_bytes: 1000 };
     let at = TopicPartition { topic: TOPIC, partition: 0 };
-    let start = StreamStart {
+    StreamStart {
         replica: 2,
         broker_epoch: 2,
         session_id: 0,
         max_wait_ms: 10,
         max_bytes: 1000,
         partitions: vec![StreamStartPartition { at, target, high_watermark: 0 }],
-    };
-    LeaderStream::start(&start, &leader.table, &leader.leader.isr, now)
+    }
 }
 
 fn end(log_end: Offset) -> [StreamAcknowledgement; 1] {
@@ -125,7 +226,7 @@ async fn a_stream_replaces_fetches_while_there_are_only_records() {
     let [life, mut follower] = [1, 2].map(|id| broker(id, &truths));
     let (leader, _inbox) = StreamingLeader::new(&life);
     let _fetchers = leader.follow(&mut follower);
-    until(|| leader.stream.lock().is_some()).await;
+    until(|| leader.has_streamed.load(Ordering::Relaxed)).await;
     let fetches = leader.fetches.load(Ordering::Relaxed);
     for _ in 0..20 {
         leader.append_and_commit().await;
@@ -140,7 +241,7 @@ async fn a_follower_continues_with_fetches_in_a_new_leader_epoch() {
     let [mut life, mut follower] = [1, 2].map(|id| broker(id, &truths[..1]));
     let (leader, _inbox) = StreamingLeader::new(&life);
     let mut fetchers = leader.follow(&mut follower);
-    until(|| leader.stream.lock().is_some()).await;
+    until(|| leader.has_streamed.load(Ordering::Relaxed)).await;
     leader.append_and_commit().await;
     life.reconciler.reconcile(truths[1].image(1), NOW);
     follower.reconciler.reconcile(truths[1].image(1), NOW);
@@ -155,15 +256,12 @@ async fn a_follower_continues_with_fetches_in_a_new_leader_epoch() {
 async fn a_follower_outside_the_isr_fetches() {
     let [life, mut follower] = [1, 2].map(|id| broker(id, &[truth(1, 0, &[1])]));
     let (leader, _inbox) = StreamingLeader::new(&life);
-    let append = || {
-        let records = LeaderAppend { records: record("a"), acks: Acks::Leader };
-        leader.leader.replica.append(records, NOW).unwrap();
-    };
+    let append = || leader.append("a", Acks::Leader);
     append();
     let _fetchers = leader.follow(&mut follower);
     reaches(&follower, 1).await;
     until(|| leader.starts.load(Ordering::Relaxed) > 0).await;
-    assert!(leader.stream.lock().is_none());
+    assert!(!leader.has_streamed.load(Ordering::Relaxed));
     append();
     reaches(&follower, 2).await;
 }
@@ -172,19 +270,19 @@ async fn a_follower_outside_the_isr_fetches() {
 async fn only_acknowledgements_raise_the_high_watermark() {
     let life = broker(1, &[truth(1, 0, &[1, 2])]);
     let (leader, _inbox) = StreamingLeader::new(&life);
-    let stream = start(&leader, 0, NOW.mono).unwrap();
+    let mut stream = start(&leader, 0, NOW.mono).unwrap();
     let high_watermark = || leader.leader.replica.published_offsets().high_watermark;
     for offset in 0..2 {
         leader.leader.replica.append_as_coordinator(batch("a"), None, 0, NOW).unwrap();
-        let parts = stream.next_frame(leader.leader.clock).await.unwrap();
-        assert_eq!((parts[0].log_end, parts[0].records.is_some()), (offset, true));
+        let parts = stream.next_frame().await.unwrap();
+        assert_eq!((parts[0].log_end, parts[0].records.is_empty()), (offset, false));
     }
     assert_eq!(high_watermark(), 0, "two frames were sent");
-    stream.acknowledge(&end(1), &leader.leader.isr, NOW.mono);
+    stream.acknowledge(&end(1), NOW.mono);
     assert_eq!(high_watermark(), 1);
-    stream.acknowledge(&end(3), &leader.leader.isr, NOW.mono);
+    stream.acknowledge(&end(3), NOW.mono);
     assert_eq!(high_watermark(), 1, "the third record does not exist");
-    assert_eq!(stream.next_frame(leader.leader.clock).await, None);
+    assert_eq!(stream.next_frame().await, None);
 }
 
 /// Records are appended before each acknowledgement, and two frames are under way.
@@ -195,17 +293,17 @@ async fn a_follower_stays_in_the_isr_under_constant_load() {
     let (leader, _inbox) = StreamingLeader::new(&life);
     let replica = &leader.leader.replica;
     let append = || replica.append_as_coordinator(batch("a"), None, 0, NOW).unwrap();
-    let stream = start(&leader, 0, NOW.mono).unwrap();
+    let mut stream = start(&leader, 0, NOW.mono).unwrap();
     for _ in 0..2 {
         append();
-        assert!(stream.next_frame(leader.leader.clock).await.is_some());
+        assert!(stream.next_frame().await.is_some());
     }
     let mut now = NOW.mono;
     for log_end in 1..10 {
         append();
         now = now.plus(LAG / 3);
-        stream.acknowledge(&end(log_end), &leader.leader.isr, now);
-        assert!(stream.next_frame(leader.leader.clock).await.is_some());
+        stream.acknowledge(&end(log_end), now);
+        assert!(stream.response().await.is_some());
     }
     assert_eq!(replica.isr_tick(now, LAG), None);
 }
@@ -216,13 +314,13 @@ async fn a_delayed_acknowledgement_does_not_take_back_a_later_one() {
     let life = broker(1, &[truth(1, 0, &[1, 2])]);
     let (leader, _inbox) = StreamingLeader::new(&life);
     let replica = &leader.leader.replica;
-    let stream = start(&leader, 0, NOW.mono).unwrap();
+    let mut stream = start(&leader, 0, NOW.mono).unwrap();
     for _ in 0..2 {
         replica.append_as_coordinator(batch("a"), None, 0, NOW).unwrap();
-        assert!(stream.next_frame(leader.leader.clock).await.is_some());
+        assert!(stream.next_frame().await.is_some());
     }
     for log_end in [2, 1] {
-        stream.acknowledge(&end(log_end), &leader.leader.isr, NOW.mono);
+        stream.acknowledge(&end(log_end), NOW.mono);
     }
     let later = NOW.mono.plus(Duration::from_secs(60));
     assert_eq!(replica.isr_tick(later, Duration::from_secs(1)), None, "the follower has all records");
@@ -233,13 +331,13 @@ async fn an_acknowledgement_counts_only_in_its_leader_epoch() {
     let truths = [truth(1, 0, &[1, 2]), truth(1, 1, &[1, 2])];
     let mut life = broker(1, &truths[..1]);
     let (leader, _inbox) = StreamingLeader::new(&life);
-    let stream = start(&leader, 0, NOW.mono).unwrap();
+    let mut stream = start(&leader, 0, NOW.mono).unwrap();
     leader.leader.replica.append_as_coordinator(batch("a"), None, 0, NOW).unwrap();
-    assert!(stream.next_frame(leader.leader.clock).await.is_some());
+    assert!(stream.next_frame().await.is_some());
     life.reconciler.reconcile(truths[1].image(1), NOW);
-    stream.acknowledge(&end(1), &leader.leader.isr, NOW.mono);
+    stream.acknowledge(&end(1), NOW.mono);
     assert_eq!(leader.leader.replica.published_offsets().high_watermark, 0);
-    assert_eq!(stream.next_frame(leader.leader.clock).await, None);
+    assert_eq!(stream.next_frame().await, None);
 }
 
 #[tokio::test]
@@ -251,13 +349,13 @@ async fn a_restarted_follower_acknowledges_nothing_for_its_earlier_process() {
     };
     let mut life = broker(1, &[truth(1, 0, &[1, 2])]);
     let (leader, _inbox) = StreamingLeader::new(&life);
-    let stream = start(&leader, 0, NOW.mono).unwrap();
+    let mut stream = start(&leader, 0, NOW.mono).unwrap();
     leader.leader.replica.append_as_coordinator(batch("a"), None, 0, NOW).unwrap();
-    assert!(stream.next_frame(leader.leader.clock).await.is_some());
+    assert!(stream.next_frame().await.is_some());
     life.reconciler.reconcile(restarted.image(1), NOW);
-    stream.acknowledge(&end(1), &leader.leader.isr, NOW.mono);
+    stream.acknowledge(&end(1), NOW.mono);
     assert_eq!(leader.leader.replica.published_offsets().high_watermark, 0);
-    assert_eq!(stream.next_frame(leader.leader.clock).await, None);
+    assert_eq!(stream.next_frame().await, None);
 }
 
 /// A broker that was fenced for a moment returns to the ISR with a fetch. No record has to come first: producers that
@@ -268,12 +366,12 @@ async fn a_change_of_the_isr_ends_the_stream_of_a_follower_outside() {
         |partition_epoch, isr: &[BrokerId]| DecidedPartition { partition_epoch, ..truth(1, 0, isr) };
     let mut life = broker(1, &[truth(1, 0, &[1, 2, 3])]);
     let (leader, _inbox) = StreamingLeader::new(&life);
-    let stream = start(&leader, 0, NOW.mono).unwrap();
-    assert!(stream.next_frame(leader.leader.clock).await.is_some());
+    let mut stream = start(&leader, 0, NOW.mono).unwrap();
+    assert!(stream.next_frame().await.is_some());
     life.reconciler.reconcile(decided(1, &[1, 2]).image(1), NOW);
-    assert!(stream.next_frame(leader.leader.clock).await.is_some());
+    assert!(stream.next_frame().await.is_some());
     life.reconciler.reconcile(decided(2, &[1]).image(2), NOW);
-    assert_eq!(stream.next_frame(leader.leader.clock).await, None);
+    assert_eq!(stream.next_frame().await, None);
 }
 
 #[tokio::test]
@@ -282,15 +380,102 @@ async fn a_throttle_ends_the_stream() {
     let mut life = broker(1, &[]);
     life.reconciler.reconcile(Arc::new(image.clone()), NOW);
     let (leader, _inbox) = StreamingLeader::new(&life);
-    let stream = start(&leader, 0, NOW.mono).unwrap();
-    assert!(
-        stream.next_frame(leader.leader.clock).await.is_some(),
-        "an empty frame, because nothing was appended in time"
-    );
+    let mut stream = start(&leader, 0, NOW.mono).unwrap();
+    assert!(stream.next_frame().await.is_some(), "an empty frame, because nothing was appended in time");
     image.apply_all(&[set("leader.replication.throttled.replicas", "*")]).unwrap();
     image.applied.index += 1;
     life.reconciler.reconcile(Arc::new(image), NOW);
     leader.leader.replica.append_as_coordinator(batch("a"), None, 0, NOW).unwrap();
-    assert_eq!(stream.next_frame(leader.leader.clock).await, None);
+    assert_eq!(stream.next_frame().await, None);
     assert!(start(&leader, 0, NOW.mono).is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_producer_that_waits_for_followers_sends_its_records_itself() {
+    let life = broker(1, &[truth(1, 0, &[1, 2])]);
+    let (leader, _inbox) = StreamingLeader::new(&life);
+    let mut stream = start(&leader, 0, NOW.mono).unwrap();
+    stream.request_frames(2);
+    for value in ["small", &"large".repeat(2000), "not requested"] {
+        leader.append(value, Acks::All);
+    }
+    let frames = stream.sent_inline();
+    assert_eq!(
+        frames.iter().map(|frame| frame.0.len()).collect::<Vec<_>>(),
+        [1, 2],
+        "only a small batch is copied"
+    );
+    let mut frames: Vec<_> = frames.into_iter().map(|frame| parts_of(body_of(frame))).collect();
+    frames.push(stream.next_frame().await);
+    for (offset, parts) in (0..).zip(frames) {
+        let stored = leader.leader.replica.read_as_coordinator(offset, offset + 1, 1).unwrap().unwrap();
+        let part = &parts.unwrap()[0];
+        assert_eq!((part.log_end, &part.records[..]), (offset, &stored.read().unwrap()[..]));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_batch_of_a_producer_does_not_overtake_earlier_ones() {
+    let life = broker(1, &[truth(1, 0, &[1, 2])]);
+    let (leader, _inbox) = StreamingLeader::new(&life);
+    let mut stream = start(&leader, 0, NOW.mono).unwrap();
+    stream.request_frames(2);
+    leader.append("first", Acks::Leader);
+    assert!(stream.sent_inline().is_empty(), "the response does not wait for the frame");
+    leader.append("second", Acks::All);
+    let stored = leader.leader.replica.read_as_coordinator(0, 2, 1000).unwrap().unwrap();
+    assert_eq!(stream.response().await.unwrap()[0].records, stored.read().unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_wait_in_the_log_while_the_socket_is_full() {
+    let life = broker(1, &[truth(1, 0, &[1, 2])]);
+    let (leader, _inbox) = StreamingLeader::new(&life);
+    let mut stream = start(&leader, 0, NOW.mono).unwrap();
+    stream.request_frames(2);
+    stream.is_socket_full.store(true, Ordering::Relaxed);
+    for value in ["first", "second"] {
+        leader.append(value, Acks::All);
+    }
+    assert_eq!(stream.sent_inline().len(), 1);
+    assert!(stream.receive().now_or_never().is_none());
+    stream.is_socket_full.store(false, Ordering::Relaxed);
+    assert_eq!(stream.response().await.unwrap()[0].log_end, 1);
+}
+
+#[tokio::test]
+async fn the_requests_of_a_follower_are_limited() {
+    let life = broker(1, &[truth(1, 0, &[1, 2])]);
+    let (leader, _inbox) = StreamingLeader::new(&life);
+    let stream = start(&leader, 0, NOW.mono).unwrap();
+    assert_eq!((0..100).try_for_each(|_| stream.try_acknowledge(&[], NOW.mono)), Err(TooManyRequests));
+}
+
+/// One partition under three numbers stands for three partitions.
+#[tokio::test]
+async fn partitions_take_turns_in_full_frames() {
+    let life = broker(1, &[truth(1, 0, &[1, 2])]);
+    let (leader, _inbox) = StreamingLeader::new(&life);
+    let start =
+        StreamStart { max_bytes: 1, partitions: start_request(0).partitions.repeat(3), ..start_request(0) };
+    let mut stream = OpenStream::start(&leader, &start, NOW.mono).unwrap();
+    for value in ["first", "second"] {
+        leader.append(value, Acks::Leader);
+    }
+    for expected in [(0, 0), (1, 0), (2, 0), (0, 1), (1, 1), (2, 1)] {
+        let parts = stream.next_frame().await.unwrap();
+        assert_eq!(parts.iter().map(|part| (part.number, part.log_end)).collect::<Vec<_>>(), [expected]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_frame_that_a_producer_cannot_send_ends_the_connection() {
+    let life = broker(1, &[truth(1, 0, &[1, 2])]);
+    let (leader, _inbox) = StreamingLeader::new(&life);
+    let mut stream = start(&leader, 0, NOW.mono).unwrap();
+    stream.request_frames(1);
+    stream.frames.close();
+    leader.append("value", Acks::All);
+    let error = stream.task.get_mut().now_or_never();
+    assert_eq!(error.map(|error| error.kind()), Some(io::ErrorKind::BrokenPipe));
 }

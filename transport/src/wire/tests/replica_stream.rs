@@ -1,13 +1,18 @@
 //! The messages of a replication stream: their bytes, and malformed ones.
 
-use bytes::{Bytes, BytesMut};
+use std::io::IoSlice;
+use std::path::Path;
+
+use bytes::Bytes;
 use common::testing::private_message;
 use common::types::{TopicPartition, Uuid};
+use storage::disk::fault::FaultDisk;
+use storage::disk::{Disk, FileSlice, Open};
 
 use super::random::RandomBuf;
-use crate::wire::ResponseChunk;
 use crate::wire::replica_fetch::ReplicaFetchTarget;
 use crate::wire::replica_stream::*;
+use crate::wire::{RecordChunks, ResponseFrame};
 
 /// Length, key, version, correlation id, client id and tagged fields.
 const REQUEST_HEADER: usize = 15;
@@ -46,14 +51,12 @@ fn part<R>(number: u32, records: R) -> StreamPart<R> {
 }
 
 fn encoded_parts() -> Bytes {
-    let records = ResponseChunk::Bytes("records".into());
-    let chunks = encode_parts(CORRELATION_ID, vec![part(1, Some(records)), part(300, None)]).0;
-    let mut all = BytesMut::new();
-    chunks.iter().for_each(|chunk| match chunk {
-        ResponseChunk::Bytes(bytes) => all.extend_from_slice(bytes),
-        ResponseChunk::File(_) => panic!("no file was given"),
-    });
-    all.freeze()
+    let file = FaultDisk::new(1).open(Path::new("/0.log"), Open::Create).unwrap();
+    file.write_at(&[IoSlice::new(b"records")], 0).unwrap();
+    let mut encoder = FrameEncoder::default();
+    encoder.add(part(1, SentRecords::File(FileSlice { file, at: 0, len: 7 })));
+    encoder.add(part(300, SentRecords::None));
+    RecordChunks(ResponseFrame::from(encoder.parts(CORRELATION_ID)).0).read().unwrap()
 }
 
 /// Nodes of different releases exchange them during an upgrade.
@@ -68,8 +71,8 @@ fn messages_are_those_of_each_release() {
     assert_eq!(encoded_parts(), pinned);
     let parts = vec![part(1, "records".into()), part(300, Bytes::new())];
     assert_eq!(StreamFrame::decode(pinned.slice(RESPONSE_HEADER..)), Some(StreamFrame::Parts(parts)));
-    let end = encode_end(CORRELATION_ID).0;
-    assert_eq!(end, [ResponseChunk::Bytes(private_message("response.replica_stream.end").into())]);
+    let end = private_message("response.replica_stream.end");
+    assert_eq!(FrameEncoder::default().end(CORRELATION_ID).memory, end);
 }
 
 #[test]

@@ -1,0 +1,229 @@
+//! The partitions of a stream, and the records and offsets that the follower has not been sent yet.
+
+use crate::partition::changes::{ChangeNotifier, LatestBatch, PartitionOffsets, Subscription};
+use crate::partition::replica::{LeaderOffsets, Replica};
+use common::metrics::TopicCount;
+use common::types::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionEpoch};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use storage::batch::Prepared;
+use transport::wire::replica_stream::{FrameEncoder, SentRecords, StreamPart, StreamStartPartition};
+
+/// Up to this size, copying a batch costs less than a second system call for its range of the file.
+const MAX_COPIED: usize = 8 << 10;
+
+pub(super) struct StreamedPartitions {
+    follower: BrokerId,
+    /// Limit for the records of a frame.
+    max_bytes: usize,
+    notifier: Arc<ChangeNotifier>,
+    /// By their numbers.
+    all: Vec<StreamedPartition>,
+    /// Numbers of the partitions that may have something to send, in the order of their turns.
+    changed: VecDeque<usize>,
+    /// One of them cannot wait until a frame is due.
+    has_backlog: bool,
+}
+
+pub(super) struct StreamedPartition {
+    pub replica: Arc<Replica>,
+    pub epoch: LeaderEpoch,
+    /// The follower's log end once it has appended everything that was sent.
+    pub sent_end: Offset,
+    /// The leader's offsets, as the follower knows them then.
+    sent_offsets: LeaderOffsets,
+    /// The follower is in the ISR in this partition epoch.
+    partition_epoch: PartitionEpoch,
+    max_bytes: usize,
+    is_changed: bool,
+    _subscription: Subscription,
+}
+
+/// The records of a partition for one frame.
+struct NextRecords<'a> {
+    records: SentRecords<'a>,
+    end: Offset,
+}
+
+impl StreamedPartitions {
+    pub fn new(follower: BrokerId, max_bytes: usize, notifier: Arc<ChangeNotifier>) -> StreamedPartitions {
+        StreamedPartitions {
+            follower,
+            max_bytes,
+            notifier,
+            all: vec![],
+            changed: VecDeque::new(),
+            has_backlog: true,
+        }
+    }
+
+    pub fn follower(&self) -> BrokerId {
+        self.follower
+    }
+
+    pub fn len(&self) -> usize {
+        self.all.len()
+    }
+
+    pub fn get(&self, number: usize) -> Option<&StreamedPartition> {
+        self.all.get(number)
+    }
+
+    pub fn replicas(&self) -> impl Iterator<Item = &Arc<Replica>> {
+        self.all.iter().map(|partition| &partition.replica)
+    }
+
+    pub fn push(&mut self, partition: StreamedPartition) {
+        self.all.push(partition);
+        self.mark_changed(self.all.len() - 1);
+    }
+
+    /// Changed offsets do not wait for the next records.
+    pub fn send_offsets_soon(&mut self) {
+        self.has_backlog = true;
+    }
+
+    /// Whether there may be changes that cannot wait until a frame is due.
+    pub fn is_urgent(&self) -> bool {
+        self.has_backlog || self.notifier.is_notified()
+    }
+
+    /// Adds the changes of all partitions to an empty frame, as far as they fit. Fails if the follower has to fetch.
+    pub fn fill(
+        &mut self,
+        frame: &mut FrameEncoder,
+        latest: Option<LatestBatch<'_>>,
+    ) -> Result<(), ErrorCode> {
+        self.notifier.drain_dirty().for_each(|number| self.mark_changed(number));
+        let turns = self.changed.len();
+        // Partitions that have had their turn, and have more records.
+        let mut served = 0;
+        for waiting in (0..turns).rev() {
+            let Some(number) = self.changed.pop_front() else { break };
+            let partition = &mut self.all[number];
+            let offsets = partition.offsets(self.follower)?;
+            let next = partition.next_records(&offsets, frame, self.max_bytes, latest)?;
+            let has_records = next.is_some();
+            partition.add_part(frame, number, &offsets, next);
+            partition.is_changed = partition.sent_end < offsets.log_end;
+            if partition.is_changed {
+                self.changed.push_back(number);
+            }
+            if has_records {
+                served = self.changed.len() - waiting;
+            }
+        }
+        // The next frame begins with the partitions for which this one had no room.
+        self.changed.rotate_left(served);
+        self.has_backlog = !self.changed.is_empty();
+        Ok(())
+    }
+
+    fn mark_changed(&mut self, number: usize) {
+        if !std::mem::replace(&mut self.all[number].is_changed, true) {
+            self.changed.push_back(number);
+        }
+    }
+}
+
+impl StreamedPartition {
+    /// `seen` are the offsets with which the follower's position was accepted.
+    pub fn new(
+        replica: Arc<Replica>,
+        wanted: &StreamStartPartition,
+        seen: &PartitionOffsets,
+        subscription: Subscription,
+    ) -> StreamedPartition {
+        let target = wanted.target;
+        StreamedPartition {
+            replica,
+            epoch: target.leader_epoch.max(0),
+            sent_end: target.offset,
+            sent_offsets: LeaderOffsets {
+                high_watermark: wanted.high_watermark,
+                log_start: target.log_start,
+            },
+            partition_epoch: seen.partition_epoch,
+            max_bytes: target.max_bytes.max(0) as usize,
+            is_changed: false,
+            _subscription: subscription,
+        }
+    }
+
+    /// The present offsets. Fails if the follower has to fetch, also to return to the ISR.
+    fn offsets(&mut self, follower: BrokerId) -> Result<PartitionOffsets, ErrorCode> {
+        let offsets = self.replica.published_offsets();
+        offsets.check_leader(self.epoch)?;
+        if offsets.partition_epoch != self.partition_epoch {
+            self.partition_epoch = offsets.partition_epoch;
+            if !self.replica.isr_contains(follower) {
+                return Err(ErrorCode::NotLeaderOrFollower);
+            }
+        }
+        if self.replica.is_throttled_leader() { Err(ErrorCode::ThrottlingQuotaExceeded) } else { Ok(offsets) }
+    }
+
+    /// `None` if there are no records, or none that fit. The first batch of a frame always fits.
+    fn next_records<'a>(
+        &self,
+        offsets: &PartitionOffsets,
+        frame: &FrameEncoder,
+        max_frame_bytes: usize,
+        latest: Option<LatestBatch<'a>>,
+    ) -> Result<Option<NextRecords<'a>>, ErrorCode> {
+        let is_first = frame.record_bytes() == 0;
+        let free = max_frame_bytes.saturating_sub(frame.record_bytes());
+        if self.sent_end >= offsets.log_end || free == 0 && !is_first {
+            return Ok(None);
+        }
+        if let Some(LatestBatch { partition, batch }) = latest
+            && is_first
+            && partition == self.replica.id()
+            && self.lacks_only(batch, offsets)
+            && batch.size() <= MAX_COPIED
+        {
+            return Ok(Some(NextRecords { records: SentRecords::Batch(batch), end: offsets.log_end }));
+        }
+        let read = self.replica.read_ahead(self.epoch, self.sent_end, free.min(self.max_bytes), is_first)?;
+        Ok(read.slice.map(|slice| NextRecords { records: SentRecords::File(slice), end: read.end_offset }))
+    }
+
+    /// Whether this batch of the log is all that was not sent. Within a leader epoch, offsets identify their records.
+    fn lacks_only(&self, batch: &Prepared, offsets: &PartitionOffsets) -> bool {
+        let header = &batch.header;
+        header.partition_leader_epoch == self.epoch
+            && (header.base_offset, header.next_offset()) == (self.sent_end, offsets.log_end)
+    }
+
+    /// Adds the records and offsets to the frame, unless the follower has them.
+    fn add_part(
+        &mut self,
+        frame: &mut FrameEncoder,
+        number: usize,
+        offsets: &PartitionOffsets,
+        next: Option<NextRecords<'_>>,
+    ) {
+        let PartitionOffsets { high_watermark, log_start, .. } = *offsets;
+        let sent_offsets =
+            std::mem::replace(&mut self.sent_offsets, LeaderOffsets { high_watermark, log_start });
+        let part = |records| StreamPart {
+            number: number as u32,
+            log_end: self.sent_end,
+            high_watermark,
+            log_start,
+            records,
+        };
+        match next {
+            Some(NextRecords { records, end }) => {
+                let before = frame.record_bytes();
+                frame.add(part(records));
+                self.sent_end = end;
+                let counters = self.replica.counters();
+                counters.add(TopicCount::FetchRequests, 1);
+                counters.add(TopicCount::ReplicationBytesOut, (frame.record_bytes() - before) as u64);
+            }
+            None if sent_offsets != self.sent_offsets => frame.add(part(SentRecords::None)),
+            None => {}
+        }
+    }
+}

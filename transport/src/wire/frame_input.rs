@@ -1,0 +1,71 @@
+//! Receives the frames of another node. The buffer is kept, because such connections are few and busy.
+
+use std::io;
+use std::ops::RangeInclusive;
+
+use bytes::{Buf, Bytes, BytesMut};
+use tokio::io::AsyncReadExt;
+
+use crate::tls::OwnedInput;
+
+/// Bytes of buffer for the first read. Small frames arrive whole.
+pub const MIN_BUFFER: usize = 4 * 1024;
+/// Bytes of buffer that are kept for the next frame.
+pub const MAX_KEPT_BUFFER: usize = 1 << 20;
+
+/// The receiving side of a connection.
+#[derive(Debug)]
+pub struct FrameInput {
+    input: OwnedInput,
+    /// Reused once no part of the previous frame is referenced.
+    buffer: BytesMut,
+    /// Expected size of the next frame, in bytes.
+    expected: usize,
+    /// The lengths that a frame may have. Its memory is allocated before it arrives.
+    valid_lens: RangeInclusive<usize>,
+}
+
+impl FrameInput {
+    /// `received` are the bytes that were read from `input` already.
+    pub fn new(input: OwnedInput, received: &[u8], valid_lens: RangeInclusive<usize>) -> FrameInput {
+        FrameInput { input, buffer: received.into(), expected: MIN_BUFFER, valid_lens }
+    }
+
+    /// The next frame, without its length, if all of it has arrived.
+    pub fn buffered(&mut self) -> io::Result<Option<Bytes>> {
+        let Some(size) = self.next_size()?.filter(|size| self.buffer.len() >= *size) else { return Ok(None) };
+        self.buffer.advance(4);
+        let frame = self.buffer.split_to(size - 4).freeze();
+        self.adapt_buffer(size);
+        Ok(Some(frame))
+    }
+
+    /// Waits for more bytes, after [`FrameInput::buffered`] has returned `None`. Nothing is lost if this is cancelled.
+    pub async fn receive(&mut self) -> io::Result<()> {
+        let missing = self.next_size()?.map_or(self.expected, |size| size.saturating_sub(self.buffer.len()));
+        self.buffer.reserve(missing);
+        match self.input.read_buf(&mut self.buffer).await? {
+            0 => Err(io::ErrorKind::UnexpectedEof.into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// The size of the next frame with its length, once that has arrived.
+    fn next_size(&self) -> io::Result<Option<usize>> {
+        let Some(len) = self.buffer.first_chunk().map(|len| i32::from_be_bytes(*len)) else {
+            return Ok(None);
+        };
+        match usize::try_from(len) {
+            Ok(len) if self.valid_lens.contains(&len) => Ok(Some(4 + len)),
+            _ => Err(io::Error::new(io::ErrorKind::InvalidData, format!("invalid frame length {len}"))),
+        }
+    }
+
+    /// A frame is usually as large as the last one, or a little smaller.
+    fn adapt_buffer(&mut self, size: usize) {
+        self.expected = size.max(self.expected - self.expected / 8).clamp(MIN_BUFFER, MAX_KEPT_BUFFER);
+        if size > 2 * self.expected {
+            self.buffer = BytesMut::from(&*self.buffer);
+        }
+    }
+}
