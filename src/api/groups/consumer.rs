@@ -63,7 +63,7 @@ pub fn serve_bare_heartbeat(cx: &Context, body: &[u8]) -> Option<Outgoing> {
     Some(Outgoing::Now(heartbeat.response(cx.header.correlation_id, interval)))
 }
 
-fn is_enabled(cx: &Context, image: &MetadataImage) -> bool {
+pub(super) fn is_enabled(cx: &Context, image: &MetadataImage) -> bool {
     features::has_consumer_protocol(image) && cx.node.config.consumer_groups.is_enabled()
 }
 

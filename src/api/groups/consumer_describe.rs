@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
-use metadata::{MetadataImage, features};
+use metadata::MetadataImage;
 
 const CLASSIC_MEMBER: i8 = 0;
 const CONSUMER_MEMBER: i8 = 1;
@@ -34,7 +34,7 @@ impl Description for ConsumerGroupDescription {
     const KIND: &'static str = "consumer";
 
     fn is_enabled(cx: &Context) -> bool {
-        features::has_consumer_protocol(&cx.image()) && cx.node.config.consumer_groups.is_enabled()
+        super::consumer::is_enabled(cx, &cx.image())
     }
 
     fn find(machine: &GroupMachine, group: &str) -> Result<Self, ErrorCode> {
