@@ -151,9 +151,16 @@ fn hide_new_leader(world: &mut World, placement: &Placement) {
     let epoch = offsets(world, FOLLOWER).leader_epoch;
     let controllers = CONTROLLERS.map(|id| id as Machine);
     controllers.iter().for_each(|controller| world.net.hold(*controller, FOLLOWER));
+    // A request to the follower has no effect.
+    let is_replaced = |world: &mut World| {
+        if world.now().is_multiple_of(DELAY) {
+            placement.send_replace([SUCCESSOR, LEADER, FOLLOWER]);
+        }
+        offsets(world, LEADER).leader_epoch > epoch
+    };
     placement.send_replace([SUCCESSOR, LEADER, FOLLOWER]);
+    assert!(world.run_until(CHANGE_TIMEOUT, is_replaced), "the leader stays\n{}", world.state());
     world.run_until(PAUSE, |_| false);
-    assert!(offsets(world, LEADER).leader_epoch > epoch, "the leader stays\n{}", world.state());
     let epoch_end = replica(world, FOLLOWER).and_then(|replica| replica.epoch_end(epoch)).map(|(_, end)| end);
     let log_end = offsets(world, FOLLOWER).log_end;
     assert_eq!(
