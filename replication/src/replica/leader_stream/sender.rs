@@ -85,7 +85,7 @@ impl FrameSender {
         self.has_ended = true;
     }
 
-    /// Sends frames from another task than that of the connection. Returns false if that one has to continue.
+    /// Sends frames from the task of an append. Returns false if the task of the connection has to continue.
     pub fn send_inline(&mut self, latest: Option<LatestBatch<'_>>) -> bool {
         // The socket remembers only one waker, which must remain that of the waiting task.
         if self.is_flushed
