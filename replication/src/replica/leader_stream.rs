@@ -169,20 +169,21 @@ impl LeaderStream {
         let mut changed = pin!(self.notifier.changed());
         poll_fn(|cx| {
             let mut sender = self.sender.lock();
-            while tick.as_mut().poll(cx).is_ready() {
-                sender.set_due();
-                tick.as_mut().reset(clock.next_tick(self.max_wait));
-            }
             loop {
                 if let Err(error) = ready!(sender.poll_send(cx, None)) {
                     return Poll::Ready(error);
                 }
-                // Without a request, changes wait for the next one.
+                // Changes and timeouts wait for the next request, so that a silent follower costs nothing.
                 if !sender.has_request() {
                     return Poll::Pending;
                 }
-                ready!(changed.as_mut().poll(cx));
-                changed.set(self.notifier.changed());
+                if tick.as_mut().poll(cx).is_ready() {
+                    sender.set_due();
+                    tick.as_mut().reset(clock.next_tick(self.max_wait));
+                } else {
+                    ready!(changed.as_mut().poll(cx));
+                    changed.set(self.notifier.changed());
+                }
             }
         })
         .await

@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use kafka_protocol::messages::fetch_request::FetchTopic;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Wake, Waker};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use transport::wire::replica_fetch::ReplicaFetchTarget;
 use transport::wire::replica_stream::{
@@ -478,4 +478,27 @@ async fn a_frame_that_a_producer_cannot_send_ends_the_connection() {
     leader.append("value", Acks::All);
     let error = stream.task.get_mut().now_or_never();
     assert_eq!(error.map(|error| error.kind()), Some(io::ErrorKind::BrokenPipe));
+}
+
+#[derive(Default)]
+struct WokenFlag(AtomicBool);
+
+impl Wake for WokenFlag {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+/// The follower chooses the interval of empty frames.
+#[tokio::test(start_paused = true)]
+async fn a_stream_without_a_request_is_not_woken() {
+    let life = broker(1, &[truth(1, 0, &[1, 2])]);
+    let (leader, _inbox) = StreamingLeader::new(&life);
+    let mut stream = start(&leader, 0, NOW.mono).unwrap();
+    let woken = Arc::<WokenFlag>::default();
+    let waker = Waker::from(woken.clone());
+    assert!(stream.task.get_mut().poll_unpin(&mut Context::from_waker(&waker)).is_pending());
+    leader.append("value", Acks::Leader);
+    tokio::time::advance(Duration::from_secs(1)).await;
+    assert!(!woken.0.load(Ordering::Relaxed));
 }
