@@ -188,8 +188,8 @@ impl Connection {
     ) -> CloseReason {
         let (input, socket) = stream.into_split();
         let input = FrameInput::new(input, &received, 1..=handler.max_request_len());
-        let output =
-            SocketOutput { socket, replies: std::mem::take(&mut self.replies), peer: self.peer.clone() };
+        let replies = std::mem::take(&mut self.replies).for_stream();
+        let output = SocketOutput { socket, replies, peer: self.peer.clone() };
         let responding = handler.respond(Box::new(output));
         tokio::select! {
             biased;

@@ -22,6 +22,8 @@ const MAX_UNSENT: usize = 1 << 20;
 const MIN_BATCH: usize = 32;
 /// After sending this number of bytes, the task yields to other connections.
 const YIELD_BYTES: usize = 1 << 20;
+/// A longer range of a stream may have waited for a slow reader, in bytes.
+const MAX_JUST_WRITTEN: usize = 128 << 10;
 
 /// The responses that are not sent yet.
 #[derive(Default)]
@@ -36,6 +38,8 @@ pub(super) struct Replies {
     unsent: usize,
     /// Bytes sent since the last [`Replies::take_sent`].
     sent: usize,
+    /// File ranges up to this length are sent without a check whether they are in the page cache.
+    cached_len: usize,
 }
 
 enum Parked {
@@ -44,6 +48,11 @@ enum Parked {
 }
 
 impl Replies {
+    /// The queue for a stream. Its reader is at the end of the log, so that a short range has just been written.
+    pub fn for_stream(self) -> Replies {
+        Replies { cached_len: MAX_JUST_WRITTEN, ..self }
+    }
+
     pub fn push(&mut self, reply: ResponseFrame) {
         self.unsent += reply.len();
         if self.waiting.is_empty() {
@@ -107,7 +116,7 @@ impl Replies {
     /// Ready once the next file range was read into memory.
     fn poll_load(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if self.loading.is_none() {
-            let Some(slice) = uncached(&self.sending) else { return Poll::Ready(()) };
+            let Some(slice) = uncached(&self.sending, self.cached_len) else { return Poll::Ready(()) };
             self.loading = Some(seam::blocking(move || slice.file.load(slice.at, slice.len)));
         }
         if let Some(loading) = &mut self.loading {

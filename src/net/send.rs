@@ -23,18 +23,24 @@ const MAX_COPIED: usize = 8 << 10;
 /// Longer file ranges are sent without corking the socket. They take many packets anyway, and BBR congestion control
 /// delays those of a corked socket by timers, which take a tenth of the time of a response of 1 MiB.
 const MAX_CORKED: usize = 64 << 10;
+/// A socket buffer of the kernel has up to 17 fragments: bytes from memory take one, and each page of a file another.
+const PAGES_AFTER_MEMORY: usize = 16;
+/// The smallest size of a page, in bytes.
+const PAGE: usize = 4096;
 /// The bytes read at a time if sendfile does not work.
 const COPY_BYTES: usize = 64 * 1024;
 
-/// Corks a socket from the first call of [`Cork::set`] until it is dropped.
+/// Corks a socket from the first call of [`Cork::set`] until it is dropped, and tracks the bytes that it holds back.
 pub(super) struct Cork<'a> {
     socket: Output<'a>,
     is_set: bool,
+    /// The last call has sent memory, which waits for the file after it.
+    holds_memory: bool,
 }
 
 impl Cork<'_> {
     pub fn new(socket: Output<'_>) -> Cork<'_> {
-        Cork { socket, is_set: false }
+        Cork { socket, is_set: false, holds_memory: false }
     }
 
     fn set(&mut self) {
@@ -61,11 +67,11 @@ pub(super) fn replace_front(chunks: &mut VecDeque<ResponseChunk>, loaded: Bytes)
 }
 
 /// The range that must be read from disk before the next system call, so that other connections of the thread do not
-/// wait for it.
-pub(super) fn uncached(chunks: &VecDeque<ResponseChunk>) -> Option<FileSlice> {
+/// wait for it. Ranges of up to `cached_len` bytes are known to be in the page cache.
+pub(super) fn uncached(chunks: &VecDeque<ResponseChunk>, cached_len: usize) -> Option<FileSlice> {
     let Some(ResponseChunk::File(slice)) = chunks.front() else { return None };
     let len = slice.len.min(MAX_SENDFILE);
-    let is_uncached = len >= MIN_CACHE_CHECK && !slice.file.is_cached(slice.at, len);
+    let is_uncached = len >= MIN_CACHE_CHECK && len > cached_len && !slice.file.is_cached(slice.at, len);
     is_uncached.then(|| FileSlice { len, ..slice.clone() })
 }
 
@@ -80,7 +86,9 @@ pub(super) fn send_some(cork: &mut Cork<'_>, chunks: &mut VecDeque<ResponseChunk
         if has_more && slice.len <= MAX_CORKED {
             cork.set();
         }
-        if let Some(sent) = send_file(socket, slice)? {
+        let shares_packet = std::mem::take(&mut cork.holds_memory) && !cork.is_set;
+        let max_len = if shares_packet { first_packet_len(slice.at) } else { MAX_SENDFILE };
+        if let Some(sent) = send_file(socket, slice, max_len)? {
             consume(chunks, sent);
             return Ok(sent);
         }
@@ -89,7 +97,15 @@ pub(super) fn send_some(cork: &mut Cork<'_>, chunks: &mut VecDeque<ResponseChunk
     }
     let sent = send_memory(socket, chunks)?;
     consume(chunks, sent);
+    cork.holds_memory = true;
     Ok(sent)
+}
+
+/// The bytes of a file from position `at` on that fit into a packet after bytes from memory. If a packet runs out of
+/// fragments during a call, the kernel sends it only together with the next one. TCP pacing then delays that one by a
+/// timer, which costs more than another call.
+fn first_packet_len(at: u64) -> usize {
+    PAGES_AFTER_MEMORY * PAGE - (at % PAGE as u64) as usize
 }
 
 /// Copies short file ranges into memory, so that they are sent in one call with the chunks around them. Ranges that are
@@ -109,9 +125,9 @@ fn copy_short_ranges(chunks: &mut VecDeque<ResponseChunk>) {
 
 /// Sends the front of `slice` with sendfile and returns the number of bytes, or `None` if that fails. An error may come
 /// from the disk or from the socket; the caller reads and sends the same bytes, which shows which one failed.
-fn send_file(socket: Output<'_>, slice: &FileSlice) -> io::Result<Option<usize>> {
+fn send_file(socket: Output<'_>, slice: &FileSlice, max_len: usize) -> io::Result<Option<usize>> {
     let Some(fd) = slice.file.fd().filter(|_| socket.supports_sendfile()) else { return Ok(None) };
-    match socket.send_file(fd, slice.at, slice.len.min(MAX_SENDFILE)) {
+    match socket.send_file(fd, slice.at, slice.len.min(max_len)) {
         Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
         Ok(sent) => Ok(Some(sent)),
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(error),
