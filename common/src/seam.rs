@@ -4,6 +4,7 @@
 //! simulate the machines of a whole cluster (`simulation`). All other threads still use the operating system.
 
 mod clock;
+mod dedicated;
 mod machine;
 pub mod net;
 mod panics;
@@ -13,6 +14,7 @@ mod steady_clock;
 mod work;
 
 pub use clock::Clock;
+pub use dedicated::spawn_dedicated;
 pub use machine::{boot_id, disk};
 pub use panics::{CatchPanic, catch_panic, end_process_on_panic};
 pub use steady_clock::SteadyClock;

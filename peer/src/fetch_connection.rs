@@ -1,20 +1,24 @@
 //! A connection of one fetcher: a request, its response, the next request. A stream has several requests in flight.
 //!
-//! The task that sends a request also reads the response. No other task has to be scheduled in between.
+//! The task that sends a request also reads the response. No other task has to be scheduled in between. If that task
+//! has a thread of its own, and responses follow each other closely, it waits for them in the read itself. This saves
+//! a system call and a round of the event loop for each.
 
-use super::peer_client::{MAX_RESPONSE, PeerUnreachable, RESPONSE_HEADER, frame};
-use bytes::{Buf, Bytes};
+use super::peer_client::{MAX_RESPONSE, PeerUnreachable, RESPONSE_HEADER, put_frame};
+use bytes::{Buf, Bytes, BytesMut};
 use common::config::HostPort;
-use std::future::poll_fn;
 use std::io;
-use std::pin::{Pin, pin};
-use std::task::Poll;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
-use tokio::time::{Instant, Sleep, sleep};
+use tokio::time::Instant;
 use transport::dialer::{Dialed, Dialer};
 use transport::tls::OwnedOutput;
 use transport::wire::frame_input::FrameInput;
+
+/// The longest wait in a read. The task cannot react to anything else meanwhile. The kernel rounds it up to its ticks.
+const MAX_BLOCKING: Duration = Duration::from_millis(2);
+/// The rest of a response that takes more reads is awaited in the event loop, so that it can be cancelled.
+const MAX_BLOCKING_READS: usize = 4;
 
 /// Connects on the first request. The host name is resolved for each connection.
 #[derive(Debug)]
@@ -29,17 +33,25 @@ pub struct FetchConnection {
 struct IdleStream {
     input: FrameInput,
     output: OwnedOutput,
+    /// The last requests, whose memory the next ones reuse.
+    requests: BytesMut,
     next_id: i32,
     /// The id of the next response.
     awaited_id: i32,
     /// When the login of this node ends.
     expires: Option<Instant>,
-    timer: WaitTimer,
+    wait: ResponseWait,
 }
 
-/// Limits one wait after the other. Moving a timer to a later time costs far less than setting a new one.
-#[derive(Debug)]
-struct WaitTimer(Pin<Box<Sleep>>);
+/// The way to wait for the next response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ResponseWait {
+    /// The socket does not block.
+    AlwaysInEventLoop,
+    /// The last wait was long. A read that times out would wake the thread once more.
+    InEventLoop,
+    InRead,
+}
 
 impl FetchConnection {
     pub fn new(address: HostPort, dialer: Dialer) -> FetchConnection {
@@ -58,9 +70,8 @@ impl FetchConnection {
         let mut idle = match self.take_valid() {
             Some(idle) => idle,
             None => {
-                let mut timer = WaitTimer::new();
-                let connected = timer.limit(idle_timeout, self.dialer.dial(&self.address)).await;
-                Box::new(IdleStream::new(connected.map_err(|error| self.unreachable(&error, true))?, timer))
+                let connected = limit(idle_timeout, self.dialer.dial(&self.address)).await;
+                Box::new(IdleStream::new(connected.map_err(|error| self.unreachable(&error, true))?))
             }
         };
         let response = idle.call(key, version, body, idle_timeout).await;
@@ -69,19 +80,19 @@ impl FetchConnection {
         Ok(response)
     }
 
-    /// Sends a request on the connection that an earlier [`FetchConnection::call`] has opened. Its response is the next
-    /// one of [`FetchConnection::receive`] that no earlier request gets.
+    /// Sends a request for each of `bodies` with one write, on the connection that an earlier
+    /// [`FetchConnection::call`] has opened. [`FetchConnection::receive`] returns their responses in order.
     pub async fn send(
         &mut self,
         key: i16,
         version: i16,
-        body: &[u8],
+        bodies: &[&[u8]],
         idle_timeout: Duration,
     ) -> Result<(), PeerUnreachable> {
         let Some(mut idle) = self.take_valid() else {
             return Err(self.unreachable(&io::ErrorKind::NotConnected.into(), true));
         };
-        let sent = idle.send(key, version, body, idle_timeout).await;
+        let sent = idle.send(key, version, bodies, idle_timeout).await;
         sent.map_err(|error| self.unreachable(&error, false))?;
         self.idle = Some(idle);
         Ok(())
@@ -99,6 +110,11 @@ impl FetchConnection {
         Ok(response)
     }
 
+    /// Whether the response that [`FetchConnection::receive`] returns next has been read already.
+    pub fn has_response(&self) -> bool {
+        self.idle.as_ref().is_some_and(|idle| idle.input.has_frame())
+    }
+
     /// The open connection, unless the login of this node has ended.
     fn take_valid(&mut self) -> Option<Box<IdleStream>> {
         self.idle.take().filter(|idle| idle.expires.is_none_or(|expires| Instant::now() < expires))
@@ -110,10 +126,12 @@ impl FetchConnection {
 }
 
 impl IdleStream {
-    fn new(Dialed { stream, expires }: Dialed, timer: WaitTimer) -> IdleStream {
+    fn new(Dialed { stream, expires }: Dialed) -> IdleStream {
         let (input, output) = stream.into_split();
         let input = FrameInput::new(input, &[], RESPONSE_HEADER..=MAX_RESPONSE);
-        IdleStream { input, output, next_id: 0, awaited_id: 0, expires, timer }
+        let may_block = input.allow_blocking(MAX_BLOCKING);
+        let wait = if may_block { ResponseWait::InEventLoop } else { ResponseWait::AlwaysInEventLoop };
+        IdleStream { input, output, requests: BytesMut::new(), next_id: 0, awaited_id: 0, expires, wait }
     }
 
     async fn call(
@@ -123,18 +141,27 @@ impl IdleStream {
         body: &[u8],
         idle_timeout: Duration,
     ) -> io::Result<Bytes> {
-        self.send(key, version, body, idle_timeout).await?;
+        self.send(key, version, &[body], idle_timeout).await?;
         self.receive(idle_timeout).await
     }
 
-    async fn send(&mut self, key: i16, version: i16, body: &[u8], idle_timeout: Duration) -> io::Result<()> {
-        let id = self.next_id;
-        self.next_id = id.wrapping_add(1);
+    async fn send(
+        &mut self,
+        key: i16,
+        version: i16,
+        bodies: &[&[u8]],
+        idle_timeout: Duration,
+    ) -> io::Result<()> {
+        self.requests.clear();
+        for body in bodies {
+            put_frame(&mut self.requests, key, version, self.next_id, body);
+            self.next_id = self.next_id.wrapping_add(1);
+        }
         let sent = async {
-            self.output.write_all(&frame(key, version, id, body)).await?;
+            self.output.write_all(&self.requests).await?;
             self.output.flush().await
         };
-        self.timer.limit(idle_timeout, sent).await
+        limit(idle_timeout, sent).await
     }
 
     async fn receive(&mut self, idle_timeout: Duration) -> io::Result<Bytes> {
@@ -150,199 +177,36 @@ impl IdleStream {
 
     /// The next frame, without its length.
     async fn response(&mut self, idle_timeout: Duration) -> io::Result<Bytes> {
+        let mut blocking_reads = 0;
         loop {
             if let Some(response) = self.input.buffered()? {
                 return Ok(response);
             }
-            self.timer.limit(idle_timeout, self.input.receive()).await?;
+            if self.wait != ResponseWait::InRead || blocking_reads == MAX_BLOCKING_READS {
+                self.receive_in_event_loop(idle_timeout).await?;
+            } else if self.input.receive_blocking()? {
+                blocking_reads += 1;
+            } else {
+                self.wait = ResponseWait::InEventLoop;
+            }
         }
+    }
+
+    async fn receive_in_event_loop(&mut self, idle_timeout: Duration) -> io::Result<()> {
+        let begun = (self.wait == ResponseWait::InEventLoop).then(Instant::now);
+        limit(idle_timeout, self.input.receive()).await?;
+        if begun.is_some_and(|begun| begun.elapsed() < MAX_BLOCKING) {
+            self.wait = ResponseWait::InRead;
+        }
+        Ok(())
     }
 }
 
-impl WaitTimer {
-    fn new() -> WaitTimer {
-        WaitTimer(Box::pin(sleep(Duration::ZERO)))
-    }
-
-    /// Fails if `work` has to wait for `timeout`.
-    async fn limit<T>(
-        &mut self,
-        timeout: Duration,
-        work: impl Future<Output = io::Result<T>>,
-    ) -> io::Result<T> {
-        let mut work = pin!(work);
-        let mut is_set = false;
-        poll_fn(|cx| {
-            if let Poll::Ready(done) = work.as_mut().poll(cx) {
-                return Poll::Ready(done);
-            }
-            if !std::mem::replace(&mut is_set, true) {
-                self.0.as_mut().reset(Instant::now() + timeout);
-            }
-            let timed_out =
-                |()| Err(io::Error::new(io::ErrorKind::TimedOut, "no response within the timeout"));
-            self.0.as_mut().poll(cx).map(timed_out)
-        })
-        .await
-    }
+/// Fails if `work` takes longer than `timeout`.
+async fn limit<T>(timeout: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "no response within the timeout");
+    tokio::time::timeout(timeout, work).await.map_err(timed_out)?
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::peer_client::tests::{SHORT, request, respond};
-    use tokio::net::{TcpListener, TcpStream};
-    use tokio::time::timeout;
-    use transport::wire::frame_input::{MAX_KEPT_BUFFER, MIN_BUFFER};
-
-    const TIMEOUT: Duration = Duration::from_secs(10);
-
-    async fn listen() -> (TcpListener, FetchConnection) {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let port = listener.local_addr().unwrap().port();
-        (listener, FetchConnection::new(HostPort { host: "127.0.0.1".into(), port }, Dialer::default()))
-    }
-
-    async fn accept(listener: &TcpListener) -> TcpStream {
-        listener.accept().await.unwrap().0
-    }
-
-    /// Small responses after large ones, and responses larger than the buffer that is kept.
-    #[tokio::test]
-    async fn responses_of_any_size_follow_each_other() {
-        let (listener, mut connection) = listen().await;
-        let sizes = [0, 1, MIN_BUFFER, 100_000, 3, MAX_KEPT_BUFFER - 9, 3 * MAX_KEPT_BUFFER, 5, 70_000];
-        let server = tokio::spawn(async move {
-            let mut stream = accept(&listener).await;
-            for _ in sizes {
-                let (id, body) = request(&mut stream).await;
-                respond(&mut stream, id, &body).await;
-            }
-        });
-        let mut kept = vec![];
-        for size in sizes {
-            let body: Vec<u8> = (0..size).map(|at| (at / 3 + size) as u8).collect();
-            kept.push((connection.call(1, 0, &body, TIMEOUT).await.unwrap(), body));
-            assert!(kept.iter().all(|(response, body)| response == body), "a response of {size} bytes");
-            // Some responses are dropped at once, others are kept.
-            kept.truncate(size % 3);
-        }
-        server.await.unwrap();
-    }
-
-    #[tokio::test]
-    async fn a_cancelled_request_leaves_no_response_for_the_next() {
-        let (listener, mut connection) = listen().await;
-        let server = tokio::spawn(async move {
-            let mut left = accept(&listener).await;
-            let (id, _) = request(&mut left).await;
-            let mut stream = accept(&listener).await;
-            let (next_id, body) = request(&mut stream).await;
-            respond(&mut left, id, b"too late").await;
-            respond(&mut stream, next_id, &body).await;
-        });
-        let cancelled = timeout(SHORT, connection.call(1, 0, b"given up", TIMEOUT)).await;
-        assert!(cancelled.is_err());
-        assert_eq!(&*connection.call(1, 0, b"next", TIMEOUT).await.unwrap(), b"next");
-        server.await.unwrap();
-    }
-
-    #[tokio::test]
-    async fn requests_of_a_stream_get_their_responses_in_order() {
-        let (listener, mut connection) = listen().await;
-        assert!(connection.send(1, 0, b"too early", TIMEOUT).await.is_err(), "no call has opened it");
-        let server = tokio::spawn(async move {
-            let mut stream = accept(&listener).await;
-            let (id, body) = request(&mut stream).await;
-            respond(&mut stream, id, &body).await;
-            let all = [request(&mut stream).await, request(&mut stream).await];
-            for (id, body) in all {
-                respond(&mut stream, id, &body).await;
-            }
-            stream
-        });
-        connection.call(1, 0, b"begin", TIMEOUT).await.unwrap();
-        connection.send(1, 0, b"first", TIMEOUT).await.unwrap();
-        connection.send(1, 0, b"second", TIMEOUT).await.unwrap();
-        assert_eq!(&*connection.receive(TIMEOUT).await.unwrap(), b"first");
-        assert_eq!(&*connection.receive(TIMEOUT).await.unwrap(), b"second");
-        server.await.unwrap();
-    }
-
-    #[tokio::test]
-    async fn a_stream_does_not_outlast_the_login() {
-        let (listener, mut connection) = listen().await;
-        let server = tokio::spawn(async move {
-            let mut stream = accept(&listener).await;
-            let (id, body) = request(&mut stream).await;
-            respond(&mut stream, id, &body).await;
-            stream
-        });
-        connection.call(1, 0, b"begin", TIMEOUT).await.unwrap();
-        let _stream = server.await.unwrap();
-        connection.idle.as_mut().unwrap().expires = Some(Instant::now());
-        assert!(connection.send(1, 0, b"too late", TIMEOUT).await.unwrap_err().unsent);
-        assert!(connection.idle.is_none());
-    }
-
-    #[tokio::test]
-    async fn a_closed_connection_is_opened_again() {
-        let (listener, mut connection) = listen().await;
-        let server = tokio::spawn(async move {
-            request(&mut accept(&listener).await).await;
-            let mut stream = accept(&listener).await;
-            let (id, body) = request(&mut stream).await;
-            respond(&mut stream, id, &body).await;
-            drop(listener);
-        });
-        let lost = connection.call(1, 0, b"lost", TIMEOUT).await.unwrap_err();
-        assert!(!lost.unsent, "it may have had an effect");
-        assert_eq!(&*connection.call(1, 0, b"again", TIMEOUT).await.unwrap(), b"again");
-        server.await.unwrap();
-        assert!(connection.call(1, 0, b"closed", TIMEOUT).await.is_err());
-        assert!(connection.call(1, 0, b"refused", TIMEOUT).await.unwrap_err().unsent);
-    }
-
-    #[tokio::test]
-    async fn a_malformed_response_closes_the_connection() {
-        const MALFORMED: [&[u8]; 3] =
-            [&[0x7f, 0xff, 0xff, 0xff], &[0, 0, 0, 4], &[0, 0, 0, 5, 0, 0, 0, 9, 0]];
-        for response in MALFORMED {
-            let (listener, mut connection) = listen().await;
-            let server = tokio::spawn(async move {
-                let mut stream = accept(&listener).await;
-                request(&mut stream).await;
-                stream.write_all(response).await.unwrap();
-                stream
-            });
-            assert!(connection.call(1, 0, b"", TIMEOUT).await.is_err(), "{response:?}");
-            assert!(connection.idle.is_none());
-            server.await.unwrap();
-        }
-    }
-
-    /// A pause of half the timeout follows each byte.
-    #[tokio::test(start_paused = true)]
-    async fn a_response_may_take_longer_than_the_idle_timeout() {
-        const PIECES: u8 = 10;
-        let (listener, mut connection) = listen().await;
-        let server = tokio::spawn(async move {
-            let mut stream = accept(&listener).await;
-            let (id, _) = request(&mut stream).await;
-            stream.write_i32((RESPONSE_HEADER as u8 + PIECES).into()).await.unwrap();
-            stream.write_i32(id).await.unwrap();
-            stream.write_u8(0).await.unwrap();
-            for piece in 0..PIECES {
-                stream.write_u8(piece).await.unwrap();
-                tokio::time::sleep(TIMEOUT / 2).await;
-            }
-            request(&mut stream).await;
-            stream
-        });
-        assert_eq!(*connection.call(1, 0, b"", TIMEOUT).await.unwrap(), *(0..PIECES).collect::<Vec<_>>());
-        let sent_at = Instant::now();
-        assert!(connection.call(1, 0, b"", TIMEOUT).await.is_err());
-        assert!(sent_at.elapsed() < TIMEOUT * 2, "nothing came");
-        server.await.unwrap();
-    }
-}
+mod tests;

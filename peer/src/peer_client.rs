@@ -209,8 +209,15 @@ impl Drop for PendingRequest<'_> {
 
 /// A frame with a flexible header (v2) and no client id.
 pub(super) fn frame(key: i16, version: i16, id: i32, body: &[u8]) -> Bytes {
+    let mut frame = BytesMut::new();
+    put_frame(&mut frame, key, version, id, body);
+    frame.freeze()
+}
+
+/// Appends a [`frame`] to a buffer.
+pub(super) fn put_frame(frame: &mut BytesMut, key: i16, version: i16, id: i32, body: &[u8]) {
     const HEADER: usize = 2 + 2 + 4 + 2 + 1;
-    let mut frame = BytesMut::with_capacity(4 + HEADER + body.len());
+    frame.reserve(4 + HEADER + body.len());
     frame.put_i32((HEADER + body.len()) as i32);
     frame.put_i16(key);
     frame.put_i16(version);
@@ -218,7 +225,6 @@ pub(super) fn frame(key: i16, version: i16, id: i32, body: &[u8]) -> Bytes {
     frame.put_i16(-1);
     frame.put_u8(0);
     frame.put_slice(body);
-    frame.freeze()
 }
 
 async fn write(

@@ -7,7 +7,7 @@ use kafka_protocol::messages::CreateAclsRequest;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use std::io::Result;
 use std::time::{Duration, Instant};
-use transport::wire::replica_stream::{KEY, StreamFrame, StreamRequest, StreamStart, VERSION};
+use transport::wire::replica_stream::{KEY, PerPartition, StreamFrame, StreamRequest, StreamStart, VERSION};
 
 const MAX_WAIT: Duration = Duration::from_secs(3);
 /// Correlation id and tagged fields.
@@ -62,12 +62,12 @@ fn a_stream_ends_when_the_follower_loses_its_rights() {
         partitions: vec![],
     };
     send(&mut follower, &StreamRequest::Start(start));
-    assert_eq!(receive(&mut follower).unwrap(), StreamFrame::Parts(vec![]));
-    send(&mut follower, &StreamRequest::Acknowledge(vec![]));
+    assert_eq!(receive(&mut follower).unwrap(), StreamFrame::Parts(PerPartition::new()));
+    send(&mut follower, &StreamRequest::Acknowledge(PerPartition::new()));
     withdraw_rights(&mut Wire::connect(&broker.address()));
     let is_in_time = Instant::now() < due;
     let next = receive(&mut follower).unwrap();
     assert!(next == StreamFrame::End || !is_in_time, "{next:?}");
-    send(&mut follower, &StreamRequest::Acknowledge(vec![]));
+    send(&mut follower, &StreamRequest::Acknowledge(PerPartition::new()));
     assert!(receive(&mut follower).is_err(), "the connection is closed");
 }

@@ -1,6 +1,7 @@
 //! Blocking work and dedicated threads.
 
 use super::catch_panic;
+use super::dedicated::parent_runtime;
 use std::io;
 use std::panic::resume_unwind;
 use storage::disk::without_blocking;
@@ -18,7 +19,8 @@ pub fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) ->
             work()
         });
     }
-    tokio::task::spawn_blocking(work)
+    // Tasks with a thread of their own share the limit for blocking threads with all others.
+    parent_runtime().unwrap_or_else(Handle::current).spawn_blocking(work)
 }
 
 /// Like [`blocking`], for long work that nobody waits for. It has a thread with a low priority, so that requests do not

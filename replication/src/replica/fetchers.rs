@@ -7,7 +7,7 @@ use crate::partition::reconcile::{Role, RoleChange};
 use crate::partition::replica::Replica;
 use crate::partition::table::PartitionTable;
 use common::config::ReplicationSettings;
-use common::seam::Clock;
+use common::seam::{self, Clock};
 use common::types::{BrokerId, TopicPartition, Uuid};
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -25,7 +25,7 @@ pub struct FetcherContext<L> {
     pub settings: ReplicationSettings,
 }
 
-/// The fetchers of this broker. They stop when it is dropped.
+/// The fetchers of this broker, each with a thread of its own. They stop when it is dropped.
 pub struct Fetchers<L> {
     context: Arc<FetcherContext<L>>,
     fetchers: HashMap<FetcherKey, mpsc::UnboundedSender<FetcherCommand>>,
@@ -69,7 +69,7 @@ impl<L: LeaderConnections> Fetchers<L> {
     fn send(&mut self, key: FetcherKey, command: FetcherCommand) {
         let start = || {
             let (sender, commands) = mpsc::unbounded_channel();
-            tokio::spawn(Fetcher::new(self.context.clone(), key.0, commands).run());
+            seam::spawn_dedicated("fetcher", Fetcher::new(self.context.clone(), key.0, commands).run());
             sender
         };
         // Cannot fail: a fetcher runs as long as its sender exists.

@@ -24,12 +24,12 @@ pub trait LeaderConnection: Send + Sync + 'static {
         timeout: Duration,
     ) -> impl Future<Output = Option<Bytes>> + Send;
 
-    /// Sends a request of a stream, without waiting for its response. Returns false if the connection is closed.
+    /// Sends requests of a stream, without waiting for their responses. Returns false if the connection is closed.
     fn send(
         &mut self,
         _key: i16,
         _version: i16,
-        _body: &[u8],
+        _bodies: &[&[u8]],
         _timeout: Duration,
     ) -> impl Future<Output = bool> + Send {
         ready(false)
@@ -38,6 +38,11 @@ pub trait LeaderConnection: Send + Sync + 'static {
     /// The next response to a request of [`LeaderConnection::send`].
     fn receive(&mut self, _timeout: Duration) -> impl Future<Output = Option<Bytes>> + Send {
         ready(None)
+    }
+
+    /// Whether [`LeaderConnection::receive`] returns without a read.
+    fn has_response(&self) -> bool {
+        false
     }
 }
 
@@ -54,12 +59,16 @@ impl LeaderConnection for peer::FetchConnection {
         response.inspect_err(|error| tracing::debug!(%error, "a fetch from a leader failed")).ok()
     }
 
-    async fn send(&mut self, key: i16, version: i16, body: &[u8], timeout: Duration) -> bool {
-        peer::FetchConnection::send(self, key, version, body, timeout).await.is_ok()
+    async fn send(&mut self, key: i16, version: i16, bodies: &[&[u8]], timeout: Duration) -> bool {
+        peer::FetchConnection::send(self, key, version, bodies, timeout).await.is_ok()
     }
 
     async fn receive(&mut self, timeout: Duration) -> Option<Bytes> {
         let response = peer::FetchConnection::receive(self, timeout).await;
         response.inspect_err(|error| tracing::debug!(%error, "a stream from a leader failed")).ok()
+    }
+
+    fn has_response(&self) -> bool {
+        peer::FetchConnection::has_response(self)
     }
 }

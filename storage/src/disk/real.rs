@@ -12,7 +12,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use bytes::Bytes;
 use memmap2::MmapOptions;
 use rustix::fs::{Advice, fadvise, statvfs, syncfs};
-use rustix::io::{Errno, pwritev, retry_on_intr};
+use rustix::io::{Errno, pwrite, pwritev, retry_on_intr};
 
 use super::cached::{self, pread_cached};
 use super::direct;
@@ -245,7 +245,11 @@ impl RealFile {
 
     /// Writes all `parts` and returns their length, nearly always in one call. The loop completes a short write.
     fn write_parts(&self, parts: &[IoSlice<'_>], at: u64) -> io::Result<u64> {
-        let written = self.calls.pwritev.call(|| retry_on_intr(|| pwritev(&self.file, parts, at)));
+        let written = match parts {
+            // The kernel copies no vector for a single part, as the records of a follower are.
+            [part] => Some(retry_on_intr(|| pwrite(&self.file, part, at))),
+            parts => self.calls.pwritev.call(|| retry_on_intr(|| pwritev(&self.file, parts, at))),
+        };
         let mut skip = written.transpose()?.unwrap_or(0);
         let mut end = at;
         for part in parts {

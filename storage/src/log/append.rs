@@ -3,6 +3,7 @@
 use std::io::{self, IoSlice};
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use crate::batch::{BatchHeader, EndTxn, HEADER_LEN, Prepared, RawBatch, batches, records};
 use crate::producers::{AppendDecision, AppendOrigin, BatchMark};
@@ -131,8 +132,11 @@ impl LogWriter {
     }
 
     /// Parses `records` and checks that all batches are valid and that none begins before the end of the previous one.
-    fn check_follows(&self, records: &Bytes) -> Result<Vec<AppendedBatch>, AppendError> {
-        let mut found = Vec::with_capacity(USUAL_BATCHES);
+    fn check_follows(
+        &self,
+        records: &Bytes,
+    ) -> Result<SmallVec<[AppendedBatch; USUAL_BATCHES]>, AppendError> {
+        let mut found = SmallVec::new();
         let mut end = self.log_end_offset;
         for batch in batches(records) {
             let batch = batch?;

@@ -43,9 +43,8 @@ impl Shared {
     }
 
     pub fn publish(&self, view: LogView) {
-        let view = Arc::new(view);
-        // Dropped after the lock: it may have the last reference to a file.
-        let _previous = std::mem::replace(&mut *self.view.lock(), view);
+        // Replaced in place unless a reader has it. Dropped after the lock: it may have the last reference to a file.
+        let _previous = std::mem::replace(Arc::make_mut(&mut self.view.lock()), view);
     }
 
     pub fn fail(&self) {

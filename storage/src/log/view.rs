@@ -8,7 +8,7 @@ use crate::index::{AbortedTxn, collect_aborted};
 use crate::log::Offset;
 use crate::segment::Segment;
 
-/// The log after one change. Creating a view costs one small allocation, regardless of the length of the log.
+/// The log after one change. Creating a view costs at most one small allocation, regardless of the length of the log.
 #[derive(Clone, Debug)]
 pub struct LogView {
     /// The first readable offset.

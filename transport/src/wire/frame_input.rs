@@ -2,8 +2,10 @@
 
 use std::io;
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use common::seam::net;
 use tokio::io::AsyncReadExt;
 
 use crate::tls::OwnedInput;
@@ -31,6 +33,17 @@ impl FrameInput {
         FrameInput { input, buffer: received.into(), expected: MIN_BUFFER, valid_lens }
     }
 
+    /// Lets [`FrameInput::receive_blocking`] wait for about `limit`. Returns false if the connection uses TLS, or the
+    /// present task shares its thread.
+    pub fn allow_blocking(&self, limit: Duration) -> bool {
+        matches!(&self.input, OwnedInput::Plain(input) if net::allow_blocking(input, limit))
+    }
+
+    /// Whether all of the next frame has arrived.
+    pub fn has_frame(&self) -> bool {
+        self.next_size().is_ok_and(|size| size.is_some_and(|size| self.buffer.len() >= size))
+    }
+
     /// The next frame, without its length, if all of it has arrived.
     pub fn buffered(&mut self) -> io::Result<Option<Bytes>> {
         let Some(size) = self.next_size()?.filter(|size| self.buffer.len() >= *size) else { return Ok(None) };
@@ -42,12 +55,27 @@ impl FrameInput {
 
     /// Waits for more bytes, after [`FrameInput::buffered`] has returned `None`. Nothing is lost if this is cancelled.
     pub async fn receive(&mut self) -> io::Result<()> {
+        self.reserve()?;
+        let received = self.input.read_buf(&mut self.buffer).await;
+        has_received(received).map(drop)
+    }
+
+    /// Like [`FrameInput::receive`], but waits in the system call. Returns false if no bytes have arrived in time.
+    pub fn receive_blocking(&mut self) -> io::Result<bool> {
+        self.reserve()?;
+        let OwnedInput::Plain(input) = &self.input else { return Ok(false) };
+        has_received(net::receive_blocking(input, &mut self.buffer))
+    }
+
+    /// Makes room for the rest of the next frame.
+    fn reserve(&mut self) -> io::Result<()> {
+        if self.buffer.is_empty() {
+            // Returns to the start of the memory, which is likely to be in the processor's cache.
+            let _ = self.buffer.try_reclaim(self.buffer.capacity() + 1);
+        }
         let missing = self.next_size()?.map_or(self.expected, |size| size.saturating_sub(self.buffer.len()));
         self.buffer.reserve(missing);
-        match self.input.read_buf(&mut self.buffer).await? {
-            0 => Err(io::ErrorKind::UnexpectedEof.into()),
-            _ => Ok(()),
-        }
+        Ok(())
     }
 
     /// The size of the next frame with its length, once that has arrived.
@@ -67,5 +95,17 @@ impl FrameInput {
         if size > 2 * self.expected {
             self.buffer = BytesMut::from(&*self.buffer);
         }
+    }
+}
+
+/// Whether a read has returned bytes. Any signal interrupts a read that blocks, also the one that resumes the process.
+fn has_received(read: io::Result<usize>) -> io::Result<bool> {
+    match read {
+        Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
+        Ok(_) => Ok(true),
+        Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {
+            Ok(false)
+        }
+        Err(error) => Err(error),
     }
 }

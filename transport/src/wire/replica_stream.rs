@@ -15,6 +15,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use common::types::{BrokerId, Offset, TopicPartition, Uuid};
+use smallvec::SmallVec;
 use storage::batch::Prepared;
 use storage::disk::FileSlice;
 
@@ -34,6 +35,9 @@ const ACKNOWLEDGE: u8 = 1;
 const END: u8 = 0;
 const PARTS: u8 = 1;
 
+/// The body of a [`StreamRequest::Acknowledge`] without partitions, which only requests a frame.
+pub const NO_ACKNOWLEDGEMENTS: &[u8] = &[ACKNOWLEDGE, 0, 0, 0, 0];
+
 /// Bytes of a response before its parts, with the length.
 const HEADER_LEN: usize = 4 + 4 + 1 + 1 + 4;
 /// Bytes of the response that ends a stream, without the length.
@@ -45,12 +49,15 @@ const START_LEN: usize = 16 + 4 + 4 + 8 + 4 + 8 + 4 + 8;
 const ACKNOWLEDGEMENT_LEN: usize = 4 + 8 + 8;
 const PART_LEN: usize = 4 + 8 + 8 + 8 + 4;
 
+/// The entries of a message. A follower that keeps up often has one, which takes no allocation.
+pub type PerPartition<T> = SmallVec<[T; 1]>;
+
 /// A request of the follower.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StreamRequest {
     Start(StreamStart),
     /// Also asks for one more frame.
-    Acknowledge(Vec<StreamAcknowledgement>),
+    Acknowledge(PerPartition<StreamAcknowledgement>),
 }
 
 /// Names the partitions of the stream. From then on they have numbers, in this order.
@@ -117,7 +124,7 @@ pub struct FrameEncoder {
 /// The response to a request.
 #[derive(Clone, Debug, PartialEq)]
 pub enum StreamFrame {
-    Parts(Vec<StreamPart<Bytes>>),
+    Parts(PerPartition<StreamPart<Bytes>>),
     /// The leader refuses the stream, or has ended it.
     End,
 }
@@ -287,15 +294,15 @@ impl StreamFrame {
         if body.len() / PART_LEN < count {
             return None;
         }
-        let mut heads = body.split_to(count * PART_LEN);
-        let mut parts = Vec::with_capacity(count);
+        let (mut heads, mut rest) = body.split_at(count * PART_LEN);
+        let mut parts = PerPartition::with_capacity(count);
         for _ in 0..count {
             let number = heads.get_u32();
             let log_end = heads.get_i64();
             let high_watermark = heads.get_i64();
             let log_start = heads.get_i64();
             let len = heads.get_u32() as usize;
-            let records = (body.len() >= len).then(|| body.split_to(len))?;
+            let records = body.slice_ref(rest.split_off(..len)?);
             parts.push(StreamPart { number, log_end, high_watermark, log_start, records });
         }
         Some(StreamFrame::Parts(parts))

@@ -7,7 +7,7 @@ use std::time::Duration;
 settings! {
     /// Fetching from leaders, and the time until a slow follower leaves the ISR.
     pub struct ReplicationSettings {
-        /// The number of connections over which a follower fetches from a leader into a data directory.
+        /// The number of threads with which a follower fetches from each leader into each data directory.
         fetchers: usize = int("num.replica.fetchers").default("1").at_least(1),
         /// The time after which a follower that has not caught up leaves the in-sync replicas.
         lag_time_max: Duration = long("replica.lag.time.max.ms").default("1500"),

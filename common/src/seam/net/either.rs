@@ -6,6 +6,7 @@ use std::os::fd::BorrowedFd;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::BytesMut;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -103,6 +104,20 @@ pub fn tune(stream: &TcpStream, send_buffer: Option<usize>, receive_buffer: Opti
     match stream {
         TcpStream::Kernel(stream) => kernel::tune(stream, send_buffer, receive_buffer),
         TcpStream::Simulated(_) => Ok(()),
+    }
+}
+
+pub fn allow_blocking(input: &OwnedReadHalf, limit: Duration) -> bool {
+    match input {
+        OwnedReadHalf::Kernel(half) => kernel::allow_blocking(half, limit),
+        OwnedReadHalf::Simulated(_) => false,
+    }
+}
+
+pub fn receive_blocking(input: &OwnedReadHalf, buffer: &mut BytesMut) -> io::Result<usize> {
+    match input {
+        OwnedReadHalf::Kernel(half) => kernel::receive_blocking(half, buffer),
+        OwnedReadHalf::Simulated(_) => Err(io::ErrorKind::WouldBlock.into()),
     }
 }
 

@@ -5,12 +5,15 @@ use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
+use bytes::{BufMut, BytesMut};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::sendfile;
 use rustix::io::retry_on_intr;
-use rustix::net::{SendAncillaryBuffer, SendFlags, send, sendmsg, sockopt};
+use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, recv, send, sendmsg, sockopt};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use tokio::io::Interest;
+
+use crate::seam::dedicated::parent_runtime;
 
 pub use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf, ReadHalf, WriteHalf};
 pub use tokio::net::{TcpListener, TcpStream};
@@ -64,6 +67,25 @@ pub fn tune(stream: &TcpStream, send_buffer: Option<usize>, receive_buffer: Opti
     send_buffer.map_or(Ok(()), |bytes| socket.set_send_buffer_size(bytes))?;
     receive_buffer.map_or(Ok(()), |bytes| socket.set_recv_buffer_size(bytes))?;
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_TIME))
+}
+
+/// Lets each call on the socket wait for about `limit` before it fails with `WouldBlock`, if the present task has a
+/// thread of its own. Returns whether they do.
+pub fn allow_blocking(input: &OwnedReadHalf, limit: Duration) -> bool {
+    let socket = SockRef::from(input.as_ref());
+    parent_runtime().is_some()
+        && socket.set_read_timeout(Some(limit)).is_ok()
+        && socket.set_write_timeout(Some(limit)).is_ok()
+        && socket.set_nonblocking(false).is_ok()
+}
+
+/// Receives into the spare capacity of `buffer`, without asking the event loop first. See [`allow_blocking`].
+pub fn receive_blocking(input: &OwnedReadHalf, buffer: &mut BytesMut) -> io::Result<usize> {
+    let ((received, _), _) = recv(input.as_ref(), buffer.spare_capacity_mut(), RecvFlags::empty())?;
+    let len = received.len();
+    // SAFETY: the kernel has written these bytes.
+    unsafe { buffer.advance_mut(len) };
+    Ok(len)
 }
 
 /// Sends a range of a file without copying it. Returns the number of bytes sent, 0 at the end of the file.

@@ -111,13 +111,12 @@ impl PublishedOffsets {
         self.inner.lock().offsets
     }
 
-    /// Returns the readers to wake.
-    pub fn publish(&self, offsets: PartitionOffsets) -> WakeUps {
-        let mut wake_ups = WakeUps::default();
+    /// Adds the readers and waiters that the change concerns to `wake_ups`.
+    pub fn publish(&self, offsets: PartitionOffsets, wake_ups: &mut WakeUps) {
         let mut inner = self.inner.lock();
         let before = std::mem::replace(&mut inner.offsets, offsets);
         if before == offsets {
-            return wake_ups;
+            return;
         }
         for Subscriber { interest, notifier, number, .. } in &inner.subscribers {
             if interest.mark(&before, &offsets, notifier, *number) {
@@ -132,7 +131,6 @@ impl PublishedOffsets {
                 wake_ups.push(WakeUp::Waiter(waiter.remove()));
             }
         }
-        wake_ups
     }
 
     /// Marks the partition dirty after a change that no offset shows, such as one of the ISR.

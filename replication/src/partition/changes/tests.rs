@@ -33,6 +33,12 @@ fn log_end(log_end: Offset) -> PartitionOffsets {
     PartitionOffsets { log_end, ..offsets(1, 5) }
 }
 
+fn publish(published: &PublishedOffsets, offsets: PartitionOffsets) -> WakeUps {
+    let mut wake_ups = WakeUps::default();
+    published.publish(offsets, &mut wake_ups);
+    wake_ups
+}
+
 /// The partitions that the reader is woken for; `None` if it is not woken.
 fn notified(notifier: &ChangeNotifier) -> Option<Vec<usize>> {
     notifier.changed().now_or_never().map(|()| Vec::from_iter(notifier.take_dirty()))
@@ -59,10 +65,10 @@ fn a_change_during_a_read_notifies_the_reader_again() {
     let published = published();
     let notifier = Arc::<ChangeNotifier>::default();
     let _subscription = published.subscribe(&published.current(), APPENDED, &notifier, 3);
-    published.publish(log_end(101));
+    publish(&published, log_end(101));
     assert_eq!(notified(&notifier), Some(vec![3]));
     let read = published.current().log_end;
-    published.publish(log_end(102));
+    publish(&published, log_end(102));
     assert_eq!((read, notified(&notifier)), (101, Some(vec![3])));
     assert_eq!(notified(&notifier), None);
 }
@@ -72,7 +78,7 @@ fn a_late_subscriber_is_notified_of_changes_since_its_read() {
     let published = published();
     let notifier = Arc::<ChangeNotifier>::default();
     let seen = published.current();
-    published.publish(log_end(101));
+    publish(&published, log_end(101));
     let _subscription = published.subscribe(&seen, APPENDED, &notifier, 3);
     assert_eq!(notified(&notifier), Some(vec![3]));
     let _up_to_date = published.subscribe(&published.current(), APPENDED, &notifier, 4);
@@ -87,7 +93,7 @@ fn a_dropped_subscriber_is_not_notified() {
     let dropped = subscribe(3);
     let _kept = subscribe(4);
     drop(dropped);
-    published.publish(log_end(101));
+    publish(&published, log_end(101));
     assert_eq!(notified(&notifier), Some(vec![4]));
 }
 
@@ -117,7 +123,7 @@ fn readers_are_woken_when_the_wake_ups_are_dropped() {
     let _subscription = published.subscribe(&published.current(), APPENDED, &notifier, 3);
     let mut reader = Box::pin(notifier.changed());
     assert!(reader.as_mut().now_or_never().is_none());
-    let wake_ups = published.publish(log_end(101));
+    let wake_ups = publish(&published, log_end(101));
     assert!(reader.as_mut().now_or_never().is_none());
     drop(wake_ups);
     assert!(reader.now_or_never().is_some());
@@ -145,11 +151,11 @@ fn subscribers_are_notified_of_their_interest_only() {
     let _consumer = subscribe(1, false, true);
     let _follower = subscribe(2, true, false);
     assert_eq!(notified(&notifier), None);
-    published.publish(log_end(101));
+    publish(&published, log_end(101));
     assert_eq!(notified(&notifier), Some(vec![2]));
-    published.publish(PartitionOffsets { log_end: 101, ..offsets(1, 6) });
+    publish(&published, PartitionOffsets { log_end: 101, ..offsets(1, 6) });
     assert_eq!(notified(&notifier), Some(vec![1]));
-    published.publish(PartitionOffsets { log_end: 101, ..offsets(2, 6) });
+    publish(&published, PartitionOffsets { log_end: 101, ..offsets(2, 6) });
     assert_eq!(notified(&notifier), Some(vec![1, 2]), "a new leader epoch");
 }
 
@@ -158,9 +164,9 @@ async fn a_wait_ends_when_the_high_watermark_reaches_it() {
     let published = published();
     let mut wait = Box::pin(published.clone().wait_for_commit(7, 1));
     assert!(wait.as_mut().now_or_never().is_none());
-    published.publish(offsets(1, 6));
+    publish(&published, offsets(1, 6));
     assert!(wait.as_mut().now_or_never().is_none());
-    published.publish(offsets(1, 7));
+    publish(&published, offsets(1, 7));
     assert_eq!(wait.await, Ok(()));
 }
 
@@ -169,7 +175,7 @@ async fn a_wait_fails_in_a_new_leader_epoch() {
     let published = published();
     let mut wait = Box::pin(published.clone().wait_for_commit(7, 1));
     assert!(wait.as_mut().now_or_never().is_none());
-    published.publish(offsets(2, 9));
+    publish(&published, offsets(2, 9));
     assert_eq!(wait.await, Err(ErrorCode::NotLeaderOrFollower));
 }
 
@@ -180,11 +186,11 @@ async fn a_wait_ends_only_for_its_own_offset() {
     let mut producer = Box::pin(published.clone().wait_for(AwaitedOffset::AcknowledgedEnd, 101, 1));
     let mut deletion = Box::pin(published.clone().wait_for(AwaitedOffset::LowWatermark, 3, 1));
     assert!(producer.as_mut().now_or_never().is_none());
-    published.publish(PartitionOffsets { acknowledged_end: 101, ..offsets(1, 5) });
+    publish(&published, PartitionOffsets { acknowledged_end: 101, ..offsets(1, 5) });
     assert!(consumer.as_mut().now_or_never().is_none());
     assert!(deletion.as_mut().now_or_never().is_none());
     assert_eq!(producer.as_mut().now_or_never(), Some(Ok(())));
-    published.publish(PartitionOffsets { acknowledged_end: 101, low_watermark: 3, ..offsets(1, 7) });
+    publish(&published, PartitionOffsets { acknowledged_end: 101, low_watermark: 3, ..offsets(1, 7) });
     assert_eq!((consumer.await, deletion.await), (Ok(()), Ok(())));
 }
 

@@ -1,12 +1,14 @@
 //! Wake-ups that wait until a lock is released.
 
 use super::{ChangeNotifier, LatestBatch};
+use smallvec::SmallVec;
 use std::sync::Arc;
 use std::task::Waker;
 
-/// The readers and waiters that a change concerns. They are woken when this is dropped.
+/// The readers and waiters that a change concerns. They are woken when this is dropped. The streams of two followers
+/// take no allocation.
 #[derive(Debug, Default)]
-pub struct WakeUps(Vec<WakeUp>);
+pub struct WakeUps(SmallVec<[WakeUp; 2]>);
 
 #[derive(Debug)]
 pub(super) enum WakeUp {
@@ -15,14 +17,6 @@ pub(super) enum WakeUp {
 }
 
 impl WakeUps {
-    pub fn add(&mut self, mut more: WakeUps) {
-        if self.0.is_empty() {
-            std::mem::swap(self, &mut more);
-        } else {
-            self.0.append(&mut more.0);
-        }
-    }
-
     pub(super) fn push(&mut self, wake_up: WakeUp) {
         self.0.push(wake_up);
     }

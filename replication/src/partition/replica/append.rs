@@ -1,12 +1,11 @@
 //! Appends records as the leader.
 
 use super::{Inner, Replica, ReplicaSettings, VerificationGuard};
-use crate::partition::changes::{AwaitedOffset, LatestBatch, PublishedOffsets, WakeUps};
+use crate::partition::changes::{AwaitedOffset, LatestBatch, OffsetWait, PublishedOffsets, WakeUps};
 use crate::partition::flusher;
 use bytes::Bytes;
 use common::metrics::TopicCount;
 use common::types::{ErrorCode, LeaderEpoch, Now, Offset, Wall};
-use futures_util::future::{BoxFuture, FutureExt};
 use std::sync::Arc;
 use storage::batch::{Prepared, TimestampType};
 use storage::log::{Append as LogAppend, AppendError, Appended as LogAppended};
@@ -55,7 +54,7 @@ pub struct AppendOutcome {
     pub log_append_time: Option<Wall>,
     pub log_start: Offset,
     /// Completes when the records have the acknowledgement that `acks` requires. `None` if nothing is left to wait for.
-    pub pending: Option<BoxFuture<'static, Result<(), ErrorCode>>>,
+    pub pending: Option<OffsetWait>,
     published: Arc<PublishedOffsets>,
 }
 
@@ -316,12 +315,7 @@ impl Replica {
     }
 
     /// The rest of the wait until all records below `end` are acknowledged. `None` without one.
-    fn pending(
-        &self,
-        acks: Acks,
-        end: Offset,
-        epoch: LeaderEpoch,
-    ) -> Option<BoxFuture<'static, Result<(), ErrorCode>>> {
+    fn pending(&self, acks: Acks, end: Offset, epoch: LeaderEpoch) -> Option<OffsetWait> {
         let awaited = match acks {
             Acks::None => return None,
             Acks::Leader => AwaitedOffset::AcknowledgedEnd,
@@ -329,7 +323,7 @@ impl Replica {
         };
         let offsets = self.published_offsets();
         let is_reached = offsets.leads && offsets.leader_epoch == epoch && offsets.get(awaited) >= end;
-        (!is_reached).then(|| self.published.clone().wait_for(awaited, end, epoch).boxed())
+        (!is_reached).then(|| self.published.clone().wait_for(awaited, end, epoch))
     }
 
     pub(super) fn rejection(&self, inner: &mut Inner, error: AppendError) -> AppendRejected {

@@ -334,7 +334,7 @@ impl Replica {
             inner.log.on_high_watermark(inner.state.high_watermark());
             self.marker.mark_dirty(BackgroundTask::LogMaintenance);
         }
-        inner.wake_ups.add(self.published.publish(inner.offsets()));
+        self.published.publish(inner.offsets(), &mut inner.wake_ups);
         if !self.marker.is_dirty(BackgroundTask::IsrCheck) && inner.state.has_lagging_follower() {
             self.marker.mark_dirty(BackgroundTask::IsrCheck);
         }

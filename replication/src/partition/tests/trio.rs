@@ -5,7 +5,7 @@ use super::fetch::{Answer, Follower, log_of};
 use super::*;
 use crate::partition::state::IsrChange;
 use common::types::{LeaderEpoch, PartitionEpoch};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, OptionFuture};
 use metadata::change::ConfigSet;
 use metadata::image::BrokerRegistration;
 use std::collections::BTreeMap;
@@ -283,7 +283,7 @@ impl Trio {
         else {
             return;
         };
-        let outcome = appended.pending.unwrap_or_else(|| Box::pin(async { Ok(()) }));
+        let outcome = Box::pin(async { OptionFuture::from(appended.pending).await.unwrap_or(Ok(())) });
         self.waiting.push(Waiting { offset: appended.base_offset, value, outcome });
         self.settle_waits();
     }

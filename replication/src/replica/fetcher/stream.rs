@@ -15,8 +15,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use transport::wire::replica_fetch::ReplicaFetchTarget;
 use transport::wire::replica_stream::{
-    FRAMES_IN_FLIGHT, KEY, StreamAcknowledgement, StreamFrame, StreamPart, StreamRequest, StreamStart,
-    StreamStartPartition, VERSION, encode_acknowledgements,
+    FRAMES_IN_FLIGHT, KEY, NO_ACKNOWLEDGEMENTS, StreamAcknowledgement, StreamFrame, StreamPart,
+    StreamRequest, StreamStart, StreamStartPartition, VERSION, encode_acknowledgements,
 };
 
 /// The time between two attempts to start a stream. A start names all partitions, and the leader may refuse it.
@@ -116,54 +116,63 @@ impl<L: LeaderConnections> Fetcher<L> {
     ) -> StreamEnd {
         let mut ends = vec![];
         let mut request = BytesMut::new();
-        let mut requested = 0;
+        let mut missing = FRAMES_IN_FLIGHT;
         loop {
-            while requested < FRAMES_IN_FLIGHT {
-                encode_acknowledgements(&mut request, &ends);
-                if !connection.send(KEY, VERSION, &request, timeout).await {
-                    return StreamEnd::Fetch;
-                }
-                ends.clear();
-                request.clear();
-                requested += 1;
+            request.clear();
+            encode_acknowledgements(&mut request, &ends);
+            ends.clear();
+            let mut requests = [NO_ACKNOWLEDGEMENTS; FRAMES_IN_FLIGHT];
+            requests[0] = &request;
+            if !connection.send(KEY, VERSION, &requests[..missing], timeout).await {
+                return StreamEnd::Fetch;
             }
-            let response = tokio::select! {
-                biased;
-                command = self.commands.recv() => {
-                    self.deferred.extend(command);
-                    return StreamEnd::Fetch;
+            missing = 0;
+            // Frames that have arrived together are acknowledged together, with one packet.
+            while missing == 0 || missing < FRAMES_IN_FLIGHT && connection.has_response() {
+                if let Err(end) = self.receive_frame(&mut connection, partitions, timeout).await {
+                    return end;
                 }
-                response = connection.receive(timeout) => response,
-            };
-            requested -= 1;
-            let parts = match response.and_then(StreamFrame::decode) {
-                Some(StreamFrame::Parts(parts)) => parts,
-                Some(StreamFrame::End) => return StreamEnd::Fetch,
-                None => return StreamEnd::Failed,
-            };
-            if self.append_parts(partitions, parts).is_none()
-                || self.acknowledge_changes(partitions, &mut ends).await.is_none()
-            {
+                missing += 1;
+            }
+            if self.acknowledge_changes(partitions, &mut ends).await.is_none() {
                 return StreamEnd::Fetch;
             }
         }
     }
 
-    /// Appends the records of a frame. `None` if a partition has to be fetched.
-    fn append_parts(
+    /// Waits for the next frame, and appends its records.
+    async fn receive_frame(
         &mut self,
+        connection: &mut L::Connection,
         partitions: &[ReceivedPartition],
-        parts: Vec<StreamPart<Bytes>>,
-    ) -> Option<()> {
+        timeout: Duration,
+    ) -> Result<(), StreamEnd> {
+        let response = tokio::select! {
+            biased;
+            command = self.commands.recv() => {
+                self.deferred.extend(command);
+                return Err(StreamEnd::Fetch);
+            }
+            response = connection.receive(timeout) => response,
+        };
+        match response.and_then(StreamFrame::decode) {
+            Some(StreamFrame::Parts(parts)) => self.append_parts(partitions, &parts).ok_or(StreamEnd::Fetch),
+            Some(StreamFrame::End) => Err(StreamEnd::Fetch),
+            None => Err(StreamEnd::Failed),
+        }
+    }
+
+    /// Appends the records of a frame. `None` if a partition has to be fetched.
+    fn append_parts(&mut self, partitions: &[ReceivedPartition], parts: &[StreamPart<Bytes>]) -> Option<()> {
         let now = self.context.clock.now();
-        for StreamPart { number, log_end, high_watermark, log_start, records } in parts {
+        for &StreamPart { number, log_end, high_watermark, log_start, ref records } in parts {
             let ReceivedPartition { replica, epoch, .. } = partitions.get(number as usize)?;
             if replica.is_throttled_follower() {
                 return None;
             }
             let fetched_at = FetchedAt { epoch: *epoch, offset: log_end };
             let offsets = LeaderOffsets { high_watermark, log_start };
-            if let Err(code) = replica.append_fetched(fetched_at, &records, offsets, now) {
+            if let Err(code) = replica.append_fetched(fetched_at, records, offsets, now) {
                 self.back_off(replica.id(), code);
                 return None;
             }

@@ -100,7 +100,7 @@ impl OpenStream {
 
 fn parts_of(body: Bytes) -> Option<Vec<StreamPart<Bytes>>> {
     match StreamFrame::decode(body).unwrap() {
-        StreamFrame::Parts(parts) => Some(parts),
+        StreamFrame::Parts(parts) => Some(parts.into_vec()),
         StreamFrame::End => None,
     }
 }
@@ -116,6 +116,8 @@ struct StreamingLeader {
     fetches: Arc<AtomicUsize>,
     /// Streams that were asked for.
     starts: Arc<AtomicUsize>,
+    /// Writes of acknowledgements.
+    writes: Arc<AtomicUsize>,
 }
 
 struct StreamingConnection {
@@ -126,9 +128,9 @@ struct StreamingConnection {
 impl StreamingLeader {
     fn new(life: &BrokerProcess) -> (StreamingLeader, ProposalReceiver) {
         let (leader, inbox) = lead(life);
-        let (has_streamed, fetched, fetches, starts) = Default::default();
+        let (has_streamed, fetched, fetches, starts, writes) = Default::default();
         let table = life.table.clone();
-        (StreamingLeader { leader, table, has_streamed, fetched, fetches, starts }, inbox)
+        (StreamingLeader { leader, table, has_streamed, fetched, fetches, starts, writes }, inbox)
     }
 
     fn follow(&self, life: &mut BrokerProcess) -> Fetchers<StreamingLeader> {
@@ -182,14 +184,23 @@ impl LeaderConnection for StreamingConnection {
         Some(body_of(if self.stream.is_some() { encoder.parts(0) } else { encoder.end(0) }.into()))
     }
 
-    async fn send(&mut self, _key: i16, _version: i16, body: &[u8], _timeout: Duration) -> bool {
-        let Some(StreamRequest::Acknowledge(ends)) = StreamRequest::decode(body) else { panic!("no ends") };
-        self.stream.as_ref().unwrap().acknowledge(&ends, self.to.leader.clock.mono());
+    async fn send(&mut self, _key: i16, _version: i16, bodies: &[&[u8]], _timeout: Duration) -> bool {
+        self.to.writes.fetch_add(1, Ordering::Relaxed);
+        for body in bodies {
+            let Some(StreamRequest::Acknowledge(ends)) = StreamRequest::decode(body) else {
+                panic!("no ends")
+            };
+            self.stream.as_ref().unwrap().acknowledge(&ends, self.to.leader.clock.mono());
+        }
         true
     }
 
     async fn receive(&mut self, _timeout: Duration) -> Option<Bytes> {
         Some(self.stream.as_mut().unwrap().receive().await)
+    }
+
+    fn has_response(&self) -> bool {
+        !self.stream.as_ref().unwrap().frames.is_empty()
     }
 }
 
@@ -233,6 +244,28 @@ async fn a_stream_replaces_fetches_while_there_are_only_records() {
     }
     assert_eq!(follower.replica(TOPIC).published_offsets().log_end, 20);
     assert_eq!(leader.fetches.load(Ordering::Relaxed), fetches);
+}
+
+#[tokio::test]
+async fn frames_that_arrive_together_are_acknowledged_with_one_write() {
+    let truths = [truth(1, 0, &[1, 2])];
+    let [life, mut follower] = [1, 2].map(|id| broker(id, &truths));
+    let (leader, _inbox) = StreamingLeader::new(&life);
+    let _fetchers = leader.follow(&mut follower);
+    until(|| leader.has_streamed.load(Ordering::Relaxed)).await;
+    // No frame becomes due by time.
+    tokio::time::pause();
+    leader.append_and_commit().await;
+    for round in 1..=3 {
+        let writes = leader.writes.load(Ordering::Relaxed);
+        // Each append takes one of the two frames that the follower has requested.
+        let appends = [leader.append("a", Acks::All), leader.append("b", Acks::All)];
+        for append in appends {
+            append.pending.unwrap().await.unwrap();
+        }
+        assert_eq!(follower.replica(TOPIC).published_offsets().log_end, 1 + 2 * round);
+        assert_eq!(leader.writes.load(Ordering::Relaxed), writes + 1);
+    }
 }
 
 #[tokio::test]

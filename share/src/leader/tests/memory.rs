@@ -8,7 +8,7 @@ use common::types::{
     ErrorCode, LeaderEpoch, Offset, SharePartitionKey, ShareState, TopicPartition, Uuid, Wall,
 };
 use futures_util::future::{BoxFuture, FutureExt};
-use replication::partition::changes::{PartitionOffsets, PublishedOffsets};
+use replication::partition::changes::{PartitionOffsets, PublishedOffsets, WakeUps};
 use replication::partition::replica::BatchSelection;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -58,7 +58,7 @@ impl MemoryLog {
     pub fn publish(&self, change: impl FnOnce(&mut PartitionOffsets)) {
         let mut offsets = self.published.current();
         change(&mut offsets);
-        self.published.publish(offsets);
+        self.published.publish(offsets, &mut WakeUps::default());
     }
 
     /// Appends a batch, which nobody can read until it is committed.

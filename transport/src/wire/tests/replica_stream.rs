@@ -43,7 +43,7 @@ fn start() -> StreamRequest {
 
 fn acknowledge() -> StreamRequest {
     let one = StreamAcknowledgement { number: 1, log_end: 70_001, log_start: 9 };
-    StreamRequest::Acknowledge(vec![one, StreamAcknowledgement { number: 300, ..one }])
+    StreamRequest::Acknowledge(vec![one, StreamAcknowledgement { number: 300, ..one }].into())
 }
 
 fn part<R>(number: u32, records: R) -> StreamPart<R> {
@@ -70,9 +70,14 @@ fn messages_are_those_of_each_release() {
     let pinned = Bytes::from(private_message("response.replica_stream.parts"));
     assert_eq!(encoded_parts(), pinned);
     let parts = vec![part(1, "records".into()), part(300, Bytes::new())];
-    assert_eq!(StreamFrame::decode(pinned.slice(RESPONSE_HEADER..)), Some(StreamFrame::Parts(parts)));
+    assert_eq!(StreamFrame::decode(pinned.slice(RESPONSE_HEADER..)), Some(StreamFrame::Parts(parts.into())));
     let end = private_message("response.replica_stream.end");
     assert_eq!(FrameEncoder::default().end(CORRELATION_ID).memory, end);
+}
+
+#[test]
+fn the_request_for_a_frame_alone_acknowledges_nothing() {
+    assert_eq!(StreamRequest::Acknowledge(PerPartition::new()).encode(), NO_ACKNOWLEDGEMENTS);
 }
 
 #[test]

@@ -103,7 +103,7 @@ impl World {
                 self.waits.extend(pending.map(|outcome| Wait {
                     name: value.into(),
                     done: "acknowledged",
-                    outcome,
+                    outcome: Box::pin(outcome),
                     timed_out: Box::new(move || appended.timed_out()),
                 }));
             }

@@ -1,0 +1,123 @@
+//! Tasks with a thread of their own. They may wait in system calls without delaying other tasks.
+
+use super::Thread;
+use std::cell::OnceCell;
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::oneshot;
+
+thread_local! {
+    /// On a dedicated thread: the runtime that has started it.
+    static PARENT: OnceCell<Handle> = const { OnceCell::new() };
+}
+
+/// Spawns a task on a thread of its own. Like any task, it ends with the present runtime. It is an ordinary task if
+/// that runtime has only one thread, as in simulations, or if the process cannot start another one.
+pub fn spawn_dedicated(name: &'static str, work: impl Future<Output = ()> + Send + 'static) {
+    if Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
+        tokio::spawn(work);
+    } else {
+        tokio::spawn(run_dedicated(name, work));
+    }
+}
+
+/// Runs `work` on a new thread until it ends, or this future is dropped.
+async fn run_dedicated<F: Future<Output = ()> + Send + 'static>(name: &'static str, work: F) {
+    let parent = Handle::current();
+    // The work is handed over once the thread exists.
+    let (handover, handed_over) = oneshot::channel::<F>();
+    let (_running, dropped) = oneshot::channel::<()>();
+    let on_thread = async move {
+        PARENT.with(|cell| _ = cell.set(parent));
+        let Ok(work) = handed_over.await else { return };
+        tokio::select! {
+            biased;
+            () = work => {}
+            _ = dropped => {}
+        }
+    };
+    match Thread::spawn(name, on_thread, ()) {
+        Ok(thread) => {
+            // The thread waits for it.
+            let _ = handover.send(work);
+            thread.join().await;
+        }
+        Err(error) => {
+            tracing::warn!(%error, "cannot start a thread for a {name}, which shares the threads of requests instead");
+            work.await;
+        }
+    }
+}
+
+/// The runtime that has spawned the present task, if that task has a thread of its own.
+pub(super) fn parent_runtime() -> Option<Handle> {
+    PARENT.with(|parent| parent.get().cloned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::seam::blocking;
+    use std::future::pending;
+    use std::sync::mpsc;
+    use std::time::Duration;
+    use tokio::runtime::{Builder, Runtime};
+
+    const TIMEOUT: Duration = Duration::from_secs(20);
+
+    fn one_worker() -> Runtime {
+        Builder::new_multi_thread().worker_threads(1).thread_name("parent").build().unwrap()
+    }
+
+    fn thread_name() -> String {
+        std::thread::current().name().unwrap_or_default().to_owned()
+    }
+
+    #[test]
+    fn other_tasks_run_while_a_dedicated_one_blocks() {
+        let runtime = one_worker();
+        let (blocks, is_blocking) = mpsc::channel();
+        let (release, released) = mpsc::channel();
+        let (end, ended) = mpsc::channel();
+        let _entered = runtime.enter();
+        spawn_dedicated("test", async move {
+            blocks.send(()).unwrap();
+            end.send(released.recv_timeout(TIMEOUT)).unwrap();
+        });
+        is_blocking.recv_timeout(TIMEOUT).unwrap();
+        runtime.spawn(async move { release.send(()).unwrap() });
+        assert_eq!(ended.recv().unwrap(), Ok(()));
+    }
+
+    #[test]
+    fn blocking_work_runs_on_the_threads_of_the_parent() {
+        let runtime = one_worker();
+        let (report, names) = mpsc::channel();
+        let _entered = runtime.enter();
+        spawn_dedicated("test", async move {
+            report.send([thread_name(), blocking(thread_name).await.unwrap()]).unwrap();
+        });
+        assert_eq!(names.recv_timeout(TIMEOUT).unwrap(), ["test", "parent"]);
+    }
+
+    #[test]
+    fn a_dedicated_task_ends_with_its_runtime() {
+        let runtime = one_worker();
+        let (running, is_running) = mpsc::channel();
+        runtime.block_on(async {
+            spawn_dedicated("test", async move {
+                running.send(()).unwrap();
+                pending::<()>().await;
+            });
+        });
+        is_running.recv_timeout(TIMEOUT).unwrap();
+        drop(runtime);
+        assert_eq!(is_running.recv_timeout(TIMEOUT), Err(mpsc::RecvTimeoutError::Disconnected));
+    }
+
+    #[tokio::test]
+    async fn a_runtime_with_one_thread_runs_the_task_itself() {
+        let (report, is_dedicated) = oneshot::channel();
+        spawn_dedicated("test", async move { report.send(parent_runtime().is_some()).unwrap() });
+        assert!(!is_dedicated.await.unwrap());
+    }
+}
