@@ -5,8 +5,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-
 use crate::disk::{Disk, File, Open, out_of_descriptors};
 use crate::sync::Mutex;
 
@@ -98,14 +96,6 @@ impl FileCache {
             }
         }
     }
-}
-
-/// Raises the soft limit of open files to the hard limit. Returns the limit in force. Called once at startup.
-pub fn raise_fd_limit() -> u64 {
-    let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
-    let in_force = setrlimit(Resource::Nofile, raised).map_or(limit, |()| raised);
-    in_force.current.unwrap_or(u64::MAX)
 }
 
 impl State {

@@ -96,13 +96,6 @@ fn idle_files_are_closed_if_the_process_is_out_of_descriptors() {
 }
 
 #[test]
-fn the_descriptor_limit_is_raised_to_the_hard_limit() {
-    let limit = storage::files::raise_fd_limit();
-    assert!(limit >= 64);
-    assert_eq!(storage::files::raise_fd_limit(), limit);
-}
-
-#[test]
 fn other_calls_can_free_descriptors_of_idle_files() {
     let disk = disk();
     let cache = cache(&disk, 3);
