@@ -228,6 +228,14 @@ mod tests {
     }
 
     #[test]
+    fn the_first_packet_of_a_range_touches_sixteen_pages() {
+        for at in [0, 1, 4095, 4096, 1_000_000] {
+            let end = at + first_packet_len(at as u64);
+            assert_eq!((end % PAGE, end / PAGE - at / PAGE), (0, 16), "from {at}");
+        }
+    }
+
+    #[test]
     fn files_are_read_and_written_if_sendfile_fails() {
         let dir = tempfile::tempdir().unwrap();
         for (errno, is_remembered) in [
