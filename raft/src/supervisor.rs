@@ -46,6 +46,31 @@ pub(crate) struct Supervisor {
     resigned: Option<u64>,
     /// The newest committed entry that was announced to the members.
     announced: Option<LogId>,
+    published: Option<StatusSource>,
+}
+
+/// The metrics that the status is made from. Unlike others, they do not change with each heartbeat.
+#[derive(PartialEq)]
+struct StatusSource {
+    is_running: bool,
+    role: ServerState,
+    term: u64,
+    leader: Option<u64>,
+    applied: Option<LogId>,
+    membership: Option<LogId>,
+}
+
+impl StatusSource {
+    fn of(metrics: &Metrics) -> StatusSource {
+        StatusSource {
+            is_running: metrics.running_state.is_ok(),
+            role: metrics.state,
+            term: metrics.current_term,
+            leader: metrics.current_leader,
+            applied: metrics.last_applied,
+            membership: *metrics.membership_config.log_id(),
+        }
+    }
 }
 
 impl Supervisor {
@@ -73,6 +98,7 @@ impl Supervisor {
             completed: None,
             resigned: None,
             announced: None,
+            published: None,
         }
     }
 
@@ -111,7 +137,12 @@ impl Supervisor {
         }
     }
 
-    fn publish(&self, metrics: &Metrics) {
+    fn publish(&mut self, metrics: &Metrics) {
+        let source = Some(StatusSource::of(metrics));
+        if self.published == source {
+            return;
+        }
+        self.published = source;
         let status = status(metrics);
         if let QuorumState::Failed(reason) = &status.state {
             tracing::error!(reason, "the quorum has failed");
