@@ -241,7 +241,8 @@ async fn messages_between_members_keep_their_bytes() {
     assert_eq!(exchange("command", "command", command).await, Ok(Some(answer.clone())));
     assert_eq!(exchange("command", "other_member", command).await, Err(NotSent));
     let vote = |client, address| async move {
-        Transport::call(&client, &PeerMember { id: 7, address }, MESSAGE, LIMIT).await.ok()
+        let transport = QuorumTransport::new(client, LateBrokers::default(), mpsc::channel(1).0);
+        transport.call(&PeerMember { id: 7, address }, MESSAGE, LIMIT).await.ok()
     };
     assert_eq!(exchange("raft", "command", vote).await, Some(answer.clone()));
     for name in ["describe", "add", "remove", "features"].map(|name| format!("quorum_admin.{name}")) {
@@ -257,6 +258,24 @@ async fn messages_between_members_keep_their_bytes() {
         unwrap_request(sealed, 8),
         Err(private_message("response.other_member")[RESPONSE_HEADER..].to_vec().into())
     );
+}
+
+#[tokio::test]
+async fn piggybacked_heartbeats_keep_their_bytes() {
+    let heartbeat = HeartbeatRequest { broker: 300, epoch: 70_000 };
+    pin_request("heartbeat.with_member", HEARTBEAT, (heartbeat, 7_u64));
+    let (sender, mut events) = mpsc::channel(1);
+    let call = |client, address| async move {
+        let late = LateBrokers::default();
+        late.set(vec![3, 300]);
+        let transport = QuorumTransport::new(client, late, sender);
+        let connection = Arc::new(ClientInfo::new(1, (Ipv4Addr::LOCALHOST, 1).into(), "CONTROLLER".into()));
+        transport.subscribe(7, heartbeat, &connection);
+        transport.call(&PeerMember { id: 7, address }, Bytes::from_static(b"message"), LIMIT).await
+    };
+    let answer = exchange("raft_and_heartbeat", "raft_and_heartbeat", call).await;
+    assert_eq!(answer, Ok(Bytes::from_static(b"answer")));
+    assert_eq!(events.try_recv(), Ok(PeerEvent::Heartbeat { broker: 300, epoch: 70_000 }));
 }
 
 /// Node 5 with the member id 7, the only voter of its quorum.
@@ -286,8 +305,14 @@ async fn service() -> (PeerService, mpsc::Receiver<PeerEvent>) {
         client: QuorumClient::new(7, Dialers::default()),
         pledge: Pledge::open(disk, Path::new("/meta")).unwrap(),
         metadata,
-        events: sender,
+        events: sender.clone(),
         late: LateBrokers::default(),
+        transport: QuorumTransport::new(
+            QuorumClient::new(7, Dialers::default()),
+            LateBrokers::default(),
+            sender,
+        ),
+        piggybacked: PiggybackedHeartbeats::default(),
     };
     (service, events)
 }

@@ -1,10 +1,10 @@
-//! The heartbeats of a broker to the active controller.
+//! The heartbeats of a broker to the active controller. Most of them need no request: see [`super::piggyback`].
 
 use super::HEARTBEAT;
 use super::failure_detector::PeerEvent;
 use super::late_brokers::LateBrokers;
 use super::member_address::MemberAddress;
-use super::message::{HeartbeatRequest, HeartbeatResponse, decode_heartbeat_response, encode};
+use super::message::{HeartbeatRequest, HeartbeatResponse, decode_heartbeat_response, encode_heartbeat};
 use super::quorum_client::QuorumClient;
 use common::types::{BrokerId, ErrorCode, Uuid};
 use metadata::Metadata;
@@ -13,10 +13,13 @@ use raft::Quorum;
 use std::pin::pin;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 /// Between two heartbeats of the active controller to itself. They only unfence its broker if necessary.
 const OWN_INTERVAL: Duration = Duration::from_secs(1);
+/// Between two requests while heartbeats are piggybacked. The controller checks the rights of this node with each. The
+/// quorum needs no probe of its own for the round trip as long as there is a request in every second.
+const REQUEST_INTERVAL: Duration = Duration::from_millis(900);
 /// Between two attempts after a failure.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout of a heartbeat, unless the interval is longer. It has to exceed the round trip between distant nodes.
@@ -45,6 +48,8 @@ pub struct HeartbeatSender {
     pub events: mpsc::Sender<PeerEvent>,
     pub interval: Duration,
     pub late: LateBrokers,
+    /// The time of the last piggybacked heartbeat.
+    pub piggybacked: watch::Receiver<Instant>,
     /// How long the leader takes to respond. Rises at once and falls slowly.
     pub response_time: Duration,
 }
@@ -73,17 +78,28 @@ impl HeartbeatSender {
                 is_accepted = self.send() => is_accepted,
                 Ok(_) = status.wait_for(|status| status.leader != leader) => continue,
             };
-            let period = if is_accepted { interval } else { RETRY_INTERVAL };
             if *desired.borrow() == DesiredState::Serving {
                 self.unfence().await;
             }
             tokio::select! {
-                // Together with a heartbeat of the quorum, so that each node wakes up once for both.
-                () = self.quorum.heartbeats().after(sent_at, period) => {}
+                () = self.next_request(sent_at, is_accepted.then_some(interval)) => {}
                 // A new leader gets a heartbeat at once.
                 Ok(_) = status.wait_for(|status| status.leader != leader) => {}
                 Ok(_) = desired.wait_for(|desired| *desired == DesiredState::Stopped) => return,
             }
+        }
+    }
+
+    /// Returns when the next request is due. `interval` is `None` if the last one has failed.
+    async fn next_request(&self, sent_at: Instant, interval: Option<Duration>) {
+        // Only requests show that a slow leader has become fast again.
+        let is_normal = self.response_time * 2 <= self.interval && !self.is_fenced();
+        match interval {
+            Some(interval) if interval < REQUEST_INTERVAL && is_normal => {
+                wait_while_piggybacked(self.piggybacked.clone(), sent_at, interval, || self.is_fenced()).await
+            }
+            // Together with a heartbeat of the quorum, so that each node wakes up once for both.
+            _ => self.quorum.heartbeats().after(sent_at, interval.unwrap_or(RETRY_INTERVAL)).await,
         }
     }
 
@@ -96,7 +112,7 @@ impl HeartbeatSender {
             return self.events.try_send(PeerEvent::Heartbeat { broker, epoch }).is_ok();
         }
         let Some(address) = status.leader_address() else { return false };
-        let body = encode(&HeartbeatRequest { broker, epoch });
+        let body = encode_heartbeat(HeartbeatRequest { broker, epoch }, status.node_id);
         let sent_at = Instant::now();
         let mut response = pin!(self.client.call(address, HEARTBEAT, body, MIN_TIMEOUT.max(self.interval)));
         let is_late = timeout(self.interval.max(self.response_time * 2), &mut response);
@@ -136,5 +152,81 @@ impl HeartbeatSender {
             Ok(Err(code)) => tracing::info!(%code, "still fenced"),
             Err(_) => tracing::info!("still fenced: the controller did not respond"),
         }
+    }
+}
+
+/// Returns once a heartbeat is late by a quarter of `interval`, the broker is fenced, or [`REQUEST_INTERVAL`] is over.
+async fn wait_while_piggybacked(
+    mut piggybacked: watch::Receiver<Instant>,
+    sent_at: Instant,
+    interval: Duration,
+    is_fenced: impl Fn() -> bool,
+) {
+    let mut last = sent_at;
+    while last < sent_at + REQUEST_INTERVAL && !is_fenced() {
+        let previous = last;
+        tokio::select! {
+            biased;
+            Ok(time) = piggybacked.wait_for(|time| *time > previous) => last = *time,
+            () = sleep_until(previous + interval * 5 / 4) => return,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::piggyback::PiggybackedHeartbeats;
+    use super::*;
+
+    const NEVER: u64 = u64::MAX;
+
+    const fn ms(time: u64) -> Duration {
+        Duration::from_millis(time)
+    }
+
+    /// A response to the leader. Times are in ms since the last request of the broker.
+    struct Response {
+        requested: u64,
+        sent: u64,
+    }
+
+    fn prompt(times: impl IntoIterator<Item = u64>) -> Vec<Response> {
+        times.into_iter().map(|time| Response { requested: time, sent: time }).collect()
+    }
+
+    /// The time until the next request, with an interval of 100 ms.
+    async fn next_request(responses: Vec<Response>, fenced_at: u64) -> Duration {
+        let heartbeats = PiggybackedHeartbeats::default();
+        let (piggybacked, sent_at) = (heartbeats.watch(), Instant::now());
+        tokio::spawn(async move {
+            for Response { requested, sent } in responses {
+                sleep_until(sent_at + ms(sent)).await;
+                heartbeats.note(sent_at + ms(requested));
+            }
+        });
+        wait_while_piggybacked(piggybacked, sent_at, ms(100), || sent_at.elapsed() >= ms(fenced_at)).await;
+        sent_at.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn piggybacked_heartbeats_replace_most_requests() {
+        assert_eq!(next_request(prompt((100..2000).step_by(100)), NEVER).await, ms(900));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_replaces_a_missing_heartbeat() {
+        assert_eq!(next_request(vec![], NEVER).await, ms(125));
+        assert_eq!(next_request(prompt([100, 200, 400]), NEVER).await, ms(325));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_disk_does_not_delay_the_next_request() {
+        assert_eq!(next_request(vec![Response { requested: 100, sent: 500 }], NEVER).await, ms(125));
+        assert_eq!(next_request(vec![Response { requested: 10, sent: 120 }], NEVER).await, ms(135));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_fenced_broker_stops_waiting() {
+        assert_eq!(next_request(prompt((100..2000).step_by(100)), 250).await, ms(300));
     }
 }

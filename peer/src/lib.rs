@@ -12,11 +12,12 @@
 //! | 20007 | `SHARE_STATE` | `ShareStateRequest` | read and write the progress of groups, from broker to broker |
 //! | 20008 | `REPLICA_STREAM` | `StreamRequest` | receive records as a follower, and acknowledge them |
 //! | 20009 | `ACT_FOR_USER` | `ConsoleUser` | send the next requests of the connection for a user of the console |
+//! | 20010 | `RAFT_AND_HEARTBEAT` | late brokers, and a message of `raft` | as `RAFT`; the response is also a heartbeat |
 //!
 //! [`PeerService`] serves the APIs of the quorum. The other side is a [`QuorumClient`], which connects to its members:
 //!
 //! ```text
-//!   Bootstrap, MembershipTask, HeartbeatSender, QuorumAdmin, raft, cluster
+//!   Bootstrap, MembershipTask, HeartbeatSender, QuorumAdmin, QuorumTransport (for raft), cluster
 //!       └──► QuorumClient ──► PeerClient ══ many requests in flight ══► PeerService
 //!                                                                           │ heartbeats, closed connections
 //!                                                                           ▼
@@ -43,6 +44,7 @@ mod member_address;
 mod membership;
 mod message;
 mod peer_client;
+mod piggyback;
 mod quorum_admin;
 mod quorum_client;
 mod service;
@@ -59,6 +61,7 @@ pub use heartbeat::{DesiredState, HeartbeatSender};
 pub use late_brokers::LateBrokers;
 pub use member_address::MemberAddress;
 pub use membership::{LocalMember, MembershipTask};
+pub use piggyback::{PiggybackedHeartbeats, QuorumTransport};
 pub use quorum_admin::{QuorumAdmin, QuorumDescription, QuorumError, QuorumReplica, ReplicaKey};
 pub use quorum_client::QuorumClient;
 pub use service::PeerService;
@@ -76,6 +79,7 @@ const HEARTBEAT: i16 = PEER_KEYS.start + 3;
 const JOIN_QUORUM: i16 = PEER_KEYS.start + 4;
 const QUORUM_ADMIN: i16 = PEER_KEYS.start + 5;
 const PLEDGE: i16 = PEER_KEYS.start + 6;
+const RAFT_AND_HEARTBEAT: i16 = PEER_KEYS.start + 10;
 
 /// The version of all private APIs.
 const VERSION: i16 = 0;

@@ -33,7 +33,7 @@ pub struct NodeDescription {
     pub voters: Vec<(u64, String)>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeartbeatRequest {
     pub broker: BrokerId,
     pub epoch: i64,
@@ -85,6 +85,18 @@ pub enum HeartbeatResponse {
     NotLeader,
 }
 
+/// Encodes a heartbeat with the member id of its node, which subscribes to [`super::piggyback`]. Nodes of earlier
+/// releases read only the heartbeat.
+pub fn encode_heartbeat(heartbeat: HeartbeatRequest, member: u64) -> Bytes {
+    encode(&(heartbeat, member))
+}
+
+/// Nodes of earlier releases send no member id.
+pub fn decode_heartbeat(request: &[u8]) -> Option<(HeartbeatRequest, Option<u64>)> {
+    let (heartbeat, member) = postcard::take_from_bytes(request).ok()?;
+    Some((heartbeat, decode(member)))
+}
+
 /// Encodes the response to a heartbeat, with the brokers whose heartbeats are late. Nodes of 0.1.0 read only the
 /// outcome.
 pub fn encode_heartbeat_response(outcome: HeartbeatResponse, late: &[BrokerId]) -> Bytes {
@@ -108,6 +120,15 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn nodes_of_earlier_releases_understand_heartbeats() {
+        let heartbeat = HeartbeatRequest { broker: 3, epoch: 300 };
+        let request = encode_heartbeat(heartbeat, 70_000);
+        assert_eq!(decode(&request), Some(heartbeat));
+        assert_eq!(decode_heartbeat(&request), Some((heartbeat, Some(70_000))));
+        assert_eq!(decode_heartbeat(&encode(&heartbeat)), Some((heartbeat, None)));
+    }
 
     #[test]
     fn nodes_of_0_1_0_understand_heartbeat_responses() {

@@ -2,12 +2,13 @@
 
 use super::member_address::MemberAddress;
 use super::peer_client::{PeerClient, PeerUnreachable};
-use super::{COMMAND, QUORUM_ADMIN, RAFT, VERSION};
+use super::{COMMAND, QUORUM_ADMIN, VERSION};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use common::types::ErrorCode;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use metadata::{ControllerChannel, NotSent};
+use raft::{PeerMember, Unreachable};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -73,6 +74,20 @@ impl QuorumClient {
             _ => &clients.large,
         };
         connection.call(key, VERSION, &body, limit).await
+    }
+
+    /// Sends a request that only the member `to` accepts, and returns its response.
+    pub(super) async fn call_member(
+        &self,
+        to: &PeerMember,
+        key: i16,
+        request: &[u8],
+        limit: Duration,
+    ) -> Result<Bytes, Unreachable> {
+        let unreachable = |why: String| Unreachable { id: to.id, why };
+        let response = self.call(&to.address, key, wrap_request(to.id, self.me, request), limit).await;
+        let response = response.map_err(|error| unreachable(error.to_string()))?;
+        unwrap_response(response).map_err(|why| unreachable(why.into()))
     }
 
     /// Sends a request for administrators to a member. Fails with NOT_LEADER_OR_FOLLOWER if another node should be
@@ -141,23 +156,6 @@ fn unwrap_response(mut response: Bytes) -> Result<Bytes, &'static str> {
         Some(&ACCEPTED) => Ok(response.split_off(1)),
         Some(&WRONG_MEMBER) => Err("another member of the quorum responds at this address"),
         _ => Err("malformed response"),
-    }
-}
-
-impl raft::Transport for QuorumClient {
-    fn call<'a>(
-        &'a self,
-        to: &'a raft::PeerMember,
-        request: Bytes,
-        limit: Duration,
-    ) -> BoxFuture<'a, Result<Bytes, raft::Unreachable>> {
-        let unreachable = |why: String| raft::Unreachable { id: to.id, why };
-        async move {
-            let response = self.call(&to.address, RAFT, wrap_request(to.id, self.me, &request), limit).await;
-            let response = response.map_err(|error| unreachable(error.to_string()))?;
-            unwrap_response(response).map_err(|why| unreachable(why.into()))
-        }
-        .boxed()
     }
 }
 

@@ -7,11 +7,15 @@ use super::member_address::MemberAddress;
 use super::membership::{LocalMember, is_member_at, set_address};
 use super::message::{
     DescribeNodeRequest, HeartbeatRequest, HeartbeatResponse, JoinQuorumRequest, JoinQuorumResponse,
-    NodeDescription, PledgeRequest, PledgeResponse, decode, encode, encode_heartbeat_response,
+    NodeDescription, PledgeRequest, PledgeResponse, decode, decode_heartbeat, encode,
+    encode_heartbeat_response,
 };
+use super::piggyback::{self, PiggybackResponse, PiggybackedHeartbeats, QuorumTransport};
 use super::quorum_admin::QuorumAdmin;
 use super::quorum_client::{QuorumClient, unwrap_request, wrap_response};
-use super::{COMMAND, DESCRIBE_NODE, HEARTBEAT, JOIN_QUORUM, PLEDGE, QUORUM_ADMIN, RAFT, VERSION};
+use super::{
+    COMMAND, DESCRIBE_NODE, HEARTBEAT, JOIN_QUORUM, PLEDGE, QUORUM_ADMIN, RAFT, RAFT_AND_HEARTBEAT, VERSION,
+};
 use bytes::{BufMut, Bytes, BytesMut};
 use futures_util::FutureExt;
 use metadata::Metadata;
@@ -19,6 +23,7 @@ use raft::{Quorum, VotersError};
 use std::future::Future;
 use std::sync::Arc;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use transport::wire::frame::Hold;
 use transport::wire::{ClientInfo, Outgoing, RequestFrame, ResponseChunk, ResponseFrame};
 
@@ -33,6 +38,8 @@ pub struct PeerService {
     pub metadata: Metadata,
     pub events: mpsc::Sender<PeerEvent>,
     pub late: LateBrokers,
+    pub transport: QuorumTransport,
+    pub piggybacked: PiggybackedHeartbeats,
 }
 
 impl PeerService {
@@ -48,10 +55,15 @@ impl PeerService {
                 reply(id, decode::<DescribeNodeRequest>(&body).map(|request| encode(&self.describe(request))))
             }
             HEARTBEAT => {
-                reply(id, decode::<HeartbeatRequest>(&body).map(|heartbeat| self.heartbeat(&peer, heartbeat)))
+                let request = decode_heartbeat(&body);
+                reply(id, request.map(|(heartbeat, member)| self.heartbeat(&peer, heartbeat, member)))
             }
             RAFT => match unwrap_request(body, self.me.member) {
                 Ok((from, message)) => self.raft_message(&peer, id, from, message, hold),
+                Err(refusal) => reply(id, Some(refusal)),
+            },
+            RAFT_AND_HEARTBEAT => match unwrap_request(body, self.me.member) {
+                Ok((from, request)) => self.raft_and_heartbeat(&peer, id, from, &request, hold),
                 Err(refusal) => reply(id, Some(refusal)),
             },
             COMMAND => match unwrap_request(body, self.me.member) {
@@ -127,7 +139,7 @@ impl PeerService {
         });
     }
 
-    fn heartbeat(&self, peer: &ClientInfo, heartbeat: HeartbeatRequest) -> Bytes {
+    fn heartbeat(&self, peer: &Arc<ClientInfo>, heartbeat: HeartbeatRequest, member: Option<u64>) -> Bytes {
         if !self.quorum.status().borrow().is_leader() {
             return encode_heartbeat_response(HeartbeatResponse::NotLeader, &[]);
         }
@@ -135,10 +147,30 @@ impl PeerService {
         self.note_identity(peer, PeerIdentity::Broker { broker, epoch });
         // If the queue is full, the next heartbeat counts.
         let _ = self.events.try_send(PeerEvent::Heartbeat { broker, epoch });
+        // An earlier process of the broker must not take over the subscription.
+        let is_current = self.metadata.image().brokers.get(broker).is_some_and(|known| known.epoch == epoch);
+        if let Some(member) = member.filter(|_| is_current) {
+            self.transport.subscribe(member, heartbeat, peer);
+        }
         encode_heartbeat_response(HeartbeatResponse::Yes, &self.late.get())
     }
 
-    /// Raft messages are handled concurrently: a message that waits for the disk does not delay heartbeats.
+    /// Raft messages are handled concurrently: a message that waits for the disk does not delay the next ones.
+    fn answer_raft(
+        &self,
+        peer: &ClientInfo,
+        from: u64,
+        message: Bytes,
+        hold: Option<Hold>,
+    ) -> impl Future<Output = Option<Bytes>> + use<> {
+        self.note_identity(peer, PeerIdentity::Member(from));
+        let quorum = self.quorum.clone();
+        run_concurrently(async move {
+            let _charged = hold;
+            quorum.answer(message).await
+        })
+    }
+
     fn raft_message(
         &self,
         peer: &ClientInfo,
@@ -147,11 +179,32 @@ impl PeerService {
         message: Bytes,
         hold: Option<Hold>,
     ) -> Outgoing {
-        self.note_identity(peer, PeerIdentity::Member(from));
-        let quorum = self.quorum.clone();
-        reply_later(id, async move {
-            let _charged = hold;
-            quorum.answer(message).await.map(|answer| wrap_response(&answer))
+        let answer = self.answer_raft(peer, from, message, hold);
+        reply_in_turn(id, async move { Some(wrap_response(&answer.await?)) })
+    }
+
+    fn raft_and_heartbeat(
+        &self,
+        peer: &ClientInfo,
+        id: i32,
+        from: u64,
+        request: &Bytes,
+        hold: Option<Hold>,
+    ) -> Outgoing {
+        let Some((late, message)) = piggyback::decode_request(request) else { return reply(id, None) };
+        let requested_at = Instant::now();
+        // A former leader may still have a subscription.
+        let is_from_leader = self.quorum.status().borrow().leader == Some(from);
+        if is_from_leader {
+            self.late.set(late);
+        }
+        let answer = self.answer_raft(peer, from, message, hold);
+        let piggybacked = self.piggybacked.clone();
+        // A response that waits behind an earlier one is no heartbeat yet.
+        reply_in_turn(id, async move {
+            let message = answer.await?;
+            let is_heartbeat = is_from_leader && piggybacked.note(requested_at);
+            Some(wrap_response(&PiggybackResponse { is_heartbeat, message }.encode()))
         })
     }
 
@@ -207,13 +260,23 @@ pub(super) fn reply(id: i32, body: Option<Bytes>) -> Outgoing {
     }
 }
 
-/// An empty response closes the connection.
+/// `work` starts at once.
 pub(super) fn reply_later(id: i32, work: impl Future<Output = Option<Bytes>> + Send + 'static) -> Outgoing {
-    let work = tokio::spawn(work);
-    let answered = async move {
-        work.await.ok().flatten().map_or_else(ResponseFrame::default, |body| response_frame(id, &body))
-    };
-    Outgoing::Later(answered.boxed())
+    reply_in_turn(id, run_concurrently(work))
+}
+
+/// `body` is polled once all earlier responses of the connection are complete. `None` closes the connection.
+fn reply_in_turn(id: i32, body: impl Future<Output = Option<Bytes>> + Send + 'static) -> Outgoing {
+    let frame =
+        body.map(move |body| body.map_or_else(ResponseFrame::default, |body| response_frame(id, &body)));
+    Outgoing::Later(frame.boxed())
+}
+
+fn run_concurrently<W>(work: W) -> impl Future<Output = Option<Bytes>> + use<W>
+where
+    W: Future<Output = Option<Bytes>> + Send + 'static,
+{
+    tokio::spawn(work).map(|body| body.ok().flatten())
 }
 
 /// A frame with a flexible header (v1).

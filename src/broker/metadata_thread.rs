@@ -2,13 +2,15 @@
 
 use super::error::MetadataRuntimeError;
 use super::metadata_setup::MetadataSetup;
+use crate::api::protections::Protections;
 use crate::api::{self, ControllerContext, Node};
 use crate::net::{BindError, BoundListener, NodeCheck, Server};
 use common::config::HostPort;
 use metadata::{Metadata, MetadataMachine, features, finish_deletions, rebalance_leaders};
 use peer::{
-    Bootstrap, FailureDetector, MembershipTask, PeerEvent, PeerService, QuorumAdmin, QuorumClient, keep_vote,
-    replace_silent_leaders, report_higher_levels, take_snapshot_of_lower_levels,
+    Bootstrap, FailureDetector, MembershipTask, PeerEvent, PeerService, PiggybackedHeartbeats, QuorumAdmin,
+    QuorumClient, QuorumTransport, keep_vote, replace_silent_leaders, report_higher_levels,
+    take_snapshot_of_lower_levels,
 };
 use raft::{Quorum, QuorumState, QuorumStatus};
 use std::sync::Arc;
@@ -85,11 +87,7 @@ async fn start(setup: MetadataSetup, server: &Server) -> Result<MetadataHandles,
         protections,
         ..
     } = setup;
-    let bind = |(name, at): (String, HostPort)| {
-        let bound = BoundListener::bind(&name, &at.host, at.port, backlog)?;
-        Ok::<_, BindError>(bound.protected_by(protections.of(&name)))
-    };
-    let listeners = listeners.into_iter().map(bind).collect::<Result<Vec<_>, _>>()?;
+    let listeners = bind(&listeners, backlog, &protections)?;
     let (machine, images) = MetadataMachine::new();
     let member = settings.node_id;
     let clock = controller.clock;
@@ -97,9 +95,10 @@ async fn start(setup: MetadataSetup, server: &Server) -> Result<MetadataHandles,
     let machine = machine.supporting(features.clone());
     let config = Arc::new(controller.policy.config.clone());
     let client = QuorumClient::new(member, dialers.clone());
-    let quorum = Quorum::start(settings, disk, Box::new(machine), client.clone()).await?;
-    let metadata = Metadata::start(quorum.clone(), images, controller, Arc::new(client.clone()));
     let (events, queue) = mpsc::channel(EVENT_QUEUE);
+    let transport = QuorumTransport::new(client.clone(), late.clone(), events.clone());
+    let quorum = Quorum::start(settings, disk, Box::new(machine), transport.clone()).await?;
+    let metadata = Metadata::start(quorum.clone(), images, controller, Arc::new(client.clone()));
     let admin = QuorumAdmin::new(quorum.clone(), QuorumClient::new(member, dialers), clock, features);
     // Brokers enforce the quotas of clients.
     let quotas = Arc::default();
@@ -114,6 +113,8 @@ async fn start(setup: MetadataSetup, server: &Server) -> Result<MetadataHandles,
         metadata: metadata.clone(),
         events: events.clone(),
         late: late.clone(),
+        transport,
+        piggybacked: PiggybackedHeartbeats::default(),
     };
     for listener in listeners {
         serve(server, listener, &service, &context);
@@ -139,6 +140,17 @@ async fn start(setup: MetadataSetup, server: &Server) -> Result<MetadataHandles,
         tokio::spawn(rebalance_leaders(metadata.clone(), interval));
     }
     Ok(MetadataHandles { metadata, quorum, client, events, service, runtime: Handle::current() })
+}
+
+fn bind(
+    listeners: &[(String, HostPort)],
+    backlog: i32,
+    protections: &Protections,
+) -> Result<Vec<BoundListener>, BindError> {
+    let bind = |(name, at): &(String, HostPort)| {
+        Ok(BoundListener::bind(name, &at.host, at.port, backlog)?.protected_by(protections.of(name)))
+    };
+    listeners.iter().map(bind).collect()
 }
 
 /// Serves the requests of nodes and clients on a controller listener.

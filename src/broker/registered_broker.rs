@@ -103,6 +103,7 @@ impl RegisteredBroker {
             events: handles.events.clone(),
             interval: Duration::from_millis(components.config.heartbeats.interval_ms.max(1) as u64),
             late: components.contact.late.clone(),
+            piggybacked: handles.service.piggybacked.watch(),
             response_time: Duration::ZERO,
         }
     }

@@ -53,6 +53,8 @@ struct State {
     listening: BTreeMap<SocketAddr, Backlog>,
     connections: BTreeMap<u64, [End; 2]>,
     opened: u64,
+    /// The number of packets by the API key of the request that they begin with.
+    requests: BTreeMap<i16, u64>,
     trace: crate::trace::Trace,
     woken: Vec<Waker>,
 }
@@ -129,6 +131,7 @@ impl Net {
             listening: BTreeMap::new(),
             connections: BTreeMap::new(),
             opened: 0,
+            requests: BTreeMap::new(),
             trace,
             woken: vec![],
         })))
@@ -156,6 +159,11 @@ impl Net {
                 }
             }
         });
+    }
+
+    /// The number of packets so far that begin with a request of this API.
+    pub fn requests(&self, key: i16) -> u64 {
+        self.with(|state| state.requests.get(&key).copied().unwrap_or(0))
     }
 
     /// Delays packets in this direction by up to `delay` ms.
@@ -265,6 +273,12 @@ impl State {
     }
 
     fn send(&mut self, connection: u64, to: usize, payload: Payload) {
+        // The key follows the length of the frame. Other packets have arbitrary bytes there.
+        if let Payload::Data(bytes) = &payload
+            && let [_, _, _, _, high, low, ..] = **bytes
+        {
+            *self.requests.entry(i16::from_be_bytes([high, low])).or_default() += 1;
+        }
         self.transmit(Packet { connection, to, payload });
     }
 

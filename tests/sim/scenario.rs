@@ -8,6 +8,7 @@ mod lost_log;
 mod lost_vote;
 mod own_tail;
 mod restored_disks;
+mod silent_broker;
 mod slow_links;
 mod stalled_disk;
 mod stops;
@@ -73,7 +74,7 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 13] = [
+pub const SCENARIOS: [Scenario; 14] = [
     ("trouble", trouble::run),
     ("stalled_disk", stalled_disk::run),
     ("wiped_voters", wiped_voters::run),
@@ -87,6 +88,7 @@ pub const SCENARIOS: [Scenario; 13] = [
     ("lost_log", lost_log::run),
     ("restored_disks", restored_disks::run),
     ("slow_links", slow_links::run),
+    ("silent_broker", silent_broker::run),
 ];
 
 type Work = Vec<BoxFuture<'static, ()>>;

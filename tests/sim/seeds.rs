@@ -32,6 +32,7 @@ const MINIMUM: &[(&str, u64)] = &[
     ("lost_log", 4),
     ("wiped_voters", 4),
     ("slow_links", 3),
+    ("silent_broker", 3),
     ("stalled_disk", 2),
     ("lost_vote", 2),
     ("in_doubt", 2),
