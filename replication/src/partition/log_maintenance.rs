@@ -85,8 +85,8 @@ impl LogMaintenance {
                 self.idle.extend(finished_round(ended));
             }
             self.distribute();
-            for mut dir in self.idle.drain(..) {
-                let now = self.clock.now();
+            let now = self.clock.now();
+            for mut dir in self.idle.extract_if(.., |dir| dir.has_work(now.mono)) {
                 rounds.spawn(seam::blocking(move || {
                     dir.round(now);
                     dir
@@ -118,7 +118,7 @@ impl LogMaintenance {
     #[cfg(test)]
     pub(super) fn round(&mut self, now: Now) {
         self.distribute();
-        self.idle.iter_mut().for_each(|dir| dir.round(now));
+        self.idle.iter_mut().filter(|dir| dir.has_work(now.mono)).for_each(|dir| dir.round(now));
     }
 }
 
@@ -148,6 +148,17 @@ impl DirMaintenance {
             calendar: None,
             synced_bytes: 0,
         }
+    }
+
+    /// Whether a round could have an effect. An idle directory does not wake up a thread.
+    fn has_work(&self, now: Mono) -> bool {
+        let periodic =
+            [self.retention_due, self.high_watermarks_due, self.recovery_points_due, self.log_starts_due];
+        !self.changed.is_empty()
+            || !self.deletions.is_empty()
+            || self.synced_bytes >= MAX_SYNCED_BYTES
+            || self.dir.space().is_low()
+            || periodic.iter().chain(self.upkeep_due.values()).any(|due| *due <= now)
     }
 
     fn round(&mut self, now: Now) {
