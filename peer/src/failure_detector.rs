@@ -277,7 +277,7 @@ pub async fn replace_silent_leaders(quorum: Quorum) {
         }
         let wait = quorum.time_until_silent();
         if !wait.is_zero() {
-            quorum.heartbeats().next(wait).await;
+            quorum.heartbeats().within(wait).await;
             continue;
         }
         // If this process was delayed, requests of the leader may have arrived and wait to be read.

@@ -321,12 +321,12 @@ async fn service() -> (PeerService, mpsc::Receiver<PeerEvent>) {
 async fn serve(service: &PeerService, request: &str) -> Bytes {
     let request = Bytes::from(private_message(&format!("request.{request}"))).slice(4..);
     let client = ClientInfo::new(1, (Ipv4Addr::LOCALHOST, 1).into(), "CONTROLLER".into());
-    let response =
-        match service.serve(Arc::new(client), RequestFrame::read(request, Instant::now()).unwrap()).await {
-            Outgoing::Now(response) => response,
-            Outgoing::Later(response) => response.await,
-            _ => panic!("no response"),
-        };
+    let response = match service.serve(Arc::new(client), RequestFrame::read(request, Instant::now()).unwrap())
+    {
+        Outgoing::Now(response) => response,
+        Outgoing::Later(response) => response.await,
+        _ => panic!("no response"),
+    };
     match response.0.as_slice() {
         [ResponseChunk::Bytes(bytes)] => bytes.clone(),
         _ => panic!("{response:?}"),

@@ -100,6 +100,11 @@ impl Transport for QuorumTransport {
     ) -> BoxFuture<'a, Result<Bytes, Unreachable>> {
         self.send(to, request, limit).boxed()
     }
+
+    /// Both came with the same release.
+    fn accepts_keep_alives(&self, member: u64) -> bool {
+        self.heartbeat_of(member).is_some()
+    }
 }
 
 /// The heartbeats that this node has sent in responses to the leader. Clones share them.
@@ -233,8 +238,9 @@ mod tests {
     async fn only_the_responses_of_a_subscribed_member_are_heartbeats() {
         let mut link = Link::new().await;
         assert_eq!(link.call(Reaction::Heartbeat, None).await, RAFT);
-        assert!(!link.has_heartbeat());
+        assert!(!link.has_heartbeat() && !link.transport.accepts_keep_alives(MEMBER));
         let _connection = link.subscribe();
+        assert!(link.transport.accepts_keep_alives(MEMBER));
         for _ in 0..2 {
             assert_eq!(link.call(Reaction::Heartbeat, None).await, RAFT_AND_HEARTBEAT);
             assert!(link.has_heartbeat());

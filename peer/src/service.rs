@@ -20,7 +20,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use futures_util::FutureExt;
 use metadata::Metadata;
 use raft::{Quorum, VotersError};
-use std::future::Future;
+use std::future::{Future, ready};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -44,7 +44,7 @@ pub struct PeerService {
 
 impl PeerService {
     /// Serves a request of another node.
-    pub async fn serve(&self, peer: Arc<ClientInfo>, frame: RequestFrame) -> Outgoing {
+    pub fn serve(&self, peer: Arc<ClientInfo>, frame: RequestFrame) -> Outgoing {
         let RequestFrame { header, body, hold, .. } = frame;
         if header.version != VERSION {
             return Outgoing::Close("unknown version of a private API");
@@ -164,11 +164,16 @@ impl PeerService {
         hold: Option<Hold>,
     ) -> impl Future<Output = Option<Bytes>> + use<> {
         self.note_identity(peer, PeerIdentity::Member(from));
-        let quorum = self.quorum.clone();
-        run_concurrently(async move {
+        let mut answer = self.quorum.answer(message);
+        // A keep-alive needs no task.
+        if let Some(answer) = (&mut answer).now_or_never() {
+            return ready(answer).left_future();
+        }
+        let charged = async move {
             let _charged = hold;
-            quorum.answer(message).await
-        })
+            answer.await
+        };
+        run_concurrently(charged).right_future()
     }
 
     fn raft_message(

@@ -63,6 +63,7 @@ fn requests() -> Vec<Request> {
         Request::PreVote(VoteRequest { vote, last_log_id: None, leadership_transfer: false }),
         Request::Chunk(chunk),
         Request::TransferLeader(openraft::raft::TransferLeaderRequest::new(vote, 2, last)),
+        Request::KeepAlive(vote),
     ]
 }
 
@@ -78,6 +79,7 @@ fn responses() -> Vec<Response> {
         Response::Chunk(true),
         Response::Installed(vote),
         Response::TransferLeader(false),
+        Response::KeepAlive,
     ]
 }
 

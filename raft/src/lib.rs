@@ -23,6 +23,7 @@ mod gaps;
 #[cfg(test)]
 mod golden;
 mod heartbeats;
+mod keep_alive;
 mod machine;
 mod message;
 mod network;

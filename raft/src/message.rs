@@ -26,6 +26,8 @@ pub(crate) enum Request {
     PreVote(VoteRequest<Types>),
     Chunk(SnapshotChunk),
     TransferLeader(TransferLeaderRequest<Types>),
+    /// The sender still leads. See [`crate::keep_alive`].
+    KeepAlive(Vote),
 }
 
 /// A chunk of a snapshot. Chunks arrive in order; offset 0 starts a new snapshot.
@@ -50,6 +52,8 @@ pub(crate) enum Response {
     Installed(Vote),
     /// Whether the member takes over the leadership.
     TransferLeader(bool),
+    /// Confirms nothing: it extends no lease.
+    KeepAlive,
 }
 
 impl Request {
@@ -60,6 +64,7 @@ impl Request {
             Request::Vote(vote) | Request::PreVote(vote) => &vote.vote,
             Request::Chunk(chunk) => &chunk.vote,
             Request::TransferLeader(transfer) => transfer.from_leader(),
+            Request::KeepAlive(vote) => vote,
         }
     }
 
@@ -96,6 +101,10 @@ impl Request {
                 out.put_u8(5);
                 transfer.put(&mut out);
             }
+            Request::KeepAlive(vote) => {
+                out.put_u8(6);
+                vote.put(&mut out);
+            }
         }
         out.into()
     }
@@ -107,6 +116,7 @@ impl Request {
             (3, body) => decode(body).map(Request::PreVote),
             (4, body) => decode(body).map(Request::Chunk),
             (5, body) => decode(body).map(Request::TransferLeader),
+            (6, body) => decode(body).map(Request::KeepAlive),
             (kind, _) => Err(malformed(format!("unknown kind of request: {kind}"))),
         }
     }
@@ -120,7 +130,9 @@ impl Response {
                 Some(vote)
             }
             Response::Vote(answer) => Some(&answer.vote),
-            Response::Append(_) | Response::Chunk(_) | Response::TransferLeader(_) => None,
+            Response::Append(_) | Response::Chunk(_) | Response::TransferLeader(_) | Response::KeepAlive => {
+                None
+            }
         }
     }
 
@@ -147,6 +159,7 @@ impl Response {
                 out.put_u8(5);
                 taken.put(&mut out);
             }
+            Response::KeepAlive => out.put_u8(6),
         }
         out.into()
     }
@@ -158,6 +171,7 @@ impl Response {
             (3, body) => decode(body).map(Response::Chunk),
             (4, body) => decode(body).map(Response::Installed),
             (5, body) => decode(body).map(Response::TransferLeader),
+            (6, body) if body.is_empty() => Ok(Response::KeepAlive),
             (kind, _) => Err(malformed(format!("unknown kind of response: {kind}"))),
         }
     }

@@ -97,12 +97,7 @@ pub(crate) struct PeerNetwork {
 
 /// Sends the requests to one peer.
 pub(crate) struct PeerLink {
-    transport: Arc<dyn Transport>,
-    executor: DiskExecutor,
-    forced_elections: ForcedElections,
-    addresses: Addresses,
-    candidates: Candidates,
-    round_trips: RoundTrips,
+    network: PeerNetwork,
     /// As it was when the link was created.
     peer: PeerMember,
 }
@@ -111,20 +106,15 @@ impl RaftNetworkFactory<Types> for PeerNetwork {
     type Network = PeerLink;
 
     async fn new_client(&mut self, target: u64, node: &Member) -> PeerLink {
-        let peer = PeerMember { id: target, address: node.addr.clone() };
-        PeerLink {
-            transport: self.transport.clone(),
-            executor: self.executor.clone(),
-            forced_elections: self.forced_elections.clone(),
-            addresses: self.addresses.clone(),
-            candidates: self.candidates.clone(),
-            round_trips: self.round_trips.clone(),
-            peer,
-        }
+        self.link(PeerMember { id: target, address: node.addr.clone() })
     }
 }
 
 impl PeerNetwork {
+    pub fn link(&self, peer: PeerMember) -> PeerLink {
+        PeerLink { network: self.clone(), peer }
+    }
+
     /// After a start: asks the other voters for the ends of their logs, which are in the response to a pre-vote.
     pub async fn query_voters(mut self, member: u64, membership: Membership, pause: Duration) {
         loop {
@@ -222,8 +212,11 @@ impl PeerLink {
     /// Any failure counts as unreachable. openraft then backs off instead of trying again at once.
     async fn call(&self, request: &Request, limit: Duration) -> Result<Response, Failure> {
         let PeerMember { id, address } = &self.peer;
-        let peer = PeerMember { id: *id, address: self.addresses.of(*id).unwrap_or_else(|| address.clone()) };
-        let response = self.transport.call(&peer, request.encode(), limit).await;
+        let peer = PeerMember {
+            id: *id,
+            address: self.network.addresses.of(*id).unwrap_or_else(|| address.clone()),
+        };
+        let response = self.network.transport.call(&peer, request.encode(), limit).await;
         let response =
             Response::decode(response.map_err(|e| Failure::new(&e))?).map_err(|e| Failure::new(&e))?;
         if response.vote().is_some_and(|vote| is_implausible(vote, request.vote().leader_id.term)) {
@@ -235,28 +228,35 @@ impl PeerLink {
 
     /// Sends heartbeats at `interval` until one gets a response. The interval does not grow with the round trip.
     async fn send_heartbeat(&self, heartbeat: &Request, interval: Duration) -> Result<Response, Failure> {
-        let limit = self.round_trips.timeout(self.peer.id, interval);
+        let limit = self.network.round_trips.timeout(self.peer.id, interval);
         let first_sent = Instant::now();
         let mut sent = FuturesUnordered::new();
         loop {
             sent.push(self.call(heartbeat, limit));
             if let Ok(Some(response)) = timeout(interval, sent.next()).await {
-                self.round_trips.note_heartbeat(self.peer.id, response.is_ok().then(|| first_sent.elapsed()));
+                self.network
+                    .round_trips
+                    .note_heartbeat(self.peer.id, response.is_ok().then(|| first_sent.elapsed()));
                 return response;
             }
         }
     }
 
+    pub async fn keep_alive(self, vote: Vote, interval: Duration) {
+        let limit = self.network.round_trips.timeout(self.peer.id, interval);
+        let _unreachable = self.call(&Request::KeepAlive(vote), limit).await;
+    }
+
     /// Sends a request that needs little time at the peer, and measures the round trip.
     async fn call_measured(&self, request: &Request, limit: Duration) -> Result<Response, Failure> {
-        let limit = self.round_trips.probe_timeout(self.peer.id, limit);
+        let limit = self.network.round_trips.probe_timeout(self.peer.id, limit);
         let asked = Instant::now();
         let response = self.call(request, limit).await;
         match &response {
             Ok(_) if matches!(request, Request::PreVote(_)) => {
-                self.round_trips.record(self.peer.id, asked.elapsed())
+                self.network.round_trips.record(self.peer.id, asked.elapsed())
             }
-            Err(_) if asked.elapsed() >= limit => self.round_trips.timed_out(self.peer.id),
+            Err(_) if asked.elapsed() >= limit => self.network.round_trips.timed_out(self.peer.id),
             _ => {}
         }
         response
@@ -281,9 +281,9 @@ impl PeerLink {
         let Response::Vote(response) = self.call_measured(&kind(mine.clone()), limit).await? else {
             return Err(self.unexpected_response());
         };
-        self.candidates.note_response(self.peer.id, &response);
+        self.network.candidates.note_response(self.peer.id, &response);
         Ok(VoteResponse {
-            vote_granted: response.vote_granted && self.candidates.is_up_to_date(&mine),
+            vote_granted: response.vote_granted && self.network.candidates.is_up_to_date(&mine),
             ..response
         })
     }
@@ -299,7 +299,7 @@ impl PeerLink {
         snapshot: RaftSnapshot,
     ) -> Result<SnapshotResponse<Types>, Failure> {
         let RaftSnapshot { meta, snapshot: data } = snapshot;
-        let whole = self.executor.run(move || data.read()).await.map_err(|e| Failure::new(&e))?;
+        let whole = self.network.executor.run(move || data.read()).await.map_err(|e| Failure::new(&e))?;
         let mut chunk = first_chunk(vote, meta, &whole);
         loop {
             match self.call(&Request::Chunk(chunk.clone()), CHUNK_TIMEOUT).await? {
@@ -368,11 +368,11 @@ impl RaftNetworkV2<Types> for PeerLink {
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         // This flag makes voters ignore the lease.
-        rpc.leadership_transfer |= self.forced_elections.include(rpc.vote.leader_id.term);
+        rpc.leadership_transfer |= self.network.forced_elections.include(rpc.vote.leader_id.term);
         let mine = (rpc.last_log_id, rpc.vote.leader_id);
         let response = self.request_vote(rpc, Request::Vote, option.hard_ttl()).await?;
         if self.is_split_vote(&response, mine) {
-            self.forced_elections.report_split_vote();
+            self.network.forced_elections.report_split_vote();
         }
         Ok(response)
     }

@@ -151,7 +151,12 @@ impl Quorum {
         let (status_sender, status) =
             watch::channel(QuorumStatus { node_id: settings.node_id, ..QuorumStatus::default() });
         tokio::spawn(network.clone().measure_round_trips(status.clone(), incoming.heartbeats.clone()));
-        let timers = Timers { raft: raft.clone(), incoming: incoming.clone(), settings: settings.clone() };
+        let timers = Timers {
+            raft: raft.clone(),
+            incoming: incoming.clone(),
+            network: network.clone(),
+            settings: settings.clone(),
+        };
         tokio::spawn(timers.run());
         let caught_up = CaughtUp::default();
         let supervisor = Supervisor::new(
@@ -322,8 +327,9 @@ impl Quorum {
 
     /// Handles a request of another member, for the transport. `None` if there is no response: the connection should be
     /// closed.
-    pub async fn answer(&self, request: Bytes) -> Option<Bytes> {
-        handle(&self.raft, &self.incoming, request).await
+    pub fn answer(&self, request: Bytes) -> BoxFuture<'static, Option<Bytes>> {
+        let (raft, incoming) = (self.raft.clone(), self.incoming.clone());
+        async move { handle(&raft, &incoming, request).await }.boxed()
     }
 
     /// Time since the last request of a leader, or since the start; zero while this member leads.

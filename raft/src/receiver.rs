@@ -69,6 +69,7 @@ pub(crate) async fn handle(raft: &Raft, incoming: &Incoming, request: Bytes) -> 
     match &request {
         Request::Append(append) => incoming.note_leader(&append.vote, append.leader_commit),
         Request::Chunk(chunk) => incoming.note_leader(&chunk.vote, chunk.meta.last_log_id),
+        Request::KeepAlive(vote) => incoming.note_leader(vote, None),
         Request::Vote(_) | Request::PreVote(_) | Request::TransferLeader(_) => {}
     }
     let response = match request {
@@ -86,6 +87,7 @@ pub(crate) async fn handle(raft: &Raft, incoming: &Incoming, request: Bytes) -> 
         Request::TransferLeader(transfer) => {
             Response::TransferLeader(matches!(raft.handle_transfer_leader(transfer).await, Ok(Ok(()))))
         }
+        Request::KeepAlive(_) => Response::KeepAlive,
     };
     Some(response.encode())
 }

@@ -106,7 +106,7 @@ impl QuorumSettings {
         }
     }
 
-    /// The shortest time after which a voter replaces a silent leader without the agreement of others.
+    /// The shortest time from the last heartbeat until a voter replaces the leader without the agreement of others.
     pub fn election_timeout(&self) -> Duration {
         self.election_max + self.election_min
     }

@@ -5,18 +5,19 @@
 //!
 //! | this member | heartbeats | openraft's timer |
 //! |---|---|---|
-//! | leads | sent by [`Timers`] | stopped |
+//! | leads | sent by [`Timers`], partly as [keep-alives](crate::keep_alive) | stopped |
 //! | has heard the leader | none | stopped |
 //! | misses the leader | none | runs, and starts an election after its timeout |
 //! | is the only member | none | stopped; `supervisor` starts the election |
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use crate::applier::Applier;
+use crate::keep_alive::KeepAlive;
+use crate::network::PeerNetwork;
 use crate::receiver::Incoming;
 use crate::settings::QuorumSettings;
 use crate::types::{Membership, Types};
@@ -27,6 +28,7 @@ type Metrics = openraft::metrics::RaftServerMetrics<Types>;
 pub(crate) struct Timers {
     pub raft: openraft::Raft<Types, Applier>,
     pub incoming: Arc<Incoming>,
+    pub network: PeerNetwork,
     pub settings: QuorumSettings,
 }
 
@@ -65,20 +67,21 @@ impl Timers {
             let misses_leader = role == Role::Other && until_silent.is_zero();
             self.raft.runtime_config().tick(misses_leader);
             if role == Role::Leader {
-                if self.raft.trigger().heartbeat().await.is_err() {
+                if let Some(keep_alive) =
+                    KeepAlive::instead_of_heartbeat(&self.raft, &self.network, &self.settings)
+                {
+                    tokio::spawn(keep_alive.send(self.network.clone(), self.settings.heartbeat));
+                } else if self.raft.trigger().heartbeat().await.is_err() {
                     return;
                 }
                 self.incoming.heartbeats.note();
             }
-            let pause = match role {
-                Role::OnlyMember => Duration::MAX,
-                Role::Other if !misses_leader => until_silent,
-                Role::Leader | Role::Other => self.settings.heartbeat,
-            };
+            let pause =
+                if role == Role::Other && !misses_leader { until_silent } else { self.settings.heartbeat };
             tokio::select! {
                 biased;
                 turn = metrics.wait_until(|metrics| Role::of(metrics) != role) => if turn.is_err() { return },
-                () = self.incoming.heartbeats.next(pause) => {}
+                () = self.incoming.heartbeats.within(pause), if role != Role::OnlyMember => {}
             }
         }
     }

@@ -25,6 +25,11 @@ pub trait Transport: Send + Sync + 'static {
         request: Bytes,
         limit: Duration,
     ) -> BoxFuture<'a, Result<Bytes, Unreachable>>;
+
+    /// Whether a member is known to understand keep-alives. Members of earlier releases do not.
+    fn accepts_keep_alives(&self, _member: u64) -> bool {
+        false
+    }
 }
 
 /// No response: refused, no route, unknown host name, cut off, or a timeout. Callers treat them alike.

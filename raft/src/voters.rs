@@ -324,7 +324,7 @@ pub(crate) fn last(metrics: &Metrics, id: u64) -> Option<u64> {
     metrics.replication.as_ref()?.get(&id).copied().flatten().map(|id| id.index)
 }
 
-fn last_response(metrics: &Metrics, id: u64) -> Option<InstantOf<Types>> {
+pub(crate) fn last_response(metrics: &Metrics, id: u64) -> Option<InstantOf<Types>> {
     metrics.heartbeat.as_ref()?.get(&id).copied().flatten().map(|at| *at)
 }
 

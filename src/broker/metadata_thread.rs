@@ -4,6 +4,7 @@ use super::error::MetadataRuntimeError;
 use super::metadata_setup::MetadataSetup;
 use crate::api::protections::Protections;
 use crate::api::{self, ControllerContext, Node};
+use crate::net::server::RequestHandler;
 use crate::net::{BindError, BoundListener, NodeCheck, Server};
 use common::config::HostPort;
 use metadata::{Metadata, MetadataMachine, features, finish_deletions, rebalance_leaders};
@@ -153,23 +154,30 @@ fn bind(
     listeners.iter().map(bind).collect()
 }
 
-/// Serves the requests of nodes and clients on a controller listener.
-fn serve(server: &Server, listener: BoundListener, service: &PeerService, context: &Arc<ControllerContext>) {
-    let service = service.clone();
-    let nodes = context.clone();
-    let context = context.clone();
-    let nodes = NodeCheck::new(move |client| nodes.is_node(client));
-    server.serve(listener.for_peers(nodes), move |peer: Arc<ClientInfo>, frame: RequestFrame| {
-        let service = service.clone();
-        let context = context.clone();
-        async move {
-            match PEER_KEYS.contains(&frame.header.api_key) {
-                true if !peer.permits_requests() => Outgoing::Close("the login of a node has ended"),
-                true => service.serve(peer, frame).await,
-                false => api::serve(Node::Controller(context), peer, frame).await,
-            }
+/// Serves the requests of nodes and clients on the controller listeners.
+struct ControllerService {
+    peers: PeerService,
+    context: Arc<ControllerContext>,
+}
+
+impl RequestHandler for Arc<ControllerService> {
+    async fn call(&self, peer: Arc<ClientInfo>, frame: RequestFrame) -> Outgoing {
+        if !PEER_KEYS.contains(&frame.header.api_key) {
+            // Boxed, so that the frequent requests of nodes do not move this large future.
+            Box::pin(api::serve(Node::Controller(self.context.clone()), peer, frame)).await
+        } else if peer.permits_requests() {
+            self.peers.serve(peer, frame)
+        } else {
+            Outgoing::Close("the login of a node has ended")
         }
-    });
+    }
+}
+
+fn serve(server: &Server, listener: BoundListener, service: &PeerService, context: &Arc<ControllerContext>) {
+    let nodes = context.clone();
+    let nodes = NodeCheck::new(move |client| nodes.is_node(client));
+    let service = ControllerService { peers: service.clone(), context: context.clone() };
+    server.serve(listener.for_peers(nodes), Arc::new(service));
 }
 
 async fn stay_in_cluster(

@@ -85,7 +85,7 @@ impl RequestHandler for Arc<RequestGate> {
         }
         if PEER_KEYS.contains(&frame.header.api_key) {
             return if self.controller.is_peer(&peer) && peer.permits_requests() {
-                self.peers.serve(peer, frame).await
+                self.peers.serve(peer, frame)
             } else {
                 Outgoing::Close(NOT_A_NODE)
             };

@@ -32,6 +32,7 @@ pub trait RequestHandler: Clone + Send + Sync + 'static {
     fn call(&self, peer: Arc<ClientInfo>, frame: RequestFrame) -> impl Future<Output = Outgoing> + Send;
 }
 
+#[cfg(test)]
 impl<F, Fut> RequestHandler for F
 where
     F: Fn(Arc<ClientInfo>, RequestFrame) -> Fut + Clone + Send + Sync + 'static,

@@ -2,6 +2,7 @@
 
 mod common;
 mod far_apart;
+mod keep_alives;
 mod net;
 mod restored;
 mod single;

@@ -13,6 +13,9 @@ use storage::disk::fault::{FaultDisk, Rng};
 
 use crate::common::{Recorder, settings};
 
+/// The version and the kind of a keep-alive.
+const KEEP_ALIVE: [u8; 2] = [1, 6];
+
 /// A simulated network. Clones are the same network.
 #[derive(Clone)]
 pub struct Net {
@@ -32,6 +35,9 @@ struct State {
     bandwidth: u32,
     /// The shortest time for a message.
     latency: Duration,
+    /// The members that accept keep-alives, and the number sent so far.
+    accepting: Vec<u64>,
+    keep_alives: usize,
 }
 
 /// The transport of one member.
@@ -50,6 +56,8 @@ impl Net {
             loss,
             bandwidth: u32::MAX,
             latency: Duration::ZERO,
+            accepting: vec![],
+            keep_alives: 0,
         };
         Net { state: Arc::new(Mutex::new(state)) }
     }
@@ -80,6 +88,14 @@ impl Net {
         self.state.lock().unwrap().latency = latency;
     }
 
+    pub fn accept_keep_alives(&self, members: &[u64]) {
+        self.state.lock().unwrap().accepting = members.to_vec();
+    }
+
+    pub fn keep_alives(&self) -> usize {
+        self.state.lock().unwrap().keep_alives
+    }
+
     fn address(&self, id: u64) -> String {
         let moved = self.state.lock().unwrap().moved.get(&id).cloned();
         moved.unwrap_or_else(|| format!("node {id}"))
@@ -100,6 +116,7 @@ impl Net {
     }
 
     async fn deliver(&self, from: u64, to: u64, request: Bytes) -> Option<Bytes> {
+        self.state.lock().unwrap().keep_alives += usize::from(request.starts_with(&KEEP_ALIVE));
         tokio::time::sleep(self.delay(from, to, &request)?).await;
         let there = self.state.lock().unwrap().up.get(&to).cloned();
         let answer = there?.answer(request).await?;
@@ -123,6 +140,10 @@ impl Transport for Endpoint {
             }
         });
         carried.map_err(|_| Unreachable { id: to.id, why: "timeout".into() }).boxed()
+    }
+
+    fn accepts_keep_alives(&self, member: u64) -> bool {
+        self.net.state.lock().unwrap().accepting.contains(&member)
     }
 }
 
