@@ -101,7 +101,7 @@ impl Transport for QuorumTransport {
         self.send(to, request, limit).boxed()
     }
 
-    /// Both came with the same release.
+    /// Every node that subscribes understands keep-alives.
     fn accepts_keep_alives(&self, member: u64) -> bool {
         self.heartbeat_of(member).is_some()
     }

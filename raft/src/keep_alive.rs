@@ -2,7 +2,7 @@
 //!
 //! A heartbeat has two purposes: it shows that the leader is alive, and it renews the leases. The first needs a message
 //! in every interval, the second only a few in each lease. A keep-alive serves only the first purpose. It has no
-//! effect on the state of Raft, and bypasses openraft on both sides, which takes a third of a heartbeat's CPU time.
+//! effect on the state of Raft, and bypasses openraft on both sides. That saves a third of the CPU time.
 
 use std::time::Duration;
 
