@@ -109,3 +109,106 @@ fn has_received(read: io::Result<usize>) -> io::Result<bool> {
         Err(error) => Err(error),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tls::Stream;
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+    use tokio::io::AsyncWriteExt;
+    use tokio::net::{TcpListener, TcpStream};
+
+    const VALID_LENS: RangeInclusive<usize> = 1..=4 * MIN_BUFFER;
+
+    /// The frames of a connection, and the error that ends it.
+    type Received = (Vec<Bytes>, io::ErrorKind);
+
+    /// Usually a frame. Sometimes its length is invalid, or bytes are missing.
+    fn frame() -> impl Strategy<Value = Vec<u8>> {
+        let max = *VALID_LENS.end() as i32;
+        let len =
+            prop_oneof![10 => 1..20_i32, 10 => 1..=max, 2 => max..=max + 1, 1 => -1..=0, 1 => any::<i32>()];
+        let missing = prop_oneof![20 => Just(0_usize), 1 => 1..4_usize];
+        (len, missing, any::<u8>()).prop_map(move |(len, missing, first)| {
+            let body = (0..i32::min(len, max + 1)).map(|at| first.wrapping_add(at as u8));
+            let mut frame: Vec<u8> = len.to_be_bytes().into_iter().chain(body).collect();
+            frame.truncate(frame.len() - missing);
+            frame
+        })
+    }
+
+    fn split_at_once(mut bytes: Bytes) -> Received {
+        let mut frames = vec![];
+        while let Ok(len) = bytes.try_get_u32().map(|len| len as usize) {
+            if !VALID_LENS.contains(&len) {
+                return (frames, io::ErrorKind::InvalidData);
+            }
+            if bytes.len() < len {
+                break;
+            }
+            frames.push(bytes.split_to(len));
+        }
+        (frames, io::ErrorKind::UnexpectedEof)
+    }
+
+    /// The first packet has been read before the input begins.
+    async fn receive_in_packets(bytes: &[u8], packet_len: usize) -> Received {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let sender = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (input, _output) = Stream::Plain(net::of_kernel(listener.accept().await.unwrap().0)).into_split();
+        let (first, rest) = bytes.split_at(packet_len.min(bytes.len()));
+        tokio::spawn(send_packets(sender, rest.to_vec(), packet_len));
+        let mut input = FrameInput::new(input, first, VALID_LENS);
+        let mut frames = vec![];
+        loop {
+            match next_frame(&mut input).await {
+                Ok(frame) => frames.push(frame),
+                Err(error) => return (frames, error.kind()),
+            }
+        }
+    }
+
+    /// Lets the receiver run between two packets.
+    async fn send_packets(mut sender: TcpStream, bytes: Vec<u8>, packet_len: usize) -> io::Result<()> {
+        sender.set_nodelay(true)?;
+        for packet in bytes.chunks(packet_len) {
+            sender.write_all(packet).await?;
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+
+    async fn next_frame(input: &mut FrameInput) -> io::Result<Bytes> {
+        loop {
+            let has_frame = input.has_frame();
+            let frame = input.buffered()?;
+            assert_eq!(has_frame, frame.is_some());
+            match frame {
+                Some(frame) => return Ok(frame),
+                None => input.receive().await?,
+            }
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig {
+            cases: 100,
+            rng_seed: RngSeed::Fixed(4),
+            failure_persistence: None,
+            ..ProptestConfig::default()
+        })]
+
+        #[test]
+        fn the_frames_do_not_depend_on_the_packets(
+            frames in vec(frame(), 0..8),
+            packet_len in prop_oneof![7..30_usize, 30..8 * MIN_BUFFER],
+        ) {
+            let bytes = frames.concat();
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
+            let received = runtime.block_on(receive_in_packets(&bytes, packet_len));
+            prop_assert_eq!(received, split_at_once(bytes.into()));
+        }
+    }
+}
