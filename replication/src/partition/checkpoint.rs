@@ -48,11 +48,15 @@ impl CachedCheckpoints {
     }
 }
 
-/// Writes the current offsets of all logs in `dir` to `files`. Blocks.
+/// Writes the current offsets of all logs in `dir` to `files`, and returns the first error. Blocks.
 pub fn write(table: &PartitionTable, dir: &DirHandle, files: &[OffsetFile]) -> io::Result<()> {
     let cached = table.checkpoints(dir.id());
     let mut cached = cached.lock();
-    files.iter().try_for_each(|file| cached.replace(dir, *file, offsets_of(table, dir, *file)))
+    // Once for all files: reading 10,000 logs takes longer than writing their rows.
+    let logs = logs_in(table, dir);
+    // A nearly full disk may have room for a short file after it has refused a long one.
+    let results: Vec<_> = files.iter().map(|file| cached.replace(dir, *file, rows(*file, &logs))).collect();
+    results.into_iter().collect()
 }
 
 /// Makes the log start offsets of these replicas durable. Only durable ones are reported to leaders. Blocks.
@@ -78,10 +82,11 @@ pub(super) fn remove_rows(
 ) -> io::Result<()> {
     let cached = table.checkpoints(dir.id());
     let mut cached = cached.lock();
+    let copies = copies_in(table, dir);
     for file in ALL {
         let mut offsets = cached.read(dir, *file)?;
         offsets.retain(|name, _| !names.contains(name));
-        offsets.extend(copies_of(table, dir, *file));
+        offsets.extend(rows(*file, &copies));
         cached.replace(dir, *file, offsets)?;
     }
     Ok(())
@@ -95,34 +100,38 @@ pub(super) fn add_rows(
 ) -> io::Result<()> {
     let cached = table.checkpoints(dir.id());
     let mut cached = cached.lock();
+    let logs: Vec<_> = logs.iter().map(|log| (log.name.clone(), log.checkpointed)).collect();
     for file in ALL {
         let mut offsets = cached.read(dir, *file)?;
-        let rows = logs.iter().filter_map(|log| Some((log.name.clone(), row(*file, log.checkpointed)?)));
-        offsets.extend(rows);
+        offsets.extend(rows(*file, &logs));
         cached.replace(dir, *file, offsets)?;
     }
     Ok(())
 }
 
-/// The rows of all partitions in `dir`. Offline partitions keep their last known offsets.
-fn offsets_of(table: &PartitionTable, dir: &DirHandle, file: OffsetFile) -> Offsets {
+/// All partitions in `dir`. Offline partitions keep their last known offsets.
+fn logs_in(table: &PartitionTable, dir: &DirHandle) -> Vec<(PartitionName, CheckpointValues)> {
     // Copies first: a replica that switches to its copy here in the meantime is found in one of both lists.
-    let copies = copies_of(table, dir, file);
+    let copies = copies_in(table, dir);
     let open = table.all().into_iter().filter(|replica| replica.dir().id() == dir.id());
     let open = open.map(|replica| (replica.partition_name(), replica.marked()));
     let offline =
         table.offline().into_iter().map(|(_, offline)| offline).filter(|offline| offline.dir == dir.id());
-    let all = open.chain(offline.map(|offline| (offline.name, offline.checkpointed)));
-    let rows = all.filter_map(|(name, marked)| Some((name, row(file, marked)?)));
-    copies.into_iter().chain(rows).collect()
+    let offline = offline.map(|offline| (offline.name, offline.checkpointed));
+    copies.into_iter().chain(open).chain(offline).collect()
 }
 
-/// The rows of copies in `dir` to which their replicas may switch at any time.
-fn copies_of(table: &PartitionTable, dir: &DirHandle, file: OffsetFile) -> Offsets {
+/// The copies in `dir` to which their replicas may switch at any time.
+fn copies_in(table: &PartitionTable, dir: &DirHandle) -> Vec<(PartitionName, CheckpointValues)> {
     let arriving = table.moves().arriving(dir.id()).into_iter();
     arriving
-        .filter_map(|replica| Some((replica.partition_name(), row(file, replica.copy_checkpoint_values()?)?)))
+        .filter_map(|replica| Some((replica.partition_name(), replica.copy_checkpoint_values()?)))
         .collect()
+}
+
+/// Of two logs with the same name, the later one counts.
+fn rows(file: OffsetFile, logs: &[(PartitionName, CheckpointValues)]) -> Offsets {
+    logs.iter().filter_map(|(name, values)| row(file, *values).map(|offset| (name.clone(), offset))).collect()
 }
 
 fn row(file: OffsetFile, marked: CheckpointValues) -> Option<Offset> {

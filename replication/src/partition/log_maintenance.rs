@@ -177,15 +177,7 @@ impl DirMaintenance {
             let queues = replicas.iter().filter(|replica| replica.is_queue()).cloned();
             self.apply_retention(&queues.collect::<Vec<_>>(), now);
         }
-        if is_due(&mut self.high_watermarks_due, now, self.config.log_maintenance.high_watermark_interval) {
-            self.checkpoint(OffsetFile::HighWatermark);
-        }
-        if is_due(&mut self.recovery_points_due, now, self.config.log_maintenance.recovery_point_interval) {
-            self.checkpoint(OffsetFile::RecoveryPoint);
-        }
-        if is_due(&mut self.log_starts_due, now, self.config.log_maintenance.log_start_interval) {
-            self.checkpoint(OffsetFile::LogStart);
-        }
+        self.checkpoint_due(now);
         if is_low {
             self.make_room(now)
         } else {
@@ -213,23 +205,36 @@ impl DirMaintenance {
 
     /// Bounds the records that recovery reads: all beyond the recovery points on disk.
     fn checkpoint_synced(&mut self) {
-        if self.synced_bytes >= MAX_SYNCED_BYTES && self.write(OffsetFile::RecoveryPoint) {
+        if self.synced_bytes >= MAX_SYNCED_BYTES && self.write(&[OffsetFile::RecoveryPoint]) {
             self.synced_bytes = 0;
         }
     }
 
-    fn checkpoint(&mut self, file: OffsetFile) {
-        if self.outdated.contains(file.name()) && self.write(file) {
-            self.outdated.remove(file.name());
+    /// Writes the outdated checkpoints whose intervals end in this round.
+    fn checkpoint_due(&mut self, now: Now) {
+        let settings = &self.config.log_maintenance;
+        let mut files = vec![];
+        if is_due(&mut self.high_watermarks_due, now, settings.high_watermark_interval) {
+            files.push(OffsetFile::HighWatermark);
+        }
+        if is_due(&mut self.recovery_points_due, now, settings.recovery_point_interval) {
+            files.push(OffsetFile::RecoveryPoint);
+        }
+        if is_due(&mut self.log_starts_due, now, settings.log_start_interval) {
+            files.push(OffsetFile::LogStart);
+        }
+        files.retain(|file| self.outdated.contains(file.name()));
+        if !files.is_empty() && self.write(&files) {
+            self.outdated.retain(|name| files.iter().all(|file| file.name() != *name));
         }
     }
 
-    /// Returns whether the file was written.
-    fn write(&self, file: OffsetFile) -> bool {
+    /// Returns whether all files were written.
+    fn write(&self, files: &[OffsetFile]) -> bool {
         if !self.dir.is_online() {
             return false;
         }
-        let written = checkpoint::write(&self.table, &self.dir, &[file]);
+        let written = checkpoint::write(&self.table, &self.dir, files);
         if let Err(error) = &written {
             tracing::warn!(dir = %self.dir.path().display(), %error, "checkpoint could not be written");
         }

@@ -1,4 +1,4 @@
-//! Log maintenance when the clock steps, and when a log directory hangs.
+//! Log maintenance when the clock steps, a checkpoint fails, or a log directory hangs.
 
 use super::*;
 use common::testing::until;
@@ -18,6 +18,23 @@ fn retention_ignores_a_clock_step_for_an_hour() {
         maintenance.round(Now { mono: NOW.mono.plus(passed), wall });
         assert_eq!(replica.published_offsets().log_start, log_start, "after {minutes} minutes");
     }
+}
+
+#[test]
+fn a_failed_checkpoint_is_repeated_and_does_not_hold_back_the_others() {
+    let disk = Arc::new(FaultDisk::new(39));
+    let mut life = BrokerProcess::begin(&disk);
+    life.reconciler.reconcile(image(1, &created(TOPIC, 0)), NOW);
+    let mut maintenance = maintenance_of(&life);
+    append(&life.replica(TOPIC), "a").unwrap();
+    life.replica(TOPIC).sync().unwrap();
+    let has_record = |file| life.dirs.all()[0].read_offsets(file).unwrap().into_values().eq([1]);
+    disk.inject(fault(Op::Open, "/data/replication-offset-checkpoint.tmp", Errno::MFILE));
+    maintenance.round(NOW);
+    assert!(has_record(OffsetFile::RecoveryPoint) && !has_record(OffsetFile::HighWatermark));
+    disk.heal();
+    maintenance.round(Now { mono: NOW.mono.plus(Duration::from_secs(10)), ..NOW });
+    assert!(has_record(OffsetFile::HighWatermark));
 }
 
 /// Two topics with one record each, in separate directories.
