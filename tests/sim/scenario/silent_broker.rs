@@ -2,14 +2,19 @@
 //! requests would: a broker is fenced in time if it falls silent, and never because its metadata disk is slow.
 
 use super::{Cluster, Outcome, wait_until_healthy};
+use crate::client::{Client, admin};
 use crate::disk::Speed;
 use crate::net::Machine;
 use crate::setup::Setup;
 use crate::world::World;
 use common::types::BrokerId;
+use futures_util::future::FutureExt;
+use tokio::sync::oneshot;
 
 /// The fourth node has no vote.
 const NODES: usize = 4;
+/// The brokers that send heartbeats: all but the leader of the quorum.
+const SENDERS: u64 = NODES as u64 - 1;
 /// Time in which the requests of the brokers are counted, ms.
 const CALM: u64 = 3_000;
 /// Maximum number of heartbeat requests of a broker in that time. Without piggybacking it would send 30.
@@ -27,24 +32,32 @@ enum Silence {
 }
 
 pub fn run(seed: u64) -> Outcome {
-    let mut cluster = Cluster::start(seed, |_| Setup::plain(NODES, false), |_| vec![]);
+    let (change, wanted) = oneshot::channel();
+    let clients = |client: &Client| vec![change_metadata(client.clone(), wanted).boxed()];
+    let mut cluster = Cluster::start(seed, |_| Setup::plain(NODES, false), clients);
     let world = &mut cluster.world;
-    count_requests(world);
+    wait_until_healthy(world);
+    let requests = count_requests(world);
+    assert!((SENDERS..=SENDERS * MAX_REQUESTS).contains(&requests), "{requests} requests in {CALM} ms");
     let at = draw_broker(world);
-    stall_metadata(world, at);
+    stall_metadata(world, at, change);
     let silences = [Silence::HeldToController, Silence::HeldFromController, Silence::PowerCut];
     let at = draw_broker(world);
     fall_silent(world, at, silences[seed as usize % silences.len()]);
     cluster.finish(|_| {})
 }
 
-fn count_requests(world: &mut World) {
-    wait_until_healthy(world);
+async fn change_metadata(client: Client, wanted: oneshot::Receiver<()>) {
+    if wanted.await.is_ok() {
+        admin::create(&client, "late", 1, -1, &[]).await;
+    }
+}
+
+/// The heartbeat requests of all brokers within [`CALM`].
+fn count_requests(world: &mut World) -> u64 {
     let before = world.net.requests(HEARTBEAT);
     assert_all_stay_alive(world, CALM);
-    let requests = world.net.requests(HEARTBEAT) - before;
-    let brokers = NODES as u64 - 1;
-    assert!((brokers..=brokers * MAX_REQUESTS).contains(&requests), "{requests} requests in {CALM} ms");
+    world.net.requests(HEARTBEAT) - before
 }
 
 /// The place of a node that does not lead the quorum, at any time between two of its requests.
@@ -55,11 +68,13 @@ fn draw_broker(world: &mut World) -> usize {
     (controller + 1 + world.rng.below(NODES - 1)) % NODES
 }
 
-/// The clients change the metadata meanwhile, so that the responses of the node wait for its disk.
-fn stall_metadata(world: &mut World, at: usize) {
+/// After a change of the metadata, the responses of the node wait for its disk. So its broker sends requests again.
+fn stall_metadata(world: &mut World, at: usize, change: oneshot::Sender<()>) {
     world.note(&format!("the metadata disk at place {at} stalls"));
     world.places[at].hardware.metadata.set(Speed::Stalled);
-    assert_all_stay_alive(world, CALM);
+    change.send(()).expect("the client waits");
+    let requests = count_requests(world);
+    assert!(requests > SENDERS * MAX_REQUESTS, "only {requests} requests: no response waits for the disk");
     world.places[at].hardware.metadata.set(Speed::Fast);
 }
 
