@@ -8,7 +8,7 @@ use crate::record::Found;
 use crate::system::{Kind, Programs, Setup, System};
 use anyhow::{Result, ensure};
 use kafka_protocol::messages::ApiVersionsRequest;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Half the limit of open files for a process, because both sides of each connection need one.
 const CONNECTIONS: usize = 10_000;
@@ -61,8 +61,13 @@ fn alone(programs: &Programs, kind: &Kind) -> Result<System> {
 /// CPU usage of an idle system, percent of one core.
 pub fn idle(system: &System, scale: &Scale) -> Result<f64> {
     std::thread::sleep(scale.duration / 2);
+    cpu_percent(system, scale.duration)
+}
+
+/// The CPU time of all processes of the system within the next `window`, in percent of a core.
+pub fn cpu_percent(system: &System, window: Duration) -> Result<f64> {
     let (_, spent) = spent(&system.pids(), || {
-        std::thread::sleep(scale.duration);
+        std::thread::sleep(window);
         Ok(())
     })?;
     Ok(100.0 * spent.cpu.as_secs_f64() / spent.wall.as_secs_f64())

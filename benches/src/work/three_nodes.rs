@@ -29,6 +29,9 @@ pub const WORK: Work = Work {
 
 const NODES: usize = 3;
 const PARTITIONS: i32 = 10_000;
+/// Brokers are not idle until they have written the recovery points of new partitions, which they do once a minute
+/// (`log.flush.offset.checkpoint.interval.ms`).
+const FIRST_CHECKPOINTS: Duration = Duration::from_secs(65);
 /// Kafka waits for the killed broker's session to expire, and then has much to do.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -37,7 +40,8 @@ fn one_killed(programs: &Programs, kind: &Kind, scale: &Scale) -> Result<Found> 
     let begun = Instant::now();
     let all = scale::create_many(&system, if scale.is_quick { PARTITIONS / 50 } else { PARTITIONS })?;
     let created = begun.elapsed();
-    let idle = scale::idle(&system, &Scale { duration: 4 * scale.duration, ..*scale })?;
+    std::thread::sleep(if scale.is_quick { scale.duration } else { FIRST_CHECKPOINTS });
+    let idle = scale::cpu_percent(&system, 4 * scale.duration)?;
     let resident = system.resident()?;
     let begun = Instant::now();
     let killed = system.kill(NODES - 1)?;
