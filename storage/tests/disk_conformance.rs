@@ -69,6 +69,22 @@ fn the_real_disk_conforms_without_optional_system_calls() {
     }
 }
 
+/// A filter returns the kernel's answer for uncached data. Evicting the data would not do: a non-blocking read starts
+/// the device, and in a virtual machine the data often arrives before the call returns.
+#[test]
+fn non_blocking_reads_of_uncached_data_are_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = put(&RealDisk, &dir.path().join("log"), b"abc");
+    in_sandbox(&[(Call::NON_BLOCKING_READ, Errno::AGAIN)], || {
+        // The second round shows that a refusal does not disable non-blocking reads.
+        for _ in 0..2 {
+            let read = || assert_eq!(kind(file.read_at(&mut [0; 3], 0)), ErrorKind::WouldBlock);
+            assert_eq!(without_blocking(read), None);
+            assert_eq!(bytes(&*file), b"abc", "later reads block again");
+        }
+    });
+}
+
 /// Runs `work` on a thread on which these calls fail.
 fn in_sandbox(refused: &[(Call, Errno)], work: impl FnOnce() + Send) {
     std::thread::scope(|scope| {

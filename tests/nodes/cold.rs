@@ -10,7 +10,7 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 use storage::batch::batches;
-use storage::disk::{Disk, Open, RealDisk, without_blocking};
+use storage::disk::{Disk, Open, RealDisk};
 use storage::testing::skipped;
 
 const TOPIC: &str = "old";
@@ -55,7 +55,7 @@ fn evict(partition: &Path) -> io::Result<bool> {
         fadvise(&file, 0, None, Advice::DontNeed)?;
     }
     let file = RealDisk.open(&partition.join(SEGMENT), Open::Read)?;
-    Ok(without_blocking(|| file.read_at(&mut [0], 4096)).is_none())
+    Ok(!file.is_cached(4096, 1))
 }
 
 #[test]

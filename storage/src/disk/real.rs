@@ -270,35 +270,3 @@ fn retry<T>(mut call: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::disk::without_blocking;
-    use crate::testing::skipped;
-
-    #[test]
-    fn non_blocking_reads_of_uncached_data_are_refused() {
-        let dir = tempfile::tempdir().unwrap();
-        let file = RealDisk.open(&dir.path().join("log"), Open::CreateNew).unwrap();
-        file.write_at(&[IoSlice::new(&[7; 1 << 20])], 0).unwrap();
-        file.sync().unwrap();
-        let mut buf = [0; 4096];
-        assert_eq!(without_blocking(|| file.read_at(&mut buf, 8192).unwrap()), Some(4096));
-        fadvise(file.fd().unwrap(), 0, None, Advice::DontNeed).unwrap();
-        if file.is_cached(8192, 4096) {
-            return skipped("this file system keeps all data in memory");
-        }
-        // A non-blocking read starts the device, and succeeds if this thread is delayed until the data has arrived.
-        let mut refused = None;
-        let is_refused = |_| {
-            fadvise(file.fd().unwrap(), 0, None, Advice::DontNeed).unwrap();
-            without_blocking(|| refused = file.read_at(&mut buf, 8192).err()).is_none()
-        };
-        assert!((0..10).any(is_refused));
-        assert_eq!(refused.unwrap().kind(), io::ErrorKind::WouldBlock);
-        // Later reads block again.
-        assert_eq!((file.read_at(&mut buf, 8192).unwrap(), buf[4095]), (4096, 7));
-        assert_eq!(without_blocking(|| file.read_at(&mut buf, 8192).unwrap()), Some(4096));
-    }
-}
