@@ -10,7 +10,7 @@
 use super::MetadataImage;
 use common::types::{BrokerId, Mono};
 use raft::MessageGaps;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Between two attempts to dial a broker without a heartbeat connection.
@@ -20,6 +20,9 @@ const MIN_FIRST_SESSION: Duration = Duration::from_secs(1);
 /// An expired session lasts this much longer, or as long as this process was delayed: its heartbeats may have arrived
 /// and wait to be read.
 const GRACE: Duration = Duration::from_millis(20);
+/// A broker stays late this long after its session has expired. Until all brokers have applied its fencing, their
+/// metadata still names it as a leader.
+const FENCING_TIME: Duration = Duration::from_secs(1);
 
 /// The brokers' sessions while this node is the active controller.
 #[derive(Debug)]
@@ -28,6 +31,8 @@ pub struct BrokerSessions {
     brokers: BTreeMap<BrokerId, BrokerSession>,
     /// Broker epochs of the last heartbeats whose connections are still open. Includes fenced brokers.
     connected: BTreeMap<BrokerId, i64>,
+    /// When sessions expired, for brokers that have sent no heartbeat since.
+    expired: BTreeMap<BrokerId, Mono>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -48,7 +53,12 @@ struct BrokerSession {
 impl BrokerSessions {
     /// A new controller starts a session for every broker that is not fenced, as it has received no heartbeats yet.
     pub fn take_over(image: &MetadataImage, now: Mono, session: Duration) -> BrokerSessions {
-        let mut sessions = BrokerSessions { session, brokers: BTreeMap::new(), connected: BTreeMap::new() };
+        let mut sessions = BrokerSessions {
+            session,
+            brokers: BTreeMap::new(),
+            connected: BTreeMap::new(),
+            expired: BTreeMap::new(),
+        };
         sessions.update(image, now);
         sessions
     }
@@ -99,6 +109,7 @@ impl BrokerSessions {
             next_dial: known.map_or(now, |known| known.next_dial),
         };
         self.brokers.insert(broker, session);
+        self.expired.remove(&broker);
     }
 
     /// The broker's heartbeat connection has closed. It may have another one, which its next heartbeat will show.
@@ -119,10 +130,13 @@ impl BrokerSessions {
         }
     }
 
-    /// The brokers whose next heartbeat is late.
+    /// The brokers whose next heartbeat is late, or whose session has expired within [`FENCING_TIME`].
     pub fn late(&mut self, now: Mono) -> Vec<BrokerId> {
         self.brokers.values_mut().for_each(|session| session.is_late = session.late_at <= now);
-        self.brokers.iter().filter(|(_, session)| session.is_late).map(|(broker, _)| *broker).collect()
+        self.expired.retain(|_, expired_at| now.since(*expired_at) < FENCING_TIME);
+        let late = self.brokers.iter().filter(|(_, session)| session.is_late).map(|(broker, _)| broker);
+        let late: BTreeSet<BrokerId> = late.chain(self.expired.keys()).copied().collect();
+        late.into_iter().collect()
     }
 
     /// When the next heartbeat will be late.
@@ -138,6 +152,7 @@ impl BrokerSessions {
             due.extend(is_over.then_some((*broker, session.epoch)));
             !is_over
         });
+        self.expired.extend(due.iter().map(|(broker, _)| (*broker, now)));
         for session in self.brokers.values_mut().filter(|session| session.expires <= now) {
             session.is_suspected = true;
             session.expires = now.plus(now.since(session.expires).clamp(GRACE, self.session.max(GRACE)));
@@ -211,6 +226,20 @@ mod tests {
         assert_eq!(sessions.late(time(70)), [2]);
         sessions.was_silent(1, Duration::ZERO, time(70));
         assert_eq!(sessions.late(time(70)), [1, 2], "it led the quorum, and was silent");
+    }
+
+    /// Otherwise waiting clients would get the old leaders just before the new ones are elected.
+    #[test]
+    fn a_broker_stays_late_after_its_session_has_expired() {
+        let mut sessions = empty();
+        let expired_at = 100 + GRACE_MS;
+        let fenced_by = expired_at + FENCING_TIME.as_millis() as u64;
+        [1, 2].into_iter().for_each(|broker| heartbeat(&mut sessions, broker, 5, 0));
+        assert_eq!((sessions.due(time(100)), sessions.due(time(expired_at))), (vec![], vec![(1, 5), (2, 5)]));
+        assert_eq!(sessions.late(time(expired_at)), [1, 2]);
+        heartbeat(&mut sessions, 2, 5, fenced_by - 1);
+        assert_eq!(sessions.late(time(fenced_by - 1)), [1], "broker 2 is back");
+        assert!(sessions.late(time(fenced_by)).is_empty());
     }
 
     #[test]
