@@ -32,9 +32,9 @@ struct Feature {
 const FEATURES: &[Feature] = &[
     // 7 is 3.3-IV3, 29 is 4.2-IV1, 30 is 4.3-IV0.
     Feature { name: METADATA_VERSION, min: 7, max: 30, unstable: 30 },
-    // 2 allows ACLs and SCRAM users, 3 quotas and delegation tokens, 4 and 5 the settings in `SETTINGS_SINCE`, and 5
-    // the restore of deleted topics, and requests of other nodes for the users of their consoles.
-    Feature { name: DRAVE_VERSION, min: 1, max: 5, unstable: 5 },
+    // 2 allows ACLs and SCRAM users, 3 quotas and delegation tokens, 4 to 6 the settings in `SETTINGS_SINCE`, 5 the
+    // restore of deleted topics and requests of other nodes for the users of their consoles, and 6 format 4.
+    Feature { name: DRAVE_VERSION, min: 1, max: 6, unstable: 6 },
     // 1 enables transactions, 2 gives each of them its own producer epoch (KIP-890).
     Feature { name: TRANSACTION_VERSION, min: 0, max: 2, unstable: 2 },
     // 1 enables the consumer protocol (KIP-848).
@@ -52,7 +52,7 @@ const FIRST_RELEASE: &[Feature] = &[
 ];
 
 /// The levels of `metadata.version` with which the levels of `drave.version` come, from level 2 on.
-const DRAVE_VERSIONS_SINCE: &[i16] = &[30, 30, 30, 30];
+const DRAVE_VERSIONS_SINCE: &[i16] = &[30, 30, 30, 30, 30];
 
 /// First level of `drave.version` with ACLs and SCRAM users.
 const ACCESS_SINCE: i16 = 2;
@@ -62,6 +62,7 @@ const QUOTAS_SINCE: i16 = 3;
 /// first level of `drave.version` with them.
 const SETTINGS_SINCE: &[(&str, &str, i16)] = &[
     ("errors.deadletterqueue.", "Dead letters", 4),
+    ("drave.schedule.max.", "Limits of schedule topics", FORMAT_4_SINCE),
     ("drave.", "Settings that begin with 'drave.'", QUEUES_SINCE),
 ];
 /// First level of `drave.version` with schedule topics, and with back-off, expiry and redrive in share groups.
@@ -70,6 +71,8 @@ const QUEUES_SINCE: i16 = 5;
 const RESTORE_SINCE: i16 = 5;
 /// First level of `drave.version` at which nodes act for the users of each other's consoles.
 const CONSOLES_SINCE: i16 = 5;
+/// First level of `drave.version` with the records and messages that release 0.3.0 cannot read or honour.
+const FORMAT_4_SINCE: i16 = 6;
 
 /// Whether every node supports transactions. Until then no broker accepts one: 0.1.0 refuses them with
 /// errors that end a producer.
@@ -120,6 +123,16 @@ pub fn has_topic_restore(image: &MetadataImage) -> bool {
 /// Whether every node serves the users of other nodes' consoles.
 pub fn has_console_users(image: &MetadataImage) -> bool {
     image.drave_version() >= CONSOLES_SINCE
+}
+
+/// Whether every node reads and honours the stored state and the messages of release 0.4.0.
+pub fn has_format_4(image: &MetadataImage) -> bool {
+    image.drave_version() >= FORMAT_4_SINCE
+}
+
+/// The error message for a cluster without [`has_format_4`].
+pub fn format_4_needs(subject: &str) -> String {
+    needs(subject, FORMAT_4_SINCE)
 }
 
 /// The error message for a cluster without [`has_console_users`].

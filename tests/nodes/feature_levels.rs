@@ -60,7 +60,7 @@ fn levels_rise_once_the_last_controller_is_upgraded() {
         None => assert_eq!(raise(&mut cluster).error_code, 0),
     }
     let finalised = finalised(&mut cluster);
-    let mut raised = [&RAISED[..], &[("drave.version", 5)]].concat();
+    let mut raised = [&RAISED[..], &[("drave.version", 6)]].concat();
     raised.sort_unstable();
     let raised: Vec<_> = raised.into_iter().map(|(name, level)| (name.to_owned(), level)).collect();
     assert_eq!(finalised, raised);
