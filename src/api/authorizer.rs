@@ -100,12 +100,27 @@ impl ControllerContext {
         operation: Operation,
         resource: Resource<'_>,
     ) -> Option<AclVerdict> {
-        let settings = self.config.security.authorizer.as_ref()?;
+        // The lookup of the principal takes a lock.
+        self.config.security.authorizer.as_ref()?;
         let principal = client.principal();
-        if settings.super_users.contains(&*principal) {
+        self.refusal_of(
+            image,
+            AclRequester { principal: &principal, host: client.host(), operation },
+            resource,
+        )
+    }
+
+    /// The same for a principal that need not be connected.
+    pub(super) fn refusal_of(
+        &self,
+        image: &MetadataImage,
+        requester: AclRequester<'_>,
+        resource: Resource<'_>,
+    ) -> Option<AclVerdict> {
+        let settings = self.config.security.authorizer.as_ref()?;
+        if settings.super_users.contains(requester.principal) {
             return None;
         }
-        let requester = AclRequester { principal: &principal, host: client.host(), operation };
         match image.acls.check(resource.kind(), resource.name(), requester) {
             AclVerdict::Allowed => None,
             AclVerdict::NoAcls if settings.allows_without_acl => None,

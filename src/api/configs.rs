@@ -2,6 +2,7 @@
 
 mod alter;
 mod show;
+mod warnings;
 
 use super::authorizer::Resource;
 use super::context::{Context, ServingNode};

@@ -7,7 +7,7 @@ use super::fetch::session::TopicKey;
 use super::metadata::{
     broker_ids, cluster_operations, controller, is_internal, leader_of, offline_replicas, topic_name,
 };
-use super::{Api, ApiReply, Handled};
+use super::{Api, ApiReply, Handled, problems};
 use bytes::Bytes;
 use common::seam;
 use common::types::ErrorCode;
@@ -54,7 +54,7 @@ impl Api<Node> for DescribeClusterRequest {
         }
         if let Some(name) = self.unknown_tagged_fields.get(&tagged::REPORT) {
             cx.authorize(Operation::Describe, Resource::Cluster)?;
-            let report = Box::pin(report(&cx.node, name)).await;
+            let report = Box::pin(report(&cx, name)).await;
             described.unknown_tagged_fields.extend(report.map(|report| (tagged::REPORT, report)));
         }
         Ok(ApiReply::Now(match described.error_code {
@@ -69,8 +69,11 @@ impl Api<Node> for DescribeClusterRequest {
 }
 
 /// `None` if the node has no report with this name.
-async fn report(node: &ControllerContext, name: &Bytes) -> Option<Bytes> {
-    let reports = node.reports.clone();
+async fn report(cx: &Context<Node>, name: &Bytes) -> Option<Bytes> {
+    if name == "problems" {
+        return Some(problems::report(cx).into());
+    }
+    let reports = cx.node.reports.clone();
     let name = String::from_utf8_lossy(name).into_owned();
     seam::run_blocking(move || reports.get()?(&name).map(Bytes::from)).await
 }

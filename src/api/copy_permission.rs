@@ -1,0 +1,67 @@
+//! The permission to copy records: to the target of a schedule topic, or to a dead-letter topic.
+//!
+//! The broker copies on behalf of the principal that configured the copy, with the permissions that it has now.
+
+use super::authorizer::Resource;
+use super::context::ControllerContext;
+use metadata::MetadataImage;
+use metadata::change::Operation;
+use metadata::image::{AclRequester, ConfigResource};
+
+/// The setting that causes a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CopySetting<'a> {
+    Schedule,
+    DeadLetters { group: &'a str },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{principal}, who configured it, has no {operation:?} permission on topic {topic}")]
+pub struct CopyDenied {
+    principal: String,
+    host: String,
+    operation: Operation,
+    topic: String,
+    key: &'static str,
+}
+
+impl CopyDenied {
+    pub fn remedy(&self) -> String {
+        let CopyDenied { principal, host, key, .. } = self;
+        format!(
+            "grant the permission to {principal} from host {host}, or set {key} again as a user who has it"
+        )
+    }
+}
+
+impl ControllerContext {
+    /// Checks that records may be copied now. `target` must come from `image`, or it could be that of another principal.
+    pub fn authorize_copy(
+        &self,
+        image: &MetadataImage,
+        setting: CopySetting<'_>,
+        source: &str,
+        target: &str,
+    ) -> Result<(), CopyDenied> {
+        if self.config.security.authorizer.is_none() {
+            return Ok(());
+        }
+        let (resource, key) = match setting {
+            CopySetting::Schedule => (ConfigResource::topic(source), "drave.schedule.target"),
+            CopySetting::DeadLetters { group } => {
+                (ConfigResource::group(group), "errors.deadletterqueue.topic.name")
+            }
+        };
+        let stored = image.configs.get(&resource, "drave.principal");
+        if let Some((host, principal)) = stored.and_then(|text| text.split_once(' ')) {
+            for (operation, topic) in [(Operation::Read, source), (Operation::Write, target)] {
+                let requester = AclRequester { principal, host, operation };
+                if self.refusal_of(image, requester, Resource::Topic(topic)).is_some() {
+                    let [principal, host, topic] = [principal, host, topic].map(str::to_owned);
+                    return Err(CopyDenied { principal, host, operation, topic, key });
+                }
+            }
+        }
+        Ok(())
+    }
+}
