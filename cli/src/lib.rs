@@ -43,6 +43,7 @@ mod stop_signals;
 mod target;
 mod topic;
 mod topic_copy;
+mod topic_restore;
 mod unknown_word;
 mod user;
 mod waiting;

@@ -8,6 +8,7 @@ use super::screen::Screen;
 use super::setting::setting;
 use super::target::ClusterArgs;
 use super::topic_copy::CopyArgs;
+use super::topic_restore::await_restored;
 use super::waiting::waiting;
 use crate::client::{ClientError, ClusterClient, ClusterTopic, ConfigOwner, Destination, OffsetAt};
 use bytes::Bytes;
@@ -205,7 +206,8 @@ impl TopicArgs {
             }
             TopicAction::Restore { topic, id, replace } => {
                 screen.need_terminal()?;
-                restore(cluster, &topic, id, replace).await?;
+                let id = restore(cluster, &topic, id, replace).await?;
+                await_restored(cluster, screen, &topic, id).await?;
             }
         }
         Ok(())
@@ -389,12 +391,13 @@ pub(super) async fn delete(
 }
 
 /// `id` chooses one of several deleted topics. With `replaces`, a newer topic of the same name is deleted.
+/// Returns the id of the restored topic.
 async fn restore(
     cluster: &mut ClusterClient,
     topic: &str,
     id: Option<Uuid>,
     replaces: bool,
-) -> Result<(), CommandError> {
+) -> Result<Uuid, CommandError> {
     let id = id.map(|id| Bytes::copy_from_slice(id.as_bytes()));
     let mut wanted = creatable(topic, None, None, &[]);
     wanted.unknown_tagged_fields.insert(tagged::RESTORE, id.unwrap_or_default());
@@ -410,9 +413,9 @@ async fn restore(
         ClientError::check(&subject, result.error_code, result.error_message.as_deref())?;
     }
     let is_restored =
-        |result: &CreatableTopicResult| result.unknown_tagged_fields.contains_key(&tagged::RESTORE);
-    if response.topics.iter().any(is_restored) {
-        Ok(())
+        |result: &&CreatableTopicResult| result.unknown_tagged_fields.contains_key(&tagged::RESTORE);
+    if let Some(restored) = response.topics.iter().find(is_restored) {
+        Ok(restored.topic_id)
     } else {
         Err(CommandError::Refused("this cluster cannot restore topics".into()))
     }
