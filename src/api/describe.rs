@@ -70,7 +70,7 @@ impl Api<Node> for DescribeClusterRequest {
 
 /// `None` if the node has no report with this name.
 async fn report(cx: &Context<Node>, name: &Bytes) -> Option<Bytes> {
-    if name == "problems" {
+    if name == tagged::PROBLEMS {
         return Some(problems::report(cx).into());
     }
     let reports = cx.node.reports.clone();

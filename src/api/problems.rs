@@ -5,6 +5,7 @@
 use super::authorizer::Resource;
 use super::context::{BrokerContext, Context, Node};
 use metadata::change::Operation;
+use transport::wire::tagged;
 
 /// The most problems that a report lists. One more line counts the others.
 const MAX_PROBLEMS: usize = 100;
@@ -59,7 +60,7 @@ impl Problem {
     }
 
     fn line(&self) -> String {
-        let severity = if self.is_warning { "warning" } else { "problem" };
+        let severity = if self.is_warning { tagged::WARNING } else { "problem" };
         [severity, &self.problem, &self.consequence, &self.remedy].map(field).join("\t") + "\n"
     }
 }

@@ -8,6 +8,8 @@ pub const RECORD_TIMES: i32 = 10_000;
 /// Another field of a partition in ListOffsets. In a request it has the name of a share group, in the response the
 /// number of records that the group has in flight.
 pub const IN_FLIGHT: i32 = 10_001;
+/// A third field there, without a value. The response repeats it if the topic is a schedule topic.
+pub const IS_SCHEDULE: i32 = 10_002;
 /// A field of a log directory in the response to DescribeLogDirs: the bytes that records of clients leave free.
 pub const MIN_FREE_BYTES: i32 = 10_000;
 
@@ -39,6 +41,10 @@ pub const DELAYS: &str = "delays";
 pub const METRICS: &str = "metrics";
 /// A report of the newest log lines.
 pub const LOG: &str = "log";
+/// A report of the problems that the client may see. Each line has `problem` or [`WARNING`], the problem, its
+/// consequence and its remedy, with tabs between them.
+pub const PROBLEMS: &str = "problems";
+pub const WARNING: &str = "warning";
 
 /// A field of a topic in CreateTopics. With it, a request restores the deleted topic of this name. The value is its id,
 /// or empty if no other deleted topic has the name. Such a request asks for a validation only, so that Kafka and
