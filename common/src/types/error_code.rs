@@ -88,6 +88,7 @@ error_codes! {
     56   KafkaStorageError;
     57   LogDirNotFound;
     58   SaslAuthenticationFailed;
+    59   UnknownProducerId;
     60   ReassignmentInProgress;
     61   DelegationTokenAuthDisabled;
     62   DelegationTokenNotFound;

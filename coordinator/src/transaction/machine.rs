@@ -141,9 +141,17 @@ impl TransactionMachine {
                     Ok(Transition::Changed(record, producer))
                 }
             },
-            TransactionAction::Add { producer, partitions } => known?.add(*producer, partitions, now),
+            TransactionAction::Add { producer, partitions } => {
+                known?.add(*producer, partitions, &(self.metadata)(), now)
+            }
             TransactionAction::Verify { producer, .. } => {
                 known?.check(*producer).map(|()| Transition::Unchanged(*producer))
+            }
+            TransactionAction::End { producer, committed: true, bumps_epoch, .. }
+                if self.has_lost_records(&request.id, *producer) =>
+            {
+                // Clients from before KIP-890 abort after UNKNOWN_PRODUCER_ID, and continue with a new epoch.
+                Err(if *bumps_epoch { ErrorCode::TransactionAbortable } else { ErrorCode::UnknownProducerId })
             }
             TransactionAction::End { producer, committed, bumps_epoch: false, .. } => {
                 known?.end(*producer, *committed, now)
@@ -152,6 +160,16 @@ impl TransactionMachine {
                 known?.end_epoch(*producer, *committed, *fresh_id, now)
             }
         }
+    }
+
+    /// Whether a topic of the producer's open transaction was deleted.
+    fn has_lost_records(&self, id: &str, producer: ProducerIdAndEpoch) -> bool {
+        let record = self.record(id).filter(|record| record.producer == producer);
+        let Some(topic) = record.and_then(|record| record.topics.deleted(&(self.metadata)())) else {
+            return false;
+        };
+        tracing::warn!(id, topic, "refusing to commit a transaction: one of its topics was deleted");
+        true
     }
 
     /// The outcome of a request that changes nothing.

@@ -12,6 +12,7 @@ pub mod config;
 pub mod coordinator;
 pub mod machine;
 pub mod record;
+mod topics;
 mod transition;
 
 #[cfg(test)]

@@ -1,8 +1,9 @@
 //! The records of `__transaction_state`, byte for byte as Kafka writes them.
 //!
 //! The key is version 0 with the transactional id. Values have version 0 or 1; version 1, which is written, is
-//! flexible.
+//! flexible. Open transactions have one more tagged field, which Kafka ignores.
 
+use super::topics::TransactionTopics;
 use crate::codec::{SchemaReader, SchemaWrite};
 use crate::machine::CoordinatorRecord;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -16,6 +17,8 @@ const NO_PRODUCER: i64 = -1;
 const PREVIOUS_PRODUCER_ID: u32 = 0;
 const NEXT_PRODUCER_ID: u32 = 1;
 const CLIENT_VERSION: u32 = 2;
+/// Far above the tags of Kafka.
+const TOPICS: u32 = 10_000;
 
 /// Topic name and partition number.
 pub type NamedPartition = (String, i32);
@@ -39,6 +42,8 @@ pub struct TransactionRecord {
     pub status: TransactionStatus,
     /// The partitions of the transaction. In Prepare, all of them get a marker.
     pub partitions: BTreeSet<NamedPartition>,
+    /// Empty unless the transaction is open.
+    pub topics: TransactionTopics,
     pub updated: Wall,
     /// When the transaction got its first partition.
     pub started: Option<Wall>,
@@ -148,7 +153,8 @@ impl TransactionRecord {
         let next = self.next_producer_id.unwrap_or(NO_PRODUCER);
         let ids = [(PREVIOUS_PRODUCER_ID, self.previous_producer_id), (NEXT_PRODUCER_ID, next)];
         let ids = ids.into_iter().filter(|(_, id)| *id != NO_PRODUCER);
-        out.varint(ids.clone().count() as u32 + u32::from(self.bumps_epoch));
+        let topics = self.topics.encode();
+        out.varint(ids.clone().count() as u32 + u32::from(self.bumps_epoch) + u32::from(topics.is_some()));
         for (tag, id) in ids {
             out.varint(tag);
             out.varint(size_of::<i64>() as u32);
@@ -158,6 +164,11 @@ impl TransactionRecord {
             out.varint(CLIENT_VERSION);
             out.varint(size_of::<i16>() as u32);
             out.put_i16(2);
+        }
+        if let Some(topics) = topics {
+            out.varint(TOPICS);
+            out.varint(topics.len() as u32);
+            out.put_slice(&topics);
         }
     }
 
@@ -171,6 +182,7 @@ impl TransactionRecord {
             timeout_ms: value.i32()?,
             status: TransactionStatus::from_code(value.i8()?)?,
             partitions: decode_partitions(&mut value)?,
+            topics: TransactionTopics::default(),
             updated: Wall::from_unix_ms(value.i64()?),
             started: Some(value.i64()?).filter(|started| *started >= 0).map(Wall::from_unix_ms),
             previous_producer_id: NO_PRODUCER,
@@ -178,8 +190,8 @@ impl TransactionRecord {
             bumps_epoch: false,
             last_producer: None,
         };
-        value.tags(|tag, bytes| {
-            let mut bytes = &bytes[..];
+        value.tags(|tag, field| {
+            let mut bytes = &field[..];
             match tag {
                 PREVIOUS_PRODUCER_ID => {
                     record.previous_producer_id = bytes.try_get_i64().unwrap_or(NO_PRODUCER);
@@ -188,6 +200,7 @@ impl TransactionRecord {
                     record.next_producer_id = bytes.try_get_i64().ok().filter(|id| *id != NO_PRODUCER);
                 }
                 CLIENT_VERSION => record.bumps_epoch = bytes.try_get_i16().is_ok_and(|version| version >= 2),
+                TOPICS => record.topics = TransactionTopics::decode(field.clone()).unwrap_or_default(),
                 _ => {}
             }
         })?;

@@ -1,7 +1,9 @@
 //! The transitions of a transactional id. Pure: the coordinator writes the returned record.
 
 use super::record::{NamedPartition, TransactionRecord, TransactionStatus};
+use super::topics::TransactionTopics;
 use common::types::{ErrorCode, ProducerIdAndEpoch, Wall};
+use metadata::MetadataImage;
 use std::collections::BTreeSet;
 
 /// The last epoch that a client gets. The marker of its transaction may have the next one, which is the last of all.
@@ -28,6 +30,7 @@ impl TransactionRecord {
             timeout_ms,
             status: TransactionStatus::Empty,
             partitions: BTreeSet::new(),
+            topics: TransactionTopics::default(),
             updated: now,
             started: None,
             previous_producer_id: producer_id,
@@ -99,6 +102,7 @@ impl TransactionRecord {
         &self,
         producer: ProducerIdAndEpoch,
         partitions: &BTreeSet<NamedPartition>,
+        image: &MetadataImage,
         now: Wall,
     ) -> Result<Transition, ErrorCode> {
         self.check(producer)?;
@@ -116,6 +120,7 @@ impl TransactionRecord {
             record.partitions.clear();
         }
         record.partitions.extend(partitions.iter().cloned());
+        record.topics.add(partitions, image);
         Ok(Transition::Changed(record, producer))
     }
 
@@ -218,7 +223,7 @@ impl TransactionRecord {
     fn prepared(&self, committed: bool, now: Wall) -> TransactionRecord {
         let status =
             if committed { TransactionStatus::PrepareCommit } else { TransactionStatus::PrepareAbort };
-        TransactionRecord { status, updated: now, ..self.clone() }
+        TransactionRecord { status, topics: TransactionTopics::default(), updated: now, ..self.clone() }
     }
 
     fn with_next_epoch(self) -> TransactionRecord {

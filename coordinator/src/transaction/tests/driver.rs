@@ -8,10 +8,11 @@ use crate::transaction::record::{NamedPartition, TransactionEvent, TransactionRe
 use common::testing::START;
 use common::types::{Now, ProducerIdAndEpoch};
 use metadata::MetadataImage;
+use metadata::change::Change;
 use metadata::features::TRANSACTION_VERSION;
 use std::any::Any;
 use std::collections::{BTreeSet, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 pub const ID: &str = "shop";
@@ -36,10 +37,11 @@ pub enum TransactionReply {
 }
 
 pub type TicketId = u64;
+type SharedImage = Arc<Mutex<Arc<MetadataImage>>>;
 
 pub struct Driver {
     pub machine: TransactionMachine,
-    transaction_version: i16,
+    image: SharedImage,
     pub now: Now,
     pub log: Vec<CoordinatorRecord>,
     /// The next append is refused.
@@ -59,15 +61,13 @@ pub fn partitions(names: &[&str]) -> BTreeSet<NamedPartition> {
     names.iter().map(|name| ((*name).to_owned(), 0)).collect()
 }
 
-fn machine(transaction_version: i16) -> TransactionMachine {
+fn machine(image: SharedImage) -> TransactionMachine {
     let config = TransactionConfig {
         partitions: 50,
         id_expiration: Duration::from_secs(7 * 24 * 3600),
         commit_timeout: Duration::from_secs(5),
     };
-    let features = [(TRANSACTION_VERSION.to_owned(), transaction_version)].into_iter().collect();
-    let image = Arc::new(MetadataImage { features, ..MetadataImage::default() });
-    TransactionMachine::new(Arc::new(config), Arc::new(move || image.clone()))
+    TransactionMachine::new(Arc::new(config), Arc::new(move || image.lock().unwrap().clone()))
 }
 
 impl Driver {
@@ -77,9 +77,11 @@ impl Driver {
 
     /// A driver at this level of `transaction.version`.
     pub fn at(transaction_version: i16) -> Driver {
+        let features = [(TRANSACTION_VERSION.to_owned(), transaction_version)].into_iter().collect();
+        let image = Arc::new(Mutex::new(Arc::new(MetadataImage { features, ..MetadataImage::default() })));
         let mut driver = Driver {
-            machine: machine(transaction_version),
-            transaction_version,
+            machine: machine(image.clone()),
+            image,
             now: START,
             log: vec![],
             refuses: false,
@@ -98,6 +100,10 @@ impl Driver {
         driver.log.push(event.encode());
         driver.machine.apply(&event);
         driver
+    }
+
+    pub fn change_metadata(&self, changes: &[Change]) {
+        Arc::make_mut(&mut self.image.lock().unwrap()).apply_all(changes).unwrap();
     }
 
     pub fn send(&mut self, command: TransactionCommand) -> TicketId {
@@ -206,7 +212,7 @@ impl Driver {
 
     /// Another broker loads the log.
     pub fn fail_over(&mut self) {
-        self.machine = machine(self.transaction_version);
+        self.machine = machine(self.image.clone());
         for record in self.log.clone() {
             let event = TransactionMachine::decode(Replayed::Record { producer_id: -1, record });
             self.machine.apply(&event.expect("it was encoded"));

@@ -1,0 +1,72 @@
+//! The topics of an open transaction. If one of them is deleted, the transaction has lost records and cannot commit.
+//! Names do not show that: the topic may have been created again or restored.
+
+use super::record::NamedPartition;
+use crate::codec::{SchemaReader, SchemaWrite};
+use bytes::{BufMut, Bytes, BytesMut};
+use common::types::{LeaderEpoch, Uuid};
+use metadata::{MetadataImage, features};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A topic from its creation or restore until its deletion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Incarnation {
+    id: Uuid,
+    /// The leader epoch of partition 0 after the restore, or -1.
+    restored_in: LeaderEpoch,
+}
+
+impl Incarnation {
+    fn of(name: &str, image: &MetadataImage) -> Option<Incarnation> {
+        let topic = image.topics.by_name(name)?;
+        Some(Incarnation { id: topic.id, restored_in: topic.restored_in(0).unwrap_or(-1) })
+    }
+}
+
+/// Each topic as it was when its first partition was added to the transaction.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TransactionTopics {
+    by_name: BTreeMap<String, Incarnation>,
+    /// Below `drave.version` 6 the topics are only in the memory of the coordinator.
+    is_stored: bool,
+}
+
+impl TransactionTopics {
+    pub(super) fn add(&mut self, partitions: &BTreeSet<NamedPartition>, image: &MetadataImage) {
+        self.is_stored = features::has_format_4(image);
+        for (name, _) in partitions {
+            if !self.by_name.contains_key(name) {
+                self.by_name.extend(Incarnation::of(name, image).map(|topic| (name.clone(), topic)));
+            }
+        }
+    }
+
+    /// A topic that was deleted after it had been added.
+    pub(super) fn deleted(&self, image: &MetadataImage) -> Option<&str> {
+        let found = self.by_name.iter().find(|(name, added)| Incarnation::of(name, image) != Some(**added));
+        found.map(|(name, _)| name.as_str())
+    }
+
+    /// The value of the tagged field, if there is one.
+    pub(super) fn encode(&self) -> Option<Bytes> {
+        self.is_stored.then(|| {
+            let mut out = BytesMut::new();
+            out.put_i32(self.by_name.len() as i32);
+            for (name, topic) in &self.by_name {
+                out.string(name);
+                out.put_slice(topic.id.as_bytes());
+                out.put_i32(topic.restored_in);
+            }
+            out.freeze()
+        })
+    }
+
+    pub(super) fn decode(field: Bytes) -> Option<TransactionTopics> {
+        let mut field = SchemaReader::new(field);
+        let mut by_name = BTreeMap::new();
+        for _ in 0..field.array()? {
+            by_name.insert(field.string()?, Incarnation { id: field.uuid()?, restored_in: field.i32()? });
+        }
+        Some(TransactionTopics { by_name, is_stored: true })
+    }
+}
