@@ -118,6 +118,7 @@ commands! {
     28, 1, SetTokenExpiry;
     29, 1, RestoreTopics;
     30, 1, FinishDeletions;
+    31, 1, LogsMissing;
 }
 
 pub(super) fn encode_request<C: Command>(command: &C) -> Bytes {

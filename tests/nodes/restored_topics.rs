@@ -64,3 +64,26 @@ fn a_topic_that_was_created_again_is_replaced_on_request() {
     let gone = user.drave("topic restore orders");
     assert_eq!(gone.status.code(), Some(3), "{gone}");
 }
+
+#[test]
+fn the_only_replica_with_a_directory_leads_a_restored_topic() {
+    let mut cluster = Cluster::start(3, &[]);
+    let user = User::of(&cluster.bootstrap());
+    user.drave("topic create orders").ok();
+    user.run("drave", &["produce", "orders"], "a\nb\n").ok();
+    cluster.until_whole();
+    let replicas = cluster.metadata(1, "orders").topics[0].partitions[0].replica_nodes.clone();
+    user.drave("topic delete orders --yes").ok();
+    for node in &replicas[..2] {
+        let data = cluster.node(node.0).data();
+        wait_until("the directory is removed", TIMEOUT, || {
+            let mut paths = std::fs::read_dir(&data).unwrap().map(|entry| entry.unwrap().path());
+            paths.any(|path| {
+                path.to_string_lossy().ends_with("-stray") && std::fs::remove_dir_all(path).is_ok()
+            })
+        });
+    }
+    user.drave("topic restore orders").ok();
+    cluster.until_whole();
+    assert_eq!(user.drave("consume orders --from start --exit").ok(), "a\nb\n");
+}

@@ -208,6 +208,8 @@ fn partition_commands_keep_their_bytes() {
     pin("confirm_releases", ConfirmReleases { broker, broker_epoch, replicas }, ());
     let logs = vec![FailedLog { topic, partition, leader_epoch: 5, waits: true }];
     pin("logs_failed", LogsFailed { broker, broker_epoch, logs }, ());
+    let logs = vec![MissingLog { topic, partition, partition_epoch: 5, complete: vec![(1, 7)] }];
+    pin("logs_missing", LogsMissing { broker, broker_epoch, logs }, ());
     let partition_epoch = 80_000;
     let directory = DIRECTORY;
     let assign = AssignDirectory { broker, broker_epoch, topic, partition, partition_epoch, directory };

@@ -4,7 +4,7 @@ use super::reconcile::{Confirmations, Reconciler};
 use common::seam::{self, Clock};
 use common::types::{BrokerId, Uuid};
 use metadata::Metadata;
-use metadata::controller::{Command, ConfirmDeletions, ConfirmReleases, LogsFailed};
+use metadata::controller::{Command, ConfirmDeletions, ConfirmReleases, LogsFailed, LogsMissing};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -52,12 +52,16 @@ pub async fn run(
 
 /// Sends the confirmations to the controller. Rejected ones are repeated after the next image.
 fn confirm(metadata: &Metadata, broker: BrokerId, broker_epoch: i64, confirmations: Confirmations) {
-    let Confirmations { topics, replicas, failed: logs } = confirmations;
+    let Confirmations { topics, replicas, failed: logs, missing } = confirmations;
     if !topics.is_empty() {
         submit(metadata.clone(), ConfirmDeletions { broker, broker_epoch, topics });
     }
     if !replicas.is_empty() {
         submit(metadata.clone(), ConfirmReleases { broker, broker_epoch, replicas });
+    }
+    // A controller of an earlier release rejects this. It still moves the leadership, as the logs have also failed.
+    if !missing.is_empty() {
+        submit(metadata.clone(), LogsMissing { broker, broker_epoch, logs: missing });
     }
     if !logs.is_empty() {
         submit(metadata.clone(), LogsFailed { broker, broker_epoch, logs });

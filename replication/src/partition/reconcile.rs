@@ -14,12 +14,13 @@
 //!
 //! A directory is deleted only if the image records that its topic was deleted, or that a reassignment released this
 //! very directory. Any other directory without a place in the image is renamed to `-stray` and kept. That of a deleted
-//! topic returns if the topic is restored (`set_aside`).
+//! topic returns if the topic is restored (`set_aside`), unless it is gone (`missing`).
 
 mod config;
 mod confirm;
 mod creation;
 mod disk_inventory;
+mod missing;
 mod moves;
 mod removal;
 mod set_aside;
@@ -127,6 +128,7 @@ pub struct Reconciler {
     without_role: HashSet<Uuid>,
     disk_work: DiskWork,
     confirmation: ConfirmationState,
+    awaited: missing::AwaitedLogs,
 }
 
 /// Progress of the reconciler since the process started.
@@ -174,6 +176,7 @@ impl Reconciler {
             without_role: HashSet::new(),
             disk_work: DiskWork::default(),
             confirmation: ConfirmationState::default(),
+            awaited: BTreeMap::new(),
         })
     }
 
@@ -239,6 +242,7 @@ impl Reconciler {
     fn compare(&mut self, last: &MetadataImage, image: &MetadataImage, now: Now) -> Vec<Arc<TopicImage>> {
         let mut delta = image.topics.delta_since(&last.topics);
         self.note_released(&delta);
+        self.note_restored(last, image);
         self.add_unfinished(image, &mut delta.changed);
         for topic in delta.gone.iter().filter_map(|id| last.topics.by_id(*id)) {
             self.remove_topic(topic, image, now);
@@ -261,6 +265,7 @@ impl Reconciler {
         self.remove_stale_rows();
         let next = || self.disk_work.opens.pop_first().map(|(_, log)| log);
         let mut batch: Vec<LogToOpen> = std::iter::from_fn(next).take(max_opens).collect();
+        self.withhold_missing(&mut batch);
         self.bring_back(&mut batch);
         self.create_directories(&mut batch);
         let table = self.parts.table.clone();
@@ -495,7 +500,9 @@ impl Reconciler {
     fn assign_role(&self, topic: &TopicImage, partition: &PartitionImage, brokers: &Brokers, now: Now) {
         let id = TopicPartition { topic: topic.id, partition: partition.index };
         let Ok(replica) = self.parts.table.get(id) else { return };
-        let role = match replica.apply_assignment(assignment(topic, partition, brokers), now) {
+        let fences_interrupted = !metadata::features::has_format_4(&self.last_image);
+        let assignment = assignment(topic, partition, brokers, fences_interrupted);
+        let role = match replica.apply_assignment(assignment, now) {
             RoleTransition::Leads => Role::Leads(replica.clone()),
             RoleTransition::Follows => Role::Follows { replica: replica.clone(), leader: partition.leader },
             RoleTransition::Stays | RoleTransition::Stale => return,
@@ -544,7 +551,12 @@ fn judged(dir: &DirHandle, error: &LogError) -> DiskErrorKind {
     if let LogError::Io(error) = error { dir.handle_error(error) } else { DiskErrorKind::Other }
 }
 
-fn assignment(topic: &TopicImage, partition: &PartitionImage, brokers: &Brokers) -> Assignment {
+fn assignment(
+    topic: &TopicImage,
+    partition: &PartitionImage,
+    brokers: &Brokers,
+    fences_interrupted: bool,
+) -> Assignment {
     // A leader that is shutting down still proposes ISR changes, so that its successor can join the ISR.
     let may_lead = |broker: &BrokerRegistration| Some(broker.id) == partition.leader && !broker.fenced;
     let is_able = |broker: &&Arc<BrokerRegistration>| broker.is_active() || may_lead(broker);
@@ -561,6 +573,7 @@ fn assignment(topic: &TopicImage, partition: &PartitionImage, brokers: &Brokers)
         elr: partition.elr.clone(),
         epochs: partition.replicas.iter().filter_map(able).collect(),
         restored_in: topic.restored_in(partition.index),
+        fences_interrupted,
     }
 }
 

@@ -47,6 +47,9 @@ pub struct Assignment {
     pub epochs: BTreeMap<BrokerId, i64>,
     /// The first leader epoch after the last restore of the topic, if it was ever deleted.
     pub restored_in: Option<LeaderEpoch>,
+    /// Whether producers are fenced whose transactions were open at the deletion. Necessary while a coordinator may not
+    /// know of the deletion, and would commit the rest of the transaction.
+    pub fences_interrupted: bool,
 }
 
 /// The effect of a new assignment on this replica.
@@ -118,6 +121,7 @@ impl State {
             elr: vec![],
             epochs: BTreeMap::new(),
             restored_in: None,
+            fences_interrupted: false,
         };
         let mut state = State {
             me,

@@ -32,6 +32,7 @@ pub(super) fn submit(world: &mut World, verb: &str, rest: &str, items: &str) -> 
         }
         "directories-failed" => world.submit(directories_failed(&words, world), nothing),
         "logs-failed" => world.submit(logs_failed(&words, &items, world), nothing),
+        "logs-missing" => world.submit(logs_missing(&words, &items, world), nothing),
         "unregister" => world.submit(UnregisterBroker { id: broker(&words) }, nothing),
         "create-topics" => world.submit(create_topics(&words, &items), |answers| output::created(answers)),
         "delete-topics" => world.submit(delete_topics(&words, &items), |answers| output::deleted(answers)),
@@ -354,6 +355,21 @@ fn failed_log(item: &Words<'_>, world: &World) -> FailedLog {
     let newest = known.map_or(0, |known| known.leader_epoch);
     let leader_epoch = item.number("epoch").unwrap_or(newest);
     FailedLog { topic, partition, leader_epoch, waits: item.has("waits") }
+}
+
+/// `topic/3 complete=1,2`, with `epoch=4` and `broker-epoch=5` for other epochs than the newest.
+fn logs_missing(words: &Words<'_>, items: &[Words<'_>], world: &World) -> LogsMissing {
+    let logs = items.iter().map(|item| {
+        let (name, partition) = topic_partition(item.0[0]);
+        let topic = world.topic(&name);
+        let newest = topic.partition(partition).map_or(0, |known| known.partition_epoch);
+        let partition_epoch = item.number("epoch").unwrap_or(newest);
+        let ids = item.value("complete").map_or(vec![], numbers);
+        let brokers = ids.into_iter().filter_map(|id| world.image.brokers.get(id));
+        let complete = brokers.map(|known| (known.id, item.number("broker-epoch").unwrap_or(known.epoch)));
+        MissingLog { topic: topic.id, partition, partition_epoch, complete: complete.collect() }
+    });
+    LogsMissing { broker: broker(words), broker_epoch: epoch(words, world), logs: logs.collect() }
 }
 
 fn create_topics(words: &Words<'_>, items: &[Words<'_>]) -> CreateTopics {

@@ -4,7 +4,7 @@
 use super::Reconciler;
 use common::types::{Mono, TopicPartition, Uuid};
 use metadata::MetadataImage;
-use metadata::controller::{FailedLog, Released};
+use metadata::controller::{FailedLog, MissingLog, Released};
 use metadata::image::TopicsDelta;
 use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
@@ -21,6 +21,8 @@ pub struct Confirmations {
     pub replicas: Vec<Released>,
     /// Failed logs in working directories, and logs in full ones: another replica should lead.
     pub failed: Vec<FailedLog>,
+    /// Logs of restored topics that are gone.
+    pub missing: Vec<MissingLog>,
 }
 
 /// The state behind the [`Confirmations`].
@@ -61,6 +63,7 @@ impl Reconciler {
             topics: self.gone_topics(image),
             replicas: self.gone_replicas(),
             failed: self.failed_logs(image, now),
+            missing: self.missing_logs(image),
         }
     }
 

@@ -20,7 +20,9 @@ use metadata::image::TopicsImage;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use storage::checkpoint::{read_deletion_offsets, remove_deletion_offsets, write_deletion_offsets};
+use storage::checkpoint::{
+    read_deletion_offsets, read_topic_id, remove_deletion_offsets, write_deletion_offsets,
+};
 use storage::dirs::{DirHandle, DirKind, PartitionName};
 use storage::disk::Disk;
 
@@ -111,12 +113,13 @@ impl Reconciler {
         }
     }
 
-    /// `None` if the log is in its place, or was never here.
+    /// `None` if the log is in its place, or a blank replica has none.
     fn returning(&self, log: &LogToOpen) -> Option<ReturningLog> {
         log.topic.restored_in(log.partition.index)?;
         let disk = &*self.parts.env.disk;
         let from = waiting_dir(&log.dir, &log.name(), log.topic.id);
-        if self.has_stale_rows(log) || disk.has_dir(&log.path()) || !disk.has_dir(&from) {
+        let is_taken = || !matches!(read_topic_id(disk, &log.path()), Ok(None));
+        if self.has_stale_rows(log) || !disk.has_dir(&from) || disk.has_dir(&log.path()) && is_taken() {
             return None;
         }
         let checkpointed = kept_offsets(disk, &from);
@@ -131,6 +134,11 @@ impl Reconciler {
         self.with_free_descriptors(|| checkpoint::add_rows(&self.parts.table, dir, &logs))?;
         let place = |log: &ReturningLog| dir.path().join(log.offline.name.to_string());
         for log in returning {
+            // A directory without a topic id: the creation of a newer topic with this name was interrupted.
+            if self.parts.env.disk.has_dir(&place(log)) {
+                let stray = dir.path().join(log.offline.name.suffixed(DirKind::Stray, Uuid::new_v4()));
+                dir.run(|disk| disk.rename(&place(log), &stray))?;
+            }
             dir.run(|disk| disk.rename(&log.from, &place(log)))?;
         }
         self.with_free_descriptors(|| dir.run(|disk| disk.sync_dir(dir.path())))?;

@@ -126,16 +126,16 @@ impl Replica {
 
 impl Replica {
     /// Aborts the transactions that a deletion of the topic has interrupted. Their coordinators wrote no markers here
-    /// meanwhile, and may have forgotten them. A new leader does this before its first append, so that no producer
-    /// continues one of them.
+    /// meanwhile, and may have forgotten them. A new leader does this before its first append. The coordinator refuses
+    /// to commit a transaction that is still open.
     pub(super) fn abort_interrupted(&self, inner: &mut Inner, now: Now) {
         let Some(restored_in) = inner.state.assignment().restored_in else { return };
         let leader_epoch = inner.state.assignment().leader_epoch;
+        let fences = inner.state.assignment().fences_interrupted;
         for (id, state) in inner.transactions_before(restored_in) {
-            // The next epoch, so that later batches of the transaction are refused.
-            let producer = (id, state.epoch.saturating_add(1));
+            let producer = (id, state.epoch.saturating_add(fences.into()));
             let end = EndTxn { outcome: Outcome::Abort, coordinator_epoch: state.coordinator_epoch.max(0) };
-            match inner.log.append_marker(producer, end, true, leader_epoch, now) {
+            match inner.log.append_marker(producer, end, fences, leader_epoch, now) {
                 Ok(appended) => inner.note_unsynced(appended.bytes, now),
                 Err(error) => {
                     let AppendRejected { code, .. } = self.rejection(inner, error);

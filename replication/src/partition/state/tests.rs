@@ -22,6 +22,7 @@ fn assigned(
         elr: vec![],
         epochs: [(1, 11), (2, 12), (3, 13)].into(),
         restored_in: None,
+        fences_interrupted: false,
     }
 }
 

@@ -100,3 +100,53 @@ fn a_restored_log_waits_until_its_directory_can_be_renamed() {
     life.reconciler.reconcile(image(3, &changes), NOW);
     assert_eq!(append(&life.replica(TOPIC), "more"), Ok(8));
 }
+
+/// Removes the directory of the deleted topic, or only its files whose names end with `suffix`.
+fn remove_kept(life: &BrokerProcess, suffix: Option<&str>) {
+    let dir = life.dirs.all()[0].partitions().unwrap().remove(0).path;
+    if let Some(suffix) = suffix {
+        let files = life.disk.list(&dir).unwrap().into_iter().filter(|file| file.name.ends_with(suffix));
+        files.for_each(|file| life.disk.remove(&dir.join(file.name)).unwrap());
+        life.disk.sync_dir(&dir).unwrap();
+    } else {
+        life.disk.remove(&dir).unwrap();
+        life.disk.sync_dir(dir.parent().unwrap()).unwrap();
+    }
+}
+
+#[test]
+fn a_missing_log_is_not_replaced_until_its_replica_is_blank() {
+    let at = TopicPartition { topic: TOPIC, partition: 0 };
+    for suffix in [None, Some(""), Some(".log")] {
+        let disk = Arc::new(FaultDisk::new(54));
+        let mut life = half_deleted(&disk);
+        life.reconciler.reconcile(image(2, &deleted_for_now()), NOW);
+        remove_kept(&life, suffix);
+        let mut changes = [deleted_for_now(), restored()].concat();
+        for restarts in [false, true] {
+            if restarts {
+                life = restarted(life, &disk);
+            }
+            assert_eq!(life.reconciler.reconcile(image(3, &changes), NOW).missing.len(), 1, "{suffix:?}");
+            assert_eq!(life.table.get(at).err(), Some(ErrorCode::KafkaStorageError));
+        }
+        let Some(Change::PartitionChanged(PartitionChanged { partition, .. })) = changes.last_mut() else {
+            unreachable!()
+        };
+        (partition.leader, partition.isr, partition.blank) = (None, vec![], vec![ME]);
+        assert_eq!(life.reconciler.reconcile(image(4, &changes), NOW).missing, []);
+        let offsets = life.replica(TOPIC).published_offsets();
+        assert_eq!(offsets.log_start, offsets.log_end);
+        assert_eq!(life.names(), ["orders-0"]);
+    }
+}
+
+#[test]
+fn a_directory_without_a_topic_id_does_not_replace_a_restored_log() {
+    let disk = Arc::new(FaultDisk::new(55));
+    let mut life = half_deleted(&disk);
+    life.reconciler.reconcile(image(2, &deleted_for_now()), NOW);
+    disk.create_dir("/data/orders-0".as_ref()).unwrap();
+    life.reconciler.reconcile(image(3, &[deleted_for_now(), restored()].concat()), NOW);
+    assert_eq!(append(&life.replica(TOPIC), "more"), Ok(8));
+}

@@ -130,3 +130,14 @@ fn readers_begin_behind_deleted_records_of_an_open_transaction() {
     replica.delete_records(1).unwrap();
     assert_eq!((last_stable(&replica), replica.earliest().offset), (1, 1));
 }
+
+#[test]
+fn a_restore_fences_no_producer_once_coordinators_know_of_deletions() {
+    let mut life = led(&Arc::new(FaultDisk::new(1)), 0);
+    let replica = life.replica(TOPIC);
+    send(&replica, 0, 0, verify(&replica, 0, 0).unwrap()).unwrap();
+    let level = vec![Change::feature_level(metadata::change::DRAVE_VERSION, 6)];
+    life.reconciler.reconcile(image(2, &[level, deleted_for_now(), restored()].concat()), NOW);
+    assert_eq!((last_stable(&replica), send(&replica, 0, 1, None)), (2, Err(ErrorCode::InvalidTxnState)));
+    assert_eq!(send(&replica, 0, 1, verify(&replica, 0, 1).unwrap()), Ok(2));
+}
