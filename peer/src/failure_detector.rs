@@ -5,6 +5,7 @@
 //!   active broker without a connection ──────────► the same check, until it has one
 //!   no heartbeat for broker.session.timeout.ms ──► the broker is fenced
 //!   no request of the leader ──► a majority of the voters agrees, and elects another one
+//!   no response of the leader ──► the same
 //! ```
 //!
 //! A process that dies closes its connections. A machine that is cut off or suspended does not. Fencing a broker that
@@ -263,8 +264,8 @@ impl FailureDetector {
     }
 }
 
-/// Replaces a leader of the quorum whose machine is frozen or cut off: its connections stay open. Runs until the quorum
-/// has stopped.
+/// Replaces a leader of the quorum whose machine is frozen or cut off, in either direction: its connections stay open.
+/// Runs until the quorum has stopped.
 pub async fn replace_silent_leaders(quorum: Quorum) {
     let mut status = quorum.status();
     let follows = |status: &QuorumStatus| {
@@ -275,18 +276,17 @@ pub async fn replace_silent_leaders(quorum: Quorum) {
         if now.state != QuorumState::Running {
             return;
         }
-        let wait = quorum.time_until_silent();
-        if !wait.is_zero() {
-            quorum.heartbeats().within(wait).await;
+        if !quorum.misses_leader() {
+            quorum.heartbeats().within(quorum.time_until_silent()).await;
             continue;
         }
         // If this process was delayed, requests of the leader may have arrived and wait to be read.
         sleep(SILENCE_GRACE).await;
-        if quorum.time_until_silent().is_zero() && quorum.majority_misses_leader().await {
+        if quorum.misses_leader() && quorum.majority_misses_leader().await {
             let round_trip = now.leader.map_or(Duration::ZERO, |leader| quorum.round_trip(leader));
             sleep(election_delay(&now, round_trip)).await;
-            if quorum.time_until_silent().is_zero() {
-                tracing::warn!("the active controller is silent; starting an election");
+            if quorum.misses_leader() {
+                tracing::warn!("the active controller is silent or unreachable; starting an election");
                 quorum.replace_leader(now.term).await;
             }
         }

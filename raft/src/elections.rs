@@ -8,7 +8,7 @@
 //! | this member has the newest log after a start | [`elect_after_start`] | until all voters have responded | no |
 //! | a split vote | the response of the other candidate | half a heartbeat | yes |
 //! | the leader's process has ended | the failure detector in `peer`, by a closed connection | staggered by the voters' ids | yes |
-//! | a majority of the voters misses the leader | `replace_silent_leaders` in `peer` | staggered likewise | yes |
+//! | a majority of the voters does not hear the leader, or cannot reach it | `replace_silent_leaders` in `peer` | staggered likewise | yes |
 //!
 //! The lease protects only a leader that is alive. Safety does not depend on it.
 //!

@@ -28,6 +28,7 @@ mod machine;
 mod message;
 mod network;
 mod quorum;
+mod reachability;
 mod receiver;
 mod round_trips;
 mod runtime;

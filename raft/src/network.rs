@@ -25,6 +25,7 @@ use crate::codec::weight;
 use crate::elections::ForcedElections;
 use crate::heartbeats::LeaderHeartbeats;
 use crate::message::{Request, Response, SnapshotChunk, is_implausible};
+use crate::reachability::LeaderProbes;
 use crate::round_trips::RoundTrips;
 use crate::settings::DiskExecutor;
 use crate::snapshot::Data;
@@ -154,11 +155,13 @@ impl PeerNetwork {
     }
 
     /// Measures the round trips between the leader and the other members. The response to a pre-vote needs no disk.
-    /// While heartbeats get their responses as fast as expected, none is sent.
+    /// While heartbeats get their responses as fast as expected, none is sent. On other members than the leader, the
+    /// outcomes also go to `leader_probes`.
     pub async fn measure_round_trips(
         mut self,
         mut status: watch::Receiver<QuorumStatus>,
         heartbeats: LeaderHeartbeats,
+        leader_probes: LeaderProbes,
     ) {
         // The status also changes with each applied command.
         let view = |status: &QuorumStatus| {
@@ -176,10 +179,12 @@ impl PeerNetwork {
                 }
                 let link = self.new_client(*id, &Member { addr: addr.clone() }).await;
                 let probe = probe(now.node_id);
-                asked.push(async move { link.request_vote(probe, Request::PreVote, Duration::ZERO).await });
+                let limit = leader_probes.timeout(now.term);
+                asked.push(async move { link.request_vote(probe, Request::PreVote, limit).await });
             }
             // Members that did not respond are asked again.
-            let _ = join_all(asked).await;
+            let responses = join_all(asked).await;
+            leader_probes.note(now.term, now.is_leader() || responses.iter().all(Result::is_ok));
             let has_ended = tokio::select! {
                 biased;
                 changed = status.wait_for(|later| view(later) != view(&now)) => changed.is_err(),

@@ -150,7 +150,8 @@ impl Quorum {
         }
         let (status_sender, status) =
             watch::channel(QuorumStatus { node_id: settings.node_id, ..QuorumStatus::default() });
-        tokio::spawn(network.clone().measure_round_trips(status.clone(), incoming.heartbeats.clone()));
+        let (heartbeats, probes) = (incoming.heartbeats.clone(), incoming.leader_probes.clone());
+        tokio::spawn(network.clone().measure_round_trips(status.clone(), heartbeats, probes));
         let timers = Timers {
             raft: raft.clone(),
             incoming: incoming.clone(),
@@ -347,6 +348,12 @@ impl Quorum {
     /// requests.
     pub fn time_until_silent(&self) -> Duration {
         self.incoming.time_until_silent()
+    }
+
+    /// Whether the leader is silent, or the requests of this member do not reach it.
+    pub fn misses_leader(&self) -> bool {
+        self.time_until_silent().is_zero()
+            || self.incoming.leader_probes.is_unreachable(self.status.borrow().term)
     }
 
     /// Whether a majority of the voters, this one included, misses the leader. A single voter may be the one that is

@@ -16,6 +16,7 @@ use crate::gaps::MessageGaps;
 use crate::heartbeats::LeaderHeartbeats;
 use crate::message::{Request, Response, SnapshotChunk, is_implausible};
 use crate::network::is_leader_query;
+use crate::reachability::LeaderProbes;
 use crate::settings::QuorumSettings;
 use crate::snapshot::Data;
 use crate::types::{LeaderId, LogId, Types, Vote};
@@ -34,6 +35,7 @@ pub(crate) struct Incoming {
     settings: QuorumSettings,
     candidates: Candidates,
     pub heartbeats: LeaderHeartbeats,
+    pub leader_probes: LeaderProbes,
 }
 
 /// The requests of the present leader.
@@ -74,7 +76,7 @@ pub(crate) async fn handle(raft: &Raft, incoming: &Incoming, request: Bytes) -> 
     }
     let response = match request {
         Request::PreVote(vote) if is_leader_query(&vote) => {
-            let vote_granted = !leads(raft) && incoming.misses_leader();
+            let vote_granted = !leads(raft) && incoming.misses_leader(term);
             Response::Vote(VoteResponse { vote_granted, ..raft.pre_vote(vote).await.ok()? })
         }
         Request::Append(append) => Response::Append(raft.append_entries(append).await.ok()?),
@@ -124,7 +126,14 @@ impl Incoming {
     pub fn new(candidates: Candidates, settings: QuorumSettings) -> Incoming {
         let leader = LeaderContact { started: Instant::now(), leader: None, gaps: MessageGaps::default() };
         let heartbeats = LeaderHeartbeats::new(settings.heartbeat);
-        Incoming { snapshot: Mutex::default(), leader: Mutex::new(leader), settings, candidates, heartbeats }
+        Incoming {
+            snapshot: Mutex::default(),
+            leader: Mutex::new(leader),
+            settings,
+            candidates,
+            heartbeats,
+            leader_probes: LeaderProbes::default(),
+        }
     }
 
     /// Time since the last request of a leader.
@@ -140,9 +149,9 @@ impl Incoming {
         timeout.saturating_sub(known.gaps.silence(known.started.elapsed()))
     }
 
-    /// Whether more than one heartbeat of the leader is missing.
-    fn misses_leader(&self) -> bool {
-        self.silence() > self.settings.heartbeat * 5 / 2
+    /// Whether more than one heartbeat of the leader of `term` is missing, or requests do not reach it.
+    fn misses_leader(&self, term: u64) -> bool {
+        self.silence() > self.settings.heartbeat * 5 / 2 || self.leader_probes.is_unreachable(term)
     }
 
     fn note_leader(&self, leader: &Vote, committed: Option<LogId>) {

@@ -7,4 +7,5 @@ mod net;
 mod restored;
 mod single;
 mod three;
+mod unreachable;
 mod voters;

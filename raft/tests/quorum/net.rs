@@ -26,6 +26,8 @@ struct State {
     up: BTreeMap<u64, Quorum>,
     /// Cut directions: from, to.
     cuts: BTreeSet<(u64, u64)>,
+    /// Requests that are lost, while responses in the same direction arrive: from, to.
+    blocked: BTreeSet<(u64, u64)>,
     /// New addresses of members that have moved.
     moved: BTreeMap<u64, String>,
     rng: Rng,
@@ -51,6 +53,7 @@ impl Net {
         let state = State {
             up: BTreeMap::new(),
             cuts: BTreeSet::new(),
+            blocked: BTreeSet::new(),
             moved: BTreeMap::new(),
             rng: Rng::new(seed),
             loss,
@@ -73,6 +76,11 @@ impl Net {
                 cuts.insert((node, other));
             }
         }
+    }
+
+    /// Drops the connections that `from` opens to `to`, like a firewall.
+    pub fn block(&self, from: u64, to: u64) {
+        self.state.lock().unwrap().blocked.insert((from, to));
     }
 
     /// The member no longer responds at its old address.
@@ -104,6 +112,7 @@ impl Net {
     pub fn heal(&self) {
         let mut state = self.state.lock().unwrap();
         state.cuts.clear();
+        state.blocked.clear();
         state.loss = 0;
     }
 
@@ -116,6 +125,9 @@ impl Net {
     }
 
     async fn deliver(&self, from: u64, to: u64, request: Bytes) -> Option<Bytes> {
+        if self.state.lock().unwrap().blocked.contains(&(from, to)) {
+            return None;
+        }
         self.state.lock().unwrap().keep_alives += usize::from(request.starts_with(&KEEP_ALIVE));
         tokio::time::sleep(self.delay(from, to, &request)?).await;
         let there = self.state.lock().unwrap().up.get(&to).cloned();
