@@ -13,6 +13,7 @@
 //! | 20008 | `REPLICA_STREAM` | `StreamRequest` | receive records as a follower, and acknowledge them |
 //! | 20009 | `ACT_FOR_USER` | `ConsoleUser` | send the next requests of the connection for a user of the console |
 //! | 20010 | `RAFT_AND_HEARTBEAT` | late brokers, and a message of `raft` | as `RAFT`; the response is also a heartbeat |
+//! | 20011 | `SHARE_TURNS` | a share group and a member | apply priorities to topics with different leaders |
 //!
 //! [`PeerService`] serves the APIs of the quorum. The other side is a [`QuorumClient`], which connects to its members:
 //!
@@ -49,6 +50,7 @@ mod quorum_admin;
 mod quorum_client;
 mod service;
 mod share_state;
+mod share_turns;
 
 pub use auto_join::keep_vote;
 pub use bootstrap::{Bootstrap, BootstrapError, Pledge};
@@ -69,6 +71,7 @@ pub use share_state::{
     ShareStateClient, ShareStateHandler, ShareStateRequest, ShareStateResponse, ShareStateResult,
     serve_share_state,
 };
+pub use share_turns::{SessionTurns, ShareTurnsClient, serve_share_turns};
 
 use transport::wire::header::{ACT_FOR_USER, PEER_KEYS, SHARE_STATE};
 

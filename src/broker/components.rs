@@ -22,7 +22,7 @@ use coordinator::transaction::coordinator::TransactionCoordinator;
 use metadata::Metadata;
 use metadata::controller::{AlterPartition, IsrProposal};
 use metadata::image;
-use peer::{BrokerConnector, QuorumAdmin, ShareStateClient};
+use peer::{BrokerConnector, QuorumAdmin, ShareStateClient, ShareTurnsClient};
 use replication::partition::moves;
 use replication::partition::state::IsrChange;
 use replication::partition::table::PartitionTable;
@@ -174,12 +174,18 @@ pub fn advertised(config: &BrokerConfig, bound: &[BoundListener]) -> Result<Adve
 /// Longer than any node runs, without an overflow when it is added to a clock.
 const NO_TIMEOUT: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
-pub fn server_settings(config: &BrokerConfig) -> ConnectionSettings {
-    let sockets = &config.sockets;
-    let bytes = match usize::try_from(sockets.queued_max_request_bytes) {
+/// Share sessions have a quarter of the memory budget in addition, and at least so many bytes.
+const MIN_SHARE_SESSION_BYTES: usize = 8 << 20;
+
+fn memory_budget(config: &BrokerConfig) -> usize {
+    match usize::try_from(config.sockets.queued_max_request_bytes) {
         Ok(bytes) if bytes > 0 => bytes,
         _ => budget::default_budget_bytes(),
-    };
+    }
+}
+
+pub fn server_settings(config: &BrokerConfig) -> ConnectionSettings {
+    let sockets = &config.sockets;
     ConnectionSettings {
         max_request_bytes: sockets.request_max_bytes,
         max_login_bytes: config.security.logins.max_request_bytes.max(0) as usize,
@@ -190,7 +196,7 @@ pub fn server_settings(config: &BrokerConfig) -> ConnectionSettings {
         send_buffer: usize::try_from(sockets.send_buffer_bytes).ok(),
         receive_buffer: usize::try_from(sockets.receive_buffer_bytes).ok(),
         client_quotas: Arc::default(),
-        queued_max_request_bytes: bytes,
+        queued_max_request_bytes: memory_budget(config),
     }
 }
 
@@ -281,7 +287,12 @@ impl BrokerComponents {
         let scheduler = Arc::new(Scheduler::new(self.internal_producer(controller.clone())));
         let defaults = config.share_groups.clone();
         let share_leader =
-            ShareLeader::new(self.clock, share_state.clone(), letters, defaults, newest.clone());
+            ShareLeader::new(self.clock, share_state.clone(), letters, defaults, newest.clone())
+                .with_session_memory(MIN_SHARE_SESSION_BYTES.max(memory_budget(&config) / 4))
+                .with_peers(ShareTurnsClient {
+                    me: config.node_id,
+                    brokers: self.own_connections(&controller),
+                });
         Arc::new(BrokerContext {
             id: config.node_id,
             clock: self.clock,
@@ -314,10 +325,13 @@ impl BrokerComponents {
 
     /// Each has connections of its own.
     fn internal_producer(&self, node: ControllerContext) -> InternalProducer {
-        let listener = self.config.inter_broker_listener_name.clone();
-        let dialer = self.dialers.to_brokers.clone();
-        let brokers = BrokerConnector::new(node.metadata.clone(), listener, dialer);
+        let brokers = self.own_connections(&node);
         InternalProducer::new(node, self.clock, self.table.clone(), brokers)
+    }
+
+    fn own_connections(&self, node: &ControllerContext) -> BrokerConnector {
+        let listener = self.config.inter_broker_listener_name.clone();
+        BrokerConnector::new(node.metadata.clone(), listener, self.dialers.to_brokers.clone())
     }
 
     fn share_coordinator(

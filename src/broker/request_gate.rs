@@ -5,12 +5,12 @@ mod offline;
 use crate::api::{self, BrokerContext, ControllerContext, Node};
 use crate::net::server::RequestHandler;
 use kafka_protocol::messages::ApiKey;
-use peer::{PeerService, serve_console_user, serve_share_state};
+use peer::{PeerService, serve_console_user, serve_share_state, serve_share_turns};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;
-use transport::wire::header::{ACT_FOR_USER, BROKER_KEYS, PEER_KEYS, REPLICA_STREAM};
+use transport::wire::header::{ACT_FOR_USER, BROKER_KEYS, PEER_KEYS, REPLICA_STREAM, SHARE_TURNS};
 use transport::wire::{ClientInfo, Outgoing, RequestFrame};
 
 /// Longest wait of a client's request for the start of the broker. A client that disconnects meanwhile goes unnoticed.
@@ -54,6 +54,9 @@ impl RequestGate {
         match self.wait_for_start().await {
             Some(context) if frame.header.api_key == REPLICA_STREAM => {
                 api::serve_stream(context, peer, &frame)
+            }
+            Some(context) if frame.header.api_key == SHARE_TURNS => {
+                serve_share_turns(&frame, |group, member| context.share_leader.turns(group, member))
             }
             Some(context) => serve_share_state(context.share_coordinator.clone(), frame),
             None => Outgoing::Close(STARTING),

@@ -2,6 +2,7 @@
 
 use crate::command_line::{TIMEOUT, User, difference};
 use crate::support::broker::this_build;
+use crate::support::cluster::Cluster;
 use crate::support::kafka::{LocalKafka, kafka_home};
 use crate::support::process::{Running, wait_until};
 use std::process::Command;
@@ -105,4 +106,24 @@ fn links_with_the_names_of_kafkas_tools_know_share_groups() {
         .filter_map(|options| difference(&user, &home, "kafka-share-groups", options, ""))
         .collect();
     assert!(differences.is_empty(), "{}", differences.join("\n"));
+}
+
+#[test]
+fn priorities_hold_for_topics_with_different_leaders() {
+    let cluster = Cluster::start(2, &[]);
+    let user = User::of(&cluster.bootstrap());
+    for topic in ["urgent", "normal"] {
+        user.drave(&format!("topic create {topic} --partitions 1")).ok();
+        user.run("drave", &["produce", topic], &"job\n".repeat(30_000)).ok();
+    }
+    let leader = |topic| {
+        cluster.until(1, topic, "a leader", |found| Some(found.topics.first()?.partitions.first()?.leader_id))
+    };
+    assert_ne!(leader("urgent"), leader("normal"));
+    user.drave("config set group workers share.auto.offset.reset=earliest drave.share.priority=urgent:4")
+        .ok();
+    let topics = user.drave("consume urgent normal --share workers --count 30000 --format %t\\n").ok();
+    // At first, only one of the states may be loaded.
+    let urgent = topics.lines().skip(20_000).filter(|topic| *topic == "urgent").count();
+    assert!((7_000..=9_000).contains(&urgent), "{urgent} of 10000");
 }

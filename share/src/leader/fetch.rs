@@ -2,9 +2,12 @@
 
 use super::led_partition::{DeliveredRecords, FetchOutcome, FetchRoom, LedPartition};
 use super::session::ShareSession;
-use common::types::{ErrorCode, TopicPartition};
+use common::types::{ErrorCode, TopicPartition, Uuid};
+use peer::SessionTurns;
 use replication::partition::changes::ChangeNotifier;
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 /// The records of a partition, or the reason why there are none.
@@ -13,15 +16,21 @@ pub type FetchResult = Result<DeliveredRecords, ErrorCode>;
 /// A ShareFetch in progress.
 pub struct ShareFetch {
     session: Arc<ShareSession>,
-    partitions: Vec<Arc<LedPartition>>,
+    /// `None` once a partition has its result.
+    partitions: Vec<Option<Arc<LedPartition>>>,
     room: FetchRoom,
     /// The bytes of each partition, as long as they are fewer than MinBytes.
     too_few: Vec<usize>,
     results: Vec<(TopicPartition, FetchResult)>,
+    /// The group has priorities.
+    takes_turns: bool,
+    /// Set if other brokers have records for the member.
+    max_wait: Option<Duration>,
 }
 
 impl ShareFetch {
-    /// `failed` are partitions that cannot be fetched. The response to them does not wait for records of others.
+    /// `failed` are partitions that cannot be fetched. The request still waits for records of the others: clients repeat
+    /// it without a pause.
     pub fn new(
         session: Arc<ShareSession>,
         partitions: Vec<Arc<LedPartition>>,
@@ -30,21 +39,42 @@ impl ShareFetch {
     ) -> ShareFetch {
         let too_few = vec![0; partitions.len()];
         let results = failed.into_iter().map(|(at, code)| (at, Err(code))).collect();
-        ShareFetch { session, partitions, room, too_few, results }
+        let partitions = partitions.into_iter().map(Some).collect();
+        ShareFetch { session, partitions, room, too_few, results, takes_turns: false, max_wait: None }
     }
 
     pub fn group(&self) -> &str {
         &self.session.group
     }
 
-    /// The number of partitions in which it can wait.
+    pub(super) fn member(&self) -> &str {
+        &self.session.member
+    }
+
+    /// Selects and orders the partitions by priority, before any is read.
+    pub(super) fn take_turn(&mut self, weight: impl Fn(Uuid) -> Option<u32>, others: &[SessionTurns]) {
+        let mut all: BTreeMap<_, _> =
+            self.partitions.drain(..).flatten().map(|led| (led.partition(), led)).collect();
+        let turn = self.session.turns.lock().next(all.keys().copied(), weight, others);
+        self.partitions = turn.partitions.iter().map(|at| all.remove(at)).collect();
+        self.takes_turns = true;
+        self.max_wait = turn.max_wait;
+    }
+
+    /// The number of partitions that it keeps in memory while it waits.
     pub fn partitions(&self) -> usize {
-        self.partitions.len()
+        self.partitions.iter().flatten().count() + self.results.len()
     }
 
     /// Whether waiting would not help.
     pub fn is_complete(&self) -> bool {
-        !self.results.is_empty() || self.partitions.is_empty() || self.is_full()
+        let is_final =
+            |(_, result): &(_, FetchResult)| matches!(result, Ok(_) | Err(ErrorCode::ShareSessionNotFound));
+        let can_wait = match self.max_wait {
+            Some(wait) => !wait.is_zero(),
+            None => self.partitions.iter().any(Option::is_some),
+        };
+        !can_wait || self.is_full() || self.results.iter().any(is_final)
     }
 
     pub fn into_results(self) -> Vec<(TopicPartition, FetchResult)> {
@@ -54,18 +84,42 @@ impl ShareFetch {
     /// Takes the records that are available now.
     pub async fn read(&mut self) {
         self.read_partitions(0..self.partitions.len()).await;
+        self.count_turn();
     }
 
     /// Waits until there are records, or `deadline`.
     pub async fn wait(&mut self, deadline: Instant) {
+        let deadline = self.max_wait.map_or(deadline, |wait| deadline.min(Instant::now() + wait));
         let notifier = Arc::<ChangeNotifier>::default();
-        let wait = |(number, partition): (usize, &Arc<LedPartition>)| partition.wait(&notifier, number);
-        let _places: Vec<_> = self.partitions.iter().enumerate().map(wait).collect();
+        let numbered = self.partitions.iter().enumerate();
+        let mut places: Vec<_> = numbered
+            .filter_map(|(number, led)| Some((number, led.as_ref()?.wait(&notifier, number))))
+            .collect();
         while !self.is_complete() {
+            // The records of a partition that has failed for this request must wake another one.
+            places.retain(|(number, _)| self.partitions[*number].is_some());
             if timeout_at(deadline, notifier.changed()).await.is_err() {
-                return self.take_few().await;
+                self.take_few().await;
+                break;
             }
             self.read_partitions(notifier.take_dirty()).await;
+        }
+        self.count_turn();
+    }
+
+    /// Charges the delivered records to their topics, once.
+    fn count_turn(&mut self) {
+        if !self.takes_turns {
+            return;
+        }
+        let count = |(at, result): &(TopicPartition, FetchResult)| {
+            Some((at.topic, result.as_ref().ok()?.count() as u64))
+        };
+        let records: Vec<_> = self.results.iter().filter_map(count).collect();
+        if !records.is_empty() {
+            self.takes_turns = false;
+            let ready = self.session.ready_topics();
+            self.session.turns.lock().delivered(&records, &ready);
         }
     }
 
@@ -92,7 +146,7 @@ impl ShareFetch {
         if self.is_full() {
             return;
         }
-        let partition = self.partitions[number].clone();
+        let Some(partition) = self.partitions[number].clone() else { return };
         let result = match partition.fetch(&self.session, self.room).await {
             Ok(FetchOutcome::Nothing) => return,
             Ok(FetchOutcome::TooFew(bytes)) => {
@@ -108,6 +162,7 @@ impl ShareFetch {
             }
             Err(code) => Err(code),
         };
+        self.partitions[number] = None;
         self.results.push((partition.partition(), result));
     }
 

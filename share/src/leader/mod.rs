@@ -20,6 +20,7 @@ mod fetch;
 mod led_partition;
 mod log;
 mod session;
+mod session_memory;
 mod share_leader;
 mod store;
 #[cfg(test)]

@@ -7,19 +7,26 @@
 //! | -1 | ends it, and releases its records | likewise |
 
 use super::led_partition::LedPartition;
-use super::turns::in_turn;
+use super::session_memory::SessionCharge;
+use super::turns::Turns;
 use common::types::{ErrorCode, TopicPartition, Uuid};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use storage::sync::Mutex;
+use tokio::sync::Semaphore;
 
 /// The epoch of a ShareFetch that opens the session.
 pub const INITIAL_EPOCH: i32 = 0;
 /// The epoch of a request that ends the session.
 pub const FINAL_EPOCH: i32 = -1;
-/// The most partitions in a session. More than any broker leads for one member; each takes about 100 bytes.
+/// The most partitions in a session. More than any broker leads for one member.
 pub const MAX_PARTITIONS: usize = 20_000;
+/// The most partitions that a session keeps although they do not exist. The client may know a new topic first.
+const MAX_UNKNOWN_PARTITIONS: usize = 100;
+/// Approximate memory of a session without its names, and of each partition in it.
+const SESSION_BYTES: usize = 1024;
+const PARTITION_BYTES: usize = 128;
 
 /// The partitions that one member of a share group fetches from this broker.
 pub struct ShareSession {
@@ -30,13 +37,35 @@ pub struct ShareSession {
     /// Set before the records of the member are released. Whoever locks records for it checks this under the same lock.
     has_ended: AtomicBool,
     inner: Mutex<SessionInner>,
+    pub(super) turns: Mutex<Turns>,
 }
 
 struct SessionInner {
-    next_epoch: i32,
+    /// `None` if the client has to open the session again.
+    next_epoch: Option<i32>,
     /// Counts the requests for records.
-    turn: u64,
+    turn: usize,
     partitions: BTreeMap<TopicPartition, SessionPartition>,
+    memory: SessionCharge,
+}
+
+impl SessionInner {
+    /// Adds the partition if it is new.
+    fn partition(&mut self, at: TopicPartition) -> Result<&mut SessionPartition, ErrorCode> {
+        if !self.partitions.contains_key(&at) {
+            if self.partitions.len() >= MAX_PARTITIONS {
+                return Err(ErrorCode::InvalidRequest);
+            }
+            self.memory.raise(PARTITION_BYTES)?;
+        }
+        Ok(self.partitions.entry(at).or_default())
+    }
+
+    fn retain(&mut self, is_kept: impl FnMut(&TopicPartition, &mut SessionPartition) -> bool) {
+        let before = self.partitions.len();
+        self.partitions.retain(is_kept);
+        self.memory.lower((before - self.partitions.len()) * PARTITION_BYTES);
+    }
 }
 
 #[derive(Default)]
@@ -53,24 +82,37 @@ impl SessionPartition {
 }
 
 impl ShareSession {
-    pub(super) fn new(group: &str, member: &str, connection: u64) -> ShareSession {
-        let inner = SessionInner { next_epoch: INITIAL_EPOCH + 1, turn: 0, partitions: BTreeMap::new() };
-        ShareSession {
+    pub(super) fn new(
+        group: &str,
+        member: &str,
+        connection: u64,
+        budget: &Arc<Semaphore>,
+    ) -> Result<ShareSession, ErrorCode> {
+        // The names are also keys of the broker's maps.
+        let memory = SessionCharge::new(budget, SESSION_BYTES + 2 * (group.len() + member.len()))?;
+        let inner = SessionInner {
+            next_epoch: Some(INITIAL_EPOCH + 1),
+            turn: 0,
+            partitions: BTreeMap::new(),
+            memory,
+        };
+        Ok(ShareSession {
             group: group.to_owned(),
             member: member.to_owned(),
             connection,
             has_ended: AtomicBool::new(false),
             inner: Mutex::new(inner),
-        }
+            turns: Mutex::default(),
+        })
     }
 
     /// Checks that a request is the next one of the session.
     pub(super) fn advance(&self, epoch: i32) -> Result<(), ErrorCode> {
         let mut inner = self.inner.lock();
-        if epoch != inner.next_epoch {
+        if Some(epoch) != inner.next_epoch {
             return Err(ErrorCode::InvalidShareSessionEpoch);
         }
-        inner.next_epoch = epoch.checked_add(1).unwrap_or(INITIAL_EPOCH + 1);
+        inner.next_epoch = epoch.checked_add(1).or(Some(INITIAL_EPOCH + 1));
         Ok(())
     }
 
@@ -80,31 +122,57 @@ impl ShareSession {
         added: impl IntoIterator<Item = TopicPartition>,
         forgotten: impl IntoIterator<Item = TopicPartition>,
     ) -> Result<(), ErrorCode> {
-        let partitions = &mut self.inner.lock().partitions;
+        let mut inner = self.inner.lock();
         for at in added {
-            if partitions.len() >= MAX_PARTITIONS && !partitions.contains_key(&at) {
-                return Err(ErrorCode::InvalidRequest);
-            }
-            partitions.entry(at).or_default().is_fetched = true;
+            inner.partition(at)?.is_fetched = true;
         }
         let mut has_forgotten = false;
         for at in forgotten {
-            partitions.entry(at).and_modify(|partition| partition.is_fetched = false);
+            inner.partitions.entry(at).and_modify(|partition| partition.is_fetched = false);
             has_forgotten = true;
         }
         if has_forgotten {
-            partitions.retain(|_, partition| partition.is_fetched || partition.may_have_records());
+            inner.retain(|_, partition| partition.is_fetched || partition.may_have_records());
         }
         Ok(())
     }
 
-    /// The partitions to fetch, in the order of this turn. A request that takes no records leaves the turn to the next
-    /// one. `weight` is the priority of a topic, if it has one.
-    pub fn fetched(&self, takes_records: bool, weight: impl Fn(Uuid) -> Option<u32>) -> Vec<TopicPartition> {
+    /// Drops the partitions that have never existed, if there are too many. A client names a partition only once in a
+    /// session, so it has to open the session again. It keeps its records.
+    pub fn limit_unknown(&self, exists: impl Fn(TopicPartition) -> bool) {
+        let is_unknown =
+            |at: &TopicPartition, partition: &SessionPartition| partition.led.is_none() && !exists(*at);
+        let mut inner = self.inner.lock();
+        if inner.partitions.iter().filter(|(at, partition)| is_unknown(at, partition)).count()
+            > MAX_UNKNOWN_PARTITIONS
+        {
+            inner.retain(|at, partition| !is_unknown(at, partition));
+            inner.next_epoch = None;
+        }
+    }
+
+    /// The partitions to fetch. A full response has records of the first ones only, so each request that takes records
+    /// begins with another one.
+    pub fn fetched(&self, takes_records: bool) -> Vec<TopicPartition> {
         let mut inner = self.inner.lock();
         inner.turn = inner.turn.wrapping_add(takes_records.into());
         let fetched = inner.partitions.iter().filter(|(_, partition)| partition.is_fetched);
-        in_turn(fetched.map(|(at, _)| *at), inner.turn, weight)
+        let mut fetched: Vec<_> = fetched.map(|(at, _)| *at).collect();
+        let first = inner.turn % fetched.len().max(1);
+        fetched.rotate_left(first);
+        fetched
+    }
+
+    /// The topics in which the member would find records now.
+    pub(super) fn ready_topics(&self) -> BTreeSet<Uuid> {
+        let mut ready = BTreeSet::new();
+        for (at, SessionPartition { is_fetched, led }) in &self.inner.lock().partitions {
+            if *is_fetched && !ready.contains(&at.topic) && led.as_ref().is_some_and(|led| led.has_records())
+            {
+                ready.insert(at.topic);
+            }
+        }
+        ready
     }
 
     /// The state of a partition in which the member may have locked records.
@@ -121,7 +189,7 @@ impl ShareSession {
     ) -> Result<Arc<LedPartition>, ErrorCode> {
         let mut inner = self.inner.lock();
         self.check()?;
-        let known = &mut inner.partitions.entry(at).or_default().led;
+        let known = &mut inner.partition(at)?.led;
         if let Some(led) = known.as_ref().filter(|led| led.is_open()) {
             return Ok(led.clone());
         }
@@ -134,22 +202,73 @@ impl ShareSession {
 
     /// Ends the session. Its records are available to other members at once.
     pub(super) fn end(&self) {
-        self.take_partitions().values().filter_map(|partition| partition.led.as_ref()).for_each(|led| {
-            led.leave(&self.member);
-        });
-    }
-
-    /// Takes over the records of the member's previous session on the same connection.
-    pub(super) fn take_over(&self, previous: &ShareSession) {
-        let mut partitions = previous.take_partitions();
-        partitions.values_mut().for_each(|partition| partition.is_fetched = false);
-        self.inner.lock().partitions = partitions;
-    }
-
-    /// Ends the session without releasing its records.
-    fn take_partitions(&self) -> BTreeMap<TopicPartition, SessionPartition> {
         let mut inner = self.inner.lock();
         self.has_ended.store(true, Ordering::Relaxed);
-        std::mem::take(&mut inner.partitions)
+        let joined: Vec<_> =
+            inner.partitions.values_mut().filter_map(|partition| partition.led.take()).collect();
+        inner.retain(|_, _| false);
+        drop(inner);
+        joined.iter().for_each(|led| led.leave(&self.member));
+    }
+
+    /// Ends the member's previous session on the same connection, and takes over its records.
+    pub(super) fn take_over(&self, previous: &ShareSession) {
+        let mut old = previous.inner.lock();
+        previous.has_ended.store(true, Ordering::Relaxed);
+        old.retain(|_, partition| partition.may_have_records());
+        old.partitions.values_mut().for_each(|partition| partition.is_fetched = false);
+        let mut new = self.inner.lock();
+        std::mem::swap(&mut new.partitions, &mut old.partitions);
+        std::mem::swap(&mut new.memory, &mut old.memory);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn partitions(count: usize) -> impl Iterator<Item = TopicPartition> {
+        (0..count as i32).map(|partition| TopicPartition { topic: Uuid::nil(), partition })
+    }
+
+    fn session(count: usize) -> ShareSession {
+        let session = ShareSession::new("g", "a", 1, &Arc::new(Semaphore::new(1 << 20))).unwrap();
+        session.update(partitions(count), []).unwrap();
+        session
+    }
+
+    #[test]
+    fn each_partition_is_the_first_one_in_its_turn() {
+        let three = session(3);
+        assert_eq!([true, false, true, true].map(|takes| three.fetched(takes)[0].partition), [1, 1, 2, 0]);
+        assert!(session(0).fetched(true).is_empty());
+    }
+
+    #[test]
+    fn sessions_share_a_budget() {
+        let bytes = 1000 * PARTITION_BYTES;
+        let budget = Arc::new(Semaphore::new(bytes));
+        let [a, b] = ["a", "b"].map(|member| ShareSession::new("g", member, 1, &budget).unwrap());
+        a.update(partitions(600), []).unwrap();
+        assert_eq!(b.update(partitions(600), []), Err(ErrorCode::ShareSessionLimitReached));
+        assert!(ShareSession::new("g", "c", 1, &budget).is_err());
+        a.update([], partitions(300)).unwrap();
+        b.update(partitions(600), []).unwrap();
+        a.end();
+        b.update(partitions(900), []).unwrap();
+        drop((a, b));
+        assert_eq!(budget.available_permits(), bytes);
+    }
+
+    #[test]
+    fn a_session_keeps_few_partitions_that_do_not_exist() {
+        let session = session(MAX_UNKNOWN_PARTITIONS + 2);
+        session.limit_unknown(|at| at.partition < 2);
+        assert_eq!((session.fetched(true).len(), session.advance(1)), (MAX_UNKNOWN_PARTITIONS + 2, Ok(())));
+        session.limit_unknown(|at| at.partition < 1);
+        assert_eq!(
+            (session.fetched(true).len(), session.advance(2)),
+            (1, Err(ErrorCode::InvalidShareSessionEpoch))
+        );
     }
 }

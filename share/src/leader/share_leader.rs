@@ -1,19 +1,22 @@
 //! The share sessions and share partitions of this broker.
 
 use super::dead_letters::DeadLetterWriter;
+use super::fetch::ShareFetch;
 use super::led_partition::LedPartition;
 use super::log::ShareLog;
 use super::session::{FINAL_EPOCH, INITIAL_EPOCH, ShareSession};
 use super::store::ShareStateStore;
 use crate::ShareFigures;
-use common::config::{ShareGroupDefaults, ShareGroupSettings, TopicPriorities};
+use common::config::{ShareGroupDefaults, ShareGroupSettings};
 use common::seam::{Clock, SteadyClock};
 use common::types::{ErrorCode, SharePartitionKey, TopicPartition};
 use metadata::{MetadataImage, features};
+use peer::{SessionTurns, ShareTurnsClient};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::sync::Mutex;
+use tokio::sync::Semaphore;
 
 /// This broker as the leader of share partitions.
 pub struct ShareLeader {
@@ -23,6 +26,9 @@ pub struct ShareLeader {
     defaults: ShareGroupDefaults,
     newest: Box<dyn Fn() -> Arc<MetadataImage> + Send + Sync>,
     groups: Mutex<LedGroups>,
+    /// A permit for each byte that sessions may take.
+    session_memory: Arc<Semaphore>,
+    peers: Option<ShareTurnsClient>,
 }
 
 #[derive(Default)]
@@ -81,7 +87,19 @@ impl ShareLeader {
             defaults,
             newest: Box::new(newest),
             groups: Mutex::default(),
+            session_memory: Arc::new(Semaphore::new(Semaphore::MAX_PERMITS)),
+            peers: None,
         }
+    }
+
+    /// Limits the memory of all sessions.
+    pub fn with_session_memory(self, bytes: usize) -> ShareLeader {
+        ShareLeader { session_memory: Arc::new(Semaphore::new(bytes.min(Semaphore::MAX_PERMITS))), ..self }
+    }
+
+    /// Applies priorities together with the other brokers.
+    pub fn with_peers(self, peers: ShareTurnsClient) -> ShareLeader {
+        ShareLeader { peers: Some(peers), ..self }
     }
 
     /// Opens a session on the connection with this id. It replaces an earlier one of the member. If that one has
@@ -92,9 +110,9 @@ impl ShareLeader {
         connection: u64,
         sessions: &ConnectionSessions,
     ) -> Result<Arc<ShareSession>, ErrorCode> {
-        let session = Arc::new(ShareSession::new(group, member, connection));
+        let session = Arc::new(ShareSession::new(group, member, connection, &self.session_memory)?);
         let mut groups = self.groups.lock();
-        let known = groups.by_name.get(group).and_then(|group| group.sessions.get(member)).cloned();
+        let known = groups.session(group, member);
         if known.is_none() && groups.sessions >= self.defaults.max_sessions {
             return Err(ErrorCode::ShareSessionLimitReached);
         }
@@ -124,10 +142,7 @@ impl ShareLeader {
         if epoch == INITIAL_EPOCH {
             return Err(ErrorCode::InvalidShareSessionEpoch);
         }
-        let groups = self.groups.lock();
-        let known = groups.by_name.get(group).and_then(|group| group.sessions.get(member));
-        let session = known.ok_or(ErrorCode::ShareSessionNotFound)?.clone();
-        drop(groups);
+        let session = self.groups.lock().session(group, member).ok_or(ErrorCode::ShareSessionNotFound)?;
         if epoch != FINAL_EPOCH {
             session.advance(epoch)?;
         }
@@ -175,9 +190,25 @@ impl ShareLeader {
         self.settings_of(group).record_lock_duration
     }
 
-    /// `drave.share.priority` of a group, if it is set.
-    pub fn priorities(&self, group: &str) -> Option<Arc<TopicPriorities>> {
-        self.settings_of(group).priorities
+    /// Applies `drave.share.priority` to a ShareFetch, if the group has it.
+    pub async fn prioritize(&self, fetch: &mut ShareFetch) {
+        let Some(priorities) = self.settings_of(fetch.group()).priorities.filter(|_| !fetch.is_complete())
+        else {
+            return;
+        };
+        let image = (self.newest)();
+        let others = match &self.peers {
+            Some(peers) => peers.ask(&image, fetch.group(), fetch.member()).await,
+            None => vec![],
+        };
+        fetch.take_turn(|topic| priorities.weight(&image.topics.by_id(topic)?.name), &others);
+    }
+
+    /// The state of a member's session, for a broker that applies priorities.
+    pub fn turns(&self, group: &str, member: &str) -> SessionTurns {
+        let Some(session) = self.groups.lock().session(group, member) else { return SessionTurns::default() };
+        let ready = session.ready_topics();
+        session.turns.lock().report(&ready)
     }
 
     fn settings_of(&self, group: &str) -> ShareGroupSettings {
@@ -235,6 +266,10 @@ impl ShareLeader {
 }
 
 impl LedGroups {
+    fn session(&self, group: &str, member: &str) -> Option<Arc<ShareSession>> {
+        self.by_name.get(group)?.sessions.get(member).cloned()
+    }
+
     fn remove_session(&mut self, session: &Arc<ShareSession>) {
         let Some(group) = self.by_name.get_mut(&session.group) else { return };
         // The member may have opened another session.

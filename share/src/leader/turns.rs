@@ -1,52 +1,128 @@
-//! The order in which ShareFetches read their partitions.
+//! `drave.share.priority`: the order in which a member gets records from its topics (start-time fair queueing).
 //!
-//! A full response has records of the first partitions only. So each ShareFetch of a session has a turn, and begins
-//! with another partition. Topics with a priority have that many turns each, one after the other; all others together
-//! have one. The rest of a response is filled from the topic with the most turns on, so that an urgent record rarely
-//! waits for the next response.
+//! Each topic with a priority is a lane, and all other topics share one with weight 1. A lane's next turn has a virtual
+//! time, which each delivered record postpones by the inverse of the weight. A ShareFetch reads the earliest lane
+//! first. No turn is earlier than the session's clock, so an idle lane saves up no credit.
+//!
+//! The sessions of a member on all brokers follow the same clock. A ShareFetch leaves out a lane while another broker
+//! has records of an earlier one, and the member gets those instead.
 
 use common::types::{TopicPartition, Uuid};
+use peer::SessionTurns;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-/// Partitions that share turns.
-struct TurnGroup {
-    turns: u64,
-    partitions: Vec<TopicPartition>,
+/// The virtual time that a record takes at weight 1.
+const RECORD_TIME: u64 = 10_000;
+/// A lane that stood in for an earlier one is ahead by at most so many deliveries, so that it cannot starve later.
+const MAX_LEAD: u64 = 8;
+/// After so many requests in which the member has taken nothing from other brokers, their records are ignored: it may
+/// be unable to reach them. The wait doubles with each request, to a quarter of a second in total.
+const MAX_STALLS: u32 = 8;
+
+/// The topic, if it has a priority.
+type LaneId = Option<Uuid>;
+
+#[derive(Clone, Copy, Default)]
+struct Lane {
+    next_turn: u64,
+    record_time: u64,
+    /// Selects the partition that is read first.
+    deliveries: usize,
 }
 
-/// `weight` is the priority of a topic, if it has one.
-pub fn in_turn(
-    fetched: impl Iterator<Item = TopicPartition>,
-    turn: u64,
-    weight: impl Fn(Uuid) -> Option<u32>,
-) -> Vec<TopicPartition> {
-    let mut groups = BTreeMap::<Option<Uuid>, TurnGroup>::new();
-    for at in fetched {
-        let weight = weight(at.topic);
-        let turns = u64::from(weight.unwrap_or(1));
-        let group = groups.entry(weight.map(|_| at.topic));
-        group.or_insert_with(|| TurnGroup { turns, partitions: vec![] }).partitions.push(at);
+/// The lanes of one session.
+#[derive(Default)]
+pub(super) struct Turns {
+    clock: u64,
+    lanes: BTreeMap<LaneId, Lane>,
+    /// A checksum of the turns on other brokers at the last request.
+    seen: u64,
+    stalls: u32,
+}
+
+/// The instructions for one ShareFetch.
+pub(super) struct Turn {
+    /// The partitions to read, in this order.
+    pub partitions: Vec<TopicPartition>,
+    /// Set if other brokers have records. Some clients fetch from one broker at a time, and must not wait here.
+    pub max_wait: Option<Duration>,
+}
+
+impl Turns {
+    /// `weight` is the priority of a topic, if it has one. `others` are the member's sessions on other brokers.
+    pub fn next(
+        &mut self,
+        fetched: impl Iterator<Item = TopicPartition>,
+        weight: impl Fn(Uuid) -> Option<u32>,
+        others: &[SessionTurns],
+    ) -> Turn {
+        let elsewhere = self.follow(others);
+        let mut by_lane = BTreeMap::<LaneId, Vec<TopicPartition>>::new();
+        fetched.for_each(|at| by_lane.entry(weight(at.topic).map(|_| at.topic)).or_default().push(at));
+        self.lanes.retain(|id, _| by_lane.contains_key(id));
+        let mut due = vec![];
+        for (id, mut partitions) in by_lane {
+            let weight = id.and_then(&weight).unwrap_or(1);
+            // The brokers that have records of a lane divide its weight.
+            let brokers = 1 + elsewhere.iter().filter(|(other, _)| *other == id).count() as u64;
+            let lane = self.lanes.entry(id).or_default();
+            lane.record_time = RECORD_TIME * brokers / u64::from(weight);
+            lane.next_turn = lane.next_turn.max(self.clock);
+            if !elsewhere.iter().any(|(other, turn)| *other != id && self.clock.max(*turn) < lane.next_turn) {
+                let first = lane.deliveries % partitions.len();
+                partitions.rotate_left(first);
+                due.push((lane.next_turn, Reverse(weight), partitions));
+            }
+        }
+        due.sort();
+        Turn {
+            partitions: due.into_iter().flat_map(|(_, _, partitions)| partitions).collect(),
+            max_wait: (!elsewhere.is_empty()).then(|| Duration::from_millis((1 << self.stalls) - 1)),
+        }
     }
-    let mut groups: Vec<_> = groups.into_values().collect();
-    let round: u64 = groups.iter().map(|group| group.turns).sum();
-    if round == 0 {
-        return vec![];
+
+    /// Takes over the clock of the other sessions. Returns their lanes with records, unless the member neglects them.
+    fn follow(&mut self, others: &[SessionTurns]) -> Vec<(LaneId, u64)> {
+        self.clock = others.iter().map(|other| other.clock).fold(self.clock, u64::max);
+        let ready: Vec<_> = others.iter().flat_map(|other| &other.ready).copied().collect();
+        let seen = ready.iter().map(|(_, turn)| *turn).fold(ready.len() as u64, u64::wrapping_add);
+        self.stalls = if seen == self.seen { MAX_STALLS.min(self.stalls + 1) } else { 0 };
+        self.seen = seen;
+        if self.stalls < MAX_STALLS { ready } else { vec![] }
     }
-    let mut place = turn % round;
-    let has_turn = |group: &TurnGroup| {
-        let is_first = place < group.turns;
-        place -= if is_first { 0 } else { group.turns };
-        is_first
-    };
-    let first = groups.iter().position(has_turn).unwrap_or_default();
-    let mut first = groups.remove(first);
-    // The number of its turns before this one, so that each of its partitions is the first one in time.
-    let nth = turn / round * first.turns + place;
-    let partitions = first.partitions.len() as u64;
-    first.partitions.rotate_left((nth % partitions) as usize);
-    groups.sort_by_key(|group| Reverse(group.turns));
-    first.partitions.into_iter().chain(groups.into_iter().flat_map(|group| group.partitions)).collect()
+
+    /// Accounts for the records of a response, by topic. `ready` are the topics that still have records.
+    pub fn delivered(&mut self, records: &[(Uuid, u64)], ready: &BTreeSet<Uuid>) {
+        let mut counts = BTreeMap::<LaneId, u64>::new();
+        records.iter().for_each(|(topic, count)| *counts.entry(self.lane_of(*topic)).or_default() += count);
+        let latest = counts.keys().filter_map(|id| self.lanes.get(id)).map(|lane| lane.next_turn).max();
+        // A lane keeps its turn if it was passed over only because another member was reading it.
+        let waiting = self.report(ready).ready.into_iter().map(|(_, turn)| turn);
+        self.clock = self.clock.max(waiting.fold(latest.unwrap_or_default(), u64::min));
+        for (id, count) in counts {
+            let Some(lane) = self.lanes.get_mut(&id) else { continue };
+            let time = count * lane.record_time;
+            let limit = lane.next_turn.max(self.clock + MAX_LEAD * time);
+            lane.next_turn = limit.min(lane.next_turn + time);
+            lane.deliveries = lane.deliveries.wrapping_add(1);
+        }
+        if self.stalls < MAX_STALLS {
+            self.stalls = 0;
+        }
+    }
+
+    /// The state for other brokers. `ready` are the topics that have records.
+    pub fn report(&self, ready: &BTreeSet<Uuid>) -> SessionTurns {
+        let ids: BTreeSet<LaneId> = ready.iter().map(|topic| self.lane_of(*topic)).collect();
+        let ready = ids.into_iter().filter_map(|id| Some((id, self.lanes.get(&id)?.next_turn)));
+        SessionTurns { clock: self.clock, ready: ready.collect() }
+    }
+
+    fn lane_of(&self, topic: Uuid) -> LaneId {
+        self.lanes.contains_key(&Some(topic)).then_some(topic)
+    }
 }
 
 #[cfg(test)]
@@ -57,38 +133,90 @@ mod tests {
         TopicPartition { topic: Uuid::from_u128(topic), partition }
     }
 
-    const URGENT: [TopicPartition; 2] = [at(1, 0), at(1, 1)];
-    const NORMAL: TopicPartition = at(2, 0);
-    const OTHERS: [TopicPartition; 2] = [at(3, 0), at(4, 0)];
+    const URGENT: [TopicPartition; 2] = [at(0, 0), at(0, 1)];
+    const NORMAL: TopicPartition = at(1, 0);
+    const OTHERS: [TopicPartition; 2] = [at(2, 0), at(3, 0)];
+    const ALL: [TopicPartition; 5] = [URGENT[0], URGENT[1], NORMAL, OTHERS[0], OTHERS[1]];
 
-    fn order(turn: u64, weights: &[u32]) -> Vec<TopicPartition> {
-        let all = URGENT.into_iter().chain([NORMAL]).chain(OTHERS);
-        let topic = |nth: usize| Uuid::from_u128(nth as u128 + 1);
-        let weight = |at| (0..weights.len()).find(|nth| topic(*nth) == at).map(|nth| weights[nth]);
-        in_turn(all, turn, weight)
+    fn weight(topic: Uuid) -> Option<u32> {
+        [6, 3].get(topic.as_u128() as usize).copied()
     }
 
-    #[test]
-    fn without_priorities_each_partition_is_the_first_one_in_its_turn() {
-        let firsts: Vec<_> = (0..6).map(|turn| order(turn, &[])[0]).collect();
-        assert_eq!(firsts, [URGENT[0], URGENT[1], NORMAL, OTHERS[0], OTHERS[1], URGENT[0]]);
-        assert!(in_turn([].into_iter(), 7, |_| None).is_empty());
+    /// A member with sessions on three brokers.
+    #[derive(Default)]
+    struct Member {
+        sessions: [Turns; 3],
+        /// The leader of each partition in `ALL`.
+        leaders: [usize; 5],
+        empty: Vec<TopicPartition>,
     }
 
-    #[test]
-    fn topics_have_as_many_turns_as_their_weight_and_starve_no_partition() {
-        let mut turns = BTreeMap::new();
-        for turn in 0..400 {
-            let order = order(turn, &[2, 1]);
-            assert_eq!(order.len(), 5, "no partition is left out");
-            *turns.entry(order[0]).or_insert(0) += 1;
+    impl Member {
+        fn led(&self, broker: usize) -> impl Iterator<Item = TopicPartition> + use<> {
+            ALL.into_iter().zip(self.leaders).filter(move |(_, leader)| *leader == broker).map(|(at, _)| at)
         }
-        let expected = [(URGENT[0], 100), (URGENT[1], 100), (NORMAL, 100), (OTHERS[0], 50), (OTHERS[1], 50)];
-        assert_eq!(turns, BTreeMap::from(expected));
+
+        fn ready(&self, broker: usize) -> BTreeSet<Uuid> {
+            self.led(broker).filter(|at| !self.empty.contains(at)).map(|at| at.topic).collect()
+        }
+
+        fn turn(&mut self, broker: usize) -> Turn {
+            let others = (0..3).filter(|other| *other != broker);
+            let others: Vec<_> =
+                others.map(|other| self.sessions[other].report(&self.ready(other))).collect();
+            let led = self.led(broker);
+            self.sessions[broker].next(led, weight, &others)
+        }
+
+        /// Fetches a record from each of these brokers at the same time.
+        fn fetch(&mut self, brokers: &[usize]) -> Vec<TopicPartition> {
+            let turns: Vec<_> = brokers.iter().map(|broker| (*broker, self.turn(*broker))).collect();
+            let take = |(broker, turn): (usize, Turn)| {
+                let at = turn.partitions.into_iter().find(|at| !self.empty.contains(at))?;
+                let ready = self.ready(broker);
+                self.sessions[broker].delivered(&[(at.topic, 1)], &ready);
+                Some(at)
+            };
+            turns.into_iter().filter_map(take).collect()
+        }
+
+        /// Checks the percentage of the next 400 records that each partition has.
+        fn expect(&mut self, at_once: usize, percents: [usize; 5]) {
+            let rounds = [0, 1, 2].chunks(at_once).cycle();
+            let got: Vec<_> = rounds.flat_map(|brokers| self.fetch(brokers)).take(400).collect();
+            let found = ALL.map(|at| got.iter().filter(|got| **got == at).count() / 4);
+            let is_close = found.iter().zip(percents).all(|(found, percent)| found.abs_diff(percent) <= 2);
+            assert!(is_close, "{found:?} with the leaders {:?}, {at_once} at once", self.leaders);
+        }
     }
 
     #[test]
-    fn the_rest_of_a_response_begins_with_the_highest_priority() {
-        assert_eq!(order(6, &[5, 3])[..3], [NORMAL, URGENT[0], URGENT[1]]);
+    fn the_ratio_holds_wherever_the_partitions_are_led() {
+        for layout in 0..81 {
+            for at_once in [1, 3] {
+                let leaders = [1, 3, 9, 27, 81].map(|digit| layout / digit % 3);
+                Member { leaders, ..Member::default() }.expect(at_once, [30, 30, 30, 5, 5]);
+            }
+        }
+    }
+
+    #[test]
+    fn an_idle_topic_neither_holds_up_the_others_nor_saves_up_turns() {
+        for leaders in [[0; 5], [0, 0, 1, 2, 2]] {
+            let mut member = Member { leaders, empty: URGENT.into(), ..Member::default() };
+            member.expect(1, [0, 0, 75, 12, 12]);
+            let turn = member.turn(0);
+            assert_eq!((&turn.partitions[..2], turn.max_wait.is_some()), (&URGENT[..], leaders != [0; 5]));
+            member.empty.clear();
+            member.expect(1, [30, 30, 30, 5, 5]);
+        }
+    }
+
+    #[test]
+    fn a_broker_that_the_member_does_not_reach_is_ignored() {
+        let mut member = Member { leaders: [0, 0, 1, 0, 0], ..Member::default() };
+        member.fetch(&[0]);
+        let records = (0..100).flat_map(|_| member.fetch(&[1])).count();
+        assert!(records >= 100 - MAX_STALLS as usize, "{records}");
     }
 }

@@ -54,6 +54,7 @@ impl Api for ShareFetchRequest {
         } else {
             fetch(&cx, session, room)
         };
+        cx.node.share_leader.prioritize(&mut fetch).await;
         fetch.read().await;
         let max_wait = if self.min_bytes > 0 { max_wait } else { Duration::ZERO };
         let is_complete = staged.is_empty() && (fetch.is_complete() || max_wait.is_zero());
@@ -108,7 +109,8 @@ fn session(
             .forgotten_topics_data
             .iter()
             .flat_map(|topic| topic.partitions.iter().map(move |partition| at(topic.topic_id, *partition)));
-        session.update(added, forgotten)?;
+        // The client takes the session for lost after an error, so it must not keep its memory.
+        session.update(added, forgotten).inspect_err(|_| leader.end_session(&session))?;
     }
     Ok(session)
 }
@@ -150,9 +152,7 @@ fn fetch(cx: &Context, session: Arc<ShareSession>, room: FetchRoom) -> ShareFetc
     let image = cx.image();
     let has_room = room.records > 0 && room.bytes > 0;
     let (mut partitions, mut failed) = (vec![], vec![]);
-    let priorities = cx.node.share_leader.priorities(&session.group);
-    let weight = |topic| priorities.as_ref()?.weight(&image.topics.by_id(topic)?.name);
-    for at in session.fetched(has_room, weight) {
+    for at in session.fetched(has_room) {
         let led = led_replica(cx, &image, at).and_then(|replica| {
             has_room.then(|| cx.node.share_leader.open_partition(&session, replica)).transpose()
         });
@@ -160,6 +160,9 @@ fn fetch(cx: &Context, session: Arc<ShareSession>, room: FetchRoom) -> ShareFetc
             Ok(led) => partitions.extend(led),
             Err(code) => failed.push((at, code)),
         }
+    }
+    if !failed.is_empty() {
+        session.limit_unknown(|at| image.topics.partition(at).is_some());
     }
     ShareFetch::new(session, partitions, failed, room)
 }

@@ -23,8 +23,11 @@ pub const REPLICA_STREAM: i16 = PEER_KEYS.start + 8;
 /// The private API by which a broker acts for a user of its console.
 pub const ACT_FOR_USER: i16 = PEER_KEYS.start + 9;
 
+/// The private API by which leaders apply the priorities of a share group together.
+pub const SHARE_TURNS: i16 = PEER_KEYS.start + 11;
+
 /// Private APIs that brokers use among themselves.
-pub const BROKER_KEYS: [i16; 3] = [SHARE_STATE, REPLICA_STREAM, ACT_FOR_USER];
+pub const BROKER_KEYS: [i16; 4] = [SHARE_STATE, REPLICA_STREAM, ACT_FOR_USER, SHARE_TURNS];
 
 /// Whether the API belongs to the metadata quorum, as all private ones do that brokers do not use among themselves. The
 /// memory that is reserved for nodes is for its requests.

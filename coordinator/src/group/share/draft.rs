@@ -8,8 +8,11 @@ use super::states::ShareGroupStates;
 use crate::group::consumer::JOIN_EPOCH;
 use crate::group::consumer::assignor::Subscriber;
 use crate::group::fields::PartitionSet;
+use crate::group::subscribed::topics_hash;
+use common::config::TopicPriorities;
 use common::types::{ErrorCode, Mono, Uuid};
 use metadata::MetadataImage;
+use metadata::image::TopicImage;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +25,7 @@ pub(super) struct ShareDraft<'a> {
     pub now: Mono,
     /// The shortest time between two target assignments.
     pub assignment_interval: Duration,
+    pub priorities: Option<Arc<TopicPriorities>>,
 }
 
 impl ShareDraft<'_> {
@@ -91,10 +95,21 @@ impl ShareDraft<'_> {
         self.start_epoch(true);
     }
 
-    /// Starts the next group epoch if the members, the subscribed topics or their states have changed. New partitions
-    /// then need states.
+    /// The subscribed topics that have a priority.
+    fn prioritized(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
+        self.priorities.iter().flat_map(|priorities| {
+            self.group
+                .subscribed
+                .existing(self.image)
+                .filter(|topic| priorities.weight(&topic.name).is_some())
+        })
+    }
+
+    /// Starts the next group epoch if the members, the subscribed topics, their states or the topics with a priority
+    /// have changed. New partitions then need states.
     pub fn start_epoch(&mut self, has_changed: bool) {
-        let topics_hash = self.group.subscribed.hash(self.image);
+        // Each hash has 32 bits, and that of no topics is 0.
+        let topics_hash = self.group.subscribed.hash(self.image) | (topics_hash(self.prioritized()) << 32);
         if !has_changed && topics_hash == self.group.epoch.topics_hash {
             return;
         }
@@ -134,7 +149,8 @@ impl ShareDraft<'_> {
         let partitions = self.group.assignable(self.image);
         // The first partitions must not wait because there were none before.
         self.group.assigned_at = (!partitions.is_empty()).then_some(self.now);
-        for (id, target) in self.group.targets(&partitions, self.image) {
+        let prioritized = self.prioritized().map(|topic| topic.id).collect();
+        for (id, target) in self.group.targets(&partitions, &prioritized, self.image) {
             if self.group.target.get(&id).is_none_or(|previous| **previous != target) {
                 self.change(ShareGroupChange::Target(id, Some(target)));
             }
@@ -195,7 +211,12 @@ impl ShareProtocolGroup {
     }
 
     /// The next target assignment of each member.
-    fn targets(&self, partitions: &PartitionSet, image: &MetadataImage) -> Vec<(String, PartitionSet)> {
+    fn targets(
+        &self,
+        partitions: &PartitionSet,
+        prioritized: &BTreeSet<Uuid>,
+        image: &MetadataImage,
+    ) -> Vec<(String, PartitionSet)> {
         let mut by_subscription: HashMap<_, Arc<BTreeSet<Uuid>>> = HashMap::new();
         let subscribers = self.members.iter().map(|(id, member)| {
             let topics = by_subscription.entry(&member.topics);
@@ -203,7 +224,11 @@ impl ShareProtocolGroup {
             Subscriber { id, instance: None, topics, previous: self.target.get(id).map(|target| &**target) }
         });
         let subscribers: Vec<Subscriber<'_>> = subscribers.collect();
-        let targets = assignor::assign(&subscribers, partitions);
+        let targets = if prioritized.is_empty() {
+            assignor::assign(&subscribers, partitions)
+        } else {
+            assignor::assign_with_priorities(&subscribers, partitions, prioritized)
+        };
         subscribers.iter().map(|subscriber| subscriber.id.to_owned()).zip(targets).collect()
     }
 }

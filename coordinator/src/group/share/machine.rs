@@ -94,7 +94,8 @@ impl GroupMachine {
         let values = |resource| image.configs.of(&resource).map(|values| &**values);
         let (own, all) = (values(ConfigResource::group(id)), values(ConfigResource::all_brokers()));
         let assignment_interval = self.config.share.assignment_interval(own, all);
-        ShareDraft { group, changes: Vec::new(), image, now: now.mono, assignment_interval }
+        let priorities = self.share_settings(id, image).priorities;
+        ShareDraft { group, changes: Vec::new(), image, now: now.mono, assignment_interval, priorities }
     }
 
     /// The events of a draft.

@@ -9,6 +9,7 @@ use common::config::BrokerConfig;
 use common::testing::START;
 use common::types::{Mono, Now, Wall};
 use metadata::MetadataImage;
+use metadata::change::{Change, ConfigResource, ConfigSet};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -92,6 +93,13 @@ impl Driver {
     pub fn advance(&mut self, until: Mono) {
         let next = self.machine.next_deadline().unwrap_or(until).min(until).max(self.now.mono);
         self.now = self.now.plus(next.since(self.now.mono));
+    }
+
+    /// Applies `key=value`, until the topics are replaced.
+    pub fn set_group_config(&mut self, group: String, setting: &str) {
+        let (key, value) = setting.split_once('=').unwrap();
+        let set = ConfigSet { resource: ConfigResource::group(&group), key: key.into(), value: value.into() };
+        Arc::make_mut(&mut *self.image.lock()).apply_all(&[Change::ConfigSet(set)]).unwrap();
     }
 
     /// The wall clock jumps.

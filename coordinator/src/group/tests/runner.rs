@@ -49,6 +49,7 @@ impl Runner {
             "refuse" => self.driver.refuse = 1,
             "restart" => self.driver.restart(),
             "clock" => self.driver.step_clock(caller.parse().unwrap()),
+            "group-config" => self.driver.set_group_config(args.group(), caller),
             "topics" => self.driver.set_topics(&words[1..]),
             verb => {
                 let command =

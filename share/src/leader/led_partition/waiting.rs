@@ -56,18 +56,28 @@ impl LedPartition {
         WaitingPlace { partition: self.clone(), id }
     }
 
+    /// Whether a ShareFetch would find records now.
+    pub fn has_records(&self) -> bool {
+        self.inner.lock().has_records(&self.log.published().current(), self.clock.mono())
+    }
+
     /// Wakes the first waiting ShareFetch if there are records for it. Otherwise, the next committed records wake it.
     pub(super) fn serve_next(&self, inner: &mut Inner, now: Mono) {
         if inner.waiting.queue.is_empty() || inner.is_reading || inner.state.is_none() {
             return;
         }
         let offsets = self.log.published().current();
-        let is_used = offsets.readable_end(inner.isolation()) != inner.unused_end;
-        if is_used && inner.next_read(&offsets, now).is_some() {
+        if inner.has_records(&offsets, now) {
             inner.waiting.wake_first();
         } else {
             inner.waiting.subscribe_first(self.log.published(), &offsets);
         }
+    }
+}
+
+impl Inner {
+    fn has_records(&mut self, offsets: &PartitionOffsets, now: Mono) -> bool {
+        offsets.readable_end(self.isolation()) != self.unused_end && self.next_read(offsets, now).is_some()
     }
 }
 

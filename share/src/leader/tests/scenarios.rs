@@ -195,7 +195,7 @@ impl Runner {
             mode: AcquireMode::from_code(words.number("mode").unwrap_or(1)).expect("a mode"),
         };
         let (mut partitions, mut failed) = (vec![], vec![]);
-        for at in session.fetched(true, |_| None) {
+        for at in session.fetched(true) {
             match self.leader.open_partition(&session, self.logs[at.partition as usize].clone()) {
                 Ok(led) => partitions.push(led),
                 Err(code) => failed.push((at, code)),

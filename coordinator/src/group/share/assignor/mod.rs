@@ -19,6 +19,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The name of the assignor in ShareGroupDescribe.
 pub const SIMPLE: &str = "simple";
+/// Limit of members times partitions up to which all members share all partitions. The assignment must fit a batch.
+const SHARED_PARTITIONS_MAX: usize = 20_000;
 
 /// The target assignment of each member. It keeps most of its previous one.
 pub fn assign(subscribers: &[Subscriber<'_>], partitions: &PartitionSet) -> Vec<PartitionSet> {
@@ -36,6 +38,31 @@ pub fn assign(subscribers: &[Subscriber<'_>], partitions: &PartitionSet) -> Vec<
         sharing.place_idle(|topic| shares.get(&topic).copied().unwrap_or_default());
     }
     sharing.targets
+}
+
+/// The same for a group with priorities for `topics`. They apply among the partitions of a member, so each member gets
+/// all partitions: urgent records may be in any of them. In a very large group, it gets some of each of these topics.
+pub fn assign_with_priorities(
+    subscribers: &[Subscriber<'_>],
+    partitions: &PartitionSet,
+    topics: &BTreeSet<Uuid>,
+) -> Vec<PartitionSet> {
+    if subscribers.len() * partitions.len() <= SHARED_PARTITIONS_MAX {
+        let all = |subscriber: &Subscriber<'_>| {
+            partitions.iter().filter(|at| subscriber.topics.contains(&at.topic)).copied().collect()
+        };
+        return subscribers.iter().map(all).collect();
+    }
+    let mut by_priority: BTreeMap<Option<&Uuid>, PartitionSet> = BTreeMap::new();
+    partitions.iter().for_each(|at| _ = by_priority.entry(topics.get(&at.topic)).or_default().insert(*at));
+    let mut targets = vec![PartitionSet::new(); subscribers.len()];
+    for partitions in by_priority.values() {
+        targets
+            .iter_mut()
+            .zip(assign(subscribers, partitions))
+            .for_each(|(target, part)| target.extend(part));
+    }
+    targets
 }
 
 /// The number of members for each partition of a topic, if its subscribers had no other topic.

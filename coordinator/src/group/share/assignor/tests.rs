@@ -1,6 +1,6 @@
 //! Properties of the assignor `simple`.
 
-use super::assign;
+use super::{assign, assign_with_priorities};
 use crate::group::consumer::assignor::Subscriber;
 use crate::group::fields::PartitionSet;
 use common::types::{TopicPartition, Uuid};
@@ -45,6 +45,10 @@ impl Case {
 
     /// `previous` has the last assignment of the first members.
     fn assign(&self, previous: &[PartitionSet]) -> Vec<PartitionSet> {
+        assign(&self.subscribers(previous), &self.partitions())
+    }
+
+    fn subscribers<'a>(&self, previous: &'a [PartitionSet]) -> Vec<Subscriber<'a>> {
         let mut shared: HashMap<&BTreeSet<u8>, Arc<BTreeSet<Uuid>>> = HashMap::new();
         let mut subscribers = vec![];
         for (at, topics) in self.subscriptions.iter().enumerate() {
@@ -52,7 +56,7 @@ impl Case {
             let topics = shared.entry(topics).or_insert_with(ids).clone();
             subscribers.push(Subscriber { id: "", instance: None, topics, previous: previous.get(at) });
         }
-        assign(&subscribers, &self.partitions())
+        subscribers
     }
 
     /// Each partition has a member, each member has a partition if it subscribes to any, and no other ones.
@@ -134,4 +138,20 @@ fn large_groups_take_little_time() {
     }
     let elapsed = clock_gettime(ClockId::ThreadCPUTime).tv_sec - start;
     assert!(elapsed < 20, "used {elapsed} s of CPU time");
+}
+
+#[test]
+fn each_member_has_partitions_of_each_priority() {
+    for (members, partitions) in [(2, 1), (3, 8), (8, 3), (200, 150), (100, 300)] {
+        let mut subscriptions = vec![BTreeSet::from([0, 1, 2]); members];
+        subscriptions.push(BTreeSet::from([1]));
+        let case = Case { subscriptions, counts: vec![1, partitions, 2] };
+        let previous = case.assign(&[]);
+        let subscribers = case.subscribers(&previous);
+        let targets = assign_with_priorities(&subscribers, &case.partitions(), &[topic(0), topic(1)].into());
+        case.check(&targets);
+        for (subscriber, target) in subscribers.iter().zip(targets) {
+            assert_eq!(*subscriber.topics, target.iter().map(|at| at.topic).collect());
+        }
+    }
 }
