@@ -5,6 +5,7 @@ use super::command::*;
 use super::records::UserEndpoint;
 use super::tasks::{Task, TaskId, TaskRole, TaskSet};
 use crate::group::any::Group;
+use crate::group::consumer::records::FIRST_EPOCH;
 use metadata::MetadataImage;
 use metadata::image::TopicImage;
 use std::collections::BTreeMap;
@@ -27,7 +28,7 @@ impl StreamsProtocolGroup {
         StreamsGroupDescription {
             state: self.state(),
             epoch: self.epoch.epoch,
-            target_epoch: self.target_epoch,
+            target_epoch: self.target_epoch.max(FIRST_EPOCH),
             topology: self.topology.clone(),
             members: members.collect(),
         }

@@ -53,6 +53,7 @@ impl StreamsDraft<'_> {
         if self.plan().is_invalid {
             return Err(ErrorCode::StreamsInvalidTopology);
         }
+        self.check_owned(heartbeat, &before)?;
         self.start_epoch(has_changed);
         self.assign();
         self.reconcile(id, heartbeat.owned.as_ref())?;
@@ -65,6 +66,19 @@ impl StreamsDraft<'_> {
             || runs_others
             || !assigned().eq(before.assigned.keys());
         Ok(has_news.then(|| assigned().cloned().collect()))
+    }
+
+    /// Refuses tasks that the topology does not have, unless the member got them before its topics changed.
+    fn check_owned(&mut self, heartbeat: &StreamsHeartbeat, current: &CurrentTasks) -> Result<(), ErrorCode> {
+        let plan = self.plan();
+        let is_known = |task: &Task| {
+            let planned = plan.subtopologies.get(&task.id.subtopology);
+            planned.is_some_and(|planned| (0..planned.tasks).contains(&task.id.partition))
+                || current.assigned.contains_key(task)
+                || current.revoking.contains_key(task)
+        };
+        let is_valid = !plan.is_ready() || heartbeat.owned.iter().flatten().all(is_known);
+        if is_valid { Ok(()) } else { Err(ErrorCode::InvalidRequest) }
     }
 
     /// The first member decides on the topology of the group.
@@ -217,11 +231,16 @@ impl StreamsDraft<'_> {
             code: StreamsStatusCode::StaleTopology,
             detail: format!("The member has epoch {own} of the topology, and the group has epoch {newest}."),
         });
-        let is_waiting = self.is_delayed && self.group.epoch.epoch > self.group.target_epoch;
-        let delayed = is_waiting.then(|| StreamsStatus {
-            code: StreamsStatusCode::AssignmentDelayed,
-            detail: "The first assignment waits for more members.".to_owned(),
-        });
+        // The client pauses while it has this status, so members that have a target are spared.
+        let is_new = !self.group.target.contains_key(id);
+        let reason = if self.is_delayed {
+            "The first assignment waits for more members."
+        } else {
+            "The next assignment waits for the assignment interval."
+        };
+        let is_waiting = (self.is_delayed || is_new) && self.group.epoch.epoch > self.group.target_epoch;
+        let delayed = is_waiting
+            .then(|| StreamsStatus { code: StreamsStatusCode::AssignmentDelayed, detail: reason.to_owned() });
         let stopped = self.group.volatile.stopped_by.as_ref().map(|member| StreamsStatus {
             code: StreamsStatusCode::ShutdownApplication,
             detail: format!("Member {member} has stopped the application."),

@@ -237,14 +237,17 @@ fn accepted(
 ) -> StreamsHeartbeatAccepted {
     let current = draft.group.current(&heartbeat.member);
     let has_new_epoch = draft.group.epoch.epoch > draft.group.target_epoch;
-    let waits = has_new_epoch || current.state == ReconciliationState::Waiting;
+    let statuses = draft.statuses(&heartbeat.member);
+    // Kafka Streams gives up on a missing source topic after two heartbeat intervals.
+    let lacks_sources = statuses.iter().any(|status| status.code == StreamsStatusCode::MissingSourceTopics);
+    let waits = !lacks_sources && (has_new_epoch || current.state == ReconciliationState::Waiting);
     let interval = heartbeat_interval(draft.settings.heartbeat_interval, waits, draft.group.member_count());
     let has_endpoints = heartbeat.endpoint_epoch == draft.group.endpoint_epoch;
     StreamsHeartbeatAccepted {
         epoch: current.epoch,
         interval,
         tasks,
-        statuses: draft.statuses(&heartbeat.member),
+        statuses,
         missing_topics: draft.plan().missing.clone(),
         endpoint_epoch: draft.group.endpoint_epoch,
         endpoints: (!has_endpoints).then(|| draft.group.endpoints(draft.image)),

@@ -3,8 +3,8 @@
 use super::command::{StreamsStatus, StreamsStatusCode};
 use super::topology::{CopartitionGroup, InternalTopic, StreamsTopology, Subtopology};
 use crate::group::subscribed::topics_hash;
-use metadata::MetadataImage;
-use std::collections::{BTreeMap, HashMap};
+use metadata::{MetadataImage, features};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 /// The tasks of a topology, and the topics that it needs, as far as the existing topics decide on them.
@@ -76,7 +76,7 @@ fn plan(topology: &StreamsTopology, image: &MetadataImage) -> Result<TopologyPla
         let changelogs = changelogs.map(|topic| (topic, Some(tasks)));
         for (topic, partitions) in repartitions.chain(changelogs) {
             let partitions = partitions.ok_or(Problem::Topology)?;
-            match image.topics.by_name(&topic.name).map(|found| found.partition_count()) {
+            match existing_size(topic, image) {
                 None => plan.missing.push(InternalTopic { partitions, ..topic.clone() }),
                 Some(found) if found == partitions => {}
                 Some(found) => {
@@ -103,6 +103,19 @@ fn listed<'a>(names: impl ExactSizeIterator<Item = &'a String>) -> String {
     if others > 0 { format!("{first} and {others} others") } else { first }
 }
 
+fn existing_size(topic: &InternalTopic, image: &MetadataImage) -> Option<i32> {
+    image.topics.by_name(&topic.name).map(|found| found.partition_count())
+}
+
+/// The positions of the subtopologies that read each topic.
+fn readers(subtopologies: &[Subtopology]) -> HashMap<&str, Vec<usize>> {
+    let mut readers: HashMap<&str, Vec<usize>> = HashMap::new();
+    for (at, subtopology) in subtopologies.iter().enumerate() {
+        subtopology.inputs().for_each(|name| readers.entry(name).or_default().push(at));
+    }
+    readers
+}
+
 /// The numbers of partitions of input topics, by name.
 struct PartitionCounts<'a>(HashMap<&'a str, i32>);
 
@@ -127,10 +140,15 @@ impl<'a> PartitionCounts<'a> {
         let fixed = internal.filter(|topic| topic.partitions > 0);
         counts.extend(fixed.map(|topic| (topic.name.as_str(), topic.partitions)));
         let mut counts = PartitionCounts(counts);
-        counts.follow_repartitions(&topology.subtopologies);
+        if features::has_format_4(image) {
+            counts.derive_in_order(&topology.subtopologies);
+        } else {
+            counts.derive_in_rounds(&topology.subtopologies);
+        }
         for subtopology in &topology.subtopologies {
+            counts.adopt_existing(subtopology, image);
             for group in &subtopology.copartition_groups {
-                counts.equalize(subtopology, group)?;
+                counts.equalize(subtopology, group, image)?;
             }
         }
         Ok(counts)
@@ -141,12 +159,26 @@ impl<'a> PartitionCounts<'a> {
         subtopology.inputs().filter_map(|name| self.0.get(name).copied()).max()
     }
 
-    /// A repartition topic has as many partitions as the widest subtopology that writes to it.
-    fn follow_repartitions(&mut self, subtopologies: &'a [Subtopology]) {
-        let mut readers: HashMap<&str, Vec<usize>> = HashMap::new();
-        for (at, subtopology) in subtopologies.iter().enumerate() {
-            subtopology.inputs().for_each(|name| readers.entry(name).or_default().push(at));
+    /// Sizes repartition topics as Kafka does: it passes over the subtopologies repeatedly, and the first writer with a
+    /// known input decides.
+    fn derive_in_order(&mut self, subtopologies: &'a [Subtopology]) {
+        let readers = readers(subtopologies);
+        let mut is_new = vec![true; subtopologies.len()];
+        let mut visits: BTreeSet<(usize, usize)> = (0..subtopologies.len()).map(|at| (0, at)).collect();
+        while let Some((pass, at)) = visits.pop_first() {
+            let Some(width) = is_new[at].then(|| self.width(&subtopologies[at])).flatten() else { continue };
+            is_new[at] = false;
+            for name in subtopologies[at].repartition_sinks.iter().map(String::as_str) {
+                self.0.entry(name).or_insert(width);
+                let next = readers.get(name).into_iter().flatten();
+                visits.extend(next.map(|reader| (pass + usize::from(*reader < at), *reader)));
+            }
         }
+    }
+
+    /// Sizes repartition topics as 0.3.0 does, which refuses other sizes: a size is used only from the next round on.
+    fn derive_in_rounds(&mut self, subtopologies: &'a [Subtopology]) {
+        let readers = readers(subtopologies);
         let mut is_new = vec![true; subtopologies.len()];
         let mut reached: Vec<usize> = (0..subtopologies.len()).collect();
         while !reached.is_empty() {
@@ -168,8 +200,27 @@ impl<'a> PartitionCounts<'a> {
         }
     }
 
+    /// Keeps the sizes with which the application has run, unless the topology fixes them. Clients of the classic
+    /// protocol derive them in an order that depends on the names. A missing topic has to fit the existing state.
+    fn adopt_existing(&mut self, subtopology: &'a Subtopology, image: &MetadataImage) {
+        let mut changelogs =
+            subtopology.changelogs.iter().filter(|topic| !self.0.contains_key(topic.name.as_str()));
+        let of_state = changelogs.find_map(|topic| existing_size(topic, image));
+        let of_state = of_state.filter(|size| Some(*size) != self.width(subtopology));
+        for topic in subtopology.repartition_sources.iter().filter(|topic| topic.partitions <= 0) {
+            if let Some(size) = existing_size(topic, image).or(of_state) {
+                self.0.entry(&topic.name).and_modify(|derived| *derived = size);
+            }
+        }
+    }
+
     /// Gives the topics that a subtopology joins the same number of partitions, as far as it may choose them.
-    fn equalize(&mut self, subtopology: &'a Subtopology, group: &CopartitionGroup) -> Result<(), Problem> {
+    fn equalize(
+        &mut self,
+        subtopology: &'a Subtopology,
+        group: &CopartitionGroup,
+        image: &MetadataImage,
+    ) -> Result<(), Problem> {
         let at = |index: &i16| usize::try_from(*index).unwrap_or(usize::MAX);
         let sources = group.sources.iter().filter_map(|index| subtopology.sources.get(at(index)));
         let internal = group.repartition_sources.iter();
@@ -186,8 +237,11 @@ impl<'a> PartitionCounts<'a> {
             );
             return Err(Problem::partitioning(detail));
         }
+        let existing = || internal.iter().find_map(|topic| existing_size(topic, image));
         let known = || internal.iter().filter_map(|topic| self.0.get(topic.name.as_str()).copied()).max();
-        let Some(count) = given.first().map(|(_, count)| *count).or_else(known) else { return Ok(()) };
+        let Some(count) = given.first().map(|(_, count)| *count).or_else(existing).or_else(known) else {
+            return Ok(());
+        };
         self.0.extend(internal.iter().map(|topic| (topic.name.as_str(), count)));
         Ok(())
     }

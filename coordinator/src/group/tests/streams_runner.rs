@@ -2,7 +2,7 @@
 //!
 //! `streams-beat a member=a epoch=0 process=p topology=t1+>t8;<t8+!t9` is a heartbeat of a member that joins. `;` is
 //! between subtopologies. Each reads topics, writes repartition topics (`>`), reads them (`<`) and has changelogs
-//! (`!`). Tasks are written as `0/1`, and those on standby as `~0/1`.
+//! (`!`). `join` copartitions its inputs. Tasks are written as `0/1`, and those on standby as `~0/1`.
 
 use super::command::{GroupCommand, GroupReply};
 use super::consumer_runner::or_tombstone;
@@ -59,6 +59,11 @@ pub fn subtopologies(text: &str) -> Vec<Subtopology> {
                 b'>' => subtopology.repartition_sinks.push(name),
                 b'<' => subtopology.repartition_sources.push(internal),
                 b'!' => subtopology.changelogs.push(internal),
+                b'j' => subtopology.copartition_groups.push(CopartitionGroup {
+                    sources: (0..subtopology.sources.len() as i16).collect(),
+                    source_regexes: vec![],
+                    repartition_sources: (0..subtopology.repartition_sources.len() as i16).collect(),
+                }),
                 _ => subtopology.sources.push(name),
             }
         }

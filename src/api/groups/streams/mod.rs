@@ -208,7 +208,9 @@ fn explanation(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::GroupIdNotFound => "The group does not exist, or is not a streams group.",
         ErrorCode::FencedMemberEpoch => "The member must give up its tasks and join again.",
         ErrorCode::GroupMaxSizeReached => "The group has as many members as group.streams.max.size allows.",
-        ErrorCode::InvalidRequest => "The group has another topology. Delete the group to change it.",
+        ErrorCode::InvalidRequest => {
+            "The topology or the tasks differ from the group's. Delete the group to change its topology."
+        }
         ErrorCode::StreamsInvalidTopology => {
             "The topology does not determine the numbers of partitions of its repartition topics."
         }

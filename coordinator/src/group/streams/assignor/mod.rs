@@ -1,7 +1,8 @@
 //! The assignor `sticky`: all members have about the same number of tasks, and tasks stay where their state is.
 //!
 //! An active task goes to its last owner, else to a member with a standby task for it, else to the member with the
-//! fewest tasks. A standby task goes to a process that does not have the task yet.
+//! fewest tasks. Members with too few then take over tasks, so that members and processes share each subtopology: one
+//! of them may do most of the work. A standby task goes to a process that does not have the task yet.
 
 #[cfg(test)]
 mod tests;
@@ -10,6 +11,9 @@ use super::plan::PlannedSubtopology;
 use super::tasks::{Task, TaskId, TaskRole, TaskSet};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+
+/// Limit of the alternatives that are compared for all active tasks together, so that large groups take little time.
+const COMPARISONS_MAX: usize = 250_000;
 
 /// A member as the assignor sees it.
 pub struct TaskOwner<'a> {
@@ -30,16 +34,22 @@ pub fn assign(
         (0..planned.tasks).map(move |partition| TaskId { subtopology: subtopology.clone(), partition })
     };
     let active: Vec<TaskId> = subtopologies.iter().flat_map(tasks_of).collect();
-    let stateful: Vec<TaskId> =
+    let mut stateful: Vec<TaskId> =
         subtopologies.iter().filter(|(_, planned)| planned.is_stateful).flat_map(tasks_of).collect();
-    let mut placement = Placement::new(owners);
-    placement.limit(active.len());
+    let total = active.len();
+    let mut placement = Placement::new(owners, COMPARISONS_MAX.div_ceil(total.max(1)));
     let rest = placement.keep(TaskRole::Active, active, &[TaskRole::Active]);
+    placement.limit(total);
     let rest = placement.keep(TaskRole::Active, rest, &[TaskRole::Standby, TaskRole::Warmup]);
     placement.fill(TaskRole::Active, rest);
-    let replicas = standby_replicas.min(placement.process_count.saturating_sub(1));
-    let placed: usize = placement.targets.iter().map(TaskSet::len).sum();
-    placement.limit(placed + replicas * stateful.len());
+    while let Some((from, to, id)) = placement.next_move(owners) {
+        placement.remove_active(from, &id);
+        placement.add(to, TaskRole::Active, id);
+    }
+    // A member that cannot keep all its standby tasks keeps some of each subtopology.
+    stateful.sort_by_key(|id| id.partition);
+    let replicas = standby_replicas.min(placement.process_sizes.len().saturating_sub(1));
+    placement.limit(total + replicas * stateful.len());
     for _ in 0..replicas {
         let rest = placement.keep(TaskRole::Standby, stateful.clone(), &TaskRole::ALL);
         placement.fill(TaskRole::Standby, rest);
@@ -52,7 +62,13 @@ struct Placement<'a> {
     previous: HashMap<&'a Task, Vec<usize>>,
     /// The process of each member, as a number.
     processes: Vec<usize>,
-    process_count: usize,
+    process_sizes: Vec<usize>,
+    /// The partitions of each member's active tasks, by subtopology.
+    active: Vec<BTreeMap<Arc<str>, BTreeSet<i32>>>,
+    /// The number of each process's active tasks, by subtopology.
+    process_loads: Vec<BTreeMap<Arc<str>, usize>>,
+    /// The most alternatives that are compared for one task.
+    choices: usize,
     targets: Vec<TaskSet>,
     /// The number of tasks of each member, and its rank in its process: first the members with the fewest tasks, and
     /// the first members of all processes before the second ones.
@@ -67,7 +83,7 @@ struct Placement<'a> {
 }
 
 impl<'a> Placement<'a> {
-    fn new(owners: &[TaskOwner<'a>]) -> Self {
+    fn new(owners: &[TaskOwner<'a>], choices: usize) -> Self {
         let mut numbers: HashMap<&str, usize> = HashMap::new();
         let mut sizes: Vec<usize> = vec![];
         let mut previous: HashMap<&Task, Vec<usize>> = HashMap::new();
@@ -86,12 +102,15 @@ impl<'a> Placement<'a> {
         Placement {
             previous,
             processes,
-            process_count: sizes.len(),
+            active: vec![BTreeMap::new(); owners.len()],
+            process_loads: vec![BTreeMap::new(); sizes.len()],
+            process_sizes: sizes,
+            choices,
             targets: vec![TaskSet::new(); owners.len()],
             order: ranks.iter().enumerate().map(|(member, rank)| (0, *rank, member)).collect(),
             ranks,
             places: HashMap::new(),
-            each: 0,
+            each: usize::MAX,
             extra: 0,
         }
     }
@@ -134,11 +153,61 @@ impl<'a> Placement<'a> {
     /// Gives each task to the member with the fewest tasks whose process does not have it. Skips a task without one.
     fn fill(&mut self, role: TaskRole, tasks: Vec<TaskId>) {
         for id in tasks {
-            let mut members = self.order.iter().map(|(_, _, member)| *member);
-            let chosen = members.find(|member| self.can_have(*member, &id));
+            let mut members =
+                self.order.iter().filter(|(_, _, member)| self.can_have(*member, &id)).peekable();
+            let fewest = members.peek().map(|(count, _, _)| *count);
+            let members =
+                members.take_while(|(count, _, _)| Some(*count) == fewest).map(|(_, _, member)| *member);
+            let chosen = members.take(self.choices).min_by_key(|member| self.load(*member, &id.subtopology));
             if let Some(member) = chosen {
                 self.add(member, role, id);
             }
+        }
+    }
+
+    /// A member's active tasks of a subtopology plus the average in its process, in thousandths.
+    fn load(&self, member: usize, subtopology: &str) -> i64 {
+        let process = self.processes[member];
+        let own = self.active[member].get(subtopology).map_or(0, BTreeSet::len);
+        let of_process = self.process_loads[process].get(subtopology).copied().unwrap_or_default();
+        (1000 * own + 1000 * of_process / self.process_sizes[process]) as i64
+    }
+
+    /// A member with the most tasks, one with the fewest, and a task of the subtopology in which they differ most.
+    /// `None` if the numbers are even.
+    fn next_move(&self, owners: &[TaskOwner<'_>]) -> Option<(usize, usize, TaskId)> {
+        let (&(fewest, _, to), &(most, _, _)) = (self.order.first()?, self.order.last()?);
+        if most <= fewest + 1 {
+            return None;
+        }
+        let busiest = self.order.range((most, 0, 0)..);
+        let offers =
+            busiest.flat_map(|(_, _, from)| self.active[*from].iter().map(move |tasks| (*from, tasks)));
+        let (from, (subtopology, partitions)) = offers
+            .take(self.choices)
+            .max_by_key(|(from, (id, _))| self.load(*from, id) - self.load(to, id))?;
+        let has_state = |partition: &&i32| {
+            let standby = Task::new(TaskRole::Standby, subtopology, **partition);
+            owners[to].previous.is_some_and(|tasks| tasks.contains(&standby))
+        };
+        let partition = *partitions.iter().rev().take(self.choices).find(has_state).or(partitions.last())?;
+        Some((from, to, TaskId { subtopology: subtopology.clone(), partition }))
+    }
+
+    /// Only before there are standby tasks.
+    fn remove_active(&mut self, member: usize, id: &TaskId) {
+        let count = self.targets[member].len();
+        self.order.remove(&(count, self.ranks[member], member));
+        self.order.insert((count - 1, self.ranks[member], member));
+        self.places.remove(id);
+        self.targets[member].remove(&Task { role: TaskRole::Active, id: id.clone() });
+        self.process_loads[self.processes[member]]
+            .entry(id.subtopology.clone())
+            .and_modify(|load| *load -= 1);
+        let partitions = self.active[member].entry(id.subtopology.clone()).or_default();
+        partitions.remove(&id.partition);
+        if partitions.is_empty() {
+            self.active[member].remove(&id.subtopology);
         }
     }
 
@@ -150,6 +219,10 @@ impl<'a> Placement<'a> {
         self.order.remove(&(count, self.ranks[member], member));
         self.order.insert((count + 1, self.ranks[member], member));
         self.places.entry(id.clone()).or_default().push(self.processes[member]);
+        if role == TaskRole::Active {
+            self.active[member].entry(id.subtopology.clone()).or_default().insert(id.partition);
+            *self.process_loads[self.processes[member]].entry(id.subtopology.clone()).or_default() += 1;
+        }
         self.targets[member].insert(Task { role, id });
     }
 }

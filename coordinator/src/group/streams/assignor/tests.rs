@@ -107,3 +107,28 @@ proptest! {
         prop_assert_eq!(moved.sum::<usize>(), active_counts(&next)[next.len() - 1]);
     }
 }
+
+#[test]
+fn instances_that_start_one_after_the_other_share_each_subtopology() {
+    let shapes: [(&[i32], u8); 6] =
+        [(&[4, 4], 2), (&[10, 2], 2), (&[4, 4, 4], 2), (&[6, 6], 3), (&[8, 8], 4), (&[12, 3, 3], 3)];
+    for ((sizes, instances), threads) in shapes.into_iter().flat_map(|shape| [(shape, 1), (shape, 2)]) {
+        let planned = |(at, tasks): (usize, &i32)| {
+            (at.to_string().into(), PlannedSubtopology { tasks: *tasks, is_stateful: at > 0 })
+        };
+        let subtopologies = sizes.iter().enumerate().map(planned).collect();
+        let mut case = Case { processes: vec![], subtopologies, standby_replicas: 1 };
+        let mut targets = vec![];
+        for member in 0..instances * threads {
+            case.processes.push(member / threads);
+            targets = case.assign(&targets);
+        }
+        for instance in targets.chunks(threads.into()) {
+            for (id, planned) in &case.subtopologies {
+                let own =
+                    instance.iter().flatten().filter(is_active).filter(|task| task.id.subtopology == *id);
+                assert_eq!(own.count() as i32, planned.tasks / i32::from(instances), "{case:?}");
+            }
+        }
+    }
+}
