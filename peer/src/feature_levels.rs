@@ -3,7 +3,7 @@
 use super::member_address::MemberAddress;
 use super::quorum_admin::QuorumAdmin;
 use common::types::ErrorCode;
-use metadata::change::SupportedFeature;
+use metadata::change::{DRAVE_VERSION, SupportedFeature};
 use metadata::controller::{ApiError, FeatureUpdate, ItemResult, UpdateDirection, UpdateFeatures};
 use metadata::features::{
     self, GROUP_VERSION, METADATA_VERSION, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION,
@@ -45,11 +45,14 @@ impl QuorumAdmin {
 /// Logs the command that raises the feature levels, once all nodes support higher ones. Only the active controller
 /// does, and only once.
 pub async fn report_higher_levels(admin: QuorumAdmin, metadata: Metadata) {
-    let newest = [METADATA_VERSION, TRANSACTION_VERSION, GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION]
-        .map(|name| (name, features::range(admin.supported_features(), name).1));
+    let newest =
+        [METADATA_VERSION, TRANSACTION_VERSION, GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, DRAVE_VERSION]
+            .map(|name| (name, features::range(admin.supported_features(), name).1));
     let higher = |image: &MetadataImage| {
         let is_behind = |(name, level): &(&str, i16)| image.feature_level(name) < *level;
-        newest.into_iter().filter(is_behind).collect::<Vec<_>>()
+        // Raising `metadata.version` raises `drave.version` too.
+        let is_implied = |name: &str| name == DRAVE_VERSION && is_behind(&newest[0]);
+        newest.into_iter().filter(|level| is_behind(level) && !is_implied(level.0)).collect::<Vec<_>>()
     };
     let is_formed = |image: &MetadataImage| image.feature_level(METADATA_VERSION) > 0;
     let mut images = metadata.watch();
