@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::check::{Value, check};
 use super::key::{Key, Scope, UpdateMode, ValueType};
 use super::layers::{Candidate, Layers, Overrides};
+use super::topic::{CLEANUP_POLICY, inherited_cleanup};
 use super::{BrokerConfig, keys};
 
 /// The source of a value, with its number in DescribeConfigs.
@@ -114,7 +115,10 @@ impl BrokerConfig {
 /// The effective value of a topic's or group's key: its own, else the broker's, else the default in the table.
 pub(super) fn effective(layers: &Layers, key: &Key, overrides: &Overrides) -> Option<Value> {
     let own = overrides.get(key.name).and_then(|text| check(key, text).ok());
-    let broker = || key.broker.and_then(|name| layers.family_value(name));
+    let broker = || {
+        let default = layers.family_value(key.broker?)?;
+        Some(if key.name == CLEANUP_POLICY { inherited_cleanup(overrides, default) } else { default })
+    };
     own.or_else(broker).or_else(|| key.default.and_then(|text| check(key, text).ok()))
 }
 

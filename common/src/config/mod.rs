@@ -13,6 +13,7 @@ mod broker;
 mod check;
 mod client;
 mod describe;
+mod filter_mistakes;
 mod host;
 mod http_address;
 mod key;
@@ -38,6 +39,7 @@ pub use broker::{BrokerConfig, HostEnvironment, ReplicationFactor, Roles};
 pub use check::{InvalidSetting, Value, check, expected};
 pub use client::ClientConfig;
 pub use describe::{ConfigEntry, ConfigSource, ConfigSynonym};
+pub use filter_mistakes::{FilterMistake, SHARE_FILTER};
 pub use http_address::HttpAddress;
 pub use key::{Key, Scope, UpdateMode, Validator, ValueType};
 pub use layers::{Layers, Overrides};
@@ -55,8 +57,8 @@ pub use settings::{
 };
 pub use share_filter::ShareFilter;
 pub use topic::{
-    CleanupPolicy, CompressionType, MessageTimestampType, SCHEDULE_TARGET, ThrottledReplicas, is_queue,
-    schedule_target,
+    CLEANUP_POLICY, CleanupPolicy, CompressionType, MessageTimestampType, SCHEDULE_TARGET, ThrottledReplicas,
+    is_queue, schedule_target,
 };
 pub use validate::{ListChange, change_list, validate, validate_all, validate_dynamic};
 

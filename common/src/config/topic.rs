@@ -1,7 +1,7 @@
 //! The effective configuration of a topic, and the types of its settings.
 
 use super::BrokerConfig;
-use super::check::InvalidSetting;
+use super::check::{InvalidSetting, Value};
 use super::layers::Overrides;
 use super::read::ConfigReader;
 use super::settings::{SettingType, TopicConfig};
@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 
 /// The key with the target of a schedule topic.
 pub const SCHEDULE_TARGET: &str = "drave.schedule.target";
+pub const CLEANUP_POLICY: &str = "cleanup.policy";
 
 /// The target of a topic with its own values `own`, if it is a schedule topic.
 pub fn schedule_target(own: &Overrides) -> Option<&str> {
@@ -18,6 +19,22 @@ pub fn schedule_target(own: &Overrides) -> Option<&str> {
 /// Whether a topic with its own values `own` keeps records until some groups have finished them.
 pub fn is_queue(own: &Overrides) -> bool {
     own.get("drave.queue.groups").is_some_and(|groups| !groups.trim().is_empty())
+}
+
+/// The cleanup policy that a topic with its own values `own` inherits from the broker's `default`. The default can
+/// change at any time and on any broker, so it must never make compaction remove records that are still needed.
+pub(super) fn inherited_cleanup(own: &Overrides, default: Value) -> Value {
+    let takes_dead_letters = own
+        .get("errors.deadletterqueue.group.enable")
+        .is_some_and(|flag| flag.trim().eq_ignore_ascii_case("true"));
+    match default {
+        _ if is_queue(own) || schedule_target(own).is_some() => Value::List(vec!["delete".into()]),
+        // Adding `delete` would expire dead letters that the default has kept so far.
+        Value::List(policies) if takes_dead_letters => {
+            Value::List(policies.into_iter().filter(|policy| policy != "compact").collect())
+        }
+        default => default,
+    }
 }
 
 impl TopicConfig {

@@ -267,3 +267,23 @@ fn command_line_and_file_are_combined() {
     assert!(why.starts_with("cannot read /") && !why.contains('\n'), "{why}");
     assert!(Args::try_parse_from(["drave", "--override", "no-assignment"]).is_err());
 }
+
+#[test]
+fn no_default_compacts_queues_schedules_or_dead_letters() {
+    let compact = [("log.cleanup.policy", "compact")];
+    let dynamic = |all, own| broker(&[]).with_dynamic(&overrides(all), &overrides(own)).unwrap();
+    for config in [broker(&compact), dynamic(&compact, &[]), dynamic(&[], &compact)] {
+        for (setting, policy) in [
+            (("drave.queue.groups", "workers"), "delete"),
+            (("drave.schedule.target", "due"), "delete"),
+            (("errors.deadletterqueue.group.enable", "TRUE"), ""),
+            (("drave.queue.groups", ""), "compact"),
+        ] {
+            let own = overrides(&[setting]);
+            let cleanup = TopicConfig::resolve(&config, &own).cleanup;
+            assert_eq!((cleanup.delete, cleanup.compact), (policy == "delete", policy == "compact"));
+            let described = config.describe_topic(&own).into_iter().find(|key| key.name == "cleanup.policy");
+            assert_eq!(described.unwrap().value.as_deref(), Some(policy));
+        }
+    }
+}
