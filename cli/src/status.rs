@@ -18,6 +18,7 @@ use std::collections::BTreeSet;
 use std::io::{Write, stderr};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
+use transport::wire::tagged;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The most partitions that a problem names.
@@ -35,6 +36,8 @@ const MAX_CLOCK_DIFFERENCE_MS: u64 = 1_000;
 const CERTIFICATE_TIME: Duration = Duration::from_secs(30 * 24 * 3600);
 /// The features whose levels follow the release. Those of others are a choice.
 const RELEASE_FEATURES: &[&str] = &["drave.version", "metadata.version"];
+/// Marks a row that does not make the command fail.
+const WARNING_LABEL: &str = "warning: ";
 
 #[derive(Clone, Debug, Args)]
 pub struct StatusArgs {
@@ -52,8 +55,22 @@ pub struct StatusArgs {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Problem {
     pub problem: String,
-    consequence: &'static str,
+    consequence: String,
     remedy: String,
+}
+
+impl Problem {
+    /// Reads a line of a broker's report. Later releases may add fields.
+    fn parse(line: &str) -> Option<Problem> {
+        let mut fields = line.split('\t');
+        let label = if fields.next()? == tagged::WARNING { WARNING_LABEL } else { "" };
+        let problem = format!("{label}{}", fields.next()?);
+        Some(Problem { problem, consequence: fields.next()?.into(), remedy: fields.next()?.into() })
+    }
+
+    fn is_warning(&self) -> bool {
+        self.problem.starts_with(WARNING_LABEL)
+    }
 }
 
 /// The result of the requests to one node.
@@ -73,10 +90,17 @@ impl StatusArgs {
             if matches!(&found, Ok(problems) if problems.is_empty()) {
                 return Ok(writeln!(stderr(), "the cluster has no problem")?);
             }
+            if let Ok(warnings) = &found
+                && warnings.iter().all(Problem::is_warning)
+            {
+                table(warnings).print(self.cluster.output)?;
+                return Ok(writeln!(stderr(), "warnings: {}", warnings.len())?);
+            }
             if Instant::now() >= end {
                 let found = found?;
                 table(&found).print(self.cluster.output)?;
-                return Err(CommandError::Refused(format!("problems: {}", found.len())));
+                let count = found.iter().filter(|problem| !problem.is_warning()).count();
+                return Err(CommandError::Refused(format!("problems: {count}")));
             }
             sleep(INTERVAL).await;
         }
@@ -106,7 +130,15 @@ pub(super) async fn problems(cluster: &mut ClusterClient) -> Result<Vec<Problem>
     let now = Clock::wall();
     problems.extend(cluster.certificate_ends().filter_map(|(node, end)| old_certificate(node, end, now)));
     problems.extend(low_levels(cluster).await?);
-    Ok(problems)
+    Ok(merged(problems))
+}
+
+/// Each problem once, although several brokers report it, and the warnings last.
+fn merged(mut problems: Vec<Problem>) -> Vec<Problem> {
+    let mut seen = BTreeSet::new();
+    problems.retain(|found| seen.insert((found.problem.clone(), found.consequence.clone())));
+    problems.sort_by_key(Problem::is_warning);
+    problems
 }
 
 /// The time limit is for all requests: a node can begin to hang after any of them.
@@ -121,7 +153,13 @@ async fn check_node(cluster: &mut ClusterClient, node: i32) -> Result<NodeReport
 }
 
 async fn ask_node(cluster: &mut ClusterClient, node: i32) -> Result<NodeReport, ClientError> {
-    let problems = cluster.log_dirs(node).await?.iter().filter_map(|dir| disk_problem(node, dir)).collect();
+    let mut problems: Vec<Problem> =
+        cluster.log_dirs(node).await?.iter().filter_map(|dir| disk_problem(node, dir)).collect();
+    match cluster.report(node, tagged::PROBLEMS).await {
+        // Apache Kafka before 2.8 has no DescribeCluster.
+        Err(ClientError::Unsupported { .. }) => {}
+        report => problems.extend(report?.unwrap_or_default().lines().filter_map(Problem::parse)),
+    }
     Ok(NodeReport { problems, clock_ahead_ms: cluster.clock_ahead(node).await? })
 }
 
@@ -139,7 +177,7 @@ pub(super) async fn missing_replicas(cluster: &mut ClusterClient) -> Result<Vec<
 pub(super) fn table(problems: &[Problem]) -> Table {
     let mut table = Table::new(&["problem", "consequence", "remedy"]);
     for Problem { problem, consequence, remedy } in problems {
-        table.push([problem.as_str().into(), (*consequence).into(), remedy.as_str().into()]);
+        table.push([problem.as_str().into(), consequence.as_str().into(), remedy.as_str().into()]);
     }
     table
 }
@@ -147,7 +185,7 @@ pub(super) fn table(problems: &[Problem]) -> Table {
 fn missing_node(node: i32) -> Problem {
     Problem {
         problem: format!("node {node} does not serve clients"),
-        consequence: "its partitions have a replica less",
+        consequence: "its partitions have a replica less".into(),
         remedy: format!(
             "read its log and start it, or remove it: drave node drain {node}, drave node remove {node}"
         ),
@@ -158,7 +196,7 @@ fn missing_node(node: i32) -> Problem {
 fn silent_node(node: i32) -> Problem {
     Problem {
         problem: format!("node {node} does not respond"),
-        consequence: "clients wait for the partitions that it leads",
+        consequence: "clients wait for the partitions that it leads".into(),
         remedy: "read its log; other nodes lead after it has stopped".into(),
     }
 }
@@ -181,7 +219,7 @@ async fn missing_controllers(
     });
     let problem = |node: i32| Problem {
         problem: format!("controller {node} does not respond"),
-        consequence: "the cluster can lose fewer other controllers",
+        consequence: "the cluster can lose fewer other controllers".into(),
         remedy: "start it".into(),
     };
     Ok(missing.map(|voter| problem(voter.node)).collect())
@@ -193,12 +231,12 @@ fn offline_partitions(cluster: &ClusterClient, topics: &[ClusterTopic]) -> Optio
     let missing: BTreeSet<&i32> = replicas.filter(|node| !cluster.brokers.contains_key(*node)).collect();
     let missing: Vec<String> = missing.iter().map(|node| format!("node {node}")).collect();
     let remedy = if missing.is_empty() {
-        "look for failed disks in the logs of the nodes".into()
+        "look for failed disks and missing directories in the logs of the nodes".into()
     } else {
         format!("start {}", missing.join(", "))
     };
     let problem = format!("no leader: {}", names(&offline)?);
-    Some(Problem { problem, consequence: "these partitions cannot be read or written", remedy })
+    Some(Problem { problem, consequence: "these partitions cannot be read or written".into(), remedy })
 }
 
 async fn partitions_out_of_sync(
@@ -227,7 +265,7 @@ async fn partitions_out_of_sync(
 fn out_of_sync(partitions: &[(&str, &ClusterPartition)], consequence: &'static str) -> Option<Problem> {
     let problem = format!("replicas are not in sync: {}", names(partitions)?);
     let remedy = "start missing nodes, or wait until they have caught up".into();
-    Some(Problem { problem, consequence, remedy })
+    Some(Problem { problem, consequence: consequence.into(), remedy })
 }
 
 fn min_insync(configs: &[DescribedConfig]) -> usize {
@@ -240,14 +278,14 @@ fn disk_problem(node: i32, dir: &DescribedLogDir) -> Option<Problem> {
     if let Some(error) = dir.error {
         return Some(Problem {
             problem: format!("{place} is offline: {error}"),
-            consequence: "its partitions have a replica less",
+            consequence: "its partitions have a replica less".into(),
             remedy: "repair the disk, and start the node again".into(),
         });
     }
     if dir.unresponsive_ms >= MAX_UNRESPONSIVE_MS {
         return Some(Problem {
             problem: format!("{place} has not responded for {}", duration_text(dir.unresponsive_ms)),
-            consequence: "clients wait for the partitions that this node leads there",
+            consequence: "clients wait for the partitions that this node leads there".into(),
             remedy: "stop the node, so that others lead them, and repair the disk".into(),
         });
     }
@@ -259,7 +297,7 @@ fn disk_problem(node: i32, dir: &DescribedLogDir) -> Option<Problem> {
         _ => return None,
     };
     let problem = format!("{} are free in {place}", bytes(volume.free));
-    Some(Problem { problem, consequence, remedy: format!("drave disk --node {node}") })
+    Some(Problem { problem, consequence: consequence.into(), remedy: format!("drave disk --node {node}") })
 }
 
 /// Each clock has its distance from the one here, in milliseconds.
@@ -268,7 +306,7 @@ fn different_clocks(clocks: &[(i64, i32)]) -> Option<Problem> {
     let apart = last.abs_diff(*first);
     (apart > MAX_CLOCK_DIFFERENCE_MS).then(|| Problem {
         problem: format!("the clock of node {fast} is {} ahead of that of node {slow}", duration_text(apart)),
-        consequence: "records get wrong times, and are deleted too early or too late",
+        consequence: "records get wrong times, and are deleted too early or too late".into(),
         remedy: "synchronise the clocks, for example with chrony".into(),
     })
 }
@@ -280,7 +318,7 @@ fn old_certificate(node: i32, end: Wall, now: Wall) -> Option<Problem> {
             "the certificate of node {node} expires in {}",
             duration_text(left.as_millis() as u64)
         ),
-        consequence: "clients and nodes will not connect to it",
+        consequence: "clients and nodes will not connect to it".into(),
         remedy: "replace its key store; a restart is not needed".into(),
     })
 }
@@ -292,7 +330,7 @@ async fn low_levels(cluster: &mut ClusterClient) -> Result<Option<Problem>, Clie
     });
     Ok(is_low.then(|| Problem {
         problem: "the feature levels are those of an earlier release".into(),
-        consequence: "some features are disabled",
+        consequence: "some features are disabled".into(),
         remedy: "drave feature upgrade, once all nodes have the new release".into(),
     }))
 }
@@ -341,6 +379,14 @@ mod tests {
     }
 
     #[test]
+    fn reports_of_brokers_are_merged() {
+        let reports = "warning\ta\tb\tc\nproblem\td\te\tf\tnewer field\nwarning\ta\tb\tc\nincomplete\n";
+        let found = merged(reports.lines().filter_map(Problem::parse).collect());
+        let found: Vec<_> = found.iter().map(|found| (&*found.problem, found.is_warning())).collect();
+        assert_eq!(found, [("d", false), ("warning: a", true)]);
+    }
+
+    #[test]
     fn a_problem_names_a_few_partitions() {
         let partition = ClusterPartition { index: 3, leader: None, replicas: vec![1], isr: vec![] };
         let listed = |count: usize| names(&vec![("orders", &partition); count]);
@@ -376,7 +422,11 @@ mod tests {
         ] {
             let volume = Some(Volume { total: 100, free });
             let dir = DescribedLogDir { volume, min_free, ..log_dir() };
-            assert_eq!(disk_problem(1, &dir).map(|problem| problem.consequence), consequence, "{free}");
+            assert_eq!(
+                disk_problem(1, &dir).map(|problem| problem.consequence).as_deref(),
+                consequence,
+                "{free}"
+            );
         }
     }
 
