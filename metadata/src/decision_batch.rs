@@ -131,7 +131,7 @@ mod tests {
 
     fn topic(name: &str, partitions: i32) -> CreateTopics {
         let topic = NewTopic { name: name.into(), partitions, replication_factor: 1, ..NewTopic::default() };
-        CreateTopics { topics: vec![topic], validate_only: false }
+        CreateTopics { topics: vec![topic], validate_only: false, requester: None }
     }
 
     fn register() -> RegisterBroker {

@@ -23,6 +23,7 @@ mod golden;
 pub mod image;
 mod machine;
 mod metadata;
+pub mod principals;
 #[cfg(any(test, feature = "testing"))]
 mod release_0_1;
 #[cfg(test)]

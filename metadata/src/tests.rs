@@ -75,7 +75,7 @@ impl Node {
     async fn create(&self, name: &str) -> Result<(), ErrorCode> {
         let topic =
             NewTopic { name: name.into(), partitions: 2, replication_factor: 1, ..NewTopic::default() };
-        let command = CreateTopics { topics: vec![topic], validate_only: false };
+        let command = CreateTopics { topics: vec![topic], validate_only: false, requester: None };
         let answers = self.metadata.submit(command).await?;
         let created =
             answers.into_iter().next().expect("an answer for each").1.map_err(|refusal| refusal.code)?;
@@ -218,7 +218,8 @@ async fn commands_without_changes_write_no_entry() {
     node.metadata.submit(UnfenceBroker { id: 1, epoch }).await.expect("no change");
     let resource = ConfigResource::topic("missing");
     let resources = vec![ResourceValues { resource, values: Vec::new() }];
-    let answers = node.metadata.submit(ReplaceConfigs { resources, validate_only: false }).await;
+    let answers =
+        node.metadata.submit(ReplaceConfigs { resources, validate_only: false, requester: None }).await;
     assert!(answers.expect("decided")[0].1.is_err());
     assert!(Arc::ptr_eq(&before, &node.metadata.image()));
 }

@@ -95,7 +95,7 @@ async fn create(cx: &Context, topics: Vec<NewTopic>) {
 
 /// Returns whether the controller has responded. Calls `log` for each new topic.
 async fn submit(node: &ControllerContext, topics: Vec<NewTopic>, log: impl Fn(&str)) -> bool {
-    match node.metadata.submit(CreateTopics { topics, validate_only: false }).await {
+    match node.metadata.submit(CreateTopics { topics, validate_only: false, requester: None }).await {
         Ok(outcomes) => {
             outcomes.iter().for_each(|(topic, outcome)| match outcome {
                 Ok(_) => {

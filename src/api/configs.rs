@@ -13,6 +13,7 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::MetadataImage;
 use metadata::change::Operation;
 use metadata::image::{ConfigResource, ResourceKind};
+use metadata::principals::ConfigRequester;
 use std::sync::Arc;
 
 /// Resource types of the protocol.
@@ -89,8 +90,13 @@ pub(super) fn of_topic(broker: &BrokerConfig, image: &MetadataImage, name: &str)
     TopicConfig::resolve(broker, &overrides(image, &ConfigResource::topic(name)))
 }
 
-/// Checks that a client that sets the target of a topic may read the topic and write to the target. The broker will
-/// copy the records without an ACL.
+/// The client, for the controller. For a delegation token that is its owner, and for the console its user.
+pub(super) fn requester<N>(cx: &Context<N>) -> ConfigRequester {
+    ConfigRequester { principal: cx.peer.principal().to_string(), host: cx.peer.host().to_owned() }
+}
+
+/// Checks that a client that sets the target of a topic may read the topic and write to the target. Otherwise no
+/// record would be delivered.
 pub(super) fn authorize_target<'a, N: ServingNode>(
     cx: &Context<N>,
     topic: &str,

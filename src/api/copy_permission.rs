@@ -4,9 +4,11 @@
 
 use super::authorizer::Resource;
 use super::context::ControllerContext;
+use common::config::SCHEDULE_TARGET;
 use metadata::MetadataImage;
 use metadata::change::Operation;
 use metadata::image::{AclRequester, ConfigResource};
+use metadata::principals::{self, ConfigRequester, DEAD_LETTER_TOPIC};
 
 /// The setting that causes a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +37,7 @@ impl CopyDenied {
 }
 
 impl ControllerContext {
-    /// Checks that records may be copied now. `target` must come from `image`, or it could be that of another principal.
+    /// Checks that records may be copied now. `target` must come from `image`, which has the principal that chose it.
     pub fn authorize_copy(
         &self,
         image: &MetadataImage,
@@ -47,18 +49,15 @@ impl ControllerContext {
             return Ok(());
         }
         let (resource, key) = match setting {
-            CopySetting::Schedule => (ConfigResource::topic(source), "drave.schedule.target"),
-            CopySetting::DeadLetters { group } => {
-                (ConfigResource::group(group), "errors.deadletterqueue.topic.name")
-            }
+            CopySetting::Schedule => (ConfigResource::topic(source), SCHEDULE_TARGET),
+            CopySetting::DeadLetters { group } => (ConfigResource::group(group), DEAD_LETTER_TOPIC),
         };
-        let stored = image.configs.get(&resource, "drave.principal");
-        if let Some((host, principal)) = stored.and_then(|text| text.split_once(' ')) {
+        let Some(values) = image.configs.of(&resource) else { return Ok(()) };
+        for ConfigRequester { principal, host } in principals::stored(values) {
             for (operation, topic) in [(Operation::Read, source), (Operation::Write, target)] {
-                let requester = AclRequester { principal, host, operation };
+                let requester = AclRequester { principal: &principal, host: &host, operation };
                 if self.refusal_of(image, requester, Resource::Topic(topic)).is_some() {
-                    let [principal, host, topic] = [principal, host, topic].map(str::to_owned);
-                    return Err(CopyDenied { principal, host, operation, topic, key });
+                    return Err(CopyDenied { principal, host, operation, topic: topic.to_owned(), key });
                 }
             }
         }

@@ -80,7 +80,8 @@ pub(super) async fn create_topics(
     let topics: Vec<NewTopic> = permitted.into_iter().map(new_topic).collect();
     let overrides: HashMap<String, Overrides> =
         topics.iter().map(|topic| (topic.name.clone(), topic.overrides())).collect();
-    let mut results: Vec<_> = match cx.node.metadata.submit(CreateTopics { topics, validate_only }).await {
+    let command = CreateTopics { topics, validate_only, requester: Some(configs::requester(cx)) };
+    let mut results: Vec<_> = match cx.node.metadata.submit(command).await {
         Ok(outcomes) => {
             let topics = outcomes.into_iter().map(|(name, outcome)| {
                 if outcome.is_err() {

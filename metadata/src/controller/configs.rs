@@ -9,7 +9,10 @@ use super::{
 };
 use crate::change::{Change, ConfigRemoved, ConfigSet};
 use crate::image::{ConfigResource, MetadataImage, ResourceKind};
-use common::config::{self, BrokerConfig, InvalidSetting, ListChange, Overrides, Scope};
+use crate::principals::{ConfigRequester, with_principals, without_principals};
+use common::config::{
+    self, BrokerConfig, FilterMistake, InvalidSetting, ListChange, Overrides, SHARE_FILTER, Scope,
+};
 use common::types::{BrokerId, ErrorCode};
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +25,8 @@ pub struct AlterConfigs {
     pub resources: Vec<ResourceChanges>,
     /// Only return the result, without changes.
     pub validate_only: bool,
+    /// `None` for a command of the broker itself, or of an earlier release.
+    pub requester: Option<ConfigRequester>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -53,6 +58,8 @@ pub struct ReplaceConfigs {
     pub resources: Vec<ResourceValues>,
     /// Only return the result, without changes.
     pub validate_only: bool,
+    /// `None` for a command of the broker itself, or of an earlier release.
+    pub requester: Option<ConfigRequester>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -68,16 +75,7 @@ impl Command for AlterConfigs {
     type Answer = Answers;
 
     fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<Answers> {
-        let resource = |item: &ResourceChanges| item.resource.clone();
-        decide_each(&self.resources, resource, self.validate_only, image, inputs, |item, present| {
-            item.changes.iter().try_for_each(|change| change.check_value())?;
-            check_repeats(item.changes.iter().map(|change| &change.key))?;
-            let mut values = present.clone();
-            for change in &item.changes {
-                change.apply(item.resource.kind, &mut values)?;
-            }
-            Ok(values)
-        })
+        decide_each(&self.resources, self.requester.as_ref(), self.validate_only, image, inputs)
     }
 }
 
@@ -85,37 +83,80 @@ impl Command for ReplaceConfigs {
     type Answer = Answers;
 
     fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<Answers> {
-        let resource = |item: &ResourceValues| item.resource.clone();
-        decide_each(&self.resources, resource, self.validate_only, image, inputs, |item, _| {
-            check_repeats(item.values.iter().map(|(key, _)| key))?;
-            let value_of = |(key, value): &(String, Option<String>)| {
-                Ok((key.clone(), value.clone().ok_or_else(|| no_value(key))?))
-            };
-            item.values.iter().map(value_of).collect()
-        })
+        decide_each(&self.resources, self.requester.as_ref(), self.validate_only, image, inputs)
+    }
+}
+
+/// The part of a command that concerns one resource.
+trait ResourceUpdate {
+    fn resource(&self) -> ConfigResource;
+    /// The values that replace the `present` ones.
+    fn requested(&self, present: &Overrides) -> ItemResult<Overrides>;
+    /// Whether it sets the key, even to its present value.
+    fn sets(&self, key: &str) -> bool;
+}
+
+impl ResourceUpdate for ResourceChanges {
+    fn resource(&self) -> ConfigResource {
+        self.resource.clone()
+    }
+
+    fn requested(&self, present: &Overrides) -> ItemResult<Overrides> {
+        self.changes.iter().try_for_each(|change| change.check_value())?;
+        check_repeats(self.changes.iter().map(|change| &change.key))?;
+        let mut values = present.clone();
+        for change in &self.changes {
+            change.apply(self.resource.kind, &mut values)?;
+        }
+        Ok(values)
+    }
+
+    fn sets(&self, key: &str) -> bool {
+        self.changes.iter().any(|change| change.key == key && change.operation == ConfigOperation::Set)
+    }
+}
+
+impl ResourceUpdate for ResourceValues {
+    fn resource(&self) -> ConfigResource {
+        self.resource.clone()
+    }
+
+    fn requested(&self, _present: &Overrides) -> ItemResult<Overrides> {
+        check_repeats(self.values.iter().map(|(key, _)| key))?;
+        let value_of = |(key, value): &(String, Option<String>)| {
+            Ok((key.clone(), value.clone().ok_or_else(|| no_value(key))?))
+        };
+        self.values.iter().map(value_of).collect()
+    }
+
+    fn sets(&self, key: &str) -> bool {
+        self.values.iter().any(|(name, _)| name == key)
     }
 }
 
 /// Determines the requested values of each resource, and the changes that set them.
-fn decide_each<T>(
+fn decide_each<T: ResourceUpdate>(
     items: &[T],
-    resource: impl Fn(&T) -> ConfigResource,
+    requester: Option<&ConfigRequester>,
     validate_only: bool,
     image: &MetadataImage,
     inputs: &Inputs<'_>,
-    requested: impl Fn(&T, &Overrides) -> ItemResult<Overrides>,
 ) -> Decision<Answers> {
     let mut draft = Draft::new(image);
     let mut answers = Vec::new();
-    for (resource, item) in distinct(items, resource) {
+    for (resource, item) in distinct(items, T::resource) {
         let outcome =
             item.ok_or_else(|| invalid_request("The request names this resource twice.")).and_then(|item| {
                 check_resource(&resource, image, &inputs.policy.config)?;
-                let present = values_of(image, &resource);
-                let values = requested(item, &present)?;
+                let stored = values_of(image, &resource);
+                let present = without_principals(&stored);
+                let mut values = item.requested(&present)?;
                 check_lengths(&values)?;
                 check_values(&resource, &present, &values, draft.image(), inputs.policy)?;
-                draft.add(differences(&resource, &present, &values));
+                if matches!(resource.kind, ResourceKind::Topic | ResourceKind::Group) {
+                    values = with_principals(image, &stored, values, requester, |key| item.sets(key));
+                }
+                draft.add(differences(&resource, &stored, &values));
                 settle_if_needed(&resource, &present, &values, &mut draft, inputs);
                 Ok(())
             });
@@ -224,17 +265,34 @@ fn check_values(
             setting_levels::check(image, present, values)?;
             schedules::check(&resource.name, image, &policy.config, values)?;
             queues::check(&resource.name, &policy.config, values)?;
+            queues::check_default_cleanup(image, &policy.config, present, values)?;
+            dead_letters::check_topic(&resource.name, image, present, values)?;
             internal_topics::check_configs(&resource.name, present, values)
         }
         ResourceKind::Group => {
             config::validate_all(Scope::Group, values, &policy.config).map_err(invalid_config)?;
             setting_levels::check(image, present, values)?;
+            check_filter(present, values)?;
             dead_letters::check_group(image, &policy.config, present, values)
         }
         ResourceKind::ClientMetrics => {
             config::validate_all(Scope::ClientMetrics, values, &policy.config).map_err(invalid_client_metrics)
         }
     }
+}
+
+/// A stored filter is not checked again, so that it does not block other changes of its group.
+fn check_filter(present: &Overrides, values: &Overrides) -> ItemResult<()> {
+    // DescribeConfigs returns a list without the spaces around its items, and AlterConfigs sends that back.
+    let is_stored = |filter: &str| {
+        present
+            .get(SHARE_FILTER)
+            .is_some_and(|old| old.split(',').map(str::trim).eq(filter.split(',').map(str::trim)))
+    };
+    let new = values.get(SHARE_FILTER).filter(|filter| !is_stored(filter));
+    let Some(mistake) = new.and_then(|filter| FilterMistake::find(filter)) else { return Ok(()) };
+    let message = format!("{SHARE_FILTER} is malformed: {mistake}. Example: header.type=mail|sms,key!=test*");
+    Err(ApiError::new(ErrorCode::InvalidConfig, message))
 }
 
 /// All nodes must use the same `min.insync.replicas`. So brokers have no values of their own, and the default cannot be
@@ -359,4 +417,18 @@ fn invalid_client_metrics(invalid: InvalidSetting) -> ApiError {
 
 fn no_value(key: &str) -> ApiError {
     invalid_request(format!("A value is needed for '{key}'."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_new_filter_is_checked() {
+        let filter = |text: &str| Overrides::from([(SHARE_FILTER.to_owned(), text.to_owned())]);
+        let stored = filter("key==a, header.n=5");
+        assert!(check_filter(&Overrides::new(), &stored).is_err());
+        assert!(check_filter(&stored, &filter("key==b")).is_err());
+        assert_eq!(check_filter(&stored, &filter("key==a,header.n=5")), Ok(()));
+    }
 }

@@ -6,10 +6,12 @@ use super::names::{collision, is_reserved, topic_name_error};
 use super::placement::{Assignment, Placer};
 use super::replicas::{Directories, check_brokers, new_partition};
 use super::{
-    ApiError, Command, Decision, Inputs, ItemResult, internal_topics, queues, schedules, setting_levels,
+    ApiError, Command, Decision, Inputs, ItemResult, dead_letters, internal_topics, queues, schedules,
+    setting_levels,
 };
 use crate::change::{Change, ConfigSet, PartitionChanged, TopicCreated};
 use crate::image::{ConfigResource, MetadataImage};
+use crate::principals::{ConfigRequester, with_principals};
 use common::config::{self, Overrides, Scope};
 use common::types::{BrokerId, ErrorCode, Uuid};
 use serde::{Deserialize, Serialize};
@@ -21,6 +23,8 @@ pub struct CreateTopics {
     pub topics: Vec<NewTopic>,
     /// Only return the result, without changes.
     pub validate_only: bool,
+    /// `None` for a command of the broker itself, or of an earlier release.
+    pub requester: Option<ConfigRequester>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -67,7 +71,7 @@ impl Command for CreateTopics {
                     .ok_or_else(|| {
                         ApiError::new(ErrorCode::InvalidRequest, "The request names this topic twice.")
                     })
-                    .and_then(|topic| create(topic, &mut context, inputs));
+                    .and_then(|topic| create(topic, self.requester.as_ref(), &mut context, inputs));
                 (name, outcome)
             })
             .collect::<Vec<_>>();
@@ -132,11 +136,13 @@ impl PlacementContext {
 
 fn create(
     topic: &NewTopic,
+    requester: Option<&ConfigRequester>,
     context: &mut PlacementContext,
     inputs: &mut Inputs<'_>,
 ) -> ItemResult<CreatedTopic> {
     check_name(&topic.name, context.draft.image())?;
     let configs = check_configs(topic, context.draft.image(), inputs)?;
+    let configs = with_principals(context.draft.image(), &Overrides::new(), configs, requester, |_| true);
     let assignments = assignments(topic, context, inputs)?;
     let id = (inputs.fresh_id)();
     let replication_factor = assignments.first().map_or(0, Vec::len) as i16;
@@ -186,6 +192,8 @@ fn check_configs(topic: &NewTopic, image: &MetadataImage, inputs: &Inputs<'_>) -
     checked.map_err(|invalid| refuse(invalid.to_string()))?;
     schedules::check(&topic.name, image, &inputs.policy.config, &configs)?;
     queues::check(&topic.name, &inputs.policy.config, &configs)?;
+    queues::check_default_cleanup(image, &inputs.policy.config, &Overrides::new(), &configs)?;
+    dead_letters::check_topic(&topic.name, image, &Overrides::new(), &configs)?;
     Ok(configs)
 }
 

@@ -3,7 +3,8 @@
 use super::names::{is_internal, topic_name_error};
 use super::{ApiError, ItemResult};
 use crate::image::{ConfigResource, MetadataImage};
-use common::config::{BrokerConfig, GroupDeadLetters, Overrides};
+use crate::principals::copy_target;
+use common::config::{BrokerConfig, CLEANUP_POLICY, GroupDeadLetters, Overrides, schedule_target};
 use common::types::ErrorCode;
 
 /// Refuses a topic that could never be written. Nothing would be delivered to the group after its first dead letter.
@@ -24,6 +25,13 @@ pub(super) fn check_group(
     if is_internal(&topic) {
         return refuse(format!("Topic '{topic}' is internal and cannot have dead letters."));
     }
+    if let Some(fault) =
+        image.configs.of(&ConfigResource::topic(&topic)).and_then(|own| dead_letter_topic_fault(own))
+    {
+        return refuse(format!(
+            "Topic '{topic}' is {fault} and would lose dead letters. Choose another one."
+        ));
+    }
     let key = "errors.deadletterqueue.topic.name.prefix";
     let of_all = image.configs.get(&ConfigResource::all_brokers(), key).map(str::trim);
     let prefix = of_all.or(config.dead_letter_topics.name_prefix.as_deref()).unwrap_or_default();
@@ -31,5 +39,34 @@ pub(super) fn check_group(
         Ok(())
     } else {
         refuse(format!("The name of topic '{topic}' must begin with '{prefix}', the value of {key}."))
+    }
+}
+
+/// Refuses new settings with which the dead-letter topic of a group would lose records.
+pub(super) fn check_topic(
+    topic: &str,
+    image: &MetadataImage,
+    present: &Overrides,
+    requested: &Overrides,
+) -> ItemResult<()> {
+    let new =
+        dead_letter_topic_fault(requested).filter(|fault| dead_letter_topic_fault(present) != Some(fault));
+    match new {
+        Some(fault) if image.configs.groups().any(|(_, values)| copy_target(values) == Some(topic)) => {
+            let message =
+                format!("Topic '{topic}' is the dead-letter topic of a group and cannot be {fault}.");
+            Err(ApiError::new(ErrorCode::InvalidConfig, message))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The reason why a topic with its own values `own` would not keep dead letters, to follow "the topic is". The defaults
+/// of brokers do not matter: they never compact a dead-letter topic.
+pub fn dead_letter_topic_fault(own: &Overrides) -> Option<&'static str> {
+    if own.get(CLEANUP_POLICY).is_some_and(|policy| policy.contains("compact")) {
+        Some("compacted")
+    } else {
+        schedule_target(own).map(|_| "a schedule topic")
     }
 }

@@ -51,6 +51,7 @@ pub use configs::{
 };
 pub use create_partitions::{CreatePartitions, NewPartitions};
 pub use create_topics::{CreateTopics, CreatedTopic, NewTopic};
+pub use dead_letters::dead_letter_topic_fault;
 pub use delegation_tokens::{CreateDelegationToken, SetTokenExpiry};
 pub use delete_topics::{ConfirmDeletions, DeleteTopics, DeletedTopic, TopicRef};
 pub use elect_leaders::{ElectLeaders, RebalanceLeaders};

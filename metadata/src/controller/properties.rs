@@ -125,7 +125,7 @@ impl Cluster {
             Step::Create { name, partitions, rf } => {
                 let new =
                     NewTopic { name: topic(name), partitions, replication_factor: rf, ..NewTopic::default() };
-                self.submit(CreateTopics { topics: vec![new], validate_only: false });
+                self.submit(CreateTopics { topics: vec![new], validate_only: false, requester: None });
             }
             Step::Delete { name } => {
                 self.submit(DeleteTopics { topics: vec![TopicRef::Name(topic(name))], is_final: false });
@@ -142,7 +142,7 @@ impl Cluster {
             Step::MinIsr { name, value } => {
                 let values = vec![("min.insync.replicas".into(), Some(value.to_string()))];
                 let resources = vec![ResourceValues { resource: ConfigResource::topic(topic(name)), values }];
-                self.submit(ReplaceConfigs { resources, validate_only: false });
+                self.submit(ReplaceConfigs { resources, validate_only: false, requester: None });
             }
             Step::Unclean { name, on } => self.submit(unclean_elections(topic(name), on)),
             Step::Elect { unclean } => self.submit(ElectLeaders { unclean, partitions: None }),
@@ -177,6 +177,7 @@ fn unclean_elections(topic: String, on: bool) -> AlterConfigs {
     AlterConfigs {
         resources: vec![ResourceChanges { resource, changes: vec![change] }],
         validate_only: false,
+        requester: None,
     }
 }
 

@@ -2,7 +2,11 @@
 
 use super::names::is_internal;
 use super::{ApiError, ItemResult};
-use common::config::{BrokerConfig, CleanupPolicy, Overrides, TopicConfig};
+use crate::features::has_format_4;
+use crate::image::{MetadataImage, ResourceKind};
+use common::config::{
+    BrokerConfig, CLEANUP_POLICY, CleanupPolicy, Overrides, TopicConfig, is_queue, schedule_target,
+};
 use common::types::ErrorCode;
 
 /// Refuses settings with which a topic would take no records, or delete them too early or never.
@@ -31,6 +35,30 @@ pub(super) fn check(topic: &str, config: &BrokerConfig, requested: &Overrides) -
     }
     if settings.cleanup != (CleanupPolicy { delete: true, compact: false }) {
         return refuse("A queue needs cleanup.policy=delete.");
+    }
+    Ok(())
+}
+
+/// Refuses a new queue or schedule topic that a node of release 0.3.0 would compact because of a default.
+pub(super) fn check_default_cleanup(
+    image: &MetadataImage,
+    config: &BrokerConfig,
+    present: &Overrides,
+    requested: &Overrides,
+) -> ItemResult<()> {
+    let inherits = |own: &Overrides| {
+        (is_queue(own) || schedule_target(own).is_some()) && !own.contains_key(CLEANUP_POLICY)
+    };
+    if has_format_4(image) || inherits(present) || !inherits(requested) {
+        return Ok(());
+    }
+    let brokers = image.configs.iter().filter(|(resource, _)| resource.kind == ResourceKind::Broker);
+    let mut defaults = brokers.filter_map(|(_, values)| values.get("log.cleanup.policy"));
+    if defaults.any(|policy| policy.contains("compact"))
+        || TopicConfig::resolve(config, &Overrides::new()).cleanup.compact
+    {
+        let message = "Topics are compacted by default, which loses records. Set cleanup.policy=delete too.";
+        return Err(ApiError::new(ErrorCode::InvalidConfig, message));
     }
     Ok(())
 }

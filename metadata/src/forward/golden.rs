@@ -6,6 +6,7 @@ use crate::change::{
     Operation, ScramUser, ScramUserRemoved,
 };
 use crate::image::{BrokerEndpoint, ConfigResource, ResourceKind, SupportedFeature};
+use crate::principals::ConfigRequester;
 use common::quota::{EntityName, QuotaEntity, QuotaKind};
 use common::testing::{private_message, private_messages};
 use common::types::Uuid;
@@ -97,9 +98,13 @@ fn topic_commands_keep_their_bytes() {
         configs: vec![("retention.ms".into(), Some("1000".into())), ("segment.ms".into(), None)],
     };
     let created = CreatedTopic { id: TOPIC, partitions: 300, replication_factor: 3 };
-    pin(
+    pin_command(
         "create_topics",
-        CreateTopics { topics: vec![topic], validate_only: true },
+        &CreateTopics { topics: vec![topic], validate_only: true, requester: None },
+        &[0],
+    );
+    pin_answer::<CreateTopics>(
+        "create_topics",
         vec![("orders".into(), Ok(created)), ("refused".into(), Err(refused()))],
     );
     let topics = vec![
@@ -149,18 +154,15 @@ fn config_commands_keep_their_bytes() {
         change(ResourceKind::Group, "c", ConfigOperation::Append, Some("2")),
         change(ResourceKind::ClientMetrics, "d", ConfigOperation::Subtract, Some("3")),
     ];
-    pin(
+    pin_command("alter_configs", &AlterConfigs { resources, validate_only: true, requester: None }, &[0]);
+    pin_answer::<AlterConfigs>(
         "alter_configs",
-        AlterConfigs { resources, validate_only: true },
         vec![(resource(ResourceKind::Topic), Ok(())), (resource(ResourceKind::Group), Err(refused()))],
     );
     let values = vec![("a".into(), Some("1".into())), ("b".into(), None)];
     let resources = vec![ResourceValues { resource: resource(ResourceKind::Broker), values }];
-    pin(
-        "replace_configs",
-        ReplaceConfigs { resources, validate_only: true },
-        vec![(resource(ResourceKind::Broker), Ok(()))],
-    );
+    pin_command("replace_configs", &ReplaceConfigs { resources, validate_only: true, requester: None }, &[0]);
+    pin_answer::<ReplaceConfigs>("replace_configs", vec![(resource(ResourceKind::Broker), Ok(()))]);
     let features = vec![("metadata.version".into(), 29)];
     let update =
         FeatureUpdate { name: "metadata.version".into(), level: 30, direction: UpdateDirection::Upgrade };
@@ -279,6 +281,13 @@ fn token_commands_keep_their_bytes() {
     let create = CreateDelegationToken { owner, requester, renewers, lifetime_ms, max_lifetime_ms };
     pin("create_delegation_token", create, token);
     pin("set_token_expiry", SetTokenExpiry { id: "one".into(), lifetime_ms: Some(700) }, 1_000);
+}
+
+#[test]
+fn the_requester_follows_the_fields_of_earlier_releases() {
+    let requester = Some(ConfigRequester { principal: "User:a".into(), host: "::1".into() });
+    let command = AlterConfigs { resources: vec![], validate_only: false, requester };
+    assert_eq!(encoded(&command), b"\0\0\x01\x06User:a\x03::1");
 }
 
 #[test]

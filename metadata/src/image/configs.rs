@@ -1,6 +1,6 @@
 //! Dynamic configuration. It overrides static configuration and defaults.
 
-use crate::change::{ConfigRemoved, ConfigResource, ConfigSet};
+use crate::change::{ConfigRemoved, ConfigResource, ConfigSet, ResourceKind};
 use common::config::{
     GroupDeadLetters, ShareGroupDefaults, ShareGroupSettings, StreamsGroupDefaults, StreamsGroupSettings,
 };
@@ -41,6 +41,13 @@ impl ConfigsImage {
     /// Every resource that has values.
     pub fn iter(&self) -> impl Iterator<Item = (&ConfigResource, &Arc<BTreeMap<String, String>>)> {
         self.0.iter()
+    }
+
+    /// The name and the values of every group that has values.
+    pub fn groups(&self) -> impl Iterator<Item = (&str, &BTreeMap<String, String>)> {
+        let following = self.0.range(ConfigResource::group("")..);
+        let groups = following.take_while(|(resource, _)| resource.kind == ResourceKind::Group);
+        groups.map(|(resource, values)| (resource.name.as_str(), &**values))
     }
 
     pub(super) fn set(&mut self, change: &ConfigSet) {

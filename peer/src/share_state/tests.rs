@@ -86,7 +86,7 @@ impl ShareStateHandler for Coordinator {
                 assignments: vec![(0, vec![self.leader])],
                 configs: vec![],
             };
-            let create = CreateTopics { topics: vec![topic], validate_only: false };
+            let create = CreateTopics { topics: vec![topic], validate_only: false, requester: None };
             let created = self.metadata.submit(create).await.unwrap();
             assert!(created.iter().all(|(_, outcome)| outcome.is_ok()), "only once: {created:?}");
         }

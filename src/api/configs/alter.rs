@@ -1,6 +1,7 @@
 //! AlterConfigs and IncrementalAlterConfigs. The controller accepts or refuses each resource separately.
 
-use super::{Refused, authorize, authorize_target, overrides, resource, type_code};
+use super::{Refused, authorize, authorize_target, overrides, requester, resource, type_code};
+use crate::api::authorizer::Resource;
 use crate::api::context::{Context, Node};
 use crate::api::reply::message;
 use crate::api::{Api, ApiReply, Handled};
@@ -16,8 +17,12 @@ use metadata::change::Operation;
 use metadata::controller::{
     AlterConfigs, ConfigOperation, ItemResult, KeyChange, ReplaceConfigs, ResourceChanges, ResourceValues,
 };
-use metadata::image::ConfigResource;
+use metadata::image::{ConfigResource, ResourceKind};
+use metadata::principals::{DEAD_LETTER_TOPIC, causes_copies};
 use std::collections::HashSet;
+
+/// The operation of IncrementalAlterConfigs that removes a key. Its value is ignored.
+const DELETE: i8 = 1;
 
 /// One resource of the response.
 struct Row {
@@ -39,7 +44,9 @@ impl Api<Node> for IncrementalAlterConfigsRequest {
         let mut rows = vec![];
         for requested in &self.resources {
             let values = requested.configs.iter();
-            let values = values.map(|config| (config.name.as_str(), config.value.as_deref()));
+            let values = values.map(|config| {
+                (config.name.as_str(), config.value.as_deref().filter(|_| config.config_operation != DELETE))
+            });
             // The right comes first: an error in the changes must not reveal anything.
             let found = permitted(&cx, requested.resource_type, &requested.resource_name, values);
             match found.and_then(|resource| Ok(ResourceChanges { resource, changes: changes(requested)? })) {
@@ -52,7 +59,8 @@ impl Api<Node> for IncrementalAlterConfigsRequest {
         }
         let own = own_listeners(&cx, &mut resources, &mut rows);
         let known = resources.iter().map(|changed| changed.resource.clone()).collect();
-        let command = AlterConfigs { resources, validate_only: self.validate_only };
+        let command =
+            AlterConfigs { resources, validate_only: self.validate_only, requester: Some(requester(&cx)) };
         let outcomes = outcomes(known, cx.node.metadata.submit(command).await);
         let is_accepted = outcomes.iter().any(|row| is_own(&cx, row) && row.refused.is_none());
         if let Some(own) = own.filter(|_| is_accepted && !self.validate_only) {
@@ -84,12 +92,38 @@ fn permitted<'a>(
     cx: &Context<Node>,
     kind: i8,
     name: &str,
-    values: impl Iterator<Item = (&'a str, Option<&'a str>)>,
+    values: impl Iterator<Item = (&'a str, Option<&'a str>)> + Clone,
 ) -> Result<ConfigResource, Refused> {
     let resource = resource(kind, name)?;
     authorize(cx, Operation::AlterConfigs, &resource)?;
-    authorize_target(cx, name, values)?;
+    match resource.kind {
+        ResourceKind::Topic => authorize_target(cx, name, values)?,
+        ResourceKind::Group => authorize_dead_letters(cx, &resource, values)?,
+        ResourceKind::Broker | ResourceKind::ClientMetrics => {}
+    }
     Ok(resource)
+}
+
+/// Checks that a client on whose behalf dead letters will be written may write to their topic. The topics that the
+/// group will read are not known yet.
+fn authorize_dead_letters<'a>(
+    cx: &Context<Node>,
+    group: &ConfigResource,
+    mut values: impl Iterator<Item = (&'a str, Option<&'a str>)> + Clone,
+) -> Result<(), Refused> {
+    if !values.clone().any(|(key, value)| causes_copies(key, value)) {
+        return Ok(());
+    }
+    let image = cx.node.metadata.image();
+    // The first value is the only one: a request that repeats a key is refused later.
+    let topic = match values.find(|(key, _)| *key == DEAD_LETTER_TOPIC) {
+        Some((_, requested)) => requested,
+        None => image.configs.get(group, DEAD_LETTER_TOPIC),
+    };
+    let Some(topic) = topic.map(str::trim).filter(|topic| !topic.is_empty()) else { return Ok(()) };
+    let denied =
+        |code| (code, format!("this change needs the Write permission on dead-letter topic {topic:.249}"));
+    cx.authorize(Operation::Write, Resource::Topic(topic)).map(drop).map_err(denied)
 }
 
 /// The dynamic values of this broker after the request, if it changes the protection of a listener. Refuses values with
@@ -147,7 +181,7 @@ fn changes(
 fn key_change(config: &incremental_alter_configs_request::AlterableConfig) -> Result<KeyChange, Refused> {
     let operation = match config.config_operation {
         0 => ConfigOperation::Set,
-        1 => ConfigOperation::Delete,
+        DELETE => ConfigOperation::Delete,
         2 => ConfigOperation::Append,
         3 => ConfigOperation::Subtract,
         other => return Err((ErrorCode::InvalidRequest, format!("unknown operation {other}"))),
@@ -166,6 +200,8 @@ impl Api<Node> for AlterConfigsRequest {
             let values = configs.map(|config| (config.name.to_string(), config.value.as_ref().map(value)));
             let given = requested.configs.iter();
             let given = given.map(|config| (config.name.as_str(), config.value.as_deref()));
+            // The request removes the dead-letter topic unless it names one.
+            let given = given.chain([(DEAD_LETTER_TOPIC, None)]);
             match permitted(&cx, requested.resource_type, &requested.resource_name, given) {
                 Ok(resource) => resources.push(ResourceValues { resource, values: values.collect() }),
                 Err(refused) => {
@@ -175,7 +211,8 @@ impl Api<Node> for AlterConfigsRequest {
             }
         }
         let known = resources.iter().map(|changed| changed.resource.clone()).collect();
-        let command = ReplaceConfigs { resources, validate_only: self.validate_only };
+        let command =
+            ReplaceConfigs { resources, validate_only: self.validate_only, requester: Some(requester(&cx)) };
         rows.extend(outcomes(known, cx.node.metadata.submit(command).await));
         cx.reconciled().await;
         let responses = rows.into_iter().map(replacement_response).collect();

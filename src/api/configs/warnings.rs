@@ -1,10 +1,98 @@
-//! Warnings about stored settings.
+//! Warnings about stored settings that the controller would not store in this form now. They keep their effect.
 
 use crate::api::context::ControllerContext;
 use crate::api::problems::Problem;
+use common::config::{FilterMistake, Overrides, SCHEDULE_TARGET, SHARE_FILTER};
+use metadata::controller::dead_letter_topic_fault;
+use metadata::image::{ConfigResource, ResourceKind};
+use metadata::principals::{self, DEAD_LETTER_TOPIC};
+use metadata::{MetadataImage, features};
 
 impl ControllerContext {
     pub(in crate::api) fn setting_problems(&self) -> Vec<Problem> {
-        vec![]
+        warnings(&self.metadata.image(), self.config.security.authorizer.is_some())
+    }
+}
+
+fn warnings(image: &MetadataImage, has_authorizer: bool) -> Vec<Problem> {
+    let mut found = vec![];
+    for (group, values) in image.configs.groups() {
+        found.extend(malformed_filter(group, values));
+        found.extend(unsuitable_dead_letter_topic(image, group, values));
+    }
+    if has_authorizer {
+        let unchecked = image.configs.iter().filter(|(_, values)| principals::is_missing(values));
+        found.extend(unchecked.filter_map(|(resource, _)| missing_principal(image, resource)));
+    }
+    found.into_iter().map(Problem::warning).collect()
+}
+
+/// The text omits the filter: to see it takes the DescribeConfigs permission.
+fn malformed_filter(group: &str, values: &Overrides) -> Option<Problem> {
+    let mistake = FilterMistake::find(values.get(SHARE_FILTER)?)?;
+    let problem = Problem::new(
+        format!("the filter of group {group} is malformed: {mistake}"),
+        "it is taken literally, so the group may skip records that it should process",
+        format!("correct {SHARE_FILTER}"),
+    );
+    Some(problem.group(group))
+}
+
+fn unsuitable_dead_letter_topic(image: &MetadataImage, group: &str, values: &Overrides) -> Option<Problem> {
+    let topic = principals::copy_target(values)?;
+    let fault = dead_letter_topic_fault(image.configs.of(&ConfigResource::topic(topic))?)?;
+    let problem = Problem::new(
+        format!("dead-letter topic {topic} of group {group} is {fault}"),
+        "dead letters can be rejected or removed",
+        format!("change the settings of the topic, or name another one in {DEAD_LETTER_TOPIC}"),
+    );
+    Some(problem.group(group).topic(topic))
+}
+
+fn missing_principal(image: &MetadataImage, resource: &ConfigResource) -> Option<Problem> {
+    let name = &resource.name;
+    let first = if features::has_format_4(image) { "" } else { "drave feature upgrade, then " };
+    let problem = |subject: &str, key: &str| {
+        Problem::new(
+            format!("{subject} {name} has no principal"),
+            "records are copied without a check of permissions",
+            format!("{first}set {key} again"),
+        )
+    };
+    match resource.kind {
+        ResourceKind::Topic => Some(problem("the schedule target of topic", SCHEDULE_TARGET).topic(name)),
+        ResourceKind::Group => Some(problem("the dead-letter topic of group", DEAD_LETTER_TOPIC).group(name)),
+        ResourceKind::Broker | ResourceKind::ClientMetrics => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use metadata::change::{Change, ConfigSet};
+
+    #[test]
+    fn settings_of_earlier_releases_cause_warnings() {
+        let stored = [
+            (ConfigResource::group("a"), SHARE_FILTER, "key==a"),
+            (ConfigResource::group("b"), SHARE_FILTER, "key=a"),
+            (ConfigResource::group("b"), DEAD_LETTER_TOPIC, "dlq.b"),
+            (ConfigResource::topic("dlq.b"), "cleanup.policy", "compact"),
+            (ConfigResource::topic("old"), SCHEDULE_TARGET, "due"),
+            (ConfigResource::topic("new"), SCHEDULE_TARGET, "due"),
+            (ConfigResource::topic("new"), "drave.principal", "::1 User:ann"),
+        ];
+        let changes = stored.map(|(resource, key, value)| {
+            Change::ConfigSet(ConfigSet { resource, key: key.into(), value: value.into() })
+        });
+        let mut image = MetadataImage::default();
+        image.apply_all(&changes).unwrap();
+        let found = warnings(&image, true);
+        let expected = ["a is malformed", "b is compacted", "old has no principal", "b has no principal"];
+        assert_eq!(found.len(), expected.len());
+        for (warning, text) in found.iter().zip(expected) {
+            assert!(format!("{warning:?}").contains(text), "{warning:?}");
+        }
+        assert_eq!(warnings(&image, false), found[..2]);
     }
 }

@@ -5,6 +5,7 @@ use super::{World, output};
 use crate::change::*;
 use crate::features;
 use crate::image::{BrokerEndpoint, ConfigResource, ResourceKind, SupportedFeature};
+use crate::principals::ConfigRequester;
 use common::quota::{EntityName, QuotaEntity, QuotaKind};
 use common::testing::Words;
 use common::types::{BrokerId, TopicPartition, Uuid};
@@ -380,7 +381,11 @@ fn create_topics(words: &Words<'_>, items: &[Words<'_>]) -> CreateTopics {
         assignments: item.value("assign").map_or(Vec::new(), numbered_assignments),
         configs: item.keys("set").collect(),
     });
-    CreateTopics { topics: topics.collect(), validate_only: words.has("validate-only") }
+    CreateTopics {
+        topics: topics.collect(),
+        validate_only: words.has("validate-only"),
+        requester: requester(words),
+    }
 }
 
 /// `0:1,2/1:2,3`
@@ -427,6 +432,10 @@ fn create_partitions(words: &Words<'_>, items: &[Words<'_>]) -> CreatePartitions
     CreatePartitions { topics: topics.collect(), validate_only: words.has("validate-only") }
 }
 
+fn requester(words: &Words<'_>) -> Option<ConfigRequester> {
+    words.value("by").map(|name| ConfigRequester { principal: format!("User:{name}"), host: "::1".into() })
+}
+
 fn resource(item: &Words<'_>) -> ConfigResource {
     let kind = match item.0[0] {
         "topic" => ResourceKind::Topic,
@@ -451,12 +460,20 @@ fn alter_configs(words: &Words<'_>, items: &[Words<'_>]) -> AlterConfigs {
         });
         ResourceChanges { resource: resource(item), changes: changes.collect() }
     });
-    AlterConfigs { resources: resources.collect(), validate_only: words.has("validate-only") }
+    AlterConfigs {
+        resources: resources.collect(),
+        validate_only: words.has("validate-only"),
+        requester: requester(words),
+    }
 }
 
 fn replace_configs(words: &Words<'_>, items: &[Words<'_>]) -> ReplaceConfigs {
     let resources = items
         .iter()
         .map(|item| ResourceValues { resource: resource(item), values: item.keys("set").collect() });
-    ReplaceConfigs { resources: resources.collect(), validate_only: words.has("validate-only") }
+    ReplaceConfigs {
+        resources: resources.collect(),
+        validate_only: words.has("validate-only"),
+        requester: requester(words),
+    }
 }

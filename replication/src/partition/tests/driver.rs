@@ -50,7 +50,8 @@ async fn register_as(metadata: &Metadata, id: BrokerId, incarnation: u128) {
 
 async fn create(metadata: &Metadata, name: &str) {
     let topic = NewTopic { name: name.into(), partitions: 1, replication_factor: 1, ..NewTopic::default() };
-    let made = submit(metadata, CreateTopics { topics: vec![topic], validate_only: false }).await;
+    let made =
+        submit(metadata, CreateTopics { topics: vec![topic], validate_only: false, requester: None }).await;
     assert_eq!(made[0].1.as_ref().map(|made| made.id), Ok(TOPIC));
 }
 
@@ -99,7 +100,8 @@ async fn leadership_moves_away_from_a_broker_that_cannot_open_its_log() {
     let configs = vec![];
     let topic =
         NewTopic { name: "orders".into(), partitions: -1, replication_factor: -1, assignments, configs };
-    let made = submit(&metadata, CreateTopics { topics: vec![topic], validate_only: false }).await;
+    let made =
+        submit(&metadata, CreateTopics { topics: vec![topic], validate_only: false, requester: None }).await;
     assert!(made[0].1.is_ok(), "{made:?}");
     let leader = |image: &Arc<MetadataImage>| {
         let partition = image.topics.partition(TopicPartition { topic: TOPIC, partition: 0 });

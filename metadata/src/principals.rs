@@ -1,0 +1,110 @@
+//! The principals on whose behalf brokers copy records to the targets of schedule topics and to dead-letter topics.
+//!
+//! They are stored among the values of the topic or group, so that they change in the same entry as its settings, and
+//! are deleted and restored with them. Their keys are not in the table of settings: clients can neither set nor
+//! describe them.
+
+use crate::features::has_format_4;
+use crate::image::MetadataImage;
+use common::config::{Overrides, SCHEDULE_TARGET};
+use serde::{Deserialize, Serialize};
+
+/// The principal that last set the schedule target or a dead-letter setting.
+const TARGET_PRINCIPAL: &str = "drave.principal";
+/// The principal that has set the TTL since then. A TTL can turn every record into a dead letter. This principal does
+/// not replace the other one, or an administrator who sets a TTL would approve a target that somebody else chose.
+const TTL_PRINCIPAL: &str = "drave.principal.ttl";
+const PRINCIPAL_KEYS: [&str; 2] = [TARGET_PRINCIPAL, TTL_PRINCIPAL];
+
+pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+const TARGET_KEYS: [&str; 3] =
+    [SCHEDULE_TARGET, DEAD_LETTER_TOPIC, "errors.deadletterqueue.copy.record.enable"];
+const TTL: &str = "drave.share.ttl.ms";
+
+/// The client that changes settings, as ACLs identify it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfigRequester {
+    pub principal: String,
+    /// The IP address as text.
+    pub host: String,
+}
+
+impl ConfigRequester {
+    /// The host comes first, because only the principal can contain spaces.
+    fn encode(&self) -> String {
+        format!("{} {}", self.host, self.principal)
+    }
+
+    fn decode(text: &str) -> ConfigRequester {
+        let (host, principal) = text.split_once(' ').unwrap_or_default();
+        ConfigRequester { principal: principal.to_owned(), host: host.to_owned() }
+    }
+}
+
+/// The topic to which records are copied for a topic or group with these values.
+pub fn copy_target(values: &Overrides) -> Option<&str> {
+    let target = values.get(SCHEDULE_TARGET).or_else(|| values.get(DEAD_LETTER_TOPIC))?;
+    Some(target.trim()).filter(|target| !target.is_empty())
+}
+
+/// The principals that all need the permission for a copy.
+pub fn stored(values: &Overrides) -> impl Iterator<Item = ConfigRequester> {
+    PRINCIPAL_KEYS.iter().filter_map(|key| values.get(*key)).map(|text| ConfigRequester::decode(text))
+}
+
+/// Whether the values have a target that was set before the cluster stored principals.
+pub fn is_missing(values: &Overrides) -> bool {
+    copy_target(values).is_some() && !values.contains_key(TARGET_PRINCIPAL)
+}
+
+/// Whether a client that gives a key this value, or deletes it, becomes a principal of the copies.
+pub fn causes_copies(key: &str, value: Option<&str>) -> bool {
+    TARGET_KEYS.contains(&key) || key == TTL && value.is_some_and(is_limited)
+}
+
+fn is_limited(ttl: &str) -> bool {
+    ttl.trim().parse::<i64>().is_ok_and(|ms| ms >= 0)
+}
+
+/// The values that clients can see and change.
+pub(crate) fn without_principals(values: &Overrides) -> Overrides {
+    let mut values = values.clone();
+    values.retain(|key, _| !PRINCIPAL_KEYS.contains(&key.as_str()));
+    values
+}
+
+/// Adds the principals to the validated `values` that replace the `stored` ones. `is_set` tells whether the request
+/// sets a key, even to the value that it has: that is how another user takes over.
+pub(crate) fn with_principals(
+    image: &MetadataImage,
+    stored: &Overrides,
+    mut values: Overrides,
+    requester: Option<&ConfigRequester>,
+    is_set: impl Fn(&str) -> bool,
+) -> Overrides {
+    if !has_format_4(image) || copy_target(&values).is_none() {
+        return values;
+    }
+    let requester = requester.map(ConfigRequester::encode);
+    let kept = |key: &str| stored.get(key).cloned();
+    let principals = if TARGET_KEYS.iter().any(|key| is_set(key) || stored.get(*key) != values.get(*key)) {
+        [requester, None]
+    } else {
+        let of_ttl = if is_set(TTL) { requester } else { kept(TTL_PRINCIPAL) };
+        [kept(TARGET_PRINCIPAL), of_ttl.filter(|_| values.get(TTL).is_some_and(|ttl| is_limited(ttl)))]
+    };
+    let principals = PRINCIPAL_KEYS.into_iter().zip(principals);
+    values.extend(principals.filter_map(|(key, principal)| Some((key.to_owned(), principal?))));
+    values
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_principal_can_be_a_distinguished_name() {
+        let requester = ConfigRequester { principal: "User:CN=Ann Lee, O=Shop".into(), host: "::1".into() };
+        assert_eq!(ConfigRequester::decode(&requester.encode()), requester);
+    }
+}
