@@ -53,19 +53,19 @@ pub struct StatusArgs {
 
 /// A state of the cluster that somebody should change.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Problem {
+pub(super) struct StatusRow {
     pub problem: String,
     consequence: String,
     remedy: String,
 }
 
-impl Problem {
+impl StatusRow {
     /// Reads a line of a broker's report. Later releases may add fields.
-    fn parse(line: &str) -> Option<Problem> {
+    fn parse(line: &str) -> Option<StatusRow> {
         let mut fields = line.split('\t');
         let label = if fields.next()? == tagged::WARNING { WARNING_LABEL } else { "" };
         let problem = format!("{label}{}", fields.next()?);
-        Some(Problem { problem, consequence: fields.next()?.into(), remedy: fields.next()?.into() })
+        Some(StatusRow { problem, consequence: fields.next()?.into(), remedy: fields.next()?.into() })
     }
 
     fn is_warning(&self) -> bool {
@@ -75,7 +75,7 @@ impl Problem {
 
 /// The result of the requests to one node.
 struct NodeReport {
-    problems: Vec<Problem>,
+    problems: Vec<StatusRow>,
     clock_ahead_ms: Option<i64>,
 }
 
@@ -91,7 +91,7 @@ impl StatusArgs {
                 return Ok(writeln!(stderr(), "the cluster has no problem")?);
             }
             if let Ok(warnings) = &found
-                && warnings.iter().all(Problem::is_warning)
+                && warnings.iter().all(StatusRow::is_warning)
             {
                 table(warnings).print(self.cluster.output)?;
                 return Ok(writeln!(stderr(), "warnings: {}", warnings.len())?);
@@ -112,12 +112,12 @@ impl StatusArgs {
         Ok(screen.show(found)?)
     }
 
-    async fn find_problems(&self) -> Result<Vec<Problem>, CommandError> {
+    async fn find_problems(&self) -> Result<Vec<StatusRow>, CommandError> {
         Ok(problems(&mut self.cluster.connect().await?).await?)
     }
 }
 
-pub(super) async fn problems(cluster: &mut ClusterClient) -> Result<Vec<Problem>, ClientError> {
+pub(super) async fn problems(cluster: &mut ClusterClient) -> Result<Vec<StatusRow>, ClientError> {
     let mut problems = missing_replicas(cluster).await?;
     let mut clocks = vec![];
     for node in cluster.brokers.keys().copied().collect::<Vec<_>>() {
@@ -134,10 +134,10 @@ pub(super) async fn problems(cluster: &mut ClusterClient) -> Result<Vec<Problem>
 }
 
 /// Each problem once, although several brokers report it, and the warnings last.
-fn merged(mut problems: Vec<Problem>) -> Vec<Problem> {
+fn merged(mut problems: Vec<StatusRow>) -> Vec<StatusRow> {
     let mut seen = BTreeSet::new();
     problems.retain(|found| seen.insert((found.problem.clone(), found.consequence.clone())));
-    problems.sort_by_key(Problem::is_warning);
+    problems.sort_by_key(StatusRow::is_warning);
     problems
 }
 
@@ -153,37 +153,37 @@ async fn check_node(cluster: &mut ClusterClient, node: i32) -> Result<NodeReport
 }
 
 async fn ask_node(cluster: &mut ClusterClient, node: i32) -> Result<NodeReport, ClientError> {
-    let mut problems: Vec<Problem> =
+    let mut problems: Vec<StatusRow> =
         cluster.log_dirs(node).await?.iter().filter_map(|dir| disk_problem(node, dir)).collect();
     match cluster.report(node, tagged::PROBLEMS).await {
         // Apache Kafka before 2.8 has no DescribeCluster.
         Err(ClientError::Unsupported { .. }) => {}
-        report => problems.extend(report?.unwrap_or_default().lines().filter_map(Problem::parse)),
+        report => problems.extend(report?.unwrap_or_default().lines().filter_map(StatusRow::parse)),
     }
     Ok(NodeReport { problems, clock_ahead_ms: cluster.clock_ahead(node).await? })
 }
 
 /// Missing nodes, and replicas that are not in sync. While there are some, no other node should stop.
-pub(super) async fn missing_replicas(cluster: &mut ClusterClient) -> Result<Vec<Problem>, ClientError> {
+pub(super) async fn missing_replicas(cluster: &mut ClusterClient) -> Result<Vec<StatusRow>, ClientError> {
     let fenced = cluster.fenced_brokers().await?;
     let topics = cluster.all_topics().await?;
-    let mut problems: Vec<Problem> = fenced.iter().map(|broker| missing_node(broker.id)).collect();
+    let mut problems: Vec<StatusRow> = fenced.iter().map(|broker| missing_node(broker.id)).collect();
     problems.extend(missing_controllers(cluster, &fenced).await?);
     problems.extend(offline_partitions(cluster, &topics));
     problems.extend(partitions_out_of_sync(cluster, &topics).await?);
     Ok(problems)
 }
 
-pub(super) fn table(problems: &[Problem]) -> Table {
+pub(super) fn table(problems: &[StatusRow]) -> Table {
     let mut table = Table::new(&["problem", "consequence", "remedy"]);
-    for Problem { problem, consequence, remedy } in problems {
+    for StatusRow { problem, consequence, remedy } in problems {
         table.push([problem.as_str().into(), consequence.as_str().into(), remedy.as_str().into()]);
     }
     table
 }
 
-fn missing_node(node: i32) -> Problem {
-    Problem {
+fn missing_node(node: i32) -> StatusRow {
+    StatusRow {
         problem: format!("node {node} does not serve clients"),
         consequence: "its partitions have a replica less".into(),
         remedy: format!(
@@ -193,8 +193,8 @@ fn missing_node(node: i32) -> Problem {
 }
 
 /// It accepts connections: its disk may hang, or it has far too much to do.
-fn silent_node(node: i32) -> Problem {
-    Problem {
+fn silent_node(node: i32) -> StatusRow {
+    StatusRow {
         problem: format!("node {node} does not respond"),
         consequence: "clients wait for the partitions that it leads".into(),
         remedy: "read its log; other nodes lead after it has stopped".into(),
@@ -205,7 +205,7 @@ fn silent_node(node: i32) -> Problem {
 async fn missing_controllers(
     cluster: &mut ClusterClient,
     fenced: &[ClusterBroker],
-) -> Result<Vec<Problem>, ClientError> {
+) -> Result<Vec<StatusRow>, ClientError> {
     let quorum = match cluster.quorum().await {
         // A cluster with ZooKeeper.
         Err(ClientError::Unsupported { .. }) => return Ok(vec![]),
@@ -217,7 +217,7 @@ async fn missing_controllers(
         let is_known = fenced.iter().any(|broker| broker.id == voter.node);
         voter.node != quorum.leader && !is_known && is_silent(voter.last_fetch)
     });
-    let problem = |node: i32| Problem {
+    let problem = |node: i32| StatusRow {
         problem: format!("controller {node} does not respond"),
         consequence: "the cluster can lose fewer other controllers".into(),
         remedy: "start it".into(),
@@ -225,7 +225,7 @@ async fn missing_controllers(
     Ok(missing.map(|voter| problem(voter.node)).collect())
 }
 
-fn offline_partitions(cluster: &ClusterClient, topics: &[ClusterTopic]) -> Option<Problem> {
+fn offline_partitions(cluster: &ClusterClient, topics: &[ClusterTopic]) -> Option<StatusRow> {
     let offline: Vec<_> = select(topics, |_, partition| partition.leader.is_none());
     let replicas = offline.iter().flat_map(|(_, partition)| &partition.replicas);
     let missing: BTreeSet<&i32> = replicas.filter(|node| !cluster.brokers.contains_key(*node)).collect();
@@ -236,13 +236,13 @@ fn offline_partitions(cluster: &ClusterClient, topics: &[ClusterTopic]) -> Optio
         format!("start {}", missing.join(", "))
     };
     let problem = format!("no leader: {}", names(&offline)?);
-    Some(Problem { problem, consequence: "these partitions cannot be read or written".into(), remedy })
+    Some(StatusRow { problem, consequence: "these partitions cannot be read or written".into(), remedy })
 }
 
 async fn partitions_out_of_sync(
     cluster: &mut ClusterClient,
     topics: &[ClusterTopic],
-) -> Result<Vec<Problem>, ClientError> {
+) -> Result<Vec<StatusRow>, ClientError> {
     let is_out_of_sync = |partition: &ClusterPartition| {
         partition.leader.is_some() && partition.isr.len() < partition.replicas.len()
     };
@@ -262,10 +262,10 @@ async fn partitions_out_of_sync(
     Ok([refused, accepted].into_iter().flatten().collect())
 }
 
-fn out_of_sync(partitions: &[(&str, &ClusterPartition)], consequence: &'static str) -> Option<Problem> {
+fn out_of_sync(partitions: &[(&str, &ClusterPartition)], consequence: &'static str) -> Option<StatusRow> {
     let problem = format!("replicas are not in sync: {}", names(partitions)?);
     let remedy = "start missing nodes, or wait until they have caught up".into();
-    Some(Problem { problem, consequence: consequence.into(), remedy })
+    Some(StatusRow { problem, consequence: consequence.into(), remedy })
 }
 
 fn min_insync(configs: &[DescribedConfig]) -> usize {
@@ -273,17 +273,17 @@ fn min_insync(configs: &[DescribedConfig]) -> usize {
     found.and_then(|config| config.value.as_ref()?.parse().ok()).unwrap_or(1)
 }
 
-fn disk_problem(node: i32, dir: &DescribedLogDir) -> Option<Problem> {
+fn disk_problem(node: i32, dir: &DescribedLogDir) -> Option<StatusRow> {
     let place = format!("{} of node {node}", dir.path);
     if let Some(error) = dir.error {
-        return Some(Problem {
+        return Some(StatusRow {
             problem: format!("{place} is offline: {error}"),
             consequence: "its partitions have a replica less".into(),
             remedy: "repair the disk, and start the node again".into(),
         });
     }
     if dir.unresponsive_ms >= MAX_UNRESPONSIVE_MS {
-        return Some(Problem {
+        return Some(StatusRow {
             problem: format!("{place} has not responded for {}", duration_text(dir.unresponsive_ms)),
             consequence: "clients wait for the partitions that this node leads there".into(),
             remedy: "stop the node, so that others lead them, and repair the disk".into(),
@@ -297,23 +297,23 @@ fn disk_problem(node: i32, dir: &DescribedLogDir) -> Option<Problem> {
         _ => return None,
     };
     let problem = format!("{} are free in {place}", bytes(volume.free));
-    Some(Problem { problem, consequence: consequence.into(), remedy: format!("drave disk --node {node}") })
+    Some(StatusRow { problem, consequence: consequence.into(), remedy: format!("drave disk --node {node}") })
 }
 
 /// Each clock has its distance from the one here, in milliseconds.
-fn different_clocks(clocks: &[(i64, i32)]) -> Option<Problem> {
+fn different_clocks(clocks: &[(i64, i32)]) -> Option<StatusRow> {
     let ((first, slow), (last, fast)) = (clocks.iter().min()?, clocks.iter().max()?);
     let apart = last.abs_diff(*first);
-    (apart > MAX_CLOCK_DIFFERENCE_MS).then(|| Problem {
+    (apart > MAX_CLOCK_DIFFERENCE_MS).then(|| StatusRow {
         problem: format!("the clock of node {fast} is {} ahead of that of node {slow}", duration_text(apart)),
         consequence: "records get wrong times, and are deleted too early or too late".into(),
         remedy: "synchronise the clocks, for example with chrony".into(),
     })
 }
 
-fn old_certificate(node: i32, end: Wall, now: Wall) -> Option<Problem> {
+fn old_certificate(node: i32, end: Wall, now: Wall) -> Option<StatusRow> {
     let left = end.since(now);
-    (left < CERTIFICATE_TIME).then(|| Problem {
+    (left < CERTIFICATE_TIME).then(|| StatusRow {
         problem: format!(
             "the certificate of node {node} expires in {}",
             duration_text(left.as_millis() as u64)
@@ -323,12 +323,12 @@ fn old_certificate(node: i32, end: Wall, now: Wall) -> Option<Problem> {
     })
 }
 
-async fn low_levels(cluster: &mut ClusterClient) -> Result<Option<Problem>, ClientError> {
+async fn low_levels(cluster: &mut ClusterClient) -> Result<Option<StatusRow>, ClientError> {
     let features = cluster.features(Destination::Any).await?.features;
     let is_low = features.iter().any(|feature| {
         RELEASE_FEATURES.contains(&feature.name.as_str()) && feature.level > 0 && feature.level < feature.max
     });
-    Ok(is_low.then(|| Problem {
+    Ok(is_low.then(|| StatusRow {
         problem: "the feature levels are those of an earlier release".into(),
         consequence: "some features are disabled".into(),
         remedy: "drave feature upgrade, once all nodes have the new release".into(),
@@ -381,7 +381,7 @@ mod tests {
     #[test]
     fn reports_of_brokers_are_merged() {
         let reports = "warning\ta\tb\tc\nproblem\td\te\tf\tnewer field\nwarning\ta\tb\tc\nincomplete\n";
-        let found = merged(reports.lines().filter_map(Problem::parse).collect());
+        let found = merged(reports.lines().filter_map(StatusRow::parse).collect());
         let found: Vec<_> = found.iter().map(|found| (&*found.problem, found.is_warning())).collect();
         assert_eq!(found, [("d", false), ("warning: a", true)]);
     }
