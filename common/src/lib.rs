@@ -7,4 +7,5 @@ pub mod quota;
 pub mod seam;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+pub mod timing;
 pub mod types;

@@ -67,14 +67,28 @@ impl InternalProducer {
         InternalProducer { node, clock, replicas, brokers }
     }
 
-    /// Appends a batch with acks=all.
+    /// Appends a batch with acks=all. Fails as soon as the partition has another leader: a frozen one never responds.
     pub async fn append(&self, at: TopicPartition, records: Bytes) -> Result<(), AppendFailure> {
         let leader = self.node.metadata.image().topics.partition(at).and_then(|partition| partition.leader);
         let no_leader = || AppendFailure::unanswered(format!("partition {} has no leader", at.partition));
         match leader.ok_or_else(no_leader)? {
             me if me == self.node.config.node_id => self.append_here(at, records).await,
-            other => self.append_there(other, at, records).await,
+            other => tokio::select! {
+                biased;
+                outcome = self.append_there(other, at, records) => outcome,
+                () = self.replaced(other, at) => {
+                    Err(AppendFailure::unanswered(format!("broker {other} no longer leads the partition")))
+                }
+            },
         }
+    }
+
+    async fn replaced(&self, leader: BrokerId, at: TopicPartition) {
+        let mut images = self.node.metadata.watch();
+        // Without further images, the node stops.
+        let _ = images
+            .wait_for(|image| image.topics.partition(at).is_none_or(|now| now.leader != Some(leader)))
+            .await;
     }
 
     async fn append_here(&self, at: TopicPartition, records: Bytes) -> Result<(), AppendFailure> {

@@ -18,6 +18,13 @@ use crate::batch::{BatchHeader, EndTxn, Outcome, next_sequence};
 use crate::index::AbortedTxn;
 use crate::time::Wall;
 
+/// The bit in the ids of producers that may repeat their last batch after an outage of any length, as the leaders of
+/// schedule topics do. Their state outlasts `producer.id.expiration.ms`. Allocated ids never get this high.
+pub const LONG_LIVED_PRODUCER: i64 = 1 << 62;
+const LONG_LIVED_EXPIRATION_MS: i64 = 365 * 86_400_000;
+/// The most idle producers of that kind in a partition. Any client can claim such an id.
+const MAX_LONG_LIVED: usize = 10_000;
+
 /// The sender of a batch, which determines the checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendOrigin {
@@ -194,7 +201,14 @@ impl Producers {
     /// producer that has just sent a batch may retry it.
     pub fn expire(&mut self, now: Wall, after_ms: i64) {
         let expired = self.states.iter().filter(|(_, state)| state.expired(now, after_ms));
-        let expired: BTreeSet<i64> = expired.map(|(id, _)| *id).collect();
+        let mut expired: BTreeSet<i64> = expired.map(|(id, _)| *id).collect();
+        let long_lived = expired.range(LONG_LIVED_PRODUCER..).map(|id| (*id, &self.states[id]));
+        let mut spared: Vec<_> =
+            long_lived.filter(|(_, state)| !state.expired(now, LONG_LIVED_EXPIRATION_MS)).collect();
+        spared.sort_by_key(|(_, state)| state.last_timestamp);
+        for (id, _) in spared.iter().rev().take(MAX_LONG_LIVED) {
+            expired.remove(id);
+        }
         self.states.retain(|id, _| !(expired.contains(id) && self.idle.contains(id)));
         self.idle = expired.into_iter().filter(|id| self.states.contains_key(id)).collect();
     }

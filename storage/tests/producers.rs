@@ -1,7 +1,10 @@
 //! Runs the scenarios in `producers.txt`. Each section begins with an empty partition.
 
-use storage::batch::{Attributes, BatchHeader, EndTxn, Outcome};
-use storage::producers::{AppendDecision, AppendOrigin, ProducerError, Producers, SnapshotError};
+use storage::batch::{Attributes, BatchBuilder, BatchHeader, EndTxn, Outcome};
+use storage::compress::Compression;
+use storage::producers::{
+    AppendDecision, AppendOrigin, LONG_LIVED_PRODUCER, ProducerError, Producers, SnapshotError,
+};
 use storage::time::Wall;
 
 #[derive(Default)]
@@ -186,4 +189,20 @@ fn snapshots_with_a_repeated_producer_are_refused() {
     body[3] = 2;
     let bytes = [&bytes[..2], &crc32c::crc32c(&body).to_be_bytes(), &body].concat();
     assert_eq!(Producers::decode_snapshot(&bytes, 1).err(), Some(SnapshotError::Twice(1)));
+}
+
+#[test]
+fn a_bounded_number_of_long_lived_producers_outlasts_the_expiration() {
+    const DAY: i64 = 86_400_000;
+    let template = BatchBuilder::new(Compression::NONE).finish().unwrap().header;
+    let mut producers = Producers::default();
+    for (max_timestamp, producer_id) in (0..).zip((LONG_LIVED_PRODUCER..).take(10_001).chain([7])) {
+        producers.apply(&BatchHeader { producer_id, max_timestamp, ..template }, None);
+    }
+    let mut left_after = |days: i64| {
+        (0..2).for_each(|_| producers.expire(Wall::from_unix_ms(days * DAY), DAY));
+        (producers.len(), producers.iter().next().map(|(id, _)| id))
+    };
+    assert_eq!(left_after(300), (10_000, Some(LONG_LIVED_PRODUCER + 1)));
+    assert_eq!(left_after(400), (0, None));
 }

@@ -47,6 +47,12 @@ settings! {
         queue_max_records: i64 = long("drave.queue.max.records").default("-1").at_least(-1),
         /// Whether share groups give up a record at the age in its header drave.ttl.ms.
         has_record_ttl: bool = flag("drave.record.ttl.enable").default("false"),
+        /// The most records that a schedule topic delivers in one batch.
+        schedule_max_batch_records: usize = int("drave.schedule.max.batch.records").default("500").at_least(1),
+        /// The pending records in a partition of a schedule topic at which producers wait; -1 means no limit.
+        schedule_max_records: i64 = long("drave.schedule.max.records").default("-1").at_least(-1),
+        /// Whether a schedule topic holds back its due records.
+        is_schedule_paused: bool = flag("drave.schedule.paused").default("false"),
         /// The topic to which each record is copied when it is due, by its header drave.deliver.at or drave.delay.ms.
         schedule_target: Option<String> = text("drave.schedule.target").default(""),
         /// Whether share groups may write dead letters to the topic.

@@ -1,11 +1,13 @@
 //! The settings of each topic: resolved when the configuration changes, shared by all partitions of the topic.
 
 use super::SharedSettings;
-use crate::partition::replica::ReplicaSettings;
+use crate::partition::replica::{ReplicaSettings, target_rules};
 use crate::partition::table::PartitionTable;
-use common::config::{BrokerConfig, Overrides, TopicConfig};
+use common::config::{BrokerConfig, Overrides, TopicConfig, schedule_target};
+use common::timing::TargetRules;
 use common::types::Mono;
 use metadata::MetadataImage;
+use metadata::features::has_format_4;
 use metadata::image::ConfigResource;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -24,14 +26,26 @@ pub(super) struct TopicSettings {
     defaults: SharedSettings,
     /// Partitions may still require more in-sync replicas than configured, until [`TopicSettings::relax`].
     has_stricter: bool,
+    has_format_4: bool,
+    /// The targets of schedule topics, and whether each exists.
+    targets: HashMap<String, bool>,
 }
 
 impl TopicSettings {
     pub fn new(fixed: Arc<BrokerConfig>) -> TopicSettings {
-        let defaults = settings(&fixed, &Overrides::new());
+        let defaults = Arc::new(settings(&fixed, &Overrides::new()));
         let effective = fixed.clone();
         let overridden = HashMap::new();
-        TopicSettings { fixed, effective, image: Arc::default(), overridden, defaults, has_stricter: false }
+        TopicSettings {
+            fixed,
+            effective,
+            image: Arc::default(),
+            overridden,
+            defaults,
+            has_stricter: false,
+            has_format_4: false,
+            targets: HashMap::new(),
+        }
     }
 
     pub fn settings(&self, topic: &str) -> SharedSettings {
@@ -40,7 +54,9 @@ impl TopicSettings {
 
     /// Resolves the configuration in the image, and gives open partitions their new settings.
     pub fn update(&mut self, image: &MetadataImage, table: &PartitionTable, now: Mono) {
-        if *self.image == image.configs {
+        let has_same_targets =
+            self.targets.iter().all(|(name, exists)| image.topics.by_name(name).is_some() == *exists);
+        if *self.image == image.configs && self.has_format_4 == has_format_4(image) && has_same_targets {
             return;
         }
         self.image = Arc::new(image.configs.clone());
@@ -74,13 +90,28 @@ impl TopicSettings {
     }
 
     fn resolve(&mut self, image: &MetadataImage) {
-        self.defaults = settings(&self.effective, &Overrides::new());
-        let topics = image.topics.iter();
-        let overridden = topics.filter_map(|topic| {
-            let set = image.configs.of(&ConfigResource::topic(&topic.name))?;
-            Some((topic.name.clone(), settings(&self.effective, set)))
-        });
-        self.overridden = overridden.collect();
+        self.defaults = Arc::new(settings(&self.effective, &Overrides::new()));
+        self.has_format_4 = has_format_4(image);
+        self.overridden.clear();
+        self.targets.clear();
+        for topic in image.topics.iter() {
+            let Some(set) = image.configs.of(&ConfigResource::topic(&topic.name)) else { continue };
+            let mut settings = settings(&self.effective, set);
+            if let Some(timing) = &mut settings.timing {
+                timing.may_rewrite = self.has_format_4;
+                if let Some(target) = schedule_target(set) {
+                    timing.target = self.rules_of_target(image, target);
+                    self.targets.insert(target.to_owned(), timing.target.is_some());
+                }
+            }
+            self.overridden.insert(topic.name.clone(), Arc::new(settings));
+        }
+    }
+
+    fn rules_of_target(&self, image: &MetadataImage, name: &str) -> Option<TargetRules> {
+        image.topics.by_name(name)?;
+        let own = image.configs.of(&ConfigResource::topic(name)).cloned().unwrap_or_default();
+        Some(target_rules(&TopicConfig::resolve(&self.effective, &own), self.has_format_4))
     }
 }
 
@@ -106,9 +137,9 @@ fn durability(set: &Overrides) -> Overrides {
     durability.map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
-fn settings(broker: &BrokerConfig, overrides: &Overrides) -> SharedSettings {
+fn settings(broker: &BrokerConfig, overrides: &Overrides) -> ReplicaSettings {
     let topic = TopicConfig::resolve(broker, overrides);
-    Arc::new(ReplicaSettings::of(&topic, broker.log_maintenance.producer_id_expiration))
+    ReplicaSettings::of(&topic, broker.log_maintenance.producer_id_expiration)
 }
 
 #[cfg(test)]

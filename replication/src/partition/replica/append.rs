@@ -7,9 +7,9 @@ use bytes::Bytes;
 use common::metrics::TopicCount;
 use common::types::{ErrorCode, LeaderEpoch, Now, Offset, Wall};
 use std::sync::Arc;
-use storage::batch::{Prepared, TimestampType};
+use storage::batch::{BatchHeader, Prepared, TimestampType};
 use storage::log::{Append as LogAppend, AppendError, Appended as LogAppended};
-use storage::producers::AppendOrigin;
+use storage::producers::{AppendDecision, AppendOrigin, LONG_LIVED_PRODUCER};
 use storage::validate::{InvalidRecords, validate};
 
 /// The task of a larger append leaves it to the streams of followers to send it, and receives the next request.
@@ -138,7 +138,10 @@ impl Replica {
         self.check_space()?;
         let settings = self.settings.load();
         self.check_queue(&settings)?;
-        let mut batch = self.prepare(&append.records, &settings, now)?;
+        let mut batch = match self.prepare(&append.records, &settings, now) {
+            Ok(batch) => batch,
+            Err(rejected) => return self.reject_unless_stored(&append.records, append.acks, rejected),
+        };
         drop(append.records);
         let terms = AppendTerms { guard, ..AppendTerms::of_client(append.acks) };
         let Written { appended, epoch, wake_ups } = self.append_batch(&mut batch, terms, now)?;
@@ -160,13 +163,20 @@ impl Replica {
         let check = |records: Result<Bytes, AppendRejected>| {
             self.check_space()?;
             self.check_queue(&settings)?;
-            batches.push(self.prepare(&records?, &settings, now)?);
-            Ok(())
+            let records = records?;
+            match self.prepare(&records, &settings, now) {
+                Ok(batch) => batches.push(batch),
+                Err(rejected) => return self.reject_unless_stored(&records, acks, rejected).map(Some),
+            }
+            Ok(None)
         };
-        let checked: Vec<Result<(), AppendRejected>> = group.into_iter().map(check).collect();
+        let checked: Vec<Result<Option<AppendOutcome>, AppendRejected>> =
+            group.into_iter().map(check).collect();
         let mut appended = self.append_batches(batches, guard, acks, now).into_iter();
         let outcomes = checked.into_iter().map(|checked| {
-            checked?;
+            if let Some(stored) = checked? {
+                return Ok(stored);
+            }
             // Every batch has an outcome.
             let (appended, epoch) = appended.next().ok_or(ErrorCode::UnknownServerError)??;
             Ok(self.outcome(appended, epoch, acks, &settings))
@@ -181,7 +191,7 @@ impl Replica {
         settings: &ReplicaSettings,
         now: Now,
     ) -> Result<Prepared, AppendRejected> {
-        validate(records, &settings.rules, now.wall).map_err(|invalid| {
+        let mut batch = validate(records, &settings.rules, now.wall).map_err(|invalid| {
             let (count, by) = match &invalid {
                 InvalidRecords::TooLarge { size, .. } => (TopicCount::BytesRejected, *size),
                 InvalidRecords::NoKeys { at } => (TopicCount::RecordsWithoutKey, at.len()),
@@ -190,7 +200,35 @@ impl Replica {
                 _ => (TopicCount::InvalidBatches, 1),
             };
             self.topic.add(count, by as u64);
-            invalid.into()
+            AppendRejected::from(invalid)
+        })?;
+        self.check_timing(&mut batch, settings)?;
+        Ok(batch)
+    }
+
+    /// A schedule may repeat a batch after the topic's settings have become stricter. If it were rejected, the schedule
+    /// would send the same records in other batches, and the log would have them twice.
+    fn reject_unless_stored(
+        &self,
+        records: &[u8],
+        acks: Acks,
+        rejected: AppendRejected,
+    ) -> Result<AppendOutcome, AppendRejected> {
+        let header = BatchHeader::parse(records).ok();
+        let Some(header) = header.filter(|header| header.producer_id >= LONG_LIVED_PRODUCER) else {
+            return Err(rejected);
+        };
+        let inner = self.inner.lock();
+        let epoch = inner.check_append(None, acks)?;
+        let decision = inner.log.producers().check(&header, AppendOrigin::Client);
+        drop(inner);
+        let Ok(AppendDecision::Duplicate(stored)) = decision else { return Err(rejected) };
+        Ok(AppendOutcome {
+            base_offset: stored.base_offset(),
+            log_append_time: None,
+            log_start: self.published_offsets().log_start,
+            pending: self.pending(acks, stored.last_offset + 1, epoch),
+            published: self.published.clone(),
         })
     }
 

@@ -16,6 +16,7 @@ mod mirror;
 mod offsets;
 mod queue;
 mod read;
+mod schedule;
 mod settings;
 mod stream;
 mod throttled;
@@ -28,7 +29,7 @@ pub use follow::{FetchPosition, FetchedAt, LeaderOffsets};
 pub use maintenance::CheckpointValues;
 pub use mirror::SharedCopy;
 pub use read::{ConsumerRead, FollowerRead, FollowerReadResult, Isolation, ReadPosition, ReadRecords};
-pub use settings::ReplicaSettings;
+pub use settings::{ReplicaSettings, target_rules};
 pub(crate) use stream::FollowerEnd;
 pub use transactions::{TransactionMarker, VerificationGuard};
 
@@ -43,7 +44,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use storage::dirs::{DirHandle, PartitionName};
 use storage::log::{LogError, LogReader, LogWriter};
-use storage::sync::{ArcSwap, AtomicU8};
+use storage::sync::{ArcSwap, AtomicI64, AtomicU8};
 use transactions::Verifications;
 
 /// This broker's replica of a partition.
@@ -58,6 +59,8 @@ pub struct Replica {
     settings: ArcSwap<ReplicaSettings>,
     /// See `maintenance`.
     flush_state: AtomicU8,
+    /// In a schedule topic: the number of offsets, from 0 on, that are known to have no pending record.
+    settled_records: AtomicI64,
     marker: DirtyMarker,
     inner: ReplicaLock,
 }
@@ -136,6 +139,7 @@ impl Replica {
             published: Arc::new(PublishedOffsets::new(inner.offsets())),
             settings: ArcSwap::new(settings),
             flush_state: AtomicU8::new(0),
+            settled_records: AtomicI64::new(0),
             marker,
             inner: ReplicaLock::new(inner),
         }

@@ -5,6 +5,7 @@ use common::config::{
     CompactionConfig, CompressionConfig, CompressionType, MessageTimestampType, ThrottledReplicas,
     TopicConfig,
 };
+use common::timing::{TargetRules, TimingRules};
 use std::time::Duration;
 use storage::compress;
 use storage::log::LogConfig;
@@ -30,6 +31,10 @@ pub struct ReplicaSettings {
     pub may_delete: bool,
     /// `drave.record.ttl.enable`
     pub has_record_ttl: bool,
+    /// `None` if headers with times have no meaning in the topic.
+    pub timing: Option<TimingRules>,
+    /// `drave.schedule.max.records` of a schedule topic.
+    pub max_pending: Option<i64>,
     /// `None` if no group has to finish the records.
     pub queue: Option<QueueSettings>,
     /// Replicas that replication throttles limit (KIP-73), as leaders and as followers.
@@ -40,6 +45,8 @@ pub struct ReplicaSettings {
 impl ReplicaSettings {
     /// `producer_id_expiration` is a key of the broker, not of the topic.
     pub fn of(topic: &TopicConfig, producer_id_expiration: Duration) -> ReplicaSettings {
+        let (is_schedule, has_ttl) = (topic.schedule_target.is_some(), topic.has_record_ttl);
+        let timing = TimingRules { is_schedule, has_ttl, may_rewrite: false, target: None };
         ReplicaSettings {
             log: log_config(topic, producer_id_expiration),
             rules: rules(topic),
@@ -50,6 +57,8 @@ impl ReplicaSettings {
             compaction: topic.compaction.clone(),
             may_delete: topic.cleanup.delete,
             has_record_ttl: topic.has_record_ttl,
+            timing: (is_schedule || has_ttl).then_some(timing),
+            max_pending: Some(topic.schedule_max_records).filter(|limit| is_schedule && *limit >= 0),
             queue: QueueSettings::of(topic),
             leader_throttled: topic.leader_throttled_replicas.clone(),
             follower_throttled: topic.follower_throttled_replicas.clone(),
@@ -96,6 +105,11 @@ fn log_config(topic: &TopicConfig, producer_id_expiration: Duration) -> LogConfi
         file_delete_delay_ms: positive(topic.file_delete_delay_ms),
         producer_id_expiration_ms: producer_id_expiration.as_millis() as u64,
     }
+}
+
+/// The requirements of a topic as the target of a schedule.
+pub fn target_rules(topic: &TopicConfig, may_rewrite: bool) -> TargetRules {
+    TargetRules { validation: rules(topic), has_ttl: topic.has_record_ttl, may_rewrite }
 }
 
 fn rules(topic: &TopicConfig) -> ValidationRules {

@@ -12,6 +12,7 @@ mod moves;
 mod pair;
 mod restored_topics;
 mod scenarios;
+mod schedules;
 mod transactions;
 pub(crate) mod trio;
 #[cfg(feature = "shuttle")]

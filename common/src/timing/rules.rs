@@ -1,0 +1,209 @@
+//! The checks of produced records in schedule topics, and in topics with a time to live for each record.
+
+use super::{
+    DELIVER_AT, DUE_HEADERS, TTL, is_cancellation, is_due_header, stored_header, stored_number, text,
+};
+use storage::batch::{
+    BatchBuilder, BuildError, HEADER_LEN, Header, Prepared, RawBatch, Record, RecordError, Records, records,
+};
+use storage::compress::{Codec, Compression};
+use storage::validate::ValidationRules;
+use thiserror::Error;
+
+/// Limit for the decompressed records of a batch, unless `max.message.bytes` is higher. They are held in memory.
+const MAX_DECOMPRESSED_BYTES: usize = 32 << 20;
+/// The most invalid records that an error lists.
+const MAX_FAULTS: usize = 100;
+/// The most bytes of a header that a message quotes.
+const MAX_QUOTED_BYTES: usize = 64;
+/// An upper bound for the bytes of a record or a header beside its content.
+const OVERHEAD: usize = 40;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TimingRules {
+    pub is_schedule: bool,
+    /// `drave.record.ttl.enable`
+    pub has_ttl: bool,
+    /// False during an upgrade: a broker of release 0.3.0 would accept the same record with another meaning.
+    pub may_rewrite: bool,
+    /// `None` unless the topic is a schedule whose target exists.
+    pub target: Option<TargetRules>,
+}
+
+/// The requirements of a schedule's target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TargetRules {
+    pub validation: ValidationRules,
+    /// `drave.record.ttl.enable`
+    pub has_ttl: bool,
+    /// As [`TimingRules::may_rewrite`].
+    pub may_rewrite: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum RecordFault {
+    #[error("header {0} is not a duration: use milliseconds as text, or a unit as in 90s, 1h or 7d")]
+    Duration(String),
+    #[error(
+        "header {0} is not a time: use milliseconds since 1970 as text, or RFC 3339 as in 2030-01-31T08:00:00Z"
+    )]
+    Instant(String),
+    #[error(
+        "header {0} needs drave.version 6: until `drave feature upgrade`, give the time in a single header, in whole \
+         milliseconds"
+    )]
+    NeedsUpgrade(String),
+    #[error("the record has no key, but the target of the schedule is compacted")]
+    NoKey,
+    #[error("the record takes {size} bytes, but the target of the schedule has max.message.bytes={limit}")]
+    TooLarge { size: usize, limit: usize },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum TimingError {
+    /// The first invalid records, at least one, with their indexes in the batch.
+    #[error("{}", .0[0].1)]
+    Records(Vec<(i32, RecordFault)>),
+    #[error("the headers cannot be checked: {0}; send smaller batches")]
+    Unreadable(#[from] RecordError),
+    #[error(transparent)]
+    Unwritable(#[from] BuildError),
+}
+
+/// A header in the stored form, which replaces all headers with one of `replaces` as their name.
+struct Rewrite<'a> {
+    replaces: &'static [&'static [u8]],
+    name: &'a [u8],
+    ms: String,
+}
+
+impl TimingRules {
+    /// Checks a batch that has passed `validation`, and rewrites its times in the stored form where necessary. Returns
+    /// whether it has any record other than a cancellation.
+    pub fn apply(&self, batch: &mut Prepared, validation: &ValidationRules) -> Result<bool, TimingError> {
+        let bytes = batch.to_bytes();
+        let limit = validation.max_message_bytes.max(MAX_DECOMPRESSED_BYTES);
+        let records = records(&RawBatch { header: batch.header, bytes }, limit)?;
+        let codec = batch.header.attributes.codec().unwrap_or_default();
+        let (mut faults, mut needs_rewrite, mut adds_records) = (vec![], false, false);
+        for (index, record) in (0..).zip(&records) {
+            let record = record?;
+            if self.is_schedule && is_cancellation(record.key, record.value, record.headers) {
+                continue;
+            }
+            adds_records = true;
+            match self.check_target(&record, codec).and_then(|()| self.rewrites(&record)) {
+                Ok(rewrites) => needs_rewrite |= !rewrites.is_empty(),
+                Err(_) if faults.len() == MAX_FAULTS => break,
+                Err(fault) => faults.push((index, fault)),
+            }
+        }
+        if !faults.is_empty() {
+            return Err(TimingError::Records(faults));
+        }
+        if needs_rewrite {
+            // The size is not checked again: a producer that fills its batches cannot foresee the longer numbers.
+            *batch = self.rewritten(&records, validation.compression.unwrap_or(codec.into()))?;
+        }
+        Ok(adds_records)
+    }
+
+    fn check_target(&self, record: &Record<'_>, codec: Codec) -> Result<(), RecordFault> {
+        let Some(target) = &self.target else { return Ok(()) };
+        target.check(record.key, record.value, record.headers.filter(|(name, _)| !is_due_header(name)), codec)
+    }
+
+    fn rewrites<'a>(&self, record: &Record<'a>) -> Result<Vec<Rewrite<'a>>, RecordFault> {
+        let mut rewrites = vec![];
+        if self.is_schedule {
+            rewrites.extend(rewrite(DUE_HEADERS, &record.headers, self.may_rewrite)?);
+        }
+        if self.has_ttl {
+            rewrites.extend(rewrite(&[TTL], &record.headers, self.may_rewrite)?);
+        }
+        Ok(rewrites)
+    }
+
+    fn rewritten(&self, records: &Records, compression: Compression) -> Result<Prepared, TimingError> {
+        let mut batch = BatchBuilder::new(compression);
+        for record in records {
+            let record = record?;
+            let rewrites = self.rewrites(&record).unwrap_or_default();
+            let kept =
+                record.headers.filter(|(name, _)| !rewrites.iter().any(|new| new.replaces.contains(name)));
+            let mut headers: Vec<Header<'_>> = kept.collect();
+            headers.extend(rewrites.iter().map(|new| (new.name, Some(new.ms.as_bytes()))));
+            batch.push(record.timestamp, record.key, record.value, &headers);
+        }
+        Ok(batch.finish_as(records.header())?)
+    }
+}
+
+impl TargetRules {
+    /// Checks that the target accepts a record in a batch of its own, compressed with `codec`.
+    pub fn check<'a>(
+        &self,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        headers: impl Iterator<Item = Header<'a>> + Clone,
+        codec: Codec,
+    ) -> Result<(), RecordFault> {
+        if self.validation.compacted && key.is_none() {
+            return Err(RecordFault::NoKey);
+        }
+        if self.has_ttl {
+            rewrite(&[TTL], &headers, self.may_rewrite)?;
+        }
+        let limit = self.validation.max_message_bytes;
+        if HEADER_LEN + max_encoded_size(key, value, headers.clone()) <= limit {
+            return Ok(());
+        }
+        let mut alone = BatchBuilder::new(self.compression(codec));
+        alone.push(0, key, value, &headers.collect::<Vec<_>>());
+        let size = alone.finish().map_or(usize::MAX, |batch| batch.size());
+        if size > limit { Err(RecordFault::TooLarge { size, limit }) } else { Ok(()) }
+    }
+
+    /// The compression for records that were produced with `codec`. Consumers may support no other.
+    pub fn compression(&self, codec: Codec) -> Compression {
+        self.validation.compression.unwrap_or(codec.into())
+    }
+}
+
+/// An upper bound for the bytes of a record in an uncompressed batch.
+pub fn max_encoded_size<'a>(
+    key: Option<&[u8]>,
+    value: Option<&[u8]>,
+    headers: impl Iterator<Item = Header<'a>>,
+) -> usize {
+    let len = |part: Option<&[u8]>| part.map_or(0, <[u8]>::len);
+    let headers: usize = headers.map(|(name, value)| OVERHEAD + name.len() + len(value)).sum();
+    OVERHEAD + len(key) + len(value) + headers
+}
+
+/// Parses the last header with one of `names`. `None` if the record has that meaning when it is stored unchanged.
+fn rewrite<'a>(
+    names: &'static [&'static [u8]],
+    headers: &(impl Iterator<Item = Header<'a>> + Clone),
+    is_allowed: bool,
+) -> Result<Option<Rewrite<'a>>, RecordFault> {
+    let Some((name, value)) = headers.clone().filter(|(name, _)| names.contains(name)).last() else {
+        return Ok(None);
+    };
+    let value = value.unwrap_or_default();
+    let written = std::str::from_utf8(value).unwrap_or_default().trim();
+    let quoted =
+        || format!("{}='{}'", name.escape_ascii(), value[..value.len().min(MAX_QUOTED_BYTES)].escape_ascii());
+    let ms = match name {
+        DELIVER_AT => text::instant(written).ok_or_else(|| RecordFault::Instant(quoted()))?,
+        _ => text::duration(written).ok_or_else(|| RecordFault::Duration(quoted()))?,
+    };
+    let stored = stored_header(names, headers).map(|(name, value)| (name, stored_number(value)));
+    if stored == Some((name, Some(ms as u64))) {
+        Ok(None)
+    } else if is_allowed {
+        Ok(Some(Rewrite { replaces: names, name, ms: ms.to_string() }))
+    } else {
+        Err(RecordFault::NeedsUpgrade(quoted()))
+    }
+}
