@@ -8,12 +8,14 @@ use super::redrive::RecordPlace;
 use super::screen::Screen;
 use super::target::ClusterArgs;
 use super::topic::assignment;
+use super::waiting::{ScheduleRole, schedule_role};
 use crate::client::{ClientError, ClusterClient, PartitionPlace, partition_of};
 use bytes::Bytes;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use clap_complete::engine::ArgValueCompleter;
 use common::seam::Clock;
+use common::timing::is_cancellation;
 use std::collections::BTreeMap;
 use std::io::{BufReader, Read, stdin};
 use std::time::Duration;
@@ -22,6 +24,8 @@ use storage::compress::{Codec, Compression};
 
 /// A batch is sent at this size, or when no more input is ready.
 const BATCH_BYTES: usize = 256 << 10;
+/// A share group hands a whole batch to one worker. This is the default of `max.poll.records`.
+const BATCH_RECORDS: u32 = 500;
 
 #[derive(Clone, Debug, Args)]
 pub struct ProduceArgs {
@@ -52,8 +56,23 @@ pub struct ProduceArgs {
     /// none, gzip, snappy, lz4 or zstd
     #[arg(short = 'z', long, value_name = "codec", default_value = "none", value_parser = codec)]
     compression: Codec,
+    /// The most records in a batch. A worker of a share group gets whole batches
+    #[arg(long, value_name = "records", default_value_t = BATCH_RECORDS, value_parser = clap::value_parser!(u32).range(1..))]
+    batch_records: u32,
     #[command(flatten)]
     cluster: ClusterArgs,
+}
+
+/// Distributes records over the partitions of a topic.
+struct Sender {
+    /// The partitions that can get records, with their leaders.
+    leaders: Vec<(PartitionPlace, i32)>,
+    codec: Codec,
+    batch_records: u32,
+    /// Chooses the partition for records without a key.
+    turn: usize,
+    /// Unknown until the first record that could be a cancellation.
+    is_schedule: Option<bool>,
 }
 
 pub(super) fn codec(text: &str) -> Result<Codec, String> {
@@ -74,7 +93,7 @@ impl ProduceArgs {
             // A copy in the same topic goes to the same partition.
             let own = Some(place.place.1).filter(|_| place.place.0 == self.topic);
             let targets = targets(cluster, &self.topic, self.partition.or(own)).await?;
-            return Ok(send(cluster, &targets, vec![record], self.compression, 0).await?);
+            return Ok(Sender::new(targets, self.compression, 1).send(cluster, vec![record]).await?);
         }
         let headers =
             self.headers.into_iter().map(|(name, value)| (name.into_bytes(), Some(value.into_bytes())));
@@ -85,20 +104,17 @@ impl ProduceArgs {
             null: self.null,
             ..LineFormat::default()
         };
+        let mut typed = None;
         if let Screen::Page(page) = screen {
-            let input = std::mem::take(&mut page.input);
+            let input = typed.insert(std::mem::take(&mut page.input));
             screen.announce(&format!("Write {} records to topic {}?", input.lines().count(), self.topic))?;
-            return write_lines(
-                cluster,
-                &self.topic,
-                self.partition,
-                self.compression,
-                &format,
-                input.as_bytes(),
-            )
-            .await;
         }
-        produce(cluster, &self.topic, self.partition, self.compression, &format).await
+        let leaders = targets(cluster, &self.topic, self.partition).await?;
+        let sender = Sender::new(leaders, self.compression, self.batch_records);
+        match typed {
+            Some(input) => write_lines(cluster, sender, &format, input.as_bytes()).await,
+            None => write_lines(cluster, sender, &format, stdin()).await,
+        }
     }
 }
 
@@ -124,7 +140,8 @@ pub(super) async fn produce(
     codec: Codec,
     format: &LineFormat,
 ) -> Result<(), CommandError> {
-    write_lines(cluster, topic, partition, codec, format, stdin()).await
+    let leaders = targets(cluster, topic, partition).await?;
+    write_lines(cluster, Sender::new(leaders, codec, BATCH_RECORDS), format, stdin()).await
 }
 
 /// The partitions that can get records, with their leaders.
@@ -146,19 +163,15 @@ async fn targets(
 
 async fn write_lines(
     cluster: &mut ClusterClient,
-    topic: &str,
-    partition: Option<i32>,
-    codec: Codec,
+    mut sender: Sender,
     format: &LineFormat,
     input: impl Read,
 ) -> Result<(), CommandError> {
-    let leaders = targets(cluster, topic, partition).await?;
     let mut input = BufReader::with_capacity(BATCH_BYTES, input);
     skip_mark(&mut input)?;
     let format = &LineFormat { line_end: line_end(&mut input)?, ..format.clone() };
     let mut records = vec![];
     let mut bytes = 0;
-    let mut turn = 0;
     let outcome = loop {
         match format.read(&mut input) {
             Ok(Some(record)) => {
@@ -168,36 +181,70 @@ async fn write_lines(
             end => break end.map(drop),
         }
         if bytes >= BATCH_BYTES || !format.has_next(input.buffer()) {
-            turn += 1;
-            send(cluster, &leaders, std::mem::take(&mut records), codec, turn).await?;
+            sender.send(cluster, std::mem::take(&mut records)).await?;
             bytes = 0;
         }
     };
     // Also if the next line is malformed.
-    send(cluster, &leaders, records, codec, turn + 1).await?;
+    sender.send(cluster, records).await?;
     outcome
 }
 
-/// Records without a key of one call go to the same partition.
-async fn send(
-    cluster: &mut ClusterClient,
-    leaders: &[(PartitionPlace, i32)],
-    records: Vec<InputRecord>,
-    codec: Codec,
-    turn: usize,
-) -> Result<(), ClientError> {
-    let now = Clock::wall().unix_ms();
-    let mut batches: BTreeMap<usize, BatchBuilder> = BTreeMap::new();
-    for InputRecord { key, value, headers } in records {
-        let at = key.as_ref().map_or(turn % leaders.len(), |key| partition_of(key, leaders.len()));
-        let batch = batches.entry(at).or_insert_with(|| BatchBuilder::new(Compression::from(codec)));
-        let headers: Vec<_> = headers.iter().map(|(name, value)| (&**name, value.as_deref())).collect();
-        batch.push(now, key.as_deref(), value.as_deref(), &headers);
+impl Sender {
+    fn new(leaders: Vec<(PartitionPlace, i32)>, codec: Codec, batch_records: u32) -> Sender {
+        Sender { leaders, codec, batch_records, turn: 0, is_schedule: None }
     }
-    for (at, batch) in batches {
-        let (place, leader) = &leaders[at];
+
+    /// Records without a key of one call go to the same partition.
+    async fn send(
+        &mut self,
+        cluster: &mut ClusterClient,
+        records: Vec<InputRecord>,
+    ) -> Result<(), ClientError> {
+        self.turn += 1;
+        let (now, partitions) = (Clock::wall().unix_ms(), self.leaders.len());
+        let mut open: BTreeMap<usize, (BatchBuilder, u32)> = BTreeMap::new();
+        for InputRecord { key, value, headers } in &records {
+            let (key, value) = (key.as_deref(), value.as_deref());
+            let headers: Vec<_> = headers.iter().map(|(name, value)| (&**name, value.as_deref())).collect();
+            let own = key.map_or(self.turn % partitions, |key| partition_of(key, partitions));
+            // The records with this key may have had another partitioner, or fewer partitions to choose from.
+            let is_for_all = partitions > 1
+                && is_cancellation(key, value, headers.iter().copied())
+                && self.is_schedule(cluster).await?;
+            for at in if is_for_all { 0..partitions } else { own..own + 1 } {
+                let (batch, count) =
+                    open.entry(at).or_insert_with(|| (BatchBuilder::new(Compression::from(self.codec)), 0));
+                batch.push(now, key, value, &headers);
+                *count += 1;
+                if (*count == self.batch_records || batch.len() >= BATCH_BYTES)
+                    && let Some((full, _)) = open.remove(&at)
+                {
+                    self.append(cluster, at, full).await?;
+                }
+            }
+        }
+        for (at, (batch, _)) in open {
+            self.append(cluster, at, batch).await?;
+        }
+        Ok(())
+    }
+
+    async fn is_schedule(&mut self, cluster: &mut ClusterClient) -> Result<bool, ClientError> {
+        if self.is_schedule.is_none() {
+            self.is_schedule = Some(schedule_role(cluster, &self.leaders[..1]).await? != ScheduleRole::None);
+        }
+        Ok(self.is_schedule == Some(true))
+    }
+
+    async fn append(
+        &self,
+        cluster: &mut ClusterClient,
+        at: usize,
+        batch: BatchBuilder,
+    ) -> Result<(), ClientError> {
+        let (place, leader) = &self.leaders[at];
         let batch = batch.finish().map_err(ClientError::unwritable)?;
-        cluster.produce(place, *leader, batch.to_bytes()).await?;
+        cluster.produce(place, *leader, batch.to_bytes()).await.map(drop)
     }
-    Ok(())
 }

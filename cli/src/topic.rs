@@ -9,7 +9,7 @@ use super::setting::setting;
 use super::target::ClusterArgs;
 use super::topic_copy::CopyArgs;
 use super::topic_restore::await_restored;
-use super::waiting::waiting;
+use super::waiting::{SetAsideArgs, waiting};
 use crate::client::{ClientError, ClusterClient, ClusterTopic, ConfigOwner, Destination, OffsetAt};
 use bytes::Bytes;
 use clap::{ArgGroup, Args, Subcommand};
@@ -58,6 +58,8 @@ enum TopicAction {
         #[arg(add = ArgValueCompleter::new(topic_names))]
         topic: String,
     },
+    /// Lists the records that the target of a schedule has rejected, resends them, or discards them
+    SetAside(SetAsideArgs),
     /// Creates topics
     Create {
         #[arg(required = true)]
@@ -160,8 +162,9 @@ impl TopicArgs {
             TopicAction::Waiting { topic } => {
                 // It reads the whole topic.
                 screen.need_terminal()?;
-                screen.show(waiting(cluster, &topic).await?)?;
+                waiting(cluster, screen, &topic).await?;
             }
+            TopicAction::SetAside(args) => args.perform(cluster, screen).await?,
             TopicAction::Create { topics, partitions, replicas, configs, if_missing } => {
                 let topics = topics.iter().map(|topic| creatable(topic, partitions, replicas, &configs));
                 let topics = topics.collect();

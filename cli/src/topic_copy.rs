@@ -1,5 +1,7 @@
 //! `drave topic copy`
 
+mod pending;
+
 use super::completion::{group_names, topic_names};
 use super::consume::{RecordSelection, RecordSink, consume};
 use super::error::CommandError;
@@ -9,6 +11,7 @@ use super::progress::Progress;
 use super::search::SearchArgs;
 use super::target::ClusterArgs;
 use super::topic::{creatable, create};
+use super::waiting::{ScheduleRole, schedule_role};
 use crate::client::{ClientError, ClusterClient, ClusterTopic, ConsumedRecord, PartitionPlace, partition_of};
 use clap::Args;
 use clap_complete::engine::ArgValueCompleter;
@@ -41,6 +44,9 @@ pub struct CopyArgs {
     /// none, gzip, snappy, lz4 or zstd
     #[arg(short = 'z', long, value_name = "codec", default_value = "lz4", value_parser = codec)]
     compression: Codec,
+    /// Copies what a consumer reads from a schedule topic, instead of its pending records
+    #[arg(long)]
+    raw: bool,
     #[command(flatten)]
     search: SearchArgs,
 }
@@ -48,35 +54,59 @@ pub struct CopyArgs {
 impl CopyArgs {
     /// Copies records from `cluster`, which `source` describes.
     pub async fn run(self, cluster: &mut ClusterClient, source: &ClusterArgs) -> Result<(), CommandError> {
-        let other =
-            ClusterArgs { bootstrap: self.to_bootstrap, context: self.to_context, ..ClusterArgs::default() };
+        let other = ClusterArgs {
+            bootstrap: self.to_bootstrap.clone(),
+            context: self.to_context.clone(),
+            ..ClusterArgs::default()
+        };
         let is_other = other.bootstrap.is_some() || other.context.is_some();
         let target = if is_other { other.connect().await? } else { source.connect().await? };
         if self.topic == self.to && cluster.cluster_id == target.cluster_id {
             return Err(CommandError::Usage("a topic cannot be copied to itself".into()));
         }
-        let topics = [self.topic];
-        let partitions: usize =
-            cluster.topics(&topics).await?.iter().map(|topic| topic.partitions.len()).sum();
+        let topics = [self.topic.clone()];
+        let found = cluster.topics(&topics).await?;
+        let partitions: usize = found.iter().map(|topic| topic.partitions.len()).sum();
+        let mut sources: Vec<_> = found.iter().flat_map(ClusterTopic::known_leaders).collect();
+        sources.retain(|((_, index), _)| self.search.partition.is_none_or(|wanted| wanted == *index));
+        if !self.raw && sources.len() < self.search.partition.map_or(partitions, |_| 1) {
+            // Fails for the partition without a leader.
+            found.iter().try_for_each(|topic| topic.leaders().map(drop))?;
+        }
+        let role = if self.raw { ScheduleRole::None } else { schedule_role(cluster, &sources).await? };
+        let is_schedule = role != ScheduleRole::None;
+        let mut configs = vec![];
+        if is_schedule {
+            self.check_schedule_options()?;
+            // Pending records can be older than any retention.
+            configs.extend(["retention.ms", "retention.bytes"].map(|key| (key.to_owned(), "-1".to_owned())));
+        }
         let hint = match self.group {
+            _ if is_schedule => "after an interruption, delete the copy and start again",
             Some(_) => "after an interruption, the same command continues",
             None => "with --group, the command can continue after an interruption",
         };
         let progress = Progress::begin(hint)?;
-        let mut writer = TopicWriter::open(target, self.to, partitions, self.compression, progress).await?;
+        let mut writer =
+            TopicWriter::open(target, self.to.clone(), partitions, &configs, self.compression, progress)
+                .await?;
         let selection = RecordSelection {
             topics: &topics,
             partition: self.search.partition,
             from: self.from,
             until: Some(self.search.until.unwrap_or(Position::End)),
-            filter: self.search.filter,
+            filter: self.search.filter.clone(),
             count: self.search.count,
             max_silence: None,
             group: self.group.as_deref(),
             commits: true,
             committed: true,
         };
-        let copied = consume(cluster, &selection, &mut writer).await;
+        let copied = if is_schedule {
+            self.copy_pending(cluster, &sources, &role, &mut writer).await
+        } else {
+            consume(cluster, &selection, &mut writer).await
+        };
         writer.progress.end()?;
         Ok(writeln!(stderr(), "records copied: {}", copied?)?)
     }
@@ -100,18 +130,19 @@ struct TargetPartition {
 }
 
 impl TopicWriter {
-    /// Creates the topic with this number of partitions, if it is missing.
+    /// Creates the topic with this number of partitions and these settings, if it is missing.
     async fn open(
         mut cluster: ClusterClient,
         topic: String,
         partitions: usize,
+        configs: &[(String, String)],
         codec: Codec,
         progress: Progress,
     ) -> Result<TopicWriter, ClientError> {
         let names = [topic];
         match cluster.topics(&names).await {
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
-                let missing = creatable(&names[0], Some(partitions as i32), None, &[]);
+                let missing = creatable(&names[0], Some(partitions as i32), None, configs);
                 create(&mut cluster, vec![missing], true).await?;
             }
             found => drop(found?),

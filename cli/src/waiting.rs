@@ -1,37 +1,34 @@
-//! `drave topic waiting`: the records of a schedule topic that are not due yet.
-//!
-//! The log has the records and the progress of their delivery, so that any client can tell.
+//! `drave topic waiting` and `drave topic set-aside`: the records of a schedule topic that are not delivered yet.
+
+mod log;
+mod set_aside;
+
+pub(super) use log::{PendingRecords, ScheduleRole, schedule_role};
+pub(super) use set_aside::SetAsideArgs;
 
 use super::error::CommandError;
 use super::group::{PartitionChoice, leaders};
 use super::output::Table;
-use crate::client::{ClientError, ClusterClient, OffsetAt, PartitionPlace};
-use schedule::{DueRecord, RecordContent, Schedule, ScheduleProgress};
-use std::collections::HashMap;
-use storage::batch::{RawBatch, records};
+use super::screen::Screen;
+use crate::client::{ClusterClient, PartitionPlace};
+use schedule::{DueRecord, SetAsideRecord};
 
-/// Decompressed bytes of one batch.
-const MAX_BATCH_BYTES: usize = 256 << 20;
-
-/// The committed part of a partition's log.
-struct Log<'a> {
-    place: &'a PartitionPlace,
-    leader: i32,
-    start: i64,
-    end: i64,
-}
-
-/// The records that wait, in the order of their due times.
-pub(super) async fn waiting(cluster: &mut ClusterClient, topic: &str) -> Result<Table, CommandError> {
-    let leaders = leaders(cluster, &[PartitionChoice::whole(topic)]).await?;
-    let starts = cluster.offsets(&leaders, OffsetAt::Start).await?;
-    let ends = cluster.offsets(&leaders, OffsetAt::End).await?;
-    let mut found = vec![];
-    for (place, leader) in &leaders {
-        if let (Some(start), Some(end)) = (starts.get(place), ends.get(place)) {
-            let log = Log { place, leader: *leader, start: *start, end: *end };
-            let waiting = log.waiting(cluster).await?;
-            found.extend(waiting.into_iter().map(|(record, key)| (record, place.1, key)));
+/// Shows the records that wait or are set aside, in the order of their due times.
+pub(super) async fn waiting(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    topic: &str,
+) -> Result<(), CommandError> {
+    let (mut found, mut set_aside) = (vec![], 0);
+    for partition in schedule_partitions(cluster, topic).await? {
+        let mut pending = PendingRecords::find(cluster, &partition).await?;
+        while let Some(records) = pending.next(cluster).await? {
+            for (at, record) in records {
+                let aside = SetAsideRecord::of(at.due, &record);
+                set_aside += usize::from(aside.is_some());
+                let (at, record) = aside.map_or((at, record), |aside| (aside.at, aside.record));
+                found.push((at, partition.0.1, text(record.key.as_deref())));
+            }
         }
     }
     found.sort();
@@ -39,55 +36,29 @@ pub(super) async fn waiting(cluster: &mut ClusterClient, topic: &str) -> Result<
     for (DueRecord { due, offset }, partition, key) in found {
         table.push([due.into(), partition.into(), offset.into(), key.into()]);
     }
-    Ok(table)
+    screen.show(table)?;
+    if set_aside > 0 {
+        screen.warn(format!(
+            "the target has rejected {set_aside} of these records: see drave topic set-aside {topic}"
+        ))?;
+    }
+    Ok(())
 }
 
-impl Log<'_> {
-    /// The records that wait, with their keys.
-    async fn waiting(
-        &self,
-        cluster: &mut ClusterClient,
-    ) -> Result<Vec<(DueRecord, Option<String>)>, ClientError> {
-        let mut progress = ScheduleProgress::default();
-        self.read(cluster, self.start, |batch| {
-            if let Some(newer) = ScheduleProgress::of(batch) {
-                progress = newer;
-            }
-        })
-        .await?;
-        if let Some(pending) = progress.pending {
-            progress.delivered = pending.after;
-        }
-        let mut schedule = Schedule::new(&progress, self.start);
-        let mut keys = HashMap::new();
-        self.read(cluster, schedule.applied(), |batch| {
-            // Nobody can read the other records of a malformed batch, either.
-            let _ = schedule.apply(batch);
-            if let Ok(records) = records(batch, MAX_BATCH_BYTES) {
-                let keyed = records.iter().map_while(Result::ok).filter_map(|record| {
-                    let key = RecordContent::of(&batch.header, &record)?.key?;
-                    Some((record.offset, String::from_utf8_lossy(key).into_owned()))
-                });
-                keys.extend(keyed);
-            }
-        })
-        .await?;
-        Ok(schedule.waiting().into_iter().map(|record| (record, keys.remove(&record.offset))).collect())
+/// The partitions of a schedule topic, with their leaders.
+async fn schedule_partitions(
+    cluster: &mut ClusterClient,
+    topic: &str,
+) -> Result<Vec<(PartitionPlace, i32)>, CommandError> {
+    let partitions = leaders(cluster, &[PartitionChoice::whole(topic)]).await?;
+    if schedule_role(cluster, &partitions).await? == ScheduleRole::None {
+        return Err(CommandError::Refused(format!(
+            "topic {topic} is not a schedule: it has no drave.schedule.target"
+        )));
     }
+    Ok(partitions)
+}
 
-    async fn read(
-        &self,
-        cluster: &mut ClusterClient,
-        from: i64,
-        mut visit: impl FnMut(&RawBatch),
-    ) -> Result<(), ClientError> {
-        let mut next = from;
-        while next < self.end {
-            let batches = cluster.fetch_batches(self.leader, self.place, next).await?;
-            let Some(last) = batches.last() else { return Ok(()) };
-            next = last.header.next_offset();
-            batches.iter().for_each(&mut visit);
-        }
-        Ok(())
-    }
+fn text(bytes: Option<&[u8]>) -> Option<String> {
+    bytes.map(|bytes| String::from_utf8_lossy(bytes).into_owned())
 }

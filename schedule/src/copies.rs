@@ -1,14 +1,14 @@
-//! Batches with copies of records: of due ones for the target, or of old ones for the end of the log.
+//! Batches with copies of records: for the target, or for the end of the schedule's own log.
 
-use super::content::RecordContent;
+use super::pending::PendingRecord;
 use super::record::{DueRecord, KeyHash};
-use common::types::{Offset, Wall};
-use std::collections::{BTreeSet, HashMap};
-use storage::batch::{BatchBuilder, BuildError, HEADER_LEN, Prepared, ProducerFields, Records};
+use common::timing::TargetRules;
+use common::types::Wall;
+use storage::batch::{BatchBuilder, BuildError, HEADER_LEN, Prepared, ProducerFields};
 use storage::compress::Compression;
 
-/// More bytes than a record or a header has beside its content.
-const OVERHEAD: usize = 40;
+/// The size of a batch with more than one record.
+pub const MAX_COPY_BYTES: usize = 1 << 20;
 
 pub struct RecordCopies {
     /// The waiting records that are done with this batch. The log may lack some of them.
@@ -21,53 +21,57 @@ pub struct RecordCopies {
     count: i32,
 }
 
+/// A waiting record with its content, unless the log lacks it.
+pub type Loaded<'a> = (DueRecord, Option<&'a PendingRecord>);
+
 impl RecordCopies {
-    /// Takes due records in their order, as long as they fit into `max_bytes`. The first one is taken whatever its
-    /// size. `sources` are the batches with them.
-    pub fn for_target(sources: &[Records], due: &[DueRecord], max_bytes: usize, now: Wall) -> RecordCopies {
-        // The consumers of the target may support only the compression of the producers.
-        let codec = sources.first().and_then(|records| records.header().attributes.codec());
-        let batch = BatchBuilder::new(codec.unwrap_or_default().into());
-        RecordCopies::new(sources, due, max_bytes, batch, |batch, content| {
+    /// Takes the first due records that the target accepts in one batch. Without `rules` it takes all.
+    pub fn for_target(due: &[Loaded<'_>], rules: Option<&TargetRules>, now: Wall) -> RecordCopies {
+        let codec = first(due).map(|record| record.codec).unwrap_or_default();
+        let batch = BatchBuilder::new(rules.map_or(codec.into(), |rules| rules.compression(codec)));
+        let max_bytes =
+            rules.map_or(usize::MAX, |rules| rules.validation.max_message_bytes.min(MAX_COPY_BYTES));
+        RecordCopies::new(due, max_bytes, batch, |batch, _, record| {
+            if rules.is_some_and(|rules| rejection(rules, record).is_some()) {
+                return false;
+            }
+            let content = record.content();
             // Retention in the target counts from the delivery.
             batch.push(now.unix_ms(), content.key, content.value, &content.headers);
+            true
         })
     }
 
-    /// Likewise, as control records, which consumers of the schedule topic skip.
-    pub fn for_log(sources: &[Records], old: &[DueRecord], max_bytes: usize, now: Wall) -> RecordCopies {
-        let batch = BatchBuilder::new(Compression::NONE).control();
-        RecordCopies::new(sources, old, max_bytes, batch, |batch, content| {
-            content.copy_to(batch, now.unix_ms())
+    /// Takes the first records for which `stored` returns something, as control records, which consumers skip.
+    pub fn for_log(
+        records: &[Loaded<'_>],
+        now: Wall,
+        stored: impl Fn(DueRecord, &PendingRecord) -> Option<PendingRecord>,
+    ) -> RecordCopies {
+        // Without its compression, a large record might fit neither into a segment nor into the target.
+        let large = first(records).filter(|record| record.size() > MAX_COPY_BYTES / 2);
+        let batch =
+            BatchBuilder::new(large.map_or(Compression::NONE, |record| record.codec.into())).control();
+        RecordCopies::new(records, MAX_COPY_BYTES / 2, batch, |batch, at, record| {
+            stored(at, record).inspect(|copy| copy.content().copy_to(batch, now.unix_ms())).is_some()
         })
     }
 
+    /// Ends at the first record that `add` declines, or that does not fit. The size of the first one does not matter.
     fn new(
-        sources: &[Records],
-        waiting: &[DueRecord],
+        waiting: &[Loaded<'_>],
         max_bytes: usize,
         batch: BatchBuilder,
-        add: impl Fn(&mut BatchBuilder, &RecordContent<'_>),
+        add: impl Fn(&mut BatchBuilder, DueRecord, &PendingRecord) -> bool,
     ) -> RecordCopies {
-        let wanted: BTreeSet<Offset> = waiting.iter().map(|record| record.offset).collect();
-        let mut found = HashMap::new();
-        for records in sources {
-            for record in records.iter().map_while(Result::ok) {
-                if wanted.contains(&record.offset)
-                    && let Some(content) = RecordContent::of(records.header(), &record)
-                {
-                    found.insert(record.offset, content);
-                }
-            }
-        }
         let mut copies = RecordCopies { covered: 0, last_due: i64::MIN, keys: vec![], batch, count: 0 };
-        for at in waiting {
-            if let Some(content) = found.get(&at.offset) {
-                if copies.count > 0 && HEADER_LEN + copies.batch.len() + size(content) > max_bytes {
+        for (at, record) in waiting {
+            if let Some(record) = record {
+                let fits = copies.count == 0 || HEADER_LEN + copies.batch.len() + record.size() <= max_bytes;
+                if !fits || !add(&mut copies.batch, *at, record) {
                     break;
                 }
-                add(&mut copies.batch, content);
-                copies.keys.extend(content.key.map(|key| (KeyHash::of(key), *at)));
+                copies.keys.extend(record.key.as_ref().map(|key| (KeyHash::of(key), *at)));
                 copies.last_due = copies.last_due.max(at.due);
                 copies.count += 1;
             }
@@ -92,8 +96,12 @@ impl RecordCopies {
     }
 }
 
-fn size(content: &RecordContent<'_>) -> usize {
-    let parts = [content.key, content.value].into_iter().flatten().map(<[u8]>::len).sum::<usize>();
-    let header = |(key, value): &(&[u8], Option<&[u8]>)| OVERHEAD + key.len() + value.map_or(0, <[u8]>::len);
-    OVERHEAD + parts + content.headers.iter().map(header).sum::<usize>()
+/// The reason why the target would reject a record.
+pub fn rejection(rules: &TargetRules, record: &PendingRecord) -> Option<String> {
+    let checked = rules.check(record.key.as_deref(), record.value.as_deref(), record.headers(), record.codec);
+    checked.err().map(|fault| fault.to_string())
+}
+
+fn first<'a>(records: &[Loaded<'a>]) -> Option<&'a PendingRecord> {
+    records.iter().find_map(|(_, record)| *record)
 }

@@ -1,23 +1,21 @@
 //! The deliveries of one partition: applies new records, and sends those that are due.
 
-use super::copies::RecordCopies;
+use super::copies::{MAX_COPY_BYTES, RecordCopies, rejection};
+use super::host::{ScheduleFigures, ScheduleHost, ScheduleMode, TargetError};
+use super::pending::{PendingRecord, SetAsideRecord};
 use super::progress::{PendingBatch, ScheduleProgress};
+use super::read_ahead::{ReadAhead, load};
 use super::record::DueRecord;
-use super::state::{MAX_BATCH_BYTES, Schedule};
+use super::state::Schedule;
 use bytes::Bytes;
-use common::types::{ErrorCode, Mono, Now, Offset, TopicPartition, millis};
-use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
+use common::types::{ErrorCode, Mono, Offset, TopicPartition, millis};
 use std::time::Duration;
-use storage::batch::{Prepared, RawBatch, Records, next_sequence, records};
+use storage::batch::next_sequence;
 
-/// The most records of a batch for the target.
+/// The most records of a batch for the target, whatever the topic's setting is.
 const MAX_RECORDS: usize = 5_000;
-/// Bytes per read of new records, and of due ones, which may be far from each other.
+/// Bytes per read of new records.
 const READ_BYTES: u64 = 1 << 20;
-const DUE_READ_BYTES: u64 = 64 << 10;
-/// The decompressed bytes from which on no more batches are read for one batch of the target.
-const MAX_SOURCE_BYTES: usize = 32 << 20;
 /// The first offsets from the end in which the last progress is looked for.
 const FIRST_SPAN: Offset = 1_000;
 /// The longest wait while records are waiting. The wall clock may be set meanwhile.
@@ -27,77 +25,6 @@ const CLEANUP_INTERVAL: Duration = Duration::from_secs(60);
 /// The most old records that are copied to the end of the log at once. Each can take a read, and due records wait.
 const MAX_COPIES: usize = 100;
 
-/// The partition of a schedule topic on its leader, and the target. An error ends the deliveries.
-pub trait ScheduleHost: Send + Sync {
-    /// The number of records from which on old ones are copied to the end of the log.
-    const LONG_LOG: Offset;
-
-    fn now(&self) -> Now;
-
-    fn log_start(&self) -> Offset;
-
-    /// The end of the committed records. Fails if this broker no longer leads.
-    fn committed_end(&self) -> Result<Offset, ErrorCode>;
-
-    /// Whole batches from the one with `from` on, up to `below`. At least one, if there is any.
-    fn read(
-        &self,
-        from: Offset,
-        below: Offset,
-        max_bytes: u64,
-    ) -> impl Future<Output = Result<Vec<RawBatch>, ErrorCode>> + Send;
-
-    /// Appends a batch, and waits until it is committed.
-    fn append(&self, batch: Prepared) -> impl Future<Output = Result<(), ErrorCode>> + Send;
-
-    /// Deletes the records before this offset, if that is possible now.
-    fn delete_before(&self, offset: Offset);
-
-    /// Waits until there are committed records from `end` on, or for this time.
-    fn wait(&self, end: Offset, most: Duration) -> impl Future<Output = Result<(), ErrorCode>> + Send;
-
-    fn new_producer(&self) -> impl Future<Output = Result<i64, ErrorCode>> + Send;
-
-    /// An error is the reason why there is none.
-    fn target(&self) -> Result<ScheduleTarget, String>;
-
-    /// Appends a batch to the target with acks=all.
-    fn send(&self, to: TopicPartition, batch: Bytes) -> impl Future<Output = Result<(), TargetError>> + Send;
-
-    /// Reports why nothing is delivered, and waits for a moment. Fails if this broker no longer leads.
-    fn pause(&self, reason: &str) -> impl Future<Output = Result<(), ErrorCode>> + Send;
-
-    /// Reports records that are delivered at once, because their headers have no valid time.
-    fn note_malformed(&self, offsets: &[Offset]);
-
-    fn report(&self, figures: ScheduleFigures);
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ScheduleTarget {
-    pub partition: TopicPartition,
-    /// `max.message.bytes`
-    pub max_bytes: usize,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum TargetError {
-    /// Another attempt with the same batch can succeed. The target may have it already.
-    Temporary(String),
-    /// The target will never take this batch: it was deleted, or has lost earlier ones of the producer.
-    Final(String),
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ScheduleFigures {
-    /// The records that wait.
-    pub waiting: usize,
-    /// The due time of the next one, in milliseconds since the epoch.
-    pub next_due: Option<i64>,
-    /// Since this broker leads.
-    pub delivered: u64,
-}
-
 /// The producer of the batches for a partition of the target.
 struct TargetProducer {
     id: i64,
@@ -105,33 +32,49 @@ struct TargetProducer {
     next_sequence: i32,
 }
 
-struct Deliveries<'a, H> {
+/// The outcome of the attempts to send a batch.
+enum Sent {
+    Delivered,
+    /// The target does not have the batch. Its records still wait.
+    Withdrawn,
+    /// Likewise, because the target has rejected it for this reason.
+    Invalid(String),
+    /// The deliveries are ending, and the target may have the batch or not.
+    Unknown,
+}
+
+struct Deliveries<'a, H: ScheduleHost> {
     host: &'a H,
     schedule: Schedule,
+    read_ahead: ReadAhead<'a, H>,
     producer: Option<TargetProducer>,
+    /// Halved when the target rejects a batch, until the invalid record is alone.
+    max_records: usize,
     needed_from: Offset,
     /// The records that keep too much of the log, the oldest one last. No other one before them waits.
     old: Vec<DueRecord>,
     next_cleanup: Mono,
     /// Records were added or delivered since the last cleanup.
     has_changed: bool,
-    /// The last progress in the log names a batch that the target has.
+    /// The last progress in the log names a batch that was delivered or withdrawn since.
     is_outdated: bool,
+    /// The last progress in the log names a batch that the target may have. It must remain the last one.
+    is_in_doubt: bool,
     delivered: u64,
 }
 
-/// Delivers the records of a partition until this broker no longer leads it. All records of earlier leaders must be
-/// committed. Returns the reason of the end.
-pub async fn deliver<H: ScheduleHost>(host: &H) -> ErrorCode {
-    let Err(code) = run(host).await;
-    code
-}
-
-async fn run<H: ScheduleHost>(host: &H) -> Result<Infallible, ErrorCode> {
+/// Delivers the records of a partition until [`ScheduleMode::Ending`], or until this broker no longer leads it. All
+/// records of earlier leaders must be committed.
+pub async fn deliver<H: ScheduleHost>(host: &H) -> Result<(), ErrorCode> {
     let mut deliveries = Deliveries::recover(host).await?;
-    loop {
+    while host.mode() != ScheduleMode::Ending {
         deliveries.step().await?;
     }
+    if deliveries.is_in_doubt {
+        return Ok(());
+    }
+    // Even if nothing has changed: commands recognise a schedule without a target by this record.
+    deliveries.save(deliveries.progress()).await
 }
 
 impl<'a, H: ScheduleHost> Deliveries<'a, H> {
@@ -143,21 +86,26 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
             host,
             needed_from: schedule.applied(),
             schedule,
+            read_ahead: ReadAhead::new(host),
             producer: None,
+            max_records: MAX_RECORDS,
             old: vec![],
             next_cleanup: host.now().mono,
             has_changed: true,
             is_outdated: false,
+            is_in_doubt: false,
             delivered: 0,
         };
         if let Some(pending) = progress.pending {
             deliveries.apply_until(progress.applied).await?;
             let due = deliveries.schedule.until(&pending.after);
-            let (sources, due) = deliveries.read_due(&due, usize::MAX).await?;
-            let batch = RecordCopies::for_target(&sources, due, usize::MAX, host.now().wall);
+            deliveries.report();
+            let pass = load(host, &due, progress.applied, usize::MAX).await?;
+            let batch = RecordCopies::for_target(&pass.loaded(&due), None, host.now().wall);
             // If a client has deleted some of the records, the target cannot recognise the batch, and gets the others
             // again.
             if batch.count() == pending.count {
+                deliveries.is_in_doubt = true;
                 deliveries.send(&batch, &pending).await?;
             }
         }
@@ -167,24 +115,39 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
     async fn step(&mut self) -> Result<(), ErrorCode> {
         // Before the log is read: it then has every cancellation that was confirmed by this time.
         let now = self.host.now();
-        self.apply_until(self.host.committed_end()?).await?;
+        let end = self.host.committed_end()?;
+        while self.apply_next(end).await? {
+            if self.host.mode() == ScheduleMode::Ending {
+                return Ok(());
+            }
+        }
+        let log_start = self.host.log_start();
+        if log_start > self.needed_from {
+            // A client has deleted records.
+            self.schedule.forget_before(log_start);
+            self.needed_from = log_start;
+        }
         if self.next_cleanup <= now.mono {
             self.next_cleanup = now.mono.plus(CLEANUP_INTERVAL);
             self.clean_up().await?;
         }
         self.report();
-        let due = self.schedule.due(now.wall.unix_ms(), MAX_RECORDS);
-        if !due.is_empty() {
-            return self.deliver(&due).await;
+        let now_ms = now.wall.unix_ms();
+        self.schedule.note_time(now_ms);
+        let is_delivering = self.host.mode() == ScheduleMode::Delivering;
+        if is_delivering && self.schedule.upcoming(now_ms).next().is_some() {
+            return self.deliver(now_ms).await;
         }
+        let next = self.schedule.next_due().filter(|_| is_delivering);
+        let until_due = next.map(|next| next.due.saturating_sub(now_ms));
+        self.read_ahead.release_if_idle(until_due);
         if !self.old.is_empty() {
             return self.copy_old().await;
         }
         if self.is_outdated {
-            // Otherwise a later leader would send the last batch again, when the target has forgotten the producer.
+            // Readers of the log cannot tell otherwise whether the last batch has arrived.
             self.save(self.progress()).await?;
         }
-        let until_due = self.schedule.next_due().map(|next| next.due.saturating_sub(now.wall.unix_ms()));
         let wait = until_due.map_or(CLEANUP_INTERVAL, |ms| millis(ms).min(MAX_WAIT));
         self.host.wait(self.schedule.applied(), wait).await
     }
@@ -214,8 +177,10 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
         old.reverse();
         // The others were delivered or cancelled meanwhile.
         old.retain(|record| self.schedule.waits(record));
-        let (sources, read) = self.read_due(&old, MAX_SOURCE_BYTES).await?;
-        let copies = RecordCopies::for_log(&sources, read, READ_BYTES as usize, self.host.now().wall);
+        let pass = load(self.host, &old, self.schedule.applied(), MAX_COPY_BYTES).await?;
+        let copies = RecordCopies::for_log(&pass.loaded(&old), self.host.now().wall, |at, record| {
+            Some(record.clone().due_at(at.due))
+        });
         let (copied, others) = old.split_at(copies.covered);
         self.old.extend(others.iter().rev());
         let Some(last) = copied.last().filter(|_| copies.count() > 0) else { return Ok(()) };
@@ -235,47 +200,97 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
     fn report(&self) {
         self.host.report(ScheduleFigures {
             waiting: self.schedule.len(),
+            uncommitted: self.schedule.uncommitted(),
+            set_aside: self.schedule.set_aside(),
+            applied: self.schedule.applied(),
             next_due: self.schedule.next_due().map(|next| next.due),
             delivered: self.delivered,
         });
     }
 
     async fn apply_until(&mut self, end: Offset) -> Result<(), ErrorCode> {
-        while self.schedule.applied() < end {
-            let batches = self.host.read(self.schedule.applied(), end, READ_BYTES).await?;
-            if batches.is_empty() {
-                return Ok(());
-            }
-            for batch in &batches {
-                self.has_changed |= !batch.header.attributes.is_control();
-                match self.schedule.apply(batch) {
-                    Ok(malformed) if malformed.is_empty() => {}
-                    Ok(malformed) => self.host.note_malformed(&malformed),
-                    Err(error) => {
-                        let offset = batch.header.base_offset;
-                        tracing::error!(offset, %error, "a batch of a schedule topic cannot be read, nor delivered");
-                    }
-                }
-            }
-        }
+        while self.apply_next(end).await? {}
         Ok(())
     }
 
-    /// Sends the first due records, as many as fit into a batch.
-    async fn deliver(&mut self, due: &[DueRecord]) -> Result<(), ErrorCode> {
+    /// Applies the next batches below `end`. Returns whether there were any.
+    async fn apply_next(&mut self, end: Offset) -> Result<bool, ErrorCode> {
+        if self.schedule.applied() >= end {
+            return Ok(false);
+        }
+        let batches = self.host.read(self.schedule.applied(), end, READ_BYTES).await?;
+        for batch in &batches {
+            self.has_changed |= !batch.header.attributes.is_control();
+            match self.schedule.apply(batch) {
+                Ok(malformed) if malformed.is_empty() => {}
+                Ok(malformed) => self.host.note_malformed(&malformed),
+                Err(error) => {
+                    let offset = batch.header.base_offset;
+                    tracing::error!(offset, %error, "a batch of a schedule topic cannot be read, nor delivered");
+                }
+            }
+        }
+        Ok(!batches.is_empty())
+    }
+
+    /// Sends the first due records, as many as fit into a batch, or sets them aside.
+    async fn deliver(&mut self, now_ms: i64) -> Result<(), ErrorCode> {
         let target = match self.host.target() {
             Ok(target) => target,
-            Err(reason) => return self.host.pause(&reason).await,
+            Err(reason) => {
+                self.read_ahead.release_if_idle(None);
+                if self.is_outdated {
+                    self.save(self.progress()).await?;
+                }
+                return self.host.back_off(&reason).await;
+            }
         };
-        let (sources, due) = self.read_due(due, MAX_SOURCE_BYTES).await?;
-        let max_bytes = target.max_bytes.min(READ_BYTES as usize);
-        let batch = RecordCopies::for_target(&sources, due, max_bytes, self.host.now().wall);
-        let after = self.schedule.after(batch.covered, due[batch.covered - 1]);
+        let due: Vec<_> =
+            self.schedule.upcoming(now_ms).take(self.max_records.min(target.max_records)).collect();
+        self.read_ahead.prepare(&due, &self.schedule, now_ms).await?;
+        let batch =
+            RecordCopies::for_target(&self.read_ahead.ready(&due), Some(&target.rules), self.host.now().wall);
+        let covered = &due[..batch.covered];
+        let Some(last) = covered.last() else {
+            return self.set_aside(&due, |record| rejection(&target.rules, record)).await;
+        };
+        let after = self.schedule.after(covered.len(), *last);
         let (producer_id, sequence) = self.next_sequence(target.partition).await?;
         let pending =
             PendingBatch { to: target.partition, producer_id, sequence, count: batch.count(), after };
         self.save(ScheduleProgress { pending: Some(pending), ..self.progress() }).await?;
-        self.send(&batch, &pending).await
+        match self.send(&batch, &pending).await? {
+            Sent::Delivered => {
+                self.read_ahead.remove(covered);
+                self.max_records = (self.max_records * 2).min(MAX_RECORDS);
+            }
+            Sent::Invalid(reason) if batch.count() == 1 => {
+                self.set_aside(covered, |_| Some(reason.clone())).await?
+            }
+            Sent::Invalid(_) => self.max_records = covered.len() / 2,
+            Sent::Withdrawn | Sent::Unknown => {}
+        }
+        Ok(())
+    }
+
+    /// Sets aside the first due records for which there is a reason. One progress record commits both that they are done
+    /// and that their copies count.
+    async fn set_aside(
+        &mut self,
+        due: &[DueRecord],
+        reason: impl Fn(&PendingRecord) -> Option<String>,
+    ) -> Result<(), ErrorCode> {
+        let copies =
+            RecordCopies::for_log(&self.read_ahead.ready(due), self.host.now().wall, |at, record| {
+                Some(SetAsideRecord { at, reason: reason(record)?, record: record.clone() }.into_stored())
+            });
+        let covered = &due[..copies.covered];
+        let last = covered.last().ok_or(ErrorCode::UnknownServerError)?;
+        self.host.append(copies.finish().map_err(|_| ErrorCode::UnknownServerError)?).await?;
+        self.schedule.delivered(self.schedule.after(covered.len(), *last), &copies.keys);
+        self.read_ahead.remove(covered);
+        self.has_changed = true;
+        self.save(ScheduleProgress { has_copies: true, ..self.progress() }).await
     }
 
     /// The producer id and sequence number of the next batch.
@@ -299,75 +314,66 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
         Ok(())
     }
 
-    /// Sends a batch until the target has it, or never will. In that case its records still wait.
-    async fn send(&mut self, batch: &RecordCopies, pending: &PendingBatch) -> Result<(), ErrorCode> {
-        if batch.count() > 0 {
-            let encoded = batch.produced(pending.producer_id, pending.sequence);
-            let encoded = encoded.map_err(|_| ErrorCode::UnknownServerError)?;
-            let bytes = encoded.to_bytes();
-            loop {
-                self.wait_until(batch.last_due).await?;
-                let Err(error) = self.host.send(pending.to, bytes.clone()).await else { break };
-                match error {
-                    TargetError::Temporary(reason) => self.host.pause(&reason).await?,
-                    TargetError::Final(reason) => {
-                        self.producer = None;
-                        return self.host.pause(&reason).await;
-                    }
-                }
-            }
-            let sequence = next_sequence(encoded.header.last_sequence());
-            // A batch of the previous leader has another producer.
-            self.producer.iter_mut().for_each(|producer| producer.next_sequence = sequence);
-        }
-        self.schedule.delivered(pending.after, &batch.keys);
-        (self.is_outdated, self.has_changed) = (true, true);
-        self.delivered += batch.count() as u64;
-        Ok(())
-    }
-
-    /// Usually returns at once. The clock may have been set back since the batch was due, or be that of a new leader.
-    async fn wait_until(&self, due: i64) -> Result<(), ErrorCode> {
-        loop {
-            let left = due.saturating_sub(self.host.now().wall.unix_ms());
-            if left <= 0 {
-                return Ok(());
-            }
-            self.host.wait(Offset::MAX, Duration::from_millis(left as u64).min(MAX_WAIT)).await?;
-        }
-    }
-
-    /// The batches with the first of these records, up to a limit for their bytes, and these records.
-    async fn read_due<'d>(
-        &self,
-        due: &'d [DueRecord],
-        max_bytes: usize,
-    ) -> Result<(Vec<Records>, &'d [DueRecord]), ErrorCode> {
-        let wanted: BTreeSet<Offset> = due.iter().map(|record| record.offset).collect();
-        let is_wanted = |batch: &&RawBatch| {
-            wanted.range(batch.header.base_offset..batch.header.next_offset()).next().is_some()
+    /// Sends the batch of the last progress, and applies the outcome.
+    async fn send(&mut self, batch: &RecordCopies, pending: &PendingBatch) -> Result<Sent, ErrorCode> {
+        let encoded = batch.produced(pending.producer_id, pending.sequence);
+        let encoded = encoded.map_err(|_| ErrorCode::UnknownServerError)?;
+        let sent = match batch.count() {
+            0 => Sent::Delivered,
+            _ => self.retry(pending.to, encoded.to_bytes(), batch.last_due).await?,
         };
-        let (mut found, mut bytes) = (vec![], 0);
-        // The end of each read by its start.
-        let mut read = BTreeMap::new();
-        for (nth, DueRecord { offset, .. }) in due.iter().enumerate() {
-            if read.range(..=*offset).next_back().is_some_and(|(_, end)| offset < end) {
+        self.is_in_doubt = matches!(sent, Sent::Unknown);
+        self.is_outdated = !self.is_in_doubt;
+        if matches!(sent, Sent::Delivered) {
+            // There is no producer yet if the batch is one of the previous leader.
+            if let Some(producer) = self.producer.as_mut().filter(|_| batch.count() > 0) {
+                producer.next_sequence = next_sequence(encoded.header.last_sequence());
+            }
+            self.schedule.delivered(pending.after, &batch.keys);
+            self.has_changed = true;
+            self.delivered += batch.count() as u64;
+        }
+        Ok(sent)
+    }
+
+    /// Sends a batch until the target has it, or never will. Nothing is applied meanwhile, because the batch must not
+    /// change while it is in doubt.
+    async fn retry(&mut self, to: TopicPartition, batch: Bytes, due: i64) -> Result<Sent, ErrorCode> {
+        while self.host.mode() != ScheduleMode::Ending {
+            // The clock may have been set back since the batch was due, or be that of a new leader.
+            let left = due.saturating_sub(self.host.now().wall.unix_ms());
+            if left > 0 {
+                self.host.wait(Offset::MAX, millis(left).min(MAX_WAIT)).await?;
                 continue;
             }
-            if bytes >= max_bytes {
-                return Ok((found, &due[..nth]));
-            }
-            let batches = self.host.read(*offset, self.schedule.applied(), DUE_READ_BYTES).await?;
-            let start = batches.first().map_or(*offset, |batch| batch.header.base_offset.min(*offset));
-            read.insert(start, batches.last().map_or(offset + 1, |batch| batch.header.next_offset()));
-            for batch in batches.iter().filter(is_wanted) {
-                if let Ok(records) = records(batch, MAX_BATCH_BYTES) {
-                    bytes += records.data().len();
-                    found.push(records);
+            let Err(error) = self.host.send(to, batch.clone()).await else { return Ok(Sent::Delivered) };
+            self.is_in_doubt |= matches!(error, TargetError::Temporary(_));
+            match error {
+                TargetError::Temporary(reason) | TargetError::Deferred(reason) => {
+                    self.host.back_off(&reason).await?
+                }
+                TargetError::Invalid(reason) => {
+                    self.producer = None;
+                    return Ok(Sent::Invalid(reason));
+                }
+                TargetError::Final(reason) => {
+                    self.producer = None;
+                    self.host.back_off(&reason).await?;
+                    return Ok(Sent::Withdrawn);
                 }
             }
+            if !self.is_in_doubt && self.has_news()? {
+                break;
+            }
         }
-        Ok((found, due))
+        Ok(if self.is_in_doubt { Sent::Unknown } else { Sent::Withdrawn })
+    }
+
+    /// Whether anything has happened since the last step, apart from the progress record of its batch.
+    fn has_news(&self) -> Result<bool, ErrorCode> {
+        Ok(self.host.committed_end()? > self.schedule.applied() + 1
+            || self.host.log_start() > self.needed_from
+            || self.host.mode() != ScheduleMode::Delivering)
     }
 }
 

@@ -11,7 +11,7 @@
 //!
 //! **Once.** The leader commits its progress before it sends a batch, with the producer id and sequence number of the
 //! batch. After a failure, the next leader sends the same batch again. The target takes it for a repetition if it has
-//! it. This works for as long as the target knows the producer (`producer.id.expiration.ms`).
+//! it. The target remembers these producers beyond `producer.id.expiration.ms` (`LONG_LIVED_PRODUCER`).
 //!
 //! **Not too early.** Only the clock of the leader counts, even if that of the previous one was ahead. A cancellation
 //! that is confirmed before the due time is certain: the leader reads the committed records after it has looked at the
@@ -21,18 +21,27 @@
 //!
 //! **Old records.** The log is deleted up to the first record that waits. A few that wait for months would keep all
 //! others, so the leader copies them to the end of the log. Then it commits that the copies count instead.
+//!
+//! **Rejected records.** A record that the target does not accept is replaced in the same way, by a copy that is never
+//! due ([`SetAsideRecord`]).
 
 mod content;
 mod copies;
 mod deliveries;
+mod host;
+mod pending;
 mod progress;
+mod read_ahead;
 mod record;
 mod state;
 #[cfg(test)]
 mod tests;
 
 pub use content::RecordContent;
-pub use deliveries::{ScheduleFigures, ScheduleHost, ScheduleTarget, TargetError, deliver};
+pub use deliveries::deliver;
+pub use host::{ScheduleFigures, ScheduleHost, ScheduleMode, ScheduleTarget, TargetError};
+pub use pending::{PendingRecord, SetAsideRecord};
 pub use progress::{PendingBatch, ScheduleProgress};
+pub use read_ahead::ReadAheadBudget;
 pub use record::{DueRecord, KeyHash, ScheduledRecord};
 pub use state::Schedule;

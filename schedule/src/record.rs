@@ -1,15 +1,11 @@
 //! The records of a schedule topic.
 
 use super::content::RecordContent;
+use super::pending::aside_fields;
+use common::timing::{is_cancellation, stored_due};
 use common::types::Offset;
 use serde::{Deserialize, Serialize};
-use std::str::FromStr;
 use twox_hash::XxHash3_128;
-
-/// The header with the due time in milliseconds since 1970, as text.
-const DELIVER_AT: &str = "drave.deliver.at";
-/// The header with the time from the record's timestamp to its delivery in milliseconds, as text.
-const DELAY: &str = "drave.delay.ms";
 
 /// The hash of a key. It has so many bits that two keys never share one in practice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,8 +25,11 @@ pub struct ScheduledRecord {
     pub key: Option<KeyHash>,
     /// The record has a key and nothing else: earlier records with this key that still wait are not delivered.
     pub is_cancellation: bool,
-    /// A header has no valid time. The record is due at once, so that its producer notices.
+    /// A header has no valid time, and the record is due at once. Produce rejects such records in a schedule topic.
     pub is_malformed: bool,
+    pub is_set_aside: bool,
+    /// The key that the record had before it was set aside. It cancels the record too.
+    pub original_key: Option<KeyHash>,
 }
 
 impl KeyHash {
@@ -47,32 +46,29 @@ impl DueRecord {
 
 impl ScheduledRecord {
     pub fn of(offset: Offset, content: &RecordContent<'_>) -> ScheduledRecord {
-        let time = |name: &str| {
-            let (_, value) = content.headers.iter().find(|(key, _)| *key == name.as_bytes())?;
-            Some(value.and_then(number).filter(|time| *time >= 0))
-        };
-        let due = match (time(DELIVER_AT), time(DELAY)) {
-            (Some(due), _) => Some(due),
-            (None, Some(delay)) => Some(delay.map(|delay| content.timestamp.saturating_add(delay))),
-            (None, None) => None,
-        };
+        let headers = content.headers.iter().copied();
+        let due = stored_due(content.timestamp, headers.clone());
+        let aside = due.and_then(|due| aside_fields(due, content));
         ScheduledRecord {
-            at: DueRecord { due: due.flatten().unwrap_or(content.timestamp), offset },
+            at: DueRecord { due: due.unwrap_or(content.timestamp), offset },
             key: content.key.map(KeyHash::of),
-            // With a time, it is a tombstone for a compacted target.
-            is_cancellation: content.key.is_some() && content.value.is_none() && due.is_none(),
-            is_malformed: due == Some(None),
+            is_cancellation: is_cancellation(content.key, content.value, headers),
+            is_malformed: due.is_none(),
+            is_set_aside: aside.is_some(),
+            original_key: aside.and_then(|(_, _, key)| key).map(KeyHash::of),
         }
     }
-}
 
-fn number(text: &[u8]) -> Option<i64> {
-    i64::from_str(std::str::from_utf8(text).ok()?.trim()).ok()
+    /// The keys whose cancellation removes the record.
+    pub(super) fn keys(&self) -> impl Iterator<Item = KeyHash> {
+        self.key.into_iter().chain(self.original_key)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use common::timing::{DELAY, DELIVER_AT};
     use storage::batch::Header;
 
     fn parsed(value: Option<&[u8]>, headers: &[Header<'_>]) -> ScheduledRecord {
@@ -82,16 +78,19 @@ mod tests {
 
     #[test]
     fn headers_name_a_time_or_a_delay() {
-        let header = |name: &'static str, value: &'static str| (name.as_bytes(), Some(value.as_bytes()));
-        let cases: [(&[Header<'_>], i64, bool); 8] = [
+        let header = |name: &'static [u8], value: &'static str| (name, Some(value.as_bytes()));
+        let cases: [(&[Header<'_>], i64, bool); 11] = [
             (&[], 1_000, false),
+            (&[header(DELAY, "1h")], 1_000, true),
+            (&[header(DELAY, "500"), header(DELAY, "900")], 1_500, false),
+            (&[header(DELIVER_AT, "7000"), header(DELAY, "500")], 7_000, false),
             (&[header(DELAY, "500")], 1_500, false),
             (&[header(DELIVER_AT, " 7000 ")], 7_000, false),
             (&[header(DELAY, "500"), header(DELIVER_AT, "7000")], 7_000, false),
             (&[header(DELAY, "9223372036854775807")], i64::MAX, false),
             (&[header(DELAY, "-1")], 1_000, true),
             (&[header(DELIVER_AT, "tomorrow")], 1_000, true),
-            (&[(DELAY.as_bytes(), None)], 1_000, true),
+            (&[(DELAY, None)], 1_000, true),
         ];
         for (headers, due, is_malformed) in cases {
             let record = parsed(Some(b"value"), headers);
@@ -103,6 +102,6 @@ mod tests {
     fn a_key_without_value_and_time_is_a_cancellation() {
         assert!(parsed(None, &[]).is_cancellation);
         assert!(!parsed(Some(b""), &[]).is_cancellation);
-        assert!(!parsed(None, &[(DELAY.as_bytes(), Some(b"1"))]).is_cancellation);
+        assert!(!parsed(None, &[(DELAY, Some(b"1"))]).is_cancellation);
     }
 }

@@ -1,6 +1,7 @@
 //! The records of one partition that wait, without I/O or a clock.
 
 use super::content::RecordContent;
+use super::pending::NEVER;
 use super::progress::ScheduleProgress;
 use super::record::{DueRecord, KeyHash, ScheduledRecord};
 use common::types::Offset;
@@ -44,6 +45,8 @@ pub struct Schedule {
     late: BTreeMap<Admission, DueRecord>,
     /// The records of both with a key.
     keys: BTreeSet<(KeyHash, DueRecord)>,
+    /// The records in `waiting` that are set aside.
+    set_aside: BTreeMap<Offset, ScheduledRecord>,
     /// The records of open transactions, by producer id.
     transactions: HashMap<i64, Vec<ScheduledRecord>>,
     /// The last copies of old records. They do not count yet.
@@ -66,6 +69,7 @@ impl Schedule {
             waiting: BTreeSet::new(),
             late: BTreeMap::new(),
             keys: BTreeSet::new(),
+            set_aside: BTreeMap::new(),
             transactions: HashMap::new(),
             copies: vec![],
         }
@@ -132,7 +136,32 @@ impl Schedule {
         } else {
             self.late.insert(admission, record.at);
         }
-        self.keys.extend(record.key.map(|key| (key, record.at)));
+        self.keys.extend(record.keys().map(|key| (key, record.at)));
+        if record.is_set_aside {
+            self.set_aside.insert(record.at.offset, *record);
+        }
+    }
+
+    fn remove(&mut self, record: DueRecord) {
+        if !self.waiting.remove(&record) {
+            self.late.retain(|_, late| *late != record);
+        }
+        if let Some(aside) = self.set_aside.remove(&record.offset) {
+            aside.keys().for_each(|key| _ = self.keys.remove(&(key, record)));
+        }
+    }
+
+    /// Removes the records that were deleted from the log.
+    pub fn forget_before(&mut self, log_start: Offset) {
+        let stays = |record: &DueRecord| record.offset >= log_start;
+        self.waiting.retain(stays);
+        self.late.retain(|_, record| stays(record));
+        self.keys.retain(|(_, record)| stays(record));
+        self.set_aside.retain(|_, record| stays(&record.at));
+        for held in self.transactions.values_mut().chain([&mut self.copies]) {
+            held.retain(|record| stays(&record.at));
+        }
+        self.applied = self.applied.max(log_start);
     }
 
     /// Removes the earlier records with the key, also those of open transactions, and copies.
@@ -143,22 +172,25 @@ impl Schedule {
         let earlier = with_key.map(|(_, record)| *record).filter(|record| record.offset < end);
         for record in earlier.collect::<Vec<_>>() {
             self.keys.remove(&(key, record));
-            if !self.waiting.remove(&record) {
-                self.late.retain(|_, late| *late != record);
-            }
+            self.remove(record);
         }
-        let stays =
-            |held: &ScheduledRecord| held.is_cancellation || held.key != Some(key) || held.at.offset > end;
+        let stays = |held: &ScheduledRecord| {
+            held.is_cancellation || held.keys().all(|own| own != key) || held.at.offset > end
+        };
         self.transactions.values_mut().chain([&mut self.copies]).for_each(|held| held.retain(stays));
     }
 
-    /// The next records for the target, in the order of their delivery.
-    pub fn due(&mut self, now_ms: i64, most: usize) -> Vec<DueRecord> {
+    /// Must precede each delivery, because the clock may have been set back.
+    pub fn note_time(&mut self, now_ms: i64) {
         if now_ms < self.delivered.due.due {
             self.set_back(now_ms);
         }
-        let due = self.waiting.iter().copied().take_while(|record| record.due <= now_ms);
-        self.late.values().copied().chain(due).take(most).collect()
+    }
+
+    /// The records that are due by this time, in the order of their delivery.
+    pub fn upcoming(&self, until_ms: i64) -> impl Iterator<Item = DueRecord> {
+        let due = self.waiting.iter().take_while(move |record| record.due <= until_ms);
+        self.late.values().chain(due).copied()
     }
 
     /// The clock was set back, perhaps by a change of leader. Records that were admitted since the last delivery wait
@@ -223,7 +255,7 @@ impl Schedule {
 
     /// Removes records whose copies count from the next progress on. `keys` are those of them with a key.
     pub fn replaced(&mut self, old: &[DueRecord], keys: &[(KeyHash, DueRecord)]) {
-        old.iter().for_each(|record| _ = self.waiting.remove(record));
+        old.iter().for_each(|record| self.remove(*record));
         keys.iter().for_each(|key| _ = self.keys.remove(key));
     }
 
@@ -254,21 +286,30 @@ impl Schedule {
         }
     }
 
-    /// The number of records that wait.
+    /// The number of records that wait, without those that are set aside.
     pub fn len(&self) -> usize {
-        self.waiting.len() + self.late.len()
+        self.waiting.len() + self.late.len() - self.set_aside()
+    }
+
+    pub fn set_aside(&self) -> usize {
+        self.set_aside.len()
+    }
+
+    /// The number of records and cancellations in open transactions.
+    pub fn uncommitted(&self) -> usize {
+        self.transactions.values().map(Vec::len).sum()
     }
 
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The next record in the order of due times.
+    /// The next record for the target.
     pub fn next_due(&self) -> Option<DueRecord> {
-        self.late.values().min().or(self.waiting.first()).copied()
+        self.upcoming(NEVER - 1).next()
     }
 
-    /// The records that wait, in the order of their due times.
+    /// The records that wait or are set aside, in the order of their due times.
     pub fn waiting(&self) -> Vec<DueRecord> {
         let mut waiting: Vec<_> = self.late.values().chain(&self.waiting).copied().collect();
         waiting.sort();

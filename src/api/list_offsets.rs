@@ -2,6 +2,7 @@
 
 use super::authorizer::Resource;
 use super::context::{Context, TopicLookup};
+use super::schedules::target_of;
 use super::topics::by_name;
 use super::{Api, ApiReply, Handled};
 use bytes::Bytes;
@@ -100,6 +101,11 @@ fn partition_response(
             if let Some(group) = requested.unknown_tagged_fields.get(&tagged::IN_FLIGHT) {
                 let count = records_in_flight(cx, topic, index, group);
                 response.unknown_tagged_fields.extend(count.map(|count| (tagged::IN_FLIGHT, count)));
+            }
+            if requested.unknown_tagged_fields.contains_key(&tagged::IS_SCHEDULE)
+                && topic.is_ok_and(|topic| target_of(&cx.image(), &topic.name).is_some())
+            {
+                response.unknown_tagged_fields.insert(tagged::IS_SCHEDULE, Bytes::new());
             }
             if cx.version() >= EPOCH_SINCE {
                 response.with_leader_epoch(offset.leader_epoch)

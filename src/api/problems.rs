@@ -71,7 +71,7 @@ fn field(text: &str) -> String {
 }
 
 fn of_broker(node: &BrokerContext) -> Vec<Problem> {
-    let mut problems = vec![];
+    let mut problems = node.scheduler.problems();
     problems.extend(node.setting_problems());
     problems
 }

@@ -1,8 +1,10 @@
 //! Delayed and scheduled delivery: this broker delivers the records of the schedule topics whose partitions it leads.
 
 mod led_schedule;
+mod problems;
 
 use super::internal_producer::InternalProducer;
+use super::problems::Problem;
 use super::producer_ids::ProducerIdBlock;
 use common::config::schedule_target;
 use common::seam::SteadyClock;
@@ -11,10 +13,14 @@ use led_schedule::LedSchedule;
 pub use led_schedule::ObservedSchedule;
 use metadata::MetadataImage;
 use metadata::image::ConfigResource;
+use schedule::ReadAheadBudget;
 use std::collections::HashMap;
 use std::sync::Arc;
 use storage::sync::Mutex;
 use tokio::task::JoinHandle;
+
+/// The memory in which the schedules of this broker hold records that are due soon.
+const READ_AHEAD_BYTES: usize = 256 << 20;
 
 pub struct Scheduler {
     context: Arc<ScheduleContext>,
@@ -26,12 +32,14 @@ struct ScheduleContext {
     producer: InternalProducer,
     producer_ids: ProducerIdBlock,
     clock: SteadyClock,
+    read_ahead: ReadAheadBudget,
 }
 
 /// The deliveries of a partition. If they are stopped, the next ones continue wherever that was.
 struct RunningSchedule {
     epoch: LeaderEpoch,
-    target: String,
+    /// `None` once the deliveries are ending.
+    target: Option<String>,
     schedule: Arc<LedSchedule>,
     task: JoinHandle<()>,
 }
@@ -39,7 +47,12 @@ struct RunningSchedule {
 impl Scheduler {
     pub fn new(producer: InternalProducer) -> Scheduler {
         let clock = SteadyClock::new(producer.clock);
-        let context = ScheduleContext { producer, producer_ids: ProducerIdBlock::default(), clock };
+        let context = ScheduleContext {
+            producer,
+            producer_ids: ProducerIdBlock::default(),
+            clock,
+            read_ahead: ReadAheadBudget::new(READ_AHEAD_BYTES),
+        };
         Scheduler { context: Arc::new(context), running: Mutex::default() }
     }
 
@@ -50,14 +63,25 @@ impl Scheduler {
         let led = replica.filter(|replica| replica.published_offsets().leads);
         let mut running = self.running.lock();
         let epoch = led.as_ref().map(|replica| replica.published_offsets().leader_epoch);
-        let is_same = |known: &RunningSchedule| Some(known.epoch) == epoch && Some(&*known.target) == target;
-        if running.get(&at).is_some_and(is_same) {
-            return;
+        match running.get_mut(&at) {
+            Some(known) if Some(known.epoch) != epoch => known.task.abort(),
+            Some(known) if target.is_some() && known.target.as_deref() == target => {
+                return known.schedule.configure(image);
+            }
+            Some(known) => {
+                known.target = None;
+                known.schedule.end();
+                if target.is_none() && !known.task.is_finished() {
+                    // The deliveries to the next target must wait for this task.
+                    return;
+                }
+            }
+            None => {}
         }
         let previous = running.remove(&at).map(|previous| previous.task);
-        previous.iter().for_each(|task| task.abort());
         if let (Some(target), Some(replica), Some(epoch)) = (target, led, epoch) {
             let schedule = Arc::new(LedSchedule::new(self.context.clone(), replica, epoch, target));
+            schedule.configure(image);
             let deliveries = schedule.clone().run();
             let task = tokio::spawn(async move {
                 // In the same epoch, the log would take progress of both.
@@ -66,7 +90,7 @@ impl Scheduler {
                 }
                 deliveries.await;
             });
-            running.insert(at, RunningSchedule { epoch, target: target.to_owned(), schedule, task });
+            running.insert(at, RunningSchedule { epoch, target: Some(target.to_owned()), schedule, task });
         }
     }
 
@@ -79,10 +103,18 @@ impl Scheduler {
 
     /// The partitions whose records this broker delivers.
     pub fn observe(&self) -> Vec<ObservedSchedule> {
-        self.running.lock().values().map(|running| running.schedule.observe()).collect()
+        let running = self.running.lock();
+        let active = running.values().filter(|running| running.target.is_some());
+        let schedules: Vec<_> = active.map(|running| running.schedule.clone()).collect();
+        drop(running);
+        schedules.iter().map(|schedule| schedule.observe()).collect()
+    }
+
+    pub fn problems(&self) -> Vec<Problem> {
+        self.observe().iter().flat_map(ObservedSchedule::problems).collect()
     }
 }
 
-fn target_of<'a>(image: &'a MetadataImage, topic: &str) -> Option<&'a str> {
+pub(super) fn target_of<'a>(image: &'a MetadataImage, topic: &str) -> Option<&'a str> {
     schedule_target(image.configs.of(&ConfigResource::topic(topic))?)
 }

@@ -7,6 +7,7 @@ use crate::support::cluster::Cluster;
 use crate::support::process::wait_until;
 use crate::support::wire::Wire;
 use crate::transaction_requests::Producer;
+use std::time::Duration;
 
 const TARGET: &str = "due";
 const WEEK_MS: &str = "604800000";
@@ -90,6 +91,7 @@ fn records_wait_for_their_target_and_survive_a_restart() {
     wait_until("the log says why nothing is delivered", TIMEOUT, || {
         broker.log().contains(&format!("topic {TARGET} does not exist"))
     });
+    assert!(user.drave("status").out.contains(&format!("schedule {TOPIC}-0 cannot deliver")));
     broker.kill9();
     broker.restart();
     user.drave(&format!("topic create {TARGET}")).ok();
@@ -113,4 +115,106 @@ fn a_target_takes_the_right_to_write_to_it() {
     for command in [&creation, &change] {
         user.drave(command).ok();
     }
+}
+
+#[test]
+fn a_rejected_record_is_set_aside_until_it_is_resent_or_discarded() {
+    let broker = Broker::start(&[]);
+    let user = User::of(&broker.address());
+    user.drave(&format!("topic create {TOPIC} --config drave.schedule.target={TARGET}")).ok();
+    user.run("drave", &["produce", TOPIC], "resent\ndiscarded\n").ok();
+    produce(&user, "valid", "1ms");
+    user.drave(&format!("topic create {TARGET} --config cleanup.policy=compact")).ok();
+    wait_until("the valid record arrives", TIMEOUT, || delivered(&user) == "valid\n");
+    assert!(user.run("drave", &["produce", TOPIC], "refused\n").failed().contains("has no key"));
+    assert!(user.drave("status").out.contains("has set aside 2"));
+    let set_aside = |options: &str| user.drave(&format!("topic set-aside {TOPIC}{options}"));
+    set_aside(" --resend").failed();
+    set_aside(" --resend --partition 0 --offset 0 --key new").ok();
+    let left = set_aside("").ok();
+    assert!(left.lines().count() == 1 && left.ends_with("discarded\n"), "{left}");
+    set_aside(" --discard --yes").ok();
+    wait_until("nothing is left", TIMEOUT, || waiting(&user).is_empty());
+    assert_eq!(delivered(&user), "valid\nresent\n");
+    assert!(user.drave(&format!("topic waiting {TARGET}")).failed().contains("not a schedule"));
+}
+
+#[test]
+fn a_producer_without_other_permissions_cancels_in_every_partition() {
+    let authorizer = ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
+    let broker = Broker::start(&[authorizer, ("allow.everyone.if.no.acl.found", "true")]);
+    let user = User::of(&broker.address());
+    user.drave(&format!("topic create {TOPIC} --partitions 2 --config drave.schedule.target={TARGET}")).ok();
+    user.drave(&format!("acl add User:ANONYMOUS --operation write --topic {TOPIC}")).ok();
+    for partition in ["0", "1"] {
+        user.run(
+            "drave",
+            &["produce", TOPIC, "-p", partition, "-k", "key", "-H", "drave.delay.ms=7d"],
+            "value\n",
+        )
+        .ok();
+    }
+    produce(&user, "kept", WEEK_MS);
+    cancel(&user, "key");
+    user.drave(&format!("acl add User:ANONYMOUS --operation read --topic {TOPIC}")).ok();
+    assert_eq!(waiting(&user), ["kept"]);
+}
+
+#[test]
+fn the_copy_of_a_paused_schedule_has_only_its_pending_records() {
+    let broker = Broker::start(&[]);
+    let user = User::of(&broker.address());
+    user.drave(&format!("topic create {TARGET}")).ok();
+    user.drave(&format!("topic create {TOPIC} moved --config drave.schedule.target={TARGET}")).ok();
+    produce(&user, "next-week", WEEK_MS);
+    produce(&user, "now", "0");
+    wait_until("the due record is delivered", TIMEOUT, || waiting(&user) == ["next-week"]);
+    assert!(user.drave(&format!("topic copy {TOPIC} moved")).failed().contains("would deliver"));
+    user.drave(&format!("topic set {TOPIC} drave.schedule.paused=true")).ok();
+    wait_until("status shows the pause", TIMEOUT, || user.drave("status").out.contains("is paused"));
+    let pending = user.drave(&format!("topic waiting {TOPIC}")).ok();
+    produce(&user, "held", "0");
+    user.drave(&format!("topic set {TOPIC} --reset drave.schedule.target")).ok();
+    user.drave(&format!("topic copy {TOPIC} moved")).ok();
+    wait_until("the copy delivers", TIMEOUT, || user.drave("topic waiting moved").ok() == pending);
+    assert_eq!(delivered(&user), "now\nheld\n");
+}
+
+#[test]
+fn batches_have_a_limited_number_of_records() {
+    let broker = Broker::start(&[]);
+    let user = User::of(&broker.address());
+    user.drave(&format!("topic create {TOPIC} --config drave.schedule.target={TARGET}")).ok();
+    user.run("drave", &["produce", TOPIC], &"job\n".repeat(600)).ok();
+    user.drave(&format!("topic create {TARGET}")).ok();
+    wait_until("the records arrive", TIMEOUT, || delivered(&user).lines().count() == 600);
+    for topic in [TOPIC, TARGET] {
+        let segment = broker.data().join(format!("{topic}-0/00000000000000000000.log"));
+        let first = storage::batch::BatchHeader::parse(&std::fs::read(segment).unwrap()).unwrap();
+        assert_eq!(first.count, 500, "{topic}");
+    }
+}
+
+#[test]
+fn a_delivery_does_not_wait_for_a_frozen_leader_that_has_a_successor() {
+    /// Well below the time for which a broker waits for a response.
+    const SOON: Duration = Duration::from_millis(5_000);
+    let mut cluster = Cluster::start(3, &[]);
+    let user = User::of(&cluster.node(1).address());
+    user.drave(&format!("topic create {TOPIC} --replicas 3")).ok();
+    user.drave(&format!("topic create later -p 3 --replicas 1 --config drave.schedule.target={TOPIC}")).ok();
+    cluster.until_whole();
+    let frozen = leader(&cluster, 1, 0);
+    let partitions = cluster.metadata(1, "later").topics.remove(0).partitions;
+    let healthy = partitions.iter().find(|partition| partition.leader_id.0 != frozen).unwrap();
+    let user = User::of(&cluster.node(healthy.leader_id.0).address());
+    let schedule =
+        || user.run("drave", &["produce", "later", "-p", &healthy.partition_index.to_string()], "job\n").ok();
+    let arrived = || user.drave(&format!("consume {TOPIC} --from start --exit")).out.lines().count();
+    schedule();
+    wait_until("the first record arrives", TIMEOUT, || arrived() == 1);
+    cluster.node(frozen).pause();
+    schedule();
+    leader(&cluster, healthy.leader_id.0, frozen);
+    wait_until("the second record arrives", SOON, || arrived() == 2);
 }

@@ -108,6 +108,15 @@ impl ClusterClient {
         Ok(found.into_iter().filter_map(count).collect())
     }
 
+    /// Whether the partition belongs to a schedule topic. Every producer and consumer of the topic may ask this.
+    pub async fn is_schedule(&mut self, partition: &(PartitionPlace, i32)) -> Result<bool, ClientError> {
+        let question = |_: &PartitionPlace| BTreeMap::from([(tagged::IS_SCHEDULE, Bytes::new())]);
+        let found = self.list_offsets(std::slice::from_ref(partition), OffsetAt::Start, question).await?;
+        Ok(found
+            .iter()
+            .any(|(_, partition)| partition.unknown_tagged_fields.contains_key(&tagged::IS_SCHEDULE)))
+    }
+
     /// Asks the leaders, and their successors if the partitions are moving. `fields` returns further fields of the
     /// request for a partition.
     async fn list_offsets(

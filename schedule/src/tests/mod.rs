@@ -1,3 +1,4 @@
+mod reads;
 mod scenarios;
 mod soak;
 mod world;

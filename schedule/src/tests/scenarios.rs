@@ -4,6 +4,7 @@
 //! Each step prints the records that reach the target, with the time since the start.
 
 use super::world::{Call, Failure, World, since_start};
+use crate::ScheduleMode;
 use common::testing::{START, Words, come_out_as_written, replay_lines};
 use storage::batch::Outcome;
 
@@ -39,6 +40,14 @@ fn run(world: &mut World, words: &Words<'_>) -> Vec<String> {
         }
         "close" => world.state.lock().is_target_closed = true,
         "open" => world.state.lock().is_target_closed = false,
+        "full" => world.state.lock().is_target_full = words.has("on"),
+        "limit" => world.state.lock().max_message_bytes = number() as usize,
+        "pause" => world.state.lock().mode = ScheduleMode::Paused,
+        "end-at-send" => world.state.lock().ends_at_send = true,
+        "resume" => world.state.lock().mode = ScheduleMode::Delivering,
+        "expire-producers" => world.state.lock().producers.clear(),
+        "delete-before" => world.state.lock().log_start = number(),
+        "aside" => return vec![format!("{} set aside", world.state.lock().figures.set_aside)],
         "delete-target" => world.state.lock().target += 1,
         "log" => return vec![format!("begins with {}", world.state.lock().log_start)],
         "show" => return vec![format!("{} wait", world.state.lock().figures.waiting)],

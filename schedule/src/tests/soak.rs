@@ -2,6 +2,7 @@
 //! its cancellation was confirmed in time.
 
 use super::world::{Arrival, Call, Failure, World, since_start};
+use crate::ScheduleMode;
 use common::testing::START;
 use common::types::{Mono, Offset};
 use proptest::prelude::*;
@@ -24,6 +25,10 @@ enum Op {
     Fail(Failure),
     CloseTarget,
     OpenTarget,
+    FillTarget,
+    Pause,
+    EndAtSend,
+    ProduceInvalid { delay: i64 },
 }
 
 fn op() -> impl Strategy<Value = Op> {
@@ -42,7 +47,9 @@ fn op() -> impl Strategy<Value = Op> {
         4 => (at, any::<bool>(), 0..3u8)
             .prop_map(|(at, is_applied, after)| Op::Fail(Failure { at, is_applied, after })),
         1 => Just(Op::CloseTarget),
-        2 => Just(Op::OpenTarget),
+        1 => prop_oneof![Just(Op::FillTarget), Just(Op::Pause), Just(Op::EndAtSend)],
+        2 => (0..3_000i64).prop_map(|delay| Op::ProduceInvalid { delay }),
+        4 => Just(Op::OpenTarget),
     ]
 }
 
@@ -67,6 +74,8 @@ struct Committed {
 #[derive(Default)]
 struct Facts {
     sent: Vec<Sent>,
+    /// The number of records that the target rejects.
+    invalid: usize,
     /// The latest time that the wall clock has shown.
     latest: i64,
 }
@@ -120,6 +129,7 @@ impl Facts {
                 None => assert_eq!(arrived.len(), 1, "{sent:?} is lost"),
             }
         }
+        assert_eq!(world.state.lock().figures.set_aside, self.invalid);
         assert!(arrivals.is_empty(), "nobody has sent {arrivals:?}");
     }
 }
@@ -149,7 +159,23 @@ fn run(world: &mut World, facts: &mut Facts, op: &Op) {
         Op::ReplaceLeader => world.replace_leader(),
         Op::Fail(failure) => world.state.lock().failure = Some(failure),
         Op::CloseTarget => world.state.lock().is_target_closed = true,
-        Op::OpenTarget => world.state.lock().is_target_closed = false,
+        Op::OpenTarget => {
+            let mut state = world.state.lock();
+            (state.is_target_closed, state.is_target_full, state.ends_at_send) = (false, false, false);
+            if std::mem::replace(&mut state.mode, ScheduleMode::Delivering) == ScheduleMode::Ending {
+                drop(state);
+                world.replace_leader();
+            }
+        }
+        Op::FillTarget => world.state.lock().is_target_full = true,
+        Op::Pause => world.state.lock().mode = ScheduleMode::Paused,
+        Op::EndAtSend => world.state.lock().ends_at_send = true,
+        Op::ProduceInvalid { delay } => {
+            // The schedule foresees that the long ones are rejected.
+            let value = "bad".repeat(if delay % 2 == 0 { 1 } else { 200 });
+            world.produce(None, None, Some(&value), &[("drave.delay.ms", delay.to_string())]);
+            facts.invalid += 1;
+        }
     }
     facts.latest = facts.latest.max(since_start(world.now()));
     world.run();

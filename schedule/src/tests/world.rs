@@ -1,8 +1,11 @@
 //! A schedule topic and its target in memory, with leaders that fail.
 
-use crate::{ScheduleFigures, ScheduleHost, ScheduleTarget, TargetError, deliver};
+use crate::{
+    ReadAheadBudget, ScheduleFigures, ScheduleHost, ScheduleMode, ScheduleTarget, TargetError, deliver,
+};
 use bytes::Bytes;
 use common::testing::START;
+use common::timing::TargetRules;
 use common::types::{ErrorCode, Mono, Now, Offset, TopicPartition, Uuid, Wall};
 use std::collections::BTreeMap;
 use std::future::{pending, poll_fn};
@@ -13,6 +16,7 @@ use std::time::Duration;
 use storage::batch::{BatchBuilder, EndTxn, Header, Outcome, Prepared, ProducerFields, RawBatch, records};
 use storage::compress::Compression;
 use storage::sync::Mutex;
+use storage::validate::ValidationRules;
 
 const PAUSE: Duration = Duration::from_millis(1_000);
 /// Small, so that some deliveries take several batches.
@@ -42,7 +46,7 @@ pub struct Arrival {
 }
 
 /// The last batch of a producer in the target.
-struct LastBatch {
+pub struct LastBatch {
     sequence: i32,
     next: i32,
 }
@@ -52,20 +56,28 @@ pub struct State {
     log: Vec<RawBatch>,
     pub log_start: Offset,
     log_end: Offset,
-    producers: BTreeMap<i64, LastBatch>,
+    pub producers: BTreeMap<i64, LastBatch>,
     last_producer: i64,
     pub arrived: Vec<Arrival>,
     pub is_target_closed: bool,
+    pub is_target_full: bool,
+    pub max_message_bytes: usize,
+    pub mode: ScheduleMode,
+    /// The memory of the next leader for reading ahead.
+    pub budget: usize,
+    pub read_bytes: usize,
     /// The id of the target. A new topic with its name has another.
     pub target: u128,
     pub failure: Option<Failure>,
     /// The key of a cancellation that arrives right before the next batch of the leader.
     pub late_cancellation: Option<String>,
+    /// The target is removed from the settings while the next batch is under way.
+    pub ends_at_send: bool,
     has_failed: bool,
     pub figures: ScheduleFigures,
 }
 
-type Leader = Pin<Box<dyn Future<Output = ErrorCode>>>;
+type Leader = Pin<Box<dyn Future<Output = ()>>>;
 
 /// One leader after the other, each with nothing but the log.
 pub struct World {
@@ -73,11 +85,15 @@ pub struct World {
     leader: Leader,
 }
 
-struct Host(Arc<Mutex<State>>);
+struct Host(Arc<Mutex<State>>, ReadAheadBudget);
 
 fn lead(state: &Arc<Mutex<State>>) -> Leader {
-    let host = Host(state.clone());
-    Box::pin(async move { deliver(&host).await })
+    let host = Host(state.clone(), ReadAheadBudget::new(state.lock().budget));
+    Box::pin(async move {
+        if deliver(&host).await.is_ok() {
+            host.until(|state| state.mode != ScheduleMode::Ending).await;
+        }
+    })
 }
 
 impl World {
@@ -91,9 +107,15 @@ impl World {
             last_producer: 0,
             arrived: vec![],
             is_target_closed: false,
+            is_target_full: false,
+            max_message_bytes: MAX_BYTES,
+            mode: ScheduleMode::Delivering,
+            budget: 64 << 20,
+            read_bytes: 0,
             target: 1,
             failure: None,
             late_cancellation: None,
+            ends_at_send: false,
             has_failed: false,
             figures: ScheduleFigures::default(),
         };
@@ -162,7 +184,7 @@ pub fn since_start(now: Now) -> i64 {
 }
 
 impl State {
-    fn append(&mut self, mut batch: Prepared) -> Offset {
+    pub fn append(&mut self, mut batch: Prepared) -> Offset {
         batch.assign(self.log_end, 1);
         let offset = self.log_end;
         self.log_end = batch.header.next_offset();
@@ -182,7 +204,15 @@ impl State {
         if self.is_target_closed {
             return Err(TargetError::Temporary("closed".into()));
         }
+        if self.is_target_full {
+            return Err(TargetError::Deferred("full".into()));
+        }
         let batch = RawBatch::first(bytes).unwrap();
+        let records = records(&batch, 1 << 20).unwrap();
+        // For a reason that the schedule cannot foresee.
+        if records.iter().any(|record| record.unwrap().value.is_some_and(|value| value.starts_with(b"bad"))) {
+            return Err(TargetError::Invalid("bad".into()));
+        }
         let (id, sequence) = (batch.header.producer_id, batch.header.base_sequence);
         let known = self.producers.get(&id);
         if known.is_some_and(|last| last.sequence == sequence) {
@@ -191,8 +221,9 @@ impl State {
         assert!(known.is_none_or(|last| last.next == sequence), "a batch is missing");
         self.producers.insert(id, LastBatch { sequence, next: batch.header.last_sequence() + 1 });
         let at = self.now;
-        for record in &records(&batch, 1 << 20).unwrap() {
-            let value = record.unwrap().value.unwrap_or(b"-");
+        for record in records.iter().map(Result::unwrap) {
+            assert_eq!(record.headers.len(), 0, "scheduling headers are delivered");
+            let value = record.value.unwrap_or(b"-");
             self.arrived.push(Arrival { at, value: String::from_utf8(value.to_vec()).unwrap() });
         }
         Ok(())
@@ -228,6 +259,14 @@ impl ScheduleHost for Host {
         self.0.lock().now
     }
 
+    fn mode(&self) -> ScheduleMode {
+        self.0.lock().mode
+    }
+
+    fn read_ahead_budget(&self) -> &ReadAheadBudget {
+        &self.1
+    }
+
     fn log_start(&self) -> Offset {
         self.0.lock().log_start
     }
@@ -237,7 +276,7 @@ impl ScheduleHost for Host {
     }
 
     async fn read(&self, from: Offset, below: Offset, max_bytes: u64) -> Result<Vec<RawBatch>, ErrorCode> {
-        let state = self.0.lock();
+        let mut state = self.0.lock();
         let from = from.max(state.log_start);
         let behind = state.log.partition_point(|batch| batch.header.next_offset() <= from);
         let batches = state.log[behind..].iter().take_while(|batch| batch.header.base_offset < below);
@@ -247,7 +286,9 @@ impl ScheduleHost for Host {
             bytes += batch.bytes.len() as u64;
             is_first || bytes <= max_bytes
         };
-        Ok(batches.take_while(has_room).cloned().collect())
+        let read: Vec<_> = batches.take_while(has_room).cloned().collect();
+        state.read_bytes += read.iter().map(|batch| batch.bytes.len()).sum::<usize>();
+        Ok(read)
     }
 
     async fn append(&self, batch: Prepared) -> Result<(), ErrorCode> {
@@ -272,7 +313,8 @@ impl ScheduleHost for Host {
 
     async fn wait(&self, end: Offset, most: Duration) -> Result<(), ErrorCode> {
         let deadline = self.deadline(most);
-        self.until(|state| state.log_end > end || state.now.mono >= deadline).await;
+        let mode = self.mode();
+        self.until(|state| state.log_end > end || state.mode != mode || state.now.mono >= deadline).await;
         Ok(())
     }
 
@@ -283,7 +325,11 @@ impl ScheduleHost for Host {
     }
 
     fn target(&self) -> Result<ScheduleTarget, String> {
-        Ok(ScheduleTarget { partition: self.0.lock().partition(), max_bytes: MAX_BYTES })
+        let state = self.0.lock();
+        let validation =
+            ValidationRules { max_message_bytes: state.max_message_bytes, ..ValidationRules::default() };
+        let rules = TargetRules { validation, has_ttl: false, may_rewrite: true };
+        Ok(ScheduleTarget { partition: state.partition(), rules, max_records: 500 })
     }
 
     async fn send(&self, to: TopicPartition, batch: Bytes) -> Result<(), TargetError> {
@@ -293,10 +339,13 @@ impl ScheduleHost for Host {
         } else {
             Ok(())
         };
+        if std::mem::take(&mut self.0.lock().ends_at_send) {
+            self.0.lock().mode = ScheduleMode::Ending;
+        }
         if failure.is_some() { pending().await } else { outcome }
     }
 
-    async fn pause(&self, _: &str) -> Result<(), ErrorCode> {
+    async fn back_off(&self, _: &str) -> Result<(), ErrorCode> {
         let deadline = self.deadline(PAUSE);
         self.until(|state| state.now.mono >= deadline).await;
         Ok(())

@@ -1,43 +1,53 @@
 //! A partition of a schedule topic that this broker leads.
 
-use super::ScheduleContext;
+use super::{ScheduleContext, target_of};
 use crate::api::configs;
+use crate::api::copy_permission::CopySetting;
 use crate::api::internal_producer::AppendFailure;
 use bytes::Bytes;
 use common::seam;
-use common::types::{ErrorCode, LeaderEpoch, Now, Offset, TopicPartition};
-use replication::partition::replica::Replica;
-use schedule::{ScheduleFigures, ScheduleHost, ScheduleTarget, TargetError, deliver};
+use common::types::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicPartition};
+use metadata::MetadataImage;
+use metadata::features::has_format_4;
+use replication::partition::replica::{Replica, target_rules};
+use schedule::{
+    ReadAheadBudget, ScheduleFigures, ScheduleHost, ScheduleMode, ScheduleTarget, TargetError, deliver,
+};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::batch::{Prepared, RawBatch, batches};
+use storage::producers::LONG_LIVED_PRODUCER;
 use storage::sync::Mutex;
+use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
-/// After a failure.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// The failure in a row that is logged. A new leader of the target usually accepts the second attempt.
-const LOGGED_FAILURE: u32 = 2;
-/// Errors of a target that does not have the records, and will not take this batch.
-const FINAL: &[ErrorCode] = &[
-    ErrorCode::CorruptMessage,
-    ErrorCode::InvalidProducerEpoch,
-    ErrorCode::InvalidRecord,
-    ErrorCode::InvalidTimestamp,
-    ErrorCode::MessageTooLarge,
-    ErrorCode::OutOfOrderSequenceNumber,
-    ErrorCode::RecordListTooLarge,
-];
+/// The back-off while a change of leader may be under way. It is the default of producers (`retry.backoff.ms`).
+const SHORT_BACKOFF: Duration = Duration::from_millis(100);
+const LONG_BACKOFF: Duration = Duration::from_secs(1);
+const LONG_BACKOFF_AFTER: Duration = Duration::from_secs(15);
+/// The duration of failures from which on they are reported.
+const STOPPED_AFTER: Duration = Duration::from_secs(1);
 
 /// The deliveries of a partition at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObservedSchedule {
     pub topic: Arc<str>,
     pub partition: i32,
+    pub target: String,
     pub figures: ScheduleFigures,
     /// Several attempts in a row have failed.
     pub is_stopped: bool,
+    pub is_paused: bool,
+    pub is_full: bool,
+    /// The cause of the failures, or of those that will occur when the next record is due.
+    pub obstacle: Option<DeliveryObstacle>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeliveryObstacle {
+    pub reason: String,
+    pub remedy: String,
 }
 
 pub struct LedSchedule {
@@ -48,13 +58,17 @@ pub struct LedSchedule {
     /// The name of the target.
     target: String,
     status: Mutex<Status>,
+    mode: Mutex<ScheduleMode>,
+    mode_changed: Notify,
 }
 
 #[derive(Default)]
 struct Status {
     figures: ScheduleFigures,
-    /// In a row.
-    failures: u32,
+    /// The time of the first failure since the last success.
+    failing_since: Option<Mono>,
+    /// The reason of the last failure, once the failures have lasted for [`STOPPED_AFTER`].
+    stopped_by: Option<String>,
     /// The target by the metadata up to this entry.
     target: Option<(u64, ScheduleTarget)>,
 }
@@ -66,28 +80,76 @@ impl LedSchedule {
         epoch: LeaderEpoch,
         target: &str,
     ) -> LedSchedule {
-        LedSchedule { context, replica, epoch, target: target.to_owned(), status: Mutex::default() }
+        LedSchedule {
+            context,
+            replica,
+            epoch,
+            target: target.to_owned(),
+            status: Mutex::default(),
+            mode: Mutex::new(ScheduleMode::Delivering),
+            mode_changed: Notify::new(),
+        }
     }
 
-    /// Runs until this broker no longer leads the partition.
+    /// Runs until this broker no longer leads the partition, or until [`LedSchedule::end`].
     pub async fn run(self: Arc<Self>) {
+        // The count of an earlier term may cover records that were truncated since.
+        self.replica.note_pending(0, 0);
         let published = self.replica.published();
-        // Earlier leaders may have appended records that are not committed yet, such as their progress.
-        let end = published.current().log_end;
-        let mut outcome = published.clone().wait_for_commit(end, self.epoch).await;
-        while outcome.is_ok() {
-            let code = deliver(&*self).await;
-            outcome = self.pause(&code.to_string()).await;
+        loop {
+            // Earlier leaders may have appended records that are not committed yet, such as their progress.
+            let outcome =
+                match published.clone().wait_for_commit(published.current().log_end, self.epoch).await {
+                    Ok(()) => deliver(&*self).await,
+                    failed => failed,
+                };
+            let Err(code) = outcome else { return };
+            if self.mode() == ScheduleMode::Ending || self.back_off(&code.to_string()).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Applies `drave.schedule.paused`. Must not follow [`LedSchedule::end`].
+    pub fn configure(&self, image: &MetadataImage) {
+        let settings = configs::of_topic(&self.context.producer.node.config, image, self.replica.topic());
+        self.set_mode(if settings.is_schedule_paused {
+            ScheduleMode::Paused
+        } else {
+            ScheduleMode::Delivering
+        });
+    }
+
+    /// Ends the deliveries after the batch that is under way.
+    pub fn end(&self) {
+        self.set_mode(ScheduleMode::Ending);
+    }
+
+    fn set_mode(&self, mode: ScheduleMode) {
+        let previous = std::mem::replace(&mut *self.mode.lock(), mode);
+        if previous != mode {
+            self.mode_changed.notify_one();
         }
     }
 
     pub fn observe(&self) -> ObservedSchedule {
         let status = self.status.lock();
+        let (figures, stopped_by) = (status.figures, status.stopped_by.clone());
+        drop(status);
+        let image = self.context.producer.node.metadata.image();
+        let foreseen = self.check_target(&image, &self.target).err().filter(|_| figures.waiting > 0);
+        let remedy =
+            || format!("check the replicas and the limits of {} and {}", self.replica.topic(), self.target);
         ObservedSchedule {
             topic: self.replica.topic().clone(),
             partition: self.replica.id().partition,
-            figures: status.figures,
-            is_stopped: status.failures >= LOGGED_FAILURE,
+            target: self.target.clone(),
+            figures,
+            is_stopped: stopped_by.is_some(),
+            is_paused: self.mode() == ScheduleMode::Paused,
+            is_full: self.replica.is_full_schedule(),
+            obstacle: foreseen
+                .or_else(|| stopped_by.map(|reason| DeliveryObstacle { reason, remedy: remedy() })),
         }
     }
 
@@ -95,10 +157,60 @@ impl LedSchedule {
         self.replica.published_offsets().check_leader(self.epoch)
     }
 
-    /// Whether an attempt with the same batch can succeed.
-    fn is_temporary(&self, failure: &AppendFailure, to: TopicPartition) -> bool {
-        let exists = self.context.producer.node.metadata.image().topics.by_id(to.topic).is_some();
-        exists && failure.code.is_none_or(|code| !FINAL.contains(&code))
+    /// Checks that records may be copied to a topic now. Returns the partition for them.
+    fn check_target(&self, image: &MetadataImage, name: &str) -> Result<TopicPartition, DeliveryObstacle> {
+        let source = self.replica.topic();
+        let permitted = self.context.producer.node.authorize_copy(image, CopySetting::Schedule, source, name);
+        permitted
+            .map_err(|denied| DeliveryObstacle { reason: denied.to_string(), remedy: denied.remedy() })?;
+        let topic = image.topics.by_name(name).ok_or_else(|| DeliveryObstacle {
+            reason: format!("topic {name} does not exist"),
+            remedy: format!("create it, or correct drave.schedule.target of {source}"),
+        })?;
+        Ok(TopicPartition {
+            topic: topic.id,
+            partition: self.replica.id().partition % topic.partition_count().max(1),
+        })
+    }
+
+    /// Checks that a batch may be sent now. A repeated one can be for an earlier target.
+    fn check_attempt(&self, to: TopicPartition) -> Result<(), TargetError> {
+        let image = self.context.producer.node.metadata.image();
+        if target_of(&image, self.replica.topic()) != Some(&self.target) {
+            // The stored principal belongs to the new setting.
+            return Err(TargetError::Deferred("the target has changed".into()));
+        }
+        let deleted = || match image.topics.by_name(&self.target) {
+            Some(_) => TargetError::Final("the target was deleted".into()),
+            // It may be restored, with this batch in it.
+            None => TargetError::Deferred(format!("topic {} does not exist", self.target)),
+        };
+        let topic = image.topics.by_id(to.topic).ok_or_else(deleted)?;
+        self.check_target(&image, &topic.name)
+            .map(drop)
+            .map_err(|obstacle| TargetError::Deferred(obstacle.reason))
+    }
+
+    fn target_error(&self, failure: &AppendFailure) -> TargetError {
+        let reason = format!("topic {}: {failure}", self.target);
+        match failure.code {
+            Some(ErrorCode::NotEnoughReplicas) => TargetError::Deferred(reason),
+            Some(ErrorCode::InvalidRecord | ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) => {
+                TargetError::Invalid(reason)
+            }
+            Some(
+                ErrorCode::CorruptMessage
+                | ErrorCode::InvalidProducerEpoch
+                | ErrorCode::InvalidTimestamp
+                | ErrorCode::OutOfOrderSequenceNumber,
+            ) => TargetError::Final(reason),
+            _ => TargetError::Temporary(reason),
+        }
+    }
+
+    fn clear_failures(&self) {
+        let mut status = self.status.lock();
+        (status.failing_since, status.stopped_by) = (None, None);
     }
 }
 
@@ -107,6 +219,14 @@ impl ScheduleHost for LedSchedule {
 
     fn now(&self) -> Now {
         self.context.clock.now()
+    }
+
+    fn mode(&self) -> ScheduleMode {
+        *self.mode.lock()
+    }
+
+    fn read_ahead_budget(&self) -> &ReadAheadBudget {
+        &self.context.read_ahead
     }
 
     fn log_start(&self) -> Offset {
@@ -131,7 +251,7 @@ impl ScheduleHost for LedSchedule {
             let now = self.context.clock.now();
             match self.replica.append_as_coordinator(batch.clone(), None, self.epoch, now) {
                 // Too few replicas are in sync, or the disk is full.
-                Err(code @ ErrorCode::NotEnoughReplicas) => self.pause(&code.to_string()).await?,
+                Err(code @ ErrorCode::NotEnoughReplicas) => self.back_off(&code.to_string()).await?,
                 appended => {
                     return self.replica.published().clone().wait_for_commit(appended?, self.epoch).await;
                 }
@@ -146,14 +266,18 @@ impl ScheduleHost for LedSchedule {
     }
 
     async fn wait(&self, end: Offset, most: Duration) -> Result<(), ErrorCode> {
-        self.status.lock().failures = 0;
+        self.clear_failures();
         let committed = self.replica.published().clone().wait_for_commit(end.saturating_add(1), self.epoch);
-        timeout(most, committed).await.unwrap_or(Ok(()))
+        tokio::select! {
+            biased;
+            outcome = timeout(most, committed) => outcome.unwrap_or(Ok(())),
+            () = self.mode_changed.notified() => Ok(()),
+        }
     }
 
     async fn new_producer(&self) -> Result<i64, ErrorCode> {
         let node = &self.context.producer.node;
-        self.context.producer_ids.next(node.config.node_id, &node.metadata).await
+        Ok(self.context.producer_ids.next(node.config.node_id, &node.metadata).await? | LONG_LIVED_PRODUCER)
     }
 
     fn target(&self) -> Result<ScheduleTarget, String> {
@@ -163,44 +287,32 @@ impl ScheduleHost for LedSchedule {
         if let Some((_, target)) = known {
             return Ok(target);
         }
-        let missing = || format!("topic {} does not exist", self.target);
-        let topic = image.topics.by_name(&self.target).ok_or_else(missing)?;
+        let partition = self.check_target(&image, &self.target).map_err(|obstacle| obstacle.reason)?;
         let config = configs::effective(&node.config, &image);
-        let settings = configs::of_topic(&config, &image, &self.target);
-        let partition = self.replica.id().partition % topic.partition_count().max(1);
         let target = ScheduleTarget {
-            partition: TopicPartition { topic: topic.id, partition },
-            max_bytes: settings.max_message_bytes.max(0) as usize,
+            partition,
+            rules: target_rules(&configs::of_topic(&config, &image, &self.target), has_format_4(&image)),
+            max_records: configs::of_topic(&config, &image, self.replica.topic()).schedule_max_batch_records,
         };
         self.status.lock().target = Some((image.last_entry, target));
         Ok(target)
     }
 
     async fn send(&self, to: TopicPartition, batch: Bytes) -> Result<(), TargetError> {
-        let sent = self.context.producer.append(to, batch).await;
-        sent.map_err(|failure| {
-            let reason = format!("topic {}: {failure}", self.target);
-            if self.is_temporary(&failure, to) {
-                TargetError::Temporary(reason)
-            } else {
-                TargetError::Final(reason)
-            }
-        })?;
-        self.status.lock().failures = 0;
+        self.check_attempt(to)?;
+        self.context.producer.append(to, batch).await.map_err(|failure| self.target_error(&failure))?;
+        self.clear_failures();
         Ok(())
     }
 
-    async fn pause(&self, reason: &str) -> Result<(), ErrorCode> {
+    async fn back_off(&self, reason: &str) -> Result<(), ErrorCode> {
         self.check_leader()?;
-        let failures = {
-            let mut status = self.status.lock();
-            status.failures = status.failures.saturating_add(1);
-            status.failures
-        };
-        if failures == LOGGED_FAILURE {
+        let now = self.now().mono;
+        let failing = now.since(*self.status.lock().failing_since.get_or_insert(now));
+        if failing >= STOPPED_AFTER && self.status.lock().stopped_by.replace(reason.to_owned()).is_none() {
             tracing::warn!("records of {} wait longer than they should: {reason}", self.replica.name());
         }
-        sleep(RETRY_INTERVAL).await;
+        sleep(if failing < LONG_BACKOFF_AFTER { SHORT_BACKOFF } else { LONG_BACKOFF }).await;
         self.check_leader()
     }
 
@@ -213,6 +325,7 @@ impl ScheduleHost for LedSchedule {
     }
 
     fn report(&self, figures: ScheduleFigures) {
+        self.replica.note_pending(figures.waiting + figures.uncommitted, figures.applied);
         self.status.lock().figures = figures;
     }
 }

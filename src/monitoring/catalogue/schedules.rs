@@ -43,8 +43,20 @@ pub(super) const METRICS: &[Metric] = &[
     .by(PARTITION),
     gauge(
         MetricName::Plain("drave_schedule_stopped"),
-        "1 while due records cannot be delivered. The log of the broker has the reason.",
+        "1 while due records cannot be delivered. `drave status` has the reason.",
         |at, out| each(at, |schedule, labels| out.gauge(labels, u8::from(schedule.is_stopped))),
+    )
+    .by(PARTITION),
+    gauge(
+        MetricName::Plain("drave_schedule_records_set_aside"),
+        "Records that the target has rejected, until they are resent or discarded.",
+        |at, out| each(at, |schedule, labels| out.gauge(labels, schedule.figures.set_aside)),
+    )
+    .by(PARTITION),
+    gauge(
+        MetricName::Plain("drave_schedule_full"),
+        "1 while producers wait because of drave.schedule.max.records.",
+        |at, out| each(at, |schedule, labels| out.gauge(labels, u8::from(schedule.is_full))),
     )
     .by(PARTITION),
 ];

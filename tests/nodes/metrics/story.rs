@@ -50,6 +50,8 @@ const UNCHANGED: &[&str] = &[
     "drave_schedule_late_seconds",
     "drave_schedule_delivered_total",
     "drave_schedule_stopped",
+    "drave_schedule_records_set_aside",
+    "drave_schedule_full",
 ];
 
 const PLAIN: &str = r#"org.apache.kafka.common.security.plain.PlainLoginModule required username="a" password="b" user_al="a";"#;

@@ -1,0 +1,232 @@
+//! Reads pending records ahead of their delivery.
+//!
+//! If due times are in random order, the records of one delivery are spread over the whole log. One pass over the log
+//! therefore loads a window of the next records. The window grows with the bytes that the last pass had to read, so a
+//! backlog takes a few passes whatever its order, and one in sorted order needs hardly any memory.
+
+use super::content::RecordContent;
+use super::copies::{Loaded, MAX_COPY_BYTES};
+use super::host::ScheduleHost;
+use super::pending::PendingRecord;
+use super::record::DueRecord;
+use super::state::{MAX_BATCH_BYTES, Schedule};
+use common::types::{ErrorCode, Offset};
+use std::collections::HashMap;
+use storage::batch::records;
+use storage::sync::Mutex;
+
+/// Bytes per read. The wanted records may be far from each other.
+const READ_BYTES: u64 = 64 << 10;
+/// The intended ratio of the bytes that a pass reads to those that it keeps.
+const READ_AMPLIFICATION: usize = 2;
+/// The window that a partition gets even if the budget is used up.
+const MIN_WINDOW_BYTES: usize = MAX_COPY_BYTES;
+/// Records that are due later than this are not read ahead.
+const HORIZON_MS: i64 = 600_000;
+/// The approximate memory of a loaded record beside its content.
+const ENTRY_BYTES: usize = 200;
+
+/// The bytes that the partitions of a broker may still use for their windows.
+pub struct ReadAheadBudget(Mutex<usize>);
+
+pub(super) struct ReadAhead<'a, H: ScheduleHost> {
+    host: &'a H,
+    /// `None` for a record that the log lacks.
+    loaded: HashMap<Offset, Option<Box<PendingRecord>>>,
+    /// The memory of `loaded`.
+    bytes: usize,
+    /// The bytes that are taken from the budget.
+    reserved: usize,
+    /// The wanted size of the next window.
+    window_bytes: usize,
+    /// The mean memory of the records that were loaded last.
+    record_bytes: usize,
+    /// The number of deliveries after which the window is used up.
+    records_left: usize,
+    /// The bytes that may be read for records outside of the window, before a new window is the cheaper choice.
+    misses_left: usize,
+}
+
+/// The outcome of [`load`].
+pub(super) struct Pass {
+    /// The contents of the first wanted records.
+    records: Vec<Option<Box<PendingRecord>>>,
+    read_bytes: usize,
+}
+
+impl ReadAheadBudget {
+    pub fn new(bytes: usize) -> ReadAheadBudget {
+        ReadAheadBudget(Mutex::new(bytes))
+    }
+}
+
+impl<'a, H: ScheduleHost> ReadAhead<'a, H> {
+    pub fn new(host: &'a H) -> ReadAhead<'a, H> {
+        ReadAhead {
+            host,
+            loaded: HashMap::new(),
+            bytes: 0,
+            reserved: 0,
+            window_bytes: MIN_WINDOW_BYTES,
+            record_bytes: ENTRY_BYTES,
+            records_left: 0,
+            misses_left: 0,
+        }
+    }
+
+    /// Loads enough of the due records for a batch, and at least the first one.
+    pub async fn prepare(
+        &mut self,
+        due: &[DueRecord],
+        schedule: &Schedule,
+        now_ms: i64,
+    ) -> Result<(), ErrorCode> {
+        let ready = self.ready(due);
+        let ready_bytes: usize = ready.iter().map(|(_, record)| memory(*record)).sum();
+        if ready.len() == due.len() || ready_bytes >= MAX_COPY_BYTES {
+            return Ok(());
+        }
+        let is_used_up = self.records_left <= ready.len() || self.misses_left == 0;
+        if is_used_up || self.bytes > self.reserved + 2 * MIN_WINDOW_BYTES {
+            return self.next_window(schedule, now_ms).await;
+        }
+        let read_bytes = self.add(due, schedule.applied(), MAX_COPY_BYTES).await?;
+        self.misses_left = self.misses_left.saturating_sub(read_bytes);
+        Ok(())
+    }
+
+    /// The due records up to the first one that is not loaded.
+    pub fn ready(&self, due: &[DueRecord]) -> Vec<Loaded<'_>> {
+        due.iter().map_while(|at| Some((*at, self.loaded.get(&at.offset)?.as_deref()))).collect()
+    }
+
+    pub fn remove(&mut self, done: &[DueRecord]) {
+        for record in done.iter().filter_map(|at| self.loaded.remove(&at.offset)) {
+            self.bytes -= memory(record.as_deref());
+        }
+        self.records_left = self.records_left.saturating_sub(done.len());
+    }
+
+    /// Frees the memory if no record is due soon.
+    pub fn release_if_idle(&mut self, until_due_ms: Option<i64>) {
+        if until_due_ms.is_none_or(|ms| ms > HORIZON_MS) {
+            *self = ReadAhead::new(self.host);
+        }
+    }
+
+    async fn next_window(&mut self, schedule: &Schedule, now_ms: i64) -> Result<(), ErrorCode> {
+        self.reserve(self.window_bytes);
+        let max_bytes = MIN_WINDOW_BYTES + self.reserved;
+        let upcoming = schedule.upcoming(now_ms.saturating_add(HORIZON_MS));
+        let window: Vec<_> = upcoming.take(1 + max_bytes / self.record_bytes).collect();
+        // This also drops the records that were cancelled.
+        let mut previous = std::mem::take(&mut self.loaded);
+        self.bytes = 0;
+        for (offset, record) in window.iter().filter_map(|at| previous.remove_entry(&at.offset)) {
+            if self.bytes < max_bytes {
+                self.insert(offset, record);
+            }
+        }
+        drop(previous);
+        let room = max_bytes.saturating_sub(self.bytes).max(MAX_COPY_BYTES);
+        let read_bytes = self.add(&window, schedule.applied(), room).await?;
+        self.reserve(self.bytes);
+        self.window_bytes = (read_bytes / READ_AMPLIFICATION).max(self.window_bytes / 2);
+        (self.records_left, self.misses_left) = (self.loaded.len(), read_bytes.max(self.bytes));
+        Ok(())
+    }
+
+    /// Loads the first missing ones of these records. Returns the bytes that were read.
+    async fn add(&mut self, wanted: &[DueRecord], end: Offset, max_bytes: usize) -> Result<usize, ErrorCode> {
+        let missing: Vec<_> =
+            wanted.iter().copied().filter(|at| !self.loaded.contains_key(&at.offset)).collect();
+        let Pass { records, read_bytes } = load(self.host, &missing, end, max_bytes).await?;
+        let (before, count) = (self.bytes, records.len());
+        self.loaded.reserve(count);
+        missing.iter().zip(records).for_each(|(at, record)| self.insert(at.offset, record));
+        self.record_bytes = (self.bytes - before).checked_div(count).unwrap_or(self.record_bytes);
+        Ok(read_bytes)
+    }
+
+    fn insert(&mut self, offset: Offset, record: Option<Box<PendingRecord>>) {
+        self.bytes += memory(record.as_deref());
+        self.loaded.insert(offset, record);
+    }
+
+    /// Adjusts the reservation to a window of this size, as far as the budget allows.
+    fn reserve(&mut self, window_bytes: usize) {
+        let mut free = self.host.read_ahead_budget().0.lock();
+        *free += self.reserved;
+        self.reserved = window_bytes.saturating_sub(MIN_WINDOW_BYTES).min(*free);
+        *free -= self.reserved;
+    }
+}
+
+impl<H: ScheduleHost> Drop for ReadAhead<'_, H> {
+    fn drop(&mut self) {
+        self.reserve(0);
+    }
+}
+
+impl Pass {
+    pub fn loaded(&self, wanted: &[DueRecord]) -> Vec<Loaded<'_>> {
+        wanted.iter().copied().zip(self.records.iter().map(Option::as_deref)).collect()
+    }
+}
+
+/// Loads the first of the wanted records that fit into `max_bytes`, at least one. Reads no batch twice.
+pub(super) async fn load<H: ScheduleHost>(
+    host: &H,
+    wanted: &[DueRecord],
+    end: Offset,
+    max_bytes: usize,
+) -> Result<Pass, ErrorCode> {
+    let mut by_offset: Vec<(Offset, usize)> = wanted.iter().map(|at| at.offset).zip(0..).collect();
+    by_offset.sort_unstable();
+    let mut pass = Pass { records: vec![None; wanted.len()], read_bytes: 0 };
+    let (mut rest, mut bytes) = (&by_offset[..], 0);
+    while let Some(&(from, _)) = rest.iter().find(|(_, rank)| *rank < pass.records.len()) {
+        for batch in host.read(from, end, READ_BYTES).await? {
+            let mut in_batch = take_below(&mut rest, batch.header.next_offset());
+            pass.read_bytes += batch.bytes.len();
+            if in_batch.is_empty() {
+                continue;
+            }
+            let Ok(records) = records(&batch, MAX_BATCH_BYTES) else { continue };
+            // In the unit of the window, because the work of parsing grows with the number of records too.
+            pass.read_bytes += records.data().len().saturating_sub(batch.bytes.len());
+            pass.read_bytes += ENTRY_BYTES * batch.header.count.max(0) as usize;
+            for record in records.iter().map_while(Result::ok) {
+                if let Some(&(offset, rank)) = take_below(&mut in_batch, record.offset + 1).last()
+                    && offset == record.offset
+                    && let Some(slot) = pass.records.get_mut(rank)
+                    && let Some(content) = RecordContent::of(&batch.header, &record)
+                {
+                    *slot = Some(Box::new(PendingRecord::of(&batch.header, &content)));
+                    bytes += memory(slot.as_deref());
+                }
+                while bytes > max_bytes && pass.records.len() > 1 {
+                    bytes -= pass.records.pop().flatten().map_or(0, |last| memory(Some(&last)));
+                }
+                if in_batch.is_empty() {
+                    break;
+                }
+            }
+        }
+        // The log may lack this record.
+        take_below(&mut rest, from + 1);
+    }
+    Ok(pass)
+}
+
+/// Splits off the leading entries with an offset below `end`.
+fn take_below<'a>(sorted: &mut &'a [(Offset, usize)], end: Offset) -> &'a [(Offset, usize)] {
+    let count = sorted.iter().position(|(offset, _)| *offset >= end).unwrap_or(sorted.len());
+    let (below, rest) = sorted.split_at(count);
+    *sorted = rest;
+    below
+}
+
+fn memory(record: Option<&PendingRecord>) -> usize {
+    ENTRY_BYTES + record.map_or(0, PendingRecord::size)
+}
