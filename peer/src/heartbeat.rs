@@ -24,6 +24,9 @@ const REQUEST_INTERVAL: Duration = Duration::from_millis(900);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout of a heartbeat, unless the interval is longer. It has to exceed the round trip between distant nodes.
 const MIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// A broker without a request of the leader for this time sends no more heartbeats, and is fenced. It gets no metadata,
+/// so it would neither open new partitions nor accept followers that have restarted.
+const MAX_SILENCE: Duration = Duration::from_secs(5);
 
 /// The state that a broker wants to be in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +70,7 @@ impl HeartbeatSender {
     /// Sends heartbeats until `desired` is [`DesiredState::Stopped`].
     pub async fn run(mut self, mut desired: watch::Receiver<DesiredState>) {
         let mut status = self.metadata.status();
+        let mut feed = MetadataFeed::new(None);
         loop {
             let (leader, is_leader) = {
                 let now = status.borrow_and_update();
@@ -74,11 +78,12 @@ impl HeartbeatSender {
             };
             let interval = if is_leader { self.interval.max(OWN_INTERVAL) } else { self.interval };
             let sent_at = Instant::now();
+            let is_cut = feed.is_cut(leader, self.quorum.silence());
             let is_accepted = tokio::select! {
-                is_accepted = self.send() => is_accepted,
+                is_accepted = async { !is_cut && self.send().await } => is_accepted,
                 Ok(_) = status.wait_for(|status| status.leader != leader) => continue,
             };
-            if *desired.borrow() == DesiredState::Serving {
+            if !is_cut && *desired.borrow() == DesiredState::Serving {
                 self.unfence().await;
             }
             tokio::select! {
@@ -155,6 +160,33 @@ impl HeartbeatSender {
     }
 }
 
+/// The leader from which this node expects its metadata.
+struct MetadataFeed {
+    leader: Option<u64>,
+    since: Instant,
+    was_cut: bool,
+}
+
+impl MetadataFeed {
+    fn new(leader: Option<u64>) -> MetadataFeed {
+        MetadataFeed { leader, since: Instant::now(), was_cut: false }
+    }
+
+    /// `silence` is the time since the last request of another leader, or zero while this node leads. It counts only
+    /// from the last change of the leader.
+    fn is_cut(&mut self, leader: Option<u64>, silence: Duration) -> bool {
+        if silence.is_zero() || leader.is_some() && leader != self.leader {
+            *self = MetadataFeed::new(leader);
+        }
+        let is_cut = silence.min(self.since.elapsed()) >= MAX_SILENCE;
+        if is_cut && !self.was_cut {
+            tracing::warn!("no active controller reaches this node; sending no heartbeats until one does");
+        }
+        self.was_cut = is_cut;
+        is_cut
+    }
+}
+
 /// Returns once a heartbeat is late by a quarter of `interval`, the broker is fenced, or [`REQUEST_INTERVAL`] is over.
 async fn wait_while_piggybacked(
     mut piggybacked: watch::Receiver<Instant>,
@@ -223,6 +255,15 @@ mod tests {
     async fn a_slow_disk_does_not_delay_the_next_request() {
         assert_eq!(next_request(vec![Response { requested: 100, sent: 500 }], NEVER).await, ms(125));
         assert_eq!(next_request(vec![Response { requested: 10, sent: 120 }], NEVER).await, ms(135));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn heartbeats_pause_while_the_leader_does_not_reach_the_broker() {
+        let mut feed = MetadataFeed::new(Some(1));
+        tokio::time::advance(MAX_SILENCE).await;
+        assert!(feed.is_cut(Some(1), MAX_SILENCE));
+        assert!(!feed.is_cut(Some(1), ms(100)));
+        assert!(!feed.is_cut(Some(2), MAX_SILENCE), "a new leader has had no time yet");
     }
 
     #[tokio::test(start_paused = true)]

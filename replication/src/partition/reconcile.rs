@@ -500,8 +500,8 @@ impl Reconciler {
     fn assign_role(&self, topic: &TopicImage, partition: &PartitionImage, brokers: &Brokers, now: Now) {
         let id = TopicPartition { topic: topic.id, partition: partition.index };
         let Ok(replica) = self.parts.table.get(id) else { return };
-        let fences_interrupted = !metadata::features::has_format_4(&self.last_image);
-        let assignment = assignment(topic, partition, brokers, fences_interrupted);
+        let fences = !metadata::features::has_format_4(&self.last_image);
+        let assignment = assignment(topic, partition, brokers, fences);
         let role = match replica.apply_assignment(assignment, now) {
             RoleTransition::Leads => Role::Leads(replica.clone()),
             RoleTransition::Follows => Role::Follows { replica: replica.clone(), leader: partition.leader },
@@ -551,12 +551,7 @@ fn judged(dir: &DirHandle, error: &LogError) -> DiskErrorKind {
     if let LogError::Io(error) = error { dir.handle_error(error) } else { DiskErrorKind::Other }
 }
 
-fn assignment(
-    topic: &TopicImage,
-    partition: &PartitionImage,
-    brokers: &Brokers,
-    fences_interrupted: bool,
-) -> Assignment {
+fn assignment(topic: &TopicImage, partition: &PartitionImage, brokers: &Brokers, fences: bool) -> Assignment {
     // A leader that is shutting down still proposes ISR changes, so that its successor can join the ISR.
     let may_lead = |broker: &BrokerRegistration| Some(broker.id) == partition.leader && !broker.fenced;
     let is_able = |broker: &&Arc<BrokerRegistration>| broker.is_active() || may_lead(broker);
@@ -573,7 +568,7 @@ fn assignment(
         elr: partition.elr.clone(),
         epochs: partition.replicas.iter().filter_map(able).collect(),
         restored_in: topic.restored_in(partition.index),
-        fences_interrupted,
+        fences_interrupted: fences,
     }
 }
 
