@@ -22,11 +22,11 @@ pub struct RecordCopies {
 }
 
 /// A waiting record with its content, unless the log lacks it.
-pub type Loaded<'a> = (DueRecord, Option<&'a PendingRecord>);
+pub(super) type LoadedRecord<'a> = (DueRecord, Option<&'a PendingRecord>);
 
 impl RecordCopies {
     /// Takes the first due records that the target accepts in one batch. Without `rules` it takes all.
-    pub fn for_target(due: &[Loaded<'_>], rules: Option<&TargetRules>, now: Wall) -> RecordCopies {
+    pub fn for_target(due: &[LoadedRecord<'_>], rules: Option<&TargetRules>, now: Wall) -> RecordCopies {
         let codec = first(due).map(|record| record.codec).unwrap_or_default();
         let batch = BatchBuilder::new(rules.map_or(codec.into(), |rules| rules.compression(codec)));
         let max_bytes =
@@ -44,7 +44,7 @@ impl RecordCopies {
 
     /// Takes the first records for which `stored` returns something, as control records, which consumers skip.
     pub fn for_log(
-        records: &[Loaded<'_>],
+        records: &[LoadedRecord<'_>],
         now: Wall,
         stored: impl Fn(DueRecord, &PendingRecord) -> Option<PendingRecord>,
     ) -> RecordCopies {
@@ -59,15 +59,18 @@ impl RecordCopies {
 
     /// Ends at the first record that `add` declines, or that does not fit. The size of the first one does not matter.
     fn new(
-        waiting: &[Loaded<'_>],
+        waiting: &[LoadedRecord<'_>],
         max_bytes: usize,
         batch: BatchBuilder,
         add: impl Fn(&mut BatchBuilder, DueRecord, &PendingRecord) -> bool,
     ) -> RecordCopies {
         let mut copies = RecordCopies { covered: 0, last_due: i64::MIN, keys: vec![], batch, count: 0 };
+        // If a leader of release 0.3.0 repeats the batch, it adds the scheduling headers, and the batch must still fit.
+        let mut reserved = HEADER_LEN;
         for (at, record) in waiting {
             if let Some(record) = record {
-                let fits = copies.count == 0 || HEADER_LEN + copies.batch.len() + record.size() <= max_bytes;
+                reserved += record.removed_bytes;
+                let fits = copies.count == 0 || reserved + copies.batch.len() + record.size() <= max_bytes;
                 if !fits || !add(&mut copies.batch, *at, record) {
                     break;
                 }
@@ -102,6 +105,6 @@ pub fn rejection(rules: &TargetRules, record: &PendingRecord) -> Option<String> 
     checked.err().map(|fault| fault.to_string())
 }
 
-fn first<'a>(records: &[Loaded<'a>]) -> Option<&'a PendingRecord> {
+fn first<'a>(records: &[LoadedRecord<'a>]) -> Option<&'a PendingRecord> {
     records.iter().find_map(|(_, record)| *record)
 }

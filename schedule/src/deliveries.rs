@@ -273,8 +273,8 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
         Ok(())
     }
 
-    /// Sets aside the first due records for which there is a reason. One progress record commits both that they are done
-    /// and that their copies count.
+    /// Sets aside the first due records for which there is a reason. One progress record commits both that they are
+    /// done and that their copies count.
     async fn set_aside(
         &mut self,
         due: &[DueRecord],

@@ -24,6 +24,8 @@ pub struct PendingRecord {
     pub key: Option<Vec<u8>>,
     pub value: Option<Vec<u8>>,
     headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    /// An upper bound for the bytes of the scheduling headers that it had.
+    pub(super) removed_bytes: usize,
 }
 
 /// A record that the target has rejected.
@@ -41,8 +43,10 @@ pub struct SetAsideRecord {
 impl PendingRecord {
     pub fn of(batch: &BatchHeader, content: &RecordContent<'_>) -> PendingRecord {
         let headers = content.headers.iter().filter(|(name, _)| !is_due_header(name));
+        let removed = content.headers.iter().copied().filter(|(name, _)| is_due_header(name));
         PendingRecord {
             timestamp: content.timestamp,
+            removed_bytes: max_encoded_size(None, None, removed),
             codec: batch.attributes.codec().unwrap_or_default(),
             key: content.key.map(<[u8]>::to_vec),
             value: content.value.map(<[u8]>::to_vec),

@@ -5,7 +5,7 @@
 //! backlog takes a few passes whatever its order, and one in sorted order needs hardly any memory.
 
 use super::content::RecordContent;
-use super::copies::{Loaded, MAX_COPY_BYTES};
+use super::copies::{LoadedRecord, MAX_COPY_BYTES};
 use super::host::ScheduleHost;
 use super::pending::PendingRecord;
 use super::record::DueRecord;
@@ -96,7 +96,7 @@ impl<'a, H: ScheduleHost> ReadAhead<'a, H> {
     }
 
     /// The due records up to the first one that is not loaded.
-    pub fn ready(&self, due: &[DueRecord]) -> Vec<Loaded<'_>> {
+    pub fn ready(&self, due: &[DueRecord]) -> Vec<LoadedRecord<'_>> {
         due.iter().map_while(|at| Some((*at, self.loaded.get(&at.offset)?.as_deref()))).collect()
     }
 
@@ -169,7 +169,7 @@ impl<H: ScheduleHost> Drop for ReadAhead<'_, H> {
 }
 
 impl Pass {
-    pub fn loaded(&self, wanted: &[DueRecord]) -> Vec<Loaded<'_>> {
+    pub fn loaded(&self, wanted: &[DueRecord]) -> Vec<LoadedRecord<'_>> {
         wanted.iter().copied().zip(self.records.iter().map(Option::as_deref)).collect()
     }
 }
