@@ -1,16 +1,17 @@
 //! `drave group dead-letters`: the records that a share group has given up (KIP-1191).
 //!
-//! Dead letters name the records, but need not contain them. Their keys and values come from their own topics, as long
-//! as these have them.
+//! Dead letters name the records, but need not contain them. The keys and values of the others come from their own
+//! topics, as long as these have them.
 
 use super::error::CommandError;
 use super::group::{PartitionChoice, leaders};
 use super::output::Table;
 use crate::client::{ClientError, ClusterClient, ConfigOwner, ConsumedRecord, OffsetAt, PartitionPlace};
 use bytes::Bytes;
-use common::types::ErrorCode;
+use common::types::{ErrorCode, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use storage::kafka_uuid;
 
 const TOPIC: &str = "errors.deadletterqueue.topic.name";
 const HEADERS: &str = "__dlq.errors.";
@@ -23,6 +24,11 @@ pub(super) struct DeadLetter {
     pub offset: i64,
     deliveries: Option<i16>,
     reason: Option<String>,
+    /// Releases up to 0.3.0 wrote neither this nor the timestamp of the record.
+    topic_id: Option<Uuid>,
+    timestamp: Option<i64>,
+    /// The key and value, if the dead letter contains them.
+    copy: Option<[Option<Bytes>; 2]>,
 }
 
 impl DeadLetter {
@@ -34,11 +40,20 @@ impl DeadLetter {
         };
         let letter = DeadLetter {
             place: (header("topic")?.to_owned(), header("partition")?.parse().ok()?),
-            offset: header("offset")?.parse().ok()?,
+            offset: header("offset")?.parse().ok().filter(|offset| (0..i64::MAX).contains(offset))?,
             deliveries: header("delivery.count").and_then(|count| count.parse().ok()),
             reason: header("message").map(str::to_owned),
+            topic_id: header("topic.id").and_then(kafka_uuid::decode),
+            timestamp: header("timestamp").and_then(|time| time.parse().ok()),
+            copy: (letter.key.is_some() || letter.value.is_some() || header("copy").is_some())
+                .then(|| [letter.key.clone(), letter.value.clone()]),
         };
         (header("group")? == group).then_some(letter)
+    }
+
+    /// Whether its topic is the one with this id, and not an earlier one of the same name.
+    pub fn is_of(&self, topic: Option<Uuid>) -> bool {
+        topic.is_some() && (self.topic_id.is_none() || self.topic_id == topic)
     }
 }
 
@@ -99,29 +114,42 @@ pub(super) async fn dead_letters(
         let mut newest =
             DeadLetterReader::open(cluster, partition, |end| end - i64::from(shown.count)).await?;
         while let Some(read) = newest.next(cluster, group).await? {
-            letters.extend(read);
+            letters.extend(read.into_iter().map(|letter| DeadLetter {
+                copy: letter.copy.map(|copy| cut(copy, shown.max_bytes)),
+                ..letter
+            }));
         }
     }
     let mut places: BTreeMap<&PartitionPlace, BTreeSet<i64>> = BTreeMap::new();
-    for letter in &letters {
+    for letter in letters.iter().filter(|letter| letter.copy.is_none()) {
         places.entry(&letter.place).or_default().insert(letter.offset);
     }
     let mut originals = BTreeMap::new();
     for (place, offsets) in places {
-        originals.insert(place.clone(), records_at(cluster, place, &offsets, shown.max_bytes).await?);
+        if let Some(id) = topic_id(cluster, place).await? {
+            originals
+                .insert(place.clone(), (id, records_at(cluster, place, &offsets, shown.max_bytes).await?));
+        }
     }
     let mut table = Table::new(&["topic", "partition", "offset", "deliveries", "reason", "key", "value"]);
     for letter in letters {
-        let original = originals.get(&letter.place).and_then(|records| records.get(&letter.offset));
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        let records = originals.get(&letter.place).filter(|(id, _)| letter.is_of(Some(*id)));
+        // After an unclean election, another record can have the offset.
+        let original = records
+            .and_then(|(_, records)| records.get(&letter.offset))
+            .filter(|record| letter.timestamp.is_none_or(|time| time == record.timestamp));
+        let content =
+            letter.copy.or_else(|| original.map(|record| [record.key.clone(), record.value.clone()]));
+        let [key, value] =
+            content.unwrap_or_default().map(|bytes| Some(String::from_utf8_lossy(&bytes?).into_owned()));
         table.push([
             letter.place.0.into(),
             letter.place.1.into(),
             letter.offset.into(),
             letter.deliveries.into(),
             letter.reason.into(),
-            original.and_then(|record| record.key.as_deref().map(text)).into(),
-            original.and_then(|record| record.value.as_deref().map(text)).into(),
+            key.into(),
+            value.into(),
         ]);
     }
     Ok(table)
@@ -136,6 +164,32 @@ pub(super) async fn topic_of(cluster: &mut ClusterClient, group: &str) -> Result
     })
 }
 
+/// The id of a partition's topic. `None` if the partition does not exist.
+pub(super) async fn topic_id(
+    cluster: &mut ClusterClient,
+    (topic, partition): &PartitionPlace,
+) -> Result<Option<Uuid>, ClientError> {
+    let topics = match cluster.topics(std::slice::from_ref(topic)).await {
+        Err(error)
+            if matches!(
+                error.code(),
+                Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidTopicException)
+            ) =>
+        {
+            return Ok(None);
+        }
+        topics => topics?,
+    };
+    Ok(topics
+        .first()
+        .filter(|topic| (0..topic.partitions.len() as i32).contains(partition))
+        .map(|topic| topic.id))
+}
+
+fn cut(content: [Option<Bytes>; 2], max_bytes: usize) -> [Option<Bytes>; 2] {
+    content.map(|bytes| bytes.map(|bytes| Bytes::copy_from_slice(&bytes[..bytes.len().min(max_bytes)])))
+}
+
 /// The records with these offsets, without those that are deleted. Keys and values are cut.
 async fn records_at(
     cluster: &mut ClusterClient,
@@ -143,13 +197,7 @@ async fn records_at(
     offsets: &BTreeSet<i64>,
     max_bytes: usize,
 ) -> Result<BTreeMap<i64, ConsumedRecord>, CommandError> {
-    let cut = |bytes: Bytes| Bytes::copy_from_slice(&bytes[..bytes.len().min(max_bytes)]);
-    let partition = match leaders(cluster, &[PartitionChoice::single(place)]).await {
-        Err(CommandError::Client(error)) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
-            return Ok(BTreeMap::new());
-        }
-        partition => partition?,
-    };
+    let partition = leaders(cluster, &[PartitionChoice::single(place)]).await?;
     let mut found = BTreeMap::new();
     for offset in offsets {
         if found.contains_key(offset) {
@@ -161,7 +209,7 @@ async fn records_at(
             read => {
                 let wanted = read?.into_iter().filter(|record| offsets.contains(&record.offset));
                 found.extend(wanted.map(|record| {
-                    let (key, value) = (record.key.map(cut), record.value.map(cut));
+                    let [key, value] = cut([record.key, record.value], max_bytes);
                     (record.offset, ConsumedRecord { key, value, ..record })
                 }));
             }
@@ -193,8 +241,18 @@ mod tests {
             headers: headers.map(header).into(),
             deliveries: None,
         };
-        let expected =
-            DeadLetter { place: ("jobs".into(), 3), offset: 17, deliveries: Some(5), reason: None };
+        let expected = DeadLetter {
+            place: ("jobs".into(), 3),
+            offset: 17,
+            deliveries: Some(5),
+            reason: None,
+            topic_id: None,
+            timestamp: None,
+            copy: None,
+        };
+        let [old, new] = [1, 2].map(|id| Some(Uuid::from_u128(id)));
+        let with_id = DeadLetter { topic_id: old, ..expected.clone() };
+        assert_eq!([old, new, None].map(|topic| with_id.is_of(topic)), [true, false, false]);
         assert_eq!(DeadLetter::of("workers", &letter), Some(expected));
         assert_eq!(DeadLetter::of("others", &letter), None);
     }

@@ -7,7 +7,7 @@ use super::group_progress::{state_text, summary};
 use super::local_time::local_text;
 use super::output::{Table, clear_terminal};
 use super::position::{POSITIONS, Position};
-use super::redrive::{RecordPlace, redrive};
+use super::redrive::{RecordPlace, discard, redrive};
 use super::screen::Screen;
 use super::target::ClusterArgs;
 use crate::client::{
@@ -76,6 +76,17 @@ enum GroupAction {
         #[arg(long, value_name = "topic:partition:offset")]
         record: Option<RecordPlace>,
     },
+    /// Lets queues delete the records that they retain because their dead letters contain no copy
+    Discard {
+        #[arg(add = ArgValueCompleter::new(group_names))]
+        group: String,
+        /// Only this record. By default, all that are retained for the share group
+        #[arg(long, value_name = "topic:partition:offset")]
+        record: Option<RecordPlace>,
+        /// Does not ask
+        #[arg(long)]
+        yes: bool,
+    },
     /// Deletes groups without members
     Delete {
         #[arg(required = true, add = ArgValueCompleter::new(group_names))]
@@ -133,9 +144,9 @@ impl GroupArgs {
                 };
                 screen.show(dead_letters(cluster, &group, part).await?)?;
             }
-            GroupAction::Redrive { group, record } => {
-                screen.announce(&format!("Return records to group {group}, which has given them up?"))?;
-                screen.show(redrive(cluster, &group, record).await?)?;
+            GroupAction::Redrive { group, record } => redrive(cluster, screen, &group, record).await?,
+            GroupAction::Discard { group, record, yes } => {
+                discard(cluster, screen, &group, record, yes).await?
             }
             GroupAction::Delete { groups, yes } => {
                 screen.confirm(&format!("Delete the offsets of {}?", groups.join(", ")), yes)?;

@@ -1,14 +1,16 @@
-//! `drave group redrive`: returns records to the share group that gave them up (KIP-1191).
+//! `drave group redrive` and `discard`: the records that a share group has given up (KIP-1191).
 //!
-//! The records are still in their topic. The group gets them again from there, so that other groups notice nothing. A
-//! consumer group, `NAME.redrive`, has committed the dead letters whose records were returned before.
+//! The command only names records. Their leader knows whether the group has given them up, and delivers them from the
+//! log or from their dead letters, so that other groups notice nothing. A consumer group, `NAME.redrive`, has committed
+//! the dead letters whose records were returned before.
 
-use super::dead_letters::{DeadLetterReader, topic_of};
+use super::dead_letters::{DeadLetter, DeadLetterReader, topic_id, topic_of};
 use super::error::CommandError;
 use super::group::{PartitionChoice, inactive_group, leaders};
 use super::output::Table;
-use crate::client::{ClusterClient, OffsetAt, PartitionPlace};
-use common::types::ErrorCode;
+use super::screen::Screen;
+use crate::client::{ClusterClient, OffsetAt, PartitionPlace, RedriveOutcome};
+use common::types::{ErrorCode, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::{Write, stderr};
@@ -49,33 +51,86 @@ impl FromStr for RecordPlace {
     }
 }
 
-#[derive(Default)]
-struct RedriveCounts {
-    returned: usize,
-    /// Retention has deleted them, or their topic was deleted.
-    deleted: usize,
-}
-
-type CountsByPartition = BTreeMap<PartitionPlace, RedriveCounts>;
+type CountsByPartition = BTreeMap<PartitionPlace, RedriveOutcome>;
 
 /// Returns one record, or those of all new dead letters.
 pub(super) async fn redrive(
     cluster: &mut ClusterClient,
+    screen: &mut Screen,
     group: &str,
     single: Option<RecordPlace>,
-) -> Result<Table, CommandError> {
+) -> Result<(), CommandError> {
+    screen.announce(&format!("Return records to group {group}, which has given them up?"))?;
     let mut counts = CountsByPartition::new();
-    match single {
+    match &single {
         Some(RecordPlace { place, offset }) => {
-            return_records(cluster, group, place, [offset].into(), &mut counts).await?;
+            let outcome = match topic_id(cluster, place).await? {
+                Some(topic) => reopen(cluster, group, topic, place, &[*offset]).await?,
+                None => RedriveOutcome { deleted: 1, ..RedriveOutcome::default() },
+            };
+            counts.insert(place.clone(), outcome);
         }
         None => return_new(cluster, group, &mut counts).await?,
     }
     let mut table = Table::new(&["topic", "partition", "returned", "deleted"]);
-    for (place, RedriveCounts { returned, deleted }) in counts {
-        table.push([place.0.into(), place.1.into(), returned.into(), deleted.into()]);
+    for ((topic, partition), outcome) in &counts {
+        table.push([
+            topic.as_str().into(),
+            (*partition).into(),
+            outcome.changed.into(),
+            outcome.deleted.into(),
+        ]);
     }
-    Ok(table)
+    screen.show(table)?;
+    let sum = |count: fn(&RedriveOutcome) -> i64| counts.values().map(count).sum::<i64>();
+    let (skipped, deleted) = (sum(|counts| counts.skipped), sum(|counts| counts.deleted));
+    if let Some(record) = single.filter(|_| skipped + deleted > 0) {
+        let why =
+            if deleted > 0 { "it is deleted" } else { "the group has accepted it, or has never given it up" };
+        return Err(CommandError::Refused(format!("record {record} was not returned: {why}")));
+    }
+    if skipped > 0 {
+        screen.warn(format!(
+            "records that the group has accepted or never given up, and that do not return: {skipped}"
+        ))?;
+    }
+    if deleted > 0 {
+        let again = format!("drave group seek {group}.redrive --to start");
+        screen.warn(format!(
+            "deleted records: {deleted}; if you restore their topic, run {again} and redrive again"
+        ))?;
+    }
+    Ok(())
+}
+
+/// Lets queues delete one record that they retain for a redrive, or all of them.
+pub(super) async fn discard(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    group: &str,
+    single: Option<RecordPlace>,
+    yes: bool,
+) -> Result<(), CommandError> {
+    let (records, places) = match &single {
+        Some(record) => (format!("record {record}"), vec![record.place.clone()]),
+        None => ("all records".to_owned(), cluster.shared_offsets(group).await?.into_keys().collect()),
+    };
+    if places.is_empty() {
+        return Err(CommandError::NotFound(format!("there is no share group {group} with offsets")));
+    }
+    screen.confirm(&format!("Delete {records} that queues retain for a redrive of group {group}?"), yes)?;
+    let mut table = Table::new(&["topic", "partition", "discarded"]);
+    for place in places {
+        let unknown = || CommandError::NotFound(format!("partition {}-{} does not exist", place.0, place.1));
+        let topic = topic_id(cluster, &place).await?.ok_or_else(unknown)?;
+        let discarded =
+            cluster.discard(group, topic, &place, single.as_ref().map(|record| record.offset)).await?;
+        if single.is_some() && discarded == 0 {
+            return Err(CommandError::NotFound(format!("{records} is not retained for group {group}")));
+        }
+        table.push([place.0.into(), place.1.into(), discarded.into()]);
+    }
+    Ok(screen.show(table)?)
 }
 
 /// Returns the records of the dead letters that came since the last time.
@@ -91,12 +146,13 @@ async fn return_new(
         let next = committed.get(&partition.0).copied().unwrap_or_default();
         let mut letters = DeadLetterReader::open(cluster, partition, |_| next).await?;
         while let Some(read) = letters.next(cluster, group).await? {
-            let mut records: BTreeMap<PartitionPlace, BTreeSet<i64>> = BTreeMap::new();
+            let mut records: BTreeMap<PartitionPlace, Vec<DeadLetter>> = BTreeMap::new();
             for letter in read {
-                records.entry(letter.place).or_default().insert(letter.offset);
+                records.entry(letter.place.clone()).or_default().push(letter);
             }
-            for (place, offsets) in records {
-                return_records(cluster, group, place, offsets, counts).await?;
+            for (place, letters) in records {
+                return_records(cluster, group, &place, &letters, counts.entry(place.clone()).or_default())
+                    .await?;
             }
             // After an interruption, the next run continues here.
             cluster.commit_for_good(&progress_group, &letters.position).await?;
@@ -108,41 +164,56 @@ async fn return_new(
 async fn return_records(
     cluster: &mut ClusterClient,
     group: &str,
-    place: PartitionPlace,
-    mut offsets: BTreeSet<i64>,
-    counts: &mut CountsByPartition,
+    place: &PartitionPlace,
+    letters: &[DeadLetter],
+    counts: &mut RedriveOutcome,
 ) -> Result<(), CommandError> {
-    let existing: Vec<i64> = offsets.split_off(&log_start(cluster, &place).await?).into_iter().collect();
-    for part in existing.chunks(RECORDS_AT_ONCE) {
-        reopen(cluster, group, &place, part).await?;
+    let topic = topic_id(cluster, place).await?;
+    let offsets = |exists| -> BTreeSet<i64> {
+        letters.iter().filter(|letter| letter.is_of(topic) == exists).map(|letter| letter.offset).collect()
+    };
+    counts.deleted += offsets(false).len() as i64;
+    for part in Vec::from_iter(offsets(true)).chunks(RECORDS_AT_ONCE) {
+        let outcome = match reopen(cluster, group, topic.unwrap_or_default(), place, part).await {
+            // The group has no state there. Such a dead letter must not block the later ones.
+            Err(CommandError::Client(error))
+                if error.code() == Some(ErrorCode::UnknownServerError)
+                    && cluster.shared_offsets(group).await.is_ok_and(|known| !known.is_empty()) =>
+            {
+                RedriveOutcome { skipped: part.len() as i64, ..RedriveOutcome::default() }
+            }
+            outcome => outcome?,
+        };
+        counts.changed += outcome.changed;
+        counts.deleted += outcome.deleted;
+        counts.skipped += outcome.skipped;
     }
-    let counts = counts.entry(place).or_default();
-    counts.returned += existing.len();
-    counts.deleted += offsets.len();
     Ok(())
 }
 
-/// `i64::MAX` if the topic does not exist any more.
-async fn log_start(cluster: &mut ClusterClient, place: &PartitionPlace) -> Result<i64, CommandError> {
-    let partition = match leaders(cluster, &[PartitionChoice::single(place)]).await {
-        Err(CommandError::Client(error)) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
-            return Ok(i64::MAX);
-        }
-        partition => partition?,
-    };
-    Ok(cluster.offsets(&partition, OffsetAt::Start).await?[place])
+/// The outcome on a leader of release 0.3.0, which returns every record that its log contains.
+async fn assumed_outcome(
+    cluster: &mut ClusterClient,
+    place: &PartitionPlace,
+    offsets: &[i64],
+) -> Result<RedriveOutcome, CommandError> {
+    let partition = leaders(cluster, &[PartitionChoice::single(place)]).await?;
+    let start = cluster.offsets(&partition, OffsetAt::Start).await?[place];
+    let deleted = offsets.partition_point(|offset| *offset < start) as i64;
+    Ok(RedriveOutcome { changed: offsets.len() as i64 - deleted, deleted, skipped: 0 })
 }
 
 /// Waits while the group has to finish other returned records first.
 async fn reopen(
     cluster: &mut ClusterClient,
     group: &str,
+    topic: Uuid,
     place: &PartitionPlace,
     offsets: &[i64],
-) -> Result<(), CommandError> {
+) -> Result<RedriveOutcome, CommandError> {
     let mut is_told = false;
     loop {
-        match cluster.reopen(group, place, offsets).await {
+        match cluster.reopen(group, topic, place, offsets).await {
             Err(error) if error.code() == Some(ErrorCode::ThrottlingQuotaExceeded) => {
                 if !is_told {
                     let progress = format!("waiting until group {group} has finished some of the records");
@@ -151,7 +222,9 @@ async fn reopen(
                 }
                 sleep(RETRY_INTERVAL).await;
             }
-            outcome => return Ok(outcome?),
+            Err(error) => return Err(error.into()),
+            Ok(Some(outcome)) => return Ok(outcome),
+            Ok(None) => return assumed_outcome(cluster, place, offsets).await,
         }
     }
 }

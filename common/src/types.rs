@@ -2,6 +2,7 @@
 
 mod coordinator_partition;
 mod error_code;
+mod given_up;
 mod host_lookup;
 mod pattern;
 mod share;
@@ -9,10 +10,14 @@ mod text;
 
 pub use coordinator_partition::coordinator_partition;
 pub use error_code::ErrorCode;
+pub use given_up::{
+    GivenUpIndex, GivenUpRange, LoadedShareState, RedriveSource, ShareHistory, ShareStateChange,
+};
 pub use host_lookup::look_up;
 pub use pattern::{whole_match, without_quotes};
 pub use share::{
-    REOPEN, SharePartitionKey, ShareState, ShareStateBatch, ShareStateSummary, StoredDeliveryState,
+    DISCARD, QueueProgress, REOPEN, SharePartitionKey, ShareState, ShareStateBatch, ShareStateSummary,
+    StoredDeliveryState,
 };
 pub use storage::log::Offset;
 pub use storage::time::{ExpiryClock, Mono, Now, Wall};

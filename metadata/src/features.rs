@@ -11,6 +11,7 @@
 use super::MetadataImage;
 use super::change::{DRAVE_VERSION, SupportedFeature};
 use common::config::BrokerConfig;
+use common::types::BrokerId;
 
 pub const METADATA_VERSION: &str = "metadata.version";
 pub const TRANSACTION_VERSION: &str = "transaction.version";
@@ -129,6 +130,11 @@ pub fn has_console_users(image: &MetadataImage) -> bool {
 /// Whether every node reads and honours the stored state and the messages of release 0.4.0.
 pub fn has_format_4(image: &MetadataImage) -> bool {
     image.drave_version() >= FORMAT_4_SINCE
+}
+
+/// Whether one broker serves the requests of release 0.4.0, even if the level is not finalised.
+pub fn supports_format_4(image: &MetadataImage, broker: BrokerId) -> bool {
+    image.brokers.get(broker).is_some_and(|broker| range(&broker.features, DRAVE_VERSION).1 >= FORMAT_4_SINCE)
 }
 
 /// The error message for a cluster without [`has_format_4`].

@@ -201,6 +201,43 @@ fn requests_to_the_share_coordinator_keep_their_bytes() {
     }
 }
 
+#[test]
+fn share_history_and_queues() {
+    use common::types::*;
+    let at = TopicPartition { topic: DIRECTORY, partition: 3 };
+    let key = || SharePartitionKey { group: "g".into(), partition: at };
+    let state = ShareState {
+        state_epoch: 1,
+        leader_epoch: 2,
+        start_offset: Some(9),
+        delivery_complete_count: 0,
+        batches: vec![],
+    };
+    let sources = [None, Some(RedriveSource::Retained), Some(RedriveSource::Copy { at, shift: -4 })];
+    let given_up = sources.map(|source| GivenUpRange { first: 5, last: 6, source }).into();
+    let change = ShareStateChange { state: state.clone(), replaces: true, given_up };
+    for (name, request) in [
+        ("load", ShareStateRequest::Load { key: key(), leader_epoch: 2 }),
+        ("save", ShareStateRequest::Save { key: key(), change }),
+        ("share_progress", ShareStateRequest::ShareProgress { key: key(), log_start: 4 }),
+        ("consumer_progress", ShareStateRequest::ConsumerProgress { key: key() }),
+        ("bounds", ShareStateRequest::Bounds { key: key(), epoch: Some(2) }),
+        ("dead_letters", ShareStateRequest::DeadLetters { key: key(), first: 1, last: 2 }),
+    ] {
+        pin_request(&format!("share_state.{name}"), SHARE_STATE, request);
+    }
+    let history = Some(ShareHistory { seek_epoch: Some(2), given_up: GivenUpIndex::unknown_below(9) });
+    let progress = QueueProgress { finished: 9, epoch: Some(2), retained: Some(5) };
+    for (name, response) in [
+        ("loaded", ShareStateResponse::Loaded(LoadedShareState { state, history })),
+        ("queue_progress", ShareStateResponse::QueueProgress(Some(progress))),
+        ("bounds", ShareStateResponse::Bounds { start: 4, end: 9 }),
+        ("batches", ShareStateResponse::Batches(vec![1, 2])),
+    ] {
+        pin_response::<ShareStateResult>(&format!("share_state.{name}"), Ok(response));
+    }
+}
+
 fn replica(node: BrokerId, last_fetch: i64) -> QuorumReplica {
     QuorumReplica {
         node,

@@ -1,6 +1,6 @@
 //! Requests to the share coordinator (KIP-932). The leader of a partition keeps the progress of share groups there, and
 //! the coordinator of a group prepares and removes it. The leader of a queue asks for the progress of consumer groups
-//! too.
+//! too, and both ask the leaders of other partitions about their logs.
 //!
 //! ```text
 //!   ShareStateClient ──► ShareStateHandler on this broker, or
@@ -12,11 +12,12 @@ use super::message::{decode, encode};
 use super::service::{reply, reply_later};
 use super::{SHARE_STATE, VERSION};
 use common::types::{
-    BrokerId, ErrorCode, LeaderEpoch, Offset, SharePartitionKey, ShareState, ShareStateSummary,
+    BrokerId, ErrorCode, LeaderEpoch, LoadedShareState, Offset, QueueProgress, SharePartitionKey, ShareState,
+    ShareStateChange, ShareStateSummary,
 };
 use futures_util::future::BoxFuture;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
-use metadata::{Metadata, MetadataImage};
+use metadata::{Metadata, MetadataImage, features};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,6 +67,36 @@ pub enum ShareStateRequest {
     Committed {
         key: SharePartitionKey,
     },
+    /// `Read` with the history. Brokers serve this and the following requests from release 0.4.0 on.
+    Load {
+        key: SharePartitionKey,
+        leader_epoch: LeaderEpoch,
+    },
+    /// `Write` or `Replace` with changes of the history. Since `drave.version` 6.
+    Save {
+        key: SharePartitionKey,
+        change: ShareStateChange,
+    },
+    /// `Finished` with the leader epoch and the retained records.
+    ShareProgress {
+        key: SharePartitionKey,
+        log_start: Offset,
+    },
+    /// `Committed` with the leader epoch.
+    ConsumerProgress {
+        key: SharePartitionKey,
+    },
+    /// Asks the leader of the partition for its log start offset, and for the end of an epoch or of the log.
+    Bounds {
+        key: SharePartitionKey,
+        epoch: Option<LeaderEpoch>,
+    },
+    /// Asks the leader of a dead-letter topic's partition for the batches with these offsets.
+    DeadLetters {
+        key: SharePartitionKey,
+        first: Offset,
+        last: Offset,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,6 +109,14 @@ pub enum ShareStateResponse {
     /// To `Finished` and `Committed`: the group has finished all records below this offset. `None` if it has no
     /// progress in the partition.
     Progress(Option<Offset>),
+    Loaded(LoadedShareState),
+    QueueProgress(Option<QueueProgress>),
+    Bounds {
+        start: Offset,
+        end: Offset,
+    },
+    /// Empty if the first offset is not in the log.
+    Batches(Vec<u8>),
 }
 
 pub type ShareStateResult = Result<ShareStateResponse, ErrorCode>;
@@ -101,15 +140,43 @@ impl ShareStateRequest {
             | ShareStateRequest::Summary { key }
             | ShareStateRequest::Replace { key, .. }
             | ShareStateRequest::Finished { key }
+            | ShareStateRequest::Load { key, .. }
+            | ShareStateRequest::Save { key, .. }
+            | ShareStateRequest::ShareProgress { key, .. }
+            | ShareStateRequest::Bounds { key, .. }
+            | ShareStateRequest::DeadLetters { key, .. }
+            | ShareStateRequest::ConsumerProgress { key }
             | ShareStateRequest::Committed { key } => key,
         }
     }
 
-    /// `None` if there is none at the moment.
+    /// The broker that serves the request. `None` if there is none at the moment.
     fn coordinator(&self, image: &MetadataImage) -> Option<BrokerId> {
+        let key = self.key();
+        match self.coordinator_topic() {
+            Some(OFFSETS_TOPIC) => image.topics.coordinator_of(OFFSETS_TOPIC, &key.group),
+            Some(topic) => image.topics.coordinator_of(topic, &key.to_string()),
+            None => image.topics.partition(key.partition)?.leader,
+        }
+    }
+
+    /// `None` if the request is for the leader of the partition.
+    fn coordinator_topic(&self) -> Option<&'static str> {
         match self {
-            ShareStateRequest::Committed { key } => image.topics.coordinator_of(OFFSETS_TOPIC, &key.group),
-            _ => image.topics.coordinator_of(SHARE_STATE_TOPIC, &self.key().to_string()),
+            Self::Committed { .. } | Self::ConsumerProgress { .. } => Some(OFFSETS_TOPIC),
+            Self::Bounds { .. } | Self::DeadLetters { .. } => None,
+            _ => Some(SHARE_STATE_TOPIC),
+        }
+    }
+
+    /// The closest request that release 0.3.0 serves.
+    fn for_release_0_3(&self) -> Option<ShareStateRequest> {
+        match self.clone() {
+            Self::Load { key, leader_epoch } => Some(Self::Read { key, leader_epoch }),
+            Self::ShareProgress { key, .. } => Some(Self::Finished { key }),
+            Self::ConsumerProgress { key } => Some(Self::Committed { key }),
+            Self::Save { .. } | Self::Bounds { .. } | Self::DeadLetters { .. } => None,
+            request => Some(request),
         }
     }
 }
@@ -149,22 +216,30 @@ impl ShareStateClient {
         &self,
         key: SharePartitionKey,
         leader_epoch: LeaderEpoch,
-    ) -> Result<ShareState, ErrorCode> {
-        match self.call(ShareStateRequest::Read { key, leader_epoch }).await? {
-            ShareStateResponse::State(state) => Ok(state),
+    ) -> Result<LoadedShareState, ErrorCode> {
+        match self.call(ShareStateRequest::Load { key, leader_epoch }).await? {
+            ShareStateResponse::State(state) => Ok(LoadedShareState { state, history: None }),
+            ShareStateResponse::Loaded(loaded) => Ok(loaded),
             _ => Err(ErrorCode::UnknownServerError),
         }
     }
 
     /// Saves changes of the state. The caller waits for the response before it writes to the same share partition
     /// again.
-    pub async fn write(&self, key: SharePartitionKey, state: ShareState) -> Result<(), ErrorCode> {
-        self.call(ShareStateRequest::Write { key, state }).await.map(|_| ())
+    pub async fn write(&self, key: SharePartitionKey, change: ShareStateChange) -> Result<(), ErrorCode> {
+        let request = if !change.given_up.is_empty() {
+            ShareStateRequest::Save { key, change }
+        } else if change.replaces {
+            ShareStateRequest::Replace { key, state: change.state }
+        } else {
+            ShareStateRequest::Write { key, state: change.state }
+        };
+        self.call(request).await.map(|_| ())
     }
 
-    /// Like [`ShareStateClient::write`], with the complete state. The start offset may move back.
-    pub async fn replace(&self, key: SharePartitionKey, state: ShareState) -> Result<(), ErrorCode> {
-        self.call(ShareStateRequest::Replace { key, state }).await.map(|_| ())
+    /// Whether every coordinator stores the records that a group has given up.
+    pub fn stores_history(&self) -> bool {
+        features::has_format_4(&self.metadata.peek())
     }
 
     pub async fn delete(&self, key: SharePartitionKey) -> Result<(), ErrorCode> {
@@ -179,22 +254,57 @@ impl ShareStateClient {
         }
     }
 
-    /// The offset below which a share group or consumer group has finished all records of a partition. `None` if it has
-    /// no progress there.
-    pub async fn progress(&self, key: SharePartitionKey) -> Result<Option<Offset>, ErrorCode> {
-        let exists = |topic| self.metadata.image().topics.by_name(topic).is_some();
-        if exists(SHARE_STATE_TOPIC)
-            && let Some(finished) = self.offset(ShareStateRequest::Finished { key: key.clone() }).await?
-        {
-            return Ok(Some(finished));
+    /// The progress of a share group or consumer group in a queue that begins at `log_start`, if it has any.
+    pub async fn progress(
+        &self,
+        key: SharePartitionKey,
+        log_start: Offset,
+    ) -> Result<Option<QueueProgress>, ErrorCode> {
+        let requests = [
+            (SHARE_STATE_TOPIC, ShareStateRequest::ShareProgress { key: key.clone(), log_start }),
+            (OFFSETS_TOPIC, ShareStateRequest::ConsumerProgress { key }),
+        ];
+        for (topic, request) in requests {
+            // Without the topic, there is no such group and no coordinator.
+            if self.metadata.image().topics.by_name(topic).is_none() {
+                continue;
+            }
+            let progress = match self.call(request).await? {
+                ShareStateResponse::QueueProgress(progress) => progress,
+                ShareStateResponse::Progress(offset) => {
+                    offset.map(|finished| QueueProgress { finished, epoch: None, retained: None })
+                }
+                _ => return Err(ErrorCode::UnknownServerError),
+            };
+            if progress.is_some() {
+                return Ok(progress);
+            }
         }
-        // Without the topic, there is no consumer group and no coordinator.
-        if exists(OFFSETS_TOPIC) { self.offset(ShareStateRequest::Committed { key }).await } else { Ok(None) }
+        Ok(None)
     }
 
-    async fn offset(&self, request: ShareStateRequest) -> Result<Option<Offset>, ErrorCode> {
-        match self.call(request).await? {
-            ShareStateResponse::Progress(offset) => Ok(offset),
+    /// The log start offset of a partition, and the end offset of `epoch` or of the log. A client waits for this, so
+    /// there is only one attempt. Fails with UNSUPPORTED_VERSION if the leader runs release 0.3.0.
+    pub async fn bounds(
+        &self,
+        key: SharePartitionKey,
+        epoch: Option<LeaderEpoch>,
+    ) -> Result<(Offset, Offset), ErrorCode> {
+        match self.attempt(&ShareStateRequest::Bounds { key, epoch }).await? {
+            ShareStateResponse::Bounds { start, end } => Ok((start, end)),
+            _ => Err(ErrorCode::UnknownServerError),
+        }
+    }
+
+    /// Batches of a dead-letter topic from `first` on, likewise in one attempt. Empty if that record is deleted.
+    pub async fn dead_letters(
+        &self,
+        key: SharePartitionKey,
+        first: Offset,
+        last: Offset,
+    ) -> Result<Vec<u8>, ErrorCode> {
+        match self.attempt(&ShareStateRequest::DeadLetters { key, first, last }).await? {
+            ShareStateResponse::Batches(batches) => Ok(batches),
             _ => Err(ErrorCode::UnknownServerError),
         }
     }
@@ -215,8 +325,9 @@ impl ShareStateClient {
 
     async fn attempt(&self, request: &ShareStateRequest) -> ShareStateResult {
         let unavailable = ErrorCode::CoordinatorNotAvailable;
-        let is_for_groups = matches!(request, ShareStateRequest::Committed { .. });
-        if !is_for_groups && self.metadata.image().topics.by_name(SHARE_STATE_TOPIC).is_none() {
+        if request.coordinator_topic() == Some(SHARE_STATE_TOPIC)
+            && self.metadata.image().topics.by_name(SHARE_STATE_TOPIC).is_none()
+        {
             self.local.clone().create_topic().await;
         }
         let coordinator = request.coordinator(&self.metadata.image()).ok_or(unavailable)?;
@@ -224,7 +335,11 @@ impl ShareStateClient {
             return self.local.clone().handle(request.clone()).await;
         }
         let client = self.brokers.client(coordinator).ok_or(unavailable)?;
-        let body = encode(request);
+        let body = if features::supports_format_4(&self.metadata.image(), coordinator) {
+            encode(request)
+        } else {
+            encode(&request.for_release_0_3().ok_or(ErrorCode::UnsupportedVersion)?)
+        };
         // A frozen coordinator does not respond, but has a successor soon.
         let mut images = self.metadata.watch();
         let replaced = async {

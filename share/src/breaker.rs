@@ -9,6 +9,8 @@ use common::types::Mono;
 const OUTCOMES: u32 = 20;
 /// The number of failures among them that opens the breaker.
 const FAILURES: u32 = 18;
+/// The number of pauses from which on every other probe is the newest record.
+const NEWEST_FROM: i16 = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Breaker {
@@ -25,6 +27,18 @@ impl Breaker {
 
     pub fn is_open(self) -> bool {
         self.pauses > 0
+    }
+
+    /// Whether the next probe is the newest record instead of the oldest: a run of bad records must not keep the
+    /// breaker open while good ones wait behind it.
+    pub fn probes_newest(self) -> bool {
+        self.pauses >= NEWEST_FROM && self.pauses % 2 == 0
+    }
+
+    /// A worker has rejected a record. That shows a bad record rather than an outage, so the pause does not grow.
+    pub fn rejected(&mut self, records: i64, limits: ShareLimits, now: Mono) {
+        self.failed(records, limits, now);
+        self.until = self.until.min(limits.pause_end(1, now));
     }
 
     /// The end of the pause, if nothing may be delivered now.
@@ -59,7 +73,8 @@ impl Breaker {
     }
 
     fn begin_pause(&mut self, limits: ShareLimits, now: Mono) {
-        self.pauses = self.pauses.saturating_add(1);
+        // The number goes on alternating between odd and even.
+        self.pauses = self.pauses.checked_add(1).unwrap_or(i16::MAX - 1);
         self.until = limits.pause_end(self.pauses, now);
     }
 }

@@ -14,6 +14,8 @@ pub enum DeliveryState {
     Acknowledged,
     /// On its way to the topic for dead letters (KIP-1191).
     Archiving(DeadLetterReason),
+    /// Given up by a group without a dead-letter topic.
+    Dropped,
     Archived,
     /// Acknowledged or archived, and written.
     Finished,
@@ -92,7 +94,17 @@ impl Delivery {
 
     /// Also while the change is not yet written.
     pub fn is_finished(self) -> bool {
-        matches!(self.state, DeliveryState::Acknowledged | DeliveryState::Archived | DeliveryState::Finished)
+        matches!(
+            self.state,
+            DeliveryState::Acknowledged
+                | DeliveryState::Dropped
+                | DeliveryState::Archived
+                | DeliveryState::Finished
+        )
+    }
+
+    pub fn is_given_up(self) -> bool {
+        matches!(self.state, DeliveryState::Archiving(_) | DeliveryState::Dropped)
     }
 
     /// No member can get or acknowledge the record, even if a write fails.
@@ -109,7 +121,9 @@ impl Delivery {
             DeliveryState::Acquired => (StoredDeliveryState::Available, self.count - 1),
             DeliveryState::Acknowledged => (StoredDeliveryState::Acknowledged, self.count),
             DeliveryState::Archiving(_) => (StoredDeliveryState::Archiving, self.count),
-            DeliveryState::Archived | DeliveryState::Finished => (StoredDeliveryState::Archived, self.count),
+            DeliveryState::Dropped | DeliveryState::Archived | DeliveryState::Finished => {
+                (StoredDeliveryState::Archived, self.count)
+            }
         }
     }
 

@@ -15,12 +15,14 @@
 
 mod breaker;
 mod delivery;
+mod failures;
 pub mod leader;
 mod limits;
 mod lock_holders;
 mod offsets;
 mod partition;
 mod ranges;
+mod silent_members;
 #[cfg(test)]
 mod tests;
 
@@ -28,6 +30,6 @@ pub use delivery::DeadLetterReason;
 pub use limits::ShareLimits;
 pub use offsets::OffsetRange;
 pub use partition::{
-    Acknowledgement, AcquireMode, AcquiredRange, Acquisition, DeadLetters, ShareFigures, SharePartition,
-    ShareWrite, WriteNumber, reopened_offsets,
+    Acknowledgement, AcquireMode, AcquiredRange, Acquisition, CopiedRecords, DeadLetters, Redrive,
+    RedriveCounts, ShareFigures, SharePartition, ShareWrite, WriteNumber, WrittenLetters,
 };

@@ -21,6 +21,8 @@ pub struct ShareLimits {
     pub record_locks: u32,
     /// Whether the group has a topic for dead letters: `errors.deadletterqueue.topic.name`.
     pub has_dead_letter_topic: bool,
+    /// Whether the group has `drave.share.filter`.
+    pub has_filter: bool,
 }
 
 impl ShareLimits {
@@ -54,7 +56,7 @@ impl ShareLimits {
 
     /// The state of a record that the group gives up.
     pub fn after_failure(self, reason: DeadLetterReason) -> DeliveryState {
-        if self.has_dead_letter_topic { DeliveryState::Archiving(reason) } else { DeliveryState::Archived }
+        if self.has_dead_letter_topic { DeliveryState::Archiving(reason) } else { DeliveryState::Dropped }
     }
 
     /// The most records that may be delivered together after `delivery_count` attempts, of `together` with as many. One
@@ -81,6 +83,7 @@ mod tests {
         breaker_pause: Duration::ZERO,
         record_locks: 1,
         has_dead_letter_topic: false,
+        has_filter: false,
     };
 
     #[test]

@@ -38,6 +38,10 @@ impl LockHolders {
         self.numbers.get(member).copied()
     }
 
+    pub fn name(&self, member: MemberNumber) -> &str {
+        &self.holders[member.index()].member
+    }
+
     /// For a member that is about to lock records.
     pub fn find_or_add(&mut self, member: &str) -> MemberNumber {
         if let Some(number) = self.find(member) {

@@ -1,6 +1,6 @@
 //! Ranges of offsets.
 
-use common::types::Offset;
+use common::types::{GivenUpRange, Offset, RedriveSource};
 
 /// Consecutive offsets. The last one is included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -9,7 +9,21 @@ pub struct OffsetRange {
     pub last: Offset,
 }
 
+impl From<GivenUpRange> for OffsetRange {
+    fn from(GivenUpRange { first, last, .. }: GivenUpRange) -> OffsetRange {
+        OffsetRange { first, last }
+    }
+}
+
 impl OffsetRange {
+    pub fn single(offset: Offset) -> OffsetRange {
+        OffsetRange { first: offset, last: offset }
+    }
+
+    pub fn with_source(self, source: Option<RedriveSource>) -> GivenUpRange {
+        GivenUpRange { first: self.first, last: self.last, source }
+    }
+
     pub fn count(self) -> i64 {
         self.last - self.first + 1
     }

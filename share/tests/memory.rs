@@ -25,6 +25,7 @@ fn new_partition() -> SharePartition {
         batches: vec![],
     };
     let limits = ShareLimits {
+        has_filter: false,
         lock_duration: Duration::from_secs(30),
         delivery_count: 5,
         backoff: Duration::from_secs(1),

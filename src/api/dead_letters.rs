@@ -5,20 +5,28 @@
 //! it keeps the record and tries again, whereas Apache Kafka gives the record up.
 
 mod batch;
+mod copy;
 
+use super::copy_permission::CopySetting;
 use super::internal_producer::InternalProducer;
 use super::{auto_create, configs};
 use batch::LetterBatch;
+use bytes::Bytes;
 use common::config::GroupDeadLetters;
 use common::seam;
 use common::types::{ErrorCode, SharePartitionKey, TopicPartition};
 use futures_util::future::{BoxFuture, FutureExt};
-use share::DeadLetters;
-use share::leader::{DeadLetterWriter, GivenUpRecords};
+use peer::ShareStateClient;
+use share::leader::{DeadLetterTopics, GivenUpRecords};
+use share::{CopiedRecords, WrittenLetters};
 use std::sync::Arc;
 
 /// Produces dead letters for the partitions that this broker leads.
-pub struct DeadLetterProducer(pub InternalProducer);
+pub struct DeadLetterProducer {
+    pub producer: InternalProducer,
+    /// Reads dead letters from their leaders.
+    pub leaders: Arc<ShareStateClient>,
+}
 
 /// The partition for dead letters, and an empty batch for it.
 struct Destination {
@@ -27,33 +35,67 @@ struct Destination {
     batch: LetterBatch,
 }
 
-impl DeadLetterWriter for DeadLetterProducer {
+impl DeadLetterTopics for DeadLetterProducer {
     fn write(
         self: Arc<Self>,
         given_up: GivenUpRecords,
-    ) -> BoxFuture<'static, Result<Vec<DeadLetters>, String>> {
+    ) -> BoxFuture<'static, Result<WrittenLetters, String>> {
         async move {
             let Destination { topic, at, mut batch } = self.destination(&given_up.key).await?;
+            let restored = match given_up.copies.clone() {
+                Some(copies) => self.clone().restore(given_up.key.clone(), copies).await?,
+                None => vec![],
+            };
             // Decompression can take long.
             let filled = seam::run_blocking(move || {
-                let letters = batch.fill(&given_up)?;
+                let letters = batch.fill(&given_up, &restored)?;
                 Ok::<_, ErrorCode>((letters, batch.finish()?))
             });
-            let (letters, records) =
+            let (letters, batch) =
                 filled.await.map_err(|code| format!("the original records cannot be read: {code}"))?;
-            if let Some(records) = records {
-                self.0.append(at, records).await.map_err(|reason| format!("topic {topic}: {reason}"))?;
-            }
-            Ok(letters)
+            let Some((records, contents)) = batch else {
+                return Ok(WrittenLetters { letters, ..WrittenLetters::default() });
+            };
+            let appended = self
+                .producer
+                .append(at, records)
+                .await
+                .map_err(|reason| format!("topic {topic}: {reason}"))?;
+            let sources = contents.sources(at, appended.base_offset);
+            Ok(WrittenLetters { letters, sources, log_start: Some((at, appended.log_start)) })
         }
         .boxed()
+    }
+
+    fn restore(
+        self: Arc<Self>,
+        key: SharePartitionKey,
+        copies: CopiedRecords,
+    ) -> BoxFuture<'static, Result<Vec<Bytes>, String>> {
+        async move {
+            let CopiedRecords { at, offsets } = copies;
+            let image = self.producer.node.metadata.image();
+            let Some(topic) = image.topics.by_id(at.topic) else { return Ok(vec![]) };
+            let first = offsets[0].1;
+            let last = offsets.iter().fold(first, |last, (_, letter)| last.max(*letter));
+            let letters = SharePartitionKey { partition: at, ..key.clone() };
+            let failure = |code| format!("partition {}-{}: {code}", topic.name, at.partition);
+            let read = self.leaders.dead_letters(letters, first, last).await.map_err(failure)?;
+            let restored = seam::run_blocking(move || copy::restore(&key, &read.into(), &offsets)).await;
+            restored.ok_or_else(|| failure(ErrorCode::CorruptMessage))
+        }
+        .boxed()
+    }
+
+    fn exists(&self, at: TopicPartition) -> bool {
+        self.producer.node.metadata.peek().topics.is_kept(at.topic)
     }
 }
 
 impl DeadLetterProducer {
     /// The partition for the dead letters of a share partition, by the present settings.
     async fn destination(&self, key: &SharePartitionKey) -> Result<Destination, String> {
-        let InternalProducer { node, clock, replicas, .. } = &self.0;
+        let InternalProducer { node, clock, replicas, .. } = &self.producer;
         let mut image = node.metadata.image();
         let GroupDeadLetters { topic, copies_records } =
             image.configs.dead_letters(&key.group).ok_or("the group has no topic for them any more")?;
@@ -62,6 +104,10 @@ impl DeadLetterProducer {
         if !topic.starts_with(prefix) {
             return Err(format!("topic {topic}: its name does not begin with {prefix}"));
         }
+        let source =
+            image.topics.by_id(key.partition.topic).ok_or("their topic does not exist any more")?.clone();
+        node.authorize_copy(&image, CopySetting::DeadLetters { group: &key.group }, &source.name, &topic)
+            .map_err(|denied| format!("{denied}; {}", denied.remedy()))?;
         if image.topics.by_name(&topic).is_none() && config.dead_letter_topics.auto_create {
             auto_create::for_dead_letters(node, &topic).await;
             image = node.metadata.image();
@@ -72,7 +118,11 @@ impl DeadLetterProducer {
         if !settings.takes_dead_letters {
             return Err(format!("topic {topic} does not have errors.deadletterqueue.group.enable=true"));
         }
-        let source = image.topics.by_id(key.partition.topic).ok_or("their topic does not exist any more")?;
+        let is_queue = image.configs.is_queue_of(&source.name, &key.group);
+        if is_queue && settings.cleanup.compact {
+            return Err(format!("topic {topic} is compacted, and would lose records that the queue deletes"));
+        }
+        let copies_records = copies_records.unwrap_or(is_queue);
         let partition = key.partition.partition % found.partition_count().max(1);
         let at = TopicPartition { topic: found.id, partition };
         let max_bytes = settings.max_message_bytes.max(0) as usize;

@@ -3,7 +3,7 @@
 use super::context::ControllerContext;
 use bytes::{Bytes, BytesMut};
 use common::seam::Clock;
-use common::types::{BrokerId, ErrorCode, TopicPartition};
+use common::types::{BrokerId, ErrorCode, Offset, TopicPartition};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{ApiKey, ProduceRequest, ProduceResponse};
 use kafka_protocol::protocol::{Decodable, Encodable};
@@ -30,6 +30,12 @@ pub struct InternalProducer {
     pub(super) replicas: Arc<PartitionTable>,
     /// Connections for these records alone: a response that waits for replicas delays the following ones.
     brokers: BrokerConnector,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct ProducedBatch {
+    pub base_offset: Offset,
+    pub log_start: Offset,
 }
 
 /// The reason of a failed append.
@@ -68,7 +74,7 @@ impl InternalProducer {
     }
 
     /// Appends a batch with acks=all. Fails as soon as the partition has another leader: a frozen one never responds.
-    pub async fn append(&self, at: TopicPartition, records: Bytes) -> Result<(), AppendFailure> {
+    pub async fn append(&self, at: TopicPartition, records: Bytes) -> Result<ProducedBatch, AppendFailure> {
         let leader = self.node.metadata.image().topics.partition(at).and_then(|partition| partition.leader);
         let no_leader = || AppendFailure::unanswered(format!("partition {} has no leader", at.partition));
         match leader.ok_or_else(no_leader)? {
@@ -91,14 +97,15 @@ impl InternalProducer {
             .await;
     }
 
-    async fn append_here(&self, at: TopicPartition, records: Bytes) -> Result<(), AppendFailure> {
+    async fn append_here(&self, at: TopicPartition, records: Bytes) -> Result<ProducedBatch, AppendFailure> {
         let replica = self.replicas.get(at).map_err(|code| AppendFailure::refused(code, None))?;
         let appended = replica.append(LeaderAppend { records, acks: Acks::All }, self.clock.now());
         let appended = appended
             .map_err(|rejected| AppendFailure::refused(rejected.code, rejected.message.as_deref()))?;
-        let Some(pending) = appended.pending else { return Ok(()) };
+        let batch = ProducedBatch { base_offset: appended.base_offset, log_start: appended.log_start };
+        let Some(pending) = appended.pending else { return Ok(batch) };
         let committed = timeout(COMMIT_TIMEOUT, pending).await.unwrap_or(Err(ErrorCode::RequestTimedOut));
-        committed.map_err(|code| AppendFailure::refused(code, None))
+        committed.map(|()| batch).map_err(|code| AppendFailure::refused(code, None))
     }
 
     async fn append_there(
@@ -106,7 +113,7 @@ impl InternalProducer {
         leader: BrokerId,
         at: TopicPartition,
         records: Bytes,
-    ) -> Result<(), AppendFailure> {
+    ) -> Result<ProducedBatch, AppendFailure> {
         let unregistered = || AppendFailure::unanswered(format!("broker {leader} is not registered"));
         let client = self.brokers.client(leader).ok_or_else(unregistered)?;
         let body = request(at, records)
@@ -129,7 +136,7 @@ fn request(at: TopicPartition, records: Bytes) -> Option<Bytes> {
 }
 
 /// The outcome in a response for one partition.
-fn outcome(mut response: Bytes) -> Result<(), AppendFailure> {
+fn outcome(mut response: Bytes) -> Result<ProducedBatch, AppendFailure> {
     let response =
         ProduceResponse::decode(&mut response, PRODUCE_VERSION).map_err(AppendFailure::unanswered)?;
     let mut partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
@@ -137,6 +144,8 @@ fn outcome(mut response: Bytes) -> Result<(), AppendFailure> {
     let partition = partitions.next().ok_or_else(missing)?;
     match ErrorCode::from_code(partition.error_code) {
         Some(code) => Err(AppendFailure::refused(code, partition.error_message.as_deref())),
-        None => Ok(()),
+        None => {
+            Ok(ProducedBatch { base_offset: partition.base_offset, log_start: partition.log_start_offset })
+        }
     }
 }

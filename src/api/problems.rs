@@ -73,6 +73,8 @@ fn field(text: &str) -> String {
 fn of_broker(node: &BrokerContext) -> Vec<Problem> {
     let mut problems = node.scheduler.problems();
     problems.extend(node.setting_problems());
+    problems.extend(node.queues.problems());
+    problems.extend(super::share_figures::problems(node));
     problems
 }
 

@@ -2,12 +2,17 @@
 //!
 //! The leader of a partition asks the coordinators for the progress of the groups in `drave.queue.groups`. A group that
 //! does not exist has finished nothing. While a queue is full, producers get an error after which they try again.
+//!
+//! Aborted records and markers do not fill a queue, but they too stay until the groups have passed them: a consumer
+//! whose position is deleted applies `auto.offset.reset`, and would skip the records behind them.
 
 use super::context::BrokerContext;
+use super::problems::Problem;
 use common::config::is_queue;
-use common::types::{Offset, SharePartitionKey};
+use common::seam;
+use common::types::{Offset, QueueProgress, SharePartitionKey};
 use futures_util::future::join_all;
-use replication::partition::replica::Replica;
+use replication::partition::replica::{BatchSelection, Isolation, QueueBacklog, Replica};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::sync::Mutex;
@@ -19,6 +24,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The partitions whose groups are asked for at the same time.
 const CONCURRENT_PARTITIONS: usize = 32;
+/// The bytes whose batch headers one read visits.
+const SCAN_BYTES: usize = 256 << 10;
 
 /// A partition of a queue on its leader, at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,6 +37,8 @@ pub struct ObservedQueue {
     /// The records that it has not finished.
     pub unfinished: i64,
     pub is_full: bool,
+    /// The first record whose dead letter does not contain it, and the group that has given it up.
+    pub retained: Option<(Offset, String)>,
 }
 
 /// The partitions of queues that this broker leads.
@@ -39,6 +48,38 @@ pub struct Queues(Mutex<Vec<ObservedQueue>>);
 impl Queues {
     pub fn observe(&self) -> Vec<ObservedQueue> {
         self.0.lock().clone()
+    }
+
+    pub fn problems(&self) -> Vec<Problem> {
+        self.0.lock().iter().flat_map(|queue| [queue.fullness(), queue.retention()]).flatten().collect()
+    }
+}
+
+impl ObservedQueue {
+    fn fullness(&self) -> Option<Problem> {
+        let ObservedQueue { topic, partition, slowest, unfinished, .. } = self.is_full.then_some(self)?;
+        let problem = Problem::new(
+            format!("queue {topic}-{partition} is full: group {slowest} has {unfinished} unfinished records"),
+            "producers wait, and fail after their delivery timeout",
+            format!(
+                "see drave group show {slowest}, or raise drave.queue.max.records and drave.queue.max.bytes"
+            ),
+        );
+        Some(problem.topic(topic).group(slowest))
+    }
+
+    fn retention(&self) -> Option<Problem> {
+        let (ObservedQueue { topic, partition, .. }, (offset, group)) = (self, self.retained.as_ref()?);
+        let problem = Problem::new(
+            format!(
+                "queue {topic}-{partition} retains offset {offset}: the dead letter of group {group} has no copy"
+            ),
+            "later records are not deleted either, and use up drave.queue.max.bytes",
+            format!(
+                "drave group redrive {group} --record {topic}:{partition}:{offset}, or drave group discard {group}"
+            ),
+        );
+        Some(problem.topic(topic).group(group).warning())
     }
 }
 
@@ -63,42 +104,101 @@ fn led_queues(node: &BrokerContext) -> Vec<Arc<Replica>> {
     replicas.filter(|replica| replica.published_offsets().leads).collect()
 }
 
-/// `None` if the topic is no queue any more.
+/// `None` if the topic is no queue any more, or has changed meanwhile.
 async fn delete_finished_in(node: &BrokerContext, replica: Arc<Replica>) -> Option<ObservedQueue> {
-    let mut slowest: Option<(Offset, String)> = None;
-    for group in replica.queue_groups() {
-        let finished = finished_end(node, &group, &replica).await;
-        if slowest.as_ref().is_none_or(|(least, _)| finished < *least) {
-            slowest = Some((finished, group));
-        }
+    let (epoch, groups) = (replica.published_offsets().leader_epoch, replica.queue_groups());
+    let mut progress = vec![];
+    for group in &groups {
+        progress.push((progress_of(node, group, &replica).await, group));
     }
-    let (finished, slowest) = slowest?;
     let offsets = replica.published_offsets();
+    if offsets.leader_epoch != epoch || replica.queue_groups() != groups {
+        return None;
+    }
+    let epoch_end = |epoch| replica.epoch_end(epoch).map(|(_, end)| end);
+    let finished =
+        |progress: Option<_>| progress.map_or(0, |known| finished_end(known, epoch_end, offsets.log_end));
+    let (finished, slowest) =
+        progress.iter().map(|(progress, group)| (finished(*progress), *group)).min_by_key(|(end, _)| *end)?;
+    let retained = progress
+        .iter()
+        .filter_map(|(progress, group)| Some(((*progress)?.retained?, (*group).clone())))
+        .min();
     // A new leader may not know yet that all of them are committed.
     let finished = finished.min(offsets.high_watermark).max(offsets.log_start);
-    if finished > offsets.log_start
-        && let Err(code) = replica.delete_records(finished)
+    let deletable = retained.as_ref().map_or(finished, |(first, _)| finished.min(*first));
+    if deletable > offsets.log_start
+        && let Err(code) = replica.delete_records(deletable)
     {
         tracing::debug!(partition = %replica.name(), %code, "finished records cannot be deleted yet");
     }
+    let records_from = first_record(&replica, finished).await;
+    let bytes_from = if retained.is_some() { deletable } else { records_from };
+    replica.set_queue_backlog(QueueBacklog { epoch, finished, records_from, bytes_from });
     Some(ObservedQueue {
         topic: replica.topic().clone(),
         partition: replica.id().partition,
-        slowest,
-        unfinished: offsets.log_end - finished,
+        slowest: slowest.clone(),
+        unfinished: (offsets.log_end - records_from).max(0),
         is_full: replica.is_full_queue(),
+        retained,
     })
 }
 
-/// The offset below which a group has finished all records, 0 if that is unknown.
-async fn finished_end(node: &BrokerContext, group: &str, replica: &Replica) -> Offset {
-    let offsets = replica.published_offsets();
-    if offsets.log_start == offsets.log_end {
-        return offsets.log_end;
-    }
+/// `None` if the group has none, or if it is unknown.
+async fn progress_of(node: &BrokerContext, group: &str, replica: &Replica) -> Option<QueueProgress> {
+    let offsets = Some(replica.published_offsets()).filter(|offsets| offsets.log_start < offsets.log_end)?;
     let key = SharePartitionKey { group: group.to_owned(), partition: replica.id() };
-    let progress = timeout(RESPONSE_TIMEOUT, node.share_state.progress(key)).await;
-    let finished = progress.ok().and_then(Result::ok).flatten().unwrap_or_default();
-    // After an unclean election, a group can be ahead of the log. It has not read the records that follow.
-    if finished > replica.published_offsets().log_end { 0 } else { finished }
+    timeout(RESPONSE_TIMEOUT, node.share_state.progress(key, offsets.log_start)).await.ok()?.ok()?
+}
+
+/// The offset below which a group has finished all records of this log. After an unclean election, its progress can
+/// refer to lost records, whose offsets others have taken.
+fn finished_end(
+    progress: QueueProgress,
+    epoch_end: impl Fn(i32) -> Option<Offset>,
+    log_end: Offset,
+) -> Offset {
+    let end = progress.epoch.and_then(epoch_end).filter(|end| *end < log_end);
+    let finished = end.map_or(progress.finished, |end| end.min(progress.finished));
+    if finished > log_end { 0 } else { finished }
+}
+
+/// The first offset from `finished` on that is neither aborted nor a marker. Only a full queue reads its log for that.
+async fn first_record(replica: &Arc<Replica>, finished: Offset) -> Offset {
+    let known = replica.queue_backlog();
+    let mut first = if known.finished <= finished { known.records_from.max(finished) } else { finished };
+    if !replica.is_full_queue() {
+        return first;
+    }
+    let replica = replica.clone();
+    seam::run_blocking(move || {
+        let (epoch, isolation) = (replica.published_offsets().leader_epoch, Isolation::ReadCommitted);
+        loop {
+            let wanted = BatchSelection { epoch, first, last: Offset::MAX, max_bytes: SCAN_BYTES, isolation };
+            let batches = replica.read_batches(&wanted).unwrap_or_default().batches;
+            match batches.iter().take_while(|batch| batch.is_aborted || batch.is_control).last() {
+                Some(batch) => first = batch.last + 1,
+                None => return first,
+            }
+        }
+    })
+    .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn progress_ends_with_its_leader_epoch() {
+        let epoch_end = |epoch| [10, 160].get(epoch as usize).copied();
+        let end =
+            |finished, epoch| finished_end(QueueProgress { finished, epoch, retained: None }, epoch_end, 160);
+        assert_eq!(
+            [end(7, Some(0)), end(110, Some(0)), end(110, Some(1)), end(110, None)],
+            [7, 10, 110, 110]
+        );
+        assert_eq!([end(161, Some(1)), end(161, None)], [0, 0], "an offset beyond the log is invalid");
+    }
 }

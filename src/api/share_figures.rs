@@ -1,11 +1,13 @@
-//! The share groups that read partitions of this broker, for metrics.
+//! The share groups that read partitions of this broker, for metrics and `drave status`.
 //!
 //! A task looks up the times of the oldest unacknowledged records, so that no scrape waits for a disk.
 
 use super::context::BrokerContext;
+use super::problems::Problem;
 use common::seam;
 use common::types::SharePartitionKey;
 use share::ShareFigures;
+use share::leader::ShareProblem;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -62,4 +64,42 @@ fn shared_partition(
         figures,
         unacknowledged_since: figures.oldest_unacknowledged.and_then(time),
     })
+}
+
+pub(super) fn problems(node: &BrokerContext) -> Vec<Problem> {
+    let image = node.metadata.image();
+    let problem = |(SharePartitionKey { group, partition: at }, problem)| {
+        let topic = &image.topics.by_id(at.topic)?.name;
+        let subject = format!("share group {group} on {topic}-{}", at.partition);
+        let letters =
+            image.configs.dead_letters(&group).map_or_else(|| topic.clone(), |letters| letters.topic);
+        let problem = match problem {
+            ShareProblem::UnwrittenDeadLetters(reason) => Problem::new(
+                format!("{subject} cannot write its dead letters: {reason}"),
+                "the group receives no records of this partition",
+                "remove the cause, or change errors.deadletterqueue.topic.name of the group",
+            )
+            .topic(&letters),
+            ShareProblem::UnreadableDeadLetters(reason) => Problem::new(
+                format!("{subject} cannot read its dead letters: {reason}"),
+                "redriven records wait",
+                "start the replicas of the dead-letter topic",
+            )
+            .topic(&letters),
+            ShareProblem::OpenBreaker => Problem::new(
+                format!("{subject}: the circuit breaker is open"),
+                "the group receives single records until one succeeds",
+                "repair the workers, or set drave.share.breaker.ms=0",
+            ),
+            ShareProblem::StuckMember(member) => Problem::new(
+                format!("{subject}: member {member} acquires records and acknowledges none"),
+                "the member is paused, and its records go to others",
+                format!(
+                    "restart the worker; kafka-share-groups.sh --describe --members --group {group} shows its host"
+                ),
+            ),
+        };
+        Some(problem.group(&group).topic(topic))
+    };
+    node.share_leader.problems().into_iter().filter_map(problem).collect()
 }

@@ -1,26 +1,36 @@
 //! The share coordinator of this broker: its requests, and the deletion of outdated records (KIP-932). Leaders of
-//! queues also ask for the progress of consumer groups.
+//! queues also ask for the progress of consumer groups, and other brokers about the logs that this one leads.
 
 use super::auto_create;
 use super::context::{BrokerContext, ControllerContext};
 use super::metadata_wait::catch_up;
-use common::types::{ErrorCode, Offset, SharePartitionKey, TopicPartition};
+use common::seam;
+use common::types::{
+    ErrorCode, LeaderEpoch, Offset, QueueProgress, SharePartitionKey, ShareStateChange, TopicPartition,
+};
 use coordinator::group::command::FetchOffsets;
+use coordinator::group::displaced_name;
 use coordinator::group::groups::GroupCoordinator;
 use coordinator::share::coordinator::ShareCoordinator;
 use futures_util::future::{BoxFuture, FutureExt};
 use metadata::controller::SHARE_STATE_TOPIC;
+use metadata::features;
 use peer::{ShareStateHandler, ShareStateRequest, ShareStateResponse, ShareStateResult};
-use replication::partition::replica::Replica;
+use replication::partition::replica::{BatchSelection, Isolation, Replica};
+use replication::partition::table::PartitionTable;
 use std::ops::Deref;
 use std::sync::Arc;
 use tokio::sync::{Mutex, watch};
 use tokio::time::timeout;
 
+/// Bytes per read of dead letters.
+const READ_BYTES: usize = 1 << 20;
+
 /// The share coordinator of this broker, for partition leaders and group coordinators on all brokers.
 pub struct LocalShareCoordinator {
     coordinator: ShareCoordinator,
     groups: Arc<GroupCoordinator>,
+    replicas: Arc<PartitionTable>,
     node: ControllerContext,
     /// Locked while the topic is created, so that one attempt is enough for all requests.
     creation: Mutex<()>,
@@ -30,22 +40,69 @@ impl LocalShareCoordinator {
     pub fn new(
         coordinator: ShareCoordinator,
         groups: Arc<GroupCoordinator>,
+        replicas: Arc<PartitionTable>,
         node: ControllerContext,
     ) -> LocalShareCoordinator {
-        LocalShareCoordinator { coordinator, groups, node, creation: Mutex::default() }
+        LocalShareCoordinator { coordinator, groups, replicas, node, creation: Mutex::default() }
     }
 
     /// The offset that a consumer group has committed. One for a deleted topic with the same name does not count, nor
     /// one of the first release, which does not say for which topic it is.
-    async fn committed(&self, key: SharePartitionKey) -> Result<Option<Offset>, ErrorCode> {
+    async fn committed(&self, key: SharePartitionKey) -> Result<Option<QueueProgress>, ErrorCode> {
         let TopicPartition { topic, partition } = key.partition;
         let image = self.node.metadata.image();
         let Some(found) = image.topics.by_id(topic) else { return Ok(None) };
-        let topics = Some(vec![(found.name.clone(), vec![partition])]);
+        let names = [found.name.clone(), displaced_name(&found.name, topic)];
+        let topics = Some(names.map(|name| (name, vec![partition])).into());
         let fetch = FetchOffsets { group: key.group, member: None, topics, require_stable: false };
         let fetched = self.groups.fetch(fetch).await?;
         let mut offsets = fetched.iter().flat_map(|topic| &topic.partitions);
-        Ok(offsets.find(|found| found.topic_id == topic && found.offset >= 0).map(|found| found.offset))
+        let found = offsets.find(|found| found.topic_id == topic && found.offset >= 0);
+        Ok(found.map(|found| QueueProgress {
+            finished: found.offset,
+            epoch: found.log_epoch,
+            retained: None,
+        }))
+    }
+
+    /// The present leader epoch of a partition, if every node can store it with a seek.
+    fn seek_epoch(&self, at: TopicPartition) -> Option<LeaderEpoch> {
+        let image = self.node.metadata.image();
+        Some(image.topics.partition(at)?.leader_epoch).filter(|_| features::has_format_4(&image))
+    }
+
+    fn bounds(&self, at: TopicPartition, epoch: Option<LeaderEpoch>) -> ShareStateResult {
+        let replica = self.replicas.get(at)?;
+        let offsets = replica.published_offsets();
+        offsets.check_leader(-1)?;
+        // A leader that was replaced may not know it yet.
+        if epoch > Some(offsets.leader_epoch) {
+            return Err(ErrorCode::UnknownLeaderEpoch);
+        }
+        let end = epoch.and_then(|epoch| replica.epoch_end(epoch)).map_or(offsets.log_end, |(_, end)| end);
+        Ok(ShareStateResponse::Bounds { start: offsets.log_start, end })
+    }
+
+    async fn dead_letters(
+        &self,
+        at: TopicPartition,
+        first: Offset,
+        last: Offset,
+    ) -> Result<Vec<u8>, ErrorCode> {
+        let replica = self.replicas.get(at)?;
+        let offsets = replica.published_offsets();
+        offsets.check_leader(-1)?;
+        if !(offsets.log_start..offsets.log_end).contains(&first) {
+            return Ok(vec![]);
+        }
+        let (epoch, isolation) = (offsets.leader_epoch, Isolation::ReadUncommitted);
+        let wanted = BatchSelection { epoch, first, last, max_bytes: READ_BYTES, isolation };
+        seam::run_blocking(move || {
+            // A new leader may not know yet that they are committed.
+            let slice = replica.read_batches(&wanted)?.slice.filter(|slice| slice.len > 0);
+            slice.ok_or(ErrorCode::OffsetNotAvailable)?.read().map_err(|_| ErrorCode::KafkaStorageError)
+        })
+        .await
     }
 }
 
@@ -61,24 +118,39 @@ impl ShareStateHandler for LocalShareCoordinator {
     fn handle(self: Arc<Self>, request: ShareStateRequest) -> BoxFuture<'static, ShareStateResult> {
         async move {
             let coordinator = &self.coordinator;
+            let write = |key, state, replaces| {
+                coordinator.write(key, ShareStateChange { state, replaces, given_up: vec![] })
+            };
             match request {
                 ShareStateRequest::Initialize { key, state_epoch, start_offset } => {
-                    coordinator.initialize(key, state_epoch, start_offset).await.map(done)
+                    let seek_epoch = self.seek_epoch(key.partition);
+                    coordinator.initialize(key, state_epoch, start_offset, seek_epoch).await.map(done)
                 }
-                ShareStateRequest::Read { key, leader_epoch } => {
-                    coordinator.read(key, leader_epoch).await.map(ShareStateResponse::State)
+                ShareStateRequest::Read { key, leader_epoch } => coordinator
+                    .read(key, leader_epoch)
+                    .await
+                    .map(|loaded| ShareStateResponse::State(loaded.state)),
+                ShareStateRequest::Load { key, leader_epoch } => {
+                    coordinator.read(key, leader_epoch).await.map(ShareStateResponse::Loaded)
                 }
-                ShareStateRequest::Write { key, state } => coordinator.write(key, state).await.map(done),
-                ShareStateRequest::Replace { key, state } => coordinator.replace(key, state).await.map(done),
+                ShareStateRequest::Write { key, state } => write(key, state, false).await.map(done),
+                ShareStateRequest::Replace { key, state } => write(key, state, true).await.map(done),
+                ShareStateRequest::Save { key, change } => coordinator.write(key, change).await.map(done),
                 ShareStateRequest::Delete { key } => coordinator.delete(key).await.map(done),
                 ShareStateRequest::Summary { key } => {
                     coordinator.summary(key).await.map(ShareStateResponse::Summary)
                 }
-                ShareStateRequest::Finished { key } => {
-                    coordinator.finished_end(key).await.map(ShareStateResponse::Progress)
+                ShareStateRequest::Finished { key } => coordinator.progress(key, 0).await.map(finished),
+                ShareStateRequest::Committed { key } => self.committed(key).await.map(finished),
+                ShareStateRequest::ShareProgress { key, log_start } => {
+                    coordinator.progress(key, log_start).await.map(ShareStateResponse::QueueProgress)
                 }
-                ShareStateRequest::Committed { key } => {
-                    self.committed(key).await.map(ShareStateResponse::Progress)
+                ShareStateRequest::ConsumerProgress { key } => {
+                    self.committed(key).await.map(ShareStateResponse::QueueProgress)
+                }
+                ShareStateRequest::Bounds { key, epoch } => self.bounds(key.partition, epoch),
+                ShareStateRequest::DeadLetters { key, first, last } => {
+                    self.dead_letters(key.partition, first, last).await.map(ShareStateResponse::Batches)
                 }
             }
         }
@@ -96,6 +168,11 @@ impl ShareStateHandler for LocalShareCoordinator {
 
 fn done(_: ()) -> ShareStateResponse {
     ShareStateResponse::Done
+}
+
+/// The response to a broker of release 0.3.0.
+fn finished(progress: Option<QueueProgress>) -> ShareStateResponse {
+    ShareStateResponse::Progress(progress.map(|progress| progress.finished))
 }
 
 /// Deletes the outdated records of the partitions of `__share_group_state` that this broker leads, until it stops. The

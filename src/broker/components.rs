@@ -283,7 +283,10 @@ impl BrokerComponents {
             brokers.clone(),
             share_coordinator.clone(),
         ));
-        let letters = Arc::new(DeadLetterProducer(self.internal_producer(controller.clone())));
+        let letters = Arc::new(DeadLetterProducer {
+            producer: self.internal_producer(controller.clone()),
+            leaders: share_state.clone(),
+        });
         let scheduler = Arc::new(Scheduler::new(self.internal_producer(controller.clone())));
         let defaults = config.share_groups.clone();
         let share_leader =
@@ -345,7 +348,12 @@ impl BrokerComponents {
             updates_per_snapshot: settings.updates_per_snapshot,
             commit_timeout: settings.write_timeout,
         };
-        LocalShareCoordinator::new(ShareCoordinator::new(config, self.clock), groups, node)
+        LocalShareCoordinator::new(
+            ShareCoordinator::new(config, self.clock),
+            groups,
+            self.table.clone(),
+            node,
+        )
     }
 }
 

@@ -19,7 +19,6 @@ impl Queue {
         let listener = format!("127.0.0.1:{}", http.number());
         let broker = Broker::start(&[("drave.http.listeners", &*listener)]);
         let user = User::of(&broker.address());
-        user.drave("config set group slow share.auto.offset.reset=earliest").ok();
         let limits = "--config drave.queue.max.records=5 --config retention.ms=1";
         user.drave(&format!("topic create jobs --config drave.queue.groups={groups} {limits}")).ok();
         Queue { _broker: broker, user, http }
@@ -32,6 +31,18 @@ impl Queue {
     /// The output of `drave consume jobs` with more words.
     fn consume(&self, words: &str) -> String {
         self.user.drave(&format!("consume jobs {words}")).ok()
+    }
+
+    /// The group gives up all records, and writes their dead letters.
+    fn expire_all(&self, settings: &str) {
+        let ttl = "drave.share.ttl.ms";
+        self.user.drave(&format!("config set group workers {ttl}=0 {settings}")).ok();
+        assert_eq!(self.consume("--share workers --exit"), "");
+        self.user.drave(&format!("config set group workers {ttl}=-1")).ok();
+    }
+
+    fn waits_for_log(&self, lines: &str) {
+        wait_until("finished records are deleted", TIMEOUT, || self.consume("--from start --exit") == lines);
     }
 
     fn first(&self) -> String {
@@ -54,10 +65,11 @@ fn a_full_queue_waits_for_a_slow_a_dead_and_a_missing_group() {
     let queue = Queue::create("slow,dead,missing");
     queue.produce("1\n2\n3\n4\n5\n").ok();
     assert_eq!(queue.consume("--share slow --count 3"), "1\n2\n3\n");
-    assert_eq!(queue.consume("--group dead --from start --count 2"), "1\n2\n");
+    assert_eq!(queue.consume("--group dead --count 2"), "1\n2\n");
     queue.waits_for("missing", 5);
     let refusal = queue.produce("6\n").failed();
     assert!(refusal.contains("the queue is full") && refusal.contains("slow, dead, missing"), "{refusal}");
+    assert!(queue.user.drave("status").out.contains("queue jobs-0 is full: group missing"));
     assert_eq!(queue.first(), "1\n", "nothing is deleted, in spite of retention.ms");
 
     queue.user.drave("topic set jobs drave.queue.groups=slow,dead").ok();
@@ -71,4 +83,43 @@ fn a_full_queue_waits_for_a_slow_a_dead_and_a_missing_group() {
     assert_eq!(queue.consume("--share slow --exit"), "4\n5\n6\n7\n");
     wait_until("the queue has room", TIMEOUT, || queue.produce("8\n").status.success());
     wait_until("all finished records are deleted", TIMEOUT, || queue.first() == "8\n");
+}
+
+#[test]
+fn dead_letters_return_to_their_group_alone() {
+    let queue = Queue::create("workers,audit");
+    let drave = |words: &str| queue.user.drave(words).ok();
+    drave("topic create dlq.jobs --config errors.deadletterqueue.group.enable=true");
+    queue.produce("a\nb\n").ok();
+    queue.expire_all("errors.deadletterqueue.topic.name=dlq.jobs");
+    assert_eq!(queue.consume("--group audit --exit"), "a\nb\n");
+    queue.waits_for_log("");
+    assert!(drave("group dead-letters workers").ends_with("\tb\n"));
+
+    // A record can fail again while it exists only in its dead letter.
+    assert_eq!(drave("group redrive workers"), "jobs\t0\t2\t0\n");
+    queue.expire_all("errors.deadletterqueue.copy.record.enable=false");
+    for offset in [0, 7] {
+        let headers =
+            ["group=workers", "topic=jobs", "partition=0", "copy=true", &format!("offset={offset}")];
+        let headers = headers.map(|header| format!("--header=__dlq.errors.{header}"));
+        let words = [&["produce", "dlq.jobs"][..], &headers.each_ref().map(String::as_str)].concat();
+        queue.user.run("drave", &words, "forged\n").ok();
+    }
+    drave("group redrive workers --record jobs:0:1");
+    assert_eq!(queue.consume("--share workers --exit"), "b\n");
+    drave("group redrive workers");
+    assert_eq!(queue.consume("--share workers --exit"), "a\n");
+
+    // Without copies the queue retains the records, and they do not fill it.
+    queue.produce("1\n2\n3\n4\n5\n").ok();
+    queue.expire_all("errors.deadletterqueue.copy.record.enable=false");
+    assert_eq!(queue.consume("--group audit --exit"), "1\n2\n3\n4\n5\n");
+    queue.waits_for("workers", 0);
+    queue.produce("6\n").ok();
+    drave("group redrive workers --record jobs:0:2");
+    assert_eq!(queue.consume("--share workers --exit"), "1\n6\n");
+    queue.waits_for_log("2\n3\n4\n5\n6\n");
+    assert_eq!(drave("group discard workers --yes"), "jobs\t0\t4\n");
+    queue.waits_for_log("6\n");
 }

@@ -97,7 +97,7 @@ fn a_group_gets_no_records_until_its_dead_letter_is_written() {
         "message=a consumer has rejected the record",
     ];
     let headers = headers.map(|header| format!("__dlq.errors.{header}")).join(",");
-    assert_eq!(letters.lines().next(), Some(&*format!("key=value|{headers}")));
+    assert!(letters.starts_with(&format!("key=value|{headers},__dlq.errors.topic.id=")), "{letters}");
 
     // The group gets the record again, and a second time only if it is a dead letter again.
     assert_eq!(user.drave(&format!("group redrive {GROUP}")).ok(), format!("{TOPIC}\t0\t1\t0\n"));

@@ -12,6 +12,7 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DeleteGroupsRequest, DescribeGroupsRequest,
     FindCoordinatorRequest, GroupId, ListGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest,
@@ -177,7 +178,7 @@ impl ClusterClient {
         {
             found = streams.into_consumers();
         }
-        let offsets = self.group_offsets(Destination::Broker(coordinator), group).await?;
+        let offsets = self.group_offsets(Destination::Broker(coordinator), group, None).await?;
         let GroupOffsets { committed, leader_epochs, earlier, rebalances } = offsets;
         if found.state == DEAD && committed.is_empty() {
             ClientError::check(&subject(group), ErrorCode::GroupIdNotFound.code(), None)?;
@@ -230,18 +231,29 @@ impl ClusterClient {
         &mut self,
         coordinator: Destination,
         group: &str,
+        places: impl Iterator<Item = &PartitionPlace>,
     ) -> Result<BTreeMap<PartitionPlace, i64>, ClientError> {
-        Ok(self.group_offsets(coordinator, group).await?.committed)
+        // A queue returns an offset even without a commit, but only for partitions that the request names.
+        let mut topics = BTreeMap::<&String, Vec<i32>>::new();
+        places.for_each(|(topic, partition)| topics.entry(topic).or_default().push(*partition));
+        let topics = topics.into_iter().map(|(name, partitions)| {
+            OffsetFetchRequestTopic::default()
+                .with_name(transport::wire::text(name.clone()).into())
+                .with_partition_indexes(partitions)
+        });
+        let topics = Some(topics.collect());
+        Ok(self.group_offsets(coordinator, group, topics).await?.committed)
     }
 
     async fn group_offsets(
         &mut self,
         coordinator: Destination,
         group: &str,
+        topics: Option<Vec<OffsetFetchRequestTopic>>,
     ) -> Result<GroupOffsets, ClientError> {
         let request = OffsetFetchRequest::default()
             .with_group_id(id(group))
-            .with_topics(None)
+            .with_topics(topics)
             .with_unknown_tagged_field(tagged::REBALANCES, Bytes::new());
         let response = self.call(coordinator, OFFSET_FETCH, &request).await?;
         ClientError::check(&subject(group), response.error_code, None)?;

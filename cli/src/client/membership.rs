@@ -169,9 +169,10 @@ impl ClusterClient {
         &mut self,
         member: &GroupMembership,
     ) -> Result<BTreeMap<PartitionPlace, i64>, ClientError> {
-        let mut committed = self.committed(member.coordinator, &member.group).await?;
-        committed.retain(|place, _| member.partitions.contains(place));
-        Ok(committed)
+        self.retry(async |client| {
+            client.committed(member.coordinator, &member.group, member.partitions.iter()).await
+        })
+        .await
     }
 
     /// Commits offsets, unless the partitions may belong to other members by now.

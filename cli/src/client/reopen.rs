@@ -1,39 +1,70 @@
-//! Finished records that a share group gets again. Only brokers of Drave can do this.
+//! Returns or discards records that a share group has given up. Only brokers of Drave can do this.
 
 use super::cluster::{ClusterClient, Destination, PartitionPlace};
 use super::error::ClientError;
 use super::groups::{id, subject};
-use common::types::{ErrorCode, REOPEN};
+use common::types::{DISCARD, ErrorCode, REOPEN, Uuid};
 use storage::kafka_uuid;
 use transport::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
 };
 use transport::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
-use transport::wire::text;
+use transport::wire::{tagged, text};
 
 /// The epoch of a request that ends its session.
 const FINAL_EPOCH: i32 = -1;
 
+/// The numbers of records by the outcome of a request.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RedriveOutcome {
+    /// Returned or discarded.
+    pub changed: i64,
+    pub deleted: i64,
+    /// The last outcome of these records is no failure.
+    pub skipped: i64,
+}
+
 impl ClusterClient {
     /// Has a share group deliver records of a partition again, as if they were new. The offsets are in ascending order.
+    /// `None` if the leader runs release 0.3.0, which reports no numbers.
     pub async fn reopen(
         &mut self,
         group: &str,
+        topic: Uuid,
         place: &PartitionPlace,
         offsets: &[i64],
-    ) -> Result<(), ClientError> {
-        let outcome = self.retry(async |client| client.try_reopen(group, place, offsets).await).await;
-        outcome.map_err(|error| explained(group, error))
+    ) -> Result<Option<RedriveOutcome>, ClientError> {
+        let outcome = self
+            .retry(async |client| client.acknowledge_once(group, topic, place, batches(offsets)).await)
+            .await;
+        outcome
+            .map_err(|error| explained(group, error, "records can return to a group once drave.version is 5"))
     }
 
-    async fn try_reopen(
+    /// Lets a queue delete one record that it retains for a share group, or all of them. Returns their number.
+    pub async fn discard(
         &mut self,
         group: &str,
+        topic: Uuid,
         place: &PartitionPlace,
-        offsets: &[i64],
-    ) -> Result<(), ClientError> {
+        offset: Option<i64>,
+    ) -> Result<i64, ClientError> {
+        let all = || vec![batch(offset.unwrap_or(0), offset.unwrap_or(i64::MAX - 1), DISCARD)];
+        let outcome =
+            self.retry(async |client| client.acknowledge_once(group, topic, place, all()).await).await;
+        let outcome = outcome
+            .map_err(|error| explained(group, error, "queues retain records once drave.version is 6"))?;
+        Ok(outcome.unwrap_or_default().changed)
+    }
+
+    async fn acknowledge_once(
+        &mut self,
+        group: &str,
+        topic: Uuid,
+        place: &PartitionPlace,
+        batches: Vec<AcknowledgementBatch>,
+    ) -> Result<Option<RedriveOutcome>, ClientError> {
         let leader = Destination::Broker(self.leader(place).await?);
-        let topic = self.topics(std::slice::from_ref(&place.0)).await?.first().map(|topic| topic.id);
         // Acknowledgements need a session, which ends with them.
         let member = text(kafka_uuid::encode(kafka_uuid::fresh()));
         let open =
@@ -42,10 +73,8 @@ impl ClusterClient {
         ClientError::check(&subject(group), opened.error_code, opened.error_message.as_deref())?;
         let partition = AcknowledgePartition::default()
             .with_partition_index(place.1)
-            .with_acknowledgement_batches(batches(offsets));
-        let topic = AcknowledgeTopic::default()
-            .with_topic_id(topic.unwrap_or_default())
-            .with_partitions(vec![partition]);
+            .with_acknowledgement_batches(batches);
+        let topic = AcknowledgeTopic::default().with_topic_id(topic).with_partitions(vec![partition]);
         let reopen = ShareAcknowledgeRequest::default()
             .with_group_id(Some(id(group)))
             .with_member_id(Some(member))
@@ -54,19 +83,26 @@ impl ClusterClient {
         let response = self.call(leader, i16::MAX, &reopen).await?;
         ClientError::check(&subject(group), response.error_code, response.error_message.as_deref())?;
         let subject = format!("partition {}-{}", place.0, place.1);
-        response.responses.iter().flat_map(|topic| &topic.partitions).try_for_each(|partition| {
-            ClientError::check(&subject, partition.error_code, partition.error_message.as_deref())
-        })
+        let mut numbers = vec![];
+        for partition in response.responses.iter().flat_map(|topic| &topic.partitions) {
+            ClientError::check(&subject, partition.error_code, partition.error_message.as_deref())?;
+            let field = partition.unknown_tagged_fields.get(&tagged::REDRIVEN);
+            numbers.extend(field.into_iter().flat_map(|field| tagged::decode_numbers(field)));
+        }
+        Ok(numbers.first_chunk().map(|&[changed, deleted, skipped]| RedriveOutcome {
+            changed,
+            deleted,
+            skipped,
+        }))
     }
 }
 
 /// Names the cause of an error that the protocol does not distinguish.
-fn explained(group: &str, error: ClientError) -> ClientError {
+fn explained(group: &str, error: ClientError, needs: &str) -> ClientError {
+    let needs = format!("{needs}: see drave feature list");
     let (code, why) = match error.code() {
         Some(code @ ErrorCode::InvalidRequest) => (code, "only Drave can return records to a share group"),
-        Some(code @ ErrorCode::UnsupportedVersion) => {
-            (code, "records can return to a group once drave.version is 5: see drave feature list")
-        }
+        Some(code @ ErrorCode::UnsupportedVersion) => (code, needs.as_str()),
         // The leader finds no state of the group for this partition.
         Some(code @ ErrorCode::UnknownServerError) => (code, "the group does not read this partition"),
         _ => return error,
@@ -76,13 +112,14 @@ fn explained(group: &str, error: ClientError) -> ClientError {
 
 /// A batch for each run of consecutive offsets.
 fn batches(offsets: &[i64]) -> Vec<AcknowledgementBatch> {
-    let batch = |run: &[i64]| {
-        AcknowledgementBatch::default()
-            .with_first_offset(run[0])
-            .with_last_offset(run[run.len() - 1])
-            .with_acknowledge_types(vec![REOPEN])
-    };
-    offsets.chunk_by(|a, b| a + 1 == *b).map(batch).collect()
+    offsets.chunk_by(|a, b| a + 1 == *b).map(|run| batch(run[0], run[run.len() - 1], REOPEN)).collect()
+}
+
+fn batch(first: i64, last: i64, kind: i8) -> AcknowledgementBatch {
+    AcknowledgementBatch::default()
+        .with_first_offset(first)
+        .with_last_offset(last)
+        .with_acknowledge_types(vec![kind])
 }
 
 #[cfg(test)]

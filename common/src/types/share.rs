@@ -8,6 +8,19 @@ use storage::kafka_uuid;
 
 /// An acknowledgement type that only Drave has, far above those of Kafka: the group gets a finished record again.
 pub const REOPEN: i8 = 100;
+/// Another one: a queue no longer retains a record that the group has given up.
+pub const DISCARD: i8 = 101;
+
+/// The progress of a share group or consumer group in a partition of a queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueueProgress {
+    /// The group has finished all records below this offset.
+    pub finished: Offset,
+    /// The leader epoch to whose log `finished` refers (KIP-320), if it is known.
+    pub epoch: Option<LeaderEpoch>,
+    /// The first record whose dead letter does not contain it.
+    pub retained: Option<Offset>,
+}
 
 /// A partition as one share group reads it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

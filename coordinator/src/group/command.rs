@@ -235,6 +235,8 @@ pub struct FetchedOffset {
     /// -1 if there is no committed offset.
     pub offset: i64,
     pub leader_epoch: i32,
+    /// The leader epoch to whose log the offset refers: that of the client, or else the one at the time of the commit.
+    pub log_epoch: Option<i32>,
     pub metadata: String,
     /// The id of the topic at the time of the commit, nil if unknown. A new topic may have the same name since.
     pub topic_id: Uuid,

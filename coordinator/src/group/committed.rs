@@ -60,7 +60,13 @@ impl GroupMachine {
                         OffsetKey { group: group.clone(), topic: name.clone(), partition: offset.partition };
                     let displaced = self.displaced(&key, id, &image.topics);
                     events.extend(displaced.map(|(key, value)| event(key, value)));
-                    events.push(event(key, committed(offset, id, retention, now)));
+                    let needs_epoch = offset.leader_epoch < 0 && image.configs.is_queue_of(&name, &group);
+                    let observed_epoch =
+                        needs_epoch.then(|| Some(image.topics.partition(at)?.leader_epoch)).flatten();
+                    events.push(event(
+                        key,
+                        OffsetCommit { observed_epoch, ..committed(offset, id, retention, now) },
+                    ));
                 }
             }
             outcomes.push(outcome);
@@ -194,6 +200,7 @@ fn fetched(partition: i32, found: Option<&SequencedCommit>) -> FetchedOffset {
         partition,
         offset: commit.offset,
         leader_epoch: commit.leader_epoch,
+        log_epoch: Some(commit.leader_epoch).filter(|epoch| *epoch >= 0).or(commit.observed_epoch),
         metadata: commit.metadata.clone(),
         topic_id: commit.topic_id,
         error: None,
@@ -204,13 +211,14 @@ fn without_offset(partition: i32, error: Option<ErrorCode>) -> FetchedOffset {
     let leader_epoch = -1;
     let metadata = String::new();
     let topic_id = Uuid::nil();
-    FetchedOffset { partition, offset: -1, leader_epoch, metadata, topic_id, error }
+    FetchedOffset { partition, offset: -1, leader_epoch, log_epoch: None, metadata, topic_id, error }
 }
 
 fn committed(offset: CommitPartition, topic_id: Uuid, retention: Option<Duration>, now: Now) -> OffsetCommit {
     OffsetCommit {
         offset: offset.offset,
         leader_epoch: offset.leader_epoch,
+        observed_epoch: None,
         metadata: offset.metadata.unwrap_or_default(),
         committed_at: now.wall,
         expires_at: retention.map(|retention| now.wall.plus(retention)),

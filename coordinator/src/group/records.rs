@@ -71,6 +71,8 @@ pub struct OffsetCommit {
     pub offset: i64,
     /// -1 if unknown.
     pub leader_epoch: i32,
+    /// The leader epoch of a queue's partition at the time of the commit, if the client has sent none.
+    pub observed_epoch: Option<i32>,
     pub metadata: String,
     pub committed_at: Wall,
     /// Set if the client chose a retention itself (OffsetCommit versions 2 to 4).
@@ -202,6 +204,9 @@ impl OffsetKey {
 }
 
 impl OffsetCommit {
+    /// The tag of `observed_epoch`. Kafka and earlier releases ignore it.
+    const OBSERVED_EPOCH: u32 = 10_000;
+
     fn encode(&self) -> Bytes {
         let mut out = BytesMut::with_capacity(48 + self.metadata.len());
         match self.expires_at {
@@ -227,7 +232,14 @@ impl OffsetCommit {
         out.compact_string(&self.metadata);
         out.put_i64(self.committed_at.unix_ms());
         let topic_id = Bytes::copy_from_slice(self.topic_id.as_bytes());
-        out.tags(if self.topic_id.is_nil() { &[] } else { std::slice::from_ref(&topic_id) });
+        let topic_id = (!self.topic_id.is_nil()).then_some((0, topic_id));
+        let epoch = self
+            .observed_epoch
+            .map(|epoch| (Self::OBSERVED_EPOCH, Bytes::copy_from_slice(&epoch.to_be_bytes())));
+        match (topic_id, epoch) {
+            (Some(topic_id), Some(epoch)) => out.numbered_tags(&[topic_id, epoch]),
+            (topic_id, epoch) => out.numbered_tags(topic_id.or(epoch).as_slice()),
+        }
     }
 
     fn decode(value: Bytes) -> Option<Self> {
@@ -243,13 +255,21 @@ impl OffsetCommit {
         } else {
             None
         };
-        let mut topic_id = Uuid::nil();
-        value.tags(|tag, bytes| {
-            if tag == 0 {
-                topic_id = codec::uuid(bytes).unwrap_or_default();
-            }
+        let (mut topic_id, mut observed_epoch) = (Uuid::nil(), None);
+        value.tags(|tag, bytes| match tag {
+            0 => topic_id = codec::uuid(bytes).unwrap_or_default(),
+            Self::OBSERVED_EPOCH => observed_epoch = SchemaReader::new(bytes.clone()).i32(),
+            _ => {}
         })?;
-        Some(OffsetCommit { offset, leader_epoch, metadata, committed_at, expires_at, topic_id })
+        Some(OffsetCommit {
+            offset,
+            leader_epoch,
+            observed_epoch,
+            metadata,
+            committed_at,
+            expires_at,
+            topic_id,
+        })
     }
 }
 

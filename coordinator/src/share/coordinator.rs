@@ -8,7 +8,8 @@ use crate::machine::{StepOutput, Ticket};
 use crate::runtime::CoordinatorRuntime;
 use common::seam::Clock;
 use common::types::{
-    ErrorCode, LeaderEpoch, Now, Offset, SharePartitionKey, ShareState, ShareStateSummary, Wall,
+    ErrorCode, LeaderEpoch, LoadedShareState, Now, Offset, QueueProgress, SharePartitionKey,
+    ShareStateChange, ShareStateSummary, Wall,
 };
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -76,8 +77,10 @@ impl ShareCoordinator {
         key: SharePartitionKey,
         state_epoch: i32,
         start_offset: Option<Offset>,
+        seek_epoch: Option<LeaderEpoch>,
     ) -> Result<(), ErrorCode> {
-        self.run(key, |machine, key, now| machine.initialize(key, state_epoch, start_offset, now)).await
+        self.run(key, |machine, key, now| machine.initialize(key, state_epoch, start_offset, seek_epoch, now))
+            .await
     }
 
     /// ReadShareGroupState (84): fences older leaders and returns the state.
@@ -88,24 +91,18 @@ impl ShareCoordinator {
         &self,
         key: SharePartitionKey,
         leader_epoch: LeaderEpoch,
-    ) -> Result<ShareState, ErrorCode> {
+    ) -> Result<LoadedShareState, ErrorCode> {
         self.run(key, |machine, key, now| machine.read(key, leader_epoch, now)).await
     }
 
-    /// WriteShareGroupState (85): adds the batches to those of the state, and moves the start offset on. `state` has
+    /// WriteShareGroupState (85): adds the batches to those of the state, and moves the start offset on. `change` has
     /// the epochs that [`ShareCoordinator::read`] returned.
     ///
     /// Fails with `FencedLeaderEpoch` if another leader has read the state since, with `FencedStateEpoch` if it was
     /// initialised since, and with `InvalidRequest` if it was deleted or a batch is invalid. Nothing is written then. A
     /// leader that still leads has to read the state again.
-    pub async fn write(&self, key: SharePartitionKey, state: ShareState) -> Result<(), ErrorCode> {
-        self.run(key, |machine, key, now| machine.write(key, state, now)).await
-    }
-
-    /// Replaces the whole state, for a leader that delivers finished records again. The errors are those of
-    /// [`ShareCoordinator::write`].
-    pub async fn replace(&self, key: SharePartitionKey, state: ShareState) -> Result<(), ErrorCode> {
-        self.run(key, |machine, key, now| machine.replace(key, state, now)).await
+    pub async fn write(&self, key: SharePartitionKey, change: ShareStateChange) -> Result<(), ErrorCode> {
+        self.run(key, |machine, key, now| machine.write(key, change, now)).await
     }
 
     /// DeleteShareGroupState (86). Succeeds if there is no state.
@@ -118,9 +115,13 @@ impl ShareCoordinator {
         self.run(key, |machine, key, _| Ok((machine.summary(&key), vec![]))).await
     }
 
-    /// The offset below which a group has finished all records of a partition. `None` if it has no start offset yet.
-    pub async fn finished_end(&self, key: SharePartitionKey) -> Result<Option<Offset>, ErrorCode> {
-        self.run(key, |machine, key, _| Ok((machine.finished_end(&key), vec![]))).await
+    /// The progress of a group in a queue that begins at `log_start`. `None` if it has no start offset yet.
+    pub async fn progress(
+        &self,
+        key: SharePartitionKey,
+        log_start: Offset,
+    ) -> Result<Option<QueueProgress>, ErrorCode> {
+        self.run(key, |machine, key, _| Ok((machine.progress(&key, log_start), vec![]))).await
     }
 
     /// The share partitions with a state in a partition of `__share_group_state`. A task deletes the states of deleted

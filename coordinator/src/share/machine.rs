@@ -1,13 +1,14 @@
 //! The state machine of one `__share_group_state` partition.
 
-use super::batches;
 use super::config::ShareStateConfig;
 use super::record::{ShareStateEvent, ShareStateSnapshot, ShareStateUpdate, UNKNOWN_COUNT};
+use super::{batches, history};
 use crate::group::records::STRING_MAX_BYTES;
 use crate::machine::{CoordinatorMachine, CoordinatorRecord, Replayed, StepOutput};
 use common::types::{
-    ErrorCode, LeaderEpoch, Mono, Now, Offset, SharePartitionKey, ShareState, ShareStateSummary,
-    StoredDeliveryState, Wall,
+    ErrorCode, GivenUpIndex, GivenUpRange, LeaderEpoch, LoadedShareState, Mono, Now, Offset, QueueProgress,
+    ShareHistory, SharePartitionKey, ShareState, ShareStateChange, ShareStateSummary, StoredDeliveryState,
+    Wall,
 };
 use std::collections::{BTreeMap, HashMap};
 
@@ -39,6 +40,17 @@ struct StoredShareState {
     updates: usize,
 }
 
+impl StoredShareState {
+    fn next_snapshot(&self, now: Wall) -> ShareStateSnapshot {
+        ShareStateSnapshot {
+            epoch: self.snapshot.epoch + 1,
+            created: now,
+            written: now,
+            ..self.snapshot.clone()
+        }
+    }
+}
+
 impl ShareStateMachine {
     pub fn new(config: &ShareStateConfig) -> Self {
         ShareStateMachine {
@@ -51,11 +63,14 @@ impl ShareStateMachine {
 
     /// InitializeShareGroupState: replaces the state. Repeated with the same state epoch it changes nothing, so that a
     /// delayed request cannot undo acknowledgements.
+    ///
+    /// `seek_epoch` is the present leader epoch of the partition, if the cluster can store it.
     pub fn initialize(
         &self,
         key: SharePartitionKey,
         state_epoch: i32,
         start_offset: Option<Offset>,
+        seek_epoch: Option<LeaderEpoch>,
         now: Wall,
     ) -> ShareStateStep<()> {
         if key.group.len() > STRING_MAX_BYTES || key.partition.partition < 0 {
@@ -73,7 +88,13 @@ impl ShareStateMachine {
         let delivery_complete_count = if start_offset.is_some() { 0 } else { UNKNOWN_COUNT };
         let batches = vec![];
         let state = ShareState { state_epoch, leader_epoch, start_offset, delivery_complete_count, batches };
-        let snapshot = ShareStateSnapshot { epoch, state, created: now, written: now };
+        let mut history = stored.and_then(|stored| stored.history.clone());
+        if seek_epoch.is_some() && state.end() > 0 {
+            let unknown = || GivenUpIndex::unknown_below(stored.map_or(0, |stored| stored.state.end()));
+            let given_up = history.map_or_else(unknown, |history| history.given_up);
+            history = Some(ShareHistory { seek_epoch, given_up });
+        }
+        let snapshot = ShareStateSnapshot { epoch, state, history, created: now, written: now };
         Ok(((), self.events(ShareStateEvent::Snapshot(key, snapshot), now)))
     }
 
@@ -83,15 +104,16 @@ impl ShareStateMachine {
         key: SharePartitionKey,
         leader_epoch: LeaderEpoch,
         now: Wall,
-    ) -> ShareStateStep<ShareState> {
+    ) -> ShareStateStep<LoadedShareState> {
         let stored = self.stored(&key)?;
         let last_epoch = stored.snapshot.state.leader_epoch;
         if leader_epoch < last_epoch {
             return Err(ErrorCode::FencedLeaderEpoch);
         }
         let state = ShareState { leader_epoch, ..stored.snapshot.state.clone() };
+        let history = stored.snapshot.history.clone();
         if leader_epoch == last_epoch {
-            return Ok((state, vec![]));
+            return Ok((LoadedShareState { state, history }, vec![]));
         }
         let update = ShareStateUpdate {
             snapshot_epoch: stored.snapshot.epoch,
@@ -99,15 +121,29 @@ impl ShareStateMachine {
             start_offset: state.start_offset,
             delivery_complete_count: state.delivery_complete_count,
             batches: vec![],
+            given_up: vec![],
         };
-        Ok((state, self.update(key, stored, update, now)))
+        Ok((LoadedShareState { state, history }, self.update(key, stored, update, now)))
     }
 
     /// WriteShareGroupState: adds the changes to the state. They must come from the leader that read it last, in its
     /// present state epoch. Kafka also accepts higher epochs. A leader has these only if the group was deleted and
     /// created again since it read the state.
-    pub fn write(&self, key: SharePartitionKey, written: ShareState, now: Wall) -> ShareStateStep<()> {
+    ///
+    /// Only a write that replaces the state moves the start offset back within a state epoch. A write that was delayed
+    /// until after it can move the offset on again. The next leader would then not deliver the reopened records, but
+    /// another redrive returns them.
+    pub fn write(&self, key: SharePartitionKey, change: ShareStateChange, now: Wall) -> ShareStateStep<()> {
+        let ShareStateChange { state: written, replaces, given_up } = change;
         let stored = self.writable(&key, &written)?;
+        if !given_up.iter().all(history::is_valid) {
+            return Err(ErrorCode::InvalidRequest);
+        }
+        if replaces {
+            let mut snapshot = ShareStateSnapshot { state: written, ..stored.next_snapshot(now) };
+            snapshot.change_given_up(&given_up);
+            return Ok(((), self.events(ShareStateEvent::Snapshot(key, snapshot), now)));
+        }
         let state = &stored.snapshot.state;
         // A delayed write counts from a start offset that has moved since.
         let newer = if written.start_offset < state.start_offset { state } else { &written };
@@ -117,19 +153,9 @@ impl ShareStateMachine {
             start_offset: newer.start_offset,
             delivery_complete_count: newer.delivery_complete_count,
             batches: written.batches,
+            given_up,
         };
         Ok(((), self.update(key, stored, update, now)))
-    }
-
-    /// Replaces the state by another one of the same leader, which delivers finished records again. Only this moves the
-    /// start offset back within a state epoch.
-    ///
-    /// A write that was delayed until after it can move the offset on again. The next leader would then not deliver
-    /// these records, but their dead letters still exist.
-    pub fn replace(&self, key: SharePartitionKey, state: ShareState, now: Wall) -> ShareStateStep<()> {
-        let epoch = self.writable(&key, &state)?.snapshot.epoch + 1;
-        let snapshot = ShareStateSnapshot { epoch, state, created: now, written: now };
-        Ok(((), self.events(ShareStateEvent::Snapshot(key, snapshot), now)))
     }
 
     /// DeleteShareGroupState.
@@ -153,10 +179,10 @@ impl ShareStateMachine {
         })
     }
 
-    /// The offset below which the group has finished all records. The start offset stays behind finished records until
-    /// the next write.
-    pub fn finished_end(&self, key: &SharePartitionKey) -> Option<Offset> {
-        let state = &self.partitions.get(key)?.snapshot.state;
+    /// The progress in a queue that begins at `log_start`. The start offset stays behind finished records until the
+    /// next write.
+    pub fn progress(&self, key: &SharePartitionKey, log_start: Offset) -> Option<QueueProgress> {
+        let ShareStateSnapshot { state, history, .. } = &self.partitions.get(key)?.snapshot;
         let mut end = state.start_offset?;
         for batch in &state.batches {
             let is_finished =
@@ -166,7 +192,9 @@ impl ShareStateMachine {
             }
             end = batch.last + 1;
         }
-        Some(end)
+        let mut given_up = history.iter().flat_map(|history| history.given_up.within(log_start, end - 1));
+        let retained = given_up.find(GivenUpRange::is_retained).map(|range| range.first);
+        Some(QueueProgress { finished: end, epoch: state.log_epoch(history.as_ref()), retained })
     }
 
     pub fn keys(&self) -> Vec<SharePartitionKey> {
@@ -214,10 +242,8 @@ impl ShareStateMachine {
         if stored.updates < self.updates_per_snapshot {
             return self.events(ShareStateEvent::Update(key, update), now);
         }
-        let mut state = stored.snapshot.state.clone();
-        update.apply_to(&mut state);
-        let epoch = stored.snapshot.epoch + 1;
-        let snapshot = ShareStateSnapshot { epoch, state, created: now, written: now };
+        let mut snapshot = stored.next_snapshot(now);
+        snapshot.apply(&update);
         self.events(ShareStateEvent::Snapshot(key, snapshot), now)
     }
 
@@ -266,7 +292,7 @@ impl CoordinatorMachine for ShareStateMachine {
             ShareStateEvent::Update(key, update) => {
                 // If the snapshot of an update was deleted from the log, a newer one follows.
                 if let Some(stored) = self.partitions.get_mut(key) {
-                    update.apply_to(&mut stored.snapshot.state);
+                    stored.snapshot.apply(update);
                     stored.updates += 1;
                 }
             }

@@ -1,14 +1,15 @@
 //! The records of `__share_group_state`, byte for byte as Kafka writes them.
 //!
-//! The key begins with its type: a snapshot or an update. Both values have version 0, which is flexible.
+//! The key begins with its type: a snapshot or an update. Both values have version 0, which is flexible. A tagged
+//! field that Kafka ignores stores the records that the group has given up.
 
-use super::batches;
+use super::{batches, history};
 use crate::codec::{SchemaReader, SchemaWrite};
 use crate::machine::CoordinatorRecord;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use common::types::{
-    LeaderEpoch, Offset, SharePartitionKey, ShareState, ShareStateBatch, StoredDeliveryState, TopicPartition,
-    Wall,
+    GivenUpRange, LeaderEpoch, Offset, ShareHistory, SharePartitionKey, ShareState, ShareStateBatch,
+    StoredDeliveryState, TopicPartition, Wall,
 };
 
 /// Types of a key.
@@ -20,6 +21,8 @@ const NO_START_OFFSET: Offset = -1;
 pub const UNKNOWN_COUNT: i32 = -1;
 /// The tag of `delivery_complete_count` (KIP-1226).
 const DELIVERY_COMPLETE_COUNT: u32 = 0;
+/// The tag of the history. Since `drave.version` 6.
+const HISTORY: u32 = 10_000;
 const BATCH_BYTES: usize = 20;
 
 /// A change of a share partition.
@@ -36,6 +39,7 @@ pub struct ShareStateSnapshot {
     /// Counts the snapshots of the share partition.
     pub epoch: i32,
     pub state: ShareState,
+    pub history: Option<ShareHistory>,
     pub created: Wall,
     /// Later than `created` in a copy, which is made so that older records can be deleted.
     pub written: Wall,
@@ -51,6 +55,19 @@ pub struct ShareStateUpdate {
     pub delivery_complete_count: i32,
     /// The batches that changed.
     pub batches: Vec<ShareStateBatch>,
+    pub given_up: Vec<GivenUpRange>,
+}
+
+impl ShareStateSnapshot {
+    pub fn apply(&mut self, update: &ShareStateUpdate) {
+        update.apply_to(&mut self.state);
+        self.change_given_up(&update.given_up);
+    }
+
+    /// The first change begins the history.
+    pub fn change_given_up(&mut self, changes: &[GivenUpRange]) {
+        changes.iter().for_each(|range| self.history.get_or_insert_default().given_up.apply(*range));
+    }
 }
 
 impl ShareStateUpdate {
@@ -114,7 +131,7 @@ fn encode_key(kind: i16, key: &SharePartitionKey) -> Bytes {
 }
 
 fn encode_snapshot(snapshot: &ShareStateSnapshot) -> Bytes {
-    let ShareStateSnapshot { epoch, state, created, written } = snapshot;
+    let ShareStateSnapshot { epoch, state, history, created, written } = snapshot;
     let mut out = BytesMut::with_capacity(64 + BATCH_BYTES * state.batches.len());
     out.put_i16(VALUE_VERSION);
     out.put_i32(*epoch);
@@ -124,7 +141,10 @@ fn encode_snapshot(snapshot: &ShareStateSnapshot) -> Bytes {
     out.put_i64(created.unix_ms());
     out.put_i64(written.unix_ms());
     encode_batches(&state.batches, &mut out);
-    encode_count(state.delivery_complete_count, &mut out);
+    let history = history
+        .as_ref()
+        .map(|known| history::encode(known.seek_epoch, known.given_up.within(0, Offset::MAX)));
+    encode_tags(state.delivery_complete_count, history, &mut out);
     out.freeze()
 }
 
@@ -135,7 +155,9 @@ fn encode_update(update: &ShareStateUpdate) -> Bytes {
     out.put_i32(update.leader_epoch);
     out.put_i64(update.start_offset.unwrap_or(NO_START_OFFSET));
     encode_batches(&update.batches, &mut out);
-    encode_count(update.delivery_complete_count, &mut out);
+    let history =
+        (!update.given_up.is_empty()).then(|| history::encode(None, update.given_up.iter().copied()));
+    encode_tags(update.delivery_complete_count, history, &mut out);
     out.freeze()
 }
 
@@ -151,9 +173,10 @@ fn encode_batches(batches: &[ShareStateBatch], out: &mut BytesMut) {
 }
 
 /// The tagged fields of a value. A default is left out.
-fn encode_count(count: i32, out: &mut BytesMut) {
+fn encode_tags(count: i32, history: Option<Bytes>, out: &mut BytesMut) {
     let count = (count != UNKNOWN_COUNT).then(|| Bytes::copy_from_slice(&count.to_be_bytes()));
-    out.tags(count.as_slice());
+    let fields = [(DELIVERY_COMPLETE_COUNT, count), (HISTORY, history)];
+    out.numbered_tags(&fields.into_iter().filter_map(|(tag, value)| Some((tag, value?))).collect::<Vec<_>>());
 }
 
 fn decode_snapshot(mut value: SchemaReader) -> Option<ShareStateSnapshot> {
@@ -164,18 +187,34 @@ fn decode_snapshot(mut value: SchemaReader) -> Option<ShareStateSnapshot> {
     let created = Wall::from_unix_ms(value.i64()?);
     let written = Wall::from_unix_ms(value.i64()?);
     let batches = decode_batches(&mut value)?;
-    let delivery_complete_count = decode_count(&mut value)?;
+    let (delivery_complete_count, history) = decode_tags(&mut value)?;
     let state = ShareState { state_epoch, leader_epoch, start_offset, delivery_complete_count, batches };
-    Some(ShareStateSnapshot { epoch, state, created, written })
+    let mut snapshot = ShareStateSnapshot { epoch, state, history: None, created, written };
+    if let Some(bytes) = history {
+        let (seek_epoch, given_up) = history::decode(&bytes)?;
+        snapshot.history = Some(ShareHistory { seek_epoch, ..ShareHistory::default() });
+        snapshot.change_given_up(&given_up);
+    }
+    Some(snapshot)
 }
 
 fn decode_update(mut value: SchemaReader) -> Option<ShareStateUpdate> {
+    let snapshot_epoch = value.i32()?;
+    let leader_epoch = value.i32()?;
+    let start_offset = decode_start_offset(&mut value)?;
+    let batches = decode_batches(&mut value)?;
+    let (delivery_complete_count, history) = decode_tags(&mut value)?;
+    let given_up = match history {
+        Some(bytes) => history::decode(&bytes)?.1,
+        None => vec![],
+    };
     Some(ShareStateUpdate {
-        snapshot_epoch: value.i32()?,
-        leader_epoch: value.i32()?,
-        start_offset: decode_start_offset(&mut value)?,
-        batches: decode_batches(&mut value)?,
-        delivery_complete_count: decode_count(&mut value)?,
+        snapshot_epoch,
+        leader_epoch,
+        start_offset,
+        delivery_complete_count,
+        batches,
+        given_up,
     })
 }
 
@@ -200,12 +239,12 @@ fn decode_batches(value: &mut SchemaReader) -> Option<Vec<ShareStateBatch>> {
     Some(batches)
 }
 
-fn decode_count(value: &mut SchemaReader) -> Option<i32> {
-    let mut count = UNKNOWN_COUNT;
-    value.tags(|tag, bytes| {
-        if tag == DELIVERY_COMPLETE_COUNT {
-            count = (&bytes[..]).try_get_i32().unwrap_or(UNKNOWN_COUNT);
-        }
+fn decode_tags(value: &mut SchemaReader) -> Option<(i32, Option<Bytes>)> {
+    let (mut count, mut history) = (UNKNOWN_COUNT, None);
+    value.tags(|tag, bytes| match tag {
+        DELIVERY_COMPLETE_COUNT => count = (&bytes[..]).try_get_i32().unwrap_or(UNKNOWN_COUNT),
+        HISTORY => history = Some(bytes.clone()),
+        _ => {}
     })?;
-    Some(count)
+    Some((count, history))
 }

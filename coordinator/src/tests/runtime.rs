@@ -339,6 +339,7 @@ async fn tasks_wait_until_their_epoch_is_loaded_or_over() {
 fn earlier_commit() -> CoordinatorRecord {
     let now = Clock::wall();
     let commit = OffsetCommit {
+        observed_epoch: None,
         offset: 7,
         leader_epoch: -1,
         metadata: String::new(),
@@ -664,7 +665,7 @@ async fn every_share_coordinator_knows_which_records_are_needed() {
     let log = MemoryLog::new();
     let shares = loaded_share_coordinator(&log, 1).await;
     for group in ["a", "b"] {
-        let initialized = shares.initialize(share_partition(group), 1, None);
+        let initialized = shares.initialize(share_partition(group), 1, None, None);
         tokio::join!(initialized, async { log.commit_all() }).0.unwrap();
     }
     assert_eq!(shares.needed_from(0).await, Ok(0));

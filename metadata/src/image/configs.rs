@@ -38,6 +38,12 @@ impl ConfigsImage {
         GroupDeadLetters::of(self.of(&ConfigResource::group(group)).map(|own| &**own))
     }
 
+    /// Whether `drave.queue.groups` of the topic names the group.
+    pub fn is_queue_of(&self, topic: &str, group: &str) -> bool {
+        let groups = self.get(&ConfigResource::topic(topic), "drave.queue.groups");
+        !group.is_empty() && groups.is_some_and(|groups| groups.split(',').any(|named| named.trim() == group))
+    }
+
     /// Every resource that has values.
     pub fn iter(&self) -> impl Iterator<Item = (&ConfigResource, &Arc<BTreeMap<String, String>>)> {
         self.0.iter()

@@ -1,8 +1,9 @@
 //! The topics for dead letters, as the leaders of partitions use them (KIP-1191).
 
 use super::log::ShareLog;
-use crate::DeadLetters;
-use common::types::{LeaderEpoch, SharePartitionKey};
+use crate::{CopiedRecords, DeadLetters, WrittenLetters};
+use bytes::Bytes;
+use common::types::{LeaderEpoch, SharePartitionKey, TopicPartition};
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 
@@ -13,14 +14,25 @@ pub struct GivenUpRecords {
     /// The epoch in which this broker leads the partition.
     pub epoch: LeaderEpoch,
     pub letters: Vec<DeadLetters>,
+    /// Set if the first ones exist only in earlier dead letters.
+    pub copies: Option<CopiedRecords>,
 }
 
-/// Writes dead letters to the topics that the groups name.
-pub trait DeadLetterWriter: Send + Sync + 'static {
+/// Writes and reads dead letters in the topics that the groups name.
+pub trait DeadLetterTopics: Send + Sync + 'static {
     /// Writes the first records, as many as fit into a batch, and returns these. An error is the reason why the topic
     /// cannot be written; some records may be in it even so.
-    fn write(
+    fn write(self: Arc<Self>, given_up: GivenUpRecords)
+    -> BoxFuture<'static, Result<WrittenLetters, String>>;
+
+    /// Restores the first records from their dead letters, each as a batch with its original offset. Returns none if
+    /// the first dead letter is deleted. An error is the reason why the topic cannot be read.
+    fn restore(
         self: Arc<Self>,
-        given_up: GivenUpRecords,
-    ) -> BoxFuture<'static, Result<Vec<DeadLetters>, String>>;
+        key: SharePartitionKey,
+        copies: CopiedRecords,
+    ) -> BoxFuture<'static, Result<Vec<Bytes>, String>>;
+
+    /// Whether a partition exists, or can be restored.
+    fn exists(&self, at: TopicPartition) -> bool;
 }

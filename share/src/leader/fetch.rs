@@ -93,7 +93,7 @@ impl ShareFetch {
         let notifier = Arc::<ChangeNotifier>::default();
         let numbered = self.partitions.iter().enumerate();
         let mut places: Vec<_> = numbered
-            .filter_map(|(number, led)| Some((number, led.as_ref()?.wait(&notifier, number))))
+            .filter_map(|(number, led)| Some((number, led.as_ref()?.wait(&self.session, &notifier, number))))
             .collect();
         while !self.is_complete() {
             // The records of a partition that has failed for this request must wake another one.
@@ -156,7 +156,7 @@ impl ShareFetch {
             Ok(FetchOutcome::Records(records)) => {
                 let left = i64::from(self.room.records) - records.count();
                 self.room.records = left.max(0) as i32;
-                self.room.bytes = self.room.bytes.saturating_sub(records.batches.len);
+                self.room.bytes = self.room.bytes.saturating_sub(records.batches.size());
                 self.room.min_bytes = 0;
                 Ok(records)
             }

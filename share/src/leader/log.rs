@@ -2,7 +2,7 @@
 
 use common::config::AutoOffsetReset;
 use common::metrics::TopicCount;
-use common::types::{ErrorCode, Offset, TopicPartition, Wall};
+use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Wall};
 use replication::partition::changes::PublishedOffsets;
 use replication::partition::replica::{BatchSelection, Isolation, Replica};
 use std::sync::Arc;
@@ -22,6 +22,12 @@ pub trait ShareLog: Send + Sync + 'static {
     /// The first record for a group without progress. Fails with OFFSET_NOT_AVAILABLE until a new leader knows the
     /// committed records.
     fn first_offset(&self, reset: AutoOffsetReset, now: Wall) -> Result<Offset, ErrorCode>;
+
+    /// Whether `drave.queue.groups` names the group.
+    fn is_queue_of(&self, group: &str) -> bool;
+
+    /// The offset from which on the records are from later leader epochs. `None` if that is unknown.
+    fn epoch_end(&self, epoch: LeaderEpoch) -> Option<Offset>;
 
     /// `drave.record.ttl.enable`: records can have a time to live of their own.
     fn has_record_ttl(&self) -> bool;
@@ -56,6 +62,14 @@ impl ShareLog for Replica {
             }
         };
         found.map_or_else(|| self.latest(Isolation::ReadUncommitted), Ok).map(|found| found.offset)
+    }
+
+    fn is_queue_of(&self, group: &str) -> bool {
+        self.queue_groups().iter().any(|named| named == group)
+    }
+
+    fn epoch_end(&self, epoch: LeaderEpoch) -> Option<Offset> {
+        Replica::epoch_end(self, epoch).map(|(_, end)| end)
     }
 
     fn has_record_ttl(&self) -> bool {

@@ -5,7 +5,7 @@
 //!   ShareAcknowledge ──►                    │      ▲
 //!                                  changes  ▼      │  outcome
 //!                                     its task ──► ShareStateStore: the share coordinator
-//!                                            └──► DeadLetterWriter: the topic for records that the group gives up
+//!                                            └──► DeadLetterTopics: the topic for records that the group gives up
 //! ```
 //! - `ShareLeader`: all sessions and share partitions of this broker
 //! - `LedPartition`: the owner of one [`SharePartition`](crate::SharePartition). The first ShareFetch loads it. It
@@ -28,9 +28,11 @@ mod tests;
 mod turns;
 mod withheld;
 
-pub use dead_letters::{DeadLetterWriter, GivenUpRecords};
+pub use dead_letters::{DeadLetterTopics, GivenUpRecords};
 pub use fetch::{FetchResult, ShareFetch};
-pub use led_partition::{DeliveredRecords, FetchRoom, LedPartition, WriteOutcome};
+pub use led_partition::{
+    DeliveredBatches, DeliveredRecords, FetchRoom, LedPartition, ShareProblem, WriteOutcome,
+};
 pub use log::ShareLog;
 pub use session::{FINAL_EPOCH, INITIAL_EPOCH, MAX_PARTITIONS, ShareSession};
 pub use share_leader::{ConnectionSessions, SessionMember, ShareLeader};

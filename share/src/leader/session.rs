@@ -124,7 +124,13 @@ impl ShareSession {
     ) -> Result<(), ErrorCode> {
         let mut inner = self.inner.lock();
         for at in added {
-            inner.partition(at)?.is_fetched = true;
+            let partition = inner.partition(at)?;
+            if !std::mem::replace(&mut partition.is_fetched, true)
+                && let Some(led) = &partition.led
+            {
+                // The member may have left the group meanwhile.
+                led.check_for_seek();
+            }
         }
         let mut has_forgotten = false;
         for at in forgotten {

@@ -1,8 +1,8 @@
 //! The share sessions and share partitions of this broker.
 
-use super::dead_letters::DeadLetterWriter;
+use super::dead_letters::DeadLetterTopics;
 use super::fetch::ShareFetch;
-use super::led_partition::LedPartition;
+use super::led_partition::{LedPartition, ShareProblem};
 use super::log::ShareLog;
 use super::session::{FINAL_EPOCH, INITIAL_EPOCH, ShareSession};
 use super::store::ShareStateStore;
@@ -22,7 +22,7 @@ use tokio::sync::Semaphore;
 pub struct ShareLeader {
     clock: Arc<SteadyClock>,
     store: Arc<dyn ShareStateStore>,
-    letters: Arc<dyn DeadLetterWriter>,
+    letters: Arc<dyn DeadLetterTopics>,
     defaults: ShareGroupDefaults,
     newest: Box<dyn Fn() -> Arc<MetadataImage> + Send + Sync>,
     groups: Mutex<LedGroups>,
@@ -76,7 +76,7 @@ impl ShareLeader {
     pub fn new(
         clock: Clock,
         store: Arc<dyn ShareStateStore>,
-        letters: Arc<dyn DeadLetterWriter>,
+        letters: Arc<dyn DeadLetterTopics>,
         defaults: ShareGroupDefaults,
         newest: impl Fn() -> Arc<MetadataImage> + Send + Sync + 'static,
     ) -> ShareLeader {
@@ -175,11 +175,17 @@ impl ShareLeader {
         if let Some(known) = known.filter(|known| known.join()) {
             return Ok(known.clone());
         }
-        let led = Arc::new(LedPartition::new(name, log, group.settings.clone(), self.clock.clone())?);
+        let led = Arc::new(LedPartition::new(
+            name,
+            log,
+            self.letters.clone(),
+            group.settings.clone(),
+            self.clock.clone(),
+        )?);
         group.partitions.insert(led.partition(), led.clone());
         let (leader, task) = (self.clone(), led.clone());
         tokio::spawn(async move {
-            task.run(leader.store.clone(), leader.letters.clone()).await;
+            task.run(leader.store.clone()).await;
             leader.groups.lock().remove_partition(&task);
         });
         Ok(led)
@@ -221,6 +227,13 @@ impl ShareLeader {
         let groups = self.groups.lock();
         let led = groups.by_name.values().flat_map(|group| group.partitions.values());
         led.filter_map(|led| Some((led.key().clone(), led.figures()?))).collect()
+    }
+
+    /// The reasons for which groups receive no records, or few.
+    pub fn problems(&self) -> Vec<(SharePartitionKey, ShareProblem)> {
+        let groups = self.groups.lock();
+        let led = groups.by_name.values().flat_map(|group| group.partitions.values());
+        led.flat_map(|led| led.problems().into_iter().map(|problem| (led.key().clone(), problem))).collect()
     }
 
     /// The figures of one share partition. `None` if it is not loaded.

@@ -1,6 +1,8 @@
 //! The share coordinator, as the leaders of partitions use it.
 
-use common::types::{ErrorCode, LeaderEpoch, SharePartitionKey, ShareState};
+use common::types::{
+    ErrorCode, LeaderEpoch, LoadedShareState, SharePartitionKey, ShareStateChange, ShareStateSummary,
+};
 use futures_util::future::{BoxFuture, FutureExt};
 use peer::ShareStateClient;
 use std::sync::Arc;
@@ -12,22 +14,24 @@ pub trait ShareStateStore: Send + Sync + 'static {
         self: Arc<Self>,
         key: SharePartitionKey,
         leader_epoch: LeaderEpoch,
-    ) -> BoxFuture<'static, Result<ShareState, ErrorCode>>;
+    ) -> BoxFuture<'static, Result<LoadedShareState, ErrorCode>>;
 
     /// Adds changes to the state. Fails with FENCED_LEADER_EPOCH if another leader has read it since, and with
     /// FENCED_STATE_EPOCH or INVALID_REQUEST if it must be read again. After any other error, the outcome is unknown.
     fn write(
         self: Arc<Self>,
         key: SharePartitionKey,
-        state: ShareState,
+        change: ShareStateChange,
     ) -> BoxFuture<'static, Result<(), ErrorCode>>;
 
-    /// Like `write`, with the complete state, whose start offset may be lower.
-    fn replace(
+    /// `None` if there is no state.
+    fn summary(
         self: Arc<Self>,
         key: SharePartitionKey,
-        state: ShareState,
-    ) -> BoxFuture<'static, Result<(), ErrorCode>>;
+    ) -> BoxFuture<'static, Result<Option<ShareStateSummary>, ErrorCode>>;
+
+    /// Whether a write may contain the records that the group has given up.
+    fn stores_history(&self) -> bool;
 }
 
 impl ShareStateStore for ShareStateClient {
@@ -35,23 +39,26 @@ impl ShareStateStore for ShareStateClient {
         self: Arc<Self>,
         key: SharePartitionKey,
         leader_epoch: LeaderEpoch,
-    ) -> BoxFuture<'static, Result<ShareState, ErrorCode>> {
+    ) -> BoxFuture<'static, Result<LoadedShareState, ErrorCode>> {
         async move { ShareStateClient::read(&self, key, leader_epoch).await }.boxed()
     }
 
     fn write(
         self: Arc<Self>,
         key: SharePartitionKey,
-        state: ShareState,
+        change: ShareStateChange,
     ) -> BoxFuture<'static, Result<(), ErrorCode>> {
-        async move { ShareStateClient::write(&self, key, state).await }.boxed()
+        async move { ShareStateClient::write(&self, key, change).await }.boxed()
     }
 
-    fn replace(
+    fn summary(
         self: Arc<Self>,
         key: SharePartitionKey,
-        state: ShareState,
-    ) -> BoxFuture<'static, Result<(), ErrorCode>> {
-        async move { ShareStateClient::replace(&self, key, state).await }.boxed()
+    ) -> BoxFuture<'static, Result<Option<ShareStateSummary>, ErrorCode>> {
+        async move { ShareStateClient::summary(&self, key).await }.boxed()
+    }
+
+    fn stores_history(&self) -> bool {
+        ShareStateClient::stores_history(self)
     }
 }

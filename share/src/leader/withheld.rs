@@ -2,9 +2,11 @@
 
 use super::expiry::RecordExpiry;
 use crate::OffsetRange;
+use bytes::Bytes;
 use common::config::ShareFilter;
 use common::seam;
 use common::types::Offset;
+use std::ops::Range;
 use std::sync::Arc;
 use storage::batch::{BatchHeader, batches, records};
 use storage::log::BatchRead;
@@ -17,7 +19,7 @@ const MAX_BATCH_BYTES: usize = 32 << 20;
 pub struct WithheldRecords {
     /// Too old for the group.
     pub expired: Vec<OffsetRange>,
-    /// The group does not want them.
+    /// The filter excludes them, or the log has no record for a worker there.
     pub unwanted: Vec<OffsetRange>,
 }
 
@@ -26,46 +28,64 @@ pub struct RecordChecks {
     pub expiry: RecordExpiry,
     /// `drave.share.filter`
     pub filter: Option<Arc<ShareFilter>>,
+    /// The circuit breaker is open. Offsets without a record that a worker sees are no probes.
+    pub is_probe: bool,
 }
 
 impl RecordChecks {
     pub async fn withheld(self, read: &BatchRead) -> WithheldRecords {
-        if !self.expiry.reads_headers && self.filter.is_none() {
-            return WithheldRecords { expired: self.expiry.expired_batches(read), unwanted: vec![] };
+        if !self.expiry.is_enabled() && self.filter.is_none() && !self.is_probe {
+            return WithheldRecords::default();
         }
         let read = read.clone();
         // Decompression can take long.
-        seam::run_blocking(move || self.check_records(&read)).await
+        seam::run_blocking(move || {
+            let bytes = read.slice.as_ref().and_then(|slice| slice.read().ok()).unwrap_or_default();
+            let mut withheld = self.check_records(&bytes.into());
+            withheld.expired.extend(self.expiry.expired_batches(&read));
+            withheld.expired.sort_by_key(|range| range.last);
+            withheld
+        })
+        .await
     }
 
     /// Records that cannot be read are not withheld: the member gets them, and can report the error.
-    fn check_records(self, read: &BatchRead) -> WithheldRecords {
-        let mut withheld = WithheldRecords { expired: self.expiry.expired_batches(read), unwanted: vec![] };
-        let bytes = read.slice.as_ref().and_then(|slice| slice.read().ok()).unwrap_or_default().into();
-        for batch in batches(&bytes).map_while(Result::ok) {
-            if batch.header.attributes.is_control() {
+    pub fn check_records(&self, bytes: &Bytes) -> WithheldRecords {
+        let mut withheld = WithheldRecords::default();
+        for batch in batches(bytes).map_while(Result::ok) {
+            let header = &batch.header;
+            if header.attributes.is_control() {
+                add(&mut withheld.unwanted, header, header.base_offset..header.next_offset());
                 continue;
             }
             let Ok(records) = records(&batch, MAX_BATCH_BYTES) else { continue };
-            for record in records.iter().map_while(Result::ok) {
+            let Ok(records) = records.iter().collect::<Result<Vec<_>, _>>() else { continue };
+            let mut next = header.base_offset;
+            for record in records {
+                // Compaction has removed the records before it.
+                add(&mut withheld.unwanted, header, next..record.offset);
+                next = record.offset + 1;
                 if self.filter.as_ref().is_some_and(|filter| !filter.accepts(record.key, record.headers)) {
-                    add(&mut withheld.unwanted, &batch.header, record.offset);
-                } else if self.expiry.has_own_expired(&record) {
-                    add(&mut withheld.expired, &batch.header, record.offset);
+                    add(&mut withheld.unwanted, header, record.offset..next);
+                } else if self.expiry.has_record_expired(&record) {
+                    add(&mut withheld.expired, header, record.offset..next);
                 }
             }
+            add(&mut withheld.unwanted, header, next..header.next_offset());
         }
-        withheld.expired.sort_by_key(|range| range.last);
         withheld
     }
 }
 
-/// Adds a record of a batch. A range ends with its batch, so that all ranges stay in the order of the batches.
-fn add(ranges: &mut Vec<OffsetRange>, batch: &BatchHeader, offset: Offset) {
+/// Adds records of a batch. A range ends with its batch, so that all ranges stay in the order of the batches.
+fn add(ranges: &mut Vec<OffsetRange>, batch: &BatchHeader, offsets: Range<Offset>) {
+    if offsets.is_empty() {
+        return;
+    }
     let is_continued =
-        |range: &&mut OffsetRange| range.last + 1 == offset && range.first >= batch.base_offset;
+        |range: &&mut OffsetRange| range.last + 1 == offsets.start && range.first >= batch.base_offset;
     match ranges.last_mut().filter(is_continued) {
-        Some(range) => range.last = offset,
-        None => ranges.push(OffsetRange { first: offset, last: offset }),
+        Some(range) => range.last = offsets.end - 1,
+        None => ranges.push(OffsetRange { first: offsets.start, last: offsets.end - 1 }),
     }
 }

@@ -5,7 +5,7 @@ use crate::delivery::{DeadLetterReason, Delivery, DeliveryState};
 use crate::limits::ShareLimits;
 use crate::lock_holders::MemberNumber;
 use crate::offsets::OffsetRange;
-use common::types::{ErrorCode, Mono, Offset, REOPEN};
+use common::types::{ErrorCode, Mono, Offset};
 
 /// An acknowledgement type: the log has no record at this offset, or a control record.
 const GAP: i8 = 0;
@@ -38,6 +38,7 @@ impl SharePartition {
         now: Mono,
     ) -> Result<Option<WriteNumber>, ErrorCode> {
         self.expire(now);
+        self.silent.acknowledged(member);
         if !are_valid(acknowledgements, may_renew) {
             return Err(ErrorCode::InvalidRequest);
         }
@@ -52,7 +53,8 @@ impl SharePartition {
                 self.update(offsets, |delivery| acknowledged(delivery, kind, limits, lock_end));
                 match kind {
                     ACCEPT => self.breaker.succeeded(offsets.count()),
-                    RELEASE | REJECT => self.breaker.failed(offsets.count(), limits, now),
+                    REJECT => self.breaker.rejected(offsets.count(), limits, now),
+                    RELEASE => self.breaker.failed(offsets.count(), limits, now),
                     _ => {}
                 }
                 has_change |= kind != RENEW;
@@ -96,16 +98,6 @@ impl Acknowledgement<'_> {
             (run, types[0])
         })
     }
-}
-
-/// The offsets of a request that only wants finished records again. `None` for any other.
-pub fn reopened_offsets(acknowledgements: &[Acknowledgement<'_>]) -> Option<Vec<OffsetRange>> {
-    let is_valid = |OffsetRange { first, last }| 0 <= first && first <= last && last < Offset::MAX;
-    let reopened = acknowledgements.iter().map(|acknowledgement| {
-        let is_reopening = acknowledgement.types == [REOPEN] && is_valid(acknowledgement.offsets);
-        is_reopening.then_some(acknowledgement.offsets)
-    });
-    reopened.collect()
 }
 
 /// Offsets are in ascending order, and none is acknowledged twice.

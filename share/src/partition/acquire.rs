@@ -65,11 +65,12 @@ impl SharePartition {
     pub fn acquire(&mut self, acquisition: &Acquisition<'_>, now: Mono) -> Vec<AcquiredRange> {
         self.expire(now);
         let mut selection = Selection::default();
-        if !self.delivers() || acquisition.max_records <= 0 {
+        if !self.delivers() || acquisition.max_records <= 0 || self.is_paused(acquisition.member, now) {
             return selection.ranges;
         }
         let single = Acquisition { max_records: 1, mode: AcquireMode::RecordLimit, ..*acquisition };
-        let acquisition = if self.breaker.is_open() { &single } else { acquisition };
+        let is_probe = self.breaker.is_open() || self.silent.is_stuck(acquisition.member);
+        let acquisition = if is_probe { &single } else { acquisition };
         let mut next = acquisition.read_from;
         for batch in acquisition.batches {
             // Compaction has removed the records before the batch. Without an end, they would stop the start offset
@@ -159,9 +160,13 @@ impl SharePartition {
         if ranges.is_empty() {
             return;
         }
-        self.breaker.delivered(self.limits, now);
-        let member = self.holders.find_or_add(member);
+        // No worker sees the record of a stuck member, so it is no probe of the breaker.
+        if !self.silent.is_stuck(member) {
+            self.breaker.delivered(self.limits, now);
+        }
         let until = now.plus(self.limits.lock_duration);
+        self.silent.acquired(member, until);
+        let member = self.holders.find_or_add(member);
         for range in ranges {
             self.update(range.offsets, |delivery| delivery.acquired(member, until));
             if range.delivery_count > 1 {
@@ -171,7 +176,7 @@ impl SharePartition {
     }
 
     /// Ends available records without another delivery.
-    fn end_available(&mut self, offsets: OffsetRange, state: DeliveryState) {
+    pub(super) fn end_available(&mut self, offsets: OffsetRange, state: DeliveryState) {
         let mut rest = offsets.starting_at(self.ranges.start());
         while let Some(offsets) = rest {
             let Some(found) = self.ranges.next(offsets.first, |range| range.has_acquirable) else { return };

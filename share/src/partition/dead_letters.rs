@@ -3,7 +3,7 @@
 use super::SharePartition;
 use crate::delivery::{DeadLetterReason, Delivery, DeliveryState, Saved};
 use crate::offsets::OffsetRange;
-use common::types::Mono;
+use common::types::{GivenUpRange, Mono, Offset, TopicPartition};
 use std::time::Duration;
 
 /// The most offsets that are handed out at a time.
@@ -17,6 +17,17 @@ pub struct DeadLetters {
     pub offsets: OffsetRange,
     pub delivery_count: i16,
     pub reason: DeadLetterReason,
+}
+
+/// The outcome of a write to the dead-letter topic.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct WrittenLetters {
+    /// The records that are done.
+    pub letters: Vec<DeadLetters>,
+    /// The sources for a redrive of the records that have a new dead letter.
+    pub sources: Vec<GivenUpRange>,
+    /// The partition of the dead letters, and its log start offset.
+    pub log_start: Option<(TopicPartition, Offset)>,
 }
 
 #[derive(Default)]
@@ -65,8 +76,25 @@ impl SharePartition {
         letters
     }
 
-    /// These records are in the topic for dead letters.
-    pub fn dead_letters_written(&mut self, letters: &[DeadLetters]) {
+    /// These records are in the dead-letter topic. `exists` tells whether the partition of older dead letters does.
+    pub fn dead_letters_written(
+        &mut self,
+        written: &WrittenLetters,
+        exists: impl Fn(TopicPartition) -> bool,
+    ) {
+        let WrittenLetters { letters, sources, log_start } = written;
+        if let Some(failures) = &mut self.failures {
+            for range in sources {
+                // A redrive may have returned a record, and a member accepted it, before this response.
+                let failed: Vec<_> = failures.within((*range).into()).collect();
+                failed
+                    .into_iter()
+                    .for_each(|part| failures.set(GivenUpRange { source: range.source, ..part }));
+            }
+            if let Some((at, start)) = *log_start {
+                failures.letters_start_moved(at, start, exists);
+            }
+        }
         self.dead_letters.has_failed = false;
         self.dead_letters.is_in_flight = false;
         for DeadLetters { offsets, .. } in letters {

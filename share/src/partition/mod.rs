@@ -2,21 +2,28 @@
 
 mod acknowledge;
 mod acquire;
+mod copies;
 mod dead_letters;
 mod reopen;
 mod writes;
 
 use crate::breaker::Breaker;
 use crate::delivery::{DeadLetterReason, Delivery, DeliveryState};
+use crate::failures::Failures;
 use crate::limits::ShareLimits;
-use crate::lock_holders::LockHolders;
+use crate::lock_holders::{LockHolders, MemberNumber};
 use crate::offsets::OffsetRange;
 use crate::ranges::{DeliveryRange, RangeTree};
-pub use acknowledge::{Acknowledgement, reopened_offsets};
+use crate::silent_members::SilentMembers;
+pub use acknowledge::Acknowledgement;
 pub use acquire::{AcquireMode, AcquiredRange, Acquisition};
-use common::types::{LeaderEpoch, Mono, Offset, ShareState, ShareStateBatch, StoredDeliveryState};
+use common::types::{
+    GivenUpIndex, LeaderEpoch, Mono, Offset, ShareState, ShareStateBatch, StoredDeliveryState,
+};
+pub use copies::CopiedRecords;
 use dead_letters::DeadLetterQueue;
-pub use dead_letters::DeadLetters;
+pub use dead_letters::{DeadLetters, WrittenLetters};
+pub use reopen::{Redrive, RedriveCounts};
 use std::iter::successors;
 use writes::Writes;
 pub use writes::{ShareWrite, WriteNumber};
@@ -35,6 +42,10 @@ pub struct SharePartition {
     writes: Writes,
     dead_letters: DeadLetterQueue,
     breaker: Breaker,
+    silent: SilentMembers,
+    /// `None` while the cluster cannot store which records the group has given up.
+    failures: Option<Failures>,
+    log_start: Offset,
     /// Deliveries after the first one of each record.
     redelivered: u64,
 }
@@ -46,8 +57,8 @@ pub struct ShareFigures {
     pub start_offset: Offset,
     /// The same record, if it was delivered. `None` if nothing is in flight.
     pub oldest_unacknowledged: Option<Offset>,
-    /// Offsets from the start offset to the last delivered record, without the finished ones between reopened records.
-    /// `share.partition.max.record.locks` limits them.
+    /// Offsets from the start offset to the last delivered record, without the finished ones if the group has a filter
+    /// or reopened records. `share.partition.max.record.locks` limits them.
     pub in_flight: i64,
     /// Records that members have locked. Their acknowledgements end the locks once they are written.
     pub locked: i64,
@@ -60,6 +71,8 @@ pub struct ShareFigures {
     pub waits_for_dead_letters: bool,
     /// Only single records are delivered, because nearly all have failed.
     pub is_breaker_open: bool,
+    /// Members that acquire records and never acknowledge any.
+    pub stuck_members: usize,
 }
 
 impl SharePartition {
@@ -78,9 +91,12 @@ impl SharePartition {
             holders: LockHolders::default(),
             finished: 0,
             reopened_below: start,
-            writes: Writes::new(state.start_offset.is_some()),
+            writes: Writes::new(state.start_offset.is_some(), state.batches.len()),
             dead_letters: DeadLetterQueue::default(),
             breaker: Breaker::CLOSED,
+            silent: SilentMembers::default(),
+            failures: None,
+            log_start: 0,
             redelivered: 0,
         };
         for batch in state.batches {
@@ -95,6 +111,35 @@ impl SharePartition {
         }
         partition.skip_finished();
         partition
+    }
+
+    /// Records from now on which records the group gives up, unless it does already.
+    pub fn track_failures(&mut self, stored: Option<GivenUpIndex>) {
+        let begin = || Failures::begin(self.ranges.end());
+        self.failures.get_or_insert_with(|| stored.map_or_else(begin, Failures::stored));
+    }
+
+    pub fn state_epoch(&self) -> i32 {
+        self.state_epoch
+    }
+
+    /// A member asks for records, whether there are any or not.
+    pub fn member_fetches(&mut self, member: &str, now: Mono) {
+        self.expire(now);
+        self.silent.fetched(member, now);
+    }
+
+    /// Whether a member acquires nothing for now, because it has acknowledged none of its records.
+    pub fn is_paused(&self, member: &str, now: Mono) -> bool {
+        self.silent.is_paused(member, now)
+    }
+
+    pub fn stuck_members(&self) -> impl Iterator<Item = &str> {
+        self.silent.stuck()
+    }
+
+    pub fn is_breaker_open(&self) -> bool {
+        self.breaker.is_open()
     }
 
     /// Replaces the whole state, such as after an administrator has set the start offset. Acknowledgements that are not
@@ -143,6 +188,10 @@ impl SharePartition {
             return Some(first.offsets.first);
         }
         let available = successors(Some(first), |range| next(range.offsets.last.checked_add(1)?));
+        if self.breaker.probes_newest() {
+            let newest = available.min_by_key(|range| (range.delivery.count, -range.offsets.first));
+            return newest.map(|range| range.offsets.last.min(end - 1));
+        }
         available.min_by_key(|range| range.delivery.count).map(|range| range.offsets.first)
     }
 
@@ -150,9 +199,11 @@ impl SharePartition {
     pub fn expire(&mut self, now: Mono) {
         self.breaker.end_pause(now);
         while let Some(expired) = self.ranges.next(self.ranges.start(), |range| range.wait_end <= now) {
-            if expired.delivery.state == DeliveryState::Acquired {
-                self.breaker.failed(expired.offsets.count(), self.limits, now);
-                self.release(expired, now);
+            if let Some(member) = expired.delivery.member {
+                self.silent.lock_expired(self.holders.name(member), expired.delivery.until, self.limits, now);
+                if self.release(expired, now) {
+                    self.breaker.failed(expired.offsets.count(), self.limits, now);
+                }
             } else {
                 self.change(expired, Delivery { until: Mono::MIN, ..expired.delivery });
             }
@@ -163,7 +214,13 @@ impl SharePartition {
     /// consumers would be delivered for ever (KAFKA-19972).
     pub fn release_member(&mut self, member: &str, now: Mono) {
         self.expire(now);
-        let Some(number) = self.holders.find(member) else { return };
+        if let Some(number) = self.holders.find(member) {
+            self.release_all(number, now);
+        }
+        self.silent.left(member);
+    }
+
+    fn release_all(&mut self, number: MemberNumber, now: Mono) {
         let mut from = self.ranges.start();
         while let Some(found) = self.ranges.next(from, |range| range.members & number.bit() != 0) {
             from = found.offsets.last + 1;
@@ -196,10 +253,19 @@ impl SharePartition {
         waits.into_iter().flatten().min().filter(|at| *at < Mono::MAX)
     }
 
-    /// Skips the records that the log has deleted. Later acknowledgements of them have no effect.
+    /// Skips the records that the log has deleted, up to the first one that is delivered from its dead letter. Later
+    /// acknowledgements of them have no effect.
     pub fn log_start_moved(&mut self, log_start: Offset) {
-        self.skip_below(log_start);
-        self.skip_finished();
+        self.log_start = self.log_start.max(log_start);
+        if let Some(failures) = &mut self.failures {
+            failures.log_start_moved(log_start);
+        }
+        while let Some(lost) = self.without_source(self.ranges.start()) {
+            self.skip_below(lost.last + 1);
+            self.skip_finished();
+            // The lag depends on the stored start offset.
+            self.writes.request();
+        }
     }
 
     pub fn figures(&self) -> ShareFigures {
@@ -214,6 +280,7 @@ impl SharePartition {
             dead_letters: self.dead_letters.written,
             waits_for_dead_letters: self.waits_for_dead_letters(),
             is_breaker_open: self.breaker.is_open(),
+            stuck_members: self.stuck_members().count(),
         }
     }
 
@@ -231,9 +298,18 @@ impl SharePartition {
         OffsetRange { first, last: first + self.passed_over() + Offset::from(self.limits.record_locks) - 1 }
     }
 
-    fn release(&mut self, range: DeliveryRange, now: Mono) {
-        let released = range.delivery.ended(self.limits.after_release(range.delivery.count));
-        self.change(range, released.backing_off(self.limits, now));
+    /// Ends a lock without an outcome. Returns whether that counts as a delivery attempt.
+    fn release(&mut self, range: DeliveryRange, now: Mono) -> bool {
+        let Delivery { member, until, count, .. } = range.delivery;
+        let counts = member
+            .is_none_or(|member| self.silent.counts(self.holders.name(member), until, count, self.limits));
+        let released = if counts {
+            range.delivery.ended(self.limits.after_release(count)).backing_off(self.limits, now)
+        } else {
+            Delivery { count: count - 1, ..range.delivery }.ended(DeliveryState::Available)
+        };
+        self.change(range, released);
+        counts
     }
 
     /// Changes the records of a range, or of a part of one.
@@ -249,6 +325,13 @@ impl SharePartition {
         }
         if from.is_finished() != to.is_finished() {
             self.finished += if to.is_finished() { offsets.count() } else { -offsets.count() };
+        }
+        if let Some(failures) = &mut self.failures {
+            if to.is_given_up() && !from.is_given_up() {
+                failures.gave_up(offsets);
+            } else if from.state == DeliveryState::Acknowledged && to == Delivery::FINISHED {
+                failures.accepted(offsets);
+            }
         }
         self.ranges.set(offsets, to);
     }

@@ -2,13 +2,17 @@
 
 use super::SharePartition;
 use crate::delivery::{Delivery, DeliveryState, Saved};
+use crate::failures::{MAX_RANGES, MAX_RANGES_WITHOUT_LETTERS};
 use crate::limits::ShareLimits;
 use crate::ranges::DeliveryRange;
-use common::types::{Mono, ShareState, ShareStateBatch};
+use common::types::{Mono, ShareState, ShareStateBatch, ShareStateChange};
 use std::time::Duration;
 
 /// The time between a failed write and the next one.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// While a slow record holds the start offset, the share coordinator keeps a batch for each outcome behind it. After
+/// so many, the complete state replaces them, in which finished neighbours are one batch.
+const MAX_ADDED_BATCHES: usize = 5_000;
 
 /// Numbers the writes of a partition. An acknowledgement has the outcome of the write with its number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -18,9 +22,7 @@ pub struct WriteNumber(u64);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareWrite {
     pub number: WriteNumber,
-    pub state: ShareState,
-    /// The state is complete, and replaces the stored one.
-    pub replaces: bool,
+    pub change: ShareStateChange,
 }
 
 pub struct Writes {
@@ -31,11 +33,31 @@ pub struct Writes {
     pub has_start: bool,
     /// From this write on, the next one that succeeds must have the complete state.
     pub replace_from: Option<WriteNumber>,
+    /// From this write on, one must succeed even if no record has changed.
+    requested_from: Option<WriteNumber>,
+    /// The batches since the last complete state.
+    added_batches: usize,
 }
 
 impl Writes {
-    pub fn new(has_start: bool) -> Writes {
-        Writes { next: WriteNumber(1), in_flight: None, retry_at: Mono::MIN, has_start, replace_from: None }
+    pub fn new(has_start: bool, added_batches: usize) -> Writes {
+        Writes {
+            next: WriteNumber(1),
+            in_flight: None,
+            retry_at: Mono::MIN,
+            has_start,
+            replace_from: None,
+            requested_from: None,
+            added_batches,
+        }
+    }
+
+    pub fn request(&mut self) {
+        self.requested_from = Some(self.next);
+    }
+
+    fn is_requested(&self) -> bool {
+        !self.has_start || self.requested_from.is_some()
     }
 
     /// Uses no number on which an acknowledgement of `previous` waits.
@@ -45,7 +67,7 @@ impl Writes {
 
     /// The time of the next write, if there is a reason for one.
     pub fn retry_at(&self, has_change: bool) -> Option<Mono> {
-        (self.in_flight.is_none() && (has_change || !self.has_start)).then_some(self.retry_at)
+        (self.in_flight.is_none() && (has_change || self.is_requested())).then_some(self.retry_at)
     }
 
     fn is_in_flight(&self, write: WriteNumber) -> bool {
@@ -59,18 +81,30 @@ impl SharePartition {
     pub fn next_write(&mut self, now: Mono) -> Option<ShareWrite> {
         self.expire(now);
         self.writes.retry_at(self.ranges.summary().has_change).filter(|at| *at <= now)?;
+        if self.writes.added_batches > MAX_ADDED_BATCHES && self.passed_over() > MAX_ADDED_BATCHES as i64 {
+            self.writes.replace_from = Some(self.writes.next);
+        }
         let replaces = self.writes.replace_from.is_some();
-        let mut batches = vec![];
+        let (mut batches, mut accepted) = (vec![], vec![]);
         let (mut from, end) = (self.ranges.start(), self.ranges.end());
         while let Some(written) = self.ranges.next(from, |range| range.has_change || replaces)
             && written.offsets.first < end
         {
             add_batch(&mut batches, written);
+            if written.delivery.state == DeliveryState::Acknowledged {
+                accepted.push(written.offsets);
+            }
             if written.delivery.saved == Saved::InNextWrite {
                 self.change(written, Delivery { saved: Saved::InFlight, ..written.delivery });
             }
             from = written.offsets.last + 1;
         }
+        self.writes.added_batches = if replaces { 0 } else { self.writes.added_batches + batches.len() };
+        let given_up = self.failures.as_mut().map_or(vec![], |failures| {
+            let max = if self.limits.has_dead_letter_topic { MAX_RANGES } else { MAX_RANGES_WITHOUT_LETTERS };
+            failures.limit(max, self.ranges.start());
+            failures.begin_write(accepted)
+        });
         let number = self.writes.next;
         self.writes.next = WriteNumber(number.0 + 1);
         self.writes.in_flight = Some(number);
@@ -81,12 +115,12 @@ impl SharePartition {
             delivery_complete_count: i32::try_from(self.finished).unwrap_or(i32::MAX),
             batches,
         };
-        Some(ShareWrite { number, state, replaces })
+        Some(ShareWrite { number, change: ShareStateChange { state, replaces, given_up } })
     }
 
     /// Whether there is anything for the next write.
     pub fn has_changes(&self) -> bool {
-        self.ranges.summary().has_change || !self.writes.has_start
+        self.ranges.summary().has_change || self.writes.is_requested()
     }
 
     /// The acknowledgements with this number are final. The back-off of released records begins.
@@ -97,6 +131,7 @@ impl SharePartition {
         self.writes.in_flight = None;
         self.writes.has_start = true;
         self.writes.replace_from = self.writes.replace_from.filter(|first| *first > write);
+        self.writes.requested_from = self.writes.requested_from.filter(|first| *first > write);
         let limits = self.limits;
         self.end_write(|delivery| committed(delivery, limits, now));
         self.skip_finished();
@@ -110,6 +145,9 @@ impl SharePartition {
         }
         self.writes.in_flight = None;
         self.writes.retry_at = now.plus(RETRY_DELAY);
+        if let Some(failures) = &mut self.failures {
+            failures.write_failed();
+        }
         self.end_write(failed);
         self.expire(now);
     }

@@ -1,7 +1,9 @@
 //! A share partition with one entry for each offset, where every operation looks at all of them.
 
+use super::soak::name;
 use crate::breaker::Breaker;
 use crate::delivery::Saved;
+use crate::silent_members::SilentMembers;
 use crate::*;
 use common::types::{ErrorCode, Mono, Offset, ShareState, StoredDeliveryState};
 
@@ -18,6 +20,7 @@ pub struct Model {
     records: Vec<Record>,
     dead_letters_fail: bool,
     pub breaker: Breaker,
+    silent: SilentMembers,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -71,6 +74,7 @@ impl Model {
             records,
             dead_letters_fail: false,
             breaker: Breaker::CLOSED,
+            silent: SilentMembers::default(),
         };
         if model.finished() > Offset::from(limits.record_locks) {
             model.reopened_below = start + model.finished();
@@ -103,6 +107,9 @@ impl Model {
             return None;
         }
         let mut free = (self.start..self.limit().min(log_end)).filter(|offset| self.is_free(*offset));
+        if self.breaker.probes_newest() {
+            return free.rev().min_by_key(|offset| self.records[*offset as usize].count);
+        }
         if self.breaker.is_open() {
             return free.min_by_key(|offset| self.records[*offset as usize].count);
         }
@@ -116,9 +123,16 @@ impl Model {
 
     pub fn acquire(&mut self, member: usize, read: &Acquisition<'_>, now: Mono) -> Vec<(Offset, i16)> {
         let single = Acquisition { max_records: 1, mode: AcquireMode::RecordLimit, ..*read };
-        let acquired = self.select(if self.breaker.is_open() { &single } else { read });
+        if self.silent.is_paused(&name(member), now) {
+            return vec![];
+        }
+        let is_stuck = self.silent.is_stuck(&name(member));
+        let acquired = self.select(if self.breaker.is_open() || is_stuck { &single } else { read });
         if !acquired.is_empty() {
-            self.breaker.delivered(self.limits, now);
+            self.silent.acquired(&name(member), now.plus(self.limits.lock_duration));
+            if !is_stuck {
+                self.breaker.delivered(self.limits, now);
+            }
         }
         for (offset, _) in &acquired {
             let record = &mut self.records[*offset as usize];
@@ -188,6 +202,7 @@ impl Model {
         answers: &[(Offset, i8)],
         now: Mono,
     ) -> Result<(), ErrorCode> {
+        self.silent.acknowledged(&name(member));
         let locked = self.locked_by(member);
         let answers = || answers.iter().filter(|(offset, _)| *offset >= self.start).copied();
         if answers().any(|(offset, _)| !locked.contains(&offset)) {
@@ -199,7 +214,8 @@ impl Model {
             let Place::Locked(old_lock) = record.place else { unreachable!("it is locked") };
             match kind {
                 1 => self.breaker.succeeded(1),
-                2 | 3 => self.breaker.failed(1, self.limits, now),
+                3 => self.breaker.rejected(1, self.limits, now),
+                2 => self.breaker.failed(1, self.limits, now),
                 _ => {}
             }
             let outcome = match kind {
@@ -232,9 +248,6 @@ impl Model {
 
     pub fn expire(&mut self, now: Mono) {
         self.breaker.end_pause(now);
-        let has_expired = |record: &&Record| matches!(record.place, Place::Locked(lock) if lock.until <= now);
-        let expired = self.records[self.start as usize..].iter().filter(has_expired).count();
-        self.breaker.failed(expired as i64, self.limits, now);
         self.end_locks(|lock| lock.until <= now, now);
         for record in &mut self.records {
             if matches!(record.place, Place::BackingOff(until) if until <= now) {
@@ -245,6 +258,7 @@ impl Model {
 
     pub fn leave(&mut self, member: usize, now: Mono) {
         self.end_locks(|lock| lock.member == member, now);
+        self.silent.left(&name(member));
         for record in &mut self.records {
             if let Place::Answered(_, lock) = &mut record.place
                 && lock.member == member
@@ -256,10 +270,21 @@ impl Model {
 
     fn end_locks(&mut self, ends: impl Fn(Lock) -> bool, now: Mono) {
         for record in &mut self.records[self.start as usize..] {
-            if matches!(record.place, Place::Locked(lock) if ends(lock)) {
+            let Place::Locked(lock) = record.place else { continue };
+            if !ends(lock) {
+                continue;
+            }
+            let (member, has_expired) = (name(lock.member), lock.until <= now);
+            if has_expired {
+                self.silent.lock_expired(&member, lock.until, self.limits, now);
+            }
+            record.saved = Saved::InNextWrite;
+            if self.silent.counts(&member, lock.until, record.count, self.limits) {
+                self.breaker.failed(has_expired.into(), self.limits, now);
                 let outcome = after_release(self.limits, record.count);
                 record.place = ended(outcome, self.limits.backoff_end(record.count, now));
-                record.saved = Saved::InNextWrite;
+            } else {
+                (record.place, record.count) = (Place::Free, record.count - 1);
             }
         }
     }
@@ -316,7 +341,8 @@ impl Model {
     }
 
     fn limit(&self) -> Offset {
-        let passed_over = if self.start < self.reopened_below { self.finished() } else { 0 };
+        let passed_over =
+            if self.limits.has_filter || self.start < self.reopened_below { self.finished() } else { 0 };
         END.min(self.start + passed_over + Offset::from(self.limits.record_locks))
     }
 

@@ -1,13 +1,15 @@
 //! The share coordinator as a partition's leader sees it.
 
-use crate::ShareWrite;
-use common::types::{Offset, ShareState, ShareStateBatch, StoredDeliveryState};
+use common::types::{
+    GivenUpIndex, Offset, ShareState, ShareStateBatch, ShareStateChange, StoredDeliveryState,
+};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Default)]
 pub struct SavedState {
     start: Option<Offset>,
     records: BTreeMap<Offset, (StoredDeliveryState, i16)>,
+    pub given_up: Option<GivenUpIndex>,
 }
 
 impl SavedState {
@@ -22,13 +24,12 @@ impl SavedState {
         }
     }
 
-    pub fn replace(&mut self, state: &ShareState) {
-        *self = SavedState::default();
-        self.write(state);
-    }
-
-    pub fn apply(&mut self, write: &ShareWrite) {
-        if write.replaces { self.replace(&write.state) } else { self.write(&write.state) }
+    pub fn apply(&mut self, change: &ShareStateChange) {
+        if change.replaces {
+            (self.start, self.records) = Default::default();
+        }
+        self.write(&change.state);
+        change.given_up.iter().for_each(|range| self.given_up.get_or_insert_default().apply(*range));
     }
 
     pub fn read(&self) -> ShareState {

@@ -41,6 +41,7 @@ impl Runner {
             breaker_pause: Duration::ZERO,
             record_locks: 2000,
             has_dead_letter_topic: false,
+            has_filter: false,
         };
         let (now, saved, log, waiting) = (START.mono, SavedState::default(), vec![], vec![]);
         // Until the first leader comes.
@@ -97,6 +98,7 @@ impl Runner {
         self.limits.backoff = Duration::from_millis(words.number("backoff").unwrap_or_default());
         self.limits.breaker_pause = Duration::from_millis(words.number("breaker").unwrap_or_default());
         self.limits.has_dead_letter_topic = words.has("dead-letters");
+        self.limits.has_filter = words.has("filter");
         self.partition.set_limits(self.limits);
     }
 
@@ -120,6 +122,7 @@ impl Runner {
 
     /// `batches=2` reads only two batches. `expired=0-4`: these records are too old. `end=5`: the end of the log.
     fn fetch(&mut self, member: &str, words: &Words<'_>) -> String {
+        self.partition.member_fetches(member, self.now);
         let end = words.number("end").unwrap_or(Offset::MAX);
         let Some(read) = self.partition.next_read(self.now, end) else { return format!("{member}: no read") };
         let behind = self.log.partition_point(|(offsets, _)| offsets.last < read.first);
@@ -174,10 +177,10 @@ impl Runner {
             let offsets = OffsetRange { first: batch.first, last: batch.last };
             format!(", {} {:?} #{}", name(offsets), batch.state, batch.delivery_count)
         };
-        let ShareState { start_offset, delivery_complete_count, batches, .. } = &write.state;
+        let ShareState { start_offset, delivery_complete_count, batches, .. } = &write.change.state;
         let batches: String = batches.iter().map(batch).collect();
         let start = start_offset.expect("a start offset");
-        let writes = if write.replaces { "replaces the state: start" } else { "writes start" };
+        let writes = if write.change.replaces { "replaces the state: start" } else { "writes start" };
         let said = format!("{writes} {start}, {delivery_complete_count} finished{batches}");
         assert!(self.write.replace(write).is_none(), "two writes are in flight");
         Some(said)
@@ -187,7 +190,7 @@ impl Runner {
     fn end_write(&mut self, outcome: Result<(), bool>) -> Vec<String> {
         let Some(write) = self.write.take() else { return vec!["no write is in flight".to_owned()] };
         if outcome != Err(false) {
-            self.saved.apply(&write);
+            self.saved.apply(&write.change);
         }
         match outcome {
             Ok(()) => self.partition.write_committed(write.number, self.now),
@@ -206,7 +209,10 @@ impl Runner {
         if fails {
             self.partition.dead_letters_failed(self.now);
         } else {
-            self.partition.dead_letters_written(&letters);
+            self.partition.dead_letters_written(
+                &WrittenLetters { letters: letters.clone(), ..Default::default() },
+                |_| true,
+            );
         }
         let name = |letters: &DeadLetters| {
             format!("{} #{} {:?}", name(letters.offsets), letters.delivery_count, letters.reason)

@@ -5,7 +5,7 @@ use super::saved::SavedState;
 use crate::ranges::DeliveryRange;
 use crate::*;
 use common::testing::START;
-use common::types::{Mono, Offset};
+use common::types::{Mono, Offset, StoredDeliveryState};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use std::collections::{BTreeMap, BTreeSet};
@@ -110,15 +110,18 @@ fn log() -> impl Strategy<Value = Vec<Batch>> {
 fn limits() -> impl Strategy<Value = ShareLimits> {
     let backoff_ms = prop_oneof![Just(0), 1..LOCK_MS];
     let breaker_ms = prop_oneof![Just(0), 1..LOCK_MS];
-    (1..7i16, backoff_ms, breaker_ms, 1..40u32, any::<bool>()).prop_map(
-        |(delivery_count, backoff_ms, breaker_ms, record_locks, has_dead_letter_topic)| ShareLimits {
-            lock_duration: Duration::from_millis(LOCK_MS),
-            delivery_count,
-            backoff: Duration::from_millis(backoff_ms),
-            max_backoff: Duration::from_millis(2 * LOCK_MS),
-            breaker_pause: Duration::from_millis(breaker_ms),
-            record_locks,
-            has_dead_letter_topic,
+    (1..7i16, backoff_ms, breaker_ms, 1..40u32, any::<(bool, bool)>()).prop_map(
+        |(delivery_count, backoff_ms, breaker_ms, record_locks, (has_dead_letter_topic, has_filter))| {
+            ShareLimits {
+                lock_duration: Duration::from_millis(LOCK_MS),
+                delivery_count,
+                backoff: Duration::from_millis(backoff_ms),
+                max_backoff: Duration::from_millis(2 * LOCK_MS),
+                breaker_pause: Duration::from_millis(breaker_ms),
+                record_locks,
+                has_dead_letter_topic,
+                has_filter,
+            }
         },
     )
 }
@@ -158,7 +161,7 @@ struct Facts {
 impl World {
     fn new(log: Vec<Batch>, limits: ShareLimits) -> World {
         let saved = SavedState::default();
-        let load = || SharePartition::load(saved.read(), 0, limits);
+        let load = || load(&saved, limits);
         let mut world = World {
             now: START.mono,
             limits,
@@ -313,7 +316,7 @@ impl World {
 
     fn apply_write(&mut self, is_applied: bool) {
         if let Some(write) = self.write.as_ref().filter(|_| is_applied) {
-            self.saved.apply(write);
+            self.saved.apply(&write.change);
         }
     }
 
@@ -328,6 +331,15 @@ impl World {
             }
         }
         self.model.end_write(is_committed, self.now);
+        for batch in write.change.state.batches.iter().filter(|_| is_committed) {
+            let given_up = self.saved.given_up.iter().flat_map(|index| index.within(batch.first, batch.last));
+            let count: i64 = given_up.map(|range| OffsetRange::from(range).count()).sum();
+            match batch.state {
+                StoredDeliveryState::Acknowledged => assert_eq!(count, 0, "a redrive would repeat {batch:?}"),
+                StoredDeliveryState::Archiving => assert_eq!(count, batch.last - batch.first + 1),
+                _ => {}
+            }
+        }
         for (_, offsets) in self.waiting.extract_if(.., |(number, _)| *number == write.number) {
             self.facts.confirmed.extend(offsets.iter().filter(|_| is_committed));
         }
@@ -350,7 +362,10 @@ impl World {
         }
         for partition in [&mut self.partition, &mut self.twin] {
             if are_written {
-                partition.dead_letters_written(&letters);
+                partition.dead_letters_written(
+                    &WrittenLetters { letters: letters.clone(), ..Default::default() },
+                    |_| true,
+                );
             } else {
                 partition.dead_letters_failed(self.now);
             }
@@ -380,8 +395,8 @@ impl World {
 
     fn change_leader(&mut self, is_applied: bool) {
         self.apply_write(is_applied);
-        self.partition = SharePartition::load(self.saved.read(), 0, self.limits);
-        self.twin = SharePartition::load(self.saved.read(), 0, self.limits);
+        self.partition = load(&self.saved, self.limits);
+        self.twin = load(&self.saved, self.limits);
         self.model = Model::load(&self.saved.read(), self.limits);
         self.write = None;
         self.letters.clear();
@@ -438,8 +453,14 @@ impl World {
     }
 }
 
-fn name(member: usize) -> String {
+pub fn name(member: usize) -> String {
     format!("m{member}")
+}
+
+fn load(saved: &SavedState, limits: ShareLimits) -> SharePartition {
+    let mut partition = SharePartition::load(saved.read(), 0, limits);
+    partition.track_failures(saved.given_up.clone());
+    partition
 }
 
 fn offsets_of(batches: &[Batch], are_wanted: impl Fn(&Batch) -> bool) -> Vec<OffsetRange> {

@@ -1,37 +1,72 @@
 //! The batches in which dead letters are written.
 
+use super::copy::{COPY, OWN, TIMESTAMP, escaped};
 use bytes::Bytes;
-use common::types::{ErrorCode, Offset, SharePartitionKey, Wall};
+use common::types::{
+    ErrorCode, GivenUpRange, Offset, RedriveSource, SharePartitionKey, TopicPartition, Wall,
+};
 use replication::partition::replica::{BatchSelection, Isolation};
 use share::leader::GivenUpRecords;
 use share::{DeadLetterReason, DeadLetters, OffsetRange};
-use storage::batch::{BatchBuilder, HEADER_LEN, RawBatch, batches, records};
+use storage::batch::{BatchBuilder, HEADER_LEN, RawBatch, Record, batches, records};
 use storage::compress::Compression;
+use storage::kafka_uuid;
 
 /// Bytes per read of the log.
 const READ_BYTES: usize = 1 << 20;
 /// Limit for the decompressed records of one batch of the log.
-const DECOMPRESSED_BATCH_MAX_BYTES: usize = 256 << 20;
+pub const DECOMPRESSED_BATCH_MAX_BYTES: usize = 256 << 20;
 /// The bytes of a batch that has no room for another dead letter. A single one may have more.
 const BATCH_BYTES: usize = 1 << 20;
-/// More bytes than a record has beside its key, its value and the text of its headers.
-const RECORD_OVERHEAD: usize = 100;
+/// More bytes than a record has beside its key, its value and its headers.
+const RECORD_OVERHEAD: usize = 40;
+/// More bytes than a header has beside its name and its value.
+const HEADER_OVERHEAD: usize = 10;
 
 /// Collects dead letters for one batch.
 pub struct LetterBatch {
     /// The share partition, and the name of its topic.
     key: SharePartitionKey,
     topic: String,
-    /// Whether dead letters have the key and value of their record.
+    /// Whether dead letters contain their records.
     copies_records: bool,
     /// The most bytes of all records.
     max_bytes: usize,
     now: Wall,
     records: BatchBuilder,
+    contents: LetterContents,
 }
 
-/// The key and value of the record at an offset.
-type Original<'a> = (Offset, Option<&'a [u8]>, Option<&'a [u8]>);
+#[derive(Default)]
+pub struct LetterContents {
+    /// For each dead letter of a batch: the offset of its record, and whether it contains it.
+    letters: Vec<(Offset, bool)>,
+    /// The records exist only in earlier dead letters.
+    are_restored: bool,
+}
+
+/// The record at an offset. `None` if it cannot be decoded.
+type Original<'a> = (Offset, Option<&'a Record<'a>>);
+
+impl LetterContents {
+    /// The sources for a redrive, once the batch is in `at`.
+    pub fn sources(&self, at: TopicPartition, base_offset: Offset) -> Vec<GivenUpRange> {
+        let (mut sources, mut letter) = (vec![], base_offset);
+        for run in self.letters.chunk_by(|a, b| (a.0 + 1, a.1) == *b) {
+            let ((first, is_copied), count) = (run[0], run.len() as i64);
+            let source = if is_copied {
+                RedriveSource::Copy { at, shift: letter - first }
+            } else {
+                RedriveSource::Retained
+            };
+            if is_copied || !self.are_restored {
+                sources.push(GivenUpRange { first, last: first + count - 1, source: Some(source) });
+            }
+            letter += count;
+        }
+        sources
+    }
+}
 
 impl LetterBatch {
     /// `topic` is the name of the original records' topic, `max_bytes` the `max.message.bytes` of the one for dead
@@ -50,13 +85,25 @@ impl LetterBatch {
             max_bytes: max_bytes.saturating_sub(HEADER_LEN),
             now,
             records: BatchBuilder::new(Compression::NONE),
+            contents: LetterContents::default(),
         }
     }
 
     /// Adds a dead letter for each record, as long as there is room. Returns the records that are done. The log may
-    /// lack some of them, which need no dead letter.
-    pub fn fill(&mut self, given_up: &GivenUpRecords) -> Result<Vec<DeadLetters>, ErrorCode> {
+    /// lack some of them, which need no dead letter. `restored` are the first records if they are in dead letters.
+    pub fn fill(
+        &mut self,
+        given_up: &GivenUpRecords,
+        restored: &[Bytes],
+    ) -> Result<Vec<DeadLetters>, ErrorCode> {
         let GivenUpRecords { log, epoch, letters, .. } = given_up;
+        if let Some(copies) = &given_up.copies {
+            (self.copies_records, self.contents.are_restored) = (true, true);
+            let without_room =
+                restored.iter().find_map(|batch| self.add(&RawBatch::first(batch).ok()?, letters));
+            let end = copies.offsets[restored.len().saturating_sub(1)].0 + 1;
+            return Ok(below(letters, without_room.unwrap_or(end)));
+        }
         // Retention may have deleted the first ones.
         let mut next = log.published().current().log_start;
         for OffsetRange { first, last } in letters.iter().map(|letters| letters.offsets) {
@@ -81,12 +128,12 @@ impl LetterBatch {
     }
 
     /// The encoded batch. `None` if there are no dead letters.
-    pub fn finish(self) -> Result<Option<Bytes>, ErrorCode> {
+    pub fn finish(self) -> Result<Option<(Bytes, LetterContents)>, ErrorCode> {
         if self.records.is_empty() {
             return Ok(None);
         }
         let batch = self.records.finish().map_err(|_| ErrorCode::RecordListTooLarge)?;
-        Ok(Some(batch.to_bytes()))
+        Ok(Some((batch.to_bytes(), self.contents)))
     }
 
     /// Adds dead letters for the records of a batch that are among `letters`. Returns the first offset without room.
@@ -98,13 +145,13 @@ impl LetterBatch {
         let decoded = records(batch, DECOMPRESSED_BATCH_MAX_BYTES).ok();
         let all = decoded.as_ref().and_then(|records| records.iter().collect::<Result<Vec<_>, _>>().ok());
         let originals: Vec<Original<'_>> = match &all {
-            Some(all) => all.iter().map(|record| (record.offset, record.key, record.value)).collect(),
+            Some(all) => all.iter().map(|record| (record.offset, Some(record))).collect(),
             // Consumers cannot read such a batch either.
             None => {
                 let offsets = OffsetRange { first: header.base_offset, last: header.last_offset() };
                 let wanted = letters.iter().filter_map(|letters| letters.offsets.overlap(offsets));
                 let offsets = wanted.flat_map(|wanted| wanted.first..=wanted.last);
-                offsets.map(|offset| (offset, None, None)).collect()
+                offsets.map(|offset| (offset, None)).collect()
             }
         };
         for original in originals {
@@ -118,26 +165,37 @@ impl LetterBatch {
     }
 
     /// Returns false if the batch has no room for the dead letter.
-    fn push(&mut self, letters: &DeadLetters, (offset, key, value): Original<'_>) -> bool {
+    fn push(&mut self, letters: &DeadLetters, (offset, record): Original<'_>) -> bool {
         let texts = [
-            ("__dlq.errors.topic", self.topic.clone()),
-            ("__dlq.errors.partition", self.key.partition.partition.to_string()),
-            ("__dlq.errors.offset", offset.to_string()),
-            ("__dlq.errors.group", self.key.group.clone()),
-            ("__dlq.errors.delivery.count", letters.delivery_count.to_string()),
-            ("__dlq.errors.message", message(letters.reason).to_owned()),
+            ("topic", self.topic.clone()),
+            ("partition", self.key.partition.partition.to_string()),
+            ("offset", offset.to_string()),
+            ("group", self.key.group.clone()),
+            ("delivery.count", letters.delivery_count.to_string()),
+            ("message", message(letters.reason).to_owned()),
+            ("topic.id", kafka_uuid::encode(self.key.partition.topic)),
+            (TIMESTAMP, record.map_or(-1, |record| record.timestamp).to_string()),
+            (COPY, "true".to_owned()),
         ];
-        let headers = texts.each_ref().map(|(name, text)| (name.as_bytes(), Some(text.as_bytes())));
-        let content = [key, value].map(|bytes| bytes.filter(|_| self.copies_records));
+        let own = texts.iter().map(|(name, text)| ([OWN, name].concat().into_bytes(), Some(text.as_bytes())));
+        let copy = record.filter(|_| self.copies_records);
+        let copied = copy.into_iter().flat_map(|record| record.headers);
+        let headers = own.chain(copied.map(|(name, value)| (escaped(name), value)));
+        let len = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
         let bytes = RECORD_OVERHEAD
-            + texts.iter().map(|(name, text)| name.len() + text.len()).sum::<usize>()
-            + content.iter().flatten().map(|bytes| bytes.len()).sum::<usize>();
+            + headers.clone().map(|(name, value)| HEADER_OVERHEAD + name.len() + len(value)).sum::<usize>()
+            + copy.map_or(0, |record| len(record.key) + len(record.value));
         if !self.records.is_empty() && self.records.len() + bytes > self.max_bytes.min(BATCH_BYTES) {
             return false;
         }
-        // The log still has the content that is too large for the topic.
-        let [key, value] = if bytes > self.max_bytes { [None, None] } else { content };
+        // The log keeps a record that is too large for the topic.
+        let copy = copy.filter(|_| bytes <= self.max_bytes);
+        let headers: Vec<_> =
+            headers.take(if copy.is_some() { usize::MAX } else { texts.len() - 1 }).collect();
+        let headers: Vec<_> = headers.iter().map(|(name, value)| (&name[..], *value)).collect();
+        let (key, value) = copy.map_or((None, None), |record| (record.key, record.value));
         self.records.push(self.now.unix_ms(), key, value, &headers);
+        self.contents.letters.push((offset, copy.is_some()));
         true
     }
 }
@@ -166,17 +224,19 @@ fn below(letters: &[DeadLetters], end: Offset) -> Vec<DeadLetters> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::copy::restore;
     use super::*;
-    use common::types::{TopicPartition, Uuid};
+    use common::types::Uuid;
     use storage::batch::Header;
 
     const ROOM: usize = 1 << 20;
 
     /// A batch of the log whose first record is at offset 10.
     fn original(values: &[&[u8]]) -> RawBatch {
-        let header: Header<'_> = (b"own", None);
+        let headers: [Header<'_>; 3] =
+            [(b"own", None), (b"drave.ttl.ms", Some(b"5")), (b"__dlq.errors.offset", None)];
         let mut batch = BatchBuilder::new(Compression::NONE);
-        values.iter().for_each(|value| batch.push(1, Some(b"key"), Some(value), &[header]));
+        values.iter().for_each(|value| batch.push(1, Some(b"key"), Some(value), &headers));
         let mut batch = batch.finish().unwrap();
         batch.assign(10, 1);
         RawBatch::first(&batch.to_bytes()).unwrap()
@@ -195,13 +255,17 @@ mod tests {
     /// Each dead letter as `name=value … | key=value`.
     fn show(batch: LetterBatch) -> Vec<String> {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let batch = RawBatch::first(&batch.finish().unwrap().expect("dead letters")).unwrap();
+        let batch = RawBatch::first(&batch.finish().unwrap().expect("dead letters").0).unwrap();
         let decoded = records(&batch, ROOM).unwrap();
         let mut shown = vec![];
         for record in &decoded {
             let record = record.unwrap();
             let headers = record.headers.map(|(name, value)| {
-                format!("{}={}", text(name).trim_start_matches("__dlq.errors."), text(value.unwrap()))
+                format!(
+                    "{}={}",
+                    text(name).trim_start_matches("__dlq.errors."),
+                    text(value.unwrap_or_default())
+                )
             });
             let [key, value] = [record.key, record.value].map(|bytes| bytes.map_or("-".to_owned(), text));
             shown.push(format!("{} | {key}={value}", headers.collect::<Vec<_>>().join(" ")));
@@ -218,7 +282,7 @@ mod tests {
         let [rejected, undelivered] = letters.map(|letters| message(letters.reason));
         let expected = [(10, rejected), (12, undelivered), (13, undelivered)].map(|(offset, message)| {
             let source = format!("topic=jobs partition=3 offset={offset} group=workers");
-            format!("{source} delivery.count=5 message={message} | -=-")
+            format!("{source} delivery.count=5 message={message} topic.id=AAAAAAAAAAAAAAAAAAAAAA timestamp=1 | -=-")
         });
         assert_eq!(show(batch), expected);
     }
@@ -235,8 +299,31 @@ mod tests {
         assert_eq!(first.add(&original, &letters), Some(11));
         assert_eq!(content(first), ["key=a"]);
         assert_eq!(below(&letters, 11), [given_up(10, 10, DeadLetterReason::Rejected)]);
-        let mut second = empty(true, 1_000);
+        let mut second = empty(true, 1_500);
         assert_eq!(second.add(&original, &[given_up(11, 12, DeadLetterReason::Rejected)]), None);
+        let at = second.key.partition;
+        let sources = [(11, RedriveSource::Retained), (12, RedriveSource::Copy { at, shift: 89 })];
+        let sources = sources.map(|(offset, source)| OffsetRange::single(offset).with_source(Some(source)));
+        assert_eq!(second.contents.sources(at, 100), sources);
         assert_eq!(content(second), ["-=-", "key=c"]);
+    }
+
+    #[test]
+    fn a_record_is_restored_unchanged_and_only_from_its_own_dead_letter() {
+        let original = original(&[b"a", b"b"]);
+        let mut batch = empty(true, ROOM);
+        batch.add(&original, &[given_up(10, 11, DeadLetterReason::Rejected)]);
+        let key = batch.key.clone();
+        let letters = batch.finish().unwrap().unwrap().0;
+        let restored = restore(&key, &letters, &[(11, 1), (12, 2)]).unwrap();
+        assert_eq!(restored.len(), 1);
+        let [restored, original] =
+            [RawBatch::first(&restored[0]).unwrap(), original].map(|batch| records(&batch, ROOM).unwrap());
+        assert_eq!(restored.iter().next().unwrap().unwrap(), original.iter().nth(1).unwrap().unwrap());
+        assert_eq!(restore(&key, &letters, &[(11, 0)]), Some(vec![]));
+        assert_eq!(
+            restore(&SharePartitionKey { group: "others".into(), ..key }, &letters, &[(11, 1)]),
+            Some(vec![])
+        );
     }
 }

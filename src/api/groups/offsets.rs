@@ -4,6 +4,7 @@ use super::displaced_offsets::with_displaced;
 use super::history::{read_history, with_history};
 use super::leadership::read_as_coordinator;
 use super::offset_topic_ids::RequestedIds;
+use super::queue_offsets::within_queues;
 use super::{authorize, call, code, code_of, in_order, name_of, string, text};
 use crate::api::authorizer::Resource;
 use crate::api::context::{BrokerContext, Context};
@@ -288,13 +289,14 @@ fn visible_offsets(
 fn no_offset(partition: i32, error: Option<ErrorCode>) -> FetchedOffset {
     let metadata = String::new();
     let topic_id = Uuid::nil();
-    FetchedOffset { partition, offset: -1, leader_epoch: -1, metadata, topic_id, error }
+    FetchedOffset { partition, offset: -1, leader_epoch: -1, log_epoch: None, metadata, topic_id, error }
 }
 
 async fn fetch_one(node: Arc<BrokerContext>, fetch: FetchOffsets) -> (FetchOffsets, FetchOffsetsReply) {
     let reply = read_as_coordinator(&node, &fetch.group, node.groups.fetch(fetch.clone())).await;
     let reply = without_recreated(reply, || node.metadata.image(), catch_up(&node.metadata)).await;
     let reply = with_displaced(&node, &fetch, reply).await;
+    let reply = within_queues(&node, &fetch, reply).await;
     (fetch, reply)
 }
 
@@ -497,6 +499,7 @@ mod tests {
             partition: 0,
             offset: 7,
             leader_epoch: 3,
+            log_epoch: Some(3),
             metadata: "m".into(),
             topic_id: Uuid::from_u128(*topic),
             error: None,

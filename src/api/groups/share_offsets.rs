@@ -166,9 +166,28 @@ async fn summaries(
     let wanted: Vec<TopicPartition> = listed.filter(has_state).collect();
     let found = stream::iter(wanted).map(async |partition| {
         let key = SharePartitionKey { group: group.to_owned(), partition };
-        Some((partition, node.share_state.summary(key).await.transpose()?))
+        Some((partition, summary(node, key).await.transpose()?))
     });
     found.buffer_unordered(CONCURRENT_REQUESTS).filter_map(ready).collect().await
+}
+
+/// The stored summary, without the records that retention has deleted while no leader has loaded the state. A queue
+/// deletes no unfinished records, and delivers redriven ones from below its log start offset.
+async fn summary(
+    node: &BrokerContext,
+    key: SharePartitionKey,
+) -> Result<Option<ShareStateSummary>, ErrorCode> {
+    let Some(mut summary) = node.share_state.summary(key.clone()).await? else { return Ok(None) };
+    let image = node.metadata.image();
+    let topic = image.topics.by_id(key.partition.topic);
+    if let Some(start) = summary.start_offset
+        && topic.is_some_and(|topic| !image.configs.is_queue_of(&topic.name, &key.group))
+        && let Ok((log_start, _)) = node.share_state.bounds(key, None).await
+        && log_start > start + Offset::from(summary.delivery_complete_count.max(0))
+    {
+        (summary.start_offset, summary.delivery_complete_count) = (Some(log_start), 0);
+    }
+    Ok(Some(summary))
 }
 
 /// The high watermarks of the partitions whose start offset is known.

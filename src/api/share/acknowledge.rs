@@ -1,6 +1,8 @@
 //! ShareAcknowledge.
 
-use super::{PartitionAcknowledgements, StagedAcknowledgements, authorize_member, leader_hint};
+use super::{
+    AcknowledgeOutcome, PartitionAcknowledgements, StagedAcknowledgements, authorize_member, leader_hint,
+};
 use crate::api::context::Context;
 use crate::api::leaders::CurrentLeaders;
 use crate::api::{Api, ApiReply, Handled};
@@ -14,6 +16,7 @@ use transport::messages::share_acknowledge_response::{
 };
 use transport::messages::{BrokerId, ShareAcknowledgeRequest, ShareAcknowledgeResponse};
 use transport::wire::fetch_response::Endpoint;
+use transport::wire::tagged;
 
 impl Api for ShareAcknowledgeRequest {
     async fn handle(self, cx: Context) -> Handled<ShareAcknowledgeResponse> {
@@ -52,14 +55,21 @@ fn fields(batch: &AcknowledgementBatch) -> (i64, i64, &[i8]) {
 
 fn response(
     cx: &Context,
-    outcomes: Vec<(TopicPartition, Result<(), ErrorCode>)>,
+    outcomes: Vec<(TopicPartition, AcknowledgeOutcome)>,
     lock_duration: Duration,
 ) -> ShareAcknowledgeResponse {
     let image = cx.image();
     let mut leaders = CurrentLeaders::default();
-    let mut partition = |at: TopicPartition, outcome: Result<(), ErrorCode>| {
+    let mut partition = |at: TopicPartition, outcome: AcknowledgeOutcome| {
         let data = PartitionData::default().with_partition_index(at.partition);
-        let Err(code) = outcome else { return data };
+        let code = match outcome {
+            Ok(None) => return data,
+            Ok(Some(counts)) => {
+                let counts = tagged::encode_numbers([counts.changed, counts.deleted, counts.skipped]);
+                return data.with_unknown_tagged_field(tagged::REDRIVEN, counts);
+            }
+            Err(code) => code,
+        };
         let hint = leader_hint(cx, &image, &mut leaders, at, code);
         let leader = hint.map_or_else(LeaderIdAndEpoch::default, |(id, epoch)| {
             LeaderIdAndEpoch::default().with_leader_id(id).with_leader_epoch(epoch)

@@ -1,6 +1,9 @@
 //! ShareFetch.
 
-use super::{PartitionAcknowledgements, StagedAcknowledgements, authorize_member, leader_hint, led_replica};
+use super::{
+    AcknowledgeOutcome, PartitionAcknowledgements, StagedAcknowledgements, authorize_member, leader_hint,
+    led_replica,
+};
 use crate::api::context::Context;
 use crate::api::fetch::{pause, respond_later};
 use crate::api::leaders::CurrentLeaders;
@@ -12,8 +15,8 @@ use common::types::{ErrorCode, TopicPartition, millis};
 use coordinator::group::consumer::records::by_topic;
 use share::AcquireMode;
 use share::leader::{
-    ConnectionSessions, DeliveredRecords, FINAL_EPOCH, FetchResult, FetchRoom, INITIAL_EPOCH, SessionMember,
-    ShareFetch, ShareSession,
+    ConnectionSessions, DeliveredBatches, DeliveredRecords, FINAL_EPOCH, FetchResult, FetchRoom,
+    INITIAL_EPOCH, SessionMember, ShareFetch, ShareSession,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -186,7 +189,7 @@ impl ShareFetchInProgress {
         let lock_duration = cx.node.share_leader.lock_duration(self.fetch.group());
         let results = self.fetch.into_results();
         let delivered = results.iter().filter_map(|(_, result)| result.as_ref().ok());
-        let bytes = delivered.map(|records| records.batches.len).sum();
+        let bytes = delivered.map(|records| records.batches.size()).sum();
         let response = response(cx, outcomes, results)
             .with_acquisition_lock_timeout_ms(lock_duration.as_millis() as i32)
             .with_throttle_time_ms(pause(cx, self.quota.as_ref(), bytes));
@@ -198,7 +201,7 @@ impl ShareFetchInProgress {
 
 fn response(
     cx: &Context,
-    acknowledged: Vec<(TopicPartition, Result<(), ErrorCode>)>,
+    acknowledged: Vec<(TopicPartition, AcknowledgeOutcome)>,
     fetched: Vec<(TopicPartition, FetchResult)>,
 ) -> ShareFetchResponse {
     let image = cx.image();
@@ -238,7 +241,10 @@ fn response(
 }
 
 fn add_records(partition: &mut PartitionData, records: DeliveredRecords) {
-    partition.records = RecordChunks(vec![ResponseChunk::File(records.batches)]);
+    partition.records = RecordChunks(vec![match records.batches {
+        DeliveredBatches::Log(slice) => ResponseChunk::File(slice),
+        DeliveredBatches::Copies(bytes) => ResponseChunk::Bytes(bytes),
+    }]);
     let acquired = records.acquired.iter().map(|range| {
         AcquiredRecords::default()
             .with_first_offset(range.offsets.first)

@@ -13,7 +13,7 @@ use metadata::change::Operation;
 use metadata::{MetadataImage, features};
 use replication::partition::replica::Replica;
 use share::leader::{MAX_PARTITIONS, SessionMember, ShareSession, WriteOutcome};
-use share::{Acknowledgement, OffsetRange, reopened_offsets};
+use share::{Acknowledgement, OffsetRange, Redrive, RedriveCounts};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -88,6 +88,9 @@ impl<'a> PartitionAcknowledgements<'a> {
     }
 }
 
+/// Only a redrive has counts.
+type AcknowledgeOutcome = Result<Option<RedriveCounts>, ErrorCode>;
+
 /// Acknowledgements that have taken effect, but may not be written yet.
 struct StagedAcknowledgements(Vec<(TopicPartition, Result<Option<WriteOutcome>, ErrorCode>)>);
 
@@ -101,11 +104,11 @@ impl StagedAcknowledgements {
         let image = cx.image();
         let stage = |at, acknowledgements: &[Acknowledgement<'_>]| {
             let replica = led_replica(cx, &image, at)?;
-            if let Some(offsets) = reopened_offsets(acknowledgements) {
+            if let Some(request) = Redrive::of(acknowledgements) {
                 if !features::has_redrive(&image) {
                     return Err(ErrorCode::UnsupportedVersion);
                 }
-                return cx.node.share_leader.open_partition(session, replica)?.reopen(offsets).map(Some);
+                return cx.node.share_leader.open_partition(session, replica)?.redrive(request).map(Some);
             }
             // The member has no records of a partition that it has not fetched.
             let led = session.led(at).ok_or(ErrorCode::InvalidRecordState)?;
@@ -120,12 +123,12 @@ impl StagedAcknowledgements {
     }
 
     /// Waits until all are written, or have failed.
-    async fn outcomes(self) -> Vec<(TopicPartition, Result<(), ErrorCode>)> {
+    async fn outcomes(self) -> Vec<(TopicPartition, AcknowledgeOutcome)> {
         let mut outcomes = Vec::with_capacity(self.0.len());
         for (at, staged) in self.0 {
             let outcome = match staged {
                 Ok(Some(written)) => written.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)),
-                Ok(None) => Ok(()),
+                Ok(None) => Ok(None),
                 Err(code) => Err(code),
             };
             outcomes.push((at, outcome));

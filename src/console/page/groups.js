@@ -79,7 +79,11 @@ function deadLetters(group) {
     const actions = (row) => [changeButton("Return", command(["group", "redrive"], [record(row)], group))];
     return [resultTable("Records that the group has given up", tables[0], {}, actions)];
   });
-  part.append(changeButton("Return all new ones", command(["group", "redrive"], [], group), list.fill), list.part);
+  part.append(
+    changeButton("Return all new ones", command(["group", "redrive"], [], group), list.fill),
+    changeButton("Discard retained records", command(["group", "discard"], [], group), list.fill),
+    list.part,
+  );
   part.addEventListener("toggle", () => attempt(part, list.fill), { once: true });
   return part;
 }

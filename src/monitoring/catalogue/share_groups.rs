@@ -63,4 +63,10 @@ pub(super) const METRICS: &[Metric] = &[
         |at, out| each(at, |shared, labels| out.gauge(labels, u8::from(shared.figures.is_breaker_open))),
     )
     .by(PARTITION),
+    gauge(
+        MetricName::Plain("drave_sharegroup_stuck_members"),
+        "Members that are paused because they acquire records of the partition and acknowledge none.",
+        |at, out| each(at, |shared, labels| out.gauge(labels, shared.figures.stuck_members as i64)),
+    )
+    .by(PARTITION),
 ];

@@ -31,6 +31,8 @@ pub struct ReadBatch {
     pub newest: i64,
     /// The batch has records of an aborted transaction.
     pub is_aborted: bool,
+    /// The batch is a transaction marker or another control batch.
+    pub is_control: bool,
 }
 
 impl LogReader {
@@ -70,6 +72,7 @@ fn up_to(view: &Arc<LogView>, mut slice: FileSlice, last: Offset) -> Result<Batc
             end,
             newest: header.max_timestamp,
             is_aborted: false,
+            is_control: header.attributes.is_control(),
         });
         if header.last_offset() >= last {
             break;

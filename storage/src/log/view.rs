@@ -44,6 +44,14 @@ impl LogView {
         (0..self.segments.len()).map(|nth| self.len_of(nth)).sum()
     }
 
+    /// Bytes of the segments that contain records from `offset` on.
+    pub fn size_from(&self, offset: Offset) -> u64 {
+        if offset >= self.log_end_offset {
+            return 0;
+        }
+        (self.segment_of(offset)..self.segments.len()).map(|nth| self.len_of(nth)).sum()
+    }
+
     /// The epoch and end offset for an OffsetsForLeaderEpoch response. `None` if unknown.
     pub fn end_offset_for_epoch(&self, epoch: i32) -> Option<(i32, Offset)> {
         self.epochs.end_offset_for(epoch, self.log_end_offset)

@@ -102,11 +102,15 @@ mod tests {
             batches: vec![],
         };
         let now = Wall::from_unix_ms(0);
-        ShareStateEvent::Snapshot(key(), ShareStateSnapshot { epoch: 0, state, created: now, written: now })
+        ShareStateEvent::Snapshot(
+            key(),
+            ShareStateSnapshot { history: None, epoch: 0, state, created: now, written: now },
+        )
     }
 
     fn update(leader_epoch: i32, start_offset: Option<Offset>) -> ShareStateEvent {
         let update = ShareStateUpdate {
+            given_up: vec![],
             snapshot_epoch: 0,
             leader_epoch,
             start_offset,

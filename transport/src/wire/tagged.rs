@@ -53,6 +53,10 @@ pub const RESTORE: i32 = 10_000;
 /// Another field there: a newer topic of this name is deleted.
 pub const REPLACE: i32 = 10_001;
 
+/// A field of a partition in the response to a ShareAcknowledge for a redrive: the numbers of records that were
+/// changed, that are deleted, and that the group has not given up.
+pub const REDRIVEN: i32 = 10_000;
+
 /// A field of DeleteTopics: the topics cannot be restored.
 pub const FINAL: i32 = 10_000;
 

@@ -39,7 +39,7 @@ pub(super) const KEYS: &[Key] = &[
         .doc("The age at which a share group gives up a record without another delivery; -1 means never."),
     flag("errors.deadletterqueue.copy.record.enable")
         .default("false")
-        .doc("Whether the dead letters of a share group have the key and value of their record."),
+        .doc("Whether the dead letters of a share group contain their record; if not set, those of queues do."),
     text("errors.deadletterqueue.topic.name")
         .default("")
         .doc("The topic for records that a share group gives up; if not set, they are dropped."),

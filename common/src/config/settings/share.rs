@@ -151,15 +151,16 @@ pub struct ShareGroupSettings {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupDeadLetters {
     pub topic: String,
-    /// Whether they have the key and the value of the record.
-    pub copies_records: bool,
+    /// Whether they contain the record. `None` if the group has not chosen: only those of queues do.
+    pub copies_records: Option<bool>,
 }
 
 impl GroupDeadLetters {
     /// `None` if a group with its own values `group` has no topic for dead letters.
     pub fn of(group: Option<&Overrides>) -> Option<GroupDeadLetters> {
         let topic = Some(text_of(group, DEAD_LETTER_TOPIC)).filter(|topic| !topic.is_empty())?;
-        let copies_records = text_of(group, "errors.deadletterqueue.copy.record.enable") == "true";
+        let key = "errors.deadletterqueue.copy.record.enable";
+        let copies_records = group?.contains_key(key).then(|| text_of(group, key) == "true");
         Some(GroupDeadLetters { topic, copies_records })
     }
 }

@@ -220,8 +220,9 @@ fn a_share_group_names_the_topic_for_its_dead_letters() {
     let cases: &[(Pairs<'_>, Option<GroupDeadLetters>)] = &[
         (&[], None),
         (&[(topic, " "), (copy, "true")], None),
-        (&[(topic, " dlq.jobs ")], letters(false)),
-        (&[(topic, "dlq.jobs"), (copy, "TRUE")], letters(true)),
+        (&[(topic, " dlq.jobs ")], letters(None)),
+        (&[(topic, "dlq.jobs"), (copy, "TRUE")], letters(Some(true))),
+        (&[(topic, "dlq.jobs"), (copy, "false")], letters(Some(false))),
     ];
     for (settings, expected) in cases {
         let own = overrides(settings);

@@ -36,6 +36,7 @@ fn decode(record: &CoordinatorRecord) -> Option<GroupEvent> {
 
 fn offset(version: i16) -> GroupEvent {
     let value = OffsetCommit {
+        observed_epoch: None,
         offset: 1_234_567_890_123,
         leader_epoch: if version >= 3 { 5 } else { -1 },
         metadata: "mëta".to_owned(),

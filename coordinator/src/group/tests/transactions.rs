@@ -21,6 +21,7 @@ impl Log {
     fn commit(&mut self, producer_id: i64, offset: i64) -> &mut Self {
         let key = OffsetKey { group: "g".to_owned(), topic: "t".to_owned(), partition: 0 };
         let value = OffsetCommit {
+            observed_epoch: None,
             offset,
             leader_epoch: -1,
             metadata: String::new(),

@@ -5,8 +5,8 @@ use crate::share::config::ShareStateConfig;
 use crate::share::machine::{ShareStateMachine, ShareStateStep};
 use common::testing::START;
 use common::types::{
-    ErrorCode, LeaderEpoch, Offset, SharePartitionKey, ShareState, ShareStateBatch, StoredDeliveryState,
-    TopicPartition, Uuid, Wall,
+    ErrorCode, LeaderEpoch, Offset, SharePartitionKey, ShareState, ShareStateBatch, ShareStateChange,
+    StoredDeliveryState, TopicPartition, Uuid, Wall,
 };
 
 pub const NOW: Wall = START.wall;
@@ -56,19 +56,27 @@ impl Driver {
         state_epoch: i32,
         start_offset: Option<Offset>,
     ) -> Result<(), ErrorCode> {
-        self.finish(self.machine.initialize(key(group), state_epoch, start_offset, NOW))
+        self.finish(self.machine.initialize(key(group), state_epoch, start_offset, None, NOW))
     }
 
     pub fn read(&mut self, group: &str, leader_epoch: LeaderEpoch) -> Result<ShareState, ErrorCode> {
-        self.finish(self.machine.read(key(group), leader_epoch, NOW))
+        self.finish(self.machine.read(key(group), leader_epoch, NOW)).map(|loaded| loaded.state)
     }
 
     pub fn write(&mut self, group: &str, state: ShareState) -> Result<(), ErrorCode> {
-        self.finish(self.machine.write(key(group), state, NOW))
+        self.finish(self.machine.write(
+            key(group),
+            ShareStateChange { state, replaces: false, given_up: vec![] },
+            NOW,
+        ))
     }
 
     pub fn replace(&mut self, group: &str, state: ShareState) -> Result<(), ErrorCode> {
-        self.finish(self.machine.replace(key(group), state, NOW))
+        self.finish(self.machine.write(
+            key(group),
+            ShareStateChange { state, replaces: true, given_up: vec![] },
+            NOW,
+        ))
     }
 
     pub fn delete(&mut self, group: &str) -> Result<(), ErrorCode> {
@@ -85,7 +93,7 @@ impl Driver {
     }
 
     /// Appends the events. After each step, the log has the same state as the machine.
-    fn finish<R>(&mut self, step: ShareStateStep<R>) -> Result<R, ErrorCode> {
+    pub fn finish<R>(&mut self, step: ShareStateStep<R>) -> Result<R, ErrorCode> {
         let (reply, events) = step?;
         for event in events {
             let offset = self.log.len() as Offset;

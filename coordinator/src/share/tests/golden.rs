@@ -25,6 +25,7 @@ fn events() -> [(&'static str, ShareStateEvent); 5] {
         partition: TopicPartition { topic, partition: 7 },
     };
     let initialised = ShareStateSnapshot {
+        history: None,
         epoch: 0,
         state: ShareState {
             state_epoch: 3,
@@ -41,6 +42,7 @@ fn events() -> [(&'static str, ShareStateEvent); 5] {
         batch(15, 15, StoredDeliveryState::Available, 2),
     ];
     let update = ShareStateUpdate {
+        given_up: vec![],
         snapshot_epoch: 0,
         leader_epoch: 5,
         start_offset: Some(10),
@@ -48,6 +50,7 @@ fn events() -> [(&'static str, ShareStateEvent); 5] {
         batches: batches.clone(),
     };
     let epoch = ShareStateUpdate {
+        given_up: vec![],
         snapshot_epoch: 0,
         leader_epoch: 6,
         start_offset: None,
@@ -57,6 +60,7 @@ fn events() -> [(&'static str, ShareStateEvent); 5] {
     batches.push(batch(16, 16, StoredDeliveryState::Archiving, 5));
     batches.push(batch(17, 17, StoredDeliveryState::Archived, 5));
     let snapshot = ShareStateSnapshot {
+        history: None,
         epoch: 1,
         state: ShareState {
             state_epoch: 3,

@@ -115,7 +115,7 @@ fn only_a_complete_state_moves_the_start_offset_back() {
 #[test]
 fn finished_records_end_before_the_first_unfinished_one() {
     let mut driver = led();
-    let end = |driver: &Driver| driver.machine.finished_end(&key("g"));
+    let end = |driver: &Driver| driver.machine.progress(&key("g"), 0).map(|progress| progress.finished);
     assert_eq!(end(&driver), Some(10));
     let archived = batch(13, 13, StoredDeliveryState::Archived, 1);
     let finished = vec![batch(10, 12, ACKNOWLEDGED, 1), archived, batch(15, 15, ACKNOWLEDGED, 1)];

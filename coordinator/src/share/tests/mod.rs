@@ -1,4 +1,5 @@
 mod driver;
 mod golden;
+mod history;
 mod machine;
 mod soak;

@@ -40,6 +40,7 @@ use common::types::{BrokerId, ErrorCode, LeaderEpoch, Now, Offset, TopicPartitio
 use lock::ReplicaLock;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use mirror::Mirror;
+pub use queue::QueueBacklog;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::dirs::{DirHandle, PartitionName};
@@ -59,6 +60,7 @@ pub struct Replica {
     settings: ArcSwap<ReplicaSettings>,
     /// See `maintenance`.
     flush_state: AtomicU8,
+    backlog: storage::sync::Mutex<QueueBacklog>,
     /// In a schedule topic: the number of offsets, from 0 on, that are known to have no pending record.
     settled_records: AtomicI64,
     marker: DirtyMarker,
@@ -139,6 +141,7 @@ impl Replica {
             published: Arc::new(PublishedOffsets::new(inner.offsets())),
             settings: ArcSwap::new(settings),
             flush_state: AtomicU8::new(0),
+            backlog: Default::default(),
             settled_records: AtomicI64::new(0),
             marker,
             inner: ReplicaLock::new(inner),

@@ -2,7 +2,7 @@
 
 use super::{AppendRejected, Replica, ReplicaSettings};
 use common::config::TopicConfig;
-use common::types::ErrorCode;
+use common::types::{ErrorCode, LeaderEpoch, Offset};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueueSettings {
@@ -12,6 +12,20 @@ pub struct QueueSettings {
     max_bytes: u64,
     /// `drave.queue.max.records`
     max_records: u64,
+}
+
+/// The part of the log to which the limits of a queue apply. Records before it are finished or aborted, but cannot be
+/// deleted yet.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct QueueBacklog {
+    /// In any other leader epoch, the limits apply to the whole log.
+    pub epoch: LeaderEpoch,
+    /// All groups have finished the records below it.
+    pub finished: Offset,
+    /// The same, after the aborted records and markers that follow.
+    pub records_from: Offset,
+    /// Also covers the records that are retained for a redrive, so that they cannot fill the disk.
+    pub bytes_from: Offset,
 }
 
 impl QueueSettings {
@@ -36,6 +50,15 @@ impl Replica {
         self.settings.load().queue.as_ref().map_or(vec![], |queue| queue.groups.clone())
     }
 
+    pub fn queue_backlog(&self) -> QueueBacklog {
+        let epoch = self.published_offsets().leader_epoch;
+        Some(*self.backlog.lock()).filter(|backlog| backlog.epoch == epoch).unwrap_or_default()
+    }
+
+    pub fn set_queue_backlog(&self, backlog: QueueBacklog) {
+        *self.backlog.lock() = backlog;
+    }
+
     /// Whether producers have to wait until records are finished and deleted.
     pub fn is_full_queue(&self) -> bool {
         self.settings.load().queue.as_ref().is_some_and(|queue| self.reaches_limit(queue))
@@ -53,7 +76,13 @@ impl Replica {
 
     fn reaches_limit(&self, queue: &QueueSettings) -> bool {
         let offsets = self.published_offsets();
-        let records = (offsets.log_end - offsets.log_start) as u64;
-        records >= queue.max_records || self.size() >= queue.max_bytes
+        let QueueBacklog { records_from, bytes_from, .. } = self.queue_backlog();
+        let records = (offsets.log_end - records_from.max(offsets.log_start)).max(0) as u64;
+        let bytes = if bytes_from > offsets.log_start {
+            self.reader.view().size_from(bytes_from)
+        } else {
+            self.size()
+        };
+        records >= queue.max_records || bytes >= queue.max_bytes
     }
 }

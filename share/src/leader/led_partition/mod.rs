@@ -2,21 +2,28 @@
 //!
 //! Its lock is held for changes of the state alone, never while a file is read or a response is awaited.
 
+mod copies;
+mod load;
 mod read;
 mod task;
 mod waiting;
 
+use super::dead_letters::DeadLetterTopics;
 use super::log::ShareLog;
 use super::session::ShareSession;
-use crate::{Acknowledgement, OffsetRange, ShareFigures, ShareLimits, SharePartition, WriteNumber};
+use crate::{
+    Acknowledgement, OffsetRange, Redrive, RedriveCounts, ShareFigures, ShareLimits, SharePartition,
+    WriteNumber,
+};
 use common::config::ShareGroupSettings;
 use common::seam::SteadyClock;
 use common::types::{ErrorCode, LeaderEpoch, Mono, Offset, SharePartitionKey, TopicPartition};
 pub(super) use read::FetchOutcome;
-pub use read::{DeliveredRecords, FetchRoom};
+pub use read::{DeliveredBatches, DeliveredRecords, FetchRoom};
 use replication::partition::changes::PartitionOffsets;
 use replication::partition::replica::Isolation;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI32, Ordering};
 use storage::sync::Mutex;
 use tokio::sync::{Notify, oneshot};
 use waiting::WaitingFetches;
@@ -27,16 +34,26 @@ const RENEW: i8 = 4;
 const NO_END: Offset = -1;
 
 /// Receives the outcome of an acknowledgement once it is written. An error if the sender is gone means that this broker
-/// no longer leads the partition.
-pub type WriteOutcome = oneshot::Receiver<Result<(), ErrorCode>>;
-type OutcomeSender = oneshot::Sender<Result<(), ErrorCode>>;
+/// no longer leads the partition. Only a redrive has counts.
+pub type WriteOutcome = oneshot::Receiver<Result<Option<RedriveCounts>, ErrorCode>>;
+type OutcomeSender = oneshot::Sender<Result<Option<RedriveCounts>, ErrorCode>>;
+
+/// A reason for which a group receives no records of a partition, or few.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ShareProblem {
+    UnwrittenDeadLetters(String),
+    UnreadableDeadLetters(String),
+    OpenBreaker,
+    StuckMember(String),
+}
 
 /// The owner of a share partition's state on its leader.
 pub struct LedPartition {
     key: SharePartitionKey,
     log: Arc<dyn ShareLog>,
-    /// The epoch in which this broker leads. In any other one, the state may have changed elsewhere.
-    epoch: LeaderEpoch,
+    letters: Arc<dyn DeadLetterTopics>,
+    /// The epoch in which this broker leads. No other broker has led since the state was loaded.
+    epoch: AtomicI32,
     clock: Arc<SteadyClock>,
     /// Wakes the task of the partition.
     work: Notify,
@@ -52,9 +69,18 @@ struct Inner {
     /// The number of sessions that include the partition. Without any, it is unloaded.
     sessions: usize,
     /// Acknowledgements in the order of their writes.
-    acknowledged: Vec<(WriteNumber, OutcomeSender)>,
-    /// Finished records that the group will get again. The state may not be loaded yet.
-    reopened: Vec<(Vec<OffsetRange>, OutcomeSender)>,
+    acknowledged: Vec<(WriteNumber, Option<RedriveCounts>, OutcomeSender)>,
+    /// Requests that wait for the task. The state may not be loaded yet.
+    redrives: Vec<(Redrive, OutcomeSender)>,
+    /// A session has joined since the share coordinator was last asked for a seek.
+    needs_seek_check: bool,
+    /// The group had no session, so nothing is delivered until that check.
+    awaits_seek_check: bool,
+    /// The reasons why the last write and the last read of dead letters have failed.
+    write_failure: Option<String>,
+    read_failure: Option<String>,
+    /// The stuck members that the log has named.
+    logged_members: Vec<String>,
     /// The attempts to write dead letters that have failed since the last success.
     dead_letter_failures: u32,
     /// The time at which the task looks at the state, unless it is woken before.
@@ -72,6 +98,7 @@ impl LedPartition {
     pub fn new(
         group: &str,
         log: Arc<dyn ShareLog>,
+        letters: Arc<dyn DeadLetterTopics>,
         settings: ShareGroupSettings,
         clock: Arc<SteadyClock>,
     ) -> Result<LedPartition, ErrorCode> {
@@ -80,7 +107,8 @@ impl LedPartition {
         Ok(LedPartition {
             key: SharePartitionKey { group: group.to_owned(), partition: log.partition() },
             log,
-            epoch: offsets.leader_epoch,
+            letters,
+            epoch: AtomicI32::new(offsets.leader_epoch),
             clock,
             work: Notify::new(),
             inner: Mutex::new(Inner {
@@ -89,7 +117,12 @@ impl LedPartition {
                 settings,
                 sessions: 1,
                 acknowledged: vec![],
-                reopened: vec![],
+                redrives: vec![],
+                needs_seek_check: false,
+                awaits_seek_check: false,
+                write_failure: None,
+                read_failure: None,
+                logged_members: vec![],
                 dead_letter_failures: 0,
                 next_look: Mono::MIN,
                 is_reading: false,
@@ -116,6 +149,21 @@ impl LedPartition {
         self.inner.lock().state.as_ref().map(SharePartition::figures)
     }
 
+    pub fn problems(&self) -> Vec<ShareProblem> {
+        let inner = self.inner.lock();
+        let Some(state) = &inner.state else { return vec![] };
+        let figures = state.figures();
+        let unwritten = inner.write_failure.clone().filter(|_| figures.waits_for_dead_letters);
+        let needs_copies = figures.start_offset < self.log.published().current().log_start;
+        let problems = [
+            unwritten.map(ShareProblem::UnwrittenDeadLetters),
+            inner.read_failure.clone().filter(|_| needs_copies).map(ShareProblem::UnreadableDeadLetters),
+            figures.is_breaker_open.then_some(ShareProblem::OpenBreaker),
+        ];
+        let stuck = state.stuck_members().map(|member| ShareProblem::StuckMember(member.to_owned()));
+        problems.into_iter().flatten().chain(stuck).collect()
+    }
+
     /// Whether sessions may use it. Otherwise the next ShareFetch loads the state anew.
     pub fn is_open(&self) -> bool {
         self.inner.lock().ended.is_none()
@@ -124,8 +172,18 @@ impl LedPartition {
     /// Adds a session. Returns false if the partition has ended.
     pub fn join(&self) -> bool {
         let mut inner = self.inner.lock();
+        inner.awaits_seek_check |= inner.sessions == 0;
+        inner.needs_seek_check = true;
+        self.work.notify_one();
         inner.sessions += 1;
         inner.ended.is_none()
+    }
+
+    /// Asks the share coordinator whether the state is still valid. A seek needs a group without members, but back-offs
+    /// and the sessions of former members keep the state loaded.
+    pub fn check_for_seek(&self) {
+        self.inner.lock().needs_seek_check = true;
+        self.work.notify_one();
     }
 
     /// Removes a session. Other members can have its records at once.
@@ -174,29 +232,35 @@ impl LedPartition {
         let write = state.acknowledge(&session.member, acknowledgements, is_renewal, now)?;
         Ok(write.map(|write| {
             let (outcome, receiver) = oneshot::channel();
-            inner.acknowledged.push((write, outcome));
+            inner.acknowledged.push((write, None, outcome));
             self.wake_task_if_due(&inner);
             receiver
         }))
     }
 
-    /// Delivers finished records again, as if they were new.
-    pub fn reopen(&self, offsets: Vec<OffsetRange>) -> Result<WriteOutcome, ErrorCode> {
+    /// Returns or discards records that the group has given up.
+    pub fn redrive(&self, request: Redrive) -> Result<WriteOutcome, ErrorCode> {
         self.check_leader()?;
         let (outcome, receiver) = oneshot::channel();
         let mut inner = self.inner.lock();
         if let Some(code) = inner.ended {
             return Err(code);
         }
-        inner.reopened.push((offsets, outcome));
+        inner.redrives.push((request, outcome));
         self.work.notify_one();
         Ok(receiver)
     }
 
-    /// Ends the share partition if another broker leads the partition, or this one in another epoch.
+    fn epoch(&self) -> LeaderEpoch {
+        self.epoch.load(Ordering::Relaxed)
+    }
+
+    /// Ends the share partition if another broker leads the partition, or may have led it. A reassignment that keeps
+    /// the leader begins the very next epoch, in which the members keep their records.
     pub fn check_leader(&self) -> Result<(), ErrorCode> {
         let offsets = self.log.published().current();
-        if offsets.leads && offsets.leader_epoch == self.epoch {
+        if offsets.leads && offsets.leader_epoch <= self.epoch() + 1 {
+            self.epoch.fetch_max(offsets.leader_epoch, Ordering::Relaxed);
             return Ok(());
         }
         self.end(ErrorCode::NotLeaderOrFollower);
@@ -212,6 +276,7 @@ impl LedPartition {
         inner.ended = Some(code);
         inner.state = None;
         inner.fail_acknowledgements(code);
+        inner.redrives.drain(..).for_each(|(_, outcome)| _ = outcome.send(Err(code)));
         inner.waiting.wake_all();
         self.work.notify_one();
     }
@@ -236,7 +301,7 @@ impl Inner {
     /// The available records up to the readable end of the log.
     fn next_read(&mut self, offsets: &PartitionOffsets, now: Mono) -> Option<OffsetRange> {
         let end = offsets.readable_end(self.isolation());
-        let state = self.state.as_mut()?;
+        let state = self.state.as_mut().filter(|_| !self.awaits_seek_check)?;
         state.log_start_moved(offsets.log_start);
         state.next_read(now, end)
     }
@@ -246,10 +311,15 @@ impl Inner {
     }
 
     fn fail_acknowledgements(&mut self, code: ErrorCode) {
-        let acknowledged = self.acknowledged.drain(..).map(|(_, outcome)| outcome);
-        let reopened = self.reopened.drain(..).map(|(_, outcome)| outcome);
         // The receivers of closed connections are gone.
-        acknowledged.chain(reopened).for_each(|outcome| _ = outcome.send(Err(code)));
+        self.acknowledged.drain(..).for_each(|(_, _, outcome)| _ = outcome.send(Err(code)));
+    }
+
+    /// The start offset was set, or the group was deleted: nobody holds locks any more, and the task loads the state
+    /// again.
+    fn drop_outdated_state(&mut self) {
+        self.state = None;
+        self.fail_acknowledgements(ErrorCode::InvalidRecordState);
     }
 }
 
@@ -262,5 +332,6 @@ fn limits(settings: &ShareGroupSettings) -> ShareLimits {
         breaker_pause: settings.breaker_pause,
         record_locks: settings.record_lock_limit as u32,
         has_dead_letter_topic: settings.has_dead_letter_topic,
+        has_filter: settings.filter.is_some(),
     }
 }

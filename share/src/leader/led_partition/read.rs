@@ -4,13 +4,17 @@ use super::{Inner, LedPartition};
 use crate::leader::expiry::RecordExpiry;
 use crate::leader::session::ShareSession;
 use crate::leader::withheld::{RecordChecks, WithheldRecords};
-use crate::{AcquireMode, AcquiredRange, Acquisition, OffsetRange};
+use crate::{AcquireMode, AcquiredRange, Acquisition, CopiedRecords, OffsetRange};
+use bytes::Bytes;
 use common::seam;
 use common::types::{ErrorCode, Now, Offset};
 use replication::partition::replica::BatchSelection;
 use storage::disk::FileSlice;
 use storage::log::{BatchRead, ReadBatch};
 use storage::sync::MutexGuard;
+
+/// The most records that one ShareFetch takes from dead letters.
+const MAX_COPIES: usize = 500;
 
 /// The limits of a ShareFetch, as far as its records have not used them up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,8 +31,24 @@ pub struct FetchRoom {
 #[derive(Clone, Debug)]
 pub struct DeliveredRecords {
     /// Whole batches, in which other members may have acquired records too.
-    pub batches: FileSlice,
+    pub batches: DeliveredBatches,
     pub acquired: Vec<AcquiredRange>,
+}
+
+#[derive(Clone, Debug)]
+pub enum DeliveredBatches {
+    Log(FileSlice),
+    /// Restored from dead letters.
+    Copies(Bytes),
+}
+
+impl DeliveredBatches {
+    pub fn size(&self) -> usize {
+        match self {
+            DeliveredBatches::Log(slice) => slice.len,
+            DeliveredBatches::Copies(bytes) => bytes.len(),
+        }
+    }
 }
 
 /// The result of a ShareFetch for one partition.
@@ -47,6 +67,8 @@ struct Reading<'a> {
     /// The end of the readable records.
     end: Offset,
     checks: RecordChecks,
+    /// Set if the records are in dead letters instead of the log.
+    copies: Option<CopiedRecords>,
 }
 
 impl Drop for Reading<'_> {
@@ -68,7 +90,10 @@ impl LedPartition {
     /// Locks the next available records for the member of a session.
     pub async fn fetch(&self, session: &ShareSession, room: FetchRoom) -> Result<FetchOutcome, ErrorCode> {
         self.check_leader()?;
-        let Some(reading) = self.begin_read(room)? else { return Ok(FetchOutcome::Nothing) };
+        let Some(reading) = self.begin_read(session, room)? else { return Ok(FetchOutcome::Nothing) };
+        if let Some(copies) = &reading.copies {
+            return Box::pin(self.fetch_copies(session, room, copies, &reading.checks)).await;
+        }
         let question = (self.log.clone(), reading.wanted);
         let read = seam::read_file_data(question, |(log, wanted)| log.read(wanted)).await;
         match read.map_or(Err(ErrorCode::KafkaStorageError), |(_, found)| found) {
@@ -78,36 +103,43 @@ impl LedPartition {
             }
             // Retention has deleted the records meanwhile.
             Err(ErrorCode::OffsetOutOfRange) => Ok(FetchOutcome::Nothing),
+            Err(ErrorCode::FencedLeaderEpoch) => self.check_leader().map(|()| FetchOutcome::Nothing),
             Err(code) => self.check_leader().and(Err(code)),
         }
     }
 
     /// `None` if there is nothing to read now.
-    fn begin_read(&self, room: FetchRoom) -> Result<Option<Reading<'_>>, ErrorCode> {
+    fn begin_read(&self, session: &ShareSession, room: FetchRoom) -> Result<Option<Reading<'_>>, ErrorCode> {
         let Now { mono: now, wall } = self.clock.now();
         let offsets = self.log.published().current();
         let mut inner = self.inner.lock();
         if let Some(code) = inner.ended {
             return Err(code);
         }
-        if inner.is_reading {
-            return Ok(None);
-        }
-        let Some(OffsetRange { first, last }) = inner.next_read(&offsets, now) else {
+        let Some(state) = &mut inner.state else { return Ok(None) };
+        state.member_fetches(&session.member, now);
+        let is_probe = state.is_breaker_open();
+        let must_wait = state.is_paused(&session.member, now) || inner.is_reading;
+        let next = if must_wait { None } else { inner.next_read(&offsets, now) };
+        let deleted = next.filter(|next| next.first < offsets.log_start);
+        let max_copies = MAX_COPIES.min(room.records as usize);
+        let copies = deleted.and_then(|next| inner.state.as_mut()?.next_copies(next.first, max_copies));
+        let Some(OffsetRange { first, last }) = next.filter(|_| deleted.is_none() || copies.is_some()) else {
+            self.wake_task_if_due(&inner);
             self.serve_next(&mut inner, now);
             return Ok(None);
         };
         inner.is_reading = true;
         let isolation = inner.isolation();
         let last = last.min(first.saturating_add(Offset::from(room.records) - 1));
-        let wanted = BatchSelection { epoch: self.epoch, first, last, max_bytes: room.bytes, isolation };
+        let wanted = BatchSelection { epoch: self.epoch(), first, last, max_bytes: room.bytes, isolation };
         let expiry = RecordExpiry {
             now: wall,
             time_to_live: inner.settings.time_to_live,
             reads_headers: self.log.has_record_ttl(),
         };
-        let checks = RecordChecks { expiry, filter: inner.settings.filter.clone() };
-        Ok(Some(Reading { partition: self, wanted, end: offsets.readable_end(isolation), checks }))
+        let checks = RecordChecks { expiry, filter: inner.settings.filter.clone(), is_probe };
+        Ok(Some(Reading { partition: self, wanted, end: offsets.readable_end(isolation), checks, copies }))
     }
 }
 
@@ -138,7 +170,7 @@ impl Reading<'_> {
         };
         let batches = part_with(slice, &batches, first.offsets.first, last.offsets.last);
         self.partition.log.count_sent(batches.len);
-        Ok(FetchOutcome::Records(DeliveredRecords { batches, acquired }))
+        Ok(FetchOutcome::Records(DeliveredRecords { batches: DeliveredBatches::Log(batches), acquired }))
     }
 
     fn lock_records(

@@ -2,13 +2,12 @@
 //!
 //! One write is in flight at a time. The next one has all changes that were made meanwhile.
 
-use super::{LedPartition, NO_END, limits};
-use crate::leader::dead_letters::{DeadLetterWriter, GivenUpRecords};
+use super::{Inner, LedPartition, NO_END};
+use crate::leader::dead_letters::GivenUpRecords;
 use crate::leader::store::ShareStateStore;
-use crate::{DeadLetters, SharePartition, ShareWrite, WriteNumber};
-use common::seam;
-use common::types::{ErrorCode, Mono, Offset, ShareState};
-use futures_util::future::BoxFuture;
+use crate::{SharePartition, ShareWrite, WriteNumber, WrittenLetters};
+use common::types::{ErrorCode, LeaderEpoch, Mono, ShareStateSummary};
+use futures_util::future::{BoxFuture, FutureExt};
 use std::future::pending;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -19,18 +18,11 @@ use tokio::time::{Instant, Sleep, sleep};
 /// The failure in a row that is logged. A new leader of the topic for dead letters usually accepts the second attempt.
 const LOGGED_FAILURE: u32 = 2;
 
-/// The records that are in the topic for dead letters, or the reason why it cannot be written.
-type DeadLetterOutcome = Result<Vec<DeadLetters>, String>;
-
-struct WriteInFlight {
-    number: WriteNumber,
-    outcome: BoxFuture<'static, Result<(), ErrorCode>>,
-}
-
 /// Work that begins now.
 struct DueWork {
     write: Option<ShareWrite>,
-    letters: Vec<DeadLetters>,
+    letters: Option<GivenUpRecords>,
+    checks_for_seek: bool,
 }
 
 /// Wakes the task when a lock ends.
@@ -50,118 +42,106 @@ enum WriteEnd {
 
 impl LedPartition {
     /// Runs until the partition ends.
-    pub async fn run(&self, store: Arc<dyn ShareStateStore>, letters: Arc<dyn DeadLetterWriter>) {
+    pub async fn run(&self, store: Arc<dyn ShareStateStore>) {
         loop {
-            match self.read_state(&store).await {
-                Ok((state, start)) => self.loaded(state, start),
+            let epoch = match self.load(&store).await {
+                Ok(epoch) => epoch,
                 Err(code) => {
                     tracing::debug!(share_partition = %self.key, %code, "failed to load a share partition");
                     return self.end(code_for_fetch(code));
                 }
-            }
-            if let WriteEnd::Ended = self.write_changes(&store, &letters).await {
+            };
+            if let WriteEnd::Ended = self.write_changes(&store, epoch).await {
                 return;
             }
         }
     }
 
-    /// The state, and the start offset if it has none.
-    async fn read_state(&self, store: &Arc<dyn ShareStateStore>) -> Result<(ShareState, Offset), ErrorCode> {
-        let state = store.clone().read(self.key.clone(), self.epoch).await?;
-        let start = if state.start_offset.is_some() { 0 } else { self.first_offset().await? };
-        Ok((state, start))
-    }
-
-    /// The first record by `share.auto.offset.reset`.
-    async fn first_offset(&self) -> Result<Offset, ErrorCode> {
-        loop {
-            let reset = self.inner.lock().settings.auto_offset_reset;
-            let question = (self.log.clone(), self.clock.now().wall);
-            let read = seam::read_file_data(question, move |(log, now)| log.first_offset(reset, *now)).await;
-            match read.map_or(Err(ErrorCode::KafkaStorageError), |(_, found)| found) {
-                Err(ErrorCode::OffsetNotAvailable) => {
-                    let published = self.log.published().clone();
-                    let end = published.current().log_end;
-                    published.wait_for_commit(end, self.epoch).await?;
-                }
-                found => return found,
-            }
-        }
-    }
-
-    fn loaded(&self, state: ShareState, start_if_unset: Offset) {
-        let mut inner = self.inner.lock();
-        if inner.ended.is_none() {
-            inner.state = Some(SharePartition::load(state, start_if_unset, limits(&inner.settings)));
-            inner.next_look = Mono::MIN;
-            self.serve_next(&mut inner, self.clock.mono());
-        }
-    }
-
+    /// `stored_epoch` is the leader epoch that the share coordinator knows.
     async fn write_changes(
         &self,
         store: &Arc<dyn ShareStateStore>,
-        writer: &Arc<dyn DeadLetterWriter>,
+        mut stored_epoch: LeaderEpoch,
     ) -> WriteEnd {
-        let mut write = None;
-        let mut letters = None;
+        let (mut write, mut letters, mut seek_check) = (None, None, None);
         let mut timer = LockTimer { sleep: Box::pin(sleep(Duration::ZERO)), at: Mono::MAX };
         loop {
             if write.is_none() {
                 // Acknowledgements that have arrived on other connections become part of the next write.
                 yield_now().await;
             }
-            let due = match self.look(&mut timer, write.is_some()) {
+            let due = match self.look(&**store, &mut timer, write.is_some()) {
                 Ok(due) => due,
                 Err(end) => return end,
             };
-            if let Some(ShareWrite { number, state, replaces }) = due.write {
-                let (store, key) = (store.clone(), self.key.clone());
-                let outcome = if replaces { store.replace(key, state) } else { store.write(key, state) };
-                write = Some(WriteInFlight { number, outcome });
+            if let Some(due) = due.write {
+                write = Some(self.write(store, due, stored_epoch).boxed());
             }
-            if !due.letters.is_empty() {
-                letters = Some(writer.clone().write(self.given_up(due.letters)));
+            if let Some(given_up) = due.letters {
+                letters = Some(self.letters.clone().write(given_up));
+            }
+            if due.checks_for_seek {
+                seek_check = Some(store.clone().summary(self.key.clone()));
             }
             tokio::select! {
                 biased;
-                (number, outcome) = finished(&mut write) => {
-                    write = None;
-                    self.written(number, outcome);
+                (number, outcome) = completed(&mut write) => {
+                    stored_epoch = outcome.unwrap_or(stored_epoch);
+                    self.written(number, outcome.map(drop));
                 }
-                outcome = answered(&mut letters) => {
-                    letters = None;
-                    self.letters_written(outcome);
-                }
+                outcome = completed(&mut letters) => self.letters_written(outcome),
+                summary = completed(&mut seek_check) => self.seek_checked(summary),
                 () = self.work.notified() => {}
                 () = timer.elapsed() => {}
             }
         }
     }
 
-    fn given_up(&self, letters: Vec<DeadLetters>) -> GivenUpRecords {
-        GivenUpRecords { key: self.key.clone(), log: self.log.clone(), epoch: self.epoch, letters }
+    /// Returns the leader epoch of the write. The share coordinator learns a new one before any record of that epoch.
+    async fn write(
+        &self,
+        store: &Arc<dyn ShareStateStore>,
+        ShareWrite { number, mut change }: ShareWrite,
+        stored_epoch: LeaderEpoch,
+    ) -> (WriteNumber, Result<LeaderEpoch, ErrorCode>) {
+        let epoch = self.epoch();
+        if epoch != stored_epoch
+            && let Err(code) = store.clone().read(self.key.clone(), epoch).await
+        {
+            return (number, Err(code));
+        }
+        change.state.leader_epoch = epoch;
+        (number, store.clone().write(self.key.clone(), change).await.map(|()| epoch))
     }
 
     /// Ends locks whose time is over, and returns the next write and the next dead letters.
-    fn look(&self, timer: &mut LockTimer, is_writing: bool) -> Result<DueWork, WriteEnd> {
+    fn look(
+        &self,
+        store: &dyn ShareStateStore,
+        timer: &mut LockTimer,
+        is_writing: bool,
+    ) -> Result<DueWork, WriteEnd> {
         let now = self.clock.mono();
         let inner = &mut *self.inner.lock();
         let Some(state) = &mut inner.state else {
             return Err(if inner.ended.is_some() { WriteEnd::Ended } else { WriteEnd::Outdated });
         };
-        for (offsets, outcome) in inner.reopened.drain(..) {
-            match state.reopen(&offsets) {
-                Ok(write) => inner.acknowledged.push((write, outcome)),
+        if !is_writing && store.stores_history() {
+            state.track_failures(None);
+        }
+        state.log_start_moved(self.log.published().current().log_start);
+        for (request, outcome) in inner.redrives.extract_if(.., |_| !inner.awaits_seek_check) {
+            match state.redrive(&request) {
+                Ok((write, counts)) => inner.acknowledged.push((write, Some(counts), outcome)),
                 Err(code) => _ = outcome.send(Err(code)),
             }
         }
-        let letters = state.next_dead_letters(now);
+        let letters = self.next_given_up(state, now);
         let write = state.next_write(now);
         if !is_writing && write.is_none() && !state.has_changes() {
-            // Retention may have deleted the records of an acknowledgement before its write.
-            inner.acknowledged.drain(..).for_each(|(_, outcome)| _ = outcome.send(Ok(())));
-            if inner.sessions == 0 && !state.has_work() {
+            // A redrive may have changed nothing.
+            inner.acknowledged.drain(..).for_each(|(_, counts, outcome)| _ = outcome.send(Ok(counts)));
+            if inner.sessions == 0 && !state.has_work() && inner.redrives.is_empty() {
                 inner.state = None;
                 inner.ended = Some(ErrorCode::ShareSessionNotFound);
                 return Err(WriteEnd::Ended);
@@ -170,18 +150,62 @@ impl LedPartition {
         timer.set(state.next_deadline().unwrap_or(Mono::MAX), now);
         inner.next_look = timer.at;
         inner.unused_end = NO_END;
+        self.log_stuck_members(inner);
         self.serve_next(inner, now);
-        Ok(DueWork { write, letters })
+        Ok(DueWork { write, letters, checks_for_seek: std::mem::take(&mut inner.needs_seek_check) })
     }
 
-    fn letters_written(&self, outcome: DeadLetterOutcome) {
-        let now = self.clock.mono();
+    fn next_given_up(&self, state: &mut SharePartition, now: Mono) -> Option<GivenUpRecords> {
+        let letters = Some(state.next_dead_letters(now)).filter(|letters| !letters.is_empty())?;
+        let copies =
+            state.copies_of(letters.iter().flat_map(|letters| letters.offsets.first..=letters.offsets.last));
+        Some(GivenUpRecords {
+            key: self.key.clone(),
+            log: self.log.clone(),
+            epoch: self.epoch(),
+            letters,
+            copies,
+        })
+    }
+
+    fn log_stuck_members(&self, inner: &mut Inner) {
+        let stuck = || inner.state.iter().flat_map(SharePartition::stuck_members);
+        if stuck().eq(&inner.logged_members) {
+            return;
+        }
+        for member in stuck().filter(|member| !inner.logged_members.iter().any(|logged| logged == member)) {
+            let (group, partition) = (self.group(), self.log.name());
+            tracing::warn!(
+                group,
+                partition,
+                member,
+                "a share group member acknowledges nothing, and is paused"
+            );
+        }
+        inner.logged_members = stuck().map(str::to_owned).collect();
+    }
+
+    /// After an error, deliveries continue: the next write is fenced if there was a seek.
+    fn seek_checked(&self, summary: Result<Option<ShareStateSummary>, ErrorCode>) {
         let mut inner = self.inner.lock();
+        inner.awaits_seek_check &= inner.needs_seek_check;
+        let own = inner.state.as_ref().map(SharePartition::state_epoch);
+        // No leader has read the state of a group that was deleted and created again.
+        let is_same = |stored: ShareStateSummary| Some(stored.state_epoch) == own && stored.leader_epoch >= 0;
+        if summary.is_ok_and(|stored| !stored.is_some_and(is_same)) {
+            inner.drop_outdated_state();
+        }
+    }
+
+    fn letters_written(&self, outcome: Result<WrittenLetters, String>) {
+        let now = self.clock.mono();
+        let inner = &mut *self.inner.lock();
         let failures = if outcome.is_ok() { 0 } else { inner.dead_letter_failures.saturating_add(1) };
         inner.dead_letter_failures = failures;
+        inner.write_failure = outcome.as_ref().err().cloned();
         let Some(state) = &mut inner.state else { return };
         match outcome {
-            Ok(letters) => state.dead_letters_written(&letters),
+            Ok(written) => state.dead_letters_written(&written, |at| self.letters.exists(at)),
             Err(reason) => {
                 state.dead_letters_failed(now);
                 if failures == LOGGED_FAILURE {
@@ -204,18 +228,19 @@ impl LedPartition {
         match outcome {
             Ok(()) => state.write_committed(number, now),
             Err(ErrorCode::FencedStateEpoch | ErrorCode::InvalidRequest) => {
-                // The start offset was set, or the group was deleted: nobody holds locks any more.
-                inner.state = None;
-                return inner.fail_acknowledgements(ErrorCode::InvalidRecordState);
+                return inner.drop_outdated_state();
             }
             Err(code) => {
                 tracing::debug!(share_partition = %self.key, %code, "failed to write a share partition");
                 state.write_failed(number, now);
             }
         }
-        let written = inner.acknowledged.partition_point(|(write, _)| *write <= number);
+        let written = inner.acknowledged.partition_point(|(write, ..)| *write <= number);
         let outcome = outcome.map_err(code_for_acknowledgement);
-        inner.acknowledged.drain(..written).for_each(|(_, receiver)| _ = receiver.send(outcome));
+        inner
+            .acknowledged
+            .drain(..written)
+            .for_each(|(_, counts, receiver)| _ = receiver.send(outcome.map(|()| counts)));
     }
 }
 
@@ -236,20 +261,12 @@ impl LockTimer {
     }
 }
 
-/// Waits for the outcome of the write in flight.
-async fn finished(write: &mut Option<WriteInFlight>) -> (WriteNumber, Result<(), ErrorCode>) {
-    match write {
-        Some(write) => (write.number, write.outcome.as_mut().await),
-        None => pending().await,
-    }
-}
-
-/// Waits for the outcome of the dead letters in flight.
-async fn answered(letters: &mut Option<BoxFuture<'static, DeadLetterOutcome>>) -> DeadLetterOutcome {
-    match letters {
-        Some(letters) => letters.as_mut().await,
-        None => pending().await,
-    }
+/// Waits for the outcome of the request in flight, and for ever if there is none.
+async fn completed<T>(request: &mut Option<BoxFuture<'_, T>>) -> T {
+    let Some(running) = request else { return pending().await };
+    let outcome = running.await;
+    *request = None;
+    outcome
 }
 
 /// The error of a ShareFetch whose share partition cannot be loaded. Clients give up on errors that they do not expect.

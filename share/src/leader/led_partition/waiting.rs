@@ -4,6 +4,7 @@
 //! members, each record costs one wake-up.
 
 use super::{Inner, LedPartition};
+use crate::leader::session::ShareSession;
 use common::types::Mono;
 use replication::partition::changes::{
     ChangeNotifier, Interest, PartitionOffsets, PublishedOffsets, Subscription,
@@ -23,6 +24,7 @@ pub struct WaitingFetches {
 
 struct WaitingFetch {
     id: u64,
+    session: Arc<ShareSession>,
     notifier: Arc<ChangeNotifier>,
     /// The number that the ShareFetch has given to the partition.
     number: usize,
@@ -46,9 +48,14 @@ impl Drop for WaitingPlace {
 
 impl LedPartition {
     /// Notifies `notifier` when there are records for it, under its `number` for the partition.
-    pub fn wait(self: &Arc<Self>, notifier: &Arc<ChangeNotifier>, number: usize) -> WaitingPlace {
+    pub fn wait(
+        self: &Arc<Self>,
+        session: &Arc<ShareSession>,
+        notifier: &Arc<ChangeNotifier>,
+        number: usize,
+    ) -> WaitingPlace {
         let mut inner = self.inner.lock();
-        let id = inner.waiting.add(notifier.clone(), number);
+        let id = inner.waiting.add(session.clone(), notifier.clone(), number);
         if inner.ended.is_some() {
             notifier.notify(number);
         }
@@ -63,6 +70,12 @@ impl LedPartition {
 
     /// Wakes the first waiting ShareFetch if there are records for it. Otherwise, the next committed records wake it.
     pub(super) fn serve_next(&self, inner: &mut Inner, now: Mono) {
+        // A paused member would take the wake-up and no records. Its request waits until its deadline.
+        while let (Some(state), Some(first)) = (&inner.state, inner.waiting.queue.front())
+            && state.is_paused(&first.session.member, now)
+        {
+            inner.waiting.remove(first.id);
+        }
         if inner.waiting.queue.is_empty() || inner.is_reading || inner.state.is_none() {
             return;
         }
@@ -82,9 +95,9 @@ impl Inner {
 }
 
 impl WaitingFetches {
-    fn add(&mut self, notifier: Arc<ChangeNotifier>, number: usize) -> u64 {
+    fn add(&mut self, session: Arc<ShareSession>, notifier: Arc<ChangeNotifier>, number: usize) -> u64 {
         self.last_id += 1;
-        self.queue.push_back(WaitingFetch { id: self.last_id, notifier, number });
+        self.queue.push_back(WaitingFetch { id: self.last_id, session, notifier, number });
         self.last_id
     }
 

@@ -1,11 +1,13 @@
 //! A log, a share coordinator and a topic for dead letters in memory.
 
-use crate::DeadLetters;
-use crate::leader::{DeadLetterWriter, GivenUpRecords, ShareLog, ShareStateStore};
+use crate::leader::{DeadLetterTopics, GivenUpRecords, ShareLog, ShareStateStore};
 use crate::tests::saved::SavedState;
+use crate::{CopiedRecords, DeadLetters, WrittenLetters};
+use bytes::Bytes;
 use common::config::AutoOffsetReset;
 use common::types::{
-    ErrorCode, LeaderEpoch, Offset, SharePartitionKey, ShareState, TopicPartition, Uuid, Wall,
+    ErrorCode, LeaderEpoch, LoadedShareState, Offset, RedriveSource, ShareHistory, SharePartitionKey,
+    ShareState, ShareStateChange, ShareStateSummary, TopicPartition, Uuid, Wall,
 };
 use futures_util::future::{BoxFuture, FutureExt};
 use replication::partition::changes::{PartitionOffsets, PublishedOffsets, WakeUps};
@@ -30,6 +32,9 @@ pub struct MemoryLog {
     file: Arc<dyn File>,
     batches: Mutex<Vec<ReadBatch>>,
     at: TopicPartition,
+    pub is_queue: AtomicBool,
+    /// The start offsets of the leader epochs after the first one.
+    epochs: Mutex<BTreeMap<LeaderEpoch, Offset>>,
 }
 
 impl MemoryLog {
@@ -51,6 +56,8 @@ impl MemoryLog {
             published: Arc::new(PublishedOffsets::new(offsets)),
             file: FaultDisk::new(1).open(Path::new("/log"), Open::Create).unwrap(),
             batches: Mutex::default(),
+            is_queue: AtomicBool::default(),
+            epochs: Mutex::default(),
             at: TopicPartition { partition, ..PARTITION },
         }
     }
@@ -61,11 +68,21 @@ impl MemoryLog {
         self.published.publish(offsets, &mut WakeUps::default());
     }
 
+    /// Begins a leader epoch, in which the log lacks the batches from `end` on.
+    pub fn elect(&self, epoch: LeaderEpoch, end: Option<Offset>) {
+        if let Some(end) = end {
+            self.batches.lock().retain(|batch| batch.last < end);
+            self.commit(None);
+        }
+        self.epochs.lock().insert(epoch, self.published.current().log_end);
+        self.publish(|offsets| (offsets.leads, offsets.leader_epoch) = (true, epoch));
+    }
+
     /// Appends a batch, which nobody can read until it is committed.
     pub fn append(&self, first: Offset, last: Offset, newest: i64, is_aborted: bool) {
         let mut batches = self.batches.lock();
         let end = (batches.len() + 1) * BATCH_BYTES;
-        batches.push(ReadBatch { first, last, end, newest, is_aborted });
+        batches.push(ReadBatch { first, last, end, newest, is_aborted, is_control: false });
     }
 
     /// Commits all batches. A transaction that begins at `first_unstable` is open.
@@ -117,6 +134,14 @@ impl ShareLog for MemoryLog {
         Ok(if reset == AutoOffsetReset::Earliest { offsets.log_start } else { offsets.high_watermark })
     }
 
+    fn is_queue_of(&self, _: &str) -> bool {
+        self.is_queue.load(Ordering::Relaxed)
+    }
+
+    fn epoch_end(&self, epoch: LeaderEpoch) -> Option<Offset> {
+        self.epochs.lock().range(epoch + 1..).map(|(_, start)| *start).min()
+    }
+
     fn has_record_ttl(&self) -> bool {
         false
     }
@@ -130,6 +155,8 @@ pub struct MemoryStore {
     saved: Mutex<BTreeMap<TopicPartition, SavedState>>,
     /// The state epoch of all partitions.
     state_epoch: AtomicI32,
+    /// The leader epoch of the last read.
+    leader_epoch: AtomicI32,
     /// Reads fail with this error.
     pub read_error: Mutex<Option<ErrorCode>>,
     writes: Mutex<usize>,
@@ -142,6 +169,7 @@ impl MemoryStore {
         MemoryStore {
             saved: Mutex::default(),
             state_epoch: AtomicI32::new(1),
+            leader_epoch: AtomicI32::new(1),
             read_error: Mutex::default(),
             writes: Mutex::default(),
             outcome: watch::Sender::new(Some(Ok(()))),
@@ -151,16 +179,16 @@ impl MemoryStore {
     async fn change(
         self: Arc<Self>,
         key: SharePartitionKey,
-        state: ShareState,
-        apply: fn(&mut SavedState, &ShareState),
+        change: ShareStateChange,
     ) -> Result<(), ErrorCode> {
         *self.writes.lock() += 1;
         let outcome = *self.outcome.subscribe().wait_for(Option::is_some).await.unwrap();
         outcome.unwrap()?;
-        if state.state_epoch != self.state_epoch.load(Ordering::Relaxed) {
+        assert_eq!(change.state.leader_epoch, self.leader_epoch.load(Ordering::Relaxed));
+        if change.state.state_epoch != self.state_epoch.load(Ordering::Relaxed) {
             return Err(ErrorCode::FencedStateEpoch);
         }
-        apply(self.saved.lock().entry(key.partition).or_default(), &state);
+        self.saved.lock().entry(key.partition).or_default().apply(&change);
         Ok(())
     }
 
@@ -172,9 +200,9 @@ impl MemoryStore {
     /// An administrator sets the start offset, in the next state epoch.
     pub fn reset(&self, start_offset: Offset) {
         self.state_epoch.fetch_add(1, Ordering::Relaxed);
-        let mut state = SavedState::default();
-        state.write(&ShareState { start_offset: Some(start_offset), ..state.read() });
-        self.saved.lock().insert(PARTITION, state);
+        let state = ShareState { start_offset: Some(start_offset), ..SavedState::default().read() };
+        let change = ShareStateChange { state, replaces: true, given_up: vec![] };
+        self.saved.lock().entry(PARTITION).or_default().apply(&change);
     }
 }
 
@@ -183,13 +211,20 @@ impl ShareStateStore for MemoryStore {
         self: Arc<Self>,
         key: SharePartitionKey,
         leader_epoch: LeaderEpoch,
-    ) -> BoxFuture<'static, Result<ShareState, ErrorCode>> {
+    ) -> BoxFuture<'static, Result<LoadedShareState, ErrorCode>> {
         async move {
             if let Some(code) = *self.read_error.lock() {
                 return Err(code);
             }
-            let state = self.saved.lock().entry(key.partition).or_default().read();
-            Ok(ShareState { leader_epoch, state_epoch: self.state_epoch.load(Ordering::Relaxed), ..state })
+            self.leader_epoch.store(leader_epoch, Ordering::Relaxed);
+            let saved = self.saved.lock().entry(key.partition).or_default().clone();
+            let state = ShareState {
+                leader_epoch,
+                state_epoch: self.state_epoch.load(Ordering::Relaxed),
+                ..saved.read()
+            };
+            let history = saved.given_up.map(|given_up| ShareHistory { seek_epoch: None, given_up });
+            Ok(LoadedShareState { state, history })
         }
         .boxed()
     }
@@ -197,17 +232,29 @@ impl ShareStateStore for MemoryStore {
     fn write(
         self: Arc<Self>,
         key: SharePartitionKey,
-        state: ShareState,
+        change: ShareStateChange,
     ) -> BoxFuture<'static, Result<(), ErrorCode>> {
-        self.change(key, state, SavedState::write).boxed()
+        self.change(key, change).boxed()
     }
 
-    fn replace(
+    fn summary(
         self: Arc<Self>,
-        key: SharePartitionKey,
-        state: ShareState,
-    ) -> BoxFuture<'static, Result<(), ErrorCode>> {
-        self.change(key, state, SavedState::replace).boxed()
+        _: SharePartitionKey,
+    ) -> BoxFuture<'static, Result<Option<ShareStateSummary>, ErrorCode>> {
+        let [state_epoch, leader_epoch] =
+            [&self.state_epoch, &self.leader_epoch].map(|epoch| epoch.load(Ordering::Relaxed));
+        let summary = ShareStateSummary {
+            state_epoch,
+            leader_epoch,
+            start_offset: None,
+            delivery_complete_count: -1,
+            archiving: 0,
+        };
+        async move { Ok(Some(summary)) }.boxed()
+    }
+
+    fn stores_history(&self) -> bool {
+        true
     }
 }
 
@@ -217,21 +264,41 @@ pub struct MemoryLetters {
     pub written: Mutex<Vec<DeadLetters>>,
     /// The topic refuses dead letters.
     pub is_closed: AtomicBool,
+    /// Dead letters contain their records. Once this is unset, these are deleted.
+    pub copies: AtomicBool,
 }
 
-impl DeadLetterWriter for MemoryLetters {
+impl DeadLetterTopics for MemoryLetters {
     fn write(
         self: Arc<Self>,
         given_up: GivenUpRecords,
-    ) -> BoxFuture<'static, Result<Vec<DeadLetters>, String>> {
+    ) -> BoxFuture<'static, Result<WrittenLetters, String>> {
         async move {
             if self.is_closed.load(Ordering::Relaxed) {
                 return Err("closed".to_owned());
             }
             let written = given_up.letters[..1].to_vec();
             self.written.lock().extend(&written);
-            Ok(written)
+            let copy = RedriveSource::Copy { at: PARTITION, shift: 0 };
+            let source = if self.copies.load(Ordering::Relaxed) { copy } else { RedriveSource::Retained };
+            let sources = vec![written[0].offsets.with_source(Some(source))];
+            Ok(WrittenLetters { letters: written, sources, log_start: None })
         }
         .boxed()
+    }
+
+    fn restore(
+        self: Arc<Self>,
+        _: SharePartitionKey,
+        copies: CopiedRecords,
+    ) -> BoxFuture<'static, Result<Vec<Bytes>, String>> {
+        let found = if self.copies.load(Ordering::Relaxed) { copies.offsets.len() } else { 0 };
+        let is_closed = self.is_closed.load(Ordering::Relaxed);
+        async move { if is_closed { Err("closed".to_owned()) } else { Ok(vec![Bytes::new(); found]) } }
+            .boxed()
+    }
+
+    fn exists(&self, _: TopicPartition) -> bool {
+        true
     }
 }

@@ -4,10 +4,10 @@
 
 use super::memory::{BATCH_BYTES, MemoryLetters, MemoryLog, MemoryStore, PARTITION};
 use crate::leader::{
-    ConnectionSessions, FINAL_EPOCH, FetchResult, FetchRoom, INITIAL_EPOCH, SessionMember, ShareFetch,
-    ShareLeader, ShareSession,
+    ConnectionSessions, DeliveredBatches, FINAL_EPOCH, FetchResult, FetchRoom, INITIAL_EPOCH, SessionMember,
+    ShareFetch, ShareLeader, ShareSession,
 };
-use crate::{Acknowledgement, AcquireMode, DeadLetters, OffsetRange};
+use crate::{Acknowledgement, AcquireMode, DeadLetters, OffsetRange, Redrive};
 use common::config::BrokerConfig;
 use common::seam::Clock;
 use common::testing::{Words, come_out_as_written, replay_lines};
@@ -50,7 +50,12 @@ struct Member {
 #[test]
 fn scenarios() {
     come_out_as_written("share_leader", |text| {
-        let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+        let runtime = Builder::new_current_thread()
+            .max_blocking_threads(1)
+            .enable_time()
+            .start_paused(true)
+            .build()
+            .unwrap();
         let mut runner = runtime.block_on(async { Runner::new() });
         replay_lines(text, |line| runtime.block_on(runner.run(&Words::of(line))))
     });
@@ -83,7 +88,11 @@ impl Runner {
 
     async fn run(&mut self, words: &Words<'_>) -> Vec<String> {
         self.step(words).await;
-        for _ in 0..STEPS {
+        for step in 0..STEPS {
+            if step % 10 == 0 {
+                // The only thread for blocking work has finished its earlier jobs then.
+                tokio::task::spawn_blocking(|| ()).await.unwrap();
+            }
             yield_now().await;
         }
         std::mem::take(&mut *self.said.lock())
@@ -107,7 +116,7 @@ impl Runner {
             "retention" => log.publish(|offsets| offsets.log_start = number()),
             "follower" => log.publish(|offsets| (offsets.leads, offsets.follows) = (false, true)),
             "leader" => {
-                log.publish(|offsets| (offsets.leads, offsets.leader_epoch) = (true, number() as i32));
+                log.elect(number() as i32, words.number("end"));
                 self.leader.role_changed(PARTITION);
             }
             "wait" => advance(Duration::from_millis(number() as u64)).await,
@@ -126,7 +135,12 @@ impl Runner {
             "letters" => self.say_letters(),
             "disconnect" => _ = self.members.remove(&first),
             "fetch" => self.fetch(&first, words).await,
-            "reopen" => self.reopen(&first, words),
+            "queue" => log.is_queue.store(true, Ordering::Relaxed),
+            "copies" => self.letters.copies.store(!words.has("deleted"), Ordering::Relaxed),
+            "problems" => {
+                self.leader.problems().iter().for_each(|(_, problem)| self.say(format!("{problem:?}")))
+            }
+            "reopen" | "discard" => self.reopen(&first, words),
             kind => self.acknowledge(kind, &first, words),
         }
     }
@@ -217,11 +231,13 @@ impl Runner {
     fn reopen(&mut self, name: &str, words: &Words<'_>) {
         let session = self.session(name, words, true).expect("a session");
         let led = self.leader.open_partition(&session, self.logs[0].clone()).expect("a partition");
-        let outcome = led.reopen(words.0[2..].iter().copied().map(range).collect()).expect("a leader");
+        let request = if words.name(0) == "reopen" { Redrive::Reopen } else { Redrive::Discard };
+        let outcome =
+            led.redrive(request(words.0[2..].iter().copied().map(range).collect())).expect("a leader");
         let (name, said) = (name.to_owned(), self.said.clone());
         tokio::spawn(async move {
-            let outcome = outcome.await.expect("an outcome");
-            said.lock().push(format!("{name}: reopened: {outcome:?}"));
+            let outcome = outcome.await.expect("an outcome").expect("a write").expect("counts");
+            said.lock().push(format!("{name}: {outcome:?}"));
         });
     }
 
@@ -249,7 +265,7 @@ impl Runner {
         let said = self.said.clone();
         tokio::spawn(async move {
             let outcome = match staged {
-                Ok(Some(written)) => written.await.expect("an outcome"),
+                Ok(Some(written)) => written.await.expect("an outcome").map(drop),
                 Ok(None) => Ok(()),
                 Err(code) => Err(code),
             };
@@ -268,8 +284,11 @@ fn describe(at: TopicPartition, result: &FetchResult) -> String {
     };
     let acquired =
         records.acquired.iter().map(|range| format!("{} #{}", show(range.offsets), range.delivery_count));
-    let first = records.batches.at as usize / BATCH_BYTES;
-    let last = first + records.batches.len / BATCH_BYTES - 1;
+    let DeliveredBatches::Log(slice) = &records.batches else {
+        return format!("{partition}{} of dead letters", acquired.collect::<Vec<_>>().join(" "));
+    };
+    let first = slice.at as usize / BATCH_BYTES;
+    let last = first + slice.len / BATCH_BYTES - 1;
     let batches = if first == last { format!("batch {first}") } else { format!("batches {first}-{last}") };
     format!("{partition}{} of {batches}", acquired.collect::<Vec<_>>().join(" "))
 }

@@ -10,7 +10,7 @@ use std::io::IoSlice;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::batch::{BatchBuilder, Header};
+use storage::batch::{BatchBuilder, Header, RawBatch, records};
 use storage::compress::{Codec, Compression};
 use storage::disk::fault::FaultDisk;
 use storage::disk::{Disk, File, FileSlice, Open};
@@ -30,7 +30,14 @@ fn read_batches(contents: &[&[&[Header<'_>]]]) -> BatchRead {
         bytes.extend_from_slice(&batch.finish().unwrap().to_bytes());
         bytes[start..][..8].copy_from_slice(&i64::to_be_bytes(first));
         let last = first + records.len() as i64 - 1;
-        batches.push(ReadBatch { first, last, end: bytes.len(), newest: 1_000, is_aborted: false });
+        batches.push(ReadBatch {
+            first,
+            last,
+            end: bytes.len(),
+            newest: 1_000,
+            is_aborted: false,
+            is_control: false,
+        });
         first = last + 1;
     }
     let file: Arc<dyn File> = FaultDisk::new(1).open(Path::new("/log"), Open::Create).unwrap();
@@ -54,7 +61,8 @@ fn filter(text: &str) -> Option<Arc<ShareFilter>> {
 async fn a_record_can_set_its_own_time_to_live() {
     let ttl = |text: &'static str| [(&b"drave.ttl.ms"[..], Some(text.as_bytes()))];
     let found = read(&[&ttl("500"), &ttl("501"), &ttl("soon"), &[], &ttl(" 0 ")]);
-    let expired = async |expiry| RecordChecks { expiry, filter: None }.withheld(&found).await.expired;
+    let expired =
+        async |expiry| RecordChecks { is_probe: false, expiry, filter: None }.withheld(&found).await.expired;
     assert_eq!(expired(EXPIRY).await, [range(0, 0), range(4, 4)]);
     assert!(expired(RecordExpiry { reads_headers: false, ..EXPIRY }).await.is_empty());
     let by_group = RecordExpiry { time_to_live: Some(Duration::from_millis(500)), ..EXPIRY };
@@ -68,10 +76,11 @@ async fn a_group_gets_only_the_records_that_it_wants() {
     let found = read(&[&kind("sms"), &[], &kind("mail"), &ttl, &kind("fax")]);
     let filter = filter("header.type=mail");
     let unwanted = vec![range(0, 1), range(4, 4)];
-    let withheld = RecordChecks { expiry: EXPIRY, filter: filter.clone() }.withheld(&found).await;
+    let withheld =
+        RecordChecks { is_probe: false, expiry: EXPIRY, filter: filter.clone() }.withheld(&found).await;
     assert_eq!(withheld, WithheldRecords { expired: vec![range(3, 3)], unwanted: unwanted.clone() });
     let expiry = RecordExpiry { reads_headers: false, ..EXPIRY };
-    let withheld = RecordChecks { expiry, filter }.withheld(&found).await;
+    let withheld = RecordChecks { is_probe: false, expiry, filter }.withheld(&found).await;
     assert_eq!(withheld, WithheldRecords { expired: vec![], unwanted });
 }
 
@@ -79,6 +88,29 @@ async fn a_group_gets_only_the_records_that_it_wants() {
 async fn unwanted_records_are_listed_by_batch() {
     let sms = [(&b"type"[..], Some(&b"sms"[..]))];
     let found = read_batches(&[&[&sms, &sms], &[&sms, &sms, &sms]]);
-    let checks = RecordChecks { expiry: EXPIRY, filter: filter("header.type!=sms") };
+    let checks = RecordChecks { is_probe: false, expiry: EXPIRY, filter: filter("header.type!=sms") };
     assert_eq!(checks.withheld(&found).await.unwanted, [range(0, 1), range(2, 4)]);
+}
+
+#[test]
+fn the_time_to_live_of_a_group_applies_to_each_record() {
+    let mut batch = BatchBuilder::new(Compression::NONE);
+    [10, 10, 1_400, 10].into_iter().for_each(|timestamp| batch.push(timestamp, None, None, &[]));
+    let expiry = RecordExpiry { time_to_live: Some(Duration::from_millis(500)), ..EXPIRY };
+    let checks = RecordChecks { expiry, filter: None, is_probe: false };
+    assert_eq!(checks.check_records(&batch.finish().unwrap().to_bytes()).expired, [range(0, 1), range(3, 3)]);
+}
+
+#[test]
+fn markers_and_compacted_offsets_are_no_probes() {
+    let checks = RecordChecks { expiry: EXPIRY, filter: None, is_probe: true };
+    let mut marker = BatchBuilder::new(Compression::NONE).control();
+    marker.push(1_000, None, None, &[]);
+    assert_eq!(checks.check_records(&marker.finish().unwrap().to_bytes()).unwanted, [range(0, 0)]);
+
+    let whole = RawBatch::first(&read(&[&[], &[], &[], &[]]).slice.unwrap().read().unwrap().into()).unwrap();
+    let mut compacted = BatchBuilder::new(Compression::NONE);
+    compacted.keep(&records(&whole, 1_000).unwrap().iter().nth(2).unwrap().unwrap(), 0);
+    let compacted = compacted.finish_as(&whole.header).unwrap().to_bytes();
+    assert_eq!(checks.check_records(&compacted).unwanted, [range(0, 1), range(3, 3)]);
 }

@@ -1,0 +1,172 @@
+//! The leader's index of the records that the group has given up, with the changes that are not yet written.
+
+use crate::offsets::OffsetRange;
+use common::types::{GivenUpIndex, GivenUpRange, Offset, RedriveSource, TopicPartition};
+
+/// The most ranges in the index. A snapshot of the share coordinator contains all of them.
+pub const MAX_RANGES: usize = 50_000;
+/// The same for a group without a dead-letter topic, which can redrive only single records.
+pub const MAX_RANGES_WITHOUT_LETTERS: usize = 1_000;
+
+#[derive(Default)]
+pub struct Failures {
+    index: GivenUpIndex,
+    /// Offsets whose entries have changed since the last write began.
+    changed: Vec<OffsetRange>,
+    /// The same for the write in flight.
+    in_flight: Vec<OffsetRange>,
+    /// Only records with a copy have entries below it.
+    log_start: Offset,
+    /// The partition of the last dead letters, and its log start offset.
+    letters_start: Option<(TopicPartition, Offset)>,
+}
+
+impl Failures {
+    pub fn stored(index: GivenUpIndex) -> Failures {
+        Failures { index, ..Failures::default() }
+    }
+
+    /// Begins the index of a group whose outcomes below `end` are unknown.
+    pub fn begin(end: Offset) -> Failures {
+        let changed = vec![OffsetRange { first: 0, last: end }];
+        Failures { changed, ..Failures::stored(GivenUpIndex::unknown_below(end)) }
+    }
+
+    pub fn within(&self, offsets: OffsetRange) -> impl Iterator<Item = GivenUpRange> {
+        self.index.within(offsets.first, offsets.last)
+    }
+
+    pub fn set(&mut self, range: GivenUpRange) {
+        self.index.apply(range);
+        self.changed.push(range.into());
+    }
+
+    /// Adds records. Those that were given up before keep their source.
+    pub fn gave_up(&mut self, offsets: OffsetRange) {
+        let known: Vec<_> = self.within(offsets).collect();
+        self.set(offsets.with_source(Some(RedriveSource::Log)));
+        known.into_iter().for_each(|range| self.index.apply(range));
+    }
+
+    /// Removes records whose acceptance is written.
+    pub fn accepted(&mut self, offsets: OffsetRange) {
+        self.index.apply(offsets.with_source(None));
+    }
+
+    pub fn log_start_moved(&mut self, log_start: Offset) {
+        if log_start > self.log_start {
+            let deleted = self.index.within(self.log_start, log_start - 1).filter(|range| !range.is_copied());
+            deleted
+                .collect::<Vec<_>>()
+                .into_iter()
+                .for_each(|range| self.set(GivenUpRange { source: None, ..range }));
+            self.log_start = log_start;
+        }
+    }
+
+    /// Forgets the deleted records whose dead letters are deleted too: those in `at` below `start`, and those in
+    /// partitions that no longer exist.
+    pub fn letters_start_moved(
+        &mut self,
+        at: TopicPartition,
+        start: Offset,
+        exists: impl Fn(TopicPartition) -> bool,
+    ) {
+        if self.letters_start.replace((at, start)) == Some((at, start)) {
+            return;
+        }
+        let is_gone = |range: &GivenUpRange| match range.source {
+            Some(RedriveSource::Copy { at: own, shift }) if own == at => range.last + shift < start,
+            Some(RedriveSource::Copy { at: other, .. }) => !exists(other),
+            _ => false,
+        };
+        let gone: Vec<_> = self.index.within(0, self.log_start - 1).filter(is_gone).collect();
+        gone.into_iter().for_each(|range| self.set(GivenUpRange { source: None, ..range }));
+    }
+
+    /// Joins the oldest ranges in the log if there are more than `max`. The outcomes between them become unknown, but
+    /// no record is lost: a queue retains all of them. Ranges below `from` stay, as a queue may be deleting them.
+    pub fn limit(&mut self, max: usize, from: Offset) {
+        let Some(excess) = self.index.range_count().checked_sub(max + 1) else { return };
+        let copied = self.index.within(self.log_start, from - 1).filter(GivenUpRange::is_copied).last();
+        let first = copied.map_or(self.log_start, |range| range.last + 1);
+        let oldest: Vec<_> = self.index.within(first, Offset::MAX).take(excess + 2 + max / 8).collect();
+        let (Some(first), Some(last)) = (oldest.first(), oldest.last()) else { return };
+        let has_letter = oldest.iter().any(|range| range.source != Some(RedriveSource::Log));
+        let source = Some(if has_letter { RedriveSource::Retained } else { RedriveSource::Log });
+        if oldest.len() > 1 || first.source != source {
+            self.set(GivenUpRange { first: first.first, last: last.last, source });
+        }
+    }
+
+    /// The changes for a write in which the `accepted` records are accepted.
+    pub fn begin_write(&mut self, mut accepted: Vec<OffsetRange>) -> Vec<GivenUpRange> {
+        self.in_flight = std::mem::take(&mut self.changed);
+        self.in_flight.sort_by_key(|offsets| (offsets.first, offsets.last));
+        self.in_flight.dedup_by(|next, kept| {
+            let is_joined = next.first <= kept.last + 1;
+            if is_joined {
+                kept.last = kept.last.max(next.last);
+            }
+            is_joined
+        });
+        let mut changes = vec![];
+        for offsets in &self.in_flight {
+            changes.push(offsets.with_source(None));
+            changes.extend(self.within(*offsets));
+        }
+        accepted.retain(|offsets| self.within(*offsets).next().is_some());
+        changes.extend(accepted.iter().map(|offsets| offsets.with_source(None)));
+        self.in_flight.extend(accepted);
+        changes
+    }
+
+    /// The share coordinator may have applied the write or not.
+    pub fn write_failed(&mut self) {
+        self.changed.append(&mut self.in_flight);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use common::types::Uuid;
+
+    const LETTERS: TopicPartition = TopicPartition { topic: Uuid::nil(), partition: 0 };
+
+    /// Every tenth record has a dead letter with a copy.
+    fn copied(count: i64) -> Failures {
+        let mut failures = Failures::default();
+        for nth in 0..count {
+            let source = Some(RedriveSource::Copy { at: LETTERS, shift: -9 * nth });
+            failures.set(GivenUpRange { first: 10 * nth, last: 10 * nth, source });
+        }
+        failures
+    }
+
+    fn shown(failures: &Failures) -> Vec<(Offset, Offset, bool)> {
+        failures
+            .index
+            .within(0, Offset::MAX)
+            .map(|range| (range.first, range.last, range.is_retained()))
+            .collect()
+    }
+
+    #[test]
+    fn a_full_index_retains_new_records_and_forgets_no_copy_that_is_needed() {
+        let mut failures = copied(5);
+        failures.log_start_moved(5);
+        failures.limit(2, 15);
+        assert_eq!(shown(&failures), [(0, 0, false), (10, 10, false), (20, 40, true)]);
+    }
+
+    #[test]
+    fn a_record_is_forgotten_once_neither_topic_contains_it() {
+        let mut failures = copied(3);
+        failures.log_start_moved(15);
+        failures.letters_start_moved(LETTERS, 1, |_| true);
+        assert_eq!(shown(&failures), [(10, 10, false), (20, 20, false)]);
+        failures.letters_start_moved(TopicPartition { partition: 1, ..LETTERS }, 0, |_| false);
+        assert_eq!(shown(&failures), [(20, 20, false)]);
+    }
+}

@@ -1,0 +1,68 @@
+//! Delivers redriven records that the log has deleted, from their dead letters.
+
+use super::{DeliveredBatches, DeliveredRecords, FetchOutcome, FetchRoom, LedPartition};
+use crate::leader::session::ShareSession;
+use crate::leader::withheld::RecordChecks;
+use crate::{AcquireMode, Acquisition, CopiedRecords, OffsetRange};
+use common::types::ErrorCode;
+
+impl LedPartition {
+    pub(super) async fn fetch_copies(
+        &self,
+        session: &ShareSession,
+        room: FetchRoom,
+        copies: &CopiedRecords,
+        checks: &RecordChecks,
+    ) -> Result<FetchOutcome, ErrorCode> {
+        let restored = self.letters.clone().restore(self.key.clone(), copies.clone()).await;
+        let now = self.clock.mono();
+        let inner = &mut *self.inner.lock();
+        session.check()?;
+        inner.read_failure = restored.as_ref().err().cloned();
+        let Some(state) = &mut inner.state else { return Ok(FetchOutcome::Nothing) };
+        match &restored {
+            Err(_) => state.copies_unavailable(now),
+            Ok(batches) if batches.is_empty() => {
+                let (group, partition, offset) = (self.group(), self.log.name(), copies.offsets[0].0);
+                tracing::warn!(
+                    group,
+                    partition,
+                    offset,
+                    "a redriven record is skipped: its dead letter is deleted"
+                );
+                state.copy_deleted(offset);
+            }
+            Ok(_) => {}
+        }
+        let (mut bytes, mut acquired) = (vec![], vec![]);
+        for (batch, (offset, _)) in restored.iter().flatten().zip(&copies.offsets) {
+            if !bytes.is_empty() && bytes.len() + batch.len() > room.bytes {
+                break;
+            }
+            let withheld = checks.check_records(batch);
+            // One at a time: the offsets between them are no gaps in the log.
+            let acquisition = Acquisition {
+                member: &session.member,
+                max_records: 1,
+                mode: AcquireMode::RecordLimit,
+                read_from: *offset,
+                batches: &[OffsetRange::single(*offset)],
+                skipped: &withheld.unwanted,
+                expired: &withheld.expired,
+            };
+            for range in state.acquire(&acquisition, now) {
+                bytes.extend_from_slice(batch);
+                acquired.push(range);
+            }
+        }
+        self.wake_task_if_due(inner);
+        if acquired.is_empty() {
+            return Ok(FetchOutcome::Nothing);
+        }
+        self.log.count_sent(bytes.len());
+        Ok(FetchOutcome::Records(DeliveredRecords {
+            batches: DeliveredBatches::Copies(bytes.into()),
+            acquired,
+        }))
+    }
+}

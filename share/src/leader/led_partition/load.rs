@@ -1,0 +1,110 @@
+//! Loads the state of a share partition, and removes the part that describes records which the log has lost.
+//!
+//! The stored state refers to the log of the leader that read it last. After an unclean election, other records have
+//! these offsets. Reading the state in the new leader epoch would hide that, so the part is removed first, in the old
+//! one.
+
+use super::{LedPartition, limits};
+use crate::leader::store::ShareStateStore;
+use crate::{OffsetRange, SharePartition};
+use common::config::AutoOffsetReset;
+use common::seam;
+use common::types::{
+    ErrorCode, LeaderEpoch, LoadedShareState, Mono, Offset, ShareState, ShareStateChange, StoredDeliveryState,
+};
+use std::sync::Arc;
+
+impl LedPartition {
+    /// Returns the leader epoch that the share coordinator knows.
+    pub(super) async fn load(&self, store: &Arc<dyn ShareStateStore>) -> Result<LeaderEpoch, ErrorCode> {
+        let epoch = self.epoch();
+        let summary = store.clone().summary(self.key.clone()).await?.ok_or(ErrorCode::InvalidRequest)?;
+        let previous = summary.leader_epoch.min(epoch);
+        let mut loaded = self.read_valid(store, previous, previous).await?;
+        if previous < epoch {
+            // The previous leader can write until this read fences it.
+            loaded = self.read_valid(store, epoch, previous).await?;
+        }
+        let LoadedShareState { state, history } = loaded;
+        let start = if state.start_offset.is_some() { 0 } else { self.first_offset().await? };
+        let mut inner = self.inner.lock();
+        if inner.ended.is_none() {
+            let mut partition = SharePartition::load(state, start, limits(&inner.settings));
+            if history.is_some() || store.stores_history() {
+                partition.track_failures(history.map(|history| history.given_up));
+            }
+            inner.state = Some(partition);
+            inner.next_look = Mono::MIN;
+            inner.needs_seek_check |= inner.awaits_seek_check;
+            self.serve_next(&mut inner, self.clock.mono());
+        }
+        Ok(epoch)
+    }
+
+    /// Reads the state in `epoch`, and truncates it to the records that the leader in `previous` had too.
+    async fn read_valid(
+        &self,
+        store: &Arc<dyn ShareStateStore>,
+        epoch: LeaderEpoch,
+        previous: LeaderEpoch,
+    ) -> Result<LoadedShareState, ErrorCode> {
+        let LoadedShareState { mut state, mut history } = store.clone().read(self.key.clone(), epoch).await?;
+        let end_of = |old| self.log.epoch_end(old).filter(|_| old < self.epoch());
+        state.leader_epoch = previous;
+        let end = state.log_epoch(history.as_ref()).and_then(end_of).filter(|end| *end < state.end());
+        state.leader_epoch = epoch;
+        let mut given_up = vec![];
+        if let (Some(history), Some(first)) = (&mut history, end_of(previous))
+            && history.given_up.within(first, Offset::MAX).next().is_some()
+        {
+            given_up.push(OffsetRange { first, last: Offset::MAX }.with_source(None));
+            history.given_up.apply(given_up[0]);
+        }
+        if let Some(end) = end {
+            let (group, partition) = (self.group(), self.log.name());
+            tracing::warn!(
+                group,
+                partition,
+                end,
+                "the log was truncated; a share group continues at its new end"
+            );
+            truncate(&mut state, end);
+        }
+        if end.is_some() || !given_up.is_empty() {
+            let change = ShareStateChange { state: state.clone(), replaces: true, given_up };
+            store.clone().write(self.key.clone(), change).await?;
+        }
+        Ok(LoadedShareState { state, history })
+    }
+
+    /// The first record by `share.auto.offset.reset`. A queue would delete the records that one of its groups skips.
+    async fn first_offset(&self) -> Result<Offset, ErrorCode> {
+        loop {
+            let own = self.inner.lock().settings.auto_offset_reset;
+            let reset = if self.log.is_queue_of(self.group()) { AutoOffsetReset::Earliest } else { own };
+            let question = (self.log.clone(), self.clock.now().wall);
+            let read = seam::read_file_data(question, move |(log, now)| log.first_offset(reset, *now)).await;
+            match read.map_or(Err(ErrorCode::KafkaStorageError), |(_, found)| found) {
+                Err(ErrorCode::OffsetNotAvailable) => {
+                    let published = self.log.published().clone();
+                    let end = published.current().log_end;
+                    published.wait_for_commit(end, self.epoch()).await?;
+                }
+                found => return found,
+            }
+        }
+    }
+}
+
+fn truncate(state: &mut ShareState, end: Offset) {
+    state.start_offset = state.start_offset.map(|start| start.min(end));
+    state.batches.retain(|batch| batch.first < end);
+    let mut finished = 0;
+    for batch in &mut state.batches {
+        batch.last = batch.last.min(end - 1);
+        if matches!(batch.state, StoredDeliveryState::Acknowledged | StoredDeliveryState::Archived) {
+            finished += batch.last - batch.first + 1;
+        }
+    }
+    state.delivery_complete_count = i32::try_from(finished).unwrap_or(i32::MAX);
+}

@@ -1,0 +1,79 @@
+//! Redriven records that the log has deleted. They keep their offsets, and are delivered from their dead letters.
+
+use super::SharePartition;
+use crate::delivery::{Delivery, DeliveryState};
+use crate::offsets::OffsetRange;
+use common::types::{GivenUpRange, Mono, Offset, RedriveSource, TopicPartition};
+use std::iter::successors;
+use std::time::Duration;
+
+/// The time between two attempts to read a dead letter.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// Records whose dead letters are in one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CopiedRecords {
+    pub at: TopicPartition,
+    /// The offset of each record, in ascending order, and that of its dead letter. Never empty.
+    pub offsets: Vec<(Offset, Offset)>,
+}
+
+impl SharePartition {
+    /// The first ones of these records, as long as they exist only in dead letters of the same partition.
+    pub fn copies_of(&self, offsets: impl Iterator<Item = Offset>) -> Option<CopiedRecords> {
+        let failures = self.failures.as_ref()?;
+        let copy = |offset| match failures.within(OffsetRange::single(offset)).next()?.source? {
+            RedriveSource::Copy { at, shift } if offset < self.log_start => {
+                Some((at, (offset, offset + shift)))
+            }
+            _ => None,
+        };
+        let mut copies = offsets.map_while(copy).peekable();
+        let at = copies.peek()?.0;
+        let offsets = copies.map_while(|(own, offsets)| (own == at).then_some(offsets)).collect();
+        Some(CopiedRecords { at, offsets })
+    }
+
+    /// The next records to deliver, if `next_read` begins at `first` below the log start offset. `None` if that record
+    /// has no copy: it is archived then.
+    pub fn next_copies(&mut self, first: Offset, max_records: usize) -> Option<CopiedRecords> {
+        if let Some(lost) = self.without_source(first) {
+            self.end_available(lost, DeliveryState::Archived);
+            return None;
+        }
+        // Records that were delivered before come one by one, in case one of them crashes its worker.
+        let is_new = |offset: &Offset| self.ranges.get(*offset).delivery.count == 0;
+        let next = |offset: &Offset| {
+            let found = self.ranges.next(offset + 1, |range| range.has_acquirable)?;
+            Some(found.offsets.first.max(offset + 1)).filter(|next| is_new(offset) && is_new(next))
+        };
+        self.copies_of(successors(Some(first), next).take(max_records))
+    }
+
+    /// The dead letter of a record is deleted. It stays in the index, because a deleted topic can be restored.
+    pub fn copy_deleted(&mut self, offset: Offset) {
+        self.end_available(OffsetRange::single(offset), DeliveryState::Archived);
+    }
+
+    /// The dead letters cannot be read at the moment. Other records are delivered meanwhile.
+    pub fn copies_unavailable(&mut self, now: Mono) {
+        let (until, state) = (now.plus(RETRY_DELAY), DeliveryState::Available);
+        let deleted = OffsetRange { first: 0, last: self.log_start - 1 };
+        if let Some(offsets) = deleted.starting_at(self.ranges.start()) {
+            self.update(
+                offsets,
+                |old| if old.is_acquirable() { Delivery { until, state, ..old } } else { old },
+            );
+        }
+    }
+
+    /// The records from `first` on that are neither in the log nor in a dead letter.
+    pub(super) fn without_source(&self, first: Offset) -> Option<OffsetRange> {
+        let deleted = OffsetRange { first: 0, last: self.log_start - 1 }.starting_at(first)?;
+        let copy = self
+            .failures
+            .as_ref()
+            .and_then(|failures| failures.within(deleted).find(GivenUpRange::is_copied));
+        OffsetRange { first, last: copy.map_or(deleted.last, |copy| copy.first - 1) }.starting_at(first)
+    }
+}

@@ -1,0 +1,69 @@
+//! The copy of a record in its dead letter, from which a redrive restores it.
+//!
+//! The headers of the record follow those of the dead letter. Names that have a meaning in the dead-letter topic get a
+//! prefix, so that a producer cannot set them.
+
+use super::batch::DECOMPRESSED_BATCH_MAX_BYTES;
+use bytes::Bytes;
+use common::types::{Offset, SharePartitionKey};
+use std::collections::BTreeMap;
+use storage::batch::{BatchBuilder, Record, batches, records};
+use storage::compress::Compression;
+use storage::kafka_uuid;
+
+/// The prefix of the headers that the broker writes.
+pub const OWN: &str = "__dlq.errors.";
+/// The name of the header of a dead letter that contains its record.
+pub const COPY: &str = "copy";
+pub const TIMESTAMP: &str = "timestamp";
+const ESCAPE: &[u8] = b"__dlq.original.";
+/// The most restored bytes, beside the last record. The dead letters may be compressed.
+const RESTORED_BYTES: usize = 1 << 20;
+
+/// The name in a dead letter for a header of its record.
+pub fn escaped(name: &[u8]) -> Vec<u8> {
+    let is_reserved = name.starts_with(b"__dlq.") || name.starts_with(b"drave.");
+    if is_reserved { [ESCAPE, name].concat() } else { name.to_vec() }
+}
+
+/// A batch for each wanted record, by its offset and that of its dead letter, up to the first one that `letters` lack.
+/// `None` if they are damaged.
+pub fn restore(key: &SharePartitionKey, letters: &Bytes, wanted: &[(Offset, Offset)]) -> Option<Vec<Bytes>> {
+    let originals: BTreeMap<_, _> = wanted.iter().map(|(offset, letter)| (*letter, *offset)).collect();
+    let (mut restored, mut bytes) = (BTreeMap::new(), 0);
+    let first = wanted.first()?.1;
+    for batch in batches(letters) {
+        for letter in &records(&batch.ok()?, DECOMPRESSED_BATCH_MAX_BYTES).ok()? {
+            let letter = letter.ok()?;
+            if (bytes < RESTORED_BYTES || letter.offset == first)
+                && let Some(offset) = originals.get(&letter.offset)
+                && let Some(record) = original(key, *offset, &letter)
+            {
+                bytes += record.len();
+                restored.insert(*offset, record);
+            }
+        }
+    }
+    Some(wanted.iter().map_while(|(offset, _)| restored.remove(offset)).collect())
+}
+
+/// `None` if another record has taken the offset of the dead letter, after an unclean election.
+fn original(key: &SharePartitionKey, offset: Offset, letter: &Record<'_>) -> Option<Bytes> {
+    let own = |wanted: &str| {
+        let is_wanted = |name: &[u8]| name.strip_prefix(OWN.as_bytes()) == Some(wanted.as_bytes());
+        std::str::from_utf8(letter.headers.into_iter().find(|(name, _)| is_wanted(name))?.1?).ok()
+    };
+    let is_same = own("group")? == key.group
+        && kafka_uuid::decode(own("topic.id")?)? == key.partition.topic
+        && own("partition")?.parse() == Ok(key.partition.partition)
+        && own("offset")?.parse() == Ok(offset);
+    own(COPY).filter(|_| is_same)?;
+    let headers = letter.headers.filter(|(name, _)| !name.starts_with(OWN.as_bytes()));
+    let headers: Vec<_> =
+        headers.map(|(name, value)| (name.strip_prefix(ESCAPE).unwrap_or(name), value)).collect();
+    let mut batch = BatchBuilder::new(Compression::NONE);
+    batch.push(own(TIMESTAMP)?.parse().ok()?, letter.key, letter.value, &headers);
+    let mut batch = batch.finish().ok()?;
+    batch.assign(offset, -1);
+    Some(batch.to_bytes())
+}
