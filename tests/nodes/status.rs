@@ -2,6 +2,9 @@
 //! report needs.
 
 use crate::command_line::{TIMEOUT, User};
+use crate::share::{Member, REJECT};
+use crate::share_commands::produce;
+use crate::share_dead_letters::begin_at_start;
 use crate::support::broker::Broker;
 use crate::support::cluster::Cluster;
 use crate::support::process::wait_until;
@@ -72,4 +75,72 @@ fn the_busiest_client_is_listed_first() {
     let listed = output.ok();
     let fields: Vec<&str> = listed.trim_end().split('\t').collect();
     assert_eq!(fields[2..5], ["User:ANONYMOUS", "busy", "-"], "{listed}");
+}
+
+/// A broker whose anonymous user may do everything that no ACL denies.
+fn with_authorizer() -> (Broker, User) {
+    let broker = Broker::start(&[
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("allow.everyone.if.no.acl.found", "true"),
+        ("offsets.topic.num.partitions", "1"),
+        ("share.coordinator.state.topic.num.partitions", "1"),
+    ]);
+    let user = User::of(&broker.address());
+    user.drave("acl add User:ANONYMOUS --operation all --topic *").ok();
+    (broker, user)
+}
+
+/// `verb` is `add` or `delete`.
+fn denial(user: &User, verb: &str, operation: &str, topic: &str) {
+    user.drave(&format!(
+        "acl {verb} User:ANONYMOUS --deny --host 127.0.0.1 --operation {operation} --topic {topic}"
+    ))
+    .ok();
+}
+
+/// Nothing is copied to `target` while the operation on `topic` is denied, and `drave status` says why.
+fn assert_copy_waits(user: &User, operation: &str, topic: &str, target: &str) {
+    let reason = format!("no {operation} permission on topic {topic}");
+    let is_reported = || user.drave("status").out.to_lowercase().contains(&reason);
+    let copies = || user.drave(&format!("consume {target} --from start --exit")).ok();
+    wait_until("status names the permission", TIMEOUT, is_reported);
+    assert_eq!(copies(), "");
+    denial(user, "add", "describe", target);
+    assert!(!is_reported(), "the user may not know the target");
+    denial(user, "delete", "describe", target);
+    denial(user, "delete", operation, topic);
+    wait_until("the record is copied", TIMEOUT, || copies() == "job\n");
+    user.drave("status --wait 50s").ok();
+}
+
+#[test]
+fn scheduled_records_wait_for_a_revoked_permission() {
+    let (_broker, user) = with_authorizer();
+    user.drave("topic create due").ok();
+    user.drave("topic create jobs --config drave.schedule.target=due").ok();
+    denial(&user, "add", "read", "jobs");
+    produce(&user, "job\n");
+    assert_copy_waits(&user, "read", "jobs", "due");
+}
+
+#[test]
+fn dead_letters_wait_for_a_revoked_permission() {
+    let (broker, user) = with_authorizer();
+    let topic = Wire::connect(&broker.address()).create_topic("jobs", 1);
+    user.drave("topic create dlq.jobs --config errors.deadletterqueue.group.enable=true").ok();
+    let set = |setting: &str| user.drave(&format!("config set group workers {setting}"));
+    let name = "errors.deadletterqueue.topic.name=dlq.jobs";
+    let copy = "errors.deadletterqueue.copy.record.enable=true";
+    set(&format!("{name} {copy}")).ok();
+    denial(&user, "add", "write", "dlq.jobs");
+    for setting in [name, copy, "drave.share.ttl.ms=0"] {
+        assert!(set(setting).failed().contains("Write permission"), "{setting}");
+    }
+    set("drave.share.ttl.ms=-1 drave.share.backoff.ms=1").ok();
+    produce(&user, "job\n");
+    begin_at_start(&broker.address());
+    let mut member = Member::connect(&broker.address(), "member", topic);
+    wait_until("the member has the record", TIMEOUT, || member.fetch(1) == [0]);
+    member.acknowledge(REJECT, &[0]);
+    assert_copy_waits(&user, "write", "dlq.jobs", "dlq.jobs");
 }
