@@ -8,7 +8,7 @@ use crate::support::kafka::kafka_home;
 use crate::support::process::poll;
 use crate::support::tool_server::shared_tool;
 use crate::support::wire::{Wire, text};
-use crate::upgrade::{released, releases};
+use crate::upgrade::{has_queues, released, releases};
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,
@@ -83,22 +83,25 @@ fn levels_rise_once_the_last_controller_is_upgraded() {
 #[test]
 fn settings_of_this_release_wait_for_the_last_upgrade() {
     for released in releases() {
+        let (setting, level) = if has_queues(&released) {
+            ("drave.schedule.max.records=10", "drave.version 6")
+        } else {
+            ("drave.schedule.target=later", "drave.version 5")
+        };
         let mut cluster = Cluster::running(&released, ROLES, &[]);
         replace(&mut cluster, BROKER_ID, this_build());
         let user = User::of(&cluster.node(BROKER_ID).address());
         let change = |setting: &str| user.drave(&format!("topic set orders {setting}"));
         let accepts_others = || poll(TIMEOUT, || change("retention.ms=1").status.success().then_some(()));
         poll(TIMEOUT, || user.drave("topic create orders").status.success().then_some(())).expect("a topic");
-        change("drave.schedule.target=later").failed();
+        change(setting).failed();
         assert_eq!(accepts_others(), Some(()), "the controller has an earlier release");
 
         for node in [1, 2] {
             replace(&mut cluster, node, this_build());
         }
         stop(&mut cluster, OLD, &released);
-        let refused = poll(TIMEOUT, || {
-            Some(change("drave.schedule.target=later").failed()).filter(|why| why.contains("drave.version 5"))
-        });
+        let refused = poll(TIMEOUT, || Some(change(setting).failed()).filter(|why| why.contains(level)));
         assert!(refused.is_some(), "the new controller names the level");
         assert_eq!(accepts_others(), Some(()), "the controller has this release");
         cluster.node(OLD).restart();

@@ -1,6 +1,7 @@
 //! Clusters whose nodes and clients authenticate.
 
 use super::clients::script;
+use crate::command_line::User;
 use crate::support::broker::Broker;
 use crate::support::certificates::Certificates;
 use crate::support::cluster::{BOTH, BROKER, CONTROLLER, Cluster};
@@ -348,4 +349,12 @@ fn clients_cannot_send_the_requests_of_nodes() {
         }
         node.await_log("is private, and this connection is for clients only");
     }
+}
+
+#[test]
+fn a_command_without_tls_learns_that_the_listener_expects_it() {
+    let certificates = Certificates::new();
+    let (_cluster, address) = secure_node(&certificates, &[]);
+    let said = User::of(&address).drave("topic list").failed();
+    assert!(said.contains("it expects TLS"), "{said}");
 }

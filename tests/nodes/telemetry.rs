@@ -166,3 +166,14 @@ fn java_clients_send_their_metrics() {
     client.args(["--bootstrap-server", &address]);
     sends(&mut client, &broker, &bodies, "org.apache.kafka.producer.connection.creation.total");
 }
+
+#[test]
+fn clients_send_whole_counters_if_the_receiver_needs_them() {
+    let (address, _bodies) = collector(&[]);
+    let broker = Broker::start(&[
+        ("drave.client.telemetry.receiver", &address),
+        ("drave.client.telemetry.temporality", "cumulative"),
+    ]);
+    let found = Wire::connect(&broker.address()).call(0, &GetTelemetrySubscriptionsRequest::default());
+    assert_eq!((found.error_code, found.delta_temporality), (0, false));
+}

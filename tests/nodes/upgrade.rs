@@ -15,7 +15,7 @@ use kafka_protocol::protocol::Request;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use storage::testing::skipped;
-use transport::messages::StreamsGroupHeartbeatRequest;
+use transport::messages::{ShareFetchRequest, StreamsGroupHeartbeatRequest};
 
 const NODES: [i32; 3] = [1, 2, 3];
 const NO_NEW_TOPICS: (&str, &str) = ("auto.create.topics.enable", "false");
@@ -39,6 +39,16 @@ const RIGHTS: [&str; 3] = [
     "acl add User:shop --operation all --topic survive- --prefix",
     "acl add User:shop --operation read,describe --group follows --prefix",
     "acl add User:shop --operation read,describe --group unused",
+];
+
+const FEW_COORDINATORS: [(&str, &str); 2] =
+    [("offsets.topic.num.partitions", "3"), ("share.coordinator.state.topic.num.partitions", "3")];
+/// The topics and settings for `tests/clients/scheduled_jobs.py`.
+const QUEUE: [&str; 4] = [
+    "config set group workers share.auto.offset.reset=earliest share.delivery.count.limit=10",
+    "config set group workers drave.share.backoff.ms=50 drave.share.priority=jobs:2",
+    "topic create jobs --partitions 3 --config drave.queue.groups=workers,audit",
+    "topic create later --partitions 3 --config drave.schedule.target=jobs",
 ];
 
 /// Binaries of earlier releases from the oldest on, which `DRAVE_RELEASED` names with colons between them.
@@ -96,10 +106,43 @@ fn rolling_upgrades_and_downgrades_keep_users_acls_and_groups() {
     }
 }
 
-/// Share groups leave records in `__consumer_offsets` that earlier releases do not know.
+/// Jobs pass through a schedule topic and a queue all the time, also while the new level is finalised and afterwards.
+#[test]
+fn rolling_upgrades_and_downgrades_keep_schedules_queues_and_share_groups() {
+    let Some(python) = python() else { return };
+    for released in releases().into_iter().filter(|released| has_queues(released)) {
+        let mut cluster =
+            Cluster::running(&released, &[BOTH; 3], &[&[NO_NEW_TOPICS], &FEW_COORDINATORS[..]].concat());
+        let bootstrap = cluster.bootstrap();
+        QUEUE.iter().for_each(|words| _ = drave(&bootstrap, words));
+        let clients = Survivors::of_script(&python, "scheduled_jobs.py", vec!["jobs"], &bootstrap, &[]);
+        for (step, program) in steps(&released) {
+            clients.endure(step, || roll(&mut cluster, program));
+        }
+        wait_until("the controller names the new level", TOOL_TIMEOUT, || {
+            NODES.iter().any(|id| cluster.node(*id).log().contains("upgrade --feature drave.version=6"))
+        });
+        clients.endure("finalise", || _ = drave(&bootstrap, "feature upgrade --yes"));
+        assert!(drave(&bootstrap, "feature list").contains("drave.version\t6\t"));
+        clients.endure("restart", || roll(&mut cluster, this_build()));
+        clients.end();
+        wait_until("the queue deletes the finished jobs", TOOL_TIMEOUT, || {
+            // Takes the jobs whose last acknowledgement has failed.
+            drave(&bootstrap, "consume jobs --share workers --exit");
+            drave(&bootstrap, "consume jobs --from start --exit").is_empty()
+        });
+
+        assert!(cluster.node(1).terminate().success());
+        cluster.node(1).install(&released);
+        cluster.node(1).begin();
+        assert!(!cluster.node(1).await_end().success(), "an earlier release runs at the new level");
+    }
+}
+
+/// Share groups leave records in `__consumer_offsets` that releases up to 0.2.0 do not know.
 #[test]
 fn share_groups_end_before_a_downgrade_and_continue_later() {
-    for released in releases().into_iter().filter(|released| has_users(released)) {
+    for released in releases().into_iter().filter(|released| has_users(released) && !has_queues(released)) {
         let mut cluster = Cluster::running(&released, &[BOTH; 3], &[NO_NEW_TOPICS]);
         let bootstrap = cluster.bootstrap();
         drave(&bootstrap, "topic create jobs --partitions 1");
@@ -122,11 +165,11 @@ fn share_groups_end_before_a_downgrade_and_continue_later() {
     }
 }
 
-/// Earlier releases ignore the records of a streams group, but not its committed offsets. So an application can
+/// Releases up to 0.2.0 ignore the records of a streams group, but not its committed offsets. So an application can
 /// continue with the classic protocol, and return later.
 #[test]
 fn streams_groups_end_before_a_downgrade_and_continue_later() {
-    for released in releases().into_iter().filter(|released| has_users(released)) {
+    for released in releases().into_iter().filter(|released| has_users(released) && !has_queues(released)) {
         let mut cluster = Cluster::running(&released, &[BOTH; 3], &[NO_NEW_TOPICS, NO_MOVES]);
         let bootstrap = cluster.bootstrap();
         drave(&bootstrap, "topic create lines --partitions 1");
@@ -191,8 +234,17 @@ fn roll(cluster: &mut Cluster, program: &Path) {
 
 /// Whether a release has SCRAM users. It then also has ACLs and the consumer protocol.
 fn has_users(released: &Path) -> bool {
+    offers(released, ApiKey::AlterUserScramCredentials as i16)
+}
+
+/// Whether a release has share groups. It then also has queues, schedules and streams groups.
+pub fn has_queues(released: &Path) -> bool {
+    offers(released, ShareFetchRequest::KEY)
+}
+
+fn offers(released: &Path, key: i16) -> bool {
     let mut cluster = Cluster::running(released, &[BOTH], &[]);
-    serves(&cluster.node(1).address(), ApiKey::AlterUserScramCredentials as i16)
+    serves(&cluster.node(1).address(), key)
 }
 
 /// Whether the node at `address` offers this API.

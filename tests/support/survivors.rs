@@ -47,10 +47,21 @@ impl Survivors {
 
     /// The variables are those of `tests/clients/survive.py`.
     pub fn with_environment(python: &Path, bootstrap: &str, variables: &[(&str, &str)]) -> Survivors {
-        let folder = tempfile::tempdir().unwrap();
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients/survive.py");
         let java = home_or("its Java client, since DRAVE_KAFKA_HOME names no Apache Kafka").map(|_| JAVA);
-        let clients: Vec<&str> = CLIENTS.iter().copied().chain(java).collect();
+        let clients = CLIENTS.iter().copied().chain(java).collect();
+        Survivors::of_script(python, "survive.py", clients, bootstrap, variables)
+    }
+
+    /// Runs a script of `tests/clients` for each client. It has the arguments and the files of `survive.py`.
+    pub fn of_script(
+        python: &Path,
+        script: &str,
+        clients: Vec<&'static str>,
+        bootstrap: &str,
+        variables: &[(&str, &str)],
+    ) -> Survivors {
+        let folder = tempfile::tempdir().unwrap();
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients").join(script);
         let start = |client: &&str| {
             let mut command = Command::new(python);
             command
