@@ -649,3 +649,18 @@ fn three_commands_lead_from_each_file_of_a_release_to_a_first_record() {
     assert!(said.ok().ends_with("\nhello\n"));
     ok("docker", &["rmi", &image]);
 }
+
+/// The other tests run the pods without Kubernetes, which alone reads these fields.
+#[test]
+fn pods_suit_a_restricted_namespace_and_large_volumes() {
+    let manifest = include_str!("../packaging/kubernetes/nodes.yaml");
+    for field in [
+        "runAsNonRoot: true",
+        "type: RuntimeDefault",
+        "allowPrivilegeEscalation: false",
+        "drop: [ALL]",
+        "fsGroupChangePolicy: OnRootMismatch",
+    ] {
+        assert!(manifest.contains(field), "{field}");
+    }
+}

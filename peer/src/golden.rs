@@ -31,6 +31,7 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use transport::dialer::Dialers;
+use transport::wire::header::SHARE_TURNS;
 use transport::wire::{ClientInfo, Outgoing, RequestFrame, ResponseChunk};
 
 const CORRELATION_ID: i32 = 258;
@@ -236,6 +237,13 @@ fn share_history_and_queues() {
     ] {
         pin_response::<ShareStateResult>(&format!("share_state.{name}"), Ok(response));
     }
+}
+
+#[test]
+fn the_turns_of_share_sessions_keep_their_bytes() {
+    pin_request("share_turns", SHARE_TURNS, ("g".to_owned(), "a".to_owned()));
+    let ready = vec![(None, 8), (Some(Uuid::from_u128(0xd1)), 9)];
+    pin_response("share_turns", SessionTurns { clock: 7, ready });
 }
 
 fn replica(node: BrokerId, last_fetch: i64) -> QuorumReplica {

@@ -29,8 +29,8 @@ pub struct ShareFetch {
 }
 
 impl ShareFetch {
-    /// `failed` are partitions that cannot be fetched. The request still waits for records of the others: clients repeat
-    /// it without a pause.
+    /// `failed` are partitions that cannot be fetched. The request still waits for records of the others: clients
+    /// repeat it without a pause.
     pub fn new(
         session: Arc<ShareSession>,
         partitions: Vec<Arc<LedPartition>>,
