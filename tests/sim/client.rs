@@ -2,11 +2,15 @@
 
 pub mod access;
 pub mod admin;
+pub mod command;
 pub mod committed_reader;
 pub mod committer;
 pub mod consumer;
 pub mod copier;
 pub mod holder;
+pub mod job_consumer;
+pub mod job_producer;
+pub mod job_worker;
 pub mod member;
 pub mod producer;
 pub mod queue;

@@ -5,6 +5,7 @@ pub mod committed;
 pub mod dead_letters;
 pub mod deleted;
 pub mod images;
+pub mod jobs;
 pub mod leaders;
 pub mod logs;
 pub mod progress;

@@ -146,6 +146,12 @@ impl Process {
         });
     }
 
+    /// Calls `work` as a part of the process, without advancing its time.
+    pub fn enter<T>(&self, work: impl FnOnce() -> T) -> T {
+        let _entered = self.runtime.enter();
+        simulation::within(self.host.clone(), work)
+    }
+
     /// The process was paused for `ms` while its clock went on.
     pub fn oversleep(&self, ms: u64) {
         simulation::within(self.host.clone(), || {

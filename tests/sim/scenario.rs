@@ -1,6 +1,7 @@
 //! Scenarios. Each starts a cluster with clients, causes one kind of trouble, and checks that the cluster
 //! recovers.
 
+mod combined;
 mod found_directory;
 mod held_stream;
 mod in_doubt;
@@ -74,8 +75,9 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 14] = [
+pub const SCENARIOS: [Scenario; 15] = [
     ("trouble", trouble::run),
+    ("combined", combined::run),
     ("stalled_disk", stalled_disk::run),
     ("wiped_voters", wiped_voters::run),
     ("lost_vote", lost_vote::run),
@@ -114,14 +116,7 @@ impl Cluster {
 
     /// Starts the clients of a running cluster.
     fn with_clients(seed: u64, mut world: World, more: impl FnOnce(&Client) -> Work) -> Cluster {
-        let (phase, phases) = watch::channel(Phase::Work);
-        let client = Client {
-            brokers: world.setup.machines().collect(),
-            history: world.history.clone(),
-            rng: Arc::new(Mutex::new(Rng::new(seed ^ 0x636c_6900))),
-            phase: phases,
-            user: world.setup.is_secured.then_some(access::CLIENT),
-        };
+        let (phase, client) = client(seed, &world);
         let operator = voters::run(client.clone(), world.votes.clone(), world.setup.takes_votes).boxed();
         let has_dead_letters = world.setup.has_dead_letters;
         let sharing = || share_group::run(client.clone(), has_dead_letters).boxed();
@@ -160,6 +155,19 @@ impl Cluster {
         assert!(wrong.is_empty(), "{}", wrong.join("\n"));
         Outcome { counts: world.history.counts(), trace: world.trace.sum(), simulated_ms: world.now() }
     }
+}
+
+/// The state that all clients share, and the sender of their phase.
+fn client(seed: u64, world: &World) -> (watch::Sender<Phase>, Client) {
+    let (phase, phases) = watch::channel(Phase::Work);
+    let client = Client {
+        brokers: world.setup.machines().collect(),
+        history: world.history.clone(),
+        rng: Arc::new(Mutex::new(Rng::new(seed ^ 0x636c_6900))),
+        phase: phases,
+        user: world.setup.is_secured.then_some(access::CLIENT),
+    };
+    (phase, client)
 }
 
 /// Starts all nodes with random delays.

@@ -41,6 +41,8 @@ pub struct Setup {
     pub reminders: Option<i64>,
     /// A topic keeps each record until a group has finished it, and has a limit.
     pub has_queue: bool,
+    /// Broker settings that replace the usual ones.
+    pub overrides: Vec<(&'static str, &'static str)>,
 }
 
 impl Setup {
@@ -64,6 +66,7 @@ impl Setup {
             has_dead_letters,
             reminders,
             has_queue,
+            overrides: vec![],
         }
     }
 
@@ -78,6 +81,7 @@ impl Setup {
             has_dead_letters: false,
             reminders: None,
             has_queue: false,
+            overrides: vec![],
         }
     }
 
@@ -87,8 +91,11 @@ impl Setup {
 
     /// Configuration of a node. Nodes beyond the first three are brokers only.
     pub fn node(&self, id: Machine) -> Loaded {
-        let voters: Vec<String> =
-            (1..=3).map(|id| format!("{id}@{}", address(id, CONTROLLER_PORT))).collect();
+        let voters: Vec<String> = self
+            .machines()
+            .take(CONTROLLERS.len())
+            .map(|id| format!("{id}@{}", address(id, CONTROLLER_PORT)))
+            .collect();
         let client = format!("PLAINTEXT://{}", address(id, PORT));
         let (roles, listeners) = match id {
             1..=3 => ("broker,controller", format!("{client},CONTROLLER://{}", address(id, CONTROLLER_PORT))),
@@ -127,6 +134,7 @@ impl Setup {
         if self.has_share_group {
             overrides.extend(share_groups());
         }
+        overrides.extend(self.overrides.iter().map(|(key, value)| (*key, (*value).to_owned())));
         let overrides = overrides.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
         load(&Args { overrides, ..Args::default() }, []).expect("a configuration")
     }

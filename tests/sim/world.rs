@@ -17,7 +17,7 @@ use crate::setup::Setup;
 use crate::trace::Trace;
 use common::types::TopicPartition;
 use drave::broker::View;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, FutureExt};
 use replication::partition::replica::Replica;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -27,6 +27,8 @@ use storage::disk::fault::Rng;
 
 /// Interval between two checks for leaders, ms.
 const CHECK_INTERVAL: u64 = 5;
+/// Maximum time of [`World::complete`], ms.
+const CLIENT_TIMEOUT: u64 = 60_000;
 /// Machine of the clients.
 const CLIENT_MACHINE: Machine = 100;
 
@@ -100,6 +102,23 @@ impl World {
         self.clients = Some(Process::start(host, async move {
             work.into_iter().for_each(|task| drop(tokio::spawn(task)));
         }));
+    }
+
+    /// Calls `work` in the process of the clients.
+    pub fn as_client<T>(&self, work: impl FnOnce() -> T) -> T {
+        self.clients.as_ref().expect("the clients have started").enter(work)
+    }
+
+    /// Runs until a client has completed `work`.
+    pub fn complete<T>(&mut self, work: impl Future<Output = T>) -> T {
+        let mut work = Box::pin(work);
+        for _ in 0..CLIENT_TIMEOUT {
+            if let Some(output) = self.as_client(|| work.as_mut().now_or_never()) {
+                return output;
+            }
+            self.tick();
+        }
+        panic!("a client does not complete its work\n{}", self.state());
     }
 
     /// Advances the simulation by one millisecond.

@@ -56,7 +56,7 @@ pub(super) async fn try_create(
 }
 
 /// Restores a deleted topic. Succeeds if there is none.
-pub(super) async fn try_restore(client: &Client, topic: &str) -> io::Result<()> {
+pub async fn try_restore(client: &Client, topic: &str) -> io::Result<()> {
     let wanted = CreatableTopic::default()
         .with_name(TopicName(text(topic)))
         .with_unknown_tagged_field(tagged::RESTORE, Bytes::new());

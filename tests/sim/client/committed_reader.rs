@@ -2,14 +2,14 @@
 //! end.
 
 use super::copier::COPIES;
-use super::wire::{Wire, text};
+use super::wire::{Wire, checked, text};
 use super::{Client, Phase, RETRY_INTERVAL};
-use kafka_protocol::ResponseError;
+use crate::invariants::logs::map_records;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::fetch_response::{AbortedTransaction, PartitionData};
+use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{FetchRequest, TopicName};
 use std::io;
-use storage::batch::{EndTxn, RawBatch, batches, records};
+use storage::batch::{RawBatch, Record, batches};
 use tokio::time::sleep;
 
 /// Last version that only leaders answer.
@@ -19,8 +19,6 @@ const READ_COMMITTED: i8 = 1;
 const MAX_WAIT_MS: i32 = 500;
 /// Maximum bytes of a response: some end within a transaction.
 const MAX_BYTES: i32 = 4 << 10;
-/// Maximum decompressed size of a batch, bytes.
-const MAX_BATCH: usize = 1 << 20;
 
 #[derive(Default)]
 struct Reader {
@@ -57,70 +55,68 @@ impl Reader {
         let (mut leader, _) = client.leader(COPIES, self.partition).await?;
         let phase = client.phase();
         loop {
-            let found = self.fetch(&mut leader).await?;
-            self.take(&found)?;
+            let found = fetch(&mut leader, COPIES, self.partition, self.position, -1).await?;
+            checked(found.error_code)?;
+            for batch in committed_batches(&found, &mut self.position) {
+                let value = |record: Record<'_>| record.key?.try_into().ok().map(u64::from_be_bytes);
+                self.values.extend(map_records(&batch, |record| value(record).expect("eight bytes")));
+            }
             let is_at_end = self.position >= found.last_stable_offset;
             if client.phase() != phase || phase == Phase::Verify && is_at_end {
                 return Ok(());
             }
         }
     }
+}
 
-    async fn fetch(&self, leader: &mut Wire) -> io::Result<PartitionData> {
-        let wanted = FetchPartition::default()
-            .with_partition(self.partition)
-            .with_fetch_offset(self.position)
-            .with_current_leader_epoch(-1)
-            .with_partition_max_bytes(MAX_BYTES);
-        let wanted = FetchTopic::default().with_topic(TopicName(text(COPIES))).with_partitions(vec![wanted]);
-        let request = FetchRequest::default()
-            .with_max_wait_ms(MAX_WAIT_MS)
-            .with_min_bytes(1)
-            .with_max_bytes(MAX_BYTES)
-            .with_isolation_level(READ_COMMITTED)
-            .with_session_epoch(-1)
-            .with_topics(vec![wanted]);
-        let mut answer = leader.call(FETCH, &request).await?;
-        let found = answer.responses.pop().and_then(|mut topic| topic.partitions.pop());
-        let found = found.ok_or(io::ErrorKind::InvalidData)?;
-        ResponseError::try_from_code(found.error_code).map_or(Ok(found), |error| Err(io::Error::other(error)))
-    }
+/// Fetches with `read_committed`. A leader epoch of -1 matches any.
+pub async fn fetch(
+    leader: &mut Wire,
+    topic: &str,
+    partition: i32,
+    offset: i64,
+    epoch: i32,
+) -> io::Result<PartitionData> {
+    let wanted = FetchPartition::default()
+        .with_partition(partition)
+        .with_fetch_offset(offset)
+        .with_current_leader_epoch(epoch)
+        .with_partition_max_bytes(MAX_BYTES);
+    let wanted = FetchTopic::default().with_topic(TopicName(text(topic))).with_partitions(vec![wanted]);
+    let request = FetchRequest::default()
+        .with_max_wait_ms(MAX_WAIT_MS)
+        .with_min_bytes(1)
+        .with_max_bytes(MAX_BYTES)
+        .with_isolation_level(READ_COMMITTED)
+        .with_session_epoch(-1)
+        .with_topics(vec![wanted]);
+    let mut answer = leader.call(FETCH, &request).await?;
+    let found = answer.responses.pop().and_then(|mut topic| topic.partitions.pop());
+    Ok(found.ok_or(io::ErrorKind::InvalidData)?)
+}
 
-    /// Adds the committed records of a response, and moves the position behind it.
-    fn take(&mut self, found: &PartitionData) -> io::Result<()> {
-        let bytes = found.records.clone().unwrap_or_default();
-        let mut aborted = found.aborted_transactions.clone().unwrap_or_default();
-        aborted.sort_by_key(|transaction| transaction.first_offset);
-        for batch in batches(&bytes) {
-            // The last batch of a response may be truncated.
-            let Ok(batch) = batch else { break };
-            if batch.header.next_offset() > self.position {
-                self.position = batch.header.next_offset();
-                self.take_batch(&batch, &mut aborted)?;
-            }
-        }
-        Ok(())
-    }
-
-    fn take_batch(&mut self, batch: &RawBatch, aborted: &mut Vec<AbortedTransaction>) -> io::Result<()> {
+/// Returns the batches of a response without markers and aborted ones, and moves the position behind it.
+pub fn committed_batches(found: &PartitionData, position: &mut i64) -> Vec<RawBatch> {
+    let bytes = found.records.clone().unwrap_or_default();
+    let mut aborted = found.aborted_transactions.clone().unwrap_or_default();
+    aborted.sort_by_key(|transaction| transaction.first_offset);
+    let mut committed = vec![];
+    // The last batch of a response may be truncated.
+    for batch in batches(&bytes).map_while(Result::ok) {
         let header = batch.header;
+        if header.next_offset() <= *position {
+            continue;
+        }
+        *position = header.next_offset();
         let its_abort = aborted.iter().position(|transaction| {
             transaction.producer_id.0 == header.producer_id && transaction.first_offset <= header.base_offset
         });
-        for record in &records(batch, MAX_BATCH).map_err(io::Error::other)? {
-            let record = record.map_err(io::Error::other)?;
-            match its_abort {
-                // The marker ends the aborted transaction of its producer.
-                Some(at) if EndTxn::parse(&record).is_some() && header.attributes.is_control() => {
-                    aborted.remove(at);
-                }
-                None if !header.attributes.is_control() => {
-                    let value = record.key.and_then(|key| key.try_into().ok());
-                    self.values.push(u64::from_be_bytes(value.expect("eight bytes")));
-                }
-                _ => {}
-            }
+        match its_abort {
+            // The marker ends the aborted transaction of its producer.
+            Some(at) if header.attributes.is_control() => _ = aborted.remove(at),
+            None if !header.attributes.is_control() => committed.push(batch),
+            _ => {}
         }
-        Ok(())
     }
+    committed
 }

@@ -67,6 +67,15 @@ pub async fn commit(
 ) -> io::Result<Option<ResponseError>> {
     let partition =
         OffsetCommitRequestPartition::default().with_partition_index(0).with_committed_offset(offset);
+    commit_partition(wire, group, topic, partition).await
+}
+
+pub async fn commit_partition(
+    wire: &mut Wire,
+    group: &str,
+    topic: &str,
+    partition: OffsetCommitRequestPartition,
+) -> io::Result<Option<ResponseError>> {
     let topic = OffsetCommitRequestTopic::default()
         .with_name(TopicName(text(topic)))
         .with_partitions(vec![partition]);
@@ -109,18 +118,22 @@ impl Group {
     }
 
     async fn fetch_offset(&self, wire: &mut Wire) -> io::Result<i64> {
-        let topic = OffsetFetchRequestTopic::default()
-            .with_name(TopicName(text(&self.topic)))
-            .with_partition_indexes(vec![0]);
-        let request = OffsetFetchRequest::default()
-            .with_group_id(GroupId(text(&self.name)))
-            .with_topics(Some(vec![topic]));
-        let answer = wire.call(OFFSET_FETCH_VERSION, &request).await?;
-        let part = &answer.topics.first().and_then(|topic| topic.partitions.first());
-        let part = part.ok_or(io::ErrorKind::InvalidData)?;
-        if answer.error_code != 0 || part.error_code != 0 {
-            return Err(io::Error::other("refused"));
-        }
-        Ok(part.committed_offset)
+        Ok(committed(wire, &self.name, &self.topic, 0).await?.0)
     }
+}
+
+/// The committed offset and its leader epoch, -1 for none.
+pub async fn committed(wire: &mut Wire, group: &str, topic: &str, partition: i32) -> io::Result<(i64, i32)> {
+    let topic = OffsetFetchRequestTopic::default()
+        .with_name(TopicName(text(topic)))
+        .with_partition_indexes(vec![partition]);
+    let request =
+        OffsetFetchRequest::default().with_group_id(GroupId(text(group))).with_topics(Some(vec![topic]));
+    let answer = wire.call(OFFSET_FETCH_VERSION, &request).await?;
+    let part = &answer.topics.first().and_then(|topic| topic.partitions.first());
+    let part = part.ok_or(io::ErrorKind::InvalidData)?;
+    if answer.error_code != 0 || part.error_code != 0 {
+        return Err(io::Error::other("refused"));
+    }
+    Ok((part.committed_offset, part.committed_leader_epoch))
 }

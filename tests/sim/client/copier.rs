@@ -26,11 +26,11 @@ pub const PARTITIONS: i32 = 2;
 const PRODUCE: i16 = 12;
 const INIT_PRODUCER_ID: i16 = 5;
 const TXN_OFFSET_COMMIT: i16 = 5;
-const END_TXN: i16 = 5;
+pub const END_TXN: i16 = 5;
 const FIND_COORDINATOR: i16 = 3;
 const OFFSET_FETCH: i16 = 7;
 const GROUP: i8 = 0;
-const TRANSACTION: i8 = 1;
+pub const TRANSACTION: i8 = 1;
 /// `transaction.timeout.ms`.
 const TIMEOUT_MS: i32 = 4_000;
 /// The most inputs of one transaction.
@@ -49,7 +49,7 @@ struct Copier {
 }
 
 /// Producer id and epoch.
-type Identity = (i64, i16);
+pub type Identity = (i64, i16);
 
 /// Runs until the scenario ends.
 pub async fn run(client: Client, number: u8) {
@@ -120,21 +120,11 @@ impl Copier {
     }
 
     async fn coordinator(&self, key_type: i8) -> io::Result<Wire> {
-        let request = FindCoordinatorRequest::default().with_key(text(&self.id)).with_key_type(key_type);
-        let answer = self.client.any_broker().await?.call(FIND_COORDINATOR, &request).await?;
-        checked(answer.error_code)?;
-        self.client.connect(address(answer.node_id.0 as u8, PORT)).await
+        coordinator(&self.client, &self.id, key_type).await
     }
 
     async fn init(&self, coordinator: &mut Wire) -> io::Result<Identity> {
-        let request = InitProducerIdRequest::default()
-            .with_transactional_id(Some(TransactionalId(text(&self.id))))
-            .with_transaction_timeout_ms(TIMEOUT_MS)
-            .with_producer_id(ProducerId(-1))
-            .with_producer_epoch(-1);
-        let answer = coordinator.call(INIT_PRODUCER_ID, &request).await?;
-        checked(answer.error_code)?;
-        Ok((answer.producer_id.0, answer.producer_epoch))
+        init(coordinator, &self.id, TIMEOUT_MS).await
     }
 
     /// The committed position, once no transaction can change it.
@@ -247,4 +237,23 @@ impl Copier {
         checked(answer.error_code)?;
         Ok((answer.producer_id.0, answer.producer_epoch))
     }
+}
+
+pub async fn coordinator(client: &Client, id: &str, key_type: i8) -> io::Result<Wire> {
+    let request = FindCoordinatorRequest::default().with_key(text(id)).with_key_type(key_type);
+    let answer = client.any_broker().await?.call(FIND_COORDINATOR, &request).await?;
+    checked(answer.error_code)?;
+    client.connect(address(answer.node_id.0 as u8, PORT)).await
+}
+
+/// Starts a new instance of a transactional producer, which aborts the open transaction of the previous one.
+pub async fn init(coordinator: &mut Wire, id: &str, timeout_ms: i32) -> io::Result<Identity> {
+    let request = InitProducerIdRequest::default()
+        .with_transactional_id(Some(TransactionalId(text(id))))
+        .with_transaction_timeout_ms(timeout_ms)
+        .with_producer_id(ProducerId(-1))
+        .with_producer_epoch(-1);
+    let answer = coordinator.call(INIT_PRODUCER_ID, &request).await?;
+    checked(answer.error_code)?;
+    Ok((answer.producer_id.0, answer.producer_epoch))
 }

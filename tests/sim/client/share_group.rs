@@ -2,7 +2,7 @@
 //! others die.
 
 use super::share_session::ShareSession;
-use super::wire::{checked, text};
+use super::wire::{Wire, checked, text};
 use super::{Client, Phase, RETRY_INTERVAL, admin, committer};
 use crate::setup::RECORD_LOCK_MS;
 use common::types::Uuid;
@@ -33,7 +33,7 @@ const ALTER_CONFIGS: i16 = 1;
 const GROUP_RESOURCE: i8 = 32;
 /// Member epochs of the first heartbeat and of the last one.
 const JOIN_EPOCH: i32 = 0;
-const LEAVE_EPOCH: i32 = -1;
+pub const LEAVE_EPOCH: i32 = -1;
 /// The most requests for records over one connection.
 const MAX_FETCHES: usize = 10;
 /// The longest time for which a member usually processes records, ms.
@@ -52,8 +52,14 @@ struct Member {
     number: usize,
     /// Counts the members before this one. Each has an id of its own.
     earlier: usize,
-    epoch: i32,
-    assigned: Vec<(Uuid, i32)>,
+    membership: Membership,
+}
+
+/// The state of a member, which by default has yet to join.
+#[derive(Default)]
+pub struct Membership {
+    pub epoch: i32,
+    pub assigned: Vec<(Uuid, i32)>,
 }
 
 /// Runs until the scenario ends. Then the group must finish all records.
@@ -66,7 +72,7 @@ pub async fn run(client: Client, has_dead_letters: bool) {
     client.until_done(|| begin(&client)).await;
     for number in 0..MEMBERS {
         let client = client.clone();
-        let member = Member { client, number, earlier: 0, epoch: JOIN_EPOCH, assigned: vec![] };
+        let member = Member { client, number, earlier: 0, membership: Membership::default() };
         tokio::spawn(member.run());
     }
     while client.phase() != Phase::Verify {
@@ -131,9 +137,9 @@ impl Member {
     /// Takes records of one partition over one connection. After an error, the connection is closed, and the records
     /// that it has return to the group.
     async fn take_part(&mut self) -> io::Result<()> {
-        self.heartbeat(self.epoch).await?;
-        let chosen = self.client.below(self.assigned.len());
-        let Some((topic, assigned)) = self.assigned.get(chosen).copied() else { return Ok(()) };
+        self.heartbeat(self.membership.epoch).await?;
+        let chosen = self.client.below(self.membership.assigned.len());
+        let Some((topic, assigned)) = self.membership.assigned.get(chosen).copied() else { return Ok(()) };
         let is_working = self.client.phase() == Phase::Work;
         // A dead member keeps its partitions until its session ends. The others do not wait for that in the end.
         let partition = if is_working { assigned } else { self.client.below(PARTITIONS as usize) as i32 };
@@ -152,13 +158,37 @@ impl Member {
     }
 
     async fn heartbeat(&mut self, epoch: i32) -> io::Result<()> {
-        let topics = (epoch == JOIN_EPOCH).then(|| vec![TopicName(text(TOPIC))]);
+        let mut coordinator = committer::coordinator(&self.client, GROUP).await?;
+        self.membership.heartbeat(&mut coordinator, GROUP, &self.id(), &[TOPIC], epoch).await
+    }
+
+    /// Half of the members leave the group. The coordinator notices the death of the others.
+    async fn replace(&mut self) -> io::Result<()> {
+        if self.client.below(2) == 0 {
+            self.heartbeat(LEAVE_EPOCH).await?;
+        }
+        self.earlier += 1;
+        self.membership = Membership::default();
+        Ok(())
+    }
+}
+
+impl Membership {
+    pub async fn heartbeat(
+        &mut self,
+        coordinator: &mut Wire,
+        group: &str,
+        member: &str,
+        topics: &[&str],
+        epoch: i32,
+    ) -> io::Result<()> {
+        let topics =
+            (epoch == JOIN_EPOCH).then(|| topics.iter().map(|topic| TopicName(text(*topic))).collect());
         let request = ShareGroupHeartbeatRequest::default()
-            .with_group_id(GroupId(text(GROUP)))
-            .with_member_id(text(self.id()))
+            .with_group_id(GroupId(text(group)))
+            .with_member_id(text(member))
             .with_member_epoch(epoch)
             .with_subscribed_topic_names(topics);
-        let mut coordinator = committer::coordinator(&self.client, GROUP).await?;
         let answer = coordinator.call(HEARTBEAT, &request).await?;
         let error = ResponseError::try_from_code(answer.error_code);
         if let Some(UnknownMemberId | FencedMemberEpoch | GroupIdNotFound) = error {
@@ -173,17 +203,6 @@ impl Member {
                 self.assigned.extend(topic.partitions.iter().map(|at| (topic.topic_id, *at)));
             }
         }
-        Ok(())
-    }
-
-    /// Half of the members leave the group. The coordinator notices the death of the others.
-    async fn replace(&mut self) -> io::Result<()> {
-        if self.client.below(2) == 0 {
-            self.heartbeat(LEAVE_EPOCH).await?;
-        }
-        self.earlier += 1;
-        self.epoch = JOIN_EPOCH;
-        self.assigned.clear();
         Ok(())
     }
 }

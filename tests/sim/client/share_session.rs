@@ -15,7 +15,7 @@ use transport::messages::share_acknowledge_request::{
 use transport::messages::share_fetch_request::{FetchPartition, FetchTopic};
 use transport::messages::{ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest};
 
-const VERSION: i16 = 2;
+pub const VERSION: i16 = 2;
 /// The epoch of the request that ends the session.
 const FINAL_EPOCH: i32 = -1;
 /// How long a broker waits for records, ms: much shorter than a lock.
@@ -123,17 +123,7 @@ impl ShareSession {
             return Ok(());
         }
         let is_renewal = kinds[0].1 == RENEW;
-        let batch = |run: &[(i64, i8)]| {
-            AcknowledgementBatch::default()
-                .with_first_offset(run[0].0)
-                .with_last_offset(run[run.len() - 1].0)
-                .with_acknowledge_types(run.iter().map(|(_, kind)| *kind).collect())
-        };
-        let batches = kinds.chunk_by(|a, b| a.0 + 1 == b.0).map(batch).collect();
-        let partition = AcknowledgePartition::default()
-            .with_partition_index(self.partition)
-            .with_acknowledgement_batches(batches);
-        let topic = AcknowledgeTopic::default().with_topic_id(self.topic).with_partitions(vec![partition]);
+        let topic = acknowledgements(self.topic, self.partition, &kinds);
         let request = self.acknowledge_request().with_is_renew_ack(is_renewal).with_topics(vec![topic]);
         let begin = |shares: &mut Shares, now| shares.answering(self.number, self.partition, kinds, now);
         let answers = self.client.history.shared(begin);
@@ -160,12 +150,26 @@ impl ShareSession {
     }
 }
 
+/// `kinds` has offsets in ascending order, with their acknowledgement types.
+pub fn acknowledgements(topic: Uuid, partition: i32, kinds: &[(i64, i8)]) -> AcknowledgeTopic {
+    let batch = |run: &[(i64, i8)]| {
+        AcknowledgementBatch::default()
+            .with_first_offset(run[0].0)
+            .with_last_offset(run[run.len() - 1].0)
+            .with_acknowledge_types(run.iter().map(|(_, kind)| *kind).collect())
+    };
+    let batches = kinds.chunk_by(|a, b| a.0 + 1 == b.0).map(batch).collect();
+    let partition =
+        AcknowledgePartition::default().with_partition_index(partition).with_acknowledgement_batches(batches);
+    AcknowledgeTopic::default().with_topic_id(topic).with_partitions(vec![partition])
+}
+
 fn is_bad(offset: i64) -> bool {
     offset % BAD_ONE_IN == BAD_ONE_IN - 1
 }
 
 /// The records of a request have one outcome, as they are in one partition.
-fn outcome(answer: &ShareAcknowledgeResponse) -> AnswerOutcome {
+pub fn outcome(answer: &ShareAcknowledgeResponse) -> AnswerOutcome {
     use ResponseError::{InvalidRecordState, InvalidShareSessionEpoch, ShareSessionNotFound};
     let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
     let mut codes = partitions.map(|partition| partition.error_code).chain([answer.error_code]);

@@ -7,13 +7,18 @@ use bytes::Bytes;
 use replication::partition::replica::Replica;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use storage::batch::{BatchHeader, EndTxn, Outcome, RawBatch, batches, records};
+use storage::batch::{BatchHeader, EndTxn, Outcome, RawBatch, Record, batches, records};
 
 /// More than the decompressed records of any batch in a simulation.
 pub const MAX_RECORDS_BYTES: usize = 1 << 20;
 
 /// Offset and value of a record; a tombstone has no value.
 type Last = BTreeMap<Vec<u8>, (i64, Option<Vec<u8>>)>;
+
+pub fn map_records<T>(batch: &RawBatch, map: impl Fn(Record<'_>) -> T) -> Vec<T> {
+    let records = records(batch, MAX_RECORDS_BYTES).expect("a valid batch");
+    records.iter().map(|record| map(record.expect("a valid record"))).collect()
+}
 
 /// A replica's batches from the one that contains `start` to the one that begins below `end`.
 pub fn between(replica: &Replica, start: i64, end: i64) -> Result<Vec<RawBatch>, String> {

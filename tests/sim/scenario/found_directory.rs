@@ -76,7 +76,7 @@ fn slow(world: &World, at: usize, delay: u64) {
 }
 
 /// All directories with the suffix `-stray`.
-fn stray(disk: &impl Disk) -> Vec<String> {
+pub fn stray(disk: &impl Disk) -> Vec<String> {
     let kept = |dir: &str| {
         let entries = disk.list(Path::new(dir)).expect("a log directory");
         let kept = entries.into_iter().filter(|entry| entry.name.ends_with("-stray"));

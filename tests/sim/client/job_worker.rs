@@ -1,0 +1,211 @@
+//! A share consumer that processes jobs. It has a session with each leader of its partitions, and polls them in turn.
+
+use super::share_group::{LEAVE_EPOCH, Membership};
+use super::share_session::{VERSION, acknowledgements, outcome};
+use super::wire::{Wire, checked, text};
+use super::{Client, PORT, RETRY_INTERVAL, committer};
+use crate::invariants::jobs::{Conduct, Delivery, GroupRules, JobId, SharedLedger, TOPICS, jobs_in};
+use crate::invariants::shares::{ACCEPT, AnswerOutcome, REJECT, RELEASE};
+use crate::net::{Machine, address};
+use common::seam::Clock;
+use common::types::Uuid;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::{GroupId, MetadataRequest, TopicName};
+use std::collections::BTreeMap;
+use std::io;
+use storage::batch::batches;
+use tokio::time::sleep;
+use transport::messages::share_fetch_request::{FetchPartition, FetchTopic};
+use transport::messages::share_fetch_response::PartitionData;
+use transport::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
+
+/// A version with topic ids.
+const METADATA: i16 = 12;
+/// The acknowledgement type of an offset without a record.
+const GAP: i8 = 0;
+/// The longest wait for records in one round through all sessions.
+const MAX_WAIT_MS: i32 = 250;
+const MAX_RECORDS: usize = 20;
+/// The longest time for the jobs of one partition in a response, ms.
+const MAX_WORK: usize = 20;
+const CRASH_ONE_IN: usize = 30;
+/// One job in this many is released until it reaches the delivery limit.
+const BAD_ONE_IN: usize = 11;
+
+/// A client that works for a group of the ledger until the group is stopped.
+#[derive(Clone)]
+pub struct Worker {
+    pub client: Client,
+    pub ledger: SharedLedger,
+    pub group: usize,
+}
+
+struct Session {
+    wire: Wire,
+    member: String,
+    /// The partitions for the first request.
+    topics: Vec<FetchTopic>,
+    epoch: i32,
+}
+
+impl Worker {
+    pub fn rules(&self) -> GroupRules {
+        self.ledger.lock().groups[self.group].rules
+    }
+
+    pub fn conduct(&self) -> Conduct {
+        self.ledger.lock().groups[self.group].conduct
+    }
+
+    pub async fn run_in_share_group(self, member: String) {
+        let mut membership = Membership::default();
+        while let Err(error) = self.take_part(&member, &mut membership).await {
+            tracing::debug!(member, %error, "worker reconnects");
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Works until an error, or until it has left the group.
+    async fn take_part(&self, member: &str, membership: &mut Membership) -> io::Result<()> {
+        let group = self.rules().name;
+        let mut coordinator = committer::coordinator(&self.client, group).await?;
+        let (mut assigned, mut sessions) = (vec![], vec![]);
+        while self.conduct() != Conduct::Stopped {
+            membership.heartbeat(&mut coordinator, group, member, &TOPICS, membership.epoch).await?;
+            if assigned != membership.assigned {
+                assigned.clone_from(&membership.assigned);
+                sessions = self.connect(&mut coordinator, member, &assigned).await?;
+            }
+            let count = sessions.len() as i32;
+            if count == 0 {
+                sleep(RETRY_INTERVAL).await;
+            }
+            for session in &mut sessions {
+                self.poll(session, MAX_WAIT_MS / count).await?;
+            }
+        }
+        if membership.epoch > 0 {
+            membership.heartbeat(&mut coordinator, group, member, &TOPICS, LEAVE_EPOCH).await?;
+        }
+        Ok(())
+    }
+
+    async fn connect(
+        &self,
+        broker: &mut Wire,
+        member: &str,
+        assigned: &[(Uuid, i32)],
+    ) -> io::Result<Vec<Session>> {
+        let topics =
+            TOPICS.map(|topic| MetadataRequestTopic::default().with_name(Some(TopicName(text(topic)))));
+        let metadata =
+            broker.call(METADATA, &MetadataRequest::default().with_topics(Some(topics.into()))).await?;
+        let mut by_leader: BTreeMap<Machine, Vec<FetchTopic>> = BTreeMap::new();
+        for (id, index) in assigned {
+            let topic = metadata.topics.iter().filter(|topic| topic.topic_id == *id);
+            let known =
+                topic.flat_map(|topic| &topic.partitions).find(|known| known.partition_index == *index);
+            let leader =
+                known.and_then(|known| known.leader_id.0.try_into().ok()).ok_or(io::ErrorKind::NotFound)?;
+            let partition = FetchPartition::default().with_partition_index(*index);
+            let topic = FetchTopic::default().with_topic_id(*id).with_partitions(vec![partition]);
+            by_leader.entry(leader).or_default().push(topic);
+        }
+        let mut sessions = vec![];
+        for (leader, topics) in by_leader {
+            let wire = self.client.connect(address(leader, PORT)).await?;
+            sessions.push(Session { wire, member: member.to_owned(), topics, epoch: 0 });
+        }
+        Ok(sessions)
+    }
+
+    async fn poll(&self, session: &mut Session, max_wait_ms: i32) -> io::Result<()> {
+        let max_records = 1 + self.client.below(MAX_RECORDS) as i32;
+        let request = ShareFetchRequest::default()
+            .with_group_id(Some(GroupId(text(self.rules().name))))
+            .with_member_id(Some(text(&session.member)))
+            .with_share_session_epoch(session.epoch)
+            .with_max_wait_ms(max_wait_ms)
+            .with_min_bytes(1)
+            .with_max_records(max_records)
+            .with_batch_size(max_records)
+            .with_share_acquire_mode(self.client.below(2) as i8)
+            .with_topics(std::mem::take(&mut session.topics));
+        let (requested, is_stuck) = (Clock::wall().unix_ms(), self.conduct() == Conduct::Stuck);
+        let answer = session.wire.call(VERSION, &request).await?;
+        checked(answer.error_code)?;
+        session.epoch += 1;
+        let mut seen = vec![];
+        for topic in answer.responses.iter().filter(|_| !is_stuck) {
+            let acquired = topic.partitions.iter().filter(|data| !data.acquired_records.is_empty());
+            seen.extend(acquired.map(|data| (topic.topic_id, data, self.receive(data, requested))));
+        }
+        for (topic, data, deliveries) in seen {
+            self.process(session, topic, data, &deliveries).await?;
+        }
+        answer
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .try_for_each(|data| checked(data.error_code))
+    }
+
+    /// Enters the acquired jobs in the ledger.
+    fn receive(&self, data: &PartitionData, requested: i64) -> Vec<Delivery> {
+        let bytes = data.records.read().expect("records in memory");
+        let received = Clock::wall().unix_ms();
+        let delivery = |(offset, job)| {
+            let mut ranges = data.acquired_records.iter();
+            let count = ranges
+                .find(|range| (range.first_offset..=range.last_offset).contains(&offset))?
+                .delivery_count;
+            Some(Delivery { job, place: (data.partition_index, offset), count, requested, received })
+        };
+        let jobs = batches(&bytes).flat_map(|batch| jobs_in(&batch.expect("a whole batch")));
+        let deliveries: Vec<_> = jobs.filter_map(delivery).collect();
+        deliveries.iter().for_each(|delivery| self.ledger.lock().delivered(self.group, *delivery));
+        deliveries
+    }
+
+    async fn process(
+        &self,
+        session: &mut Session,
+        topic: Uuid,
+        data: &PartitionData,
+        deliveries: &[Delivery],
+    ) -> io::Result<()> {
+        self.client.pause(MAX_WORK).await;
+        if self.conduct() == Conduct::Mixed && self.client.below(CRASH_ONE_IN) == 0 {
+            return Err(io::Error::other("the worker crashes"));
+        }
+        let offsets = data.acquired_records.iter().flat_map(|range| range.first_offset..=range.last_offset);
+        let mut kinds: BTreeMap<i64, i8> = offsets.map(|offset| (offset, GAP)).collect();
+        for delivery in deliveries {
+            let kind = self.choose(delivery.job);
+            self.ledger.lock().processed(self.group, delivery.job, kind);
+            kinds.insert(delivery.place.1, kind);
+        }
+        let request = ShareAcknowledgeRequest::default()
+            .with_group_id(Some(GroupId(text(self.rules().name))))
+            .with_member_id(Some(text(&session.member)))
+            .with_share_session_epoch(session.epoch)
+            .with_topics(vec![acknowledgements(topic, data.partition_index, &Vec::from_iter(kinds.clone()))]);
+        let answer = session.wire.call(VERSION, &request).await?;
+        session.epoch += 1;
+        if matches!(outcome(&answer), AnswerOutcome::Written) {
+            for delivery in deliveries {
+                self.ledger.lock().confirmed(self.group, *delivery, kinds[&delivery.place.1]);
+            }
+        }
+        checked(answer.error_code)
+    }
+
+    fn choose(&self, job: JobId) -> i8 {
+        match (self.conduct(), self.client.below(8)) {
+            (Conduct::Releasing, _) | (Conduct::Mixed, 0) => RELEASE,
+            (Conduct::Mixed, _) if job.is_multiple_of(BAD_ONE_IN) => RELEASE,
+            (Conduct::Mixed, 1) => REJECT,
+            _ => ACCEPT,
+        }
+    }
+}
