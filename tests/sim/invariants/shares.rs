@@ -25,6 +25,10 @@ const CLOCK_ERROR_MS: u64 = 50;
 pub struct Shares {
     partitions: BTreeMap<i32, SharedPartition>,
     open_sessions: BTreeSet<u64>,
+    /// Sessions that have received records since their last acknowledgement.
+    owing_sessions: BTreeSet<u64>,
+    /// Sessions that have fetched in that state. The leader may take them for stuck, and not count their deliveries.
+    silent_sessions: BTreeSet<u64>,
     last_session: u64,
     pub deliveries: usize,
 }
@@ -130,6 +134,7 @@ impl Shares {
     /// A member is about to ask a broker for records.
     pub fn ask(&mut self, session: u64, partition: i32, broker: Machine, now: u64) -> RecordRequest {
         let epoch = self.partitions.entry(partition).or_default().epoch_of(broker);
+        self.silent_sessions.extend(self.owing_sessions.get(&session));
         RecordRequest { partition, session, broker, sent: now, epoch }
     }
 
@@ -142,6 +147,7 @@ impl Shares {
         now: u64,
     ) -> Option<String> {
         self.deliveries += 1;
+        self.owing_sessions.insert(request.session);
         let partition = self.partitions.entry(request.partition).or_default();
         let epoch = partition.epoch_of(request.broker).filter(|epoch| request.epoch == Some(*epoch));
         let record = partition.records.entry(offset).or_default();
@@ -158,13 +164,15 @@ impl Shares {
             return Some(format!("two members have record {offset} in leader epoch {epoch}"));
         }
         let before = last.count;
-        (count <= before).then(|| {
+        let is_uncounted = count == before && self.silent_sessions.contains(&last.session);
+        (count <= before && !is_uncounted).then(|| {
             format!("record {offset} has the delivery count {count} after {before} in leader epoch {epoch}")
         })
     }
 
     /// A member is about to acknowledge records. Except for those whose locks it renews, others may get them.
     pub fn answering(&mut self, session: u64, partition: i32, kinds: Vec<(i64, i8)>, now: u64) -> Answers {
+        self.owing_sessions.remove(&session);
         let known = self.partitions.entry(partition).or_default();
         for (offset, _) in kinds.iter().filter(|(_, kind)| *kind != RENEW) {
             if let Some(delivery) = known.records.entry(*offset).or_default().delivery_to(session) {
