@@ -89,6 +89,8 @@ pub struct Account {
     pub is_done: bool,
     /// A worker has rejected it, or has received its last delivery.
     pub has_failed: bool,
+    /// It has returned after a failure, so that its dead letter may be the only copy.
+    pub is_redriven: bool,
     /// Confirmed by a broker.
     pub end: Option<End>,
 }
@@ -193,6 +195,7 @@ impl Ledger {
         let account = &mut self.groups[group].accounts[delivery.job];
         account.deliveries += 1;
         account.is_done = false;
+        account.is_redriven |= account.has_failed && rules.has_dead_letters;
         account.has_failed = rules.is_share_group && delivery.count >= rules.delivery_limit;
     }
 

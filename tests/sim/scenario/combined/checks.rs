@@ -61,7 +61,9 @@ impl Run {
         let is_retained =
             |job: &JobId| ledger.topics[ledger.jobs[*job].topic] != TopicKind::Queue && ledger.is_live(*job);
         let retained = (0..ledger.jobs.len()).filter(is_retained).map(|job| (0, job));
-        for (group, job) in retained.chain(ledger.outstanding(self.now())) {
+        let mut outstanding = ledger.outstanding(self.now());
+        outstanding.retain(|(group, job)| !ledger.groups[*group].accounts[*job].is_redriven);
+        for (group, job) in retained.chain(outstanding) {
             assert!(
                 stored.contains(&job) || !has_arrived[job],
                 "missing from the log: {}",
