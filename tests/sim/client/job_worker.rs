@@ -4,7 +4,7 @@ use super::share_group::{LEAVE_EPOCH, Membership};
 use super::share_session::{VERSION, acknowledgements, outcome};
 use super::wire::{Wire, checked, text};
 use super::{Client, PORT, RETRY_INTERVAL, committer};
-use crate::invariants::jobs::{Conduct, Delivery, GroupRules, JobId, SharedLedger, TOPICS, jobs_in};
+use crate::invariants::jobs::{Conduct, Delivery, GroupRules, JobId, Ledger, SharedLedger, TOPICS, jobs_in};
 use crate::invariants::shares::{ACCEPT, AnswerOutcome, REJECT, RELEASE};
 use crate::net::{Machine, address};
 use common::seam::Clock;
@@ -136,9 +136,12 @@ impl Worker {
         checked(answer.error_code)?;
         session.epoch += 1;
         let mut seen = vec![];
-        for topic in answer.responses.iter().filter(|_| !is_stuck) {
+        for topic in &answer.responses {
             let acquired = topic.partitions.iter().filter(|data| !data.acquired_records.is_empty());
-            seen.extend(acquired.map(|data| (topic.topic_id, data, self.receive(data, requested))));
+            seen.extend(acquired.map(|data| (topic.topic_id, data, self.receive(data, requested, is_stuck))));
+        }
+        if is_stuck {
+            seen.clear();
         }
         for (topic, data, deliveries) in seen {
             self.process(session, topic, data, &deliveries).await?;
@@ -151,7 +154,7 @@ impl Worker {
     }
 
     /// Enters the acquired jobs in the ledger.
-    fn receive(&self, data: &PartitionData, requested: i64) -> Vec<Delivery> {
+    fn receive(&self, data: &PartitionData, requested: i64, is_stuck: bool) -> Vec<Delivery> {
         let bytes = data.records.read().expect("records in memory");
         let received = Clock::wall().unix_ms();
         let delivery = |(offset, job)| {
@@ -163,7 +166,8 @@ impl Worker {
         };
         let jobs = batches(&bytes).flat_map(|batch| jobs_in(&batch.expect("a whole batch")));
         let deliveries: Vec<_> = jobs.filter_map(delivery).collect();
-        deliveries.iter().for_each(|delivery| self.ledger.lock().delivered(self.group, *delivery));
+        let enter = if is_stuck { Ledger::unseen } else { Ledger::delivered };
+        deliveries.iter().for_each(|delivery| enter(&mut self.ledger.lock(), self.group, *delivery));
         deliveries
     }
 

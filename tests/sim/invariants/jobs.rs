@@ -91,6 +91,8 @@ pub struct Account {
     pub has_failed: bool,
     /// It has returned after a failure, so that its dead letter may be the only copy.
     pub is_redriven: bool,
+    /// The time at which a stuck worker has acquired it for its last delivery, Unix ms.
+    pub last_unseen: Option<i64>,
     /// Confirmed by a broker.
     pub end: Option<End>,
 }
@@ -197,6 +199,14 @@ impl Ledger {
         account.is_done = false;
         account.is_redriven |= account.has_failed && rules.has_dead_letters;
         account.has_failed = rules.is_share_group && delivery.count >= rules.delivery_limit;
+    }
+
+    /// A stuck worker has acquired a job.
+    pub fn unseen(&mut self, group: usize, delivery: Delivery) {
+        let GroupLedger { rules, accounts, .. } = &mut self.groups[group];
+        tracing::debug!("{} does not see {delivery:?}", rules.name);
+        accounts[delivery.job].last_unseen =
+            (delivery.count >= rules.delivery_limit).then_some(delivery.received);
     }
 
     fn objection(&self, group: usize, delivery: Delivery) -> Option<&'static str> {

@@ -39,7 +39,12 @@ impl Run {
         self.wait(WORK_TIME);
         self.produce();
         self.wait(time + WORK_TIME);
+        let locked_since = self.now() - RECORD_LOCK_MS as i64;
         self.set_conduct(group, Conduct::Stopped);
+        // A connection that ends during a lock counts as an attempt: the job may have crashed its worker.
+        for account in &mut self.ledger.lock().groups[group].accounts {
+            account.has_failed |= account.last_unseen.take() > Some(locked_since);
+        }
         self.set_conduct(group, Conduct::Mixed);
     }
 
