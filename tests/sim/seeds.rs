@@ -41,6 +41,9 @@ const MINIMUM: &[(&str, u64)] = &[
     ("held_stream", 2),
 ];
 
+/// The seeds of `combined` that each run covers: those that faults.md names.
+const COMBINED_SEEDS: &[u64] = &[0, 2, 3, 4, 5, 10, 13, 15, 27];
+
 /// A scenario and its seed.
 type Run = (String, u64);
 
@@ -105,10 +108,13 @@ fn seeds() -> (Vec<Run>, impl Fn(usize) -> Run) {
         (name, count) => vec![(name.clone().unwrap_or_else(|| GENERAL.into()), count.unwrap_or(10))],
     };
     let last = selected[0].clone();
-    let seeds: Vec<Run> = selected
+    let mut seeds: Vec<Run> = selected
         .into_iter()
         .flat_map(|(name, count)| (first..first + count).map(move |seed| (name.clone(), seed)))
         .collect();
+    if only.is_none() && number(SEEDS).is_none() {
+        seeds.extend(COMBINED_SEEDS.iter().map(|seed| ("combined".to_owned(), first + seed)));
+    }
     (seeds, move |further| (last.0.clone(), first + last.1 + further as u64))
 }
 

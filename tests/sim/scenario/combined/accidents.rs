@@ -21,6 +21,10 @@ impl Run {
     /// The workers of a group release all jobs for a while.
     pub(super) fn outage(&mut self) {
         let (group, partition) = (self.any_group(), self.any_partition());
+        self.release_jobs(group, partition);
+    }
+
+    pub(super) fn release_jobs(&mut self, group: usize, partition: (usize, i32)) {
         self.set_conduct(group, Conduct::Releasing);
         self.produce_to(partition, OUTAGE_JOBS);
         self.wait(WORK_TIME);

@@ -1,7 +1,7 @@
 //! The steps that producers and operators take on purpose.
 
 use super::Run;
-use super::plan::{QUEUE_LIMIT, choose};
+use super::plan::{LONG_BACKOFF, QUEUE_LIMIT, choose};
 use crate::client::job_producer::SCHEDULE;
 use crate::invariants::jobs::{Account, Conduct, End, Job, TOPICS, TopicKind};
 
@@ -125,7 +125,11 @@ impl Run {
     }
 
     pub(super) fn seek(&mut self) {
-        let (group, (topic, _)) = (self.any_group(), self.any_partition());
+        let (group, partition @ (topic, _)) = (self.any_group(), self.any_partition());
+        let backs_off = self.plan.groups[group].has_long_backoff;
+        if backs_off {
+            self.release_jobs(group, partition);
+        }
         // The command would create a consumer group with this name.
         if self.ledger.lock().groups[group].started.is_empty() {
             return;
@@ -147,6 +151,10 @@ impl Run {
             }
         }
         self.set_conduct(group, Conduct::Mixed);
+        if backs_off {
+            // The acknowledgement of a new job would tell the leader of the seek.
+            self.wait(LONG_BACKOFF);
+        }
     }
 
     /// Returns one rejected job to a group, or all its dead letters.

@@ -8,6 +8,8 @@ use storage::disk::fault::Rng;
 pub const DEAD_LETTERS: &str = "dlq.jobs";
 /// `drave.queue.max.records` of a queue with a limit.
 pub const QUEUE_LIMIT: usize = 25;
+/// A back-off that outlasts a restart of the workers, ms.
+pub const LONG_BACKOFF: u64 = 1_000;
 const MAX_WORKERS: usize = 8;
 /// In one seed of this many, groups and topics have no optional setting.
 const DEFAULTS_ONE_IN: u32 = 6;
@@ -46,6 +48,7 @@ pub struct GroupPlan {
     /// The queues name the group only when it first starts.
     pub is_late: bool,
     pub has_short_locks: bool,
+    pub has_long_backoff: bool,
     pub settings: Vec<String>,
 }
 
@@ -134,7 +137,7 @@ impl GroupPlan {
     fn share_group(rng: &mut Rng, name: &'static str, is_tuned: bool) -> GroupPlan {
         let workers = 1 + rng.below(MAX_WORKERS);
         let has_dead_letters = !rng.one_in(3);
-        let (backoff, copies) = (choose(rng, &[20, 1_000]), rng.one_in(2));
+        let (backoff, copies) = (choose(rng, &[20, LONG_BACKOFF]), rng.one_in(2));
         let mut one_in = |seeds| is_tuned && rng.one_in(seeds);
         let rules = GroupRules {
             name,
@@ -163,7 +166,8 @@ impl GroupPlan {
             (one_in(3), "drave.share.priority=urgent:3,normal:1"),
             (one_in(3), "share.partition.max.record.locks=100"),
         ]);
-        GroupPlan { rules, workers, is_late: false, has_short_locks, settings }
+        let has_long_backoff = has_backoff && backoff == LONG_BACKOFF;
+        GroupPlan { rules, workers, is_late: false, has_short_locks, has_long_backoff, settings }
     }
 }
 
