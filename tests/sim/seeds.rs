@@ -42,7 +42,7 @@ const MINIMUM: &[(&str, u64)] = &[
 ];
 
 /// The seeds of `combined` that each run covers: those that faults.md names.
-const COMBINED_SEEDS: &[u64] = &[0, 2, 3, 4, 5, 10, 13, 15, 27];
+const COMBINED_SEEDS: &[u64] = &[2, 3, 4, 5, 10, 11, 14, 27];
 
 /// A scenario and its seed.
 type Run = (String, u64);

@@ -11,7 +11,7 @@ pub const QUEUE_LIMIT: usize = 25;
 /// A back-off that outlasts a restart of the workers, ms.
 pub const LONG_BACKOFF: u64 = 1_000;
 const MAX_WORKERS: usize = 8;
-/// In one seed of this many, groups and topics have no optional setting.
+/// In one seed of this many, queues and groups keep their default settings.
 const DEFAULTS_ONE_IN: u32 = 6;
 
 #[derive(Debug)]
