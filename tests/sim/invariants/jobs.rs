@@ -118,6 +118,8 @@ pub struct GroupLedger {
     pub is_named: bool,
     /// The partitions in which it has stored progress, so that its reset setting no longer applies.
     pub started: BTreeSet<(usize, i32)>,
+    /// A seek to the log start offset has skipped any redriven jobs below it.
+    pub was_rewound: bool,
     /// By job.
     pub accounts: Vec<Account>,
 }

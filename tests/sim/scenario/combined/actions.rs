@@ -138,6 +138,7 @@ impl Run {
         let seek = format!("group seek {} --topic {}", self.name(group), TOPICS[topic]);
         if self.rng.one_in(2) {
             self.command(&format!("{seek} --to start"));
+            self.ledger.lock().groups[group].was_rewound = true;
             self.owe_stored_jobs(group, topic);
         } else {
             self.command(&format!("{seek} --to end"));

@@ -1,6 +1,7 @@
 //! Compares the ledger with the logs, and lets the groups prove that outstanding jobs can be delivered.
 
 use super::Run;
+use super::plan::DEAD_LETTERS;
 use crate::client::command::column;
 use crate::invariants::jobs::{Conduct, End, JobId, TOPICS, TopicKind, job_id, jobs_in};
 use crate::invariants::logs::between;
@@ -147,6 +148,12 @@ impl Run {
             }
         }
         for group in 0..self.plan.groups.len() {
+            if self.ledger.lock().groups[group].was_rewound {
+                self.command(&format!(
+                    "group seek {}.redrive --topic {DEAD_LETTERS} --to start",
+                    self.name(group)
+                ));
+            }
             if self.plan.groups[group].rules.has_ttl {
                 self.command(&format!("config set group {} --reset drave.share.ttl.ms", self.name(group)));
             }
