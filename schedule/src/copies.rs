@@ -2,9 +2,10 @@
 
 use super::pending::PendingRecord;
 use super::record::{DueRecord, KeyHash};
+use super::state::MAX_BATCH_BYTES;
 use common::timing::TargetRules;
 use common::types::Wall;
-use storage::batch::{BatchBuilder, BuildError, HEADER_LEN, Prepared, ProducerFields};
+use storage::batch::{BatchBuilder, BuildError, HEADER_LEN, Prepared, ProducerFields, RawBatch, records};
 use storage::compress::Compression;
 
 /// The size of a batch with more than one record.
@@ -18,6 +19,8 @@ pub struct RecordCopies {
     /// The records with a key.
     pub keys: Vec<(KeyHash, DueRecord)>,
     batch: BatchBuilder,
+    /// `batch` before its first record.
+    empty: BatchBuilder,
     count: i32,
 }
 
@@ -64,7 +67,14 @@ impl RecordCopies {
         batch: BatchBuilder,
         add: impl Fn(&mut BatchBuilder, DueRecord, &PendingRecord) -> bool,
     ) -> RecordCopies {
-        let mut copies = RecordCopies { covered: 0, last_due: i64::MIN, keys: vec![], batch, count: 0 };
+        let mut copies = RecordCopies {
+            covered: 0,
+            last_due: i64::MIN,
+            keys: vec![],
+            empty: batch.clone(),
+            batch,
+            count: 0,
+        };
         // If a leader of release 0.3.0 repeats the batch, it adds the scheduling headers, and the batch must still fit.
         let mut reserved = HEADER_LEN;
         for (at, record) in waiting {
@@ -90,8 +100,18 @@ impl RecordCopies {
 
     /// The batch of a producer.
     pub fn produced(&self, producer_id: i64, sequence: i32) -> Result<Prepared, BuildError> {
-        let producer = ProducerFields { id: producer_id, epoch: 0, base_sequence: sequence };
-        self.batch.clone().producer(producer).finish()
+        self.batch.clone().producer(producer(producer_id, sequence)).finish()
+    }
+
+    /// The result of [`RecordCopies::produced`] with another timestamp. Its size and sequence numbers stay the same.
+    pub fn restamped(&self, produced: &Prepared, now: Wall) -> Option<Prepared> {
+        let header = produced.header;
+        let mut batch = self.empty.clone().producer(producer(header.producer_id, header.base_sequence));
+        for record in &records(&RawBatch { header, bytes: produced.to_bytes() }, MAX_BATCH_BYTES).ok()? {
+            let record = record.ok()?;
+            batch.push(now.unix_ms(), record.key, record.value, &record.headers.collect::<Vec<_>>());
+        }
+        batch.finish().ok()
     }
 
     pub fn finish(&self) -> Result<Prepared, BuildError> {
@@ -103,6 +123,10 @@ impl RecordCopies {
 pub fn rejection(rules: &TargetRules, record: &PendingRecord) -> Option<String> {
     let checked = rules.check(record.key.as_deref(), record.value.as_deref(), record.headers(), record.codec);
     checked.err().map(|fault| fault.to_string())
+}
+
+fn producer(id: i64, base_sequence: i32) -> ProducerFields {
+    ProducerFields { id, epoch: 0, base_sequence }
 }
 
 fn first<'a>(records: &[LoadedRecord<'a>]) -> Option<&'a PendingRecord> {

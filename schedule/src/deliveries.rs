@@ -7,10 +7,9 @@ use super::progress::{PendingBatch, ScheduleProgress};
 use super::read_ahead::{ReadAhead, load};
 use super::record::DueRecord;
 use super::state::Schedule;
-use bytes::Bytes;
 use common::types::{ErrorCode, Mono, Offset, TopicPartition, millis};
 use std::time::Duration;
-use storage::batch::next_sequence;
+use storage::batch::{Prepared, next_sequence};
 
 /// The most records of a batch for the target, whatever the topic's setting is.
 const MAX_RECORDS: usize = 5_000;
@@ -24,6 +23,8 @@ const MAX_WAIT: Duration = Duration::from_secs(1);
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(60);
 /// The most old records that are copied to the end of the log at once. Each can take a read, and due records wait.
 const MAX_COPIES: usize = 100;
+/// The age from which a batch gets a new timestamp before it is sent.
+const STALE_AFTER_MS: u64 = 100;
 
 /// The producer of the batches for a partition of the target.
 struct TargetProducer {
@@ -320,7 +321,7 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
         let encoded = encoded.map_err(|_| ErrorCode::UnknownServerError)?;
         let sent = match batch.count() {
             0 => Sent::Delivered,
-            _ => self.retry(pending.to, encoded.to_bytes(), batch.last_due).await?,
+            _ => self.retry(pending.to, batch, encoded.clone()).await?,
         };
         self.is_in_doubt = matches!(sent, Sent::Unknown);
         self.is_outdated = !self.is_in_doubt;
@@ -336,17 +337,27 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
         Ok(sent)
     }
 
-    /// Sends a batch until the target has it, or never will. Nothing is applied meanwhile, because the batch must not
+    /// Sends a batch until the target has it, or never will. Nothing is applied meanwhile, because its records must not
     /// change while it is in doubt.
-    async fn retry(&mut self, to: TopicPartition, batch: Bytes, due: i64) -> Result<Sent, ErrorCode> {
+    async fn retry(
+        &mut self,
+        to: TopicPartition,
+        batch: &RecordCopies,
+        mut encoded: Prepared,
+    ) -> Result<Sent, ErrorCode> {
         while self.host.mode() != ScheduleMode::Ending {
             // The clock may have been set back since the batch was due, or be that of a new leader.
-            let left = due.saturating_sub(self.host.now().wall.unix_ms());
+            let now = self.host.now().wall;
+            let left = batch.last_due.saturating_sub(now.unix_ms());
             if left > 0 {
                 self.host.wait(Offset::MAX, millis(left).min(MAX_WAIT)).await?;
                 continue;
             }
-            let Err(error) = self.host.send(to, batch.clone()).await else { return Ok(Sent::Delivered) };
+            // Retention and the time to live count from the arrival in the target.
+            if now.unix_ms().abs_diff(encoded.header.max_timestamp) >= STALE_AFTER_MS {
+                encoded = batch.restamped(&encoded, now).ok_or(ErrorCode::UnknownServerError)?;
+            }
+            let Err(error) = self.host.send(to, encoded.to_bytes()).await else { return Ok(Sent::Delivered) };
             self.is_in_doubt |= matches!(error, TargetError::Temporary(_));
             match error {
                 TargetError::Temporary(reason) | TargetError::Deferred(reason) => {

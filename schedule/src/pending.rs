@@ -90,7 +90,7 @@ impl SetAsideRecord {
         format!("{ASIDE_PREFIX}{}:{}", self.at.due, self.at.offset).into_bytes()
     }
 
-    pub(super) fn into_stored(mut self) -> PendingRecord {
+    pub fn into_stored(mut self) -> PendingRecord {
         let key = self.record.key.replace(self.stored_key());
         let added = [(ASIDE_REASON.to_vec(), Some(self.reason.into_bytes())), (ASIDE_KEY.to_vec(), key)];
         self.record.headers.splice(..0, added);

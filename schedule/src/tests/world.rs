@@ -223,6 +223,7 @@ impl State {
         let at = self.now;
         for record in records.iter().map(Result::unwrap) {
             assert_eq!(record.headers.len(), 0, "scheduling headers are delivered");
+            assert!(at.wall.unix_ms().abs_diff(record.timestamp) < 100, "the timestamp is stale");
             let value = record.value.unwrap_or(b"-");
             self.arrived.push(Arrival { at, value: String::from_utf8(value.to_vec()).unwrap() });
         }
