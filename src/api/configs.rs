@@ -106,8 +106,9 @@ pub(super) fn authorize_target<'a, N: ServingNode>(
     let targets = values.filter_map(|(key, value)| value.filter(|_| key == SCHEDULE_TARGET).map(str::trim));
     for target in targets.filter(|target| !target.is_empty()) {
         for (operation, name) in [(Operation::Read, topic), (Operation::Write, target)] {
-            cx.authorize(operation, Resource::Topic(name))
-                .map_err(|code| (code, format!("{SCHEDULE_TARGET}={target}: topic {name}: {code}")))?;
+            cx.authorize(operation, Resource::Topic(name)).map_err(|code| {
+                (code, format!("{SCHEDULE_TARGET} needs the {operation:?} permission on topic {name:.249}"))
+            })?;
         }
     }
     Ok(())

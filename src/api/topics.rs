@@ -57,15 +57,13 @@ pub(super) async fn create_topics(
     quota: &MutationQuota,
     validate_only: bool,
 ) -> Vec<CreatableTopicResult> {
-    let image = cx.image();
-    let may_create = |topic: &CreatableTopic| {
-        let values = topic.configs.iter().map(|config| (config.name.as_str(), config.value.as_deref()));
-        (cx.may(&image, Operation::Create, Resource::Cluster)
-            || cx.permits(&image, Operation::Create, Resource::Topic(&topic.name)))
-            && configs::authorize_target(cx, &topic.name, values).is_ok()
-    };
-    let (permitted, denied): (Vec<_>, Vec<_>) = topics.into_iter().partition(may_create);
-    let denied = denied.iter().map(|topic| failed(&topic.name, ErrorCode::TopicAuthorizationFailed));
+    let (mut permitted, mut denied) = (vec![], vec![]);
+    for topic in topics {
+        match creation_refusal(cx, &topic) {
+            Some(refusal) => denied.push(refusal),
+            None => permitted.push(topic),
+        }
+    }
     let default_partitions = cx.node.config.topics.partitions;
     let new_partitions = |topic: &CreatableTopic| match topic.num_partitions {
         _ if !topic.assignments.is_empty() => topic.assignments.len(),
@@ -98,9 +96,22 @@ pub(super) async fn create_topics(
             names.iter().map(|name| failed(name, code)).collect()
         }
     };
-    results.extend(denied.chain(throttled));
+    results.extend(denied.into_iter().chain(throttled));
     cx.reconciled().await;
     results
+}
+
+/// The result for a topic that the client may not create.
+fn creation_refusal(cx: &Context, topic: &CreatableTopic) -> Option<CreatableTopicResult> {
+    let image = cx.image();
+    if !cx.may(&image, Operation::Create, Resource::Cluster)
+        && !cx.permits(&image, Operation::Create, Resource::Topic(&topic.name))
+    {
+        return Some(failed(&topic.name, ErrorCode::TopicAuthorizationFailed));
+    }
+    let values = topic.configs.iter().map(|config| (config.name.as_str(), config.value.as_deref()));
+    let (code, message) = configs::authorize_target(cx, &topic.name, values).err()?;
+    Some(failed(&topic.name, code).with_error_message(Some(StrBytes::from_string(message))))
 }
 
 fn new_topic(topic: CreatableTopic) -> NewTopic {
