@@ -15,6 +15,7 @@ use super::waiting::{ScheduleRole, schedule_role};
 use crate::client::{ClientError, ClusterClient, ClusterTopic, ConsumedRecord, PartitionPlace, partition_of};
 use clap::Args;
 use clap_complete::engine::ArgValueCompleter;
+use common::timing::max_encoded_size;
 use common::types::ErrorCode;
 use std::collections::BTreeMap;
 use std::io::{Write, stderr};
@@ -75,12 +76,7 @@ impl CopyArgs {
         }
         let role = if self.raw { ScheduleRole::None } else { schedule_role(cluster, &sources).await? };
         let is_schedule = role != ScheduleRole::None;
-        let mut configs = vec![];
-        if is_schedule {
-            self.check_schedule_options()?;
-            // Pending records can be older than any retention.
-            configs.extend(["retention.ms", "retention.bytes"].map(|key| (key.to_owned(), "-1".to_owned())));
-        }
+        let configs = if is_schedule { self.prepare_schedule(cluster, &target).await? } else { vec![] };
         let hint = match self.group {
             _ if is_schedule => "after an interruption, delete the copy and start again",
             Some(_) => "after an interruption, the same command continues",
@@ -121,6 +117,7 @@ struct TopicWriter {
     compression: Compression,
     progress: Progress,
     written: usize,
+    batch_bytes: usize,
 }
 
 struct TargetPartition {
@@ -161,6 +158,7 @@ impl TopicWriter {
             compression: Compression::from(codec),
             progress,
             written: 0,
+            batch_bytes: BATCH_BYTES,
         })
     }
 
@@ -178,16 +176,16 @@ impl TopicWriter {
         producer.base_sequence = next_sequence(batch.header.last_sequence());
         Ok(())
     }
-}
 
-impl RecordSink for TopicWriter {
-    async fn write(&mut self, records: &[&ConsumedRecord]) -> Result<(), CommandError> {
+    /// Writes each record to the partition with this index.
+    async fn write_to(&mut self, records: &[(usize, &ConsumedRecord)]) -> Result<(), CommandError> {
         let mut open: BTreeMap<usize, BatchBuilder> = BTreeMap::new();
-        for record in records {
-            let at = self.target_of(record);
+        for &(at, record) in records {
             let (key, value) = (record.key.as_deref(), record.value.as_deref());
-            let bytes = key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len);
-            if open.get(&at).is_some_and(|batch| batch.len() + bytes > BATCH_BYTES)
+            let headers: Vec<_> =
+                record.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref())).collect();
+            let bytes = max_encoded_size(key, value, headers.iter().copied());
+            if open.get(&at).is_some_and(|batch| batch.len() + bytes > self.batch_bytes)
                 && let Some(full) = open.remove(&at)
             {
                 self.send(at, full).await?;
@@ -195,13 +193,19 @@ impl RecordSink for TopicWriter {
             let producer = self.partitions[at].producer;
             let batch =
                 open.entry(at).or_insert_with(|| BatchBuilder::new(self.compression).producer(producer));
-            let headers = record.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref()));
-            batch.push(record.timestamp, key, value, &headers.collect::<Vec<_>>());
+            batch.push(record.timestamp, key, value, &headers);
         }
         for (at, batch) in open {
             self.send(at, batch).await?;
         }
         self.written += records.len();
         Ok(self.progress.show_line(&format!("{} records", self.written))?)
+    }
+}
+
+impl RecordSink for TopicWriter {
+    async fn write(&mut self, records: &[&ConsumedRecord]) -> Result<(), CommandError> {
+        let placed: Vec<_> = records.iter().map(|record| (self.target_of(record), *record)).collect();
+        self.write_to(&placed).await
     }
 }

@@ -3,7 +3,7 @@
 mod log;
 mod set_aside;
 
-pub(super) use log::{PendingRecords, ScheduleRole, schedule_role};
+pub(super) use log::{DescribedSettings, PendingRecords, ScheduleRole, may_have_records, schedule_role};
 pub(super) use set_aside::SetAsideArgs;
 
 use super::error::CommandError;

@@ -109,7 +109,7 @@ fn a_target_takes_the_right_to_write_to_it() {
     let creation = format!("topic create {TOPIC}.later --config drave.schedule.target={TARGET}");
     let change = format!("topic set {TOPIC} drave.schedule.target={TARGET}");
     for command in [&creation, &change] {
-        user.drave(command).failed();
+        assert!(user.drave(command).failed().contains("Write permission on topic due"));
     }
     user.drave(&format!("acl delete {denial}")).ok();
     for command in [&creation, &change] {
@@ -178,6 +178,56 @@ fn the_copy_of_a_paused_schedule_has_only_its_pending_records() {
     user.drave(&format!("topic copy {TOPIC} moved")).ok();
     wait_until("the copy delivers", TIMEOUT, || user.drave("topic waiting moved").ok() == pending);
     assert_eq!(delivered(&user), "now\nheld\n");
+    assert!(user.drave(&format!("topic copy {TOPIC} moved")).failed().contains("not empty"));
+    assert!(user.drave(&format!("topic copy moved {TARGET}")).failed().contains("is the target"));
+}
+
+#[test]
+fn copies_of_large_set_aside_records_keep_their_keys_and_stay_distinct() {
+    let broker = Broker::start(&[]);
+    let user = User::of(&broker.address());
+    user.drave("topic create later -p 2 -c drave.schedule.target=due -c max.message.bytes=1000").ok();
+    for key in ["0", "1"] {
+        let args = ["produce", "later", "-p", key, "-k", key, "-z", "none", "-H", "drave.deliver.at=1"];
+        user.run("drave", &args, &format!("{}\n", "x".repeat(900))).ok();
+    }
+    user.drave("topic create due small -c max.message.bytes=70").ok();
+    let set_aside = |topic: &str| user.drave(&format!("topic set-aside {topic}")).ok().lines().count();
+    wait_until("both records are set aside", TIMEOUT, || set_aside("later") == 2);
+    assert!(user.drave("topic set-aside later --resend").failed().contains("raise max.message.bytes"));
+    assert!(user.drave("topic copy later small").failed().contains("higher max.message.bytes"));
+
+    user.drave("topic copy later chosen --key 1 -z none").ok();
+    assert!(user.drave("config show topic chosen").ok().contains("5096"));
+    user.drave("topic set chosen drave.schedule.target=due").ok();
+    assert_eq!(set_aside("chosen"), 1);
+
+    user.drave("topic create merged -p 1").ok();
+    user.drave("topic copy later merged").ok();
+    user.drave("topic set merged drave.schedule.target=due").ok();
+    user.drave("topic set-aside merged -p 0 --offset 0 --discard --yes").ok();
+    assert_eq!(set_aside("merged"), 1);
+
+    for _ in 0..2 {
+        user.drave("topic copy chosen doubled --raw").ok();
+    }
+    user.drave("topic set doubled drave.schedule.target=due").ok();
+    let refusal = user.drave("topic set-aside doubled -p 1 --offset 0 --discard --yes").failed();
+    assert!(refusal.contains("2 set-aside records"), "{refusal}");
+}
+
+#[test]
+fn a_schedule_is_not_copied_while_a_delivery_is_unconfirmed() {
+    let broker = Broker::start(&[]);
+    let user = User::of(&broker.address());
+    user.drave("topic create due -c drave.queue.groups=workers -c drave.queue.max.records=1").ok();
+    user.drave(&format!("topic create {TOPIC} -c drave.schedule.target=due")).ok();
+    wait_until("the target is full", TIMEOUT, || {
+        produce(&user, "job", "0");
+        waiting(&user).len() > 3
+    });
+    wait_until("a batch waits", TIMEOUT, || user.drave("status").out.contains("cannot deliver"));
+    assert!(user.drave(&format!("topic copy {TOPIC} moved")).failed().contains("has not confirmed"));
 }
 
 #[test]

@@ -3,18 +3,46 @@
 //! A consumer would miss the records that the leader has moved within the log, and get those that are delivered.
 
 use super::{CopyArgs, TopicWriter};
-use crate::client::{ClusterClient, ConsumedRecord, PartitionPlace};
-use crate::consume::RecordSink;
+use crate::client::{ClusterClient, ConsumedRecord, OffsetAt, PartitionPlace};
 use crate::error::CommandError;
 use crate::position::Position;
-use crate::waiting::{PendingRecords, ScheduleRole, schedule_role};
+use crate::waiting::{DescribedSettings, PendingRecords, ScheduleRole, may_have_records, schedule_role};
 use bytes::Bytes;
-use schedule::{DueRecord, PendingRecord};
+use common::config::SCHEDULE_TARGET;
+use common::types::ErrorCode;
+use schedule::{DueRecord, PendingRecord, SetAsideRecord};
 use std::io::{Write, stderr};
 use storage::batch::TimestampType;
 
+/// Room for the due time of a record, and for the headers and key with which it is set aside.
+const HEADER_ROOM: i32 = 4 << 10;
+
 impl CopyArgs {
-    pub(super) fn check_schedule_options(&self) -> Result<(), CommandError> {
+    /// Checks the arguments for the copy of a schedule. Returns the settings for a new topic.
+    pub(super) async fn prepare_schedule(
+        &self,
+        cluster: &mut ClusterClient,
+        destination: &ClusterClient,
+    ) -> Result<Vec<(String, String)>, CommandError> {
+        self.check_schedule_options()?;
+        let CopyArgs { topic, to, .. } = self;
+        // Pending records can be older than any retention.
+        let mut configs = vec![("retention.ms", -1), ("retention.bytes", -1)];
+        if let Some(settings) = DescribedSettings::of(cluster, topic).await? {
+            if settings.get(SCHEDULE_TARGET) == Some(to.as_str())
+                && cluster.cluster_id == destination.cluster_id
+            {
+                return Err(CommandError::Refused(format!(
+                    "{to} is the target of {topic}, and would get the records early and twice: copy to a new topic"
+                )));
+            }
+            let limit = settings.max_message_bytes();
+            configs.extend(limit.map(|limit| ("max.message.bytes", limit.saturating_add(HEADER_ROOM))));
+        }
+        Ok(configs.into_iter().map(|(key, value)| (key.to_owned(), value.to_string())).collect())
+    }
+
+    fn check_schedule_options(&self) -> Result<(), CommandError> {
         if self.group.is_none() && self.from == Position::Start && self.search.until.is_none() {
             return Ok(());
         }
@@ -33,6 +61,7 @@ impl CopyArgs {
         role: &ScheduleRole,
         writer: &mut TopicWriter,
     ) -> Result<u64, CommandError> {
+        let mut next_offsets = self.prepare_destination(writer).await?;
         self.check_roles(role, writer).await?;
         let mut found = vec![];
         for partition @ (place, _) in partitions {
@@ -45,10 +74,10 @@ impl CopyArgs {
             }
             if pending.under_way > 0 {
                 let count = pending.under_way;
-                writeln!(
-                    stderr(),
-                    "drave: {count} records of {name} are copied although the target may have them"
-                )?;
+                return Err(CommandError::Refused(format!(
+                    "the target has not confirmed {count} records of {name}, which a copy could deliver twice: pause \
+                     the schedule, keep its target set, and try again when the target is available"
+                )));
             }
             found.push((place, pending));
         }
@@ -57,14 +86,74 @@ impl CopyArgs {
             while writer.written < limit
                 && let Some(records) = pending.next(cluster).await?
             {
-                let records: Vec<_> =
-                    records.into_iter().map(|(at, record)| consumed(place, at, record)).collect();
-                let chosen = records.iter().filter(|record| self.search.filter.finds(record));
+                let chosen = records
+                    .into_iter()
+                    .filter_map(|record| self.copy_of(place, record, writer, &mut next_offsets));
                 let chosen: Vec<_> = chosen.take(limit - writer.written).collect();
-                writer.write(&chosen).await?;
+                let chosen: Vec<_> = chosen.iter().map(|(index, record)| (*index, record)).collect();
+                writer.write_to(&chosen).await.map_err(Self::with_remedy)?;
             }
         }
         Ok(writer.written as u64)
+    }
+
+    /// Refuses a destination with records, and fits the batches to its limit. Returns the end offset of each partition.
+    async fn prepare_destination(&self, writer: &mut TopicWriter) -> Result<Vec<i64>, CommandError> {
+        let to = &self.to;
+        let partitions: Vec<_> =
+            writer.partitions.iter().map(|each| (each.place.clone(), each.leader)).collect();
+        let only = self.search.partition.filter(|_| writer.keeps_partitions);
+        for partition @ ((_, index), _) in &partitions {
+            if only.is_none_or(|only| only == *index)
+                && may_have_records(&mut writer.cluster, partition).await?
+            {
+                return Err(CommandError::Refused(format!(
+                    "{to} is not empty, so records could be delivered twice: copy the schedule to a new topic"
+                )));
+            }
+        }
+        let settings = DescribedSettings::of(&mut writer.cluster, to).await?;
+        if let Some(limit) = settings.and_then(|settings| settings.max_message_bytes()) {
+            writer.batch_bytes = writer.batch_bytes.min(limit as usize / 2);
+        }
+        let ends = writer.cluster.offsets(&partitions, OffsetAt::End).await?;
+        Ok(partitions.iter().map(|(place, _)| ends.get(place).copied().unwrap_or(0)).collect())
+    }
+
+    /// The index of the destination partition and the record for it, unless the filter excludes the record.
+    fn copy_of(
+        &self,
+        place: &PartitionPlace,
+        (at, stored): (DueRecord, PendingRecord),
+        writer: &TopicWriter,
+        next_offsets: &mut [i64],
+    ) -> Option<(usize, ConsumedRecord)> {
+        let aside = SetAsideRecord::of(at.due, &stored);
+        let (at, original) = aside.clone().map_or((at, stored), |aside| (aside.at, aside.record));
+        let mut copy = consumed(place, at, original.due_at(at.due));
+        if !self.search.filter.finds(&copy) {
+            return None;
+        }
+        let index = writer.target_of(&copy);
+        if let Some(mut aside) = aside {
+            // The offset identifies a set-aside record, and the old one is unique only in the source partition.
+            aside.at.offset = next_offsets[index];
+            copy = consumed(place, at, aside.into_stored());
+        }
+        next_offsets[index] += 1;
+        Some((index, copy))
+    }
+
+    fn with_remedy(error: CommandError) -> CommandError {
+        let CommandError::Client(cause) = &error else { return error };
+        let settings = match cause.code() {
+            Some(ErrorCode::MessageTooLarge) => "a higher max.message.bytes and no target",
+            Some(ErrorCode::InvalidRecord) => "no target",
+            _ => return error,
+        };
+        CommandError::Refused(format!(
+            "{error}; the copy is incomplete: copy to a new topic with {settings}, and set the target afterwards"
+        ))
     }
 
     /// Refuses a copy after which two schedules would deliver the same records to a topic of the same name.
@@ -89,7 +178,6 @@ impl CopyArgs {
 }
 
 fn consumed((topic, partition): &PartitionPlace, at: DueRecord, record: PendingRecord) -> ConsumedRecord {
-    let record = record.due_at(at.due);
     let headers = record
         .headers()
         .map(|(name, value)| (String::from_utf8_lossy(name).into_owned(), value.map(Bytes::copy_from_slice)));

@@ -34,6 +34,7 @@ struct Log {
 }
 
 /// The records of a partition that wait or are set aside.
+#[derive(Clone)]
 pub struct PendingRecords {
     log: Log,
     /// The due times by offset of those that are not read yet.
@@ -44,29 +45,63 @@ pub struct PendingRecords {
     pub uncommitted: usize,
 }
 
+pub struct DescribedSettings(BTreeMap<String, String>);
+
+impl DescribedSettings {
+    /// `None` if the user may not see them.
+    pub async fn of(
+        cluster: &mut ClusterClient,
+        topic: &str,
+    ) -> Result<Option<DescribedSettings>, ClientError> {
+        let names = [topic.to_owned()];
+        let described =
+            cluster.retry_for_new_topic(async |client| client.configs(ConfigOwner::Topic, &names).await);
+        Ok(if_permitted(described.await)?.map(|described| {
+            let configs = described.into_iter().flat_map(|(_, configs)| configs);
+            DescribedSettings(configs.filter_map(|config| Some((config.name, config.value?))).collect())
+        }))
+    }
+
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(|value| value.trim())
+    }
+
+    pub fn max_message_bytes(&self) -> Option<i32> {
+        self.get("max.message.bytes")?.parse().ok()
+    }
+}
+
+/// Whether the log has anything but progress and transaction markers, or anything that the user may not read.
+pub async fn may_have_records(
+    cluster: &mut ClusterClient,
+    partition: &(PartitionPlace, i32),
+) -> Result<bool, ClientError> {
+    let mut log = Log::of(cluster, partition).await?;
+    let mut is_found = false;
+    while !is_found && let Some(read) = if_permitted(log.read(cluster).await)? {
+        let Some(batches) = read else { return Ok(false) };
+        batches.iter().for_each(|batch| visit(batch, |_, _| is_found = true));
+    }
+    Ok(true)
+}
+
 /// The role of the topic to which these partitions belong.
 pub async fn schedule_role(
     cluster: &mut ClusterClient,
     partitions: &[(PartitionPlace, i32)],
 ) -> Result<ScheduleRole, ClientError> {
     let Some(first @ ((topic, _), _)) = partitions.first() else { return Ok(ScheduleRole::None) };
-    let described = cluster
-        .retry_for_new_topic(async |client| client.configs(ConfigOwner::Topic, slice::from_ref(topic)).await);
-    if let Some(described) = if_permitted(described.await)? {
-        let value = |name: &str| {
-            let mut configs = described.iter().flat_map(|(_, configs)| configs);
-            configs.find(|config| config.name == name)?.value.as_deref().map(str::trim)
-        };
-        if let Some(target) = value(SCHEDULE_TARGET).filter(|target| !target.is_empty()) {
+    if let Some(settings) = DescribedSettings::of(cluster, topic).await? {
+        if let Some(target) = settings.get(SCHEDULE_TARGET).filter(|target| !target.is_empty()) {
             let is_paused =
-                value("drave.schedule.paused").is_some_and(|flag| flag.eq_ignore_ascii_case("true"));
+                settings.get("drave.schedule.paused").is_some_and(|flag| flag.eq_ignore_ascii_case("true"));
             return Ok(if is_paused {
                 ScheduleRole::Paused
             } else {
                 ScheduleRole::Delivering { target: Some(target.into()) }
             });
         }
-        if value("cleanup.policy").is_some_and(|policy| policy.contains("compact")) {
+        if settings.get("cleanup.policy").is_some_and(|policy| policy.contains("compact")) {
             return Ok(ScheduleRole::None);
         }
     } else if cluster.is_schedule(first).await? {

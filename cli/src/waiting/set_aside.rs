@@ -11,7 +11,7 @@ use clap_complete::engine::ArgValueCompleter;
 use common::seam::Clock;
 use common::types::ErrorCode;
 use schedule::SetAsideRecord;
-use storage::batch::{BatchBuilder, ProducerFields, next_sequence};
+use storage::batch::{BatchBuilder, HEADER_LEN, ProducerFields, next_sequence};
 use storage::compress::Codec;
 
 #[derive(Clone, Debug, Args)]
@@ -58,6 +58,7 @@ impl SetAsideArgs {
         let (mut found, mut rejected) = (0, 0);
         for partition in &partitions {
             let mut pending = PendingRecords::find(cluster, partition).await?;
+            self.check_unique(cluster, &pending).await?;
             let (place, leader) = partition.clone();
             let index = place.1;
             let mut writer = Writer { place, leader, producer: None };
@@ -87,7 +88,7 @@ impl SetAsideArgs {
                             return Err(error.into());
                         }
                         rejected += 1;
-                        screen.warn(format!("offset {} of {error}", aside.at.offset))?;
+                        screen.warn(self.rejection(&aside, &error))?;
                     }
                 }
             }
@@ -104,6 +105,36 @@ impl SetAsideArgs {
             return Err(CommandError::Refused(format!("records that remain set aside: {rejected}")));
         }
         Ok(())
+    }
+
+    /// Records that were copied from another schedule can share an offset with others.
+    async fn check_unique(
+        &self,
+        cluster: &mut ClusterClient,
+        pending: &PendingRecords,
+    ) -> Result<(), CommandError> {
+        let Some(offset) = self.offset.filter(|_| self.resend || self.discard) else { return Ok(()) };
+        let (mut pending, mut count) = (pending.clone(), 0);
+        while let Some(records) = pending.next(cluster).await? {
+            let aside = records.iter().filter_map(|(at, record)| SetAsideRecord::of(at.due, record));
+            count += aside.filter(|aside| aside.at.offset == offset).count();
+        }
+        if count > 1 {
+            return Err(CommandError::Refused(format!(
+                "{count} set-aside records have offset {offset}: omit --offset to choose all records, or move the \
+                 schedule with drave topic copy, which renumbers them"
+            )));
+        }
+        Ok(())
+    }
+
+    fn rejection(&self, aside: &SetAsideRecord, error: &ClientError) -> String {
+        let message = format!("offset {} of {error}", aside.at.offset);
+        if error.code() != Some(ErrorCode::MessageTooLarge) {
+            return message;
+        }
+        let size = HEADER_LEN + self.batch(aside, aside.record.codec).len();
+        format!("{message}; raise max.message.bytes of {} and its target to at least {size}", self.topic)
     }
 
     /// Resends or discards a record.
