@@ -7,7 +7,7 @@ use super::group_progress::{state_text, summary};
 use super::local_time::local_text;
 use super::output::{Table, clear_terminal};
 use super::position::{POSITIONS, Position};
-use super::redrive::{RecordPlace, discard, redrive};
+use super::redrive::{RecordPlace, discard, redrive, skip_finished};
 use super::screen::Screen;
 use super::target::ClusterArgs;
 use crate::client::{
@@ -75,12 +75,15 @@ enum GroupAction {
         /// Only this record. By default, those of all dead letters since the last time
         #[arg(long, value_name = "topic:partition:offset")]
         record: Option<RecordPlace>,
+        /// Also given-up records whose dead letters an earlier redrive has passed, or that are deleted
+        #[arg(long, conflicts_with = "record")]
+        all: bool,
     },
-    /// Lets queues delete the records that they retain because their dead letters contain no copy
+    /// Drops dead-lettered records for good: they cannot be redriven, and queues no longer retain them
     Discard {
         #[arg(add = ArgValueCompleter::new(group_names))]
         group: String,
-        /// Only this record. By default, all that are retained for the share group
+        /// Only this record. By default, all that the share group has given up
         #[arg(long, value_name = "topic:partition:offset")]
         record: Option<RecordPlace>,
         /// Does not ask
@@ -144,7 +147,9 @@ impl GroupArgs {
                 };
                 screen.show(dead_letters(cluster, &group, part).await?)?;
             }
-            GroupAction::Redrive { group, record } => redrive(cluster, screen, &group, record).await?,
+            GroupAction::Redrive { group, record, all } => {
+                redrive(cluster, screen, &group, record, all).await?
+            }
             GroupAction::Discard { group, record, yes } => {
                 discard(cluster, screen, &group, record, yes).await?
             }
@@ -427,7 +432,7 @@ async fn plan_seek(
     to: SeekTarget,
     mut chosen: Vec<PartitionChoice>,
 ) -> Result<SeekPlan, CommandError> {
-    let group = stopped_group(cluster, name).await?;
+    let mut group = stopped_group(cluster, name).await?;
     if chosen.is_empty() {
         chosen = match to {
             // The group begins there in partitions that it has not read yet, too.
@@ -443,6 +448,9 @@ async fn plan_seek(
         return Err(CommandError::NotFound(format!("group {name} has no offsets: expected --topic")));
     }
     let partitions = leaders(cluster, &chosen).await?;
+    if group.is_shared && matches!(to, SeekTarget::By(_)) {
+        skip_finished(cluster, name, &mut group.committed, &partitions).await?;
+    }
     let offsets = to.resolve(cluster, &group.committed, &partitions).await?;
     Ok(SeekPlan { group, to, offsets })
 }

@@ -9,8 +9,8 @@ use super::error::CommandError;
 use super::group::{PartitionChoice, inactive_group, leaders};
 use super::output::Table;
 use super::screen::Screen;
-use crate::client::{ClusterClient, OffsetAt, PartitionPlace, RedriveOutcome};
-use common::types::{ErrorCode, Uuid};
+use crate::client::{ClusterClient, ConfigOwner, Destination, OffsetAt, PartitionPlace, RedriveOutcome};
+use common::types::{ErrorCode, GivenUpIndex, GivenUpRange, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::{Write, stderr};
@@ -22,6 +22,13 @@ use tokio::time::sleep;
 const RECORDS_AT_ONCE: usize = 1_000;
 /// Between two attempts while the group has too many returned records.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// First level of `drave.version` at which records return from their copies, and accepted ones do not.
+const COPIES_SINCE: i16 = 6;
+/// The reasons for which a record does not return.
+const SKIPPED: &str = "accepted, discarded, never given up, or lost in an unclean election";
+const DELETED: &str =
+    "deleted from the topic, and either accepted or discarded since, or without a usable copy";
 
 /// A record, such as `jobs:0:17`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,12 +60,16 @@ impl FromStr for RecordPlace {
 
 type CountsByPartition = BTreeMap<PartitionPlace, RedriveOutcome>;
 
-/// Returns one record, or those of all new dead letters.
+/// Dead-lettered records that no new dead letter has named yet, with the ids of their topics.
+type Remaining = BTreeMap<PartitionPlace, (Uuid, GivenUpIndex)>;
+
+/// Returns one record, or those of all new dead letters, or `all` that can return.
 pub(super) async fn redrive(
     cluster: &mut ClusterClient,
     screen: &mut Screen,
     group: &str,
     single: Option<RecordPlace>,
+    all: bool,
 ) -> Result<(), CommandError> {
     screen.announce(&format!("Return records to group {group}, which has given them up?"))?;
     let mut counts = CountsByPartition::new();
@@ -70,7 +81,20 @@ pub(super) async fn redrive(
             };
             counts.insert(place.clone(), outcome);
         }
-        None => return_new(cluster, group, &mut counts).await?,
+        None => {
+            let mut remaining = list_given_up(cluster, group).await?;
+            return_new(cluster, group, &mut counts, &mut remaining).await?;
+            let ranges = remaining.values().flat_map(|(_, index)| index.within(0, i64::MAX));
+            let left: i64 = ranges.map(|range| range.last - range.first + 1).sum();
+            if all {
+                return_remaining(cluster, group, &mut counts, remaining).await?;
+            } else if left > 0 {
+                let advice = "--all returns them, and drave group discard drops them";
+                screen.warn(format!(
+                    "{left} given-up records have no new dead letter, and did not return: {advice}"
+                ))?;
+            }
+        }
     }
     let mut table = Table::new(&["topic", "partition", "returned", "deleted"]);
     for ((topic, partition), outcome) in &counts {
@@ -85,25 +109,73 @@ pub(super) async fn redrive(
     let sum = |count: fn(&RedriveOutcome) -> i64| counts.values().map(count).sum::<i64>();
     let (skipped, deleted) = (sum(|counts| counts.skipped), sum(|counts| counts.deleted));
     if let Some(record) = single.filter(|_| skipped + deleted > 0) {
-        let why =
-            if deleted > 0 { "it is deleted" } else { "the group has accepted it, or has never given it up" };
+        let why = if deleted > 0 { DELETED } else { SKIPPED };
         return Err(CommandError::Refused(format!("record {record} was not returned: {why}")));
     }
-    if skipped > 0 {
-        screen.warn(format!(
-            "records that the group has accepted or never given up, and that do not return: {skipped}"
-        ))?;
-    }
-    if deleted > 0 {
-        let again = format!("drave group seek {group}.redrive --to start");
-        screen.warn(format!(
-            "deleted records: {deleted}; if you restore their topic, run {again} and redrive again"
-        ))?;
+    for (count, why) in [(skipped, SKIPPED), (deleted, DELETED)] {
+        if count > 0 {
+            screen.warn(format!("{count} records did not return: {why}"))?;
+        }
     }
     Ok(())
 }
 
-/// Lets queues delete one record that they retain for a redrive, or all of them.
+async fn list_given_up(cluster: &mut ClusterClient, group: &str) -> Result<Remaining, CommandError> {
+    let mut remaining = Remaining::new();
+    for (place, offsets) in cluster.shared_offsets(group).await? {
+        let (Some(_), Some(topic)) = (offsets.start, topic_id(cluster, &place).await?) else { continue };
+        match cluster.given_up(group, topic, &place).await {
+            // The user could not return these records.
+            Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {}
+            listed => remaining.extend(listed?.map(|(_, index)| (place, (topic, index)))),
+        }
+    }
+    Ok(remaining)
+}
+
+async fn return_remaining(
+    cluster: &mut ClusterClient,
+    group: &str,
+    counts: &mut CountsByPartition,
+    remaining: Remaining,
+) -> Result<(), CommandError> {
+    for (place, (topic, index)) in remaining {
+        let mut next = 0;
+        loop {
+            let part: Vec<i64> = index
+                .within(next, i64::MAX)
+                .flat_map(|range| range.first..=range.last)
+                .take(RECORDS_AT_ONCE)
+                .collect();
+            let Some(last) = part.last() else { break };
+            next = last + 1;
+            let outcome = reopen(cluster, group, topic, &place, &part).await?;
+            counts.entry(place.clone()).or_default().add(outcome);
+        }
+    }
+    Ok(())
+}
+
+/// Moves the start offsets of a share group past its finished records. The coordinator learns of that only with the
+/// next write, so a relative seek would repeat them.
+pub(super) async fn skip_finished(
+    cluster: &mut ClusterClient,
+    group: &str,
+    starts: &mut BTreeMap<PartitionPlace, i64>,
+    partitions: &[(PartitionPlace, i32)],
+) -> Result<(), CommandError> {
+    for (place, _) in partitions {
+        if let Some(start) = starts.get_mut(place)
+            && let Some(topic) = topic_id(cluster, place).await?
+            && let Some((exact, _)) = cluster.given_up(group, topic, place).await?
+        {
+            *start = exact;
+        }
+    }
+    Ok(())
+}
+
+/// Discards one dead-lettered record, or all of them.
 pub(super) async fn discard(
     cluster: &mut ClusterClient,
     screen: &mut Screen,
@@ -118,7 +190,12 @@ pub(super) async fn discard(
     if places.is_empty() {
         return Err(CommandError::NotFound(format!("there is no share group {group} with offsets")));
     }
-    screen.confirm(&format!("Delete {records} that queues retain for a redrive of group {group}?"), yes)?;
+    screen.confirm(
+        &format!(
+            "Discard {records} that group {group} has given up? A redrive cannot return them afterwards."
+        ),
+        yes,
+    )?;
     let mut table = Table::new(&["topic", "partition", "discarded"]);
     for place in places {
         let unknown = || CommandError::NotFound(format!("partition {}-{} does not exist", place.0, place.1));
@@ -126,7 +203,9 @@ pub(super) async fn discard(
         let discarded =
             cluster.discard(group, topic, &place, single.as_ref().map(|record| record.offset)).await?;
         if single.is_some() && discarded == 0 {
-            return Err(CommandError::NotFound(format!("{records} is not retained for group {group}")));
+            return Err(CommandError::NotFound(format!(
+                "{records} has no dead letter of group {group} that can return"
+            )));
         }
         table.push([place.0.into(), place.1.into(), discarded.into()]);
     }
@@ -138,10 +217,12 @@ async fn return_new(
     cluster: &mut ClusterClient,
     group: &str,
     counts: &mut CountsByPartition,
+    remaining: &mut Remaining,
 ) -> Result<(), CommandError> {
     let topic = topic_of(cluster, group).await?;
     let progress_group = format!("{group}.redrive");
     let committed = inactive_group(cluster, &progress_group).await?.committed;
+    let commit_deletes = commit_deletes_copies(cluster, &topic, &progress_group).await?;
     for partition in leaders(cluster, &[PartitionChoice::whole(&topic)]).await? {
         let next = committed.get(&partition.0).copied().unwrap_or_default();
         let mut letters = DeadLetterReader::open(cluster, partition, |_| next).await?;
@@ -151,14 +232,46 @@ async fn return_new(
                 records.entry(letter.place.clone()).or_default().push(letter);
             }
             for (place, letters) in records {
+                if let Some((topic, index)) = remaining.get_mut(&place) {
+                    for letter in letters.iter().filter(|letter| letter.is_of(Some(*topic))) {
+                        index.apply(GivenUpRange { first: letter.offset, last: letter.offset, source: None });
+                    }
+                }
                 return_records(cluster, group, &place, &letters, counts.entry(place.clone()).or_default())
                     .await?;
+            }
+            if commit_deletes && counts.values().any(|counts| counts.changed > 0) {
+                // A later run commits, once the group has accepted them.
+                continue;
             }
             // After an interruption, the next run continues here.
             cluster.commit_for_good(&progress_group, &letters.position).await?;
         }
     }
     Ok(())
+}
+
+/// Whether the dead-letter topic is a queue that deletes what the redrive has committed, while the leaders may still
+/// need the copies in it.
+async fn commit_deletes_copies(
+    cluster: &mut ClusterClient,
+    topic: &str,
+    progress_group: &str,
+) -> Result<bool, CommandError> {
+    let configs = match cluster.configs(ConfigOwner::Topic, &[topic.to_owned()]).await {
+        Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => return Ok(false),
+        configs => configs?,
+    };
+    let groups = configs
+        .into_iter()
+        .flat_map(|(_, configs)| configs)
+        .find(|config| config.name == "drave.queue.groups");
+    let groups = groups.and_then(|config| config.value).unwrap_or_default();
+    if !groups.split(',').any(|group| group.trim() == progress_group) {
+        return Ok(false);
+    }
+    let features = cluster.features(Destination::Any).await?.features;
+    Ok(features.iter().any(|feature| feature.name == "drave.version" && feature.level >= COPIES_SINCE))
 }
 
 async fn return_records(
@@ -184,9 +297,7 @@ async fn return_records(
             }
             outcome => outcome?,
         };
-        counts.changed += outcome.changed;
-        counts.deleted += outcome.deleted;
-        counts.skipped += outcome.skipped;
+        counts.add(outcome);
     }
     Ok(())
 }

@@ -16,8 +16,8 @@ pub use given_up::{
 pub use host_lookup::look_up;
 pub use pattern::{whole_match, without_quotes};
 pub use share::{
-    DISCARD, QueueProgress, REOPEN, SharePartitionKey, ShareState, ShareStateBatch, ShareStateSummary,
-    StoredDeliveryState,
+    DISCARD, LIST_GIVEN_UP, QueueProgress, REOPEN, SharePartitionKey, ShareState, ShareStateBatch,
+    ShareStateSummary, StoredDeliveryState,
 };
 pub use storage::log::Offset;
 pub use storage::time::{ExpiryClock, Mono, Now, Wall};

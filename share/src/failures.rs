@@ -93,7 +93,7 @@ impl Failures {
         let oldest: Vec<_> = self.index.within(first, Offset::MAX).take(excess + 2 + max / 8).collect();
         let (Some(first), Some(last)) = (oldest.first(), oldest.last()) else { return };
         let has_letter = oldest.iter().any(|range| range.source != Some(RedriveSource::Log));
-        let source = Some(if has_letter { RedriveSource::Retained } else { RedriveSource::Log });
+        let source = Some(if has_letter { RedriveSource::Merged } else { RedriveSource::Log });
         if oldest.len() > 1 || first.source != source {
             self.set(GivenUpRange { first: first.first, last: last.last, source });
         }

@@ -31,5 +31,5 @@ pub use limits::ShareLimits;
 pub use offsets::OffsetRange;
 pub use partition::{
     Acknowledgement, AcquireMode, AcquiredRange, Acquisition, CopiedRecords, DeadLetters, Redrive,
-    RedriveCounts, ShareFigures, SharePartition, ShareWrite, WriteNumber, WrittenLetters,
+    RedriveCounts, RedriveReply, ShareFigures, SharePartition, ShareWrite, WriteNumber, WrittenLetters,
 };

@@ -75,7 +75,10 @@ impl DeadLetterTopics for DeadLetterProducer {
         async move {
             let CopiedRecords { at, offsets } = copies;
             let image = self.producer.node.metadata.image();
-            let Some(topic) = image.topics.by_id(at.topic) else { return Ok(vec![]) };
+            let Some(topic) = image.topics.by_id(at.topic) else {
+                let waits = "the dead-letter topic is deleted, and can still be restored";
+                return if self.exists(at) { Err(waits.to_owned()) } else { Ok(vec![]) };
+            };
             let first = offsets[0].1;
             let last = offsets.iter().fold(first, |last, (_, letter)| last.max(*letter));
             let letters = SharePartitionKey { partition: at, ..key.clone() };

@@ -37,6 +37,8 @@ pub struct ObservedQueue {
     /// The records that it has not finished.
     pub unfinished: i64,
     pub is_full: bool,
+    /// The first unfinished record belongs to an open transaction.
+    pub awaits_transaction: bool,
     /// The first record whose dead letter does not contain it, and the group that has given it up.
     pub retained: Option<(Offset, String)>,
 }
@@ -58,8 +60,13 @@ impl Queues {
 impl ObservedQueue {
     fn fullness(&self) -> Option<Problem> {
         let ObservedQueue { topic, partition, slowest, unfinished, .. } = self.is_full.then_some(self)?;
+        let cause = if self.awaits_transaction {
+            "an open transaction blocks the".to_owned()
+        } else {
+            format!("group {slowest} has")
+        };
         let problem = Problem::new(
-            format!("queue {topic}-{partition} is full: group {slowest} has {unfinished} unfinished records"),
+            format!("queue {topic}-{partition} is full: {cause} {unfinished} unfinished records"),
             "producers wait, and fail after their delivery timeout",
             format!(
                 "see drave group show {slowest}, or raise drave.queue.max.records and drave.queue.max.bytes"
@@ -71,13 +78,9 @@ impl ObservedQueue {
     fn retention(&self) -> Option<Problem> {
         let (ObservedQueue { topic, partition, .. }, (offset, group)) = (self, self.retained.as_ref()?);
         let problem = Problem::new(
-            format!(
-                "queue {topic}-{partition} retains offset {offset}: the dead letter of group {group} has no copy"
-            ),
+            format!("queue {topic}-{partition} retains offset {offset} for a redrive of group {group}"),
             "later records are not deleted either, and use up drave.queue.max.bytes",
-            format!(
-                "drave group redrive {group} --record {topic}:{partition}:{offset}, or drave group discard {group}"
-            ),
+            format!("drave group redrive {group} --all; then, to drop the rest, drave group discard {group}"),
         );
         Some(problem.topic(topic).group(group).warning())
     }
@@ -141,6 +144,7 @@ async fn delete_finished_in(node: &BrokerContext, replica: Arc<Replica>) -> Opti
         slowest: slowest.clone(),
         unfinished: (offsets.log_end - records_from).max(0),
         is_full: replica.is_full_queue(),
+        awaits_transaction: (offsets.last_stable..offsets.high_watermark).contains(&records_from),
         retained,
     })
 }

@@ -83,9 +83,15 @@ pub(super) fn problems(node: &BrokerContext) -> Vec<Problem> {
             ShareProblem::UnreadableDeadLetters(reason) => Problem::new(
                 format!("{subject} cannot read its dead letters: {reason}"),
                 "redriven records wait",
-                "start the replicas of the dead-letter topic",
+                "start the replicas of the dead-letter topic, or restore it",
             )
             .topic(&letters),
+            ShareProblem::DeletedDeadLetters(count) => Problem::new(
+                format!("{subject}: the dead letters of {count} redriven records were deleted before their delivery"),
+                "these records are lost; the log of the partition's leader lists their offsets",
+                "raise retention.ms of the dead-letter topic, and empty it only while the lag is 0",
+            )
+            .warning(),
             ShareProblem::OpenBreaker => Problem::new(
                 format!("{subject}: the circuit breaker is open"),
                 "the group receives single records until one succeeds",
@@ -101,5 +107,12 @@ pub(super) fn problems(node: &BrokerContext) -> Vec<Problem> {
         };
         Some(problem.group(&group).topic(topic))
     };
-    node.share_leader.problems().into_iter().filter_map(problem).collect()
+    let full = node.share_leader.is_full().then(|| {
+        Problem::new(
+            format!("node {} has no room for another share session", node.id),
+            "new share consumers receive no records from it",
+            "raise group.share.max.share.sessions and queued.max.request.bytes",
+        )
+    });
+    node.share_leader.problems().into_iter().filter_map(problem).chain(full).collect()
 }

@@ -109,6 +109,10 @@ fn dead_letters_return_to_their_group_alone() {
     drave("group redrive workers --record jobs:0:1");
     assert_eq!(queue.consume("--share workers --exit"), "b\n");
     drave("group redrive workers");
+    // A seek cancels the redrive, but the record is not forgotten.
+    drave("group seek workers --to end --yes");
+    assert!(queue.user.drave("group redrive workers").err.contains("1 given-up records"));
+    drave("group redrive workers --all");
     assert_eq!(queue.consume("--share workers --exit"), "a\n");
 
     // Without copies the queue retains the records, and they do not fill it.
@@ -122,4 +126,5 @@ fn dead_letters_return_to_their_group_alone() {
     queue.waits_for_log("2\n3\n4\n5\n6\n");
     assert_eq!(drave("group discard workers --yes"), "jobs\t0\t4\n");
     queue.waits_for_log("6\n");
+    assert_eq!(drave("group seek workers --by 0 --yes"), "jobs\t0\t8\t8\n");
 }

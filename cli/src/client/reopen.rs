@@ -3,7 +3,9 @@
 use super::cluster::{ClusterClient, Destination, PartitionPlace};
 use super::error::ClientError;
 use super::groups::{id, subject};
-use common::types::{DISCARD, ErrorCode, REOPEN, Uuid};
+use common::types::{
+    DISCARD, ErrorCode, GivenUpIndex, GivenUpRange, LIST_GIVEN_UP, REOPEN, RedriveSource, Uuid,
+};
 use storage::kafka_uuid;
 use transport::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
@@ -24,6 +26,14 @@ pub struct RedriveOutcome {
     pub skipped: i64,
 }
 
+impl RedriveOutcome {
+    pub fn add(&mut self, other: RedriveOutcome) {
+        self.changed += other.changed;
+        self.deleted += other.deleted;
+        self.skipped += other.skipped;
+    }
+}
+
 impl ClusterClient {
     /// Has a share group deliver records of a partition again, as if they were new. The offsets are in ascending order.
     /// `None` if the leader runs release 0.3.0, which reports no numbers.
@@ -37,11 +47,43 @@ impl ClusterClient {
         let outcome = self
             .retry(async |client| client.acknowledge_once(group, topic, place, batches(offsets)).await)
             .await;
-        outcome
-            .map_err(|error| explained(group, error, "records can return to a group once drave.version is 5"))
+        let numbers = outcome.map_err(|error| {
+            explained(group, error, "records can return to a group once drave.version is 5")
+        })?;
+        Ok(numbers.first_chunk().map(|&[changed, deleted, skipped]| RedriveOutcome {
+            changed,
+            deleted,
+            skipped,
+        }))
     }
 
-    /// Lets a queue delete one record that it retains for a share group, or all of them. Returns their number.
+    /// The first unfinished offset of a share group, and its dead-lettered records that can return. `None` if the
+    /// leader cannot list them: Apache Kafka, or release 0.3.0.
+    pub async fn given_up(
+        &mut self,
+        group: &str,
+        topic: Uuid,
+        place: &PartitionPlace,
+    ) -> Result<Option<(i64, GivenUpIndex)>, ClientError> {
+        let all = || vec![batch(0, i64::MAX - 1, LIST_GIVEN_UP)];
+        let unsupported =
+            [ErrorCode::InvalidRequest, ErrorCode::InvalidRecordState, ErrorCode::UnsupportedVersion];
+        let numbers = match self
+            .retry(async |client| client.acknowledge_once(group, topic, place, all()).await)
+            .await
+        {
+            Err(error) if error.code().is_some_and(|code| unsupported.contains(&code)) => return Ok(None),
+            numbers => numbers?,
+        };
+        let Some((start, runs)) = numbers.split_first() else { return Ok(None) };
+        let mut index = GivenUpIndex::default();
+        for &[first, last] in runs.as_chunks().0.iter().filter(|[first, last]| (0..=*last).contains(first)) {
+            index.apply(GivenUpRange { first, last, source: Some(RedriveSource::Log) });
+        }
+        Ok(Some((*start, index)))
+    }
+
+    /// Discards one dead-lettered record of a share group, or all of them. Returns their number.
     pub async fn discard(
         &mut self,
         group: &str,
@@ -53,17 +95,18 @@ impl ClusterClient {
         let outcome =
             self.retry(async |client| client.acknowledge_once(group, topic, place, all()).await).await;
         let outcome = outcome
-            .map_err(|error| explained(group, error, "queues retain records once drave.version is 6"))?;
-        Ok(outcome.unwrap_or_default().changed)
+            .map_err(|error| explained(group, error, "records can be discarded once drave.version is 6"))?;
+        Ok(outcome.first().copied().unwrap_or_default())
     }
 
+    /// Returns the numbers in the response.
     async fn acknowledge_once(
         &mut self,
         group: &str,
         topic: Uuid,
         place: &PartitionPlace,
         batches: Vec<AcknowledgementBatch>,
-    ) -> Result<Option<RedriveOutcome>, ClientError> {
+    ) -> Result<Vec<i64>, ClientError> {
         let leader = Destination::Broker(self.leader(place).await?);
         // Acknowledgements need a session, which ends with them.
         let member = text(kafka_uuid::encode(kafka_uuid::fresh()));
@@ -86,14 +129,12 @@ impl ClusterClient {
         let mut numbers = vec![];
         for partition in response.responses.iter().flat_map(|topic| &topic.partitions) {
             ClientError::check(&subject, partition.error_code, partition.error_message.as_deref())?;
-            let field = partition.unknown_tagged_fields.get(&tagged::REDRIVEN);
+            let field = [tagged::REDRIVEN, tagged::GIVEN_UP]
+                .iter()
+                .find_map(|tag| partition.unknown_tagged_fields.get(tag));
             numbers.extend(field.into_iter().flat_map(|field| tagged::decode_numbers(field)));
         }
-        Ok(numbers.first_chunk().map(|&[changed, deleted, skipped]| RedriveOutcome {
-            changed,
-            deleted,
-            skipped,
-        }))
+        Ok(numbers)
     }
 }
 

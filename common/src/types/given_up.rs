@@ -16,6 +16,8 @@ pub enum RedriveSource {
     Retained,
     /// The log, and then the dead letter in `at` whose offset is that of the record plus `shift`.
     Copy { at: TopicPartition, shift: i64 },
+    /// Like `Retained`, for ranges that were merged in a full index. The group has accepted some of these records.
+    Merged,
 }
 
 /// Consecutive records with the same source. `None` removes them from the index.
@@ -105,7 +107,7 @@ impl GivenUpRange {
     }
 
     pub fn is_retained(&self) -> bool {
-        self.source == Some(RedriveSource::Retained)
+        matches!(self.source, Some(RedriveSource::Retained | RedriveSource::Merged))
     }
 }
 

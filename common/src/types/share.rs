@@ -8,8 +8,10 @@ use storage::kafka_uuid;
 
 /// An acknowledgement type that only Drave has, far above those of Kafka: the group gets a finished record again.
 pub const REOPEN: i8 = 100;
-/// Another one: a queue no longer retains a record that the group has given up.
+/// Another one: a dead-lettered record can no longer return, and a queue does not retain it.
 pub const DISCARD: i8 = 101;
+/// Another one, which changes nothing: the response lists the dead-lettered records that can return.
+pub const LIST_GIVEN_UP: i8 = 102;
 
 /// The progress of a share group or consumer group in a partition of a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

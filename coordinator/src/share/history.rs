@@ -7,7 +7,8 @@ use bytes::Bytes;
 use common::types::{GivenUpRange, LeaderEpoch, RedriveSource, TopicPartition};
 
 /// The sources without a partition. Higher codes refer to the list of partitions.
-const SOURCES: [Option<RedriveSource>; 3] = [None, Some(RedriveSource::Log), Some(RedriveSource::Retained)];
+const SOURCES: [Option<RedriveSource>; 4] =
+    [None, Some(RedriveSource::Log), Some(RedriveSource::Retained), Some(RedriveSource::Merged)];
 
 /// Seek epoch, partitions of dead-letter topics, and for each range: distance, length, code of the source, shift.
 type Packed = (Option<LeaderEpoch>, Vec<TopicPartition>, Vec<(i64, i64, usize, i64)>);
@@ -66,7 +67,7 @@ mod tests {
             GivenUpRange { first: 5, last: 6, source: Some(RedriveSource::Retained) },
         ];
         let bytes = encode(Some(3), ranges.into_iter());
-        let expected = [&[1, 6, 1, 16][..], &[9; 16], &[2, 3, 40, 18, 0, 0, 2, 0, 3, 41, 31, 2, 2, 0]];
+        let expected = [&[1, 6, 1, 16][..], &[9; 16], &[2, 3, 40, 18, 0, 0, 2, 0, 4, 41, 31, 2, 2, 0]];
         assert_eq!(bytes, expected.concat());
         assert_eq!(decode(&bytes), Some((Some(3), ranges.to_vec())));
         for (nth, byte) in (0..bytes.len()).flat_map(|nth| (0..=255).map(move |byte| (nth, byte))) {

@@ -116,6 +116,10 @@ fn state() -> ShareState {
     }
 }
 
+fn change() -> ShareStateChange {
+    ShareStateChange { state: state(), replaces: false, given_up: vec![] }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_request_is_repeated_until_the_coordinator_is_ready() {
     let metadata = cluster(2).await;
@@ -128,9 +132,9 @@ async fn a_request_is_repeated_until_the_coordinator_is_ready() {
         Ok(ShareStateResponse::Done),
     ];
     let client = client(&metadata, 1, &results);
-    assert_eq!(client.read(key(), 5).await, Ok(state()));
+    assert_eq!(client.read(key(), 5).await, Ok(LoadedShareState { state: state(), history: None }));
     assert_eq!(
-        client.write(key(), state()).await,
+        client.write(key(), change()).await,
         Err(ErrorCode::FencedLeaderEpoch),
         "no reason to repeat it"
     );
@@ -156,7 +160,7 @@ async fn a_request_without_response_is_repeated() {
         respond(&mut second, id, &encode(&Ok::<_, ErrorCode>(ShareStateResponse::Done))).await;
         (api, decode(&body))
     };
-    let (written, repeated) = tokio::join!(client.write(key(), state()), coordinator);
+    let (written, repeated) = tokio::join!(client.write(key(), change()), coordinator);
     assert_eq!(written, Ok(()));
     assert_eq!(repeated, (SHARE_STATE, Some(ShareStateRequest::Write { key: key(), state: state() })));
 }

@@ -25,7 +25,7 @@ pub const MAX_PARTITIONS: usize = 20_000;
 /// The most partitions that a session keeps although they do not exist. The client may know a new topic first.
 const MAX_UNKNOWN_PARTITIONS: usize = 100;
 /// Approximate memory of a session without its names, and of each partition in it.
-const SESSION_BYTES: usize = 1024;
+pub(super) const SESSION_BYTES: usize = 1024;
 const PARTITION_BYTES: usize = 128;
 
 /// The partitions that one member of a share group fetches from this broker.

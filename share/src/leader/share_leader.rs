@@ -4,7 +4,7 @@ use super::dead_letters::DeadLetterTopics;
 use super::fetch::ShareFetch;
 use super::led_partition::{LedPartition, ShareProblem};
 use super::log::ShareLog;
-use super::session::{FINAL_EPOCH, INITIAL_EPOCH, ShareSession};
+use super::session::{FINAL_EPOCH, INITIAL_EPOCH, SESSION_BYTES, ShareSession};
 use super::store::ShareStateStore;
 use crate::ShareFigures;
 use common::config::{ShareGroupDefaults, ShareGroupSettings};
@@ -234,6 +234,12 @@ impl ShareLeader {
         let groups = self.groups.lock();
         let led = groups.by_name.values().flat_map(|group| group.partitions.values());
         led.flat_map(|led| led.problems().into_iter().map(|problem| (led.key().clone(), problem))).collect()
+    }
+
+    /// Whether a new member would be refused a session.
+    pub fn is_full(&self) -> bool {
+        self.groups.lock().sessions >= self.defaults.max_sessions
+            || self.session_memory.available_permits() < 2 * SESSION_BYTES
     }
 
     /// The figures of one share partition. `None` if it is not loaded.

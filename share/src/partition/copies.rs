@@ -50,9 +50,12 @@ impl SharePartition {
         self.copies_of(successors(Some(first), next).take(max_records))
     }
 
-    /// The dead letter of a record is deleted. It stays in the index, because a deleted topic can be restored.
+    /// The dead letter of a record is deleted.
     pub fn copy_deleted(&mut self, offset: Offset) {
         self.end_available(OffsetRange::single(offset), DeliveryState::Archived);
+        if let Some(failures) = &mut self.failures {
+            failures.set(OffsetRange::single(offset).with_source(None));
+        }
     }
 
     /// The dead letters cannot be read at the moment. Other records are delivered meanwhile.

@@ -23,7 +23,7 @@ use common::types::{
 pub use copies::CopiedRecords;
 use dead_letters::DeadLetterQueue;
 pub use dead_letters::{DeadLetters, WrittenLetters};
-pub use reopen::{Redrive, RedriveCounts};
+pub use reopen::{Redrive, RedriveCounts, RedriveReply};
 use std::iter::successors;
 use writes::Writes;
 pub use writes::{ShareWrite, WriteNumber};

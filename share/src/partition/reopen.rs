@@ -4,7 +4,7 @@ use super::{Acknowledgement, SharePartition, WriteNumber};
 use crate::delivery::{Delivery, Saved};
 use crate::offsets::OffsetRange;
 use crate::ranges::RangeTree;
-use common::types::{DISCARD, ErrorCode, GivenUpRange, Offset, REOPEN, RedriveSource};
+use common::types::{DISCARD, ErrorCode, GivenUpRange, LIST_GIVEN_UP, Offset, REOPEN, RedriveSource};
 
 /// The most ranges with reopened records. The share coordinator gets all of them in one write.
 const MAX_RANGES: usize = 20_000;
@@ -13,8 +13,20 @@ const MAX_RANGES: usize = 20_000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Redrive {
     Reopen(Vec<OffsetRange>),
-    /// A queue no longer retains the records.
+    /// The records can no longer return, and a queue does not retain them.
     Discard(Vec<OffsetRange>),
+    List(Vec<OffsetRange>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RedriveReply {
+    Counts(RedriveCounts),
+    /// The dead-lettered records that wait for a redrive. Those below `log_start` depend on their copies.
+    Listed {
+        start: Offset,
+        log_start: Offset,
+        given_up: Vec<GivenUpRange>,
+    },
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,34 +50,62 @@ impl Redrive {
             });
             offsets.collect::<Option<Vec<_>>>()
         };
-        all(REOPEN).map(Redrive::Reopen).or_else(|| all(DISCARD).map(Redrive::Discard))
+        all(REOPEN)
+            .map(Redrive::Reopen)
+            .or_else(|| all(DISCARD).map(Redrive::Discard))
+            .or_else(|| all(LIST_GIVEN_UP).map(Redrive::List))
     }
 }
 
 impl SharePartition {
     /// Applies a request. It is final with the outcome of the returned write.
-    pub fn redrive(&mut self, request: &Redrive) -> Result<(WriteNumber, RedriveCounts), ErrorCode> {
+    pub fn redrive(&mut self, request: &Redrive) -> Result<(WriteNumber, RedriveReply), ErrorCode> {
         match request {
             Redrive::Reopen(wanted) => {
                 let failed: Vec<_> = wanted.iter().flat_map(|offsets| self.recoverable(*offsets)).collect();
                 let deleted = count_below(wanted, self.log_start) - count_below(&failed, self.log_start);
                 let changed = count_below(&failed, Offset::MAX);
                 let skipped = count_below(wanted, Offset::MAX) - changed - deleted;
-                Ok((self.reopen(&failed)?, RedriveCounts { changed, deleted, skipped }))
+                Ok((self.reopen(&failed)?, RedriveReply::Counts(RedriveCounts { changed, deleted, skipped })))
             }
             Redrive::Discard(wanted) => {
+                let found: Vec<_> = self.dead_lettered(wanted).into_iter().map(OffsetRange::from).collect();
                 let failures = self.failures.as_mut().ok_or(ErrorCode::UnsupportedVersion)?;
-                let found = wanted.iter().flat_map(|offsets| failures.within(*offsets));
-                let retained: Vec<_> =
-                    found.filter(GivenUpRange::is_retained).map(OffsetRange::from).collect();
-                retained
-                    .iter()
-                    .for_each(|offsets| failures.set(offsets.with_source(Some(RedriveSource::Log))));
+                found.iter().for_each(|offsets| failures.set(offsets.with_source(None)));
                 self.writes.request();
-                let changed = count_below(&retained, Offset::MAX);
-                Ok((self.writes.next, RedriveCounts { changed, ..RedriveCounts::default() }))
+                let changed = count_below(&found, Offset::MAX);
+                Ok((
+                    self.writes.next,
+                    RedriveReply::Counts(RedriveCounts { changed, ..RedriveCounts::default() }),
+                ))
+            }
+            Redrive::List(wanted) => {
+                let mut given_up = self.dead_lettered(wanted);
+                given_up.retain(|range| range.source != Some(RedriveSource::Merged));
+                Ok((
+                    self.writes.next,
+                    RedriveReply::Listed { start: self.ranges.start(), log_start: self.log_start, given_up },
+                ))
             }
         }
+    }
+
+    /// The records with a dead letter that have not returned.
+    fn dead_lettered(&self, wanted: &[OffsetRange]) -> Vec<GivenUpRange> {
+        let Some(failures) = &self.failures else { return vec![] };
+        let mut found = vec![];
+        let given_up = wanted.iter().flat_map(|offsets| failures.within(*offsets));
+        for mut rest in given_up.filter(|range| range.source != Some(RedriveSource::Log)) {
+            while rest.first <= rest.last {
+                let known = (rest.first >= self.ranges.start()).then(|| self.ranges.get(rest.first));
+                let last = rest.last.min(known.map_or(self.ranges.start() - 1, |range| range.offsets.last));
+                if known.is_none_or(|range| range.delivery.has_ended()) {
+                    found.push(GivenUpRange { last, ..rest });
+                }
+                rest.first = last + 1;
+            }
+        }
+        found
     }
 
     /// The records that the group has given up, or may have, and that still exist.

@@ -6,9 +6,11 @@ use super::{
 use crate::api::context::Context;
 use crate::api::leaders::CurrentLeaders;
 use crate::api::{Api, ApiReply, Handled};
-use common::types::{ErrorCode, TopicPartition};
+use common::types::{ErrorCode, GivenUpRange, Offset, RedriveSource, SharePartitionKey, TopicPartition};
 use coordinator::group::consumer::records::by_topic;
+use share::RedriveReply;
 use share::leader::FINAL_EPOCH;
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::time::Duration;
 use transport::messages::share_acknowledge_request::AcknowledgementBatch;
 use transport::messages::share_acknowledge_response::{
@@ -30,12 +32,36 @@ impl Api for ShareAcknowledgeRequest {
         }
         let lock_duration = leader.lock_duration(&session.group);
         let cx = cx.parked();
-        Ok(ApiReply::of(async move { response(&cx, staged.outcomes().await, lock_duration) }).await)
+        Ok(ApiReply::of(async move {
+            let mut outcomes = staged.outcomes().await;
+            for (_, outcome) in &mut outcomes {
+                if let Ok(Some(RedriveReply::Listed { log_start, given_up, .. })) = outcome {
+                    remove_deleted(&cx, &session.group, *log_start, given_up).await;
+                }
+            }
+            response(&cx, outcomes, lock_duration)
+        })
+        .await)
     }
 
     fn refuse(code: ErrorCode) -> ShareAcknowledgeResponse {
         ShareAcknowledgeResponse::default().with_error_code(code.code())
     }
+}
+
+/// Removes the records below `log_start` whose dead letters are known to be deleted too.
+async fn remove_deleted(cx: &Context, group: &str, log_start: Offset, given_up: &mut Vec<GivenUpRange>) {
+    let mut starts = BTreeMap::new();
+    for range in given_up.iter_mut().filter(|range| range.first < log_start) {
+        let Some(RedriveSource::Copy { at, shift }) = range.source else { continue };
+        if let Entry::Vacant(unknown) = starts.entry(at) {
+            let key = SharePartitionKey { group: group.to_owned(), partition: at };
+            let assumed = if cx.image().topics.is_kept(at.topic) { 0 } else { Offset::MAX };
+            unknown.insert(cx.node.share_state.bounds(key, None).await.map_or(assumed, |(start, _)| start));
+        }
+        range.first = starts[&at].saturating_sub(shift).clamp(range.first, log_start);
+    }
+    given_up.retain(|range| range.first <= range.last);
 }
 
 fn acknowledgements(request: &ShareAcknowledgeRequest) -> Result<PartitionAcknowledgements<'_>, ErrorCode> {
@@ -64,7 +90,12 @@ fn response(
         let data = PartitionData::default().with_partition_index(at.partition);
         let code = match outcome {
             Ok(None) => return data,
-            Ok(Some(counts)) => {
+            Ok(Some(RedriveReply::Listed { start, given_up, .. })) => {
+                let numbers =
+                    [start].into_iter().chain(given_up.iter().flat_map(|range| [range.first, range.last]));
+                return data.with_unknown_tagged_field(tagged::GIVEN_UP, tagged::encode_numbers(numbers));
+            }
+            Ok(Some(RedriveReply::Counts(counts))) => {
                 let counts = tagged::encode_numbers([counts.changed, counts.deleted, counts.skipped]);
                 return data.with_unknown_tagged_field(tagged::REDRIVEN, counts);
             }

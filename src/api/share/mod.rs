@@ -13,7 +13,7 @@ use metadata::change::Operation;
 use metadata::{MetadataImage, features};
 use replication::partition::replica::Replica;
 use share::leader::{MAX_PARTITIONS, SessionMember, ShareSession, WriteOutcome};
-use share::{Acknowledgement, OffsetRange, Redrive, RedriveCounts};
+use share::{Acknowledgement, OffsetRange, Redrive, RedriveReply};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -88,8 +88,8 @@ impl<'a> PartitionAcknowledgements<'a> {
     }
 }
 
-/// Only a redrive has counts.
-type AcknowledgeOutcome = Result<Option<RedriveCounts>, ErrorCode>;
+/// Only a redrive has a reply.
+type AcknowledgeOutcome = Result<Option<RedriveReply>, ErrorCode>;
 
 /// Acknowledgements that have taken effect, but may not be written yet.
 struct StagedAcknowledgements(Vec<(TopicPartition, Result<Option<WriteOutcome>, ErrorCode>)>);

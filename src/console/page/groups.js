@@ -81,7 +81,7 @@ function deadLetters(group) {
   });
   part.append(
     changeButton("Return all new ones", command(["group", "redrive"], [], group), list.fill),
-    changeButton("Discard retained records", command(["group", "discard"], [], group), list.fill),
+    changeButton("Discard all", command(["group", "discard"], [], group), list.fill),
     list.part,
   );
   part.addEventListener("toggle", () => attempt(part, list.fill), { once: true });

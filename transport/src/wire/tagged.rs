@@ -56,6 +56,9 @@ pub const REPLACE: i32 = 10_001;
 /// A field of a partition in the response to a ShareAcknowledge for a redrive: the numbers of records that were
 /// changed, that are deleted, and that the group has not given up.
 pub const REDRIVEN: i32 = 10_000;
+/// Another field there: the first unfinished offset, then the first and last offset of each run of dead-lettered
+/// records that can return.
+pub const GIVEN_UP: i32 = 10_001;
 
 /// A field of DeleteTopics: the topics cannot be restored.
 pub const FINAL: i32 = 10_000;

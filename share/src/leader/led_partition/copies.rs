@@ -31,6 +31,7 @@ impl LedPartition {
                     "a redriven record is skipped: its dead letter is deleted"
                 );
                 state.copy_deleted(offset);
+                inner.lost_copies += 1;
             }
             Ok(_) => {}
         }

@@ -12,7 +12,7 @@ use super::dead_letters::DeadLetterTopics;
 use super::log::ShareLog;
 use super::session::ShareSession;
 use crate::{
-    Acknowledgement, OffsetRange, Redrive, RedriveCounts, ShareFigures, ShareLimits, SharePartition,
+    Acknowledgement, OffsetRange, Redrive, RedriveReply, ShareFigures, ShareLimits, SharePartition,
     WriteNumber,
 };
 use common::config::ShareGroupSettings;
@@ -34,15 +34,17 @@ const RENEW: i8 = 4;
 const NO_END: Offset = -1;
 
 /// Receives the outcome of an acknowledgement once it is written. An error if the sender is gone means that this broker
-/// no longer leads the partition. Only a redrive has counts.
-pub type WriteOutcome = oneshot::Receiver<Result<Option<RedriveCounts>, ErrorCode>>;
-type OutcomeSender = oneshot::Sender<Result<Option<RedriveCounts>, ErrorCode>>;
+/// no longer leads the partition. Only a redrive has a reply.
+pub type WriteOutcome = oneshot::Receiver<Result<Option<RedriveReply>, ErrorCode>>;
+type OutcomeSender = oneshot::Sender<Result<Option<RedriveReply>, ErrorCode>>;
 
 /// A reason for which a group receives no records of a partition, or few.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShareProblem {
     UnwrittenDeadLetters(String),
     UnreadableDeadLetters(String),
+    /// So many redriven records were skipped since the state was loaded.
+    DeletedDeadLetters(u64),
     OpenBreaker,
     StuckMember(String),
 }
@@ -69,7 +71,7 @@ struct Inner {
     /// The number of sessions that include the partition. Without any, it is unloaded.
     sessions: usize,
     /// Acknowledgements in the order of their writes.
-    acknowledged: Vec<(WriteNumber, Option<RedriveCounts>, OutcomeSender)>,
+    acknowledged: Vec<(WriteNumber, Option<RedriveReply>, OutcomeSender)>,
     /// Requests that wait for the task. The state may not be loaded yet.
     redrives: Vec<(Redrive, OutcomeSender)>,
     /// A session has joined since the share coordinator was last asked for a seek.
@@ -79,6 +81,8 @@ struct Inner {
     /// The reasons why the last write and the last read of dead letters have failed.
     write_failure: Option<String>,
     read_failure: Option<String>,
+    /// Redriven records whose dead letters were deleted before their delivery.
+    lost_copies: u64,
     /// The stuck members that the log has named.
     logged_members: Vec<String>,
     /// The attempts to write dead letters that have failed since the last success.
@@ -122,6 +126,7 @@ impl LedPartition {
                 awaits_seek_check: false,
                 write_failure: None,
                 read_failure: None,
+                lost_copies: 0,
                 logged_members: vec![],
                 dead_letter_failures: 0,
                 next_look: Mono::MIN,
@@ -158,6 +163,7 @@ impl LedPartition {
         let problems = [
             unwritten.map(ShareProblem::UnwrittenDeadLetters),
             inner.read_failure.clone().filter(|_| needs_copies).map(ShareProblem::UnreadableDeadLetters),
+            (inner.lost_copies > 0).then_some(ShareProblem::DeletedDeadLetters(inner.lost_copies)),
             figures.is_breaker_open.then_some(ShareProblem::OpenBreaker),
         ];
         let stuck = state.stuck_members().map(|member| ShareProblem::StuckMember(member.to_owned()));

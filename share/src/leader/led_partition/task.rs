@@ -132,7 +132,7 @@ impl LedPartition {
         state.log_start_moved(self.log.published().current().log_start);
         for (request, outcome) in inner.redrives.extract_if(.., |_| !inner.awaits_seek_check) {
             match state.redrive(&request) {
-                Ok((write, counts)) => inner.acknowledged.push((write, Some(counts), outcome)),
+                Ok((write, reply)) => inner.acknowledged.push((write, Some(reply), outcome)),
                 Err(code) => _ = outcome.send(Err(code)),
             }
         }
@@ -140,7 +140,7 @@ impl LedPartition {
         let write = state.next_write(now);
         if !is_writing && write.is_none() && !state.has_changes() {
             // A redrive may have changed nothing.
-            inner.acknowledged.drain(..).for_each(|(_, counts, outcome)| _ = outcome.send(Ok(counts)));
+            inner.acknowledged.drain(..).for_each(|(_, reply, outcome)| _ = outcome.send(Ok(reply)));
             if inner.sessions == 0 && !state.has_work() && inner.redrives.is_empty() {
                 inner.state = None;
                 inner.ended = Some(ErrorCode::ShareSessionNotFound);
@@ -240,7 +240,7 @@ impl LedPartition {
         inner
             .acknowledged
             .drain(..written)
-            .for_each(|(_, counts, receiver)| _ = receiver.send(outcome.map(|()| counts)));
+            .for_each(|(_, reply, receiver)| _ = receiver.send(outcome.map(|()| reply)));
     }
 }
 

@@ -7,7 +7,7 @@ use crate::leader::{
     ConnectionSessions, DeliveredBatches, FINAL_EPOCH, FetchResult, FetchRoom, INITIAL_EPOCH, SessionMember,
     ShareFetch, ShareLeader, ShareSession,
 };
-use crate::{Acknowledgement, AcquireMode, DeadLetters, OffsetRange, Redrive};
+use crate::{Acknowledgement, AcquireMode, DeadLetters, OffsetRange, Redrive, RedriveReply};
 use common::config::BrokerConfig;
 use common::seam::Clock;
 use common::testing::{Words, come_out_as_written, replay_lines};
@@ -140,7 +140,7 @@ impl Runner {
             "problems" => {
                 self.leader.problems().iter().for_each(|(_, problem)| self.say(format!("{problem:?}")))
             }
-            "reopen" | "discard" => self.reopen(&first, words),
+            "reopen" | "discard" | "list" => self.reopen(&first, words),
             kind => self.acknowledge(kind, &first, words),
         }
     }
@@ -231,13 +231,25 @@ impl Runner {
     fn reopen(&mut self, name: &str, words: &Words<'_>) {
         let session = self.session(name, words, true).expect("a session");
         let led = self.leader.open_partition(&session, self.logs[0].clone()).expect("a partition");
-        let request = if words.name(0) == "reopen" { Redrive::Reopen } else { Redrive::Discard };
+        let request = match words.name(0).as_str() {
+            "reopen" => Redrive::Reopen,
+            "discard" => Redrive::Discard,
+            _ => Redrive::List,
+        };
         let outcome =
             led.redrive(request(words.0[2..].iter().copied().map(range).collect())).expect("a leader");
         let (name, said) = (name.to_owned(), self.said.clone());
         tokio::spawn(async move {
             let outcome = outcome.await.expect("an outcome").expect("a write").expect("counts");
-            said.lock().push(format!("{name}: {outcome:?}"));
+            let outcome = match outcome {
+                RedriveReply::Counts(counts) => format!("{counts:?}"),
+                RedriveReply::Listed { start, given_up, .. } => {
+                    given_up.iter().fold(format!("start {start}, given up:"), |text, range| {
+                        text + " " + &show((*range).into())
+                    })
+                }
+            };
+            said.lock().push(format!("{name}: {outcome}"));
         });
     }
 
