@@ -23,7 +23,7 @@ const CONTROLLERS: [i32; 3] = [1, 2, 3];
 const BROKER_ID: i32 = 4;
 /// The node that is upgraded last.
 const OLD: i32 = 3;
-/// The levels of this release. Level 30 of `metadata.version` comes with level 5 of `drave.version`.
+/// The levels of this release. Level 30 of `metadata.version` comes with level 6 of `drave.version`.
 const RAISED: [(&str, i16); 5] = [
     ("metadata.version", 30),
     ("transaction.version", 2),

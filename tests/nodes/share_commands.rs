@@ -1,6 +1,7 @@
 //! The commands for share groups (KIP-932), against Apache Kafka.
 
 use crate::command_line::{TIMEOUT, User, difference};
+use crate::metrics::place;
 use crate::support::broker::this_build;
 use crate::support::cluster::Cluster;
 use crate::support::kafka::{LocalKafka, kafka_home};
@@ -110,16 +111,15 @@ fn links_with_the_names_of_kafkas_tools_know_share_groups() {
 
 #[test]
 fn priorities_hold_for_topics_with_different_leaders() {
-    let cluster = Cluster::start(2, &[]);
+    let mut cluster = Cluster::start(2, &[]);
     let user = User::of(&cluster.bootstrap());
-    for topic in ["urgent", "normal"] {
-        user.drave(&format!("topic create {topic} --partitions 1")).ok();
+    user.drave("ready --nodes 2 --wait 60s").ok();
+    for (topic, leader) in [("urgent", 1), ("normal", 2)] {
+        place(&cluster.node(leader).address(), topic, &[leader], &[]);
+        cluster
+            .until(3 - leader, topic, "a leader", |found| found.topics.first()?.partitions.first().map(drop));
         user.run("drave", &["produce", topic], &"job\n".repeat(30_000)).ok();
     }
-    let leader = |topic| {
-        cluster.until(1, topic, "a leader", |found| Some(found.topics.first()?.partitions.first()?.leader_id))
-    };
-    assert_ne!(leader("urgent"), leader("normal"));
     user.drave("config set group workers share.auto.offset.reset=earliest drave.share.priority=urgent:4")
         .ok();
     let topics = user.drave("consume urgent normal --share workers --count 30000 --format %t\\n").ok();

@@ -3,6 +3,7 @@
 use crate::command_line::User;
 use crate::metrics::{get, place};
 use crate::share::{GROUP, Member, REJECT, TOPIC, leader};
+use crate::support::broker::Broker;
 use crate::support::cluster::{BOTH, Cluster};
 use crate::support::port::Port;
 use crate::support::process::{poll, wait_until};
@@ -103,4 +104,30 @@ fn a_group_gets_no_records_until_its_dead_letter_is_written() {
     assert_eq!(user.drave(&format!("group redrive {GROUP}")).ok(), format!("{TOPIC}\t0\t1\t0\n"));
     assert_eq!(next(&mut member), [0]);
     assert_eq!(user.drave(&format!("group redrive {GROUP}")).ok(), "");
+}
+
+#[test]
+fn a_member_that_acknowledges_nothing_is_reported_and_gives_up_no_record() {
+    let http = Port::reserve();
+    let listener = format!("127.0.0.1:{}", http.number());
+    let broker = Broker::start(&[
+        ("drave.http.listeners", &*listener),
+        ("group.share.min.record.lock.duration.ms", "1000"),
+    ]);
+    let user = User::of(&broker.address());
+    let topic = Wire::connect(&broker.address()).create_topic(TOPIC, 1);
+    user.drave("config set group workers share.record.lock.duration.ms=1000 share.delivery.count.limit=2")
+        .ok();
+    user.run("drave", &["produce", TOPIC], "job\n").ok();
+    begin_at_start(&broker.address());
+    let mut stuck = Member::connect(&broker.address(), "stuck", topic);
+    (0..3).for_each(|_| assert_eq!(next(&mut stuck), [0]));
+    assert!(user.drave("status").out.contains("member stuck acquires records and acknowledges none"));
+    let line = format!(
+        "drave_sharegroup_stuck_members{{sharegroup=\"{GROUP}\",topic=\"{TOPIC}\",partition=\"0\"}} 1"
+    );
+    wait_until(&line, TIMEOUT, || {
+        get(http.number(), "/metrics").is_some_and(|(_, page)| page.contains(&line))
+    });
+    assert_eq!(next(&mut Member::connect(&broker.address(), "healthy", topic)), [0]);
 }

@@ -42,6 +42,8 @@ const UNCHANGED: &[&str] = &[
     "drave_sharegroup_stopped",
     // Needs a share group that fails to process nearly all records.
     "drave_sharegroup_breaker_open",
+    // Needs a member that acknowledges nothing: see `share_dead_letters`.
+    "drave_sharegroup_stuck_members",
     // Need a topic with `drave.queue.groups`: see `full_queue`.
     "drave_queue_unfinished_records",
     "drave_queue_full",
