@@ -119,6 +119,7 @@ commands! {
     29, 1, RestoreTopics;
     30, 1, FinishDeletions;
     31, 1, LogsMissing;
+    32, 1, RecordMissedCommit;
 }
 
 pub(super) fn encode_request<C: Command>(command: &C) -> Bytes {

@@ -289,11 +289,23 @@ fn kind(change: &Change) -> (u16, u8) {
     (u16::from_be_bytes([bytes[0], bytes[1]]), bytes[2])
 }
 
+fn missed_commit() -> Change {
+    Change::CommitMissed(CommitMissed { topic: Uuid::from_bytes([9; 16]), producer_id: 7 })
+}
+
+#[test]
+fn a_missed_commit_keeps_its_bytes() {
+    let (pinned, mut written) = ([&[0, 25, 1, 0, 0, 0, 18, 16][..], &[9; 16], &[14]].concat(), vec![]);
+    missed_commit().encode(&mut written);
+    assert_eq!(written, pinned);
+    assert_eq!(Change::decode(&mut &pinned[..]), Ok(missed_commit()));
+}
+
 #[test]
 fn the_newest_version_of_every_change_is_pinned() {
     let mut kinds = BTreeMap::new();
     let all = [changes(), moves(), blanks(), failures(), raised(), access(), quotas_and_tokens(), restores()];
-    for change in all.concat().iter().flatten() {
+    for change in all.concat().iter().flatten().chain([&missed_commit()]) {
         let (kind, version) = kind(change);
         let newest: &mut u8 = kinds.entry(kind).or_default();
         *newest = version.max(*newest);
@@ -328,9 +340,12 @@ const LEVEL_3: &[(u16, u8)] = &[(19, 1), (20, 1), (21, 1), (22, 1)];
 /// The kinds and versions that are written from `drave.version` 5 on.
 const LEVEL_5: &[(u16, u8)] = &[(23, 1), (24, 1)];
 
+/// The kinds and versions that are written from `drave.version` 6 on.
+const LEVEL_6: &[(u16, u8)] = &[(25, 1)];
+
 #[test]
 fn every_change_belongs_to_a_level() {
-    let levels = [LEVEL_1, LEVEL_2, LEVEL_3, LEVEL_5].concat();
+    let levels = [LEVEL_1, LEVEL_2, LEVEL_3, LEVEL_5, LEVEL_6].concat();
     assert_eq!(Change::KINDS, levels, "a newer encoding needs a level of drave.version of its own");
     assert_readable([changes(), moves(), blanks(), failures()].concat().iter().flatten());
 }

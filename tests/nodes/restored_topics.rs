@@ -1,9 +1,13 @@
 //! Topics that were deleted by mistake come back.
 
 use crate::command_line::{TIMEOUT, User};
+use crate::metrics::place;
 use crate::support::broker::Broker;
+use crate::support::cluster::BOTH;
 use crate::support::cluster::Cluster;
 use crate::support::process::wait_until;
+use crate::support::wire::Wire;
+use crate::transaction_requests::Producer;
 
 #[test]
 fn a_deleted_topic_comes_back_although_its_leader_is_gone() {
@@ -86,4 +90,28 @@ fn the_only_replica_with_a_directory_leads_a_restored_topic() {
     user.drave("topic restore orders").ok();
     cluster.until_whole();
     assert_eq!(user.drave("consume orders --from start --exit").ok(), "a\nb\n");
+}
+
+#[test]
+fn a_restore_completes_a_commit_whose_marker_was_missing() {
+    let mut cluster = Cluster::of(&[BOTH], &[("transaction.state.log.num.partitions", "1")]);
+    let address = cluster.node(1).address();
+    let (user, mut wire) = (User::of(&address), Wire::connect(&address));
+    let mut producer = Producer::start(&mut wire, "shop");
+    let leader = cluster.join("broker");
+    user.drave("ready --nodes 2 --wait 60s").ok();
+    place(&cluster.node(leader).address(), "orders", &[leader], &[]);
+    assert_eq!(producer.add(3, "orders"), 0);
+    let mut to_leader = Wire::connect(&cluster.node(leader).address());
+    assert_eq!(Producer::restore(&mut to_leader, "shop", producer.producer).produce(9, "orders", 0), 0);
+
+    cluster.node(leader).terminate();
+    assert_eq!(producer.end_loaded(3, true), 0);
+    user.drave("topic delete orders --yes").ok();
+    wait_until("the coordinator has ended the transaction", TIMEOUT, || producer.init(60_000) == 0);
+    cluster.node(leader).restart();
+    user.drave("topic restore orders").ok();
+    wait_until("the record is committed", TIMEOUT, || {
+        user.drave("consume orders --from start --exit --committed --format %o").out == "0"
+    });
 }

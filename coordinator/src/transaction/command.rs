@@ -1,6 +1,7 @@
 //! Requests to the transaction coordinator and their replies, independent of the versions of the wire protocol.
 
 use super::record::{NamedPartition, TransactionRecord, TransactionStatus};
+use super::topics::TransactionTopics;
 use common::types::{ErrorCode, ProducerIdAndEpoch};
 use replication::partition::replica::TransactionMarker;
 use std::collections::{BTreeSet, HashSet};
@@ -58,6 +59,7 @@ pub struct EndingTransaction {
     pub committed: bool,
     pub bumps_epoch: bool,
     pub partitions: BTreeSet<NamedPartition>,
+    pub topics: TransactionTopics,
 }
 
 /// Partitions that have the marker of a transaction, or were deleted.

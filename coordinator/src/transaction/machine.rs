@@ -164,7 +164,9 @@ impl TransactionMachine {
 
     /// Whether a topic of the producer's open transaction was deleted.
     fn has_lost_records(&self, id: &str, producer: ProducerIdAndEpoch) -> bool {
-        let record = self.record(id).filter(|record| record.producer == producer);
+        let record = self
+            .record(id)
+            .filter(|record| record.producer == producer && record.status == TransactionStatus::Ongoing);
         let Some(topic) = record.and_then(|record| record.topics.deleted(&(self.metadata)())) else {
             return false;
         };
@@ -339,6 +341,7 @@ fn ending(id: &str, record: &TransactionRecord, partitions: BTreeSet<NamedPartit
         committed: record.status == TransactionStatus::PrepareCommit,
         bumps_epoch: record.bumps_epoch,
         partitions,
+        topics: record.topics.clone(),
     }
 }
 

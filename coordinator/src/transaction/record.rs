@@ -42,7 +42,7 @@ pub struct TransactionRecord {
     pub status: TransactionStatus,
     /// The partitions of the transaction. In Prepare, all of them get a marker.
     pub partitions: BTreeSet<NamedPartition>,
-    /// Empty unless the transaction is open.
+    /// Empty unless the transaction is open or committing.
     pub topics: TransactionTopics,
     pub updated: Wall,
     /// When the transaction got its first partition.

@@ -5,6 +5,7 @@ use super::record::NamedPartition;
 use crate::codec::{SchemaReader, SchemaWrite};
 use bytes::{BufMut, Bytes, BytesMut};
 use common::types::{LeaderEpoch, Uuid};
+use metadata::controller::RecordMissedCommit;
 use metadata::{MetadataImage, features};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,6 +46,21 @@ impl TransactionTopics {
     pub(super) fn deleted(&self, image: &MetadataImage) -> Option<&str> {
         let found = self.by_name.iter().find(|(name, added)| Incarnation::of(name, image) != Some(**added));
         found.map(|(name, _)| name.as_str())
+    }
+
+    /// The reports about a committed transaction's topics that were deleted.
+    pub fn missed_commits(&self, producer_id: i64, image: &MetadataImage) -> Vec<RecordMissedCommit> {
+        let deleted = self
+            .by_name
+            .iter()
+            .filter(|(name, added)| self.is_stored && Incarnation::of(name, image) != Some(**added));
+        deleted
+            .map(|(_, added)| RecordMissedCommit {
+                topic: added.id,
+                restored_in: added.restored_in,
+                producer_id,
+            })
+            .collect()
     }
 
     /// The value of the tagged field, if there is one.

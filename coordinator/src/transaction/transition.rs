@@ -223,7 +223,8 @@ impl TransactionRecord {
     fn prepared(&self, committed: bool, now: Wall) -> TransactionRecord {
         let status =
             if committed { TransactionStatus::PrepareCommit } else { TransactionStatus::PrepareAbort };
-        TransactionRecord { status, topics: TransactionTopics::default(), updated: now, ..self.clone() }
+        let topics = if committed { self.topics.clone() } else { TransactionTopics::default() };
+        TransactionRecord { status, topics, updated: now, ..self.clone() }
     }
 
     fn with_next_epoch(self) -> TransactionRecord {
@@ -244,6 +245,7 @@ impl TransactionRecord {
             producer,
             status: complete(committed),
             partitions: BTreeSet::new(),
+            topics: TransactionTopics::default(),
             updated: now,
             previous_producer_id: self.producer.id,
             next_producer_id: None,

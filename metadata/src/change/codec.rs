@@ -96,6 +96,7 @@ kinds! {
     22, 1, DelegationTokenRemoved;
     23, 1, DeletionBegun;
     24, 1, TopicRestored;
+    25, 1, CommitMissed;
 }
 
 /// Kind and version of a partition for which `is_at_rest` holds. The four lists at the end of version 3 are omitted.

@@ -72,6 +72,8 @@ pub enum Change {
     DeletionBegun(DeletionBegun),
     /// Ends the deletion of a topic that has begun.
     TopicRestored(TopicRestored),
+    /// A transaction has committed, but a topic was deleted before it had all markers. Its restore writes them.
+    CommitMissed(CommitMissed),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -127,6 +129,12 @@ pub struct TopicRestored {
     pub id: Uuid,
     /// The first leader epoch of each partition after the restore.
     pub leader_epochs: Vec<LeaderEpoch>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct CommitMissed {
+    pub topic: Uuid,
+    pub producer_id: i64,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -212,6 +212,7 @@ fn partition_commands_keep_their_bytes() {
     pin("logs_failed", LogsFailed { broker, broker_epoch, logs }, ());
     let logs = vec![MissingLog { topic, partition, partition_epoch: 5, complete: vec![(1, 7)] }];
     pin("logs_missing", LogsMissing { broker, broker_epoch, logs }, ());
+    pin("record_missed_commit", RecordMissedCommit { topic, restored_in: -1, producer_id: 7 }, true);
     let partition_epoch = 80_000;
     let directory = DIRECTORY;
     let assign = AssignDirectory { broker, broker_epoch, topic, partition, partition_epoch, directory };

@@ -82,6 +82,9 @@ impl MetadataImage {
             Change::DraveVersion(raised) => self.set_feature(DRAVE_VERSION, raised.level),
             Change::DeletionBegun(begun) => return self.begin_deletion(begun),
             Change::TopicRestored(restored) => return self.restore(restored),
+            Change::CommitMissed(missed) => {
+                return self.topics.add_missed_commit(missed.topic, missed.producer_id);
+            }
         }
         true
     }

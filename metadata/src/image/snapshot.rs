@@ -106,7 +106,10 @@ impl MetadataImage {
                 Change::ConfigSet(ConfigSet { resource, key: key.clone(), value: value.clone() })
             });
             let begun = DeletionBegun { id: topic.id, at: *deleted_at };
-            changes_of(topic).chain(configs).chain([Change::DeletionBegun(begun)])
+            changes_of(topic)
+                .chain(configs)
+                .chain([Change::DeletionBegun(begun)])
+                .chain(missed_commits(topic))
         })
     }
 
@@ -137,7 +140,17 @@ fn changes_of(topic: &TopicImage) -> impl Iterator<Item = Change> + '_ {
     let restored = (!leader_epochs.is_empty()).then(|| {
         let begun = DeletionBegun { id, at: 0 };
         let restored = TopicRestored { id, leader_epochs: leader_epochs.to_vec() };
-        [Change::DeletionBegun(begun), Change::TopicRestored(restored)]
+        [Change::DeletionBegun(begun)]
+            .into_iter()
+            .chain(missed_commits(topic))
+            .chain([Change::TopicRestored(restored)])
     });
     std::iter::once(created).chain(partitions).chain(restored.into_iter().flatten())
+}
+
+fn missed_commits(topic: &TopicImage) -> impl Iterator<Item = Change> + '_ {
+    topic
+        .missed_commits
+        .iter()
+        .map(|&producer_id| Change::CommitMissed(CommitMissed { topic: topic.id, producer_id }))
 }

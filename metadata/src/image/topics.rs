@@ -33,6 +33,8 @@ pub struct TopicImage {
     partitions: VectorSync<Arc<PartitionImage>>,
     /// The first leader epoch of each partition after the last restore. Empty if the topic was never deleted.
     restored_in: Arc<[LeaderEpoch]>,
+    /// The producers whose transactions committed during the last deletion, and may lack their markers.
+    pub missed_commits: Arc<Vec<i64>>,
 }
 
 /// A deleted topic as it was.
@@ -46,7 +48,13 @@ pub struct RestorableTopic {
 
 impl TopicImage {
     pub fn new(id: Uuid, name: String) -> Self {
-        TopicImage { id, name, partitions: VectorSync::new_sync(), restored_in: Arc::default() }
+        TopicImage {
+            id,
+            name,
+            partitions: VectorSync::new_sync(),
+            restored_in: Arc::default(),
+            missed_commits: Arc::default(),
+        }
     }
 
     pub fn partition(&self, index: i32) -> Option<&Arc<PartitionImage>> {
@@ -208,8 +216,16 @@ impl TopicsImage {
         configs: Arc<BTreeMap<String, String>>,
         deleted_at: i64,
     ) -> bool {
-        let Some(topic) = self.take(id) else { return false };
+        let Some(mut topic) = self.take(id) else { return false };
+        Arc::make_mut(&mut topic).missed_commits = Arc::default();
         self.restorable.insert_mut(id, Arc::new(RestorableTopic { topic, configs, deleted_at }));
+        true
+    }
+
+    /// False if the topic cannot be restored.
+    pub(super) fn add_missed_commit(&mut self, id: Uuid, producer_id: i64) -> bool {
+        let Some(deleted) = self.restorable.get_mut(&id).map(Arc::make_mut) else { return false };
+        Arc::make_mut(&mut Arc::make_mut(&mut deleted.topic).missed_commits).push(producer_id);
         true
     }
 

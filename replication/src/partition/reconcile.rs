@@ -569,6 +569,7 @@ fn assignment(topic: &TopicImage, partition: &PartitionImage, brokers: &Brokers,
         epochs: partition.replicas.iter().filter_map(able).collect(),
         restored_in: topic.restored_in(partition.index),
         fences_interrupted: fences,
+        missed_commits: topic.missed_commits.clone(),
     }
 }
 

@@ -50,6 +50,8 @@ pub struct Assignment {
     /// Whether producers are fenced whose transactions were open at the deletion. Necessary while a coordinator may not
     /// know of the deletion, and would commit the rest of the transaction.
     pub fences_interrupted: bool,
+    /// The producers whose interrupted transactions have committed.
+    pub missed_commits: std::sync::Arc<Vec<i64>>,
 }
 
 /// The effect of a new assignment on this replica.
@@ -122,6 +124,7 @@ impl State {
             epochs: BTreeMap::new(),
             restored_in: None,
             fences_interrupted: false,
+            missed_commits: Default::default(),
         };
         let mut state = State {
             me,

@@ -189,7 +189,29 @@ impl MarkerWriter {
         for (place, partition) in join_all(sent).await.into_iter().flatten() {
             marked[place].insert(partition);
         }
+        for (transaction, marked) in ending.iter().zip(&mut marked) {
+            if !marked.is_empty() && self.record_missed_commits(transaction).await.is_err() {
+                marked.clear();
+            }
+        }
         marked
+    }
+
+    /// Leaves the outcome with the deleted topics of a committed transaction, before the coordinator forgets it.
+    async fn record_missed_commits(&self, transaction: &EndingTransaction) -> Result<(), ErrorCode> {
+        let metadata = &self.node.metadata;
+        for missed in transaction.topics.missed_commits(transaction.producer.id, &metadata.image()) {
+            let topic = storage::kafka_uuid::encode(missed.topic);
+            if !metadata.submit(missed).await? {
+                let id = &transaction.id;
+                tracing::error!(
+                    id,
+                    topic,
+                    "a topic was deleted and restored during a commit, and may have aborted its records"
+                );
+            }
+        }
+        Ok(())
     }
 
     /// The partitions by leader, each with the place of its transaction; and the deleted partitions of each

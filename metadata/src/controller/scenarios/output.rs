@@ -145,6 +145,7 @@ pub(super) fn change(change: &Change, before: &MetadataImage, after: &MetadataIm
         }
         Change::DelegationTokenRemoved(gone) => format!("token {} removed", gone.id),
         Change::DeletionBegun(begun) => format!("topic {} deleted for now", topic(&begun.id)),
+        Change::CommitMissed(missed) => format!("missed commit of producer {}", missed.producer_id),
         Change::TopicRestored(restored) => format!("topic {} restored", topic(&restored.id)),
     };
     format!("+ {text}\n")

@@ -202,7 +202,7 @@ impl Replica {
             RoleTransition::Leads => {
                 let epoch = inner.state.assignment().leader_epoch;
                 inner.log.begin_epoch(epoch);
-                self.abort_interrupted(&mut inner, now);
+                self.end_interrupted(&mut inner, now);
                 self.flush_if_due(&inner);
             }
             RoleTransition::Follows => inner.log.forget_unwritten_epoch(),

@@ -125,21 +125,23 @@ impl Replica {
 }
 
 impl Replica {
-    /// Aborts the transactions that a deletion of the topic has interrupted. Their coordinators wrote no markers here
+    /// Ends the transactions that a deletion of the topic has interrupted. Their coordinators wrote no markers here
     /// meanwhile, and may have forgotten them. A new leader does this before its first append. The coordinator refuses
-    /// to commit a transaction that is still open.
-    pub(super) fn abort_interrupted(&self, inner: &mut Inner, now: Now) {
+    /// to commit a transaction that is still open, and records in the metadata those that it had committed already.
+    pub(super) fn end_interrupted(&self, inner: &mut Inner, now: Now) {
         let Some(restored_in) = inner.state.assignment().restored_in else { return };
         let leader_epoch = inner.state.assignment().leader_epoch;
         let fences = inner.state.assignment().fences_interrupted;
         for (id, state) in inner.transactions_before(restored_in) {
             let producer = (id, state.epoch.saturating_add(fences.into()));
-            let end = EndTxn { outcome: Outcome::Abort, coordinator_epoch: state.coordinator_epoch.max(0) };
+            let has_committed = inner.state.assignment().missed_commits.contains(&id);
+            let outcome = if has_committed { Outcome::Commit } else { Outcome::Abort };
+            let end = EndTxn { outcome, coordinator_epoch: state.coordinator_epoch.max(0) };
             match inner.log.append_marker(producer, end, fences, leader_epoch, now) {
                 Ok(appended) => inner.note_unsynced(appended.bytes, now),
                 Err(error) => {
                     let AppendRejected { code, .. } = self.rejection(inner, error);
-                    tracing::error!(partition = %self.name(), producer = id, %code, "failed to abort a transaction after the restore of the topic");
+                    tracing::error!(partition = %self.name(), producer = id, %code, "failed to end a transaction after the restore of the topic");
                 }
             }
         }

@@ -23,6 +23,7 @@ fn assigned(
         epochs: [(1, 11), (2, 12), (3, 13)].into(),
         restored_in: None,
         fences_interrupted: false,
+        missed_commits: Default::default(),
     }
 }
 
