@@ -42,7 +42,11 @@ impl Queue {
     }
 
     fn waits_for_log(&self, lines: &str) {
-        wait_until("finished records are deleted", TIMEOUT, || self.consume("--from start --exit") == lines);
+        wait_until("finished records are deleted", TIMEOUT, || {
+            // A deletion can overtake the read.
+            let read = self.user.drave("consume jobs --from start --exit");
+            read.status.success() && read.out == lines
+        });
     }
 
     fn first(&self) -> String {
@@ -119,8 +123,7 @@ fn dead_letters_return_to_their_group_alone() {
     queue.produce("1\n2\n3\n4\n5\n").ok();
     queue.expire_all("errors.deadletterqueue.copy.record.enable=false");
     assert_eq!(queue.consume("--group audit --exit"), "1\n2\n3\n4\n5\n");
-    queue.waits_for("workers", 0);
-    queue.produce("6\n").ok();
+    wait_until("the queue has room", TIMEOUT, || queue.produce("6\n").status.success());
     drave("group redrive workers --record jobs:0:2");
     assert_eq!(queue.consume("--share workers --exit"), "1\n6\n");
     queue.waits_for_log("2\n3\n4\n5\n6\n");
