@@ -7,17 +7,17 @@ use std::path::{Path, PathBuf};
 
 /// The packages beside the program.
 const PACKAGES: &[&str] = &[
-    "cli",
-    "common",
-    "coordinator",
-    "metadata",
-    "peer",
+    "crates/cli",
+    "crates/common",
+    "crates/coordinator",
+    "crates/metadata",
+    "crates/peer",
     "raft",
-    "replication",
-    "schedule",
-    "share",
+    "crates/replication",
+    "crates/schedule",
+    "crates/share",
     "storage",
-    "transport",
+    "crates/transport",
 ];
 
 /// Longest function, in lines that are neither blank nor comment.
@@ -36,7 +36,7 @@ const BANNED: &[(&str, &[&str])] = &[
     ("FIXME", &[]),
     ("allow(dead_code)", &[]),
     ("allow(unused", &[]),
-    ("SystemTime::now", &["common/src/seam/clock.rs"]),
+    ("SystemTime::now", &["crates/common/src/seam/clock.rs"]),
     ("std::time::Instant", &[]),
     ("thread::sleep", &[]),
     // Times are in milliseconds: see storage/src/time.rs.

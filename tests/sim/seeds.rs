@@ -93,7 +93,7 @@ fn passes(scenario: &str, seed: u64) -> bool {
         Some(outcome) => println!("{scenario}{outcome}"),
         None => {
             eprintln!("{}", String::from_utf8_lossy(&output.stderr));
-            eprintln!("repeat with: {SCENARIO}={scenario} {SEED}={seed} cargo test -p drave-sim one_seed");
+            eprintln!("repeat with: {SCENARIO}={scenario} {SEED}={seed} cargo sim one_seed");
         }
     }
     outcome(&output).is_some()

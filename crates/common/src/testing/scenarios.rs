@@ -7,7 +7,7 @@ use std::path::Path;
 
 /// Has `replay` tell each text of `folder` anew, with what its steps lead to now.
 pub fn come_out_as_written(folder: &str, mut replay: impl FnMut(&str) -> String) {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/scenarios").join(folder);
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/scenarios").join(folder);
     let mut files: Vec<_> =
         fs::read_dir(dir).expect("the scenarios").map(|file| file.expect("a file").path()).collect();
     files.sort();

@@ -146,8 +146,8 @@ mod tests {
     use super::*;
     use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 
-    const LOCKED: &str = include_str!("../../../tests/data/certificates/locked-keys.txt");
-    const PLAIN: &str = include_str!("../../../tests/data/certificates/plain.pem");
+    const LOCKED: &str = include_str!("../../../../tests/data/certificates/locked-keys.txt");
+    const PLAIN: &str = include_str!("../../../../tests/data/certificates/plain.pem");
 
     fn keys(text: &str, password: &str) -> Vec<Result<Vec<u8>, KeyError>> {
         let public = |key: PrivateKeyDer<'_>| {

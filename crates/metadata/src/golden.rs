@@ -17,7 +17,7 @@ use std::path::PathBuf;
 use transport::sasl::{ScramCredential, ScramHash};
 
 fn file(number: usize) -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(format!("../tests/data/metadata-log-{number}.txt"))
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(format!("../../tests/data/metadata-log-{number}.txt"))
 }
 
 /// The expected content of each file, from number 1 on.

@@ -9,7 +9,7 @@ use common::types::{SharePartitionKey, ShareState, StoredDeliveryState, TopicPar
 use std::collections::HashMap;
 
 fn golden() -> HashMap<&'static str, CoordinatorRecord> {
-    let text = include_str!("../../../../tests/data/share/records.txt");
+    let text = include_str!("../../../../../tests/data/share/records.txt");
     let record = |line: &'static str| {
         let words: Vec<&str> = line.split(' ').collect();
         let value = (words[2] != "-").then(|| bytes(words[2]).into());

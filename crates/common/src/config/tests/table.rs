@@ -146,7 +146,7 @@ fn differences_from_kafka_are_intended() {
 
 #[test]
 fn keys_match_those_of_kafka() {
-    let data = include_str!("../../../../tests/data/kafka-configs.tsv");
+    let data = include_str!("../../../../../tests/data/kafka-configs.tsv");
     let lines = data.lines().filter(|line| !line.starts_with('#'));
     let kafka: BTreeMap<_, Vec<_>> =
         lines.map(|line| line.split('\t').collect::<Vec<_>>()).map(|row| ((row[0], row[1]), row)).collect();

@@ -7,8 +7,6 @@
 //! This is no general simulator such as turmoil, which provides runtimes and connections: most of the code here
 //! simulates synchronous disks, blocking work, paused processes and links that hold packets in one direction.
 
-#![cfg(test)]
-
 mod client;
 mod disk;
 mod history;

@@ -94,7 +94,7 @@ fn the_configuration_pages_are_up_to_date() {
 }
 
 fn check_page(name: &str, lists: &str) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(name);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(name);
     let page = std::fs::read_to_string(&path).unwrap();
     let (intro, rest) = page.split_once(BEGIN).unwrap();
     let (mark, _) = rest.split_once('\n').unwrap();

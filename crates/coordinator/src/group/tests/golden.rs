@@ -16,7 +16,7 @@ use proptest::prelude::*;
 use std::collections::HashMap;
 
 fn golden() -> HashMap<String, CoordinatorRecord> {
-    let text = include_str!("../../../../tests/data/group/records.txt");
+    let text = include_str!("../../../../../tests/data/group/records.txt");
     let record = |line: &str| {
         let words: Vec<&str> = line.split(' ').collect();
         let value = (words[2] != "-").then(|| hex(words[2]));

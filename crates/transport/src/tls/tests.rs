@@ -20,7 +20,7 @@ use std::path::Path;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 fn stored(name: &str) -> Option<StoreSettings> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/data/certificates").join(name);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/certificates").join(name);
     let password = name.contains(['p', 'j']).then(|| Secret::new("secret"));
     Some(StoreSettings { source: StoreSource::File(path), password, key_password: None })
 }
@@ -215,7 +215,7 @@ fn a_new_certificate_keeps_its_names_unless_they_may_change() {
 
 #[test]
 fn distinguished_names_have_the_form_of_java() {
-    let lines = include_str!("../../../tests/data/certificates/names.txt").lines();
+    let lines = include_str!("../../../../tests/data/certificates/names.txt").lines();
     let certificates: Vec<_> = lines.filter(|line| !line.starts_with('#')).collect();
     assert!(certificates.len() > 5);
     for line in certificates {

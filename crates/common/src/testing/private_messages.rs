@@ -8,7 +8,7 @@ pub fn bytes(hex: &str) -> Vec<u8> {
 
 /// Name and bytes of each message in `private-messages.txt`.
 pub fn private_messages() -> impl Iterator<Item = (&'static str, Vec<u8>)> {
-    let lines = include_str!("../../../tests/data/private-messages.txt").lines();
+    let lines = include_str!("../../../../tests/data/private-messages.txt").lines();
     let messages = lines.filter(|line| !line.starts_with('#'));
     messages.map(|line| line.split_once(' ').expect("name and bytes")).map(|(name, hex)| (name, bytes(hex)))
 }

@@ -22,10 +22,10 @@ fn is_release() -> bool {
 /// The short hash of the checked-out commit. `None` for sources without a repository, as in a published crate.
 fn head() -> Option<String> {
     // Without it, git would find the repository of a parent folder.
-    if !Path::new("../.git").exists() {
+    if !Path::new("../../.git").exists() {
         return None;
     }
-    println!("cargo::rerun-if-changed=../.git/logs/HEAD");
+    println!("cargo::rerun-if-changed=../../.git/logs/HEAD");
     let output = Command::new("git").args(["rev-parse", "--short=10", "HEAD"]).output().ok()?;
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
