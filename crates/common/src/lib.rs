@@ -3,6 +3,7 @@
 
 pub mod config;
 pub mod metrics;
+pub mod problems;
 pub mod quota;
 pub mod seam;
 #[cfg(any(test, feature = "testing"))]
