@@ -66,6 +66,9 @@ impl Broker {
         let locks = DirectoryLocks { dirs: &config.log_dirs, kind: "log directory", key: "log.dirs" };
         locks.wait(&*seam::disk()).await?;
         let components = BrokerComponents::open(config.clone())?;
+        for dir in components.dirs.all().iter().filter(|dir| dir.is_online()) {
+            components.table.data_losses().load(&*components.env.disk, dir);
+        }
         let metadata_locks = metadata_dir::lock(&components).await?;
         let client_quotas = components.client_quotas.clone();
         let server =

@@ -62,3 +62,12 @@ groups:
         for: 5m
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors: raise its limit"
+      - alert: ProblemReported
+        expr: max by (kind) (drave_problems{severity="error"}) > 0
+        for: 10m
+        annotations:
+          summary: "Records do not flow or are at risk ({{ $labels.kind }}): `drave status` has the cause and the remedy"
+      - alert: RecordsLost
+        expr: drave_problems{kind="data_loss"} > 0
+        annotations:
+          summary: "{{ $labels.instance }} has truncated acknowledged records: `drave status` has their offsets"

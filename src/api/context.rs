@@ -12,6 +12,7 @@ use crate::api::share_state::LocalShareCoordinator;
 use crate::api::telemetry::TelemetryQueue;
 use common::config::BrokerConfig;
 use common::metrics::RequestTimer;
+use common::problems::ProblemRegistry;
 use common::quota::ClientQuotas;
 use common::seam::Clock;
 use common::types::{BrokerId, ErrorCode, Now, TopicPartition};
@@ -47,6 +48,7 @@ pub struct ControllerContext {
     pub protections: Protections,
     /// `None` if there are no delegation tokens.
     pub token_key: Option<Arc<DelegationTokenKey>>,
+    pub problems: Arc<ProblemRegistry>,
     /// Set once the node serves.
     pub reports: Arc<OnceLock<NodeReports>>,
 }
@@ -157,8 +159,8 @@ impl ControllerContext {
     ) -> ControllerContext {
         let secret = config.security.delegation_tokens.secret.as_ref();
         let token_key = secret.map(|secret| Arc::new(DelegationTokenKey::new(secret)));
-        let reports = Arc::default();
-        ControllerContext { config, metadata, quorum, quotas, protections, token_key, reports }
+        let (problems, reports) = Default::default();
+        ControllerContext { config, metadata, quorum, quotas, protections, token_key, problems, reports }
     }
 
     /// The name of the listener on which controllers are reached.

@@ -71,7 +71,7 @@ pub use reply::{ApiReply, Handled};
 pub use routes::{ROUTES, Route, serve, serve_usual};
 pub use sasl::{delay_refusal, log_in};
 pub use schedules::{ObservedSchedule, Scheduler};
-pub use share_figures::{SharedPartition, SharedPartitions, follow_share_groups};
+pub use share_figures::{SharedPartition, SharedPartitions, follow_share_groups, problems as share_problems};
 pub use share_state::{LocalShareCoordinator, prune_share_state};
 pub use telemetry::{TelemetryQueue, TelemetryReceiver};
 

@@ -1,9 +1,7 @@
-//! The problems that a broker reports to `drave status` and the console.
-//!
-//! Nothing is stored: each request derives them from the state of the components, so a problem ends with its cause.
+//! The report of the problem registry for `drave status` and the console.
 
 use super::authorizer::Resource;
-use super::context::{BrokerContext, Context, Node};
+use super::context::{Context, Node};
 pub use common::problems::Problem;
 use common::problems::Severity;
 use metadata::change::Operation;
@@ -22,19 +20,10 @@ fn line(Problem { severity, summary, consequence, remedy, kind, .. }: &Problem) 
     format!("{severity}\t{summary}\t{consequence}\t{remedy}\t{kind}\n")
 }
 
-fn of_broker(node: &BrokerContext) -> Vec<Problem> {
-    let mut problems = node.scheduler.problems();
-    problems.extend(node.setting_problems());
-    problems.extend(node.queues.problems());
-    problems.extend(super::share_figures::problems(node));
-    problems
-}
-
 /// The report of the problems that the client may see.
 pub(super) fn report(cx: &Context<Node>) -> String {
-    let Node::Broker(node) = &cx.node else { return String::new() };
-    let image = node.metadata.image();
-    let mut problems = of_broker(node);
+    let image = cx.node.metadata.image();
+    let mut problems = cx.node.problems.check();
     problems
         .retain(|problem| resources(problem).all(|resource| cx.may(&image, Operation::Describe, resource)));
     lines(problems)
@@ -42,7 +31,6 @@ pub(super) fn report(cx: &Context<Node>) -> String {
 
 fn lines(mut problems: Vec<Problem>) -> String {
     problems.sort();
-    problems.dedup();
     let omitted = problems.split_off(problems.len().min(MAX_PROBLEMS));
     if let Some(worst) = omitted.first() {
         let count = format!("a node reports {} more", omitted.len());

@@ -7,6 +7,7 @@ use metadata::image::ConfigResource;
 use metadata::{Metadata, MetadataImage};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use transport::dialer::Dialers;
 use transport::tls::{InvalidProtection, ListenerProtection, ReloadError, TlsError, report_own_certificates};
 
@@ -16,6 +17,7 @@ pub struct Protections {
     /// By name. Listeners with PLAINTEXT are absent.
     listeners: Arc<BTreeMap<String, Arc<ListenerProtection>>>,
     dialers: Dialers,
+    has_rejected_settings: Arc<AtomicBool>,
 }
 
 /// A listener that cannot be protected as configured.
@@ -60,12 +62,17 @@ impl Protections {
             Ok((name.clone(), Arc::new(ListenerProtection::new(settings).map_err(failed)?)))
         };
         let listeners = config.security.listeners.iter().map(protect).collect::<Result<_, _>>()?;
-        Ok(Protections { listeners: Arc::new(listeners), dialers })
+        Ok(Protections { listeners: Arc::new(listeners), dialers, has_rejected_settings: Arc::default() })
     }
 
     /// The protection of a listener. That of a listener with PLAINTEXT is empty.
     pub fn of(&self, listener: &str) -> Arc<ListenerProtection> {
         self.listeners.get(listener).cloned().unwrap_or_default()
+    }
+
+    /// Whether the stored dynamic configuration could not be applied.
+    pub fn has_rejected_settings(&self) -> bool {
+        self.has_rejected_settings.load(Ordering::Relaxed)
     }
 
     /// Applies the dynamic configuration whenever it is set, as long as the node runs. A value that is set again may
@@ -82,6 +89,7 @@ impl Protections {
             if has_listener && !new.iter().zip(&present).all(|(new, present)| is_same(new, present)) {
                 let own = new[1].as_deref().cloned().unwrap_or_default();
                 if let Err(refusal) = self.reload(&config, &own, &image, false) {
+                    self.has_rejected_settings.store(true, Ordering::Relaxed);
                     tracing::warn!("the dynamic configuration of a listener has no effect: {refusal}");
                 }
             }
@@ -116,6 +124,7 @@ impl Protections {
         if !validate_only {
             changes.iter().for_each(|(present, new)| present.replace(new));
             self.dialers.replace(&dialers);
+            self.has_rejected_settings.store(false, Ordering::Relaxed);
             report_own_certificates(&security);
         }
         Ok(())

@@ -66,7 +66,7 @@ fn shared_partition(
     })
 }
 
-pub(super) fn problems(node: &BrokerContext) -> Vec<Problem> {
+pub fn problems(node: &BrokerContext) -> Vec<Problem> {
     let image = node.metadata.image();
     let problem = |(SharePartitionKey { group, partition: at }, problem)| {
         let topic = &image.topics.by_id(at.topic)?.name;

@@ -42,7 +42,7 @@ impl PartitionProblem {
         let in_sync = partition.isr.len();
         if partition.leader.is_none() {
             Some(PartitionProblem::Offline)
-        } else if in_sync < min_insync {
+        } else if in_sync < min_insync.min(partition.replicas.len()) {
             Some(PartitionProblem::Refusing)
         } else if in_sync < partition.settled_replicas().count() {
             Some(PartitionProblem::Behind)

@@ -14,6 +14,7 @@ mod health;
 mod names;
 mod observation;
 mod page;
+mod problems;
 mod process;
 mod server;
 mod telemetry;
@@ -32,10 +33,14 @@ use observation::{GroupObservation, Observation, ProcessObservation};
 use page::Page;
 use process::ProcessUsage;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 use storage::sync::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use transport::wire::tagged;
+
+/// The time between two checks for problems if nobody asks for them.
+const PROBLEM_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Serves the metrics and the health of this process.
 #[derive(Clone)]
@@ -102,7 +107,9 @@ impl Monitoring {
             readiness: Readiness::default(),
             console: Console::new(config.console, address),
         }));
-        seam::Thread::spawn("monitoring", server::run(listeners, monitoring.clone()), ())
+        let (server, checks) =
+            (server::run(listeners, monitoring.clone()), monitoring.clone().log_problems());
+        seam::Thread::spawn("monitoring", async { _ = tokio::join!(server, checks) }, ())
             .map_err(MonitoringError::Thread)?;
         Ok(monitoring)
     }
@@ -115,6 +122,7 @@ impl Monitoring {
         {
             tokio::spawn(telemetry::forward(metrics, receiver.clone()));
         }
+        problems::register(&node);
         self.0.console.serving(node.clone());
         let groups = FollowedGroups::of(&node);
         let monitoring = self.clone();
@@ -168,6 +176,15 @@ impl Monitoring {
             page.add(metric, |samples| (metric.read)(&observation, samples));
         }
         page.into_text()
+    }
+
+    async fn log_problems(self) {
+        loop {
+            tokio::time::sleep(PROBLEM_INTERVAL).await;
+            if let (BrokerState::Running, Some((node, _))) = (self.state(), self.0.node.get()) {
+                node.problems.check();
+            }
+        }
     }
 
     /// Keeps the counters for rates, also if nobody reads the metrics.

@@ -6,6 +6,7 @@ use super::page::{Counted, Measured};
 use super::process::ProcessUsage;
 use crate::api::{BrokerContext, GroupLags, Node, ObservedQueue, ObservedSchedule, SharedPartitions};
 use common::metrics::{ApiTimes, ConnectionGroup, ConnectionTotals, Durations, TopicCount};
+use common::problems::Severity;
 use common::quota::WaitingClients;
 use common::types::BrokerId;
 use metadata::MetadataImage;
@@ -13,6 +14,7 @@ use metadata::image::{PartitionImage, ReplicaPlacement};
 use raft::QuorumStatus;
 use replication::partition::changes::PartitionOffsets;
 use replication::partition::replica::Replica;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use storage::dirs::DirHandle;
 
@@ -72,6 +74,8 @@ pub struct Observation {
     pub schedules: Vec<ObservedSchedule>,
     /// The queues whose partitions this broker leads.
     pub queues: Vec<ObservedQueue>,
+    /// The number of problems by kind and severity.
+    pub problems: BTreeMap<(&'static str, Severity), usize>,
     pub fetch_sessions: usize,
     /// Clients that exceed a quota.
     pub waiting_clients: Vec<WaitingClients>,
@@ -180,6 +184,7 @@ impl Observation {
             waiting_clients: broker.map_or(vec![], |broker| broker.quotas.waiting()),
             fetch_sessions: broker
                 .map_or(0, |broker| broker.fetch_sessions.count() + broker.follower_sessions.count()),
+            problems: node.map(|node| node.problems.counts()).unwrap_or_default(),
             counters: process.counters,
             process: process.process,
             image,

@@ -72,6 +72,7 @@ mod share_state;
 mod slow_links;
 mod start_stop;
 mod status;
+mod status_remedies;
 mod streams_applications;
 mod streams_groups;
 #[path = "../support/mod.rs"]

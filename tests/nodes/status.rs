@@ -22,6 +22,8 @@ fn a_missing_node_is_a_problem_until_it_is_back() {
         wait_until(problem, TIMEOUT, || user.drave("status").out.contains(problem));
     }
     assert_eq!(user.drave("status -o json").status.code(), Some(1));
+    let listed = user.drave("status").out;
+    assert!(listed.contains("replace it") && !listed.contains("drain"), "{listed}");
     cluster.node(3).restart();
     user.drave("status --wait 50s").ok();
 }

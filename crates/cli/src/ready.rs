@@ -3,7 +3,7 @@
 use super::duration::parse_duration;
 use super::error::CommandError;
 use super::progress::Progress;
-use super::status::missing_replicas;
+use super::status::{duplicate_addresses, missing_replicas};
 use super::target::{ClusterArgs, SILENT_TIME};
 use crate::client::ClusterClient;
 use clap::Args;
@@ -57,6 +57,12 @@ impl ReadyArgs {
         let serving = cluster.brokers.len();
         if serving < self.nodes {
             return Err(CommandError::Refused(format!("{serving} of {} nodes serve clients", self.nodes)));
+        }
+        // A health check of one node may use a listener that every node advertises as localhost.
+        if (self.nodes > 1 || self.in_sync)
+            && let Some(duplicate) = duplicate_addresses(&cluster).pop()
+        {
+            return Err(CommandError::Refused(duplicate.problem));
         }
         if !self.in_sync {
             return Ok(());

@@ -12,8 +12,9 @@ use crate::client::{
     DescribedLogDir, Destination,
 };
 use clap::Args;
+use common::problems::{self, CERTIFICATE_NOTICE, MAX_DISK_SILENCE, Problem};
 use common::seam::Clock;
-use common::types::Wall;
+use common::types::{ErrorCode, Wall};
 use std::collections::BTreeSet;
 use std::io::{Write, stderr};
 use std::time::Duration;
@@ -25,15 +26,13 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const NAMED: usize = 3;
 /// A disk is nearly full if clients may write less than this share of it.
 const NEARLY_FULL: u64 = 10;
-/// A busy disk can take seconds for a sync.
-const MAX_UNRESPONSIVE_MS: u64 = 10_000;
+/// Fewer nodes cannot tolerate a failure.
+const MIN_CLUSTER_SIZE: usize = 3;
 /// A node that has not responded after this time has a problem.
 const MAX_RESPONSE_TIME: Duration = Duration::from_secs(5);
 /// The time without a request after which a controller counts as missing, in milliseconds.
 const SILENCE_MS: i64 = 10_000;
 const MAX_CLOCK_DIFFERENCE_MS: u64 = 1_000;
-/// A certificate with less time left is a problem.
-const CERTIFICATE_TIME: Duration = Duration::from_secs(30 * 24 * 3600);
 /// The features whose levels follow the release. Those of others are a choice.
 const RELEASE_FEATURES: &[&str] = &["drave.version", "metadata.version"];
 /// Marks a row that does not make the command fail.
@@ -59,13 +58,20 @@ pub(super) struct StatusRow {
     remedy: String,
 }
 
+impl From<Problem> for StatusRow {
+    fn from(Problem { summary, consequence, remedy, .. }: Problem) -> StatusRow {
+        StatusRow { problem: summary, consequence, remedy }
+    }
+}
+
 impl StatusRow {
-    /// Reads a line of a broker's report. Later releases may add fields.
+    /// Reads a line of a broker's report, unless this command finds its kind itself. Later releases may add fields.
     fn parse(line: &str) -> Option<StatusRow> {
         let mut fields = line.split('\t');
         let label = if fields.next()? == tagged::WARNING { WARNING_LABEL } else { "" };
         let problem = format!("{label}{}", fields.next()?);
-        Some(StatusRow { problem, consequence: fields.next()?.into(), remedy: fields.next()?.into() })
+        let row = StatusRow { problem, consequence: fields.next()?.into(), remedy: fields.next()?.into() };
+        (!matches!(fields.next(), Some(problems::AVAILABILITY | problems::DISK))).then_some(row)
     }
 
     fn is_warning(&self) -> bool {
@@ -98,7 +104,8 @@ impl StatusArgs {
             }
             if Instant::now() >= end {
                 let found = found?;
-                table(&found).print(self.cluster.output)?;
+                // The problems decide the exit status, even if the reader has closed the pipe.
+                let _ = table(&found).print(self.cluster.output);
                 let count = found.iter().filter(|problem| !problem.is_warning()).count();
                 return Err(CommandError::Refused(format!("problems: {count}")));
             }
@@ -118,7 +125,8 @@ impl StatusArgs {
 }
 
 pub(super) async fn problems(cluster: &mut ClusterClient) -> Result<Vec<StatusRow>, ClientError> {
-    let mut problems = missing_replicas(cluster).await?;
+    let mut problems = duplicate_addresses(cluster);
+    problems.extend(missing_replicas(cluster).await?);
     let mut clocks = vec![];
     for node in cluster.brokers.keys().copied().collect::<Vec<_>>() {
         let report = check_node(cluster, node).await?;
@@ -128,16 +136,28 @@ pub(super) async fn problems(cluster: &mut ClusterClient) -> Result<Vec<StatusRo
     problems.extend(different_clocks(&clocks));
     // The requests above have connected to all of them.
     let now = Clock::wall();
-    problems.extend(cluster.certificate_ends().filter_map(|(node, end)| old_certificate(node, end, now)));
+    for (node, end) in cluster.certificate_ends() {
+        let subject = format!("the certificate of node {node} ");
+        if !problems.iter().any(|reported| reported.problem.starts_with(&subject)) {
+            problems.extend(old_certificate(node, end, now));
+        }
+    }
     problems.extend(low_levels(cluster).await?);
     Ok(merged(problems))
 }
 
+pub(super) fn duplicate_addresses(cluster: &ClusterClient) -> Vec<StatusRow> {
+    let listeners = cluster.brokers.values().map(|broker| (broker.id, broker.address.clone()));
+    problems::duplicate_addresses(listeners.collect()).into_iter().map(StatusRow::from).collect()
+}
+
 /// Each problem once, although several brokers report it, and the warnings last.
 fn merged(mut problems: Vec<StatusRow>) -> Vec<StatusRow> {
-    let mut seen = BTreeSet::new();
-    problems.retain(|found| seen.insert((found.problem.clone(), found.consequence.clone())));
     problems.sort_by_key(StatusRow::is_warning);
+    let mut seen = BTreeSet::new();
+    problems.retain(|found| {
+        seen.insert((found.problem.trim_start_matches(WARNING_LABEL).to_owned(), found.consequence.clone()))
+    });
     problems
 }
 
@@ -146,7 +166,10 @@ async fn check_node(cluster: &mut ClusterClient, node: i32) -> Result<NodeReport
     let problem = match timeout(MAX_RESPONSE_TIME, ask_node(cluster, node)).await {
         Err(_) => silent_node(node),
         // The other nodes do not know it yet.
-        Ok(Err(error)) if error.is_outage() => missing_node(node),
+        Ok(Err(error)) if error.is_outage() => unreachable_node(node, &error),
+        Ok(Err(error)) if error.code() != Some(ErrorCode::ClusterAuthorizationFailed) => {
+            unchecked_node(node, &error)
+        }
         Ok(report) => return report,
     };
     Ok(NodeReport { problems: vec![problem], clock_ahead_ms: None })
@@ -167,7 +190,11 @@ async fn ask_node(cluster: &mut ClusterClient, node: i32) -> Result<NodeReport, 
 pub(super) async fn missing_replicas(cluster: &mut ClusterClient) -> Result<Vec<StatusRow>, ClientError> {
     let fenced = cluster.fenced_brokers().await?;
     let topics = cluster.all_topics().await?;
-    let mut problems: Vec<StatusRow> = fenced.iter().map(|broker| missing_node(broker.id)).collect();
+    let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+    let needed = partitions.map(|partition| partition.replicas.len()).fold(MIN_CLUSTER_SIZE, usize::max);
+    let is_spare = cluster.brokers.len() >= needed;
+    let mut problems: Vec<StatusRow> =
+        fenced.iter().map(|broker| missing_node(broker.id, is_spare)).collect();
     problems.extend(missing_controllers(cluster, &fenced).await?);
     problems.extend(offline_partitions(cluster, &topics));
     problems.extend(partitions_out_of_sync(cluster, &topics).await?);
@@ -182,13 +209,26 @@ pub(super) fn table(problems: &[StatusRow]) -> Table {
     table
 }
 
-fn missing_node(node: i32) -> StatusRow {
+/// `is_spare`: the other nodes can take over its replicas.
+fn missing_node(node: i32, is_spare: bool) -> StatusRow {
+    let mut row = StatusRow::from(problems::missing_node(node));
+    if is_spare {
+        row.remedy += &format!("; or remove it: `drave node drain {node}`, then `drave node remove {node}`");
+    }
+    row
+}
+
+fn unreachable_node(node: i32, error: &ClientError) -> StatusRow {
+    let mut row = missing_node(node, false);
+    row.remedy += &format!("; if it is running, check its advertised.listeners ({error})");
+    row
+}
+
+fn unchecked_node(node: i32, error: &ClientError) -> StatusRow {
     StatusRow {
-        problem: format!("node {node} does not serve clients"),
-        consequence: "its partitions have a replica less".into(),
-        remedy: format!(
-            "read its log and start it, or remove it: drave node drain {node}, drave node remove {node}"
-        ),
+        problem: format!("node {node} cannot be checked: {error}"),
+        consequence: "its problems are unknown, and other clients may fail in the same way".into(),
+        remedy: "read its log, and compare its certificate and security settings with the other nodes".into(),
     }
 }
 
@@ -282,7 +322,7 @@ fn disk_problem(node: i32, dir: &DescribedLogDir) -> Option<StatusRow> {
             remedy: "repair the disk, and start the node again".into(),
         });
     }
-    if dir.unresponsive_ms >= MAX_UNRESPONSIVE_MS {
+    if Duration::from_millis(dir.unresponsive_ms) >= MAX_DISK_SILENCE {
         return Some(StatusRow {
             problem: format!("{place} has not responded for {}", duration_text(dir.unresponsive_ms)),
             consequence: "clients wait for the partitions that this node leads there".into(),
@@ -313,7 +353,7 @@ fn different_clocks(clocks: &[(i64, i32)]) -> Option<StatusRow> {
 
 fn old_certificate(node: i32, end: Wall, now: Wall) -> Option<StatusRow> {
     let left = end.since(now);
-    (left < CERTIFICATE_TIME).then(|| StatusRow {
+    (left < CERTIFICATE_NOTICE).then(|| StatusRow {
         problem: format!(
             "the certificate of node {node} expires in {}",
             duration_text(left.as_millis() as u64)
@@ -361,86 +401,4 @@ fn names(partitions: &[(&str, &ClusterPartition)]) -> Option<String> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::client::scripted_broker::client_of;
-    use kafka_protocol::messages::DescribeLogDirsResponse;
-    use storage::disk::Volume;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_node_that_hangs_after_a_response_is_named_in_time() {
-        let mut cluster = client_of(|request| {
-            request.respond(&DescribeLogDirsResponse::default()).filter(|_| request.number == 0)
-        })
-        .await;
-        let begun = Instant::now();
-        assert_eq!(check_node(&mut cluster, 1).await.unwrap().problems, [silent_node(1)]);
-        assert_eq!(begun.elapsed(), MAX_RESPONSE_TIME);
-    }
-
-    #[test]
-    fn reports_of_brokers_are_merged() {
-        let reports = "warning\ta\tb\tc\nproblem\td\te\tf\tnewer field\nwarning\ta\tb\tc\nincomplete\n";
-        let found = merged(reports.lines().filter_map(StatusRow::parse).collect());
-        let found: Vec<_> = found.iter().map(|found| (&*found.problem, found.is_warning())).collect();
-        assert_eq!(found, [("d", false), ("warning: a", true)]);
-    }
-
-    #[test]
-    fn a_problem_names_a_few_partitions() {
-        let partition = ClusterPartition { index: 3, leader: None, replicas: vec![1], isr: vec![] };
-        let listed = |count: usize| names(&vec![("orders", &partition); count]);
-        assert_eq!(listed(0), None);
-        assert_eq!(listed(2).as_deref(), Some("orders-3, orders-3"));
-        assert_eq!(listed(5).as_deref(), Some("orders-3, orders-3, orders-3 and 2 others"));
-    }
-
-    #[test]
-    fn clocks_may_differ_by_a_second() {
-        assert_eq!(different_clocks(&[]), None);
-        assert_eq!(different_clocks(&[(-500, 1), (400, 2)]), None);
-        let problem = different_clocks(&[(10, 1), (5_020, 2), (0, 3)]).map(|problem| problem.problem);
-        assert_eq!(problem.as_deref(), Some("the clock of node 2 is 5s ahead of that of node 3"));
-    }
-
-    #[test]
-    fn a_certificate_is_a_problem_a_month_before_its_end() {
-        let now = Wall::from_unix_ms(1_700_000_000_000);
-        let day = Duration::from_secs(24 * 3600);
-        assert_eq!(old_certificate(1, now.plus(31 * day), now), None);
-        let problem = old_certificate(1, now.plus(12 * day), now).map(|problem| problem.problem);
-        assert_eq!(problem.as_deref(), Some("the certificate of node 1 expires in 12d"));
-    }
-
-    #[test]
-    fn a_disk_is_a_problem_before_it_is_full() {
-        for (free, min_free, consequence) in [
-            (50, Some(5), None),
-            (14, Some(5), Some("records of clients will be refused")),
-            (5, Some(5), Some("records of clients are refused")),
-            (9, None, Some("records of clients will be refused")),
-        ] {
-            let volume = Some(Volume { total: 100, free });
-            let dir = DescribedLogDir { volume, min_free, ..log_dir() };
-            assert_eq!(
-                disk_problem(1, &dir).map(|problem| problem.consequence).as_deref(),
-                consequence,
-                "{free}"
-            );
-        }
-    }
-
-    fn log_dir() -> DescribedLogDir {
-        let volume = Some(Volume { total: 100, free: 50 });
-        let path = "/data".into();
-        DescribedLogDir { path, error: None, volume, min_free: None, unresponsive_ms: 0, replicas: vec![] }
-    }
-
-    #[test]
-    fn a_disk_may_be_busy_for_seconds_but_not_longer() {
-        let problem = |unresponsive_ms| disk_problem(2, &DescribedLogDir { unresponsive_ms, ..log_dir() });
-        assert_eq!(problem(5_000), None);
-        let hanging = problem(30_000).map(|problem| problem.problem);
-        assert_eq!(hanging.as_deref(), Some("/data of node 2 has not responded for 30s"));
-    }
-}
+mod tests;

@@ -3,9 +3,19 @@
 //! A component registers a check, which derives problems from its current state. A problem therefore ends with its
 //! cause, and request paths pay nothing. `drave status`, the console, the metrics and the log all read this registry.
 
+use crate::config::HostPort;
+use crate::types::BrokerId;
 use std::collections::BTreeMap;
+use std::time::Duration;
 use storage::sync::Mutex;
 
+/// Kinds that `drave status` derives from the standard APIs instead, so that it finds them in any Kafka cluster.
+pub const AVAILABILITY: &str = "availability";
+pub const DISK: &str = "disk";
+/// A busy disk can take seconds for a sync.
+pub const MAX_DISK_SILENCE: Duration = Duration::from_secs(10);
+/// A certificate with less time left is a problem.
+pub const CERTIFICATE_NOTICE: Duration = Duration::from_secs(30 * 24 * 3600);
 /// Group names and setting values can have 32 KiB.
 const MAX_TEXT_CHARS: usize = 1_000;
 
@@ -15,6 +25,15 @@ pub enum Severity {
     #[default]
     Error,
     Warning,
+}
+
+impl Severity {
+    pub fn name(self) -> &'static str {
+        match self {
+            Severity::Error => "error",
+            Severity::Warning => "warning",
+        }
+    }
 }
 
 /// A state that an administrator should change. Warnings sort last.
@@ -75,67 +94,122 @@ fn one_line(text: &str) -> String {
     text.chars().take(MAX_TEXT_CHARS).map(|c| if c.is_control() { ' ' } else { c }).collect()
 }
 
-/// Reads only memory, and takes no lock that is held during disk I/O: it must work while a disk hangs.
-pub type ProblemCheck = Box<dyn Fn() -> Vec<Problem> + Send + Sync>;
-
-#[derive(Default)]
-pub struct ProblemRegistry {
-    checks: Mutex<Vec<(&'static str, ProblemCheck)>>,
-    /// The problems at the last call of `changes`, by identity.
-    known: Mutex<BTreeMap<Problem, Problem>>,
+/// Node ids as commands take them.
+pub fn id_list(ids: &[BrokerId]) -> String {
+    ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct ProblemChanges {
-    pub appeared: Vec<Problem>,
-    pub ended: Vec<Problem>,
+pub fn missing_node(id: BrokerId) -> Problem {
+    let remedy = format!(
+        "read its log and restart it; if the machine or its disk is lost, replace it: start an empty node with the \
+         same configuration and node.id={id}"
+    );
+    Problem::new(format!("node {id} does not serve clients"), "its partitions have a replica less", remedy)
+        .key(id.to_string())
+}
+
+/// One problem for each address that several brokers advertise. The listeners must be sorted by broker.
+pub fn duplicate_addresses(listeners: Vec<(BrokerId, HostPort)>) -> Vec<Problem> {
+    let mut brokers: BTreeMap<String, Vec<BrokerId>> = BTreeMap::new();
+    for (id, address) in listeners {
+        brokers.entry(address.to_string().to_lowercase()).or_default().push(id);
+    }
+    brokers.values_mut().for_each(Vec::dedup);
+    let duplicates = brokers.into_iter().filter(|(_, ids)| ids.len() > 1).map(|(address, ids)| {
+        let problem = Problem::new(
+            format!("nodes {} have the same address in advertised.listeners: {address}", id_list(&ids)),
+            "clients and followers reach only one of them there",
+            "give each node its own address in advertised.listeners, and restart the changed nodes",
+        );
+        problem.key(address)
+    });
+    duplicates.collect()
+}
+
+/// Reads only memory, and takes no lock that is held during disk I/O: it must work while a disk hangs.
+pub type ProblemCheck = Box<dyn FnMut() -> Vec<Problem> + Send>;
+
+#[derive(Default)]
+pub struct ProblemRegistry(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    checks: Vec<(&'static str, ProblemCheck)>,
+    /// The current problems as they were logged, by identity.
+    logged: BTreeMap<Problem, Problem>,
 }
 
 impl ProblemRegistry {
     /// `kind` becomes a metric label. Several checks may share one.
     pub fn register(&self, kind: &'static str, check: ProblemCheck) {
-        self.checks.lock().push((kind, check));
+        self.0.lock().checks.push((kind, check));
     }
 
-    pub fn kinds(&self) -> Vec<&'static str> {
-        let mut kinds: Vec<_> = self.checks.lock().iter().map(|(kind, _)| *kind).collect();
-        kinds.sort_unstable();
-        kinds.dedup();
-        kinds
-    }
-
-    /// Runs all checks. The result is sorted and has no duplicates.
-    pub fn current(&self) -> Vec<Problem> {
+    /// Runs all checks, and logs the problems that have appeared or ended. The result is sorted.
+    pub fn check(&self) -> Vec<Problem> {
+        let mut state = self.0.lock();
         let mut problems = vec![];
-        for (kind, check) in self.checks.lock().iter() {
+        for (kind, check) in &mut state.checks {
             problems.extend(check().into_iter().map(|problem| Problem { kind, ..problem }));
         }
         problems.sort();
         problems.dedup();
+        let [appeared, ended] = state.update(&problems);
+        for Problem { kind, summary, .. } in ended {
+            tracing::info!(kind, "resolved: {summary}");
+        }
+        for Problem { kind, severity, summary, consequence, remedy, .. } in appeared {
+            tracing::warn!(
+                kind,
+                severity = severity.name(),
+                "problem: {summary}; {consequence}. Remedy: {remedy}"
+            );
+        }
         problems
     }
 
-    /// The problems that have appeared or ended since the previous call.
-    pub fn changes(&self) -> ProblemChanges {
-        let mut known = self.known.lock();
-        let mut previous = std::mem::take(&mut *known);
+    /// Runs all checks, and counts the problems of every kind and severity, including those without any.
+    pub fn counts(&self) -> BTreeMap<(&'static str, Severity), usize> {
+        let mut counts = BTreeMap::new();
+        for (kind, _) in &self.0.lock().checks {
+            counts.extend([Severity::Error, Severity::Warning].map(|severity| ((*kind, severity), 0)));
+        }
+        for problem in self.check() {
+            *counts.entry((problem.kind, problem.severity)).or_default() += 1;
+        }
+        counts
+    }
+}
+
+impl State {
+    /// Returns the problems that have appeared, and those that have ended.
+    fn update(&mut self, problems: &[Problem]) -> [Vec<Problem>; 2] {
+        let mut previous = std::mem::take(&mut self.logged);
         let mut appeared = vec![];
-        for problem in self.current() {
-            known.entry(problem.identity()).or_insert_with_key(|identity| {
+        for problem in problems {
+            self.logged.entry(problem.identity()).or_insert_with_key(|identity| {
                 previous.remove(identity).unwrap_or_else(|| {
                     appeared.push(problem.clone());
-                    problem
+                    problem.clone()
                 })
             });
         }
-        ProblemChanges { appeared, ended: previous.into_values().collect() }
+        [appeared, previous.into_values().collect()]
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::Arc;
+
+    #[test]
+    fn only_an_address_of_several_brokers_is_a_duplicate() {
+        let listeners = [(1, "a", 1), (2, "A", 1), (3, "a", 2), (3, "a", 2)];
+        let listeners = listeners.map(|(id, host, port)| (id, HostPort { host: host.into(), port }));
+        let found: Vec<_> =
+            duplicate_addresses(listeners.into()).into_iter().map(|found| found.summary).collect();
+        assert_eq!(found, ["nodes 1,2 have the same address in advertised.listeners: a:1"]);
+    }
 
     #[test]
     fn a_text_is_one_line_of_limited_length() {
@@ -145,14 +219,11 @@ mod tests {
 
     #[test]
     fn a_problem_appears_once_and_ends_once_although_its_figures_change() {
-        let (registry, state) = (ProblemRegistry::default(), Arc::new(Mutex::new(vec![])));
-        let checked = state.clone();
-        registry.register("queue", Box::new(move || checked.lock().clone()));
-        let step = |queues: &[(&str, u32)]| {
+        let mut state = State::default();
+        let mut step = |queues: &[(&str, u32)]| {
             let full = |&(topic, n): &(&str, u32)| Problem::new(format!("{topic}{n}"), "", "").topic(topic);
-            *state.lock() = queues.iter().map(full).collect();
-            let ProblemChanges { appeared, ended } = registry.changes();
-            [appeared, ended].map(|list| list.into_iter().map(|problem| problem.summary).collect::<String>())
+            let changes = state.update(&queues.iter().map(full).collect::<Vec<_>>());
+            changes.map(|list| list.into_iter().map(|problem| problem.summary).collect::<String>())
         };
         assert_eq!(step(&[("a", 1)]), ["a1", ""]);
         assert_eq!(step(&[("a", 2), ("b", 1)]), ["b1", ""]);

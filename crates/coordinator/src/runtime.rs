@@ -71,6 +71,16 @@ impl<M: CoordinatorMachine> CoordinatorRuntime<M> {
         }
     }
 
+    /// The partitions whose last attempt to load failed.
+    pub fn failed_partitions(&self) -> Vec<i32> {
+        let shards = self.shards.lock();
+        shards
+            .values()
+            .filter(|shard| shard.cannot_load.load(Ordering::Relaxed))
+            .map(|shard| shard.partition)
+            .collect()
+    }
+
     /// Drops all shards. Pending requests fail.
     pub fn close(&self) {
         std::mem::take(&mut *self.shards.lock()).values().for_each(|shard| shard.close());

@@ -9,6 +9,7 @@ use std::any::Any;
 use std::collections::HashMap;
 use std::marker::PhantomData;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use storage::sync::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -37,6 +38,8 @@ pub(super) struct Shard<M: CoordinatorMachine> {
     state: Mutex<State<M>>,
     /// Notified when the next deadline is earlier, or the state has changed.
     wake: Notify,
+    /// Loading has failed and is retried. Outside of `state`, which stays locked while a disk hangs.
+    pub(super) cannot_load: AtomicBool,
 }
 
 enum State<M: CoordinatorMachine> {
@@ -97,7 +100,16 @@ impl<M: CoordinatorMachine> Shard<M> {
         new_machine: MachineFactory<M>,
     ) -> Self {
         let state = Mutex::new(State::loading());
-        Shard { partition, epoch, log, clock, new_machine, state, wake: Notify::new() }
+        Shard {
+            partition,
+            epoch,
+            log,
+            clock,
+            new_machine,
+            state,
+            wake: Notify::new(),
+            cannot_load: AtomicBool::new(false),
+        }
     }
 
     /// Loads the log, then runs the timer until the shard is closed. Loads again whenever the state must be rebuilt.
@@ -277,6 +289,7 @@ impl<M: CoordinatorMachine> Shard<M> {
         machine.reconcile(now);
         queued.into_iter().for_each(|notification| notification(&mut machine, now));
         *state = State::Active(Active::new(machine, end, now));
+        self.cannot_load.store(false, Ordering::Relaxed);
         true
     }
 
@@ -290,7 +303,9 @@ impl<M: CoordinatorMachine> Shard<M> {
             // The epoch is over. The next epoch has its own shard.
             *state = State::Closed;
         }
-        matches!(*state, State::Loading(_))
+        let retries = matches!(*state, State::Loading(_));
+        self.cannot_load.store(retries, Ordering::Relaxed);
+        retries
     }
 
     /// Ticks at each deadline, until the shard is closed or must reload.

@@ -63,6 +63,7 @@ const QUOTAS_SINCE: i16 = 3;
 /// first level of `drave.version` with them.
 const SETTINGS_SINCE: &[(&str, &str, i16)] = &[
     ("errors.deadletterqueue.", "Dead letters", 4),
+    ("drave.data.loss.", "Acknowledgements of data loss", FORMAT_4_SINCE),
     ("drave.schedule.max.", "Limits of schedule topics", FORMAT_4_SINCE),
     ("drave.schedule.paused", "Pauses of schedule topics", FORMAT_4_SINCE),
     ("drave.", "Settings that begin with 'drave.'", QUEUES_SINCE),

@@ -9,7 +9,7 @@ use metadata::principals::{self, DEAD_LETTER_TOPIC};
 use metadata::{MetadataImage, features};
 
 impl ControllerContext {
-    pub(in crate::api) fn setting_problems(&self) -> Vec<Problem> {
+    pub fn setting_problems(&self) -> Vec<Problem> {
         warnings(&self.metadata.image(), self.config.security.authorizer.is_some())
     }
 }

@@ -5,6 +5,7 @@ mod cluster;
 mod connections;
 mod groups;
 mod logs;
+mod problems;
 mod process;
 mod queues;
 mod requests;
@@ -39,6 +40,7 @@ pub enum Kind {
 
 /// All metrics, by subject.
 pub const SECTIONS: &[(&str, &[Metric])] = &[
+    ("Problems", problems::METRICS),
     ("Cluster", cluster::METRICS),
     ("Partitions and replicas", broker::METRICS),
     ("Topics", topics::METRICS),

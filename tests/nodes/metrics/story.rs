@@ -44,6 +44,8 @@ const UNCHANGED: &[&str] = &[
     "drave_sharegroup_breaker_open",
     // Needs a member that acknowledges nothing: see `share_dead_letters`.
     "drave_sharegroup_stuck_members",
+    // Needs a problem: see `status_remedies`.
+    "drave_problems",
     // Need a topic with `drave.queue.groups`: see `full_queue`.
     "drave_queue_unfinished_records",
     "drave_queue_full",

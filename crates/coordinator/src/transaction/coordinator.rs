@@ -62,6 +62,11 @@ impl TransactionCoordinator {
         self.shards.close();
     }
 
+    /// The partitions whose last attempt to load failed.
+    pub fn failed_partitions(&self) -> Vec<i32> {
+        self.shards.failed_partitions()
+    }
+
     /// See [`CoordinatorRuntime::wait_until_loaded`].
     pub async fn wait_until_loaded(&self, id: &str, timeout: Duration) {
         self.shards.wait_until_loaded(self.partition_of(id), timeout).await;

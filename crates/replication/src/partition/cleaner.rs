@@ -5,7 +5,7 @@
 
 use super::changes::BackgroundTask;
 use super::checkpoint;
-use super::replica::Replica;
+use super::replica::{LogFault, Replica};
 use super::table::PartitionTable;
 use common::config::CleanerSettings;
 use common::quota::Throttle;
@@ -159,7 +159,9 @@ impl Round {
     fn run(self) -> (TopicPartition, RoundEnd) {
         let id = self.replica.id();
         let partition = self.replica.name();
-        let end = match self.compact() {
+        let outcome = self.compact();
+        let error = outcome.as_ref().err().map(ToString::to_string);
+        let end = match outcome {
             Ok(()) | Err(CompactionError::Stopped | CompactionError::Outdated) => RoundEnd::Finished,
             Err(CompactionError::Io(error)) => {
                 tracing::warn!(%partition, %error, "log could not be compacted; compaction will be repeated");
@@ -171,6 +173,7 @@ impl Round {
                 RoundEnd::Unreadable
             }
         };
+        self.replica.set_fault(LogFault::Compaction, error.filter(|_| !matches!(end, RoundEnd::Finished)));
         (id, end)
     }
 

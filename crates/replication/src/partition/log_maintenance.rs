@@ -4,7 +4,7 @@ use super::changes::BackgroundTask;
 use super::checkpoint;
 use super::parallel::{self, SYNCING_THREADS};
 use super::reconcile::PendingDeletion;
-use super::replica::Replica;
+use super::replica::{LogFault, Replica};
 use super::table::PartitionTable;
 use common::config::BrokerConfig;
 use common::seam::{self, Clock};
@@ -290,6 +290,7 @@ fn retain(replica: &Replica, now: Now) {
         replica.flush();
         retained = replica.retain(now);
     }
+    replica.set_fault(LogFault::Retention, retained.as_ref().err().map(ToString::to_string));
     match retained {
         Ok(retained) if retained.segments > 0 => {
             tracing::info!(partition = %replica.name(), ?retained, "retention deleted old segments");

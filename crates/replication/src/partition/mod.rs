@@ -13,6 +13,7 @@
 pub mod changes;
 pub mod checkpoint;
 pub mod cleaner;
+pub mod data_loss;
 pub mod driver;
 mod flusher;
 pub mod follower_changes;

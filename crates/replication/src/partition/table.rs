@@ -2,6 +2,7 @@
 
 use super::changes::{BackgroundTask, DirtyByTask};
 use super::checkpoint::CachedCheckpoints;
+use super::data_loss::DataLosses;
 use super::moves::Moves;
 use super::replica::{CheckpointValues, Replica};
 use common::config::{BrokerConfig, CleanerSettings};
@@ -60,6 +61,7 @@ struct Slots {
 /// All partitions of this broker.
 #[derive(Debug)]
 pub struct PartitionTable {
+    data_losses: DataLosses,
     slots: ArcSwap<Slots>,
     /// Index of the newest image that was applied completely.
     applied: watch::Sender<u64>,
@@ -85,6 +87,7 @@ impl Default for PartitionTable {
             applied: watch::Sender::new(0),
             roles_assigned: watch::Sender::new(0),
             checkpoints: Mutex::default(),
+            data_losses: DataLosses::default(),
             throttles: Throttles::default(),
             traffic: TopicTraffic::default(),
             dirty: Arc::default(),
@@ -121,6 +124,10 @@ impl PartitionTable {
 
     pub(super) fn cleaner_config(&self) -> &watch::Sender<CleanerSettings> {
         &self.cleaner_config
+    }
+
+    pub fn data_losses(&self) -> &DataLosses {
+        &self.data_losses
     }
 
     /// All open partitions, in no order.

@@ -8,6 +8,7 @@
 //! them.
 
 use super::checkpoint;
+use super::data_loss::DataLoss;
 use super::replica::{FetchedAt, Replica, Truncation};
 use super::table::PartitionTable;
 use common::types::{ErrorCode, LeaderEpoch, Now, Offset};
@@ -50,6 +51,10 @@ fn truncate(
     let committed = replica.published_offsets().high_watermark;
     lower(table, replica, &[OffsetFile::RecoveryPoint])?;
     let log_end = replica.truncate(asked, cut, now)?;
+    if log_end < committed {
+        let loss = DataLoss { partition: replica.id(), offsets: log_end..committed, time: now.wall };
+        table.data_losses().record(&replica.dir(), loss);
+    }
     // Where committed records are lost, the old high watermark and log start must not apply to the records that replace
     // them.
     let files = if log_end < committed { checkpoint::ALL } else { &[OffsetFile::RecoveryPoint] };

@@ -1,6 +1,6 @@
 //! The TLS configurations of listeners and of connections to other nodes.
 
-use super::certificate::distinguished_name;
+use super::certificate::{distinguished_name, valid_until};
 use super::key_store::{StoreError, name_of, read_key, read_trusted};
 use super::stream::Stream;
 use super::tls_stream::{HandshakeError, TlsStream};
@@ -9,6 +9,7 @@ use common::config::security::{
     ClientAuth, NameChanges, PrincipalRules, StoreSettings, TlsSettings, TlsVersion,
 };
 use common::seam::net::TcpStream;
+use common::types::Wall;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -112,6 +113,11 @@ fn has_unnamed_curve(key: &CertifiedKey) -> bool {
 }
 
 impl ServerTls {
+    /// The expiry of the certificate.
+    pub fn valid_until(&self) -> Option<Wall> {
+        valid_until(&self.certificate)
+    }
+
     pub fn new(settings: &TlsSettings) -> Result<ServerTls, TlsError> {
         let provider = provider(settings)?;
         let store = settings.key_store.as_ref();

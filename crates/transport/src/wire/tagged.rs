@@ -42,7 +42,7 @@ pub const METRICS: &str = "metrics";
 /// A report of the newest log lines.
 pub const LOG: &str = "log";
 /// A report of the problems that the client may see. Each line has `problem` or [`WARNING`], the problem, its
-/// consequence and its remedy, with tabs between them.
+/// consequence, its remedy and its kind, with tabs between them.
 pub const PROBLEMS: &str = "problems";
 pub const WARNING: &str = "warning";
 

@@ -32,7 +32,7 @@ impl Replica {
         }))
     }
 
-    pub(in crate::partition) fn is_compacted(&self) -> bool {
+    pub fn is_compacted(&self) -> bool {
         self.settings.load().log.compact
     }
 

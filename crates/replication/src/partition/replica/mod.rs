@@ -8,6 +8,7 @@
 mod append;
 mod batches;
 mod compaction;
+mod faults;
 mod follow;
 mod isr;
 mod lock;
@@ -24,6 +25,7 @@ mod transactions;
 
 pub use append::{Acks, AppendOutcome, AppendRejected, LeaderAppend};
 pub use batches::BatchSelection;
+pub use faults::LogFault;
 pub(super) use follow::Truncation;
 pub use follow::{FetchPosition, FetchedAt, LeaderOffsets};
 pub use maintenance::CheckpointValues;
@@ -63,6 +65,7 @@ pub struct Replica {
     backlog: storage::sync::Mutex<QueueBacklog>,
     /// In a schedule topic: the number of offsets, from 0 on, that are known to have no pending record.
     settled_records: AtomicI64,
+    faults: storage::sync::Mutex<Vec<faults::RecordedFault>>,
     marker: DirtyMarker,
     inner: ReplicaLock,
 }
@@ -142,6 +145,7 @@ impl Replica {
             settings: ArcSwap::new(settings),
             flush_state: AtomicU8::new(0),
             backlog: Default::default(),
+            faults: Default::default(),
             settled_records: AtomicI64::new(0),
             marker,
             inner: ReplicaLock::new(inner),

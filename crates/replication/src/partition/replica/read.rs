@@ -285,6 +285,7 @@ impl Replica {
             ReadError::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
             ReadError::Malformed(_) | ReadError::Records(_) => {
                 tracing::error!(partition = %self.name(), %error, "a record batch on disk cannot be read");
+                self.set_fault(super::LogFault::CorruptBatch, Some(error.to_string()));
                 ErrorCode::CorruptMessage
             }
             ReadError::WouldWait => ErrorCode::KafkaStorageError,

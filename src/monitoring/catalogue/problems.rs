@@ -1,0 +1,15 @@
+//! The problem registry of the node.
+
+use super::{Metric, gauge};
+use crate::monitoring::names::MetricName;
+
+pub(super) const METRICS: &[Metric] = &[gauge(
+    MetricName::Plain("drave_problems"),
+    "Problems that this node reports, with the severity `error` or `warning`. `drave status` has the remedies.",
+    |at, out| {
+        for ((kind, severity), count) in &at.problems {
+            out.gauge(&[kind, severity.name()], *count);
+        }
+    },
+)
+.by(&["kind", "severity"])];

@@ -1,0 +1,165 @@
+//! Problems of the cluster's membership.
+
+use crate::api::{BrokerContext, ControllerContext};
+use common::config::HostPort;
+use common::problems::{self, Problem, id_list};
+use common::types::BrokerId;
+use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
+use peer::MemberAddress;
+use std::collections::BTreeSet;
+
+/// Only the active controller reports these. Partitions are counted: one node can affect thousands.
+pub(super) fn availability(node: &ControllerContext) -> Vec<Problem> {
+    if !node.metadata.status().borrow().is_leader() {
+        return vec![];
+    }
+    let image = node.metadata.image();
+    let fenced = image.brokers.iter().filter(|broker| broker.fenced);
+    let mut found: Vec<_> = fenced.map(|broker| problems::missing_node(broker.id)).collect();
+    let (mut offline, mut under_replicated) = (0, 0);
+    for partition in image.topics.iter().flat_map(|topic| topic.partitions()) {
+        if partition.leader.is_none() {
+            offline += 1;
+        } else if partition.isr.len() < partition.settled_replicas().count() {
+            under_replicated += 1;
+        }
+    }
+    let counts = [
+        (offline, "partitions without a leader", "they cannot be read or written"),
+        (under_replicated, "under-replicated partitions", "new records have fewer copies, or are rejected"),
+    ];
+    for (count, subject, consequence) in counts.into_iter().filter(|(count, ..)| *count > 0) {
+        let remedy = "start the missing nodes; `drave status` names the partitions";
+        found.push(Problem::new(format!("{subject}: {count}"), consequence, remedy));
+    }
+    found
+}
+
+pub(super) fn duplicate_addresses(node: &ControllerContext) -> Vec<Problem> {
+    let image = node.metadata.image();
+    let (mut shared, mut local) = (vec![], vec![]);
+    for broker in image.brokers.alive() {
+        for (index, listener) in broker.listeners.iter().enumerate() {
+            // Each node may have an extra listener for its own health checks. The first is the inter-broker listener.
+            let is_local = index > 0 && matches!(&*listener.host, "localhost" | "127.0.0.1" | "::1");
+            let list = if is_local { &mut local } else { &mut shared };
+            list.push((broker.id, HostPort { host: listener.host.clone(), port: listener.port }));
+        }
+    }
+    let warnings = problems::duplicate_addresses(local).into_iter().map(Problem::warning);
+    problems::duplicate_addresses(shared).into_iter().chain(warnings).collect()
+}
+
+pub(super) fn no_controller(node: &ControllerContext) -> Vec<Problem> {
+    if node.metadata.status().borrow().leader.is_some() {
+        return vec![];
+    }
+    vec![Problem::new(
+        format!("node {} knows no active controller", node.config.node_id),
+        "no leader can be elected, and topics and settings cannot be changed",
+        "start a majority of the controllers, and check the network between them",
+    )]
+}
+
+pub(super) fn ignored_voters(node: &ControllerContext) -> Vec<Problem> {
+    let status = node.metadata.status().borrow().clone();
+    let voters = status.voters.keys().filter_map(|member| MemberAddress::node_of(status.address(*member)?));
+    let settings = &node.config.controllers;
+    let configured: Vec<_> = settings.voters.iter().map(|voter| voter.id).collect();
+    let (me, servers) = (node.config.node_id, settings.bootstrap_servers.len());
+    Vec::from_iter(voter_mismatch(me, &configured, servers, &voters.collect()))
+}
+
+/// The settings only form a cluster: afterwards the metadata log has the voters. Additional voters do no harm.
+fn voter_mismatch(
+    me: BrokerId,
+    configured: &[BrokerId],
+    bootstrap_servers: usize,
+    voters: &BTreeSet<BrokerId>,
+) -> Option<Problem> {
+    let is_alone = voters.iter().eq([&me]);
+    let alone = |key: &str| {
+        Problem::new(
+            format!("node {me} ignores {key}: its data belongs to a cluster in which it is the only voter"),
+            "the other nodes may form a separate cluster, and this one stops with this node",
+            format!(
+                "to join the others, restart it with empty directories in log.dirs and metadata.log.dir (drave \
+                 import copies its records); to keep this cluster, start the others empty with \
+                 controller.quorum.auto.join.enable=true, or remove them from {key}"
+            ),
+        )
+    };
+    if configured.is_empty() {
+        let has_others = is_alone && bootstrap_servers > 1;
+        return has_others.then(|| alone("controller.quorum.bootstrap.servers").warning());
+    }
+    let missing: Vec<_> = configured.iter().copied().filter(|id| !voters.contains(id)).collect();
+    if missing.is_empty() || voters.is_empty() {
+        return None;
+    }
+    if is_alone {
+        return Some(alone("controller.quorum.voters"));
+    }
+    let problem = Problem::new(
+        format!("controller.quorum.voters of node {me} lists nodes without a vote: {}", id_list(&missing)),
+        "the quorum tolerates fewer failures than the setting suggests",
+        "start them with controller.quorum.auto.join.enable=true, or remove them from the setting",
+    );
+    Some(problem.warning())
+}
+
+/// Warnings, because the cluster may never need these topics.
+pub(super) fn impossible_internal_topics(node: &BrokerContext) -> Vec<Problem> {
+    let (image, config) = (node.metadata.image(), &node.config);
+    let brokers = image.brokers.iter().count();
+    let topics = [
+        (OFFSETS_TOPIC, &config.offsets.topic_replication_factor, "offsets.topic", "consumer groups"),
+        (
+            TRANSACTIONS_TOPIC,
+            &config.transactions.topic_replication_factor,
+            "transaction.state.log",
+            "transactions",
+        ),
+        (
+            SHARE_STATE_TOPIC,
+            &config.share_state.topic_replication_factor,
+            "share.coordinator.state.topic",
+            "share groups",
+        ),
+    ];
+    let mut found = vec![];
+    for (topic, factor, prefix, feature) in topics {
+        if factor.explicit && factor.wanted as usize > brokers && image.topics.by_name(topic).is_none() {
+            let problem = Problem::new(
+                format!(
+                    "{topic} cannot be created: it needs {} brokers, and there are {brokers}",
+                    factor.wanted
+                ),
+                format!("{feature} do not work"),
+                format!("add brokers, or lower {prefix}.replication.factor and restart the nodes"),
+            );
+            found.push(problem.warning());
+        }
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use common::problems::Severity::{Error, Warning};
+
+    #[test]
+    fn configured_voters_must_have_a_vote() {
+        let severity = |configured: &[BrokerId], servers, voters: &[BrokerId]| {
+            voter_mismatch(1, configured, servers, &voters.iter().copied().collect())
+                .map(|found| found.severity)
+        };
+        assert_eq!(severity(&[], 0, &[1]), None);
+        assert_eq!(severity(&[1, 2], 0, &[1, 2, 3]), None);
+        assert_eq!(severity(&[1, 2, 3], 0, &[1]), Some(Error));
+        assert_eq!(severity(&[2], 0, &[1]), Some(Error));
+        assert_eq!(severity(&[1, 2, 3], 0, &[1, 2]), Some(Warning));
+        assert_eq!(severity(&[], 3, &[1]), Some(Warning));
+    }
+}

@@ -1,0 +1,53 @@
+//! The checks in the problem registry of a node, by kind. A new state that stops work gets a row here.
+
+mod cluster;
+mod node;
+mod replicas;
+mod stalls;
+
+use crate::api::{self, BrokerContext, ControllerContext, Node};
+use common::problems::{self, Problem};
+use stalls::Stalls;
+
+type Check<Context> = (&'static str, fn(&Context) -> Vec<Problem>);
+
+const NODE_CHECKS: &[Check<ControllerContext>] = &[
+    (problems::AVAILABILITY, cluster::availability),
+    ("address", cluster::duplicate_addresses),
+    ("certificate", node::certificates),
+    ("quorum", cluster::no_controller),
+    ("quorum", cluster::ignored_voters),
+    ("setting", node::rejected_listener_settings),
+];
+
+const BROKER_CHECKS: &[Check<BrokerContext>] = &[
+    (problems::DISK, node::disks),
+    ("coordinator", node::failed_coordinators),
+    ("data_loss", replicas::data_loss),
+    ("log", replicas::log_faults),
+    ("log", replicas::offline_replicas),
+    ("queue", |node| node.queues.problems()),
+    ("reassignment", replicas::blocked_reassignments),
+    ("replication_factor", replicas::too_few_replicas),
+    ("replication_factor", cluster::impossible_internal_topics),
+    ("schedule", |node| node.scheduler.problems()),
+    ("setting", |node| node.setting_problems()),
+    ("share_group", api::share_problems),
+];
+
+pub(super) fn register(node: &Node) {
+    let registry = &node.problems;
+    for &(kind, check) in NODE_CHECKS {
+        let node = node.clone();
+        registry.register(kind, Box::new(move || check(&node)));
+    }
+    let Node::Broker(broker) = node else { return };
+    for &(kind, check) in BROKER_CHECKS {
+        let broker = broker.clone();
+        registry.register(kind, Box::new(move || check(&broker)));
+    }
+    for &(kind, check) in stalls::CHECKS {
+        let (broker, mut stalls) = (broker.clone(), Stalls::default());
+        registry.register(kind, Box::new(move || check(&broker, &mut stalls)));
+    }
+}

@@ -1,0 +1,79 @@
+//! Problems of this node's disks, listeners and coordinators.
+
+use crate::api::{BrokerContext, ControllerContext};
+use common::problems::{CERTIFICATE_NOTICE, MAX_DISK_SILENCE, Problem};
+use common::seam::Clock;
+use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
+use storage::dirs::DirHandle;
+
+pub(super) fn disks(node: &BrokerContext) -> Vec<Problem> {
+    node.dirs.all().iter().filter_map(|dir| disk(dir)).collect()
+}
+
+fn disk(dir: &DirHandle) -> Option<Problem> {
+    let (state, consequence, remedy) = if !dir.is_online() {
+        ("has failed", "its replicas are offline", "repair the disk, and restart the node")
+    } else if dir.space().unresponsive() >= MAX_DISK_SILENCE {
+        ("hangs", "clients wait for its partitions", "stop the node, and repair the disk")
+    } else if dir.space().is_low() {
+        ("is full", "producers are rejected", "free up space; `drave disk` shows the largest topics")
+    } else {
+        return None;
+    };
+    let path = dir.path().display().to_string();
+    Some(Problem::new(format!("log directory {path} {state}"), consequence, remedy).key(path))
+}
+
+/// Includes the listeners between nodes, which `drave status` does not connect to.
+pub(super) fn certificates(node: &ControllerContext) -> Vec<Problem> {
+    let expiring = |listener: &String| {
+        let left = node.protections.of(listener).tls()?.valid_until()?.since(Clock::wall());
+        let (state, consequence) = if left.is_zero() {
+            ("has expired".to_owned(), "new connections to this listener fail")
+        } else if left < CERTIFICATE_NOTICE {
+            let days = left.as_secs().div_ceil(24 * 3600);
+            (format!("expires in {days}d"), "clients and nodes will not connect to it")
+        } else {
+            return None;
+        };
+        let id = node.config.node_id;
+        let key = format!("listener.name.{}.ssl.keystore.location", listener.to_lowercase());
+        let problem = Problem::new(
+            format!("the certificate of node {id} {state} (listener {listener})"),
+            consequence,
+            format!("replace its key store; then set {key} of the node again, or restart the node"),
+        );
+        Some(problem.key(listener))
+    };
+    node.config.security.listeners.keys().filter_map(expiring).collect()
+}
+
+/// The reason can contain setting values, which need the DescribeConfigs permission.
+pub(super) fn rejected_listener_settings(node: &ControllerContext) -> Vec<Problem> {
+    Vec::from_iter(node.protections.has_rejected_settings().then(|| {
+        Problem::new(
+            format!("node {} cannot apply the dynamic settings of a listener", node.config.node_id),
+            "its listeners keep their previous certificates and users",
+            "the node's log has the reason; correct the settings, and set them again",
+        )
+    }))
+}
+
+pub(super) fn failed_coordinators(node: &BrokerContext) -> Vec<Problem> {
+    let coordinators = [
+        (OFFSETS_TOPIC, "groups", node.groups.failed_partitions()),
+        (TRANSACTIONS_TOPIC, "transactions", node.transactions.failed_partitions()),
+        (SHARE_STATE_TOPIC, "share groups", node.share_coordinator.failed_partitions()),
+    ];
+    let mut found = vec![];
+    for (topic, subject, partitions) in coordinators {
+        found.extend(partitions.iter().map(|partition| {
+            Problem::new(
+                format!("the coordinator on node {} cannot load {topic}-{partition}", node.id),
+                format!("the {subject} in this partition do not work"),
+                "the node's log has the reason; stop the node, so that another replica leads",
+            )
+        }));
+    }
+    found
+}

@@ -1,0 +1,148 @@
+//! Problems of the replicas on this broker.
+
+use crate::api::BrokerContext;
+use common::problems::{Problem, id_list};
+use common::types::BrokerId;
+use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
+use metadata::image::{ConfigResource, TopicImage};
+use metadata::{MetadataImage, features};
+use replication::partition::data_loss::DataLoss;
+use replication::partition::replica::LogFault;
+use std::collections::BTreeMap;
+
+const LOSS_ACKNOWLEDGED: &str = "drave.data.loss.acknowledged.at";
+
+fn move_command(topic: &str, partition: i32, to: &[BrokerId]) -> String {
+    format!("`drave partition move {topic} {partition} --to {}`", id_list(to))
+}
+
+/// A loss is reported until an administrator acknowledges it or deletes the topic.
+pub(super) fn data_loss(node: &BrokerContext) -> Vec<Problem> {
+    let image = node.metadata.image();
+    let problem = |DataLoss { partition, offsets, time }| {
+        let topic = &image.topics.by_id(partition.topic)?.name;
+        let acknowledged = image.configs.get(&ConfigResource::topic(topic), LOSS_ACKNOWLEDGED);
+        if acknowledged.and_then(|at| at.trim().parse().ok()) >= Some(time.unix_ms()) {
+            return None;
+        }
+        // The current time also covers the other partitions and replicas, which truncated at other times.
+        let now = node.clock.now().wall.unix_ms().max(time.unix_ms());
+        let first = if features::has_format_4(&image) { "" } else { "`drave feature upgrade`, then " };
+        let name = format!("{topic}-{}", partition.partition);
+        let problem = Problem::new(
+            format!("{name} lost acknowledged records: offsets {} to {}", offsets.start, offsets.end - 1),
+            "the new leader did not have them, and other records reuse their offsets",
+            format!(
+                "produce them again or import them from a backup, and check the offsets of the groups; to \
+                 acknowledge the loss: {first}`drave topic set {topic} {LOSS_ACKNOWLEDGED}={now}`"
+            ),
+        );
+        Some(problem.topic(topic).key(name))
+    };
+    node.replicas.data_losses().all().into_iter().filter_map(problem).collect()
+}
+
+pub(super) fn too_few_replicas(node: &BrokerContext) -> Vec<Problem> {
+    let image = node.metadata.image();
+    let minimums = node.replicas.all().into_iter().map(|replica| (replica.id().topic, replica.min_insync()));
+    let minimums: BTreeMap<_, _> = minimums.filter(|(_, minimum)| *minimum > 1).collect();
+    let check = |(id, minimum)| below_minimum(&image, image.topics.by_id(id)?, minimum);
+    minimums.into_iter().filter_map(check).collect()
+}
+
+/// Only a warning if the cluster is too small for more replicas.
+fn below_minimum(image: &MetadataImage, topic: &TopicImage, minimum: usize) -> Option<Problem> {
+    let mut affected = topic.partitions().filter(|partition| partition.replicas.len() < minimum);
+    let (first, name) = (affected.next()?, &topic.name);
+    let is_too_small = image.brokers.iter().count() < minimum;
+    // By default, internal topics get fewer replicas in a small cluster.
+    if is_too_small && [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC].contains(&name.as_str()) {
+        return None;
+    }
+    let (others, repeat) = match affected.count() {
+        0 => (String::new(), ""),
+        count => (format!(" and {count} more"), ", and likewise for the others"),
+    };
+    let spare = image.brokers.iter().map(|broker| broker.id);
+    let spare = spare.filter(|id| image.brokers.is_active(*id) && first.replica_on(*id).is_none());
+    // With one replica more than the minimum, the partition stays writable while a node is down.
+    let to: Vec<_> = first.replica_brokers().chain(spare).take(minimum + 1).collect();
+    let add = if to.len() < minimum {
+        "add nodes and replicas".to_owned()
+    } else {
+        format!("add replicas: {}{repeat}", move_command(name, first.index, &to))
+    };
+    let fewest = topic.partitions().map(|partition| partition.replicas.len()).min()?;
+    let problem = Problem::new(
+        format!("fewer replicas than min.insync.replicas={minimum}: {name}-{}{others}", first.index),
+        "records with acks=all are acknowledged with fewer copies than configured",
+        format!("{add}; or accept the risk: `drave topic set {name} min.insync.replicas={fewest}`"),
+    );
+    Some(if is_too_small { problem.warning() } else { problem }.topic(name))
+}
+
+pub(super) fn blocked_reassignments(node: &BrokerContext) -> Vec<Problem> {
+    let image = node.metadata.image();
+    if image.brokers.iter().all(|broker| !broker.fenced) {
+        return vec![];
+    }
+    let led = image.topics.hosted_by(node.id).filter(|(_, partition)| partition.leader == Some(node.id));
+    let blocked = led.filter_map(|(topic, partition)| {
+        let missing = partition.adding.iter().find(|id| !image.brokers.is_alive(**id))?;
+        let original: Vec<_> =
+            partition.replica_brokers().filter(|id| !partition.adding.contains(id)).collect();
+        let undo = move_command(&topic.name, partition.index, &original);
+        let problem = Problem::new(
+            format!("the reassignment of {}-{} waits for node {missing}", topic.name, partition.index),
+            "it cannot complete",
+            format!("start node {missing}, or cancel the reassignment: {undo}"),
+        );
+        Some(problem.topic(&topic.name))
+    });
+    blocked.collect()
+}
+
+/// Replicas in a failed directory are part of that directory's problem.
+pub(super) fn offline_replicas(node: &BrokerContext) -> Vec<Problem> {
+    let offline = node.replicas.offline().into_iter().filter_map(|(_, replica)| {
+        let remedy = match node.dirs.all().iter().find(|dir| dir.id() == replica.dir) {
+            Some(dir) if !dir.is_online() => return None,
+            Some(_) => "the node's log has the reason; remove the cause, and restart the node",
+            None => "add its log directory to log.dirs again, and restart the node",
+        };
+        let (topic, partition) = (&replica.name.topic, replica.name.partition);
+        let summary = format!("node {} cannot open its replica of {topic}-{partition}", node.id);
+        Some(Problem::new(summary, "the replica is offline", remedy).topic(topic))
+    });
+    offline.collect()
+}
+
+pub(super) fn log_faults(node: &BrokerContext) -> Vec<Problem> {
+    let mut found = vec![];
+    let replicas = node.replicas.all();
+    for replica in &replicas {
+        for (fault, error) in replica.faults() {
+            let restart = "remove the cause, and restart the node";
+            let (action, consequence, remedy) = match fault {
+                LogFault::CorruptBatch => (
+                    "read",
+                    "consumers and followers stop at the corrupt batch",
+                    "check the disk, and move the partition to its other in-sync replicas with drave partition move",
+                ),
+                LogFault::Compaction => ("compact", "the log grows, and deleted keys remain", restart),
+                LogFault::Retention => ("apply retention to", "the log grows", restart),
+            };
+            let summary = format!("node {} cannot {action} {}: {error}", node.id, replica.name());
+            found.push(Problem::new(summary, consequence, remedy).topic(replica.topic()));
+        }
+    }
+    if !node.config.cleaner.enabled && replicas.iter().any(|replica| replica.is_compacted()) {
+        let problem = Problem::new(
+            format!("the log cleaner of node {} is disabled", node.id),
+            "its compacted topics grow without limit",
+            "set log.cleaner.enable=true, and restart the node",
+        );
+        found.push(problem.warning());
+    }
+    found
+}
