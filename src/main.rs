@@ -191,8 +191,9 @@ async fn run(loaded: Loaded) -> Result<(), String> {
             return Ok(());
         }
     };
-    broker.admit_clients();
+    // First, so that no client reads an empty problem registry.
     monitoring.serving(broker.node());
+    broker.admit_clients();
     service::ready(&format!("serves on {}", listeners.join(", ")));
     tracing::info!(node = id, "ready on {} after {:.0?}", listeners.join(", "), started_at.elapsed());
     if let Some(message) = ready_message {

@@ -9,6 +9,7 @@
 use super::context::BrokerContext;
 use super::problems::Problem;
 use common::config::is_queue;
+use common::problems::shell_word;
 use common::seam;
 use common::types::{Offset, QueueProgress, SharePartitionKey};
 use futures_util::future::join_all;
@@ -37,6 +38,8 @@ pub struct ObservedQueue {
     /// The records that it has not finished.
     pub unfinished: i64,
     pub is_full: bool,
+    /// Settings with which a full queue has room again.
+    pub raised_limits: Vec<String>,
     /// The first unfinished record belongs to an open transaction.
     pub awaits_transaction: bool,
     /// The first record whose dead letter does not contain it, and the group that has given it up.
@@ -69,7 +72,10 @@ impl ObservedQueue {
             format!("queue {topic}-{partition} is full: {cause} {unfinished} unfinished records"),
             "producers wait, and fail after their delivery timeout",
             format!(
-                "see drave group show {slowest}, or raise drave.queue.max.records and drave.queue.max.bytes"
+                "start or repair the consumers (see `drave group show {}`), or raise the limit: \
+                 `drave topic set {topic} {}`",
+                shell_word(slowest),
+                self.raised_limits.join(" ")
             ),
         );
         Some(problem.topic(topic).group(slowest))
@@ -80,7 +86,10 @@ impl ObservedQueue {
         let problem = Problem::new(
             format!("queue {topic}-{partition} retains offset {offset} for a redrive of group {group}"),
             "later records are not deleted either, and use up drave.queue.max.bytes",
-            format!("drave group redrive {group} --all; then, to drop the rest, drave group discard {group}"),
+            format!(
+                "`drave group redrive {0} --all`; then, to drop the rest, `drave group discard {0}`",
+                shell_word(group)
+            ),
         );
         Some(problem.topic(topic).group(group).warning())
     }
@@ -144,6 +153,7 @@ async fn delete_finished_in(node: &BrokerContext, replica: Arc<Replica>) -> Opti
         slowest: slowest.clone(),
         unfinished: (offsets.log_end - records_from).max(0),
         is_full: replica.is_full_queue(),
+        raised_limits: replica.raised_queue_limits(),
         awaits_transaction: (offsets.last_stable..offsets.high_watermark).contains(&records_from),
         retained,
     })

@@ -4,6 +4,7 @@
 
 use super::context::BrokerContext;
 use super::problems::Problem;
+use common::problems::shell_word;
 use common::seam;
 use common::types::SharePartitionKey;
 use share::ShareFigures;
@@ -95,13 +96,13 @@ pub fn problems(node: &BrokerContext) -> Vec<Problem> {
             ShareProblem::OpenBreaker => Problem::new(
                 format!("{subject}: the circuit breaker is open"),
                 "the group receives single records until one succeeds",
-                "repair the workers, or set drave.share.breaker.ms=0",
+                format!("repair the workers, or disable it: `drave config set group {} drave.share.breaker.ms=0`", shell_word(&group)),
             ),
             ShareProblem::StuckMember(member) => Problem::new(
                 format!("{subject}: member {member} acquires records and acknowledges none"),
                 "the member is paused, and its records go to others",
                 format!(
-                    "restart the worker; kafka-share-groups.sh --describe --members --group {group} shows its host"
+                    "restart the worker; kafka-share-groups.sh --describe --members --group {} shows its host", shell_word(&group)
                 ),
             ),
         };

@@ -94,6 +94,12 @@ fn one_line(text: &str) -> String {
     text.chars().take(MAX_TEXT_CHARS).map(|c| if c.is_control() { ' ' } else { c }).collect()
 }
 
+/// Quotes a name for a command in a remedy. Clients choose group names, and an administrator pastes them into a shell.
+pub fn shell_word(name: &str) -> String {
+    let is_plain = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
+    if is_plain { name.to_owned() } else { format!("'{}'", name.replace('\'', r"'\''")) }
+}
+
 /// Node ids as commands take them.
 pub fn id_list(ids: &[BrokerId]) -> String {
     ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
@@ -201,6 +207,11 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn names_are_quoted_for_a_shell() {
+        assert_eq!(["a-1", "it's $x"].map(shell_word), ["a-1", r"'it'\''s $x'"]);
+    }
 
     #[test]
     fn only_an_address_of_several_brokers_is_a_duplicate() {

@@ -165,7 +165,7 @@ impl LedSchedule {
             .map_err(|denied| DeliveryObstacle { reason: denied.to_string(), remedy: denied.remedy() })?;
         let topic = image.topics.by_name(name).ok_or_else(|| DeliveryObstacle {
             reason: format!("topic {name} does not exist"),
-            remedy: format!("create it, or correct drave.schedule.target of {source}"),
+            remedy: format!("correct drave.schedule.target of {source}, or run `drave topic create {name}`"),
         })?;
         Ok(TopicPartition {
             topic: topic.id,

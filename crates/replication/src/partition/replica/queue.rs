@@ -74,7 +74,23 @@ impl Replica {
         Err(AppendRejected { message: Some(message), ..ErrorCode::NotEnoughReplicas.into() })
     }
 
+    /// The limits that the queue has reached, as `key=value` with twice the current usage.
+    pub fn raised_queue_limits(&self) -> Vec<String> {
+        let settings = self.settings.load();
+        let Some(queue) = &settings.queue else { return vec![] };
+        let (records, bytes) = self.queue_usage();
+        let limits = [("records", records, queue.max_records), ("bytes", bytes, queue.max_bytes)];
+        let reached = limits.into_iter().filter(|(_, used, limit)| used >= limit);
+        reached.map(|(unit, used, _)| format!("drave.queue.max.{unit}={}", 2 * used.max(1))).collect()
+    }
+
     fn reaches_limit(&self, queue: &QueueSettings) -> bool {
+        let (records, bytes) = self.queue_usage();
+        records >= queue.max_records || bytes >= queue.max_bytes
+    }
+
+    /// The records and bytes that count towards the limits.
+    fn queue_usage(&self) -> (u64, u64) {
         let offsets = self.published_offsets();
         let QueueBacklog { records_from, bytes_from, .. } = self.queue_backlog();
         let records = (offsets.log_end - records_from.max(offsets.log_start)).max(0) as u64;
@@ -83,6 +99,6 @@ impl Replica {
         } else {
             self.size()
         };
-        records >= queue.max_records || bytes >= queue.max_bytes
+        (records, bytes)
     }
 }
