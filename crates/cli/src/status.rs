@@ -192,11 +192,14 @@ pub(super) async fn missing_replicas(cluster: &mut ClusterClient) -> Result<Vec<
     let topics = cluster.all_topics().await?;
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
     let needed = partitions.map(|partition| partition.replicas.len()).fold(MIN_CLUSTER_SIZE, usize::max);
-    let is_spare = cluster.brokers.len() >= needed;
+    // The metadata can still list a broker that was just fenced.
+    let mut serving: BTreeSet<i32> = cluster.brokers.keys().copied().collect();
+    serving.retain(|id| fenced.iter().all(|broker| broker.id != *id));
+    let is_spare = serving.len() >= needed;
     let mut problems: Vec<StatusRow> =
         fenced.iter().map(|broker| missing_node(broker.id, is_spare)).collect();
     problems.extend(missing_controllers(cluster, &fenced).await?);
-    problems.extend(offline_partitions(cluster, &topics));
+    problems.extend(offline_partitions(&serving, &topics));
     problems.extend(partitions_out_of_sync(cluster, &topics).await?);
     Ok(problems)
 }
@@ -265,10 +268,10 @@ async fn missing_controllers(
     Ok(missing.map(|voter| problem(voter.node)).collect())
 }
 
-fn offline_partitions(cluster: &ClusterClient, topics: &[ClusterTopic]) -> Option<StatusRow> {
+fn offline_partitions(serving: &BTreeSet<i32>, topics: &[ClusterTopic]) -> Option<StatusRow> {
     let offline: Vec<_> = select(topics, |_, partition| partition.leader.is_none());
     let replicas = offline.iter().flat_map(|(_, partition)| &partition.replicas);
-    let missing: BTreeSet<&i32> = replicas.filter(|node| !cluster.brokers.contains_key(*node)).collect();
+    let missing: BTreeSet<&i32> = replicas.filter(|node| !serving.contains(*node)).collect();
     let missing: Vec<String> = missing.iter().map(|node| format!("node {node}")).collect();
     let remedy = if missing.is_empty() {
         "look for failed disks and missing directories in the logs of the nodes".into()
