@@ -77,8 +77,8 @@ fn run_program() -> ExitCode {
 
 fn run_command(command: Command) -> ExitCode {
     match command.run() {
-        Err(error) if !error.is_closed_pipe() => command_failed(&error),
-        _ => ExitCode::SUCCESS,
+        Err(error) => command_failed(&error),
+        Ok(()) => ExitCode::SUCCESS,
     }
 }
 

@@ -2,13 +2,13 @@
 
 use super::Program;
 use super::error::CommandError;
+use super::output::stdout;
 use super::target::ClusterArgs;
 use crate::client::{ClientError, ClusterClient};
 use clap::CommandFactory;
 use clap_complete::engine::CompletionCandidate;
 use clap_complete::env::{CompleteEnv, Shells};
 use std::ffi::OsStr;
-use std::io::stdout;
 use std::time::Duration;
 use tokio::time::timeout;
 

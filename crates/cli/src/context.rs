@@ -1,12 +1,12 @@
 //! Contexts: each is a file with the keys of `client.properties`, in `~/.config/drave/contexts`.
 
 use super::error::CommandError;
-use super::output::Table;
+use super::output::{Table, stderr};
 use super::target::ClusterArgs;
 use clap::{Args, Subcommand};
 use common::config::ClientConfig;
 use std::fs::{self, OpenOptions};
-use std::io::{ErrorKind, Write, stderr};
+use std::io::{ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 

@@ -2,7 +2,7 @@
 
 use super::config;
 use super::error::CommandError;
-use super::output::Table;
+use super::output::{Table, stderr};
 use super::target::ClusterArgs;
 use super::{feature, node, status, topic};
 use crate::client::{ClusterClient, ConfigOwner, Destination};
@@ -11,7 +11,7 @@ use clap::{Args, Subcommand};
 use common::seam::Clock;
 use std::fmt::Display;
 use std::fs::File;
-use std::io::{self, Write, stderr};
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use storage::compress::{Codec, Compression, compress};
 use tar::{Builder, Header};

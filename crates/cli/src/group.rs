@@ -5,7 +5,7 @@ use super::dead_letters::{ShownLetters, dead_letters};
 use super::error::CommandError;
 use super::group_progress::{state_text, summary};
 use super::local_time::local_text;
-use super::output::{Table, clear_terminal};
+use super::output::{Table, clear_terminal, is_stdout_closed};
 use super::position::{POSITIONS, Position};
 use super::redrive::{RecordPlace, discard, redrive, skip_finished};
 use super::screen::Screen;
@@ -131,6 +131,9 @@ impl GroupArgs {
                     let table = show(cluster, screen, &group).await?;
                     clear_terminal()?;
                     screen.show(table)?;
+                    if is_stdout_closed() {
+                        break;
+                    }
                     sleep(WATCH_INTERVAL).await;
                 }
             }

@@ -136,6 +136,7 @@ pub enum Command {
 impl Command {
     /// Runs a command other than [`Command::Serve`].
     pub fn run(self) -> Result<(), CommandError> {
+        stop_signals::report_interrupts()?;
         match self {
             Command::Completion { shell } => return completion::print_script(&shell),
             Command::Manual { folder } => return manual::write_pages(&folder),

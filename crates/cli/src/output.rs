@@ -5,6 +5,56 @@ use super::progress::bytes;
 use clap::ValueEnum;
 use serde_json::{Value, json};
 use std::io::{self, IsTerminal, Write};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+static STDOUT_CLOSED: AtomicBool = AtomicBool::new(false);
+
+/// A standard stream that discards the output once its reader is gone. In `drave group seek … | head`, the command
+/// therefore still makes its change, and the exit status is that of the change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StandardStream {
+    Out,
+    Error,
+}
+
+pub fn stdout() -> StandardStream {
+    StandardStream::Out
+}
+
+pub fn stderr() -> StandardStream {
+    StandardStream::Error
+}
+
+/// Whether output has been discarded, so that a command that would print for ever can end.
+pub fn is_stdout_closed() -> bool {
+    STDOUT_CLOSED.load(Ordering::Relaxed)
+}
+
+impl StandardStream {
+    fn unless_closed(self, action: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> io::Result<()> {
+        let outcome = match self {
+            StandardStream::Out => action(&mut io::stdout()),
+            StandardStream::Error => action(&mut io::stderr()),
+        };
+        match outcome {
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {
+                STDOUT_CLOSED.fetch_or(self == StandardStream::Out, Ordering::Relaxed);
+                Ok(())
+            }
+            outcome => outcome,
+        }
+    }
+}
+
+impl Write for StandardStream {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.unless_closed(|stream| stream.write_all(bytes)).map(|()| bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.unless_closed(|stream| stream.flush())
+    }
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum OutputFormat {
@@ -42,8 +92,8 @@ impl Table {
 
     /// By default, a terminal gets a table, and another reader gets tabs.
     pub fn print(&self, format: Option<OutputFormat>) -> io::Result<()> {
-        let mut out = io::stdout().lock();
-        let default = if out.is_terminal() { OutputFormat::Table } else { OutputFormat::Tabs };
+        let mut out = stdout();
+        let default = if io::stdout().is_terminal() { OutputFormat::Table } else { OutputFormat::Tabs };
         self.write(format.unwrap_or(default), &mut out)?;
         out.flush()
     }

@@ -1,6 +1,7 @@
 //! The progress of a long operation: one line on a terminal, otherwise a line every ten seconds.
 
-use std::io::{self, IsTerminal, Write, stderr};
+use super::output::stderr;
+use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -26,7 +27,7 @@ impl Progress {
     }
 
     pub fn without_hint() -> Progress {
-        Progress { begun: Instant::now(), first: None, shown: None, is_terminal: stderr().is_terminal() }
+        Progress { begun: Instant::now(), first: None, shown: None, is_terminal: io::stderr().is_terminal() }
     }
 
     pub fn show(&mut self, what: &str, left: u64) -> io::Result<()> {

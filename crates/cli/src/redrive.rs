@@ -7,13 +7,13 @@
 use super::dead_letters::{DeadLetter, DeadLetterReader, topic_id, topic_of};
 use super::error::CommandError;
 use super::group::{PartitionChoice, inactive_group, leaders};
-use super::output::Table;
+use super::output::{Table, stderr};
 use super::screen::Screen;
 use crate::client::{ClusterClient, ConfigOwner, Destination, OffsetAt, PartitionPlace, RedriveOutcome};
 use common::types::{ErrorCode, GivenUpIndex, GivenUpRange, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::io::{Write, stderr};
+use std::io::Write;
 use std::str::FromStr;
 use std::time::Duration;
 use tokio::time::sleep;

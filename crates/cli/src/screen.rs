@@ -1,10 +1,11 @@
 //! The place where a command shows its results and asks its questions: a terminal, or a page of the console.
 
 use super::error::CommandError;
-use super::output::{OutputFormat, Table};
+use super::output::{OutputFormat, Table, stderr};
+use super::stop_signals::on_interrupt;
 use super::target::confirm;
 use serde_json::{Value, json};
-use std::io::{self, Write, stderr};
+use std::io::{self, Write};
 
 #[derive(Debug)]
 pub enum Screen {
@@ -46,6 +47,13 @@ impl Screen {
         match self {
             Screen::Terminal(_) => self.tell(format!("drave: {problem}")),
             Screen::Page(_) => self.tell(problem),
+        }
+    }
+
+    /// Sets the message for an interrupt from now on: the work that is done, and how to continue.
+    pub fn on_interrupt(&self, advice: &str) {
+        if matches!(self, Screen::Terminal(_)) {
+            on_interrupt(advice);
         }
     }
 

@@ -2,7 +2,8 @@
 
 use super::context;
 use super::error::CommandError;
-use super::output::OutputFormat;
+use super::output::{OutputFormat, stderr};
+use super::stop_signals::with_advice;
 use crate::client::{ClientError, ClusterClient};
 use clap::Args;
 use common::config::ClientConfig;
@@ -59,7 +60,7 @@ impl ClusterArgs {
             match ClusterClient::connect(&config).await {
                 Err(error @ ClientError::NotListening { .. }) if begun.elapsed() < START_TIME => {
                     if !is_told && begun.elapsed() > SILENT_TIME {
-                        writeln!(io::stderr(), "drave: {error}; waiting in case the server is starting")?;
+                        writeln!(stderr(), "drave: {error}; waiting in case the server is starting")?;
                         is_told = true;
                     }
                     sleep(RETRY_INTERVAL).await;
@@ -114,7 +115,7 @@ pub fn confirm(question: &str, yes: bool) -> Result<(), CommandError> {
     write!(stderr, "{question} [y/N] ")?;
     stderr.flush()?;
     let mut answer = String::new();
-    stdin.lock().read_line(&mut answer)?;
+    with_advice("nothing was changed", || stdin.lock().read_line(&mut answer))?;
     match answer.trim().to_lowercase().as_str() {
         "y" | "yes" => Ok(()),
         _ => Err(CommandError::Refused("nothing was changed".into())),

@@ -4,9 +4,10 @@ use super::{ConnectionOptions, ToolOptions};
 use crate::acl::CLUSTER;
 use crate::client::{Acl, AclOperation, AclTarget, ClusterClient};
 use crate::error::CommandError;
+use crate::output::stdout;
 use clap::{ArgGroup, Parser, ValueEnum};
 use std::collections::BTreeMap;
-use std::io::{Write, stdout};
+use std::io::Write;
 
 #[derive(Clone, Debug, Parser)]
 #[command(name = "kafka-acls.sh", about = "This tool helps to manage acls on kafka.")]
@@ -247,7 +248,7 @@ fn print(title: &str, colon: &str, indent: &str, acls: &[Acl]) -> Result<(), Com
     for acl in acls {
         by_resource.entry((acl.target, &acl.name, acl.is_prefix)).or_default().push(acl);
     }
-    let mut out = stdout().lock();
+    let mut out = stdout();
     for ((target, name, is_prefix), acls) in by_resource {
         let target = constant(&format!("{target:?}"));
         let pattern = if is_prefix { "PREFIXED" } else { "LITERAL" };

@@ -2,10 +2,11 @@
 
 use super::{ConnectionOptions, ToolOptions};
 use crate::error::CommandError;
+use crate::output::stdout;
 use clap::Parser;
 use kafka_protocol::messages::ApiKey;
 use std::collections::BTreeMap;
-use std::io::{Write, stdout};
+use std::io::Write;
 use transport::messages::apis::{KNOWN_APIS, known_api};
 
 /// APIs that only nodes use among themselves. A broker that does not list them lacks nothing.
@@ -39,7 +40,7 @@ impl ToolOptions for VersionsOptions {
 
     async fn run(self) -> Result<(), CommandError> {
         let mut cluster = self.connection.connect().await?;
-        let mut out = stdout().lock();
+        let mut out = stdout();
         for broker in cluster.brokers.values().cloned().collect::<Vec<_>>() {
             let versions = cluster.api_versions(broker.id).await?;
             let address = broker.address;

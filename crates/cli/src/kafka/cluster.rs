@@ -3,9 +3,10 @@
 use super::{ConnectionOptions, ToolOptions};
 use crate::client::ClusterBroker;
 use crate::error::CommandError;
+use crate::output::stdout;
 use clap::{Parser, Subcommand};
 use std::ffi::OsString;
-use std::io::{Write, stdout};
+use std::io::Write;
 
 #[derive(Clone, Debug, Parser)]
 #[command(name = "kafka-cluster.sh", about = "The Kafka cluster tool.")]

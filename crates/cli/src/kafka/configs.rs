@@ -6,12 +6,13 @@ use crate::client::{
     QuotaOwner, ValueSource,
 };
 use crate::error::CommandError;
+use crate::output::stdout;
 use clap::{ArgGroup, Parser};
 use common::config::ClientConfig;
 use common::config::security::Mechanism;
 use common::types::ErrorCode;
 use std::ffi::OsString;
-use std::io::{Write, stdout};
+use std::io::Write;
 use std::path::PathBuf;
 use transport::sasl::ScramHash;
 
@@ -206,7 +207,7 @@ impl ConfigsOptions {
             (Err(_), ConfigOwner::Node) => cluster.brokers.keys().map(ToString::to_string).collect(),
             (Err(_), ConfigOwner::Group | ConfigOwner::ClientMetrics) => cluster.configured(owner).await?,
         };
-        let mut out = stdout().lock();
+        let mut out = stdout();
         let described = match (cluster.configs(owner, &names).await, &*names) {
             (Err(error), [name]) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
                 let text = format!("The {kind} '{name}' doesn't exist and doesn't have dynamic config.");
@@ -250,7 +251,7 @@ impl ConfigsOptions {
     }
 
     async fn describe_users(&self, cluster: &mut ClusterClient) -> Result<(), CommandError> {
-        let mut out = stdout().lock();
+        let mut out = stdout();
         for ListedUser { name, credentials } in
             cluster.scram_users(self.entity_name.first().map(String::as_str)).await?
         {

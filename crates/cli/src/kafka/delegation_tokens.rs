@@ -3,10 +3,11 @@
 use super::{ConnectionOptions, ToolOptions};
 use crate::client::{ListedToken, PrincipalName};
 use crate::error::CommandError;
+use crate::output::stdout;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::{ArgGroup, Parser};
-use std::io::{self, Write, stdout};
+use std::io::{self, Write};
 use time::OffsetDateTime;
 
 #[derive(Clone, Debug, Parser)]

@@ -2,10 +2,11 @@
 
 use super::{ConnectionOptions, ToolOptions, check_unique, check_version, json_version, read_json};
 use crate::error::CommandError;
+use crate::output::stdout;
 use clap::Parser;
 use serde::Deserialize;
 use std::collections::BTreeMap;
-use std::io::{Write, stdout};
+use std::io::Write;
 use std::path::PathBuf;
 
 #[derive(Clone, Debug, Parser)]

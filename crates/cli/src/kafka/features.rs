@@ -4,8 +4,9 @@ use super::releases::{Release, dependency, level_name};
 use super::{ToolOptions, connect};
 use crate::client::{ClusterClient, ClusterFeatures, Destination, LevelChange, WantedLevel};
 use crate::error::CommandError;
+use crate::output::stdout;
 use clap::{Args, Parser, Subcommand};
-use std::io::{Write, stdout};
+use std::io::Write;
 use std::path::PathBuf;
 
 const METADATA_VERSION: &str = "metadata.version";

@@ -3,9 +3,10 @@
 use super::{ConnectionOptions, ToolOptions, topic_pattern};
 use crate::client::OffsetAt;
 use crate::error::CommandError;
+use crate::output::stdout;
 use clap::Parser;
 use regex::Regex;
-use std::io::{Write, stdout};
+use std::io::Write;
 use std::ops::Range;
 use std::str::FromStr;
 
@@ -105,7 +106,7 @@ impl ToolOptions for OffsetsOptions {
             ));
         }
         let offsets = cluster.existing_offsets(&partitions, self.time).await?;
-        let mut out = stdout().lock();
+        let mut out = stdout();
         Ok(offsets
             .iter()
             .try_for_each(|((topic, index), offset)| writeln!(out, "{topic}:{index}:{offset}"))?)

@@ -3,10 +3,11 @@
 use super::{ConnectionOptions, ToolOptions, check_unique, read_json};
 use crate::client::{ElectionKind, PartitionPlace};
 use crate::error::CommandError;
+use crate::output::stdout;
 use clap::{ArgGroup, Parser};
 use common::types::ErrorCode;
 use serde::Deserialize;
-use std::io::{Write, stdout};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
 #[derive(Clone, Debug, Parser)]
@@ -60,7 +61,7 @@ impl ToolOptions for ElectionOptions {
         };
         let elected = with(&[None]);
         let kept = with(&[Some(ErrorCode::ElectionNotNeeded)]);
-        let mut out = stdout().lock();
+        let mut out = stdout();
         if !elected.is_empty() {
             writeln!(out, "Successfully completed leader election ({kind}) for partitions {elected}")?;
         }

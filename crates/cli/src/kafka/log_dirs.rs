@@ -3,10 +3,10 @@
 use super::{ConnectionOptions, ToolOptions};
 use crate::client::LogDirReplica;
 use crate::error::CommandError;
-use crate::output::object;
+use crate::output::{object, stdout};
 use clap::Parser;
 use serde_json::Value;
-use std::io::{Write, stdout};
+use std::io::Write;
 
 #[derive(Clone, Debug, Parser)]
 #[command(
@@ -56,7 +56,7 @@ impl ToolOptions for LogDirsOptions {
             }
             brokers.push(format!("{{\"broker\":{broker},\"logDirs\":[{}]}}", dirs.join(",")));
         }
-        let mut out = stdout().lock();
+        let mut out = stdout();
         writeln!(out, "Received log directory information from brokers {}", text(&asked))?;
         Ok(writeln!(out, "{{\"brokers\":[{}],\"version\":1}}", brokers.join(","))?)
     }

@@ -3,11 +3,12 @@
 use super::{ToolOptions, connect};
 use crate::client::{ClusterClient, ControllerListener, DescribedQuorum, QuorumMember};
 use crate::error::CommandError;
+use crate::output::stdout;
 use clap::{ArgGroup, Parser, Subcommand};
 use common::config::{self, Args, BrokerConfig};
 use common::seam::Clock;
 use common::types::Uuid;
-use std::io::{Write, stdout};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use storage::checkpoint::MetaProperties;
 use storage::disk::RealDisk;

@@ -35,6 +35,8 @@ pub use links::create_links;
 
 use super::error::CommandError;
 use crate::client::ClusterClient;
+use crate::output::{stderr, stdout};
+use crate::stop_signals::report_interrupts;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Args, Parser};
 use common::config::ClientConfig;
@@ -44,7 +46,7 @@ use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fmt::Display;
-use std::io::{Write, stderr, stdout};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
 /// Runs a tool with the arguments of the process. The error has been printed.
@@ -111,14 +113,12 @@ fn run<T: ToolOptions>(args: Vec<OsString>) -> Result<(), ToolFailed> {
             return if answer.use_stderr() { Err(ToolFailed) } else { Ok(()) };
         }
     };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    match runtime.map_err(CommandError::from).and_then(|runtime| runtime.block_on(options.run())) {
-        Err(error) if !error.is_closed_pipe() => {
-            let _ = writeln!(stderr(), "{}{error}", T::FAILURE);
-            Err(ToolFailed)
-        }
-        _ => Ok(()),
-    }
+    let runtime =
+        report_interrupts().and_then(|()| tokio::runtime::Builder::new_current_thread().enable_all().build());
+    runtime.map_err(CommandError::from).and_then(|runtime| runtime.block_on(options.run())).map_err(|error| {
+        let _ = writeln!(stderr(), "{}{error}", T::FAILURE);
+        ToolFailed
+    })
 }
 
 /// The tools for consumer groups and share groups exit with 0 after errors of the cluster, and print them like results.

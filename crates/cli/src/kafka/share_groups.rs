@@ -6,11 +6,12 @@ use super::{ConnectionOptions, ToolOptions, print_failure};
 use crate::client::{ClientError, ClusterClient, DescribedShareGroup, PartitionPlace, SharedOffsets};
 use crate::error::CommandError;
 use crate::group::{PartitionChoice, leaders};
+use crate::output::{stderr, stdout};
 use crate::position::Position;
 use clap::{ArgGroup, Parser};
 use common::types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{Write, stderr, stdout};
+use std::io::Write;
 
 const STATES: &[&str] = &["Dead", "Empty", "Stable"];
 

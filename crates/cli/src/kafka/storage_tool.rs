@@ -7,6 +7,7 @@ use super::features::print_dependencies;
 use super::releases::Release;
 use crate::client::WantedLevel;
 use crate::error::CommandError;
+use crate::output::{stderr, stdout};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Parser, Subcommand};
@@ -14,7 +15,7 @@ use common::config::security::Mechanism;
 use common::config::{self, Args, BrokerConfig};
 use common::types::Uuid;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{Write, stderr, stdout};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use storage::checkpoint::MetaProperties;
 use storage::dirs::{FormattedUser, write_bootstrap};
@@ -137,7 +138,7 @@ fn info(dirs: &BTreeSet<PathBuf>) -> Result<(), CommandError> {
             }
         }
     }
-    let mut out = stdout().lock();
+    let mut out = stdout();
     if !found.is_empty() {
         writeln!(out, "Found log directories:\n{}", found.concat())?;
     }

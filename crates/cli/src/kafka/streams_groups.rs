@@ -8,10 +8,11 @@ use crate::client::{
 };
 use crate::error::CommandError;
 use crate::group::{PartitionChoice, leaders};
+use crate::output::stdout;
 use crate::topic;
 use clap::{ArgGroup, Parser};
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{Write, stdout};
+use std::io::Write;
 
 /// The least width of the names of groups and topics beside new offsets.
 const RESET_NAME_WIDTH: usize = 30;

@@ -3,13 +3,14 @@
 use super::{ConnectionOptions, ToolOptions, topic_pattern};
 use crate::client::{ClusterClient, ClusterPartition, ClusterTopic, ConfigOwner, DescribedConfig};
 use crate::error::CommandError;
+use crate::output::stdout;
 use crate::topic::{add_partitions, creatable, create, delete, topic_id};
 use clap::Parser;
 use common::types::Uuid;
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
 use std::collections::BTreeMap;
-use std::io::{Write, stdout};
+use std::io::Write;
 use std::str::FromStr;
 use storage::kafka_uuid;
 
@@ -199,7 +200,7 @@ impl TopicsOptions {
             || self.under_min_isr_partitions
             || self.at_min_isr_partitions
             || self.unavailable_partitions;
-        let mut out = stdout().lock();
+        let mut out = stdout();
         for topic in topics {
             let own =
                 described.get(&topic.name).into_iter().flatten().filter(|config| !config.source.is_default());

@@ -4,7 +4,8 @@ use super::super::columns::{Columns, or_none, partition_list};
 use crate::client::{ClusterClient, ConsumerGroup, GroupConsumer, PartitionPlace};
 use crate::error::CommandError;
 use crate::group::{GroupLagRow, lag};
-use std::io::{Write, stderr};
+use crate::output::stderr;
+use std::io::Write;
 
 /// The protocol type of consumers.
 const CONSUMER: &str = "consumer";

@@ -3,7 +3,8 @@
 use super::super::columns::Columns;
 use crate::client::{ClientError, ClusterClient, CoordinatedGroup};
 use crate::error::CommandError;
-use std::io::{Write, stdout};
+use crate::output::stdout;
+use std::io::Write;
 
 const STATES: &[&str] =
     &["Empty", "Assigning", "CompletingRebalance", "PreparingRebalance", "Stable", "Reconciling", "Dead"];

@@ -14,10 +14,11 @@ use super::{ConnectionOptions, ToolOptions, print_failure};
 use crate::client::ClusterClient;
 use crate::error::CommandError;
 use crate::group::PartitionChoice;
+use crate::output::{stderr, stdout};
 use clap::{ArgGroup, Parser};
 use common::types::whole_match;
 use std::ffi::OsString;
-use std::io::{Write, stderr, stdout};
+use std::io::Write;
 
 #[derive(Clone, Debug, Parser)]
 #[command(
@@ -195,7 +196,7 @@ pub(super) async fn delete(
         }
     }
     let names = deleted.iter().map(|group| format!("'{group}'")).collect::<Vec<_>>().join(", ");
-    let mut out = stdout().lock();
+    let mut out = stdout();
     if failed.is_empty() {
         writeln!(out, "Deletion of requested {kind} groups ({names}) was successful.")?;
         return Ok(deleted);

@@ -6,11 +6,12 @@ use crate::client::{ClusterClient, PartitionPlace};
 use crate::duration::parse_iso_duration;
 use crate::error::CommandError;
 use crate::group::{PartitionChoice, SeekTarget, inactive_group, leaders};
+use crate::output::stdout;
 use crate::position::Position;
 use clap::Args;
 use common::types::{ErrorCode, decode_text};
 use std::collections::BTreeMap;
-use std::io::{Write, stdout};
+use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 use time::OffsetDateTime;
@@ -132,7 +133,7 @@ impl ResetOptions {
 
 /// `is_csv` chooses the format of `--from-file`.
 pub fn print_resets(resets: &[GroupReset], is_csv: bool, name_width: usize) -> Result<(), CommandError> {
-    let mut out = stdout().lock();
+    let mut out = stdout();
     if is_csv {
         writeln!(out, "{}", csv::write(resets))?;
     } else {
