@@ -18,6 +18,9 @@ pub enum CommandError {
     /// A page of the console shows the plan of a change, which has not begun.
     #[error("nothing was changed: the plan is not confirmed")]
     Unconfirmed,
+    /// One of Kafka's tools has printed the errors among its results.
+    #[error("the errors reported on standard output")]
+    Reported,
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -28,7 +31,10 @@ impl CommandError {
         match self {
             CommandError::Usage(_) => 2,
             CommandError::NotFound(_) => 3,
-            CommandError::Refused(_) | CommandError::Unconfirmed | CommandError::Io(_) => 1,
+            CommandError::Refused(_)
+            | CommandError::Unconfirmed
+            | CommandError::Reported
+            | CommandError::Io(_) => 1,
             CommandError::Client(error) if error.is_outage() => 4,
             CommandError::Client(ClientError::Login { .. }) => 5,
             CommandError::Client(error) => match error.code() {
