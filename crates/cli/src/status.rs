@@ -216,7 +216,8 @@ pub(super) fn table(problems: &[StatusRow]) -> Table {
 fn missing_node(node: i32, is_spare: bool) -> StatusRow {
     let mut row = StatusRow::from(problems::missing_node(node));
     if is_spare {
-        row.remedy += &format!("; or remove it: `drave node drain {node}`, then `drave node remove {node}`");
+        row.remedy +=
+            &format!("; or remove it: `drave node drain {node} --yes`, then `drave node remove {node}`");
     }
     row
 }
