@@ -79,6 +79,8 @@ pub struct RecordPage {
     newer: PageOffsets,
     /// There are more records in the order of the query.
     has_more: bool,
+    /// The number of values that a field search could not read.
+    not_json: u64,
 }
 
 #[derive(Serialize)]
@@ -305,7 +307,14 @@ impl RecordSearch<'_> {
             ReadOrder::NewestFirst => log.position > log.start,
             ReadOrder::OldestFirst => log.position < log.end,
         };
-        RecordPage { records: rows, unread, older, newer, has_more: logs.values().any(has_more) }
+        RecordPage {
+            records: rows,
+            unread,
+            older,
+            newer,
+            has_more: logs.values().any(has_more),
+            not_json: self.filter.take_unreadable(),
+        }
     }
 }
 

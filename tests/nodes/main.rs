@@ -53,6 +53,7 @@ mod process;
 mod questions_page;
 mod queues_page;
 mod quotas;
+mod record_commands;
 mod refused;
 mod releases_page;
 mod replica_streams;

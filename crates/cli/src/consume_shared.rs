@@ -1,19 +1,16 @@
 //! `drave consume --share`: prints records that a share group delivers, and acknowledges them.
 
+use super::consume::{Printer, closed_output};
 use super::error::CommandError;
 use super::format::RecordFormat;
-use super::stop_signals::StopSignals;
+use super::interruption::Interruption;
+use super::output::warn;
 use crate::client::{AcknowledgeType, ClientError, ClusterClient, ShareMembership, SharedRecords};
-use std::io::{BufWriter, ErrorKind, Write, stderr, stdout};
-use std::pin::pin;
 use std::time::Duration;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 /// The longest time without a heartbeat, or a look at the other leaders.
 const WAIT: Duration = Duration::from_millis(500);
-/// The time that a request for records has after a signal. If it were given up at once, the broker could still lock
-/// records for this member, and nobody would get them.
-const LAST_WAIT: Duration = Duration::from_secs(1);
 /// The most records that are locked at once, as in Java clients.
 const MAX_RECORDS: u64 = 500;
 /// Without a record for this time, a partition that the group has never read has none for it.
@@ -48,11 +45,26 @@ pub(super) async fn consume_shared(
         last_record: Instant::now(),
         quiet_since: Instant::now(),
         count: 0,
+        is_unacknowledged: false,
     };
-    let outcome = consumer.run(format).await;
-    let left = consumer.cluster.leave_share_group(&consumer.member).await;
-    outcome?;
-    left?;
+    let mut printer = Printer::start(format.clone(), selection.rejects_unreadable)?;
+    let mut stop = Interruption::listen()?;
+    let outcome = consumer.run(&mut printer, &mut stop).await;
+    let left = stop.finish(consumer.cluster.leave_share_group(&consumer.member)).await;
+    let advice = format!("records printed: {}; run the same command again to continue", consumer.count);
+    match outcome {
+        Err(CommandError::Interrupted) if !selection.until_end && selection.count.is_none() => {}
+        Err(error) if error.is_closed_pipe() => return Err(closed_output()),
+        Err(error) if consumer.count > 0 || stop.is_received() => return Err(error.with_advice(advice)),
+        // With `until_end`, the group has finished them in a later delivery.
+        Ok(()) if consumer.is_unacknowledged && !selection.until_end => {
+            return Err(CommandError::Refused(
+                "some printed records were not acknowledged, and will be delivered again".into(),
+            ));
+        }
+        outcome => outcome?,
+    }
+    left.transpose()?;
     Ok(consumer.count)
 }
 
@@ -65,32 +77,27 @@ struct SharedConsumption<'a> {
     /// The time since which the member has partitions and gets no record of them.
     quiet_since: Instant,
     count: u64,
+    /// The acknowledgement of printed records has failed.
+    is_unacknowledged: bool,
 }
 
 impl SharedConsumption<'_> {
-    async fn run(&mut self, format: &RecordFormat) -> Result<(), CommandError> {
-        let mut stop = StopSignals::listen()?;
-        let mut is_stopped = false;
-        while !is_stopped {
-            let received = {
-                let mut receiving = pin!(self.receive());
-                tokio::select! {
-                    received = &mut receiving => received?,
-                    () = stop.received() => {
-                        is_stopped = true;
-                        timeout(LAST_WAIT, receiving).await.unwrap_or(Ok(None))?
-                    }
-                }
-            };
+    async fn run(&mut self, printer: &mut Printer, stop: &mut Interruption) -> Result<(), CommandError> {
+        while !stop.is_received() {
+            // If the request were cancelled at once, the broker could still lock records for this member.
+            let received = stop.finish(self.receive()).await.ok_or(CommandError::Interrupted)??;
             let Some(mut received) = received else { return Ok(()) };
             // Records that are not printed are released.
-            let printed = if is_stopped { Ok(()) } else { self.print(&mut received, format) };
-            if let Err(error) = self.cluster.acknowledge(&mut self.member, &received).await {
-                writeln!(stderr(), "drave: {error}: the last records can be delivered again")?;
+            let printed =
+                if stop.is_received() { Ok(()) } else { self.print(&mut received, printer, stop).await };
+            let acknowledged = stop.finish(self.cluster.acknowledge(&mut self.member, &received)).await;
+            if let Err(error) = acknowledged.ok_or(CommandError::Interrupted)? {
+                warn(&format!("{error}: the last records can be delivered again"));
+                self.is_unacknowledged = true;
             }
             printed?;
         }
-        Ok(())
+        Err(CommandError::Interrupted)
     }
 
     /// The next records, or none after a while. `None` if the selection is complete.
@@ -120,29 +127,26 @@ impl SharedConsumption<'_> {
     }
 
     /// Prints the records, and notes their acknowledgements.
-    fn print(&mut self, received: &mut SharedRecords, format: &RecordFormat) -> Result<(), CommandError> {
+    async fn print(
+        &mut self,
+        received: &mut SharedRecords,
+        printer: &mut Printer,
+        stop: &mut Interruption,
+    ) -> Result<(), CommandError> {
         let left = self.selection.count.map_or(usize::MAX, |limit| (limit - self.count) as usize);
-        let mut out = BufWriter::new(stdout().lock());
-        let mut outcome = Ok(());
-        for shared in received.iter_mut().take(left) {
-            shared.acknowledgement = match format.write(&shared.record, &mut out) {
-                Ok(()) => self.selection.acknowledgement,
-                Err(error) if self.selection.rejects_unreadable && error.kind() == ErrorKind::InvalidData => {
-                    AcknowledgeType::Reject
-                }
-                Err(error) => {
-                    outcome = Err(error);
-                    break;
-                }
-            };
+        let mut printed = vec![];
+        let formatted = received
+            .iter_mut()
+            .take(left)
+            .try_for_each(|shared| printer.push(&shared.record).map(|is_printed| printed.push(is_printed)));
+        // After a failure, the reader may have got none of them.
+        stop.finish(printer.flush()).await.ok_or(CommandError::Interrupted)??;
+        for (shared, is_printed) in received.iter_mut().zip(printed) {
+            shared.acknowledgement =
+                if is_printed { self.selection.acknowledgement } else { AcknowledgeType::Reject };
             self.count += 1;
             self.last_record = Instant::now();
         }
-        if let Err(error) = out.flush() {
-            // The reader may have got none of them.
-            received.iter_mut().for_each(|shared| shared.acknowledgement = AcknowledgeType::Release);
-            return Err(error.into());
-        }
-        Ok(outcome?)
+        Ok(formatted?)
     }
 }

@@ -21,19 +21,31 @@ pub enum CommandError {
     /// One of Kafka's tools has printed the errors among its results.
     #[error("the errors reported on standard output")]
     Reported,
+    #[error("interrupted")]
+    Interrupted,
+    /// A part of the work may be done.
+    #[error("{cause}; {advice}")]
+    Incomplete { cause: Box<CommandError>, advice: String },
     #[error(transparent)]
     Io(#[from] io::Error),
 }
 
 impl CommandError {
+    /// Adds what was done, and how to continue.
+    pub fn with_advice(self, advice: String) -> CommandError {
+        CommandError::Incomplete { cause: Box::new(self), advice }
+    }
+
     /// 1 failure, 2 wrong usage, 3 not found, 4 not reachable, 5 not allowed.
     pub fn exit_code(&self) -> u8 {
         match self {
+            CommandError::Incomplete { cause, .. } => cause.exit_code(),
             CommandError::Usage(_) => 2,
             CommandError::NotFound(_) => 3,
             CommandError::Refused(_)
             | CommandError::Unconfirmed
             | CommandError::Reported
+            | CommandError::Interrupted
             | CommandError::Io(_) => 1,
             CommandError::Client(error) if error.is_outage() => 4,
             CommandError::Client(ClientError::Login { .. }) => 5,

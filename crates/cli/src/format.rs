@@ -99,13 +99,47 @@ impl RecordFormat {
         Ok(RecordFormat::Parts(parts))
     }
 
-    pub fn write(&self, record: &ConsumedRecord, out: &mut impl Write) -> io::Result<()> {
+    /// Appends a record. For a terminal, control characters in the record are escaped, but not those of the format.
+    pub fn write(&self, record: &ConsumedRecord, is_terminal: bool, out: &mut Vec<u8>) -> io::Result<()> {
         let parts = match self {
+            RecordFormat::Json if is_terminal => {
+                return writeln!(out, "{}", escaped(json_of(record).as_bytes()));
+            }
             RecordFormat::Json => return writeln!(out, "{}", json_of(record)),
             RecordFormat::Parts(parts) => parts,
         };
+        for part in parts {
+            let start = out.len();
+            part.write(record, out)?;
+            if is_terminal && !matches!(part, Part::Text(_)) {
+                let raw = out.split_off(start);
+                out.extend(escaped(&raw).as_bytes());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Escapes invalid UTF-8, and control characters other than tabs and line feeds. Valid JSON stays valid.
+fn escaped(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        for c in chunk.valid().chars() {
+            if c.is_control() && !matches!(c, '\n' | '\t') {
+                text += &format!("\\u{:04x}", u32::from(c));
+            } else {
+                text.push(c);
+            }
+        }
+        text.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
+    text
+}
+
+impl Part {
+    fn write(&self, record: &ConsumedRecord, out: &mut Vec<u8>) -> io::Result<()> {
         let bytes = |bytes: &Option<Bytes>| bytes.clone().unwrap_or_default();
-        parts.iter().try_for_each(|part| match part {
+        match self {
             Part::Text(text) => out.write_all(text.as_bytes()),
             Part::Topic => out.write_all(record.topic.as_bytes()),
             Part::Partition => write!(out, "{}", record.partition),
@@ -129,7 +163,7 @@ impl RecordFormat {
                 let headers = record.headers.iter().map(header).collect::<io::Result<Vec<_>>>()?;
                 out.write_all(&headers.join(separator.as_bytes()))
             }
-        })
+        }
     }
 }
 
@@ -178,6 +212,12 @@ mod tests {
     use storage::batch::TimestampType;
 
     #[test]
+    fn records_cannot_control_a_terminal() {
+        assert_eq!(escaped(b"\x1b[2J\r\xc2\x9b\x9b\x7f"), r"\u001b[2J\u000d\u009b\x9b\u007f");
+        assert_eq!(escaped("größer\t\n".as_bytes()), "größer\t\n");
+    }
+
+    #[test]
     fn records_have_the_form_that_the_user_wants() {
         let record = ConsumedRecord {
             topic: "orders".into(),
@@ -192,7 +232,7 @@ mod tests {
         };
         let written_of = |record: &ConsumedRecord, format: RecordFormat| {
             let mut out = vec![];
-            format.write(record, &mut out).unwrap();
+            format.write(record, false, &mut out).unwrap();
             String::from_utf8_lossy(&out).into_owned()
         };
         let written = |format| written_of(&record, format);

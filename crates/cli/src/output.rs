@@ -25,6 +25,11 @@ pub fn stderr() -> StandardStream {
     StandardStream::Error
 }
 
+/// Prints a warning. The command continues even if it cannot be printed.
+pub fn warn(message: &str) {
+    let _ = writeln!(stderr(), "drave: {message}");
+}
+
 /// Whether output has been discarded, so that a command that would print for ever can end.
 pub fn is_stdout_closed() -> bool {
     STDOUT_CLOSED.load(Ordering::Relaxed)

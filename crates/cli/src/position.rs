@@ -1,6 +1,11 @@
 //! Places in a partition: the start, the end, an offset or a time.
 
+mod counting;
+
+pub use counting::shift;
+
 use super::duration::parse_duration;
+use super::error::CommandError;
 use super::local_time::parse_local_time;
 use crate::client::{ClientError, ClusterClient, OffsetAt, PartitionPlace};
 use common::seam::Clock;
@@ -9,7 +14,12 @@ use std::str::FromStr;
 use std::time::Duration;
 
 /// The forms of [`Position`], for help texts.
-pub const POSITIONS: &str = "start, end, an offset, -10 for the last 10 records, 2h for the last 2 hours, a local time such as 2026-12-21 or \"yesterday 14:00\", or @1700000000000 for a time in ms";
+pub const POSITIONS: &str = "start or earliest, end or latest, an offset, -10 for the last 10 records, 2h for the last 2 hours, a local time such as 2026-12-21 or \"yesterday 14:00\", a time with a zone such as 2026-12-21T14:00Z, or @1700000000000 for a time in ms";
+
+/// An offset further than this beyond the end is taken for a mistake.
+const MAX_OVERSHOOT: i64 = 1_000;
+/// Numbers from here on can be dates, such as 20261221, or times since the epoch.
+pub const SMALLEST_DATE: i64 = 19_700_101;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Position {
@@ -29,9 +39,9 @@ impl FromStr for Position {
 
     fn from_str(text: &str) -> Result<Position, String> {
         let number = |text: &str| text.parse().ok().filter(|number: &i64| *number >= 0);
-        let parsed = match (text, text.chars().next()) {
-            ("start", _) => Some(Position::Start),
-            ("end", _) => Some(Position::End),
+        let parsed = match (text.to_ascii_lowercase().as_str(), text.chars().next()) {
+            ("start" | "earliest", _) => Some(Position::Start),
+            ("end" | "latest", _) => Some(Position::End),
             (_, Some('-')) => number(&text[1..]).map(Position::Last),
             (_, Some('@')) => number(&text[1..]).map(Position::Time),
             _ => number(text)
@@ -39,33 +49,65 @@ impl FromStr for Position {
                 .or_else(|| parse_duration(text).ok().map(Position::Ago))
                 .or_else(|| parse_local_time(text).map(Position::Time)),
         };
+        // As milliseconds, these would be in early 1970 or thousands of years ahead.
+        if text.starts_with('@')
+            && matches!(parsed, Some(Position::Time(SMALLEST_DATE..10_000_000_000 | 1_000_000_000_000_000..)))
+        {
+            return Err("@ takes milliseconds since 1970, which have 13 digits; append 000 to seconds".into());
+        }
         parsed.ok_or_else(|| format!("expected {POSITIONS}"))
     }
 }
 
 impl Position {
+    /// Milliseconds since the epoch, if the position is a time.
+    pub fn time(self) -> Option<i64> {
+        match self {
+            Position::Time(ms) => Some(ms),
+            Position::Ago(age) => Some(Clock::wall().minus(age).unix_ms()),
+            _ => None,
+        }
+    }
+
+    /// Refuses an offset that is far beyond the end of all these partitions.
+    pub async fn check(
+        self,
+        cluster: &mut ClusterClient,
+        partitions: &[(PartitionPlace, i32)],
+    ) -> Result<(), CommandError> {
+        let Position::Offset(offset @ MAX_OVERSHOOT..) = self else { return Ok(()) };
+        let end = cluster.offsets(partitions, OffsetAt::End).await?.into_values().max().unwrap_or(offset);
+        if offset - end <= MAX_OVERSHOOT {
+            return Ok(());
+        }
+        let time = match offset.ilog10() + 1 {
+            10 => format!("@{offset}000"),
+            13 => format!("@{offset}"),
+            _ => "2026-12-21 or 14:00".into(),
+        };
+        Err(CommandError::Usage(format!(
+            "offset {offset} is far beyond the end offset {end}: if it is a time, write it as {time}; for the end, \
+             write end"
+        )))
+    }
+
     /// The offset in each partition. Offsets outside of a partition become its start or end.
     pub async fn resolve(
         self,
         cluster: &mut ClusterClient,
         partitions: &[(PartitionPlace, i32)],
     ) -> Result<BTreeMap<PartitionPlace, i64>, ClientError> {
-        let time = match self {
-            Position::Start => return cluster.offsets(partitions, OffsetAt::Start).await,
-            Position::End => return cluster.offsets(partitions, OffsetAt::End).await,
-            Position::Time(ms) => Some(ms),
-            Position::Ago(age) => Some(Clock::wall().minus(age).unix_ms()),
-            Position::Offset(_) | Position::Last(_) => None,
+        let at = match self {
+            Position::Offset(offset) => return Position::clamp(cluster, partitions, |_, _| offset).await,
+            Position::Last(count) => {
+                return shift(cluster, partitions, &BTreeMap::new(), -count, false).await;
+            }
+            Position::Start => OffsetAt::Start,
+            Position::End | Position::Time(_) | Position::Ago(_) => {
+                self.time().map_or(OffsetAt::End, OffsetAt::Time)
+            }
         };
-        if let Some(ms) = time {
-            return cluster.offsets(partitions, OffsetAt::Time(ms)).await;
-        }
-        let wanted = |_: &PartitionPlace, end: i64| match self {
-            Position::Offset(offset) => offset,
-            Position::Last(count) => end - count,
-            _ => end,
-        };
-        Position::clamp(cluster, partitions, wanted).await
+        cluster.offsets(partitions, at).await
     }
 
     /// The wanted offsets, which may depend on the end of the partition. Offsets outside of a partition become its
@@ -97,6 +139,11 @@ mod tests {
             ("-10", Some(Position::Last(10))),
             ("5m", Some(Position::Ago(Duration::from_secs(300)))),
             ("@1700000000000", Some(Position::Time(1_700_000_000_000))),
+            ("earliest", Some(Position::Start)),
+            ("LATEST", Some(Position::End)),
+            ("@0", Some(Position::Time(0))),
+            ("@1700000000", None),
+            ("@1700000000000000", None),
             ("--1", None),
             ("tomorrow", None),
             ("", None),

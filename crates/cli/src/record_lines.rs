@@ -1,9 +1,10 @@
 //! Records in lines of text, for `drave produce` and Kafka's console producer.
 
 use super::error::CommandError;
+use common::timing::max_encoded_size;
 use common::types::{UTF8_MARK, UTF16_MARKS};
 use regex::bytes::Regex;
-use std::io::{self, BufRead};
+use std::io::{self, BufRead, Read};
 
 /// Name and value.
 pub(super) type RecordHeader = (Vec<u8>, Option<Vec<u8>>);
@@ -14,6 +15,19 @@ pub(super) struct InputRecord {
     /// A record without a value is a tombstone.
     pub value: Option<Vec<u8>>,
     pub headers: Vec<RecordHeader>,
+    /// Only exported records have a timestamp and a partition.
+    pub timestamp: Option<i64>,
+    pub partition: Option<usize>,
+}
+
+impl InputRecord {
+    pub fn headers(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> + Clone {
+        self.headers.iter().map(|(name, value)| (&**name, value.as_deref()))
+    }
+
+    pub fn max_encoded_size(&self) -> usize {
+        max_encoded_size(self.key.as_deref(), self.value.as_deref(), self.headers())
+    }
 }
 
 /// The last byte of each line. Windows has a carriage return before the line feed.
@@ -54,11 +68,14 @@ pub(super) struct HeaderFormat {
 
 impl LineFormat {
     /// The next record. `None` at the end of the input, which can have empty lines.
-    pub fn read(&self, input: &mut impl BufRead) -> Result<Option<InputRecord>, CommandError> {
-        let Some(line) = read_line(input, self.line_end)? else { return Ok(None) };
+    pub fn read(
+        &self,
+        input: &mut impl BufRead,
+        max_bytes: usize,
+    ) -> Result<Option<InputRecord>, CommandError> {
+        let Some(line) = read_line(input, self.line_end, max_bytes)? else { return Ok(None) };
         let has_parts = self.separator.is_some() || self.header_format.is_some();
-        if line.is_empty() && has_parts && !self.is_lenient && only_empty_lines_follow(input, self.line_end)?
-        {
+        if line.is_empty() && has_parts && !self.is_lenient && only_empty_lines_follow(input)? {
             return Ok(None);
         }
         self.parse(&line).map(Some)
@@ -71,7 +88,7 @@ impl LineFormat {
         lines.any(|line| !line.trim_ascii().is_empty())
     }
 
-    fn parse(&self, line: &[u8]) -> Result<InputRecord, CommandError> {
+    pub fn parse(&self, line: &[u8]) -> Result<InputRecord, CommandError> {
         let mut headers = self.headers.clone();
         let mut rest = line;
         if let Some(format) = &self.header_format {
@@ -85,7 +102,12 @@ impl LineFormat {
             Some(separator) => self.split(rest, separator)?,
             None => (self.key.as_deref().map(str::as_bytes), rest),
         };
-        Ok(InputRecord { key: key.and_then(|key| self.present(key)), value: self.present(value), headers })
+        Ok(InputRecord {
+            key: key.and_then(|key| self.present(key)),
+            value: self.present(value),
+            headers,
+            ..InputRecord::default()
+        })
     }
 
     fn parse_headers(&self, text: &[u8], format: &HeaderFormat) -> Result<Vec<RecordHeader>, CommandError> {
@@ -112,8 +134,8 @@ impl LineFormat {
             Some((before, after)) => Ok((Some(before), after)),
             None if self.is_lenient => Ok((None, text)),
             None => {
-                let text = String::from_utf8_lossy(text);
-                Err(CommandError::Refused(format!("the separator is missing in this line: {text}")))
+                let text = String::from_utf8_lossy(&text[..text.len().min(80)]);
+                Err(CommandError::Refused(format!("the separator is missing in this line: {text:?}")))
             }
         }
     }
@@ -149,21 +171,30 @@ pub(super) fn line_end(input: &mut impl BufRead) -> io::Result<LineEnd> {
 }
 
 /// The next line without its end. `None` at the end of the input.
-fn read_line(input: &mut impl BufRead, end: LineEnd) -> io::Result<Option<Vec<u8>>> {
+pub(super) fn read_line(
+    input: &mut impl BufRead,
+    end: LineEnd,
+    max_bytes: usize,
+) -> io::Result<Option<Vec<u8>>> {
     let mut line = vec![];
-    if input.read_until(end as u8, &mut line)? == 0 {
+    if input.take(max_bytes as u64 + 2).read_until(end as u8, &mut line)? == 0 {
         return Ok(None);
     }
     // Windows ends lines with both.
     for end in [b'\n', b'\r'] {
         line.pop_if(|last| *last == end);
     }
+    if line.len() > max_bytes {
+        return Err(io::Error::other(format!(
+            "too long: it exceeds {max_bytes} bytes; check the line endings, and max.message.bytes of the topic"
+        )));
+    }
     Ok(Some(line))
 }
 
-fn only_empty_lines_follow(input: &mut impl BufRead, end: LineEnd) -> io::Result<bool> {
-    while let Some(line) = read_line(input, end)? {
-        if !line.is_empty() {
+fn only_empty_lines_follow(input: &mut impl BufRead) -> io::Result<bool> {
+    for byte in input.bytes() {
+        if !matches!(byte?, b'\r' | b'\n') {
             return Ok(false);
         }
     }
@@ -188,8 +219,8 @@ mod tests {
         };
         let mut records = vec![];
         loop {
-            match format.read(&mut input) {
-                Ok(Some(InputRecord { key, value, headers })) => {
+            match format.read(&mut input, 100) {
+                Ok(Some(InputRecord { key, value, headers, .. })) => {
                     let header = |(name, value): &RecordHeader| {
                         format!("{}={}", show(&Some(name.clone())), show(value))
                     };
@@ -237,6 +268,12 @@ mod tests {
         let (records, error) = read(&with_keys(), b"a:1\n\nb:2\n");
         assert_eq!(records, ["|a|1"]);
         assert!(error.unwrap().contains("separator"));
+    }
+
+    #[test]
+    fn an_endless_line_is_refused() {
+        assert!(with_keys().read(&mut io::BufReader::new(io::repeat(0)), 3).is_err());
+        assert!(with_keys().read(&mut &b"a:1\r\n"[..], 3).is_ok());
     }
 
     #[test]

@@ -1,12 +1,15 @@
 //! The search for records, in `drave consume` and `drave topic copy`.
 
+mod json;
+
 use super::error::CommandError;
 use super::position::{POSITIONS, Position};
 use super::topic::assignment;
 use crate::client::ConsumedRecord;
 use clap::{Args, Parser};
 use regex::bytes::Regex;
-use serde_json::Value;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 // The part of a topic to read, besides its beginning. A doc comment would replace the description of the command.
 #[derive(Clone, Debug, Default, Args)]
@@ -39,6 +42,8 @@ pub struct RecordFilter {
     /// Only records with this field in their JSON value, such as customer.id=17 or items.0=apple; may be repeated
     #[arg(long = "field", value_name = "path=value", value_parser = assignment)]
     fields: Vec<(String, String)>,
+    #[arg(skip)]
+    not_json: Arc<AtomicU64>,
 }
 
 /// The options of a [`RecordFilter`] alone.
@@ -57,8 +62,7 @@ impl RecordFilter {
     }
 
     pub fn finds(&self, record: &ConsumedRecord) -> bool {
-        let headers = record.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref()));
-        self.matches(record.key.as_deref(), record.value.as_deref(), headers)
+        self.matches(record.key.as_deref(), record.value.as_deref(), record.raw_headers())
     }
 
     /// Whether a record with these parts meets all conditions.
@@ -72,7 +76,11 @@ impl RecordFilter {
             let wanted = (name.as_bytes(), Some(value.as_bytes()));
             headers.clone().any(|header| header == wanted)
         };
-        let has_match = |regex: &Regex| [key, value].iter().flatten().any(|text| regex.is_match(text));
+        let has_match = |regex: &Regex| {
+            [key, value].iter().flatten().any(|text| {
+                regex.is_match(text) || json::decoded(text).is_some_and(|text| regex.is_match(&text))
+            })
+        };
         self.key.as_ref().is_none_or(|wanted| key == Some(wanted.as_bytes()))
             && self.grep.as_ref().is_none_or(has_match)
             && self.headers.iter().all(has_header)
@@ -80,18 +88,26 @@ impl RecordFilter {
     }
 
     fn has_fields(&self, value: &[u8]) -> bool {
-        let Ok(json) = serde_json::from_slice::<Value>(value) else { return false };
-        let text = |found: &Value| found.as_str().map_or_else(|| found.to_string(), str::to_owned);
-        self.fields.iter().all(|(path, wanted)| field(&json, path).map(text).as_ref() == Some(wanted))
+        self.fields.iter().all(|(path, wanted)| {
+            json::has_field(value, path, wanted).unwrap_or_else(|| {
+                self.not_json.fetch_add(1, Ordering::Relaxed);
+                false
+            })
+        })
     }
-}
 
-/// The value at a path of names, and numbers in arrays.
-fn field<'a>(json: &'a Value, path: &str) -> Option<&'a Value> {
-    path.split('.').try_fold(json, |value, name| match value {
-        Value::Array(items) => items.get(name.parse::<usize>().ok()?),
-        value => value.get(name),
-    })
+    /// The number of values that a field search could not read since the last call.
+    pub fn take_unreadable(&self) -> u64 {
+        self.not_json.swap(0, Ordering::Relaxed)
+    }
+
+    pub(super) fn warn_of_unreadable(&self) {
+        if let count @ 1.. = self.take_unreadable() {
+            crate::output::warn(&format!(
+                "--field could not read {count} records that are not JSON; --grep searches any format"
+            ));
+        }
+    }
 }
 
 #[cfg(test)]

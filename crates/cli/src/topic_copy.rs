@@ -1,26 +1,29 @@
 //! `drave topic copy`
 
 mod pending;
+mod settings;
 
 use super::completion::{group_names, topic_names};
 use super::consume::{RecordSelection, RecordSink, consume};
 use super::error::CommandError;
+use super::interruption::Interruption;
+use super::output::{stderr, warn};
 use super::position::{POSITIONS, Position};
 use super::produce::codec;
 use super::progress::Progress;
 use super::search::SearchArgs;
 use super::target::ClusterArgs;
-use super::topic::{creatable, create};
+use super::topic_limits::{RecordExtent, TopicLimits, set_command};
 use super::waiting::{ScheduleRole, schedule_role};
 use crate::client::{ClientError, ClusterClient, ClusterTopic, ConsumedRecord, PartitionPlace, partition_of};
 use clap::Args;
 use clap_complete::engine::ArgValueCompleter;
 use common::timing::max_encoded_size;
-use common::types::ErrorCode;
+use settings::{SourceSettings, TargetCheck};
 use std::collections::BTreeMap;
-use std::io::{Write, stderr};
+use std::io::Write;
 use storage::batch::{BatchBuilder, ProducerFields, next_sequence};
-use storage::compress::{Codec, Compression};
+use storage::compress::Codec;
 
 /// A batch does not grow beyond this size.
 const BATCH_BYTES: usize = 256 << 10;
@@ -29,7 +32,7 @@ const BATCH_BYTES: usize = 256 << 10;
 pub struct CopyArgs {
     #[arg(add = ArgValueCompleter::new(topic_names))]
     topic: String,
-    /// The topic for the copy. It is created if it does not exist, with the same number of partitions
+    /// The topic for the copy. It is created if it does not exist, with the source's partition count and settings
     to: String,
     #[arg(long, value_name = "position", default_value = "start", help = format!("The first record: {POSITIONS}"), allow_hyphen_values = true)]
     from: Position,
@@ -48,6 +51,9 @@ pub struct CopyArgs {
     /// Copies what a consumer reads from a schedule topic, instead of its pending records
     #[arg(long)]
     raw: bool,
+    /// Copies even if the settings of the target would delete or reject records
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     search: SearchArgs,
 }
@@ -61,8 +67,9 @@ impl CopyArgs {
             ..ClusterArgs::default()
         };
         let is_other = other.bootstrap.is_some() || other.context.is_some();
-        let target = if is_other { other.connect().await? } else { source.connect().await? };
-        if self.topic == self.to && cluster.cluster_id == target.cluster_id {
+        let mut target = if is_other { other.connect().await? } else { source.connect().await? };
+        let is_same_cluster = cluster.cluster_id == target.cluster_id;
+        if self.topic == self.to && is_same_cluster {
             return Err(CommandError::Usage("a topic cannot be copied to itself".into()));
         }
         let topics = [self.topic.clone()];
@@ -77,17 +84,79 @@ impl CopyArgs {
         let role = if self.raw { ScheduleRole::None } else { schedule_role(cluster, &sources).await? };
         let is_schedule = role != ScheduleRole::None;
         let configs = if is_schedule { self.prepare_schedule(cluster, &target).await? } else { vec![] };
-        let hint = match self.group {
-            _ if is_schedule => "after an interruption, delete the copy and start again",
-            Some(_) => "after an interruption, the same command continues",
-            None => "with --group, the command can continue after an interruption",
+        self.selection().check_positions(cluster).await?;
+        let settings = SourceSettings::of(cluster, &self.topic).await?;
+        for source in &found {
+            settings.create_target(&mut target, source, &self.to, is_same_cluster, &configs).await?;
+        }
+        let mut writer = TopicWriter::open(target, self.to.clone(), partitions, self.compression).await?;
+        let mut stop = Interruption::listen()?;
+        let outcome = if is_schedule {
+            let copied = stop.cancel(self.copy_pending(cluster, &sources, &role, &mut writer)).await;
+            copied.unwrap_or(Err(CommandError::Interrupted)).map_err(|error| match writer.written {
+                0 if !stop.is_received() => error,
+                count => {
+                    error.with_advice(format!("records copied: {count}; delete {} and start again", self.to))
+                }
+            })
+        } else {
+            self.check_target(cluster, &settings.limits(), &writer, &mut stop).await?;
+            self.copy_log(cluster, &mut writer, &mut stop).await
         };
-        let progress = Progress::begin(hint)?;
-        let mut writer =
-            TopicWriter::open(target, self.to.clone(), partitions, &configs, self.compression, progress)
-                .await?;
-        let selection = RecordSelection {
-            topics: &topics,
+        writer.progress.end()?;
+        self.search.filter.warn_of_unreadable();
+        outcome?;
+        let needed = writer.limits.needed(&writer.extent);
+        if needed.contains_key("retention.ms") {
+            warn(&format!(
+                "retention will delete the oldest copied records; to keep them: {}",
+                set_command(&self.to, &needed)
+            ));
+        }
+        Ok(writeln!(stderr(), "records copied: {}", writer.written)?)
+    }
+
+    /// Refuses a target that would lose records, before any is written.
+    async fn check_target(
+        &self,
+        cluster: &mut ClusterClient,
+        source: &TopicLimits,
+        writer: &TopicWriter,
+        stop: &mut Interruption,
+    ) -> Result<(), CommandError> {
+        writer.limits.warn_of_append_time(&self.to);
+        if writer.limits.0.is_empty() {
+            warn(&format!("no permission to describe the settings of {}: check its retention", self.to));
+        }
+        let Some(mut check) = TargetCheck::new(source, writer).filter(|_| !self.force) else { return Ok(()) };
+        let selection = RecordSelection { commits: false, is_strict: false, ..self.selection() };
+        let read = consume(cluster, &selection, &mut check, stop).await;
+        read.outcome.map_err(|error| error.with_advice("nothing was copied".into()))?;
+        // The copy counts them again.
+        selection.filter.take_unreadable();
+        check.verdict(&self.to)
+    }
+
+    async fn copy_log(
+        &self,
+        cluster: &mut ClusterClient,
+        writer: &mut TopicWriter,
+        stop: &mut Interruption,
+    ) -> Result<(), CommandError> {
+        let read = consume(cluster, &self.selection(), writer, stop).await;
+        let mut advice = format!("the copy is incomplete; records copied: {}", writer.written);
+        if let Some(how) = read.continuation {
+            advice += &format!("; {how}");
+        }
+        if writer.is_writing {
+            advice += "; this can duplicate the last records";
+        }
+        read.outcome.map_err(|error| error.with_advice(advice))
+    }
+
+    fn selection(&self) -> RecordSelection<'_> {
+        RecordSelection {
+            topics: std::slice::from_ref(&self.topic),
             partition: self.search.partition,
             from: self.from,
             until: Some(self.search.until.unwrap_or(Position::End)),
@@ -97,14 +166,8 @@ impl CopyArgs {
             group: self.group.as_deref(),
             commits: true,
             committed: true,
-        };
-        let copied = if is_schedule {
-            self.copy_pending(cluster, &sources, &role, &mut writer).await
-        } else {
-            consume(cluster, &selection, &mut writer).await
-        };
-        writer.progress.end()?;
-        Ok(writeln!(stderr(), "records copied: {}", copied?)?)
+            is_strict: true,
+        }
     }
 }
 
@@ -114,10 +177,13 @@ struct TopicWriter {
     partitions: Vec<TargetPartition>,
     /// Records keep the number of their partition. Otherwise the key chooses it, as in Java clients.
     keeps_partitions: bool,
-    compression: Compression,
+    codec: Codec,
     progress: Progress,
     written: usize,
-    batch_bytes: usize,
+    /// A write has begun and not completed.
+    is_writing: bool,
+    limits: TopicLimits,
+    extent: RecordExtent,
 }
 
 struct TargetPartition {
@@ -127,23 +193,14 @@ struct TargetPartition {
 }
 
 impl TopicWriter {
-    /// Creates the topic with this number of partitions and these settings, if it is missing.
+    /// `partitions` is the partition count of the source.
     async fn open(
         mut cluster: ClusterClient,
         topic: String,
         partitions: usize,
-        configs: &[(String, String)],
         codec: Codec,
-        progress: Progress,
     ) -> Result<TopicWriter, ClientError> {
         let names = [topic];
-        match cluster.topics(&names).await {
-            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
-                let missing = creatable(&names[0], Some(partitions as i32), None, configs);
-                create(&mut cluster, vec![missing], true).await?;
-            }
-            found => drop(found?),
-        }
         let leaders = cluster.retry_for_new_topic(async |client| {
             let topics = client.topics(&names).await?;
             Ok(topics.iter().map(ClusterTopic::leaders).collect::<Result<Vec<_>, _>>()?.concat())
@@ -152,13 +209,15 @@ impl TopicWriter {
         let producer = cluster.new_producer().await?;
         let partition = |(place, leader)| TargetPartition { place, leader, producer };
         Ok(TopicWriter {
+            limits: TopicLimits::of(&mut cluster, &names[0]).await?,
             cluster,
             keeps_partitions: leaders.len() == partitions,
             partitions: leaders.into_iter().map(partition).collect(),
-            compression: Compression::from(codec),
-            progress,
+            codec,
+            progress: Progress::without_hint(),
             written: 0,
-            batch_bytes: BATCH_BYTES,
+            is_writing: false,
+            extent: RecordExtent::default(),
         })
     }
 
@@ -169,38 +228,50 @@ impl TopicWriter {
         }
     }
 
-    async fn send(&mut self, at: usize, batch: BatchBuilder) -> Result<(), ClientError> {
+    async fn send(&mut self, at: usize, records: &[&ConsumedRecord]) -> Result<(), ClientError> {
         let TargetPartition { place, leader, producer } = &mut self.partitions[at];
-        let batch = batch.finish().map_err(ClientError::unwritable)?;
+        let batch = self.limits.fitting_batch(self.codec, &|batch| push(batch.producer(*producer), records));
+        let batch = batch.map_err(ClientError::unwritable)?;
         self.cluster.append_once(place, leader, batch.to_bytes()).await?;
         producer.base_sequence = next_sequence(batch.header.last_sequence());
+        self.written += records.len();
         Ok(())
     }
 
     /// Writes each record to the partition with this index.
     async fn write_to(&mut self, records: &[(usize, &ConsumedRecord)]) -> Result<(), CommandError> {
-        let mut open: BTreeMap<usize, BatchBuilder> = BTreeMap::new();
+        self.is_writing = true;
+        let max_bytes = self.limits.batch_budget(BATCH_BYTES);
+        let mut open: BTreeMap<usize, (Vec<&ConsumedRecord>, usize)> = BTreeMap::new();
         for &(at, record) in records {
-            let (key, value) = (record.key.as_deref(), record.value.as_deref());
-            let headers: Vec<_> =
-                record.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref())).collect();
-            let bytes = max_encoded_size(key, value, headers.iter().copied());
-            if open.get(&at).is_some_and(|batch| batch.len() + bytes > self.batch_bytes)
-                && let Some(full) = open.remove(&at)
-            {
-                self.send(at, full).await?;
+            let size = encoded_size(record);
+            let (batch, bytes) = open.entry(at).or_default();
+            if !batch.is_empty() && *bytes + size > max_bytes {
+                self.send(at, &std::mem::take(batch)).await?;
+                *bytes = 0;
             }
-            let producer = self.partitions[at].producer;
-            let batch =
-                open.entry(at).or_insert_with(|| BatchBuilder::new(self.compression).producer(producer));
-            batch.push(record.timestamp, key, value, &headers);
+            batch.push(record);
+            *bytes += size;
+            self.extent.add_time(record.timestamp);
         }
-        for (at, batch) in open {
-            self.send(at, batch).await?;
+        for (at, (batch, _)) in open {
+            self.send(at, &batch).await?;
         }
-        self.written += records.len();
+        self.is_writing = false;
         Ok(self.progress.show_line(&format!("{} records", self.written))?)
     }
+}
+
+fn encoded_size(record: &ConsumedRecord) -> usize {
+    max_encoded_size(record.key.as_deref(), record.value.as_deref(), record.raw_headers())
+}
+
+fn push(mut batch: BatchBuilder, records: &[&ConsumedRecord]) -> BatchBuilder {
+    for record in records {
+        let headers: Vec<_> = record.raw_headers().collect();
+        batch.push(record.timestamp, record.key.as_deref(), record.value.as_deref(), &headers);
+    }
+    batch
 }
 
 impl RecordSink for TopicWriter {

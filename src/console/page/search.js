@@ -90,6 +90,9 @@ export function recordSearch(view, topic) {
       element("p", { className: "failure" }, `Partition ${partition} could not be read: ${reason}`),
     );
     state.textContent = `${shown.records.size} found${page.hasMore ? ", and maybe more" : ""}`;
+    if (page.notJson > 0) {
+      state.textContent += `; skipped ${page.notJson} records that are not JSON`;
+    }
     list.replaceChildren(...failures, shown.frame);
     if (page.hasMore) {
       const isForward = ["time", "offset", "from"].some((start) => last.start[start] !== undefined);

@@ -111,7 +111,11 @@ impl ClusterClient {
         if joined.error_code == ErrorCode::UnknownMemberId.code() {
             member.member = StrBytes::default();
         }
-        ClientError::check(&subject(&member.group), joined.error_code, None)?;
+        let why = (joined.error_code == ErrorCode::InconsistentGroupProtocol.code()).then_some(
+            "it is not a consumer group, or its members do not support the range assignor: read a share group with \
+             drave consume --share, or choose another group",
+);
+        ClientError::check(&subject(&member.group), joined.error_code, why)?;
         (member.member, member.generation) = (joined.member_id.clone(), joined.generation_id);
         let request = SyncGroupRequest::default()
             .with_group_id(id(&member.group))

@@ -38,6 +38,12 @@ pub struct ConsumedRecord {
     pub deliveries: Option<i16>,
 }
 
+impl ConsumedRecord {
+    pub fn raw_headers(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> + Clone {
+        self.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref()))
+    }
+}
+
 impl ClusterClient {
     /// Reads the next records of partitions that `leader` leads, and advances their positions. Waits for up to `wait`
     /// if there are none. `committed` leaves out the records of open and aborted transactions.

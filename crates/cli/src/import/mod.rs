@@ -12,10 +12,12 @@ mod partition_files;
 mod settings;
 
 use super::error::CommandError;
-use super::output::Table;
+use super::interruption::Interruption;
+use super::output::{Table, stderr};
 use super::progress::{Progress, bytes};
 use super::target::{ClusterArgs, confirm};
 use super::topic::{add_partitions, creatable, create};
+use super::topic_limits::set_command;
 use crate::client::{ClientError, ClusterClient, ClusterTopic, ConfigOwner, PartitionPlace};
 use clap::Args;
 use compare::{ComparedPartition, Comparison, MissingRecords, compare};
@@ -23,7 +25,7 @@ use copy::copy_partition;
 use not_copied::NotCopied;
 use partition_files::PartitionFiles;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{Write, stderr};
+use std::io::Write;
 use std::path::PathBuf;
 
 const OTHER_RECORDS: &str =
@@ -149,7 +151,7 @@ impl Import<'_> {
             if !needed.is_empty() {
                 let why = format!(
                     "the topic would delete or refuse records: run {}, and import again",
-                    settings::command(&topic, &needed)
+                    set_command(&topic, &needed)
                 );
                 self.leave_out(&topic, missing, why);
             }
@@ -230,6 +232,7 @@ impl Import<'_> {
         let mut left: u64 = missing.keys().map(|place| self.partitions[place].bytes).sum();
         let mut copied = 0;
         let mut lost = None;
+        let mut stop = Interruption::listen()?;
         for (place, records) in missing {
             if let Some(why) = &lost {
                 self.not_copied.add(&place, why);
@@ -243,7 +246,13 @@ impl Import<'_> {
                 copied += size;
                 progress.show(&what, left)
             };
-            match copy_partition(&mut self.cluster, &place, files, records, on_batch).await {
+            let copying = copy_partition(&mut self.cluster, &place, files, records, on_batch);
+            let Some(outcome) = stop.cancel(copying).await else {
+                progress.end()?;
+                let advice = format!("copied {}; run the same command again to continue", bytes(copied));
+                return Err(CommandError::Interrupted.with_advice(advice));
+            };
+            match outcome {
                 Ok(damage) => damage.into_iter().for_each(|damage| self.not_copied.add(&place, damage)),
                 Err(error) => {
                     self.not_copied.add(&place, &error);

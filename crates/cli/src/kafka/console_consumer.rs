@@ -3,12 +3,13 @@
 use super::ToolOptions;
 use super::console::{ConsoleOptions, group_id};
 use super::record_formatter::FormatterOptions;
-use crate::consume::{Printer, RecordSelection, consume};
+use crate::consume::{Printer, RecordSelection, print_records};
 use crate::error::CommandError;
+use crate::output::stderr;
 use crate::position::Position;
 use crate::search::RecordFilter;
 use clap::Parser;
-use std::io::{Write, stderr};
+use std::io::Write;
 use std::time::Duration;
 
 #[derive(Clone, Debug, Parser)]
@@ -63,9 +64,9 @@ impl ToolOptions for ConsumerOptions {
         // A partition is read without a group.
         let configured = client.get("group.id").filter(|_| self.partition.is_none());
         let group = group_id(self.group.as_ref(), configured)?;
-        let is_from_start =
-            self.from_beginning || client.get("auto.offset.reset").is_some_and(|at| at == "earliest");
-        let from = match self.offset.as_deref() {
+        let is_from_start = self.from_beginning
+            || client.get("auto.offset.reset").is_some_and(|at| at.trim().eq_ignore_ascii_case("earliest"));
+        let from = match self.offset.as_deref().map(str::to_ascii_lowercase).as_deref() {
             Some("earliest") => Position::Start,
             None if is_from_start => Position::Start,
             None | Some("latest") => Position::End,
@@ -85,11 +86,14 @@ impl ToolOptions for ConsumerOptions {
             count: self.max_messages,
             max_silence: self.timeout_ms.map(Duration::from_millis),
             group: group.as_deref(),
-            commits: client.get("enable.auto.commit").is_none_or(|value| value != "false"),
+            commits: client
+                .get("enable.auto.commit")
+                .is_none_or(|value| !value.trim().eq_ignore_ascii_case("false")),
             committed: self.isolation_level == "read_committed",
+            is_strict: false,
         };
-        let mut printer = Printer { format, skips_unreadable: self.skip_message_on_error };
-        let count = consume(&mut cluster, &reading, &mut printer).await?;
+        let printer = Printer::start(format, self.skip_message_on_error)?;
+        let count = print_records(&mut cluster, &reading, printer).await?;
         Ok(writeln!(stderr(), "Processed a total of {count} messages")?)
     }
 }

@@ -72,7 +72,7 @@ impl ToolOptions for ProducerOptions {
         let codec =
             Codec::from_name(codec).ok_or_else(|| CommandError::Usage(format!("unknown codec {codec}")))?;
         let mut cluster = self.console.connect(&self.console.properties()?).await?;
-        produce(&mut cluster, &self.topic, None, codec, &format).await
+        produce(&mut cluster, &self.topic, codec, format).await
     }
 }
 
@@ -135,7 +135,8 @@ mod tests {
             let options: Vec<String> = line.split(' ').map(str::to_owned).collect();
             line_format(&properties(None, &options)?)
         };
-        let read = |line: &str, mut input: &[u8]| format(line).unwrap().read(&mut input).unwrap().unwrap();
+        let read =
+            |line: &str, mut input: &[u8]| format(line).unwrap().read(&mut input, 100).unwrap().unwrap();
         let record =
             read("parse.key=true key.separator=| null.marker=- parse.headers=TRUE", b"trace:7\tapples|-\n");
         assert_eq!((record.key, record.value), (Some(b"apples".to_vec()), None));

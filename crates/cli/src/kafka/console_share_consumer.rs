@@ -6,8 +6,9 @@ use super::record_formatter::FormatterOptions;
 use crate::client::AcknowledgeType;
 use crate::consume_shared::{SharedSelection, consume_shared};
 use crate::error::CommandError;
+use crate::output::stderr;
 use clap::Parser;
-use std::io::{Write, stderr};
+use std::io::Write;
 use std::time::Duration;
 
 const DEFAULT_GROUP: &str = "console-share-consumer";

@@ -5,13 +5,13 @@
 use super::{CopyArgs, TopicWriter};
 use crate::client::{ClusterClient, ConsumedRecord, OffsetAt, PartitionPlace};
 use crate::error::CommandError;
+use crate::output::warn;
 use crate::position::Position;
 use crate::waiting::{DescribedSettings, PendingRecords, ScheduleRole, may_have_records, schedule_role};
 use bytes::Bytes;
 use common::config::SCHEDULE_TARGET;
 use common::types::ErrorCode;
 use schedule::{DueRecord, PendingRecord, SetAsideRecord};
-use std::io::{Write, stderr};
 use storage::batch::TimestampType;
 
 /// Room for the due time of a record, and for the headers and key with which it is set aside.
@@ -53,14 +53,13 @@ impl CopyArgs {
         )))
     }
 
-    /// Returns the number of copied records.
     pub(super) async fn copy_pending(
         &self,
         cluster: &mut ClusterClient,
         partitions: &[(PartitionPlace, i32)],
         role: &ScheduleRole,
         writer: &mut TopicWriter,
-    ) -> Result<u64, CommandError> {
+    ) -> Result<(), CommandError> {
         let mut next_offsets = self.prepare_destination(writer).await?;
         self.check_roles(role, writer).await?;
         let mut found = vec![];
@@ -94,10 +93,10 @@ impl CopyArgs {
                 writer.write_to(&chosen).await.map_err(Self::with_remedy)?;
             }
         }
-        Ok(writer.written as u64)
+        Ok(())
     }
 
-    /// Refuses a destination with records, and fits the batches to its limit. Returns the end offset of each partition.
+    /// Refuses a destination with records. Returns the end offset of each partition.
     async fn prepare_destination(&self, writer: &mut TopicWriter) -> Result<Vec<i64>, CommandError> {
         let to = &self.to;
         let partitions: Vec<_> =
@@ -111,10 +110,6 @@ impl CopyArgs {
                     "{to} is not empty, so records could be delivered twice: copy the schedule to a new topic"
                 )));
             }
-        }
-        let settings = DescribedSettings::of(&mut writer.cluster, to).await?;
-        if let Some(limit) = settings.and_then(|settings| settings.max_message_bytes()) {
-            writer.batch_bytes = writer.batch_bytes.min(limit as usize / 2);
         }
         let ends = writer.cluster.offsets(&partitions, OffsetAt::End).await?;
         Ok(partitions.iter().map(|(place, _)| ends.get(place).copied().unwrap_or(0)).collect())
@@ -160,7 +155,8 @@ impl CopyArgs {
     async fn check_roles(&self, role: &ScheduleRole, writer: &mut TopicWriter) -> Result<(), CommandError> {
         let CopyArgs { topic, to, .. } = self;
         if *role == ScheduleRole::Paused {
-            return Ok(writeln!(stderr(), "{topic} is a schedule: only its pending records are copied")?);
+            warn(&format!("{topic} is a schedule: only its pending records are copied"));
+            return Ok(());
         }
         let first: Vec<_> =
             writer.partitions.iter().take(1).map(|first| (first.place.clone(), first.leader)).collect();
@@ -170,10 +166,8 @@ impl CopyArgs {
                  drave.schedule.paused=true on {topic}"
             )));
         }
-        Ok(writeln!(
-            stderr(),
-            "drave: {topic} is a schedule: its pending records are copied, and it still delivers them"
-        )?)
+        warn(&format!("{topic} is a schedule: its pending records are copied, and it still delivers them"));
+        Ok(())
     }
 }
 

@@ -45,7 +45,7 @@ pub struct PendingRecords {
     pub uncommitted: usize,
 }
 
-pub struct DescribedSettings(BTreeMap<String, String>);
+pub struct DescribedSettings(pub BTreeMap<String, String>);
 
 impl DescribedSettings {
     /// `None` if the user may not see them.

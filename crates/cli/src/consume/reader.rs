@@ -1,0 +1,339 @@
+//! Reads a selection of records, alone or as a member of a consumer group.
+
+use super::transactions::limit_to_stable;
+use super::{RecordSelection, RecordSink};
+use crate::client::{ClientError, ClusterClient, ConsumedRecord, GroupMembership, OffsetAt, PartitionPlace};
+use crate::error::CommandError;
+use crate::interruption::Interruption;
+use crate::output::warn;
+use crate::position::{Position, shift};
+use common::types::ErrorCode;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// The longest time without a look at the other leaders.
+const WAIT: Duration = Duration::from_millis(500);
+/// As in Java clients.
+const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
+/// After the loss of a leader.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+pub struct ReadReport {
+    /// An error unless the whole selection was read.
+    pub outcome: Result<(), CommandError>,
+    pub count: u64,
+    /// Tells the user how to read the rest. `None` if reading has not begun.
+    pub continuation: Option<String>,
+}
+
+/// Reads records until the selection is complete or a signal stops the command.
+pub async fn consume(
+    cluster: &mut ClusterClient,
+    selection: &RecordSelection<'_>,
+    sink: &mut impl RecordSink,
+    stop: &mut Interruption,
+) -> ReadReport {
+    // A group would commit the offsets of skipped records, and never read them. For it, times are only positions.
+    let time = |position: Position| position.time().filter(|_| selection.group.is_none());
+    let member = selection.group.map(|group| GroupMembership::new(group, selection.topics));
+    let mut consumer = Consumption {
+        cluster,
+        selection,
+        member,
+        leaders: BTreeMap::new(),
+        positions: BTreeMap::new(),
+        written: BTreeMap::new(),
+        ends: None,
+        since: time(selection.from),
+        before: selection.until.and_then(time),
+        shortfall: None,
+        count: 0,
+        last_read: Instant::now(),
+        last_commit: Instant::now(),
+    };
+    let outcome = consumer.run(sink, stop).await;
+    let left = stop.finish(consumer.leave()).await.unwrap_or_else(|| {
+        Err(CommandError::Refused("interrupted before the offsets were committed".into()))
+    });
+    let outcome = match (outcome, left) {
+        (Err(CommandError::Interrupted), Err(error)) => Err(error),
+        (outcome, left) => outcome.and(left),
+    };
+    ReadReport { outcome, count: consumer.count, continuation: consumer.continuation() }
+}
+
+/// The state of a running `consume`.
+struct Consumption<'a> {
+    cluster: &'a mut ClusterClient,
+    selection: &'a RecordSelection<'a>,
+    member: Option<GroupMembership>,
+    leaders: BTreeMap<i32, Vec<PartitionPlace>>,
+    /// The next offsets to fetch.
+    positions: BTreeMap<PartitionPlace, i64>,
+    /// The next offsets to write to the sink. A group commits them.
+    written: BTreeMap<PartitionPlace, i64>,
+    /// The offsets at which the command ends.
+    ends: Option<BTreeMap<PartitionPlace, i64>>,
+    /// The bounds for the timestamp of each record. Timestamps need not increase with offsets.
+    since: Option<i64>,
+    before: Option<i64>,
+    /// The reason why records of the selection are missed.
+    shortfall: Option<String>,
+    count: u64,
+    last_read: Instant,
+    last_commit: Instant,
+}
+
+impl Consumption<'_> {
+    /// The sink gets time to finish after a signal, so that a group commits exactly the records that it has.
+    async fn run(&mut self, sink: &mut impl RecordSink, stop: &mut Interruption) -> Result<(), CommandError> {
+        stop.cancel(self.begin()).await.ok_or(CommandError::Interrupted)??;
+        while !self.is_complete() {
+            let records = stop.cancel(self.next()).await.ok_or(CommandError::Interrupted)??;
+            if !records.is_empty() {
+                stop.finish(self.pass_on(&records, sink)).await.ok_or(CommandError::Interrupted)??;
+                self.last_read = Instant::now();
+            }
+        }
+        let shortfall = self.shortfall.clone().filter(|_| self.selection.count != Some(self.count));
+        shortfall.map_or(Ok(()), |why| Err(CommandError::Refused(why)))
+    }
+
+    fn continuation(&self) -> Option<String> {
+        let (_, first) = self.written.first_key_value()?;
+        Some(if self.member.is_some() && self.selection.commits {
+            "run the same command again to continue".into()
+        } else if self.written.len() == 1 {
+            format!("continue with --from {first}")
+        } else {
+            let offsets =
+                self.written.iter().map(|((topic, index), next)| format!("{topic}-{index} at {next}"));
+            format!("continue with --partition and --from: {}", offsets.collect::<Vec<_>>().join(", "))
+        })
+    }
+
+    /// Reports records that will not be read.
+    fn miss(&mut self, why: String) {
+        if self.selection.is_strict {
+            self.shortfall = Some(why);
+        } else {
+            warn(&why);
+        }
+    }
+
+    async fn resolve(
+        &mut self,
+        position: Position,
+        partitions: &[(PartitionPlace, i32)],
+    ) -> Result<BTreeMap<PartitionPlace, i64>, ClientError> {
+        match position {
+            Position::Last(count) => {
+                shift(self.cluster, partitions, &BTreeMap::new(), -count, self.selection.committed).await
+            }
+            position => position.resolve(self.cluster, partitions).await,
+        }
+    }
+
+    /// The next records, or an empty list after a while.
+    async fn next(&mut self) -> Result<Vec<ConsumedRecord>, CommandError> {
+        if let Some(member) = &mut self.member
+            && !self.cluster.keep_alive(member).await?
+        {
+            self.commit().await?;
+            self.begin().await?;
+        }
+        if self.last_commit.elapsed() >= COMMIT_INTERVAL {
+            self.commit().await?;
+            self.last_commit = Instant::now();
+        }
+        match self.read().await {
+            Ok(records) => {
+                if records.is_empty() {
+                    self.written.clone_from(&self.positions);
+                }
+                Ok(records)
+            }
+            Err(error) if has_moved(&error) => {
+                sleep(RETRY_INTERVAL).await;
+                let mut partitions = partitions(self.cluster, self.selection).await?;
+                partitions.retain(|(place, _)| self.positions.contains_key(place));
+                self.leaders = by_leader(&partitions);
+                // Records that came before the error have not been written.
+                self.positions.clone_from(&self.written);
+                self.enter_range(&partitions).await?;
+                Ok(vec![])
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Finds the partitions to read, and the offsets to begin at.
+    async fn begin(&mut self) -> Result<(), CommandError> {
+        let mut partitions = partitions(self.cluster, self.selection).await?;
+        let mut committed = BTreeMap::new();
+        if let Some(member) = &mut self.member {
+            self.cluster.join(member).await?;
+            let all = partitions.len();
+            partitions.retain(|(place, _)| member.partitions.contains(place));
+            committed = self.cluster.committed_by(member).await?;
+            if partitions.len() < all && self.selection.until.is_some() {
+                self.miss(format!(
+                    "other members of the group have {} of {all} partitions",
+                    all - partitions.len()
+                ));
+            }
+        }
+        self.positions =
+            self.resolve(self.since.map_or(self.selection.from, Position::Time), &partitions).await?;
+        if !committed.is_empty() {
+            self.positions.extend(committed);
+            self.enter_range(&partitions).await?;
+        }
+        self.written = self.positions.clone();
+        if let Some(until) = self.selection.until {
+            let until = if self.before.is_some() { Position::End } else { until };
+            let mut ends = self.resolve(until, &partitions).await?;
+            if self.selection.committed {
+                let unread =
+                    partitions.iter().filter(|(place, _)| self.positions.get(place) < ends.get(place));
+                let unread: Vec<_> = unread.cloned().collect();
+                let blocked =
+                    limit_to_stable(self.cluster, &unread, &mut ends, self.selection.is_strict).await?;
+                self.shortfall = self.shortfall.take().or(blocked);
+            }
+            // A group can have read beyond the last stable offset.
+            for (place, end) in &mut ends {
+                *end = self.positions.get(place).copied().unwrap_or(*end).max(*end);
+            }
+            self.ends = Some(ends);
+        }
+        self.leaders = by_leader(&partitions);
+        Ok(())
+    }
+
+    /// Corrects positions outside of their partitions: retention may have deleted the next records.
+    async fn enter_range(&mut self, partitions: &[(PartitionPlace, i32)]) -> Result<(), ClientError> {
+        let starts = self.cluster.offsets(partitions, OffsetAt::Start).await?;
+        let ends = self.cluster.offsets(partitions, OffsetAt::End).await?;
+        let mut deleted = 0;
+        for (place, position) in &mut self.positions {
+            if let (Some(start), Some(end)) = (starts.get(place), ends.get(place)) {
+                let wanted_end = self.ends.as_ref().and_then(|ends| ends.get(place)).unwrap_or(end);
+                deleted += (start.min(wanted_end) - *position).max(0);
+                *position = (*position).clamp(*start, *end.max(start));
+            }
+        }
+        if deleted > 0 {
+            self.miss(format!("up to {deleted} records were deleted before they could be read"));
+        }
+        Ok(())
+    }
+
+    fn is_complete(&self) -> bool {
+        let is_read = |ends: &BTreeMap<PartitionPlace, i64>| {
+            ends.iter().all(|(place, end)| self.positions.get(place).is_none_or(|next| next >= end))
+        };
+        self.selection.max_silence.is_some_and(|limit| self.last_read.elapsed() >= limit)
+            || self.selection.count.is_some_and(|limit| self.count >= limit)
+            || self.ends.as_ref().is_some_and(is_read)
+    }
+
+    /// Asks each leader once.
+    async fn read(&mut self) -> Result<Vec<ConsumedRecord>, ClientError> {
+        let wait = WAIT.min(self.selection.max_silence.unwrap_or(WAIT)) / self.leaders.len().max(1) as u32;
+        if self.leaders.is_empty() {
+            // The other members of the group have all partitions.
+            sleep(wait).await;
+        }
+        let mut records = vec![];
+        for (leader, partitions) in &self.leaders {
+            let mut own = partitions.iter().map(|place| (place.clone(), self.positions[place])).collect();
+            let wait = if records.is_empty() { wait } else { Duration::ZERO };
+            records.extend(self.cluster.fetch(*leader, &mut own, wait, self.selection.committed).await?);
+            // A group must not commit records at the end and beyond: they are not written.
+            let end = |place: &PartitionPlace| self.ends.as_ref()?.get(place).copied();
+            for (place, next) in own {
+                let next = end(&place).map_or(next, |end| next.min(end));
+                self.positions.insert(place, next);
+            }
+        }
+        Ok(records)
+    }
+
+    async fn pass_on(
+        &mut self,
+        records: &[ConsumedRecord],
+        sink: &mut impl RecordSink,
+    ) -> Result<(), CommandError> {
+        let mut next = BTreeMap::new();
+        let mut found = vec![];
+        for record in records {
+            if self.selection.count.is_some_and(|limit| self.count + found.len() as u64 >= limit) {
+                break;
+            }
+            let place = (record.topic.clone(), record.partition);
+            // Records after the end were not selected, or written after the start.
+            let end = self.ends.as_ref().map(|ends| ends.get(&place).copied().unwrap_or(0));
+            if end.is_some_and(|end| record.offset >= end) {
+                continue;
+            }
+            let is_in_time = self.since.is_none_or(|since| record.timestamp >= since)
+                && self.before.is_none_or(|before| record.timestamp < before);
+            if is_in_time && self.selection.filter.finds(record) {
+                found.push(record);
+            }
+            next.insert(place, record.offset + 1);
+        }
+        sink.write(&found).await?;
+        self.count += found.len() as u64;
+        self.written.extend(next);
+        Ok(())
+    }
+
+    async fn commit(&mut self) -> Result<(), CommandError> {
+        match &self.member {
+            Some(member) if self.selection.commits && !self.written.is_empty() => {
+                Ok(self.cluster.commit_by(member, &self.written).await?)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn leave(&mut self) -> Result<(), CommandError> {
+        self.commit().await?;
+        match &self.member {
+            Some(member) => Ok(self.cluster.leave(member).await?),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The partitions with their leaders.
+pub async fn partitions(
+    cluster: &mut ClusterClient,
+    reading: &RecordSelection<'_>,
+) -> Result<Vec<(PartitionPlace, i32)>, CommandError> {
+    let mut partitions = vec![];
+    for topic in cluster.topics(reading.topics).await? {
+        partitions.extend(topic.leaders()?);
+    }
+    partitions.retain(|((_, index), _)| reading.partition.is_none_or(|wanted| wanted == *index));
+    match (partitions.is_empty(), reading.partition) {
+        (true, Some(wanted)) => Err(CommandError::NotFound(format!("partition {wanted} does not exist"))),
+        _ => Ok(partitions),
+    }
+}
+
+/// Whether a partition may have another leader or another start.
+fn has_moved(error: &ClientError) -> bool {
+    error.is_transient() || error.code() == Some(ErrorCode::OffsetOutOfRange) || error.is_outage()
+}
+
+fn by_leader(partitions: &[(PartitionPlace, i32)]) -> BTreeMap<i32, Vec<PartitionPlace>> {
+    let mut leaders: BTreeMap<i32, Vec<PartitionPlace>> = BTreeMap::new();
+    for (place, leader) in partitions {
+        leaders.entry(*leader).or_default().push(place.clone());
+    }
+    leaders
+}
