@@ -1,4 +1,4 @@
-//! The server: listeners, the handlers of the Kafka protocol, and the order of start and stop.
+//! The server: listeners, the handlers of the Kafka protocol, background tasks, and the order of start and stop.
 
 pub mod api;
 pub mod broker;
@@ -7,3 +7,4 @@ mod http_client;
 pub mod monitoring;
 mod net;
 pub mod probe;
+mod services;

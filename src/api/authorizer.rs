@@ -5,6 +5,7 @@
 
 use super::ROUTES;
 use super::context::{Context, ControllerContext, ServingNode};
+use crate::services::acls;
 use common::types::ErrorCode;
 use metadata::MetadataImage;
 use metadata::change::{AclResourceType, Operation};
@@ -103,29 +104,8 @@ impl ControllerContext {
         // The lookup of the principal takes a lock.
         self.config.security.authorizer.as_ref()?;
         let principal = client.principal();
-        self.refusal_of(
-            image,
-            AclRequester { principal: &principal, host: client.host(), operation },
-            resource,
-        )
-    }
-
-    /// The same for a principal that need not be connected.
-    pub(super) fn refusal_of(
-        &self,
-        image: &MetadataImage,
-        requester: AclRequester<'_>,
-        resource: Resource<'_>,
-    ) -> Option<AclVerdict> {
-        let settings = self.config.security.authorizer.as_ref()?;
-        if settings.super_users.contains(requester.principal) {
-            return None;
-        }
-        match image.acls.check(resource.kind(), resource.name(), requester) {
-            AclVerdict::Allowed => None,
-            AclVerdict::NoAcls if settings.allows_without_acl => None,
-            verdict => Some(verdict),
-        }
+        let requester = AclRequester { principal: &principal, host: client.host(), operation };
+        acls::refusal(&self.config, image, requester, resource.kind(), resource.name())
     }
 
     /// Whether a client may act as a node of this cluster: as a follower, a controller or a member of the quorum.

@@ -6,15 +6,14 @@ mod warnings;
 
 use super::authorizer::Resource;
 use super::context::{Context, ServingNode};
-use common::config::{BrokerConfig, ConfigEntry, Overrides, SCHEDULE_TARGET, TopicConfig};
+use crate::services::configs::effective;
+use common::config::{ConfigEntry, Overrides, SCHEDULE_TARGET};
 use common::types::ErrorCode;
 use kafka_protocol::messages::create_topics_response::CreatableTopicConfigs;
 use kafka_protocol::protocol::StrBytes;
-use metadata::MetadataImage;
 use metadata::change::Operation;
 use metadata::image::{ConfigResource, ResourceKind};
 use metadata::principals::ConfigRequester;
-use std::sync::Arc;
 
 /// Resource types of the protocol.
 const TOPIC: i8 = 2;
@@ -69,25 +68,6 @@ fn type_code(kind: ResourceKind) -> i8 {
         ResourceKind::ClientMetrics => CLIENT_METRICS,
         ResourceKind::Group => GROUP,
     }
-}
-
-/// The dynamic configuration of `resource`.
-fn overrides(image: &MetadataImage, resource: &ConfigResource) -> Overrides {
-    image.configs.of(resource).map(|set| (**set).clone()).unwrap_or_default()
-}
-
-/// The configuration of this node, `fixed`, with its dynamic values.
-pub(super) fn effective(fixed: &Arc<BrokerConfig>, image: &MetadataImage) -> Arc<BrokerConfig> {
-    let all = ConfigResource::all_brokers();
-    let own = ConfigResource::broker(fixed.node_id);
-    fixed
-        .with_dynamic(&overrides(image, &all), &overrides(image, &own))
-        .map_or_else(|_| fixed.clone(), Arc::new)
-}
-
-/// The settings of a topic on a broker with the configuration `broker`.
-pub(super) fn of_topic(broker: &BrokerConfig, image: &MetadataImage, name: &str) -> TopicConfig {
-    TopicConfig::resolve(broker, &overrides(image, &ConfigResource::topic(name)))
 }
 
 /// The client, for the controller. For a delegation token that is its owner, and for the console its user.

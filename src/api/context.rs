@@ -2,30 +2,24 @@
 
 use crate::api::authorizer::Resource;
 use crate::api::fetch::session::{FetchSessionCache, TopicKey};
-use crate::api::group_progress::ProgressHistory;
-use crate::api::metadata_wait::MetadataWait;
-use crate::api::producer_ids::ProducerIdBlock;
-use crate::api::protections::Protections;
-use crate::api::queues::Queues;
-use crate::api::schedules::Scheduler;
-use crate::api::share_state::LocalShareCoordinator;
 use crate::api::telemetry::TelemetryQueue;
+use crate::services::Services;
+use crate::services::metadata_wait::MetadataWait;
+use crate::services::producer_ids::ProducerIdBlock;
+use crate::services::protections::Protections;
 use common::config::BrokerConfig;
 use common::metrics::RequestTimer;
 use common::problems::ProblemRegistry;
 use common::quota::ClientQuotas;
 use common::seam::Clock;
 use common::types::{BrokerId, ErrorCode, Now, TopicPartition};
-use coordinator::group::groups::GroupCoordinator;
-use coordinator::transaction::coordinator::TransactionCoordinator;
 use metadata::change::Operation;
 use metadata::image::{BrokerRegistration, TopicImage};
 use metadata::{Metadata, MetadataImage};
-use peer::{BrokerConnector, MemberAddress, QuorumAdmin, ShareStateClient};
+use peer::{MemberAddress, QuorumAdmin};
 use replication::partition::replica::Replica;
 use replication::partition::table::PartitionTable;
 use replication::replica::{IsrProposals, LeaderReachability};
-use share::leader::ShareLeader;
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
@@ -60,20 +54,7 @@ pub struct BrokerContext {
     pub clock: Clock,
     pub replicas: Arc<PartitionTable>,
     pub contact: Arc<LeaderReachability>,
-    pub groups: Arc<GroupCoordinator>,
-    pub progress: ProgressHistory,
-    pub transactions: Arc<TransactionCoordinator>,
-    pub share_coordinator: Arc<LocalShareCoordinator>,
-    /// The share coordinators of all brokers.
-    pub share_state: Arc<ShareStateClient>,
-    /// The share groups that read partitions of this broker.
-    pub share_leader: Arc<ShareLeader>,
-    /// The schedule topics whose records this broker delivers.
-    pub scheduler: Arc<Scheduler>,
-    /// The queues whose finished records this broker deletes.
-    pub queues: Queues,
-    /// The other brokers, for requests of coordinators and partition leaders.
-    pub brokers: Arc<BrokerConnector>,
+    pub services: Arc<Services>,
     pub dirs: Arc<LogDirs>,
     pub fetch_sessions: FetchSessionCache,
     pub follower_sessions: FetchSessionCache,

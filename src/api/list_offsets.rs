@@ -2,9 +2,10 @@
 
 use super::authorizer::Resource;
 use super::context::{Context, TopicLookup};
-use super::schedules::target_of;
 use super::topics::by_name;
 use super::{Api, ApiReply, Handled};
+use crate::services::partition_ends::LATEST;
+use crate::services::schedules::target_of;
 use bytes::Bytes;
 use common::seam;
 use common::types::{ErrorCode, TopicPartition};
@@ -18,7 +19,6 @@ use transport::messages::{ListOffsetsRequest, ListOffsetsResponse, TopicName};
 use transport::wire::tagged;
 
 /// Special timestamps, with the first version that has them.
-pub(super) const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: (i64, i16) = (-3, 7);
 const EARLIEST_LOCAL: (i64, i16) = (-4, 8);
@@ -152,7 +152,7 @@ fn records_in_flight(cx: &Context, topic: &TopicLookup<'_>, partition: i32, grou
         return None;
     }
     let at = TopicPartition { topic: topic.ok()?.id, partition };
-    let figures = cx.node.share_leader.figures_of(group, at)?;
+    let figures = cx.node.services.share_leader.figures_of(group, at)?;
     Some(tagged::encode_numbers([figures.in_flight]))
 }
 

@@ -5,7 +5,7 @@
 //! and the next accepted, the first could never be appended, because its sequence numbers would be out of order.
 
 use super::context::{Context, TopicLookup};
-use super::metadata_wait::catch_up;
+use crate::services::metadata_wait::catch_up;
 use common::types::{ErrorCode, Mono, TopicPartition};
 use futures_util::FutureExt;
 use metadata::MetadataImage;

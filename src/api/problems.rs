@@ -2,8 +2,7 @@
 
 use super::authorizer::Resource;
 use super::context::{Context, Node};
-pub use common::problems::Problem;
-use common::problems::Severity;
+use common::problems::{Problem, Severity};
 use metadata::change::Operation;
 use transport::wire::tagged;
 

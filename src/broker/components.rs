@@ -2,27 +2,19 @@
 
 use super::error::BrokerError;
 use crate::api::fetch::session::FetchSessionCache;
-use crate::api::metadata_wait::{MetadataWait, UNKNOWN_TOPIC_INTERVAL};
-use crate::api::protections::Protections;
-use crate::api::{
-    BrokerContext, ControllerContext, DeadLetterProducer, InternalProducer, LocalShareCoordinator, Queues,
-    Scheduler,
-};
+use crate::api::{BrokerContext, ControllerContext};
 use crate::net::{BindError, BoundListener, ConnectionSettings, budget};
+use crate::services::metadata_wait::{MetadataWait, UNKNOWN_TOPIC_INTERVAL};
+use crate::services::protections::Protections;
+use crate::services::{LocalBroker, Services};
 use common::config::BrokerConfig;
 use common::quota::ClientQuotas;
 use common::seam::{self, Clock};
 use common::types::{BrokerId, ErrorCode, TopicPartition};
-use coordinator::group::config::GroupConfig;
-use coordinator::group::groups::GroupCoordinator;
-use coordinator::share::config::ShareStateConfig;
-use coordinator::share::coordinator::ShareCoordinator;
-use coordinator::transaction::config::TransactionConfig;
-use coordinator::transaction::coordinator::TransactionCoordinator;
 use metadata::Metadata;
 use metadata::controller::{AlterPartition, IsrProposal};
 use metadata::image;
-use peer::{BrokerConnector, QuorumAdmin, ShareStateClient, ShareTurnsClient};
+use peer::{BrokerConnector, QuorumAdmin};
 use replication::partition::moves;
 use replication::partition::state::IsrChange;
 use replication::partition::table::PartitionTable;
@@ -30,7 +22,6 @@ use replication::replica::{
     AlterIsr, FetcherContext, Fetchers, IsrManager, IsrProposals, IsrResponse, LeaderReachability,
     ProposalReceiver,
 };
-use share::leader::ShareLeader;
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, ToSocketAddrs};
 use std::sync::Arc;
@@ -263,11 +254,6 @@ impl BrokerComponents {
     /// The context of the request handlers.
     pub fn context(&self, metadata: Metadata, quorum: QuorumAdmin, isr: IsrProposals) -> Arc<BrokerContext> {
         let config = self.config.clone();
-        let known = metadata.clone();
-        let newest = move || known.image();
-        let listener = config.inter_broker_listener_name.clone();
-        let brokers =
-            Arc::new(BrokerConnector::new(metadata.clone(), listener, self.dialers.to_brokers.clone()));
         let controller = ControllerContext::new(
             config.clone(),
             metadata.clone(),
@@ -275,46 +261,21 @@ impl BrokerComponents {
             self.client_quotas.clone(),
             self.protections.clone(),
         );
-        let groups = Arc::new(GroupCoordinator::new(GroupConfig::from(&*config), self.clock, newest.clone()));
-        let share_coordinator = Arc::new(self.share_coordinator(controller.clone(), groups.clone()));
-        let share_state = Arc::new(ShareStateClient::new(
-            config.node_id,
+        let broker = LocalBroker {
+            id: config.node_id,
+            config: config.clone(),
+            clock: self.clock,
             metadata,
-            brokers.clone(),
-            share_coordinator.clone(),
-        ));
-        let letters = Arc::new(DeadLetterProducer {
-            producer: self.internal_producer(controller.clone()),
-            leaders: share_state.clone(),
-        });
-        let scheduler = Arc::new(Scheduler::new(self.internal_producer(controller.clone())));
-        let defaults = config.share_groups.clone();
-        let share_leader =
-            ShareLeader::new(self.clock, share_state.clone(), letters, defaults, newest.clone())
-                .with_session_memory(MIN_SHARE_SESSION_BYTES.max(memory_budget(&config) / 4))
-                .with_peers(ShareTurnsClient {
-                    me: config.node_id,
-                    brokers: self.own_connections(&controller),
-                });
+            replicas: self.table.clone(),
+        };
+        let session_bytes = MIN_SHARE_SESSION_BYTES.max(memory_budget(&config) / 4);
         Arc::new(BrokerContext {
             id: config.node_id,
             clock: self.clock,
             controller,
             replicas: self.table.clone(),
             contact: self.contact.clone(),
-            groups,
-            progress: Default::default(),
-            transactions: Arc::new(TransactionCoordinator::new(
-                TransactionConfig::from(&*config),
-                self.clock,
-                Arc::new(newest),
-            )),
-            share_leader: Arc::new(share_leader),
-            share_state,
-            share_coordinator,
-            scheduler,
-            queues: Queues::default(),
-            brokers,
+            services: Arc::new(Services::new(broker, &self.dialers.to_brokers, session_bytes)),
             dirs: self.dirs.clone(),
             fetch_sessions: FetchSessionCache::new(config.fetch.max_sessions),
             follower_sessions: FetchSessionCache::new(FOLLOWER_SESSIONS),
@@ -324,36 +285,6 @@ impl BrokerComponents {
             leader_proof: MetadataWait::new(Duration::ZERO),
             telemetry: Default::default(),
         })
-    }
-
-    /// Each has connections of its own.
-    fn internal_producer(&self, node: ControllerContext) -> InternalProducer {
-        let brokers = self.own_connections(&node);
-        InternalProducer::new(node, self.clock, self.table.clone(), brokers)
-    }
-
-    fn own_connections(&self, node: &ControllerContext) -> BrokerConnector {
-        let listener = self.config.inter_broker_listener_name.clone();
-        BrokerConnector::new(node.metadata.clone(), listener, self.dialers.to_brokers.clone())
-    }
-
-    fn share_coordinator(
-        &self,
-        node: ControllerContext,
-        groups: Arc<GroupCoordinator>,
-    ) -> LocalShareCoordinator {
-        let settings = &self.config.share_state;
-        let config = ShareStateConfig {
-            partitions: settings.topic_partitions,
-            updates_per_snapshot: settings.updates_per_snapshot,
-            commit_timeout: settings.write_timeout,
-        };
-        LocalShareCoordinator::new(
-            ShareCoordinator::new(config, self.clock),
-            groups,
-            self.table.clone(),
-            node,
-        )
     }
 }
 

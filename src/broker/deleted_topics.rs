@@ -8,23 +8,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::dirs::{DirHandle, LogDirs};
-use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 /// Between two looks at the disks. The files of the last topic are gone by then, and the free space is measured again.
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The longest wait until all directories of a topic are renamed.
 const RENAME_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Runs until `stopping` is set.
-pub async fn make_room(
-    dirs: Arc<LogDirs>,
-    metadata: Metadata,
-    id: BrokerId,
-    mut stopping: watch::Receiver<bool>,
-) {
+pub async fn make_room(dirs: Arc<LogDirs>, metadata: Metadata, id: BrokerId) {
     let mut images = metadata.watch();
-    while timeout(INTERVAL, stopping.wait_for(|is_stopping| *is_stopping)).await.is_err() {
+    loop {
+        sleep(INTERVAL).await;
         let low = dirs.all().iter().filter(|dir| dir.is_online() && dir.space().is_low());
         let topics: BTreeSet<Uuid> =
             low.filter_map(|dir| oldest(&metadata.image().topics, id, dir)).collect();

@@ -1,7 +1,7 @@
 //! Why a node does not start, or stops: one line for the operator.
 
-use crate::api::protections::ProtectionError;
 use crate::net::BindError;
+use crate::services::protections::ProtectionError;
 use common::types::{BrokerId, ErrorCode};
 use peer::BootstrapError;
 use raft::StartError;

@@ -3,8 +3,8 @@
 use super::components::{self, BrokerComponents};
 use super::error::MetadataRuntimeError;
 use super::metadata_dir;
-use crate::api::protections::Protections;
 use crate::net;
+use crate::services::protections::Protections;
 use common::config::{BrokerConfig, HostPort};
 use common::types::Uuid;
 use metadata::ControllerEnv;

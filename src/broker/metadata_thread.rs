@@ -2,10 +2,10 @@
 
 use super::error::MetadataRuntimeError;
 use super::metadata_setup::MetadataSetup;
-use crate::api::protections::Protections;
 use crate::api::{self, ControllerContext, Node};
 use crate::net::server::RequestHandler;
 use crate::net::{BindError, BoundListener, NodeCheck, Server};
+use crate::services::protections::Protections;
 use common::config::HostPort;
 use metadata::{Metadata, MetadataMachine, features, finish_deletions, rebalance_leaders};
 use peer::{

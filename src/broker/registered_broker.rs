@@ -5,17 +5,15 @@ use super::error::{BrokerError, MetadataRuntimeError};
 use super::hanging_disks::HangingDiskFence;
 use super::metadata_runtime::MetadataRuntime;
 use super::registration::{RETRY_INTERVAL, Registration, register};
-use super::tasks;
+use super::tasks::{self, BrokerTasks};
 use crate::api::BrokerContext;
 use common::types::{BrokerId, ErrorCode, Uuid};
-use futures_util::future::join_all;
 use metadata::controller::{BeginShutdown, FenceBroker, UnfenceBroker};
 use peer::{DesiredState, HeartbeatSender};
 use replication::partition::log_maintenance;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 /// Longest wait of a stop for the controller to fence this broker.
@@ -28,15 +26,11 @@ const REDIRECT_TIME: Duration = Duration::from_millis(200);
 /// Longest wait of a stop for the high watermarks of other leaders. They answer a fetch after
 /// `replica.fetch.wait.max.ms` at the latest.
 const WATERMARK_TIMEOUT: Duration = Duration::from_secs(1);
-/// Longest wait of a stop for the tasks that write to the log directories.
-const DISK_TASKS_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub struct RegisteredBroker {
     context: Arc<BrokerContext>,
     registration: Registration,
-    /// The tasks that write to the log directories. They end before the logs are closed.
-    disk_tasks: Vec<JoinHandle<()>>,
-    stop: watch::Sender<bool>,
+    tasks: BrokerTasks,
     /// Followed by the heartbeats.
     desired: watch::Sender<DesiredState>,
 }
@@ -52,11 +46,9 @@ impl RegisteredBroker {
         let intact = reconciler.intact_dirs(&components.boot_id);
         let registration = register(components, metadata, advertised, intact).await?;
         components.record_boot(registration.epoch);
-        let (stop, stopping) = watch::channel(false);
-        let (context, disk_tasks) =
-            tasks::spawn(components, metadata, registration, reconciler, queues, &stopping);
+        let (context, tasks) = tasks::spawn(components, metadata, registration, reconciler, queues);
         let desired = watch::Sender::new(DesiredState::Serving);
-        let broker = RegisteredBroker { context, registration, disk_tasks, stop, desired };
+        let broker = RegisteredBroker { context, registration, tasks, desired };
         broker.activate(components, metadata).await?;
         Ok(broker)
     }
@@ -137,9 +129,7 @@ impl RegisteredBroker {
     }
 
     pub fn close_coordinators(&self) {
-        self.context.groups.close();
-        self.context.transactions.close();
-        self.context.share_coordinator.close();
+        self.context.services.close_coordinators();
     }
 
     /// Lets other brokers lead the partitions of this one. Without a controller, the session of this broker expires
@@ -189,9 +179,7 @@ impl RegisteredBroker {
         let epoch = self.registration.epoch;
         // Without a controller, the session of this broker expires instead.
         let _ = timeout(FENCE_TIMEOUT, metadata.metadata().submit_committed(FenceBroker { id, epoch })).await;
-        self.stop.send_replace(true);
-        // A task that panicked has ended too.
-        if timeout(DISK_TASKS_TIMEOUT, join_all(self.disk_tasks)).await.is_err() {
+        if self.tasks.stop().await.is_err() {
             tracing::warn!(
                 "a log directory is not responding; no log was closed, and the next start recovers all of them"
             );

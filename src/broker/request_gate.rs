@@ -56,9 +56,9 @@ impl RequestGate {
                 api::serve_stream(context, peer, &frame)
             }
             Some(context) if frame.header.api_key == SHARE_TURNS => {
-                serve_share_turns(&frame, |group, member| context.share_leader.turns(group, member))
+                serve_share_turns(&frame, |group, member| context.services.share_leader.turns(group, member))
             }
-            Some(context) => serve_share_state(context.share_coordinator.clone(), frame),
+            Some(context) => serve_share_state(context.services.share_coordinator.clone(), frame),
             None => Outgoing::Close(STARTING),
         }
     }

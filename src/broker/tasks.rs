@@ -1,27 +1,17 @@
-//! The tasks that a registered broker runs until it stops.
+//! The list of tasks that a registered broker runs until it stops.
 //!
-//! | task | purpose |
-//! |---|---|
-//! | `driver::run` | makes the partitions on disk match the metadata |
-//! | `LogMaintenance` | retention, syncing and deletion of logs |
-//! | `LogCleaner` | compacts logs by key |
-//! | `moves::run` | moves replicas between log directories |
-//! | `IsrManager` | proposes ISR changes to the controller |
-//! | `follow_roles` | starts and stops fetchers and coordinators |
-//! | `delete_finished_records` | deletes the records of queues that their groups have finished |
-//! | `prune_share_state` | deletes outdated state of share groups |
-//! | `follow_metadata` | applies changed quotas, and notes deleted topics and fenced brokers |
-//! | `step_down_offline` | ends the leadership of partitions in failed directories |
-//! | `report_failed_dirs` | reports failed directories to the controller |
-//! | `make_room` | gives up deleted topics that could be restored, while a disk is nearly full |
+//! Tasks that a node needs before its registration, or without the broker role, start in `Broker::start` and on the
+//! metadata thread.
 
 use super::components::{BrokerComponents, PeerFetchers};
 use super::deleted_topics::make_room;
 use super::error::BrokerError;
 use super::metadata_runtime::MetadataRuntime;
 use super::registration::Registration;
-use crate::api::{self, BrokerContext};
+use crate::api::BrokerContext;
+use crate::services::{Services, events, group_lag, group_progress, queues, share_figures, share_state};
 use common::types::ErrorCode;
+use futures_util::future::join_all;
 use metadata::Metadata;
 use metadata::controller::DirectoriesFailed;
 use replication::partition::cleaner::LogCleaner;
@@ -35,10 +25,22 @@ use std::time::Duration;
 use storage::dirs::LogDirs;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
-use tokio::time::sleep;
+use tokio::time::error::Elapsed;
+use tokio::time::{sleep, timeout};
 
 /// Between two reports of a failed log directory.
 const REPORT_INTERVAL: Duration = Duration::from_millis(200);
+/// Longest wait of a stop for the tasks that write to the log directories.
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+
+pub struct BrokerTasks {
+    /// Tasks that may be cancelled at any `await`.
+    cancellable: Vec<JoinHandle<()>>,
+    /// Tasks that write to the log directories on other threads. They finish their current step after `stop` is set.
+    graceful: Vec<JoinHandle<()>>,
+    stop: watch::Sender<bool>,
+    services: Arc<Services>,
+}
 
 /// The queues that the reconciler fills.
 pub struct ReconcilerQueues {
@@ -64,15 +66,15 @@ pub fn reconciler(components: &BrokerComponents) -> Result<(Reconciler, Reconcil
     Ok((reconciler, ReconcilerQueues { role_changes, roles, deletions }))
 }
 
-/// Starts all tasks. Returns the context for request handlers, and the tasks that write to the log directories.
+/// Starts all tasks. Also returns the context for request handlers.
 pub fn spawn(
     components: &BrokerComponents,
     runtime: &MetadataRuntime,
     Registration { incarnation, epoch }: Registration,
     reconciler: Reconciler,
     queues: ReconcilerQueues,
-    stopping: &watch::Receiver<bool>,
-) -> (Arc<BrokerContext>, Vec<JoinHandle<()>>) {
+) -> (Arc<BrokerContext>, BrokerTasks) {
+    let (stop, stopping) = watch::channel(false);
     let ReconcilerQueues { role_changes, roles, deletions } = queues;
     let metadata = runtime.metadata();
     let table = components.table.clone();
@@ -84,29 +86,55 @@ pub fn spawn(
         LogMaintenance::new(table.clone(), &components.dirs, &components.config, clock, deletions);
     let cleaner = LogCleaner::new(table.clone(), clock, stopping.clone());
     let mover = components.mover(metadata.clone(), epoch);
-    tokio::spawn(components.isr_keeper(metadata.clone(), epoch, proposed).run());
-    tokio::spawn(follow_roles(context.clone(), fetchers, roles));
-    tokio::spawn(step_down_offline(table, role_changes, components.failures()));
-    let disk_tasks = vec![
-        tokio::spawn(driver::run(
-            reconciler,
+    let (dirs, services) = (components.dirs.clone(), context.services.clone());
+    let cancellable = vec![
+        // Replication and metadata.
+        tokio::spawn(components.isr_keeper(metadata.clone(), epoch, proposed).run()),
+        tokio::spawn(follow_roles(services.clone(), fetchers, roles)),
+        tokio::spawn(follow_metadata(context.clone())),
+        // Failed and full log directories.
+        tokio::spawn(step_down_offline(table, role_changes, components.failures())),
+        tokio::spawn(report_failed_dirs(
+            dirs.clone(),
+            components.failures(),
             metadata.clone(),
             context.id,
-            incarnation,
-            clock,
-            stopping.clone(),
+            epoch,
         )),
+        tokio::spawn(make_room(dirs, metadata.clone(), context.id)),
+        // Queues and share groups.
+        tokio::spawn(queues::delete_finished_records(services.clone())),
+        tokio::spawn(share_state::prune_share_state(services.clone())),
+        // Data for metrics and the console.
+        tokio::spawn(group_progress::run(services.clone())),
+        tokio::spawn(group_lag::run(services.clone())),
+        tokio::spawn(share_figures::run(services.clone())),
+    ];
+    let graceful = vec![
+        // Makes the partitions on disk match the metadata.
+        tokio::spawn(driver::run(reconciler, metadata, context.id, incarnation, clock, stopping.clone())),
+        // Retention and flushing, compaction, and moves between log directories.
         tokio::spawn(maintenance.run(stopping.clone())),
         tokio::spawn(cleaner.run()),
-        tokio::spawn(moves::run(mover, stopping.clone())),
+        tokio::spawn(moves::run(mover, stopping)),
     ];
-    let dirs = components.dirs.clone();
-    tokio::spawn(make_room(dirs.clone(), metadata.clone(), context.id, stopping.clone()));
-    tokio::spawn(report_failed_dirs(dirs, components.failures(), metadata, context.id, epoch));
-    tokio::spawn(follow_metadata(context.clone()));
-    tokio::spawn(api::delete_finished_records(context.clone(), stopping.clone()));
-    tokio::spawn(api::prune_share_state(context.clone(), stopping.clone()));
-    (context, disk_tasks)
+    (context, BrokerTasks { cancellable, graceful, stop, services })
+}
+
+impl BrokerTasks {
+    /// Stops all tasks. After an error, some may still write to the log directories.
+    pub async fn stop(self) -> Result<(), Elapsed> {
+        self.stop.send_replace(true);
+        self.cancellable.iter().for_each(JoinHandle::abort);
+        // A task that panicked has ended too.
+        let stopped = async {
+            join_all(self.cancellable).await;
+            // No role change can start another one now.
+            self.services.cancel_leader_tasks();
+            join_all(self.graceful).await;
+        };
+        timeout(STOP_TIMEOUT, stopped).await
+    }
 }
 
 async fn step_down_offline(
@@ -144,14 +172,15 @@ async fn report_failed_dirs(
     }
 }
 
+/// Starts and stops fetchers, coordinators and the tasks of partition leaders.
 async fn follow_roles(
-    context: Arc<BrokerContext>,
+    services: Arc<Services>,
     mut fetchers: PeerFetchers,
     mut roles: mpsc::UnboundedReceiver<RoleChange>,
 ) {
     while let Some(change) = roles.recv().await {
         fetchers.role_changed(&change);
-        api::role_changed(&context, &change);
+        events::role_changed(&services, &change);
     }
 }
 
@@ -162,7 +191,7 @@ async fn follow_metadata(context: Arc<BrokerContext>) {
     while images.changed().await.is_ok() {
         let image = images.borrow_and_update().clone();
         context.contact.record_fenced(&previous.brokers, &image.brokers);
-        api::topics_changed(&context, &previous, &image);
+        events::topics_changed(&context.services, &previous, &image);
         context.quotas.update(&image.quotas);
         previous = image;
     }

@@ -48,7 +48,7 @@ impl UserConnection {
             principal: self.client.principal().to_string(),
             host: self.client.host().to_owned(),
         };
-        self.node.brokers.dial_for(to, &user).await
+        self.node.services.brokers.dial_for(to, &user).await
     }
 }
 

@@ -57,7 +57,7 @@ impl Monitoring {
         match (self.state(), self.0.node.get()) {
             (BrokerState::ShuttingDown, _) => Err("the node is stopping"),
             (_, None) => Err("the node is starting"),
-            (_, Some((node, _))) if !self.0.readiness.is_in_sync(node) => {
+            (_, Some(node)) if !self.0.readiness.is_in_sync(node) => {
                 Err("replicas of this node are catching up")
             }
             _ => Ok(()),

@@ -22,21 +22,20 @@ mod telemetry;
 pub use observation::BrokerState;
 pub use server::MonitoringError;
 
-use crate::api::{self, GroupLags, Node, SharedPartitions};
+use crate::api::Node;
 use crate::console::Console;
 use common::config::MonitoringSettings;
 use common::seam::{self, Clock};
 use counters::{CounterHistory, CounterState, WINDOW};
 use health::Readiness;
 use names::NamingRules;
-use observation::{GroupObservation, Observation, ProcessObservation};
+use observation::{Observation, ProcessObservation};
 use page::Page;
 use process::ProcessUsage;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use storage::sync::Mutex;
 use tokio::runtime::Handle;
-use tokio::sync::watch;
 use transport::wire::tagged;
 
 /// The time between two checks for problems if nobody asks for them.
@@ -55,36 +54,10 @@ struct Shared {
     log: fn() -> String,
     state: Mutex<BrokerState>,
     /// Set once the node serves.
-    node: OnceLock<(Node, FollowedGroups)>,
+    node: OnceLock<Node>,
     history: CounterHistory,
     readiness: Readiness,
     console: Console,
-}
-
-/// The newest figures of the groups, which tasks update.
-struct FollowedGroups {
-    lags: watch::Receiver<GroupLags>,
-    shared: watch::Receiver<SharedPartitions>,
-}
-
-impl FollowedGroups {
-    fn of(node: &Node) -> FollowedGroups {
-        match node {
-            Node::Broker(broker) => {
-                let lags = api::follow_group_lag(broker.clone());
-                api::record_progress(broker.clone(), lags.clone());
-                FollowedGroups { lags, shared: api::follow_share_groups(broker.clone()) }
-            }
-            Node::Controller(_) => FollowedGroups {
-                lags: watch::channel(GroupLags::default()).1,
-                shared: watch::channel(SharedPartitions::default()).1,
-            },
-        }
-    }
-
-    fn observe(&self) -> GroupObservation {
-        GroupObservation { lags: self.lags.borrow().clone(), shared: self.shared.borrow().clone() }
-    }
 }
 
 impl Monitoring {
@@ -124,10 +97,9 @@ impl Monitoring {
         }
         problems::register(&node);
         self.0.console.serving(node.clone());
-        let groups = FollowedGroups::of(&node);
         let monitoring = self.clone();
         let _ = node.reports.set(Box::new(move |name| monitoring.report(name)));
-        if self.0.node.set((node, groups)).is_ok() {
+        if self.0.node.set(node).is_ok() {
             *self.0.state.lock() = BrokerState::Running;
         }
     }
@@ -153,7 +125,7 @@ impl Monitoring {
 
     /// Takes tens of milliseconds with thousands of partitions.
     fn observe(&self) -> Observation {
-        let (node, groups) = self.0.node.get().map(|(node, groups)| (node, groups.observe())).unzip();
+        let node = self.0.node.get();
         let counters = self.0.history.compare(CounterState::read(node, &self.0.runtime));
         Observation::of(
             node,
@@ -163,7 +135,6 @@ impl Monitoring {
                 counters,
                 process: ProcessUsage::read(),
             },
-            groups.unwrap_or_default(),
             self.0.config.max_partitions,
         )
     }
@@ -181,7 +152,7 @@ impl Monitoring {
     async fn log_problems(self) {
         loop {
             tokio::time::sleep(PROBLEM_INTERVAL).await;
-            if let (BrokerState::Running, Some((node, _))) = (self.state(), self.0.node.get()) {
+            if let (BrokerState::Running, Some(node)) = (self.state(), self.0.node.get()) {
                 node.problems.check();
             }
         }
@@ -191,7 +162,7 @@ impl Monitoring {
     async fn keep_history(&self) {
         loop {
             tokio::time::sleep(WINDOW).await;
-            let node = self.0.node.get().map(|(node, _)| node);
+            let node = self.0.node.get();
             drop(self.0.history.compare(CounterState::read(node, &self.0.runtime)));
         }
     }

@@ -4,7 +4,11 @@
 use super::counters::{CounterState, Counters};
 use super::page::{Counted, Measured};
 use super::process::ProcessUsage;
-use crate::api::{BrokerContext, GroupLags, Node, ObservedQueue, ObservedSchedule, SharedPartitions};
+use crate::api::{BrokerContext, Node};
+use crate::services::group_lag::GroupLags;
+use crate::services::queues::ObservedQueue;
+use crate::services::schedules::ObservedSchedule;
+use crate::services::share_figures::SharedPartitions;
 use common::metrics::{ApiTimes, ConnectionGroup, ConnectionTotals, Durations, TopicCount};
 use common::problems::Severity;
 use common::quota::WaitingClients;
@@ -92,15 +96,6 @@ pub struct ProcessObservation {
     pub process: ProcessUsage,
 }
 
-/// The groups of a broker at one moment.
-#[derive(Debug, Default)]
-pub struct GroupObservation {
-    /// The groups that it coordinates.
-    pub lags: GroupLags,
-    /// The partitions that it leads, as share groups read them.
-    pub shared: SharedPartitions,
-}
-
 impl HostedPartition {
     /// `None` if the metadata does not have the partition any more.
     fn of(replica: &Replica, image: &MetadataImage) -> Option<HostedPartition> {
@@ -151,12 +146,7 @@ impl ClusterSummary {
 
 impl Observation {
     /// Partitions have metrics of their own if this broker leads at most `max_partitions`.
-    pub fn of(
-        node: Option<&Node>,
-        process: ProcessObservation,
-        groups: GroupObservation,
-        max_partitions: usize,
-    ) -> Observation {
+    pub fn of(node: Option<&Node>, process: ProcessObservation, max_partitions: usize) -> Observation {
         let image = node.map(|node| node.metadata.image()).unwrap_or_default();
         let status = node.map(|node| node.metadata.status().borrow().clone()).unwrap_or_default();
         let broker: Option<&BrokerContext> = match node {
@@ -177,10 +167,12 @@ impl Observation {
             partitions,
             offline_replicas: broker.map_or(0, |broker| broker.replicas.offline().len()),
             log_dirs: broker.map_or(vec![], |broker| broker.dirs.all().to_vec()),
-            groups: groups.lags,
-            shared: groups.shared,
-            schedules: broker.map_or(vec![], |broker| broker.scheduler.observe()),
-            queues: broker.map_or(vec![], |broker| broker.queues.observe()),
+            groups: broker.map(|broker| broker.services.group_lags.borrow().clone()).unwrap_or_default(),
+            shared: broker
+                .map(|broker| broker.services.shared_partitions.borrow().clone())
+                .unwrap_or_default(),
+            schedules: broker.map_or(vec![], |broker| broker.services.scheduler.observe()),
+            queues: broker.map_or(vec![], |broker| broker.services.queues.observe()),
             waiting_clients: broker.map_or(vec![], |broker| broker.quotas.waiting()),
             fetch_sessions: broker
                 .map_or(0, |broker| broker.fetch_sessions.count() + broker.follower_sessions.count()),

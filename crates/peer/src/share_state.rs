@@ -8,6 +8,7 @@
 //! ```
 
 use super::broker_connector::BrokerConnector;
+use super::leader_client::{LeaderClient, LeaderRoute};
 use super::message::{decode, encode};
 use super::service::{reply, reply_later};
 use super::{SHARE_STATE, VERSION};
@@ -184,9 +185,8 @@ impl ShareStateRequest {
 /// Sends requests to the share coordinators of the cluster. Each method repeats its request while the coordinator
 /// changes, loads or cannot be reached, for ten seconds. Then, or at once for any other error, it returns the error.
 pub struct ShareStateClient {
-    me: BrokerId,
     metadata: Metadata,
-    brokers: Arc<BrokerConnector>,
+    leaders: LeaderClient,
     local: Arc<dyn ShareStateHandler>,
 }
 
@@ -198,7 +198,7 @@ impl ShareStateClient {
         brokers: Arc<BrokerConnector>,
         local: Arc<dyn ShareStateHandler>,
     ) -> ShareStateClient {
-        ShareStateClient { me, metadata, brokers, local }
+        ShareStateClient { leaders: LeaderClient::new(me, metadata.clone(), brokers), metadata, local }
     }
 
     /// Prepares the state for a new group, or sets its start offset anew in a higher state epoch.
@@ -330,27 +330,17 @@ impl ShareStateClient {
         {
             self.local.clone().create_topic().await;
         }
-        let coordinator = request.coordinator(&self.metadata.image()).ok_or(unavailable)?;
-        if coordinator == self.me {
-            return self.local.clone().handle(request.clone()).await;
-        }
-        let client = self.brokers.client(coordinator).ok_or(unavailable)?;
-        let body = if features::supports_format_4(&self.metadata.image(), coordinator) {
+        let coordinator = match self.leaders.route(|image| request.coordinator(image)).ok_or(unavailable)? {
+            LeaderRoute::Local => return self.local.clone().handle(request.clone()).await,
+            LeaderRoute::Remote(coordinator) => coordinator,
+        };
+        let body = if features::supports_format_4(&self.metadata.image(), coordinator.id) {
             encode(request)
         } else {
             encode(&request.for_release_0_3().ok_or(ErrorCode::UnsupportedVersion)?)
         };
-        // A frozen coordinator does not respond, but has a successor soon.
-        let mut images = self.metadata.watch();
-        let replaced = async {
-            let _ = images.wait_for(|image| request.coordinator(image) != Some(coordinator)).await;
-        };
-        tokio::select! {
-            response = client.call(SHARE_STATE, VERSION, &body, RESPONSE_TIMEOUT) => {
-                decode(&response.map_err(|_| unavailable)?).unwrap_or(Err(ErrorCode::UnknownServerError))
-            }
-            () = replaced => Err(unavailable),
-        }
+        let response = coordinator.call(SHARE_STATE, VERSION, &body, RESPONSE_TIMEOUT).await;
+        decode(&response.map_err(|_| unavailable)?).unwrap_or(Err(ErrorCode::UnknownServerError))
     }
 }
 

@@ -1,10 +1,11 @@
 //! AlterConfigs and IncrementalAlterConfigs. The controller accepts or refuses each resource separately.
 
-use super::{Refused, authorize, authorize_target, overrides, requester, resource, type_code};
+use super::{Refused, authorize, authorize_target, requester, resource, type_code};
 use crate::api::authorizer::Resource;
 use crate::api::context::{Context, Node};
 use crate::api::reply::message;
 use crate::api::{Api, ApiReply, Handled};
+use crate::services::configs::overrides;
 use common::config::Overrides;
 use common::types::ErrorCode;
 use kafka_protocol::messages::{

@@ -1,11 +1,12 @@
 //! DescribeConfigs and ListConfigResources.
 
-use super::{Refused, authorize, effective, overrides, resource, type_code};
+use super::{Refused, authorize, resource, type_code};
 use crate::api::authorizer::Resource;
 use crate::api::context::{Context, Node};
 use crate::api::reply::message;
 use crate::api::request_merge::first_of_each;
 use crate::api::{Api, ApiReply, Handled};
+use crate::services::configs::{effective, overrides};
 use common::config::{BrokerConfig, ConfigEntry, ConfigSynonym};
 use common::types::ErrorCode;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;

@@ -58,7 +58,7 @@ pub fn serve_bare_heartbeat(cx: &Context, body: &[u8]) -> Option<Outgoing> {
         return None;
     }
     let interval =
-        cx.node.groups.renew_session(&SessionRenewal { group, member, epoch, instance }, &image)?;
+        cx.node.services.groups.renew_session(&SessionRenewal { group, member, epoch, instance }, &image)?;
     cx.timer.answered();
     Some(Outgoing::Now(heartbeat.response(cx.header.correlation_id, interval)))
 }

@@ -48,7 +48,7 @@ async fn add(
         topics: Some(vec![(displaced_name(&topic.name, id), partitions)]),
         require_stable: fetch.require_stable,
     };
-    let found = read_as_coordinator(node, &fetch.group, node.groups.fetch(displaced)).await?;
+    let found = read_as_coordinator(node, &fetch.group, node.services.groups.fetch(displaced)).await?;
     let found = found.into_iter().flat_map(|topic| topic.partitions);
     let mut found: HashMap<i32, FetchedOffset> = found.map(|offset| (offset.partition, offset)).collect();
     for offset in &mut missing {

@@ -3,9 +3,9 @@
 use crate::api::authorizer::Resource;
 use crate::api::context::Context;
 use crate::api::metadata::leaders_elected;
-use crate::api::metadata_wait::catch_up;
 use crate::api::request_merge::first_of_each;
 use crate::api::{Api, ApiReply, Handled, auto_create};
+use crate::services::metadata_wait::catch_up;
 use common::types::{ErrorCode, SharePartitionKey};
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -143,7 +143,7 @@ pub(super) async fn loaded(cx: &Context, group: &str) {
             let _ = catch_up(&cx.node.metadata).await;
         }
         if cx.image().topics.coordinator_of(OFFSETS_TOPIC, group) == Some(cx.node.id) {
-            cx.node.groups.wait_until_loaded(group, LOAD_TIMEOUT).await;
+            cx.node.services.groups.wait_until_loaded(group, LOAD_TIMEOUT).await;
         }
     };
     // After the timeout the request gets the error of a coordinator that is still loading.

@@ -16,8 +16,8 @@ pub(super) struct ReportedHistory {
 
 /// `None` if this broker does not coordinate the group.
 pub(super) async fn read_history(node: &BrokerContext, group: &str) -> Option<ReportedHistory> {
-    let history = node.groups.query(group, |machine| machine.history(group)).await.ok()?;
-    Some(ReportedHistory { history, progress: node.progress.encoded(group) })
+    let history = node.services.groups.query(group, |machine| machine.history(group)).await.ok()?;
+    Some(ReportedHistory { history, progress: node.services.progress.encoded(group) })
 }
 
 /// Adds the history of the partitions that the response has.

@@ -9,7 +9,7 @@
 //!   start.
 
 use crate::api::context::BrokerContext;
-use crate::api::metadata_wait::catch_up;
+use crate::services::metadata_wait::catch_up;
 use common::seam::Clock;
 use common::types::{ErrorCode, LeaderEpoch, Mono, TopicPartition};
 use metadata::controller::OFFSETS_TOPIC;
@@ -43,7 +43,7 @@ pub(super) async fn read_as_coordinator<T>(
 
 fn led_partition(node: &BrokerContext, group: &str) -> Option<(Arc<Replica>, LeaderEpoch)> {
     let topic = node.metadata.image().topics.by_name(OFFSETS_TOPIC)?.id;
-    let partition = node.groups.partition_of(group);
+    let partition = node.services.groups.partition_of(group);
     let replica = node.replicas.get(TopicPartition { topic, partition }).ok()?;
     let epoch = replica.published_offsets().leader_epoch;
     Some((replica, epoch))

@@ -16,13 +16,10 @@ mod queue_offsets;
 mod share;
 mod share_describe;
 mod share_offsets;
-mod share_work;
 mod streams;
 mod transactional_offsets;
 
 pub(super) use consumer::serve_bare_heartbeat;
-pub(super) use share_offsets::share_positions;
-pub(super) use share_work::spawn_share_work;
 
 use super::ApiReply;
 use super::authorizer::{Authorized, Resource};
@@ -53,7 +50,7 @@ where
     A: FnOnce(F::Output) -> T + Send + 'static,
     T: Send + 'static,
 {
-    let reply = command(cx.node.groups.clone());
+    let reply = command(cx.node.services.groups.clone());
     ApiReply::of(async move { response(reply.await) }).await
 }
 

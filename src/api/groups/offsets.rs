@@ -9,10 +9,10 @@ use super::{authorize, call, code, code_of, in_order, name_of, string, text};
 use crate::api::authorizer::Resource;
 use crate::api::context::{BrokerContext, Context};
 use crate::api::fetch::session::TopicKey;
-use crate::api::metadata_wait::catch_up;
 use crate::api::request_merge::{MergedTopics, first_of_each, merged};
 use crate::api::topics::by_name;
 use crate::api::{Api, ApiReply, Handled};
+use crate::services::metadata_wait::catch_up;
 use common::types::{ErrorCode, Uuid};
 use coordinator::group::command::*;
 use coordinator::group::groups::GroupCoordinator;
@@ -164,7 +164,7 @@ fn commit_results(
     deleted.retain(|(_, id)| !image.topics.is_kept(*id));
     if !deleted.is_empty() {
         // The group may have removed the topics' offsets before this commit.
-        node.groups.topics_deleted(TopicsDeleted { topics: deleted });
+        node.services.groups.topics_deleted(TopicsDeleted { topics: deleted });
     }
     results
 }
@@ -293,7 +293,7 @@ fn no_offset(partition: i32, error: Option<ErrorCode>) -> FetchedOffset {
 }
 
 async fn fetch_one(node: Arc<BrokerContext>, fetch: FetchOffsets) -> (FetchOffsets, FetchOffsetsReply) {
-    let reply = read_as_coordinator(&node, &fetch.group, node.groups.fetch(fetch.clone())).await;
+    let reply = read_as_coordinator(&node, &fetch.group, node.services.groups.fetch(fetch.clone())).await;
     let reply = without_recreated(reply, || node.metadata.image(), catch_up(&node.metadata)).await;
     let reply = with_displaced(&node, &fetch, reply).await;
     let reply = within_queues(&node, &fetch, reply).await;

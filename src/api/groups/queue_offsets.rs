@@ -4,7 +4,7 @@
 //! would let the queue delete these records. So the group receives the offset of its first unfinished record instead.
 
 use crate::api::context::BrokerContext;
-use crate::api::metadata_wait::catch_up;
+use crate::services::metadata_wait::catch_up;
 use common::types::{ErrorCode, Offset, SharePartitionKey, TopicPartition};
 use coordinator::group::command::{FetchOffsets, FetchOffsetsReply, FetchedOffset, FetchedTopic};
 use futures_util::future::join_all;
@@ -55,7 +55,7 @@ async fn check(
 ) -> Result<(), ErrorCode> {
     let key = SharePartitionKey { group: fetch.group.clone(), partition };
     let epoch = found.log_epoch.filter(|_| found.offset >= 0);
-    let valid = match node.share_state.bounds(key, epoch).await {
+    let valid = match node.services.share_state.bounds(key, epoch).await {
         Ok((start, end)) => {
             let current = node.metadata.image().topics.partition(partition).map(|known| known.leader_epoch);
             valid_offset(found.offset, start, end, epoch.is_some() && epoch < current)

@@ -6,27 +6,23 @@
 use super::share::explanation;
 use super::{authorize, call, code, text};
 use crate::api::authorizer::Authorized;
-use crate::api::context::{BrokerContext, Context};
+use crate::api::context::Context;
 use crate::api::fetch::session::TopicKey;
-use crate::api::group_progress::{GroupPosition, MAX_GROUPS};
 use crate::api::metadata::topic_name;
-use crate::api::partition_ends::{PartitionEnds, Question, find_ends};
 use crate::api::request_merge::{first_of_each, merged};
 use crate::api::topics::by_name;
 use crate::api::{Api, ApiReply, Handled};
-use common::types::{ErrorCode, Offset, SharePartitionKey, ShareStateSummary, TopicPartition, Uuid};
-use coordinator::group::command::ListGroups;
+use crate::services::share_offsets::{Summaries, UNKNOWN, ends, lag, summaries};
+use common::types::{ErrorCode, Offset, ShareStateSummary, TopicPartition, Uuid};
 use coordinator::group::groups::GroupCoordinator;
 use coordinator::group::share::command::*;
 use coordinator::group::share::states::ShareGroupStates;
 use futures_util::future::join_all;
-use futures_util::stream::{self, StreamExt};
 use indexmap::IndexMap;
 use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;
 use metadata::{MetadataImage, features};
-use std::collections::{BTreeMap, BTreeSet, HashSet};
-use std::future::ready;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use transport::messages::alter_share_group_offsets_request::AlterShareGroupOffsetsRequestTopic;
 use transport::messages::alter_share_group_offsets_response::{
@@ -41,11 +37,6 @@ use transport::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseTopic,
 };
 use transport::messages::*;
-
-/// Requests for the offsets of one group at a time. The connections to other brokers are shared.
-const CONCURRENT_REQUESTS: usize = 32;
-/// An offset or a lag.
-const UNKNOWN: i64 = -1;
 
 impl Api for DescribeShareGroupOffsetsRequest {
     async fn handle(self, cx: Context) -> Handled<DescribeShareGroupOffsetsResponse> {
@@ -98,15 +89,12 @@ struct ListedTopic {
     error: Option<ErrorCode>,
 }
 
-/// The summaries of the partitions that have a state.
-type Summaries = BTreeMap<TopicPartition, Result<ShareStateSummary, ErrorCode>>;
-
 async fn describe(
     cx: &Context,
     group: DescribeShareGroupOffsetsRequestGroup,
 ) -> DescribeShareGroupOffsetsResponseGroup {
     let id = group.group_id;
-    let found = cx.node.groups.query(&id, |machine| machine.share_group_states(&id)).await;
+    let found = cx.node.services.groups.query(&id, |machine| machine.share_group_states(&id)).await;
     let states = match found.flatten() {
         Ok(states) => states,
         // Kafka does not tell a group that does not exist from one without offsets.
@@ -117,8 +105,8 @@ async fn describe(
         None => all_topics(cx, &states),
         Some(topics) => named_topics(cx, topics),
     };
-    let summaries = summaries(&cx.node, &id, &states, &topics).await;
-    let ends = ends(&cx.node, &summaries).await;
+    let summaries = summaries(&cx.node.services, &id, &states, partitions_of(&topics)).await;
+    let ends = ends(&cx.node.services, &summaries).await;
     let topics = topics.into_iter().map(|topic| topic_response(topic, &summaries, &ends));
     DescribeShareGroupOffsetsResponseGroup::default().with_group_id(id).with_topics(topics.collect())
 }
@@ -149,97 +137,12 @@ fn named_topics(cx: &Context, topics: Vec<DescribeShareGroupOffsetsRequestTopic>
     listed.collect()
 }
 
-/// Asks the share coordinators for the offsets of the listed partitions that have some.
-async fn summaries(
-    node: &BrokerContext,
-    group: &str,
-    states: &ShareGroupStates,
-    topics: &[ListedTopic],
-) -> Summaries {
+fn partitions_of(topics: &[ListedTopic]) -> Vec<TopicPartition> {
     let listed = topics.iter().flat_map(|topic| {
         let place = |partition: &i32| TopicPartition { topic: topic.id, partition: *partition };
         topic.partitions.iter().map(place)
     });
-    let has_state = |at: &TopicPartition| {
-        states.initialized.get(&at.topic).is_some_and(|topic| topic.partitions.contains(&at.partition))
-    };
-    let wanted: Vec<TopicPartition> = listed.filter(has_state).collect();
-    let found = stream::iter(wanted).map(async |partition| {
-        let key = SharePartitionKey { group: group.to_owned(), partition };
-        Some((partition, summary(node, key).await.transpose()?))
-    });
-    found.buffer_unordered(CONCURRENT_REQUESTS).filter_map(ready).collect().await
-}
-
-/// The stored summary, without the records that retention has deleted while no leader has loaded the state. A queue
-/// deletes no unfinished records, and delivers redriven ones from below its log start offset.
-async fn summary(
-    node: &BrokerContext,
-    key: SharePartitionKey,
-) -> Result<Option<ShareStateSummary>, ErrorCode> {
-    let Some(mut summary) = node.share_state.summary(key.clone()).await? else { return Ok(None) };
-    let image = node.metadata.image();
-    let topic = image.topics.by_id(key.partition.topic);
-    if let Some(start) = summary.start_offset
-        && topic.is_some_and(|topic| !image.configs.is_queue_of(&topic.name, &key.group))
-        && let Ok((log_start, _)) = node.share_state.bounds(key, None).await
-        && log_start > start + Offset::from(summary.delivery_complete_count.max(0))
-    {
-        (summary.start_offset, summary.delivery_complete_count) = (Some(log_start), 0);
-    }
-    Ok(Some(summary))
-}
-
-/// The high watermarks of the partitions whose start offset is known.
-async fn ends(node: &Arc<BrokerContext>, summaries: &Summaries) -> BTreeMap<TopicPartition, Offset> {
-    let image = node.metadata.image();
-    let name = |at: &TopicPartition| Some((image.topics.by_id(at.topic)?.name.clone(), at.partition));
-    let is_started = |summary: &Result<ShareStateSummary, _>| {
-        summary.as_ref().is_ok_and(|summary| summary.start_offset.is_some())
-    };
-    let started = summaries.iter().filter(|(_, summary)| is_started(summary));
-    let names: BTreeMap<_, _> = started.filter_map(|(at, _)| Some((name(at)?, *at))).collect();
-    let question: Question = names.keys().map(|name| (name.clone(), BTreeSet::new())).collect();
-    let found = find_ends(node, question, &PartitionEnds::new()).await;
-    found.into_iter().filter_map(|(name, found)| Some((*names.get(&name)?, found.end))).collect()
-}
-
-/// The positions of the share groups that this broker coordinates, as far as they are known.
-pub(in crate::api) async fn share_positions(node: &Arc<BrokerContext>) -> Vec<GroupPosition> {
-    let list = ListGroups { states: vec![], types: vec!["share".into()] };
-    let mut positions = vec![];
-    for listed in node.groups.list(list).await.unwrap_or_default().into_iter().take(MAX_GROUPS) {
-        positions.extend(share_position(node, listed.group).await);
-    }
-    positions
-}
-
-/// `None` if the position in a partition is unknown.
-async fn share_position(node: &Arc<BrokerContext>, group: String) -> Option<GroupPosition> {
-    let states =
-        node.groups.query(&group, |machine| machine.share_group_states(&group)).await.flatten().ok()?;
-    let listed = states.initialized.iter().map(|(id, topic)| ListedTopic {
-        name: TopicName::default(),
-        id: *id,
-        partitions: topic.partitions.iter().copied().collect(),
-        error: None,
-    });
-    let summaries = summaries(node, &group, &states, &listed.collect::<Vec<_>>()).await;
-    let ends = ends(node, &summaries).await;
-    let mut position = GroupPosition { group, consumed: 0, end: 0 };
-    for (at, summary) in &summaries {
-        let summary = summary.as_ref().ok()?;
-        // The group reads the other partitions later.
-        if summary.start_offset.is_some() {
-            let end = *ends.get(at)?;
-            match lag(summary, Some(end)) {
-                UNKNOWN => return None,
-                lag => position.consumed += end - lag,
-            }
-            position.end += end;
-        }
-    }
-    (!summaries.is_empty()).then_some(position)
+    listed.collect()
 }
 
 fn topic_response(
@@ -273,15 +176,6 @@ fn topic_response(
 fn unwritten_dead_letters(summary: &ShareStateSummary) -> Option<StrBytes> {
     let count = summary.archiving;
     (count > 0).then(|| text(format!("deliveries wait until these dead letters are written: {count}")))
-}
-
-/// The number of unfinished records before the high watermark.
-fn lag(summary: &ShareStateSummary, high_watermark: Option<Offset>) -> i64 {
-    let finished = Offset::from(summary.delivery_complete_count);
-    match (summary.start_offset, high_watermark) {
-        (Some(start), Some(end)) if finished >= 0 => (end - start - finished).max(0),
-        _ => UNKNOWN,
-    }
 }
 
 /// Checks that there are share groups, and the right to one of them.
@@ -405,26 +299,4 @@ fn delete_response(
         }
     });
     DeleteShareGroupOffsetsResponse::default().with_responses(topics.collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_lag_leaves_out_finished_records() {
-        let summary = |start_offset, delivery_complete_count| ShareStateSummary {
-            state_epoch: 1,
-            leader_epoch: 0,
-            start_offset,
-            delivery_complete_count,
-            archiving: 0,
-        };
-        assert_eq!(lag(&summary(Some(4), 3), Some(10)), 3);
-        // The leader that responded may be behind.
-        assert_eq!(lag(&summary(Some(4), 3), Some(5)), 0);
-        for (start, finished, end) in [(None, 0, Some(10)), (Some(4), -1, Some(10)), (Some(4), 3, None)] {
-            assert_eq!(lag(&summary(start, finished), end), UNKNOWN);
-        }
-    }
 }

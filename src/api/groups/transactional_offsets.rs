@@ -57,7 +57,7 @@ async fn commit(cx: &Context, request: TxnOffsetCommitRequest) -> TxnOffsetCommi
     let producer = ProducerIdAndEpoch { id: request.producer_id.0, epoch: request.producer_epoch };
     let reply = match verified(cx, &commit.group, &request.transactional_id, producer).await {
         Ok(transaction) => {
-            let groups = &cx.node.groups;
+            let groups = &cx.node.services.groups;
             let group = commit.group.clone();
             let reply = groups.execute_with_id(&group, |machine, ticket, now| {
                 machine.commit(commit, Some(transaction), ticket, now)
@@ -95,7 +95,7 @@ async fn verified(
     super::find_coordinator::loaded(cx, group).await;
     let image = cx.image();
     let topic = image.topics.by_name(OFFSETS_TOPIC).ok_or(ErrorCode::NotCoordinator)?;
-    let replica = cx.replica(topic, cx.node.groups.partition_of(group));
+    let replica = cx.replica(topic, cx.node.services.groups.partition_of(group));
     let replica = replica.map_err(|_| ErrorCode::NotCoordinator)?;
     let verification = Verification {
         id,

@@ -24,7 +24,7 @@ impl Api for ShareAcknowledgeRequest {
     async fn handle(self, cx: Context) -> Handled<ShareAcknowledgeResponse> {
         let member = authorize_member(&cx, self.group_id.as_ref(), self.member_id.as_ref())?;
         let acknowledgements = acknowledgements(&self)?;
-        let leader = cx.node.share_leader.clone();
+        let leader = cx.node.services.share_leader.clone();
         let session = leader.continue_session(member, self.share_session_epoch)?;
         let staged = StagedAcknowledgements::stage(&cx, &session, acknowledgements, self.is_renew_ack);
         if self.share_session_epoch == FINAL_EPOCH {
@@ -57,7 +57,9 @@ async fn remove_deleted(cx: &Context, group: &str, log_start: Offset, given_up: 
         if let Entry::Vacant(unknown) = starts.entry(at) {
             let key = SharePartitionKey { group: group.to_owned(), partition: at };
             let assumed = if cx.image().topics.is_kept(at.topic) { 0 } else { Offset::MAX };
-            unknown.insert(cx.node.share_state.bounds(key, None).await.map_or(assumed, |(start, _)| start));
+            unknown.insert(
+                cx.node.services.share_state.bounds(key, None).await.map_or(assumed, |(start, _)| start),
+            );
         }
         range.first = starts[&at].saturating_sub(shift).clamp(range.first, log_start);
     }

@@ -52,12 +52,12 @@ impl Api for ShareFetchRequest {
         let quota = cx.limits().and_then(|limits| limits.consumed_bytes.clone());
         let room = room(&cx, &self, mode, quota.as_ref());
         let mut fetch = if self.share_session_epoch == FINAL_EPOCH {
-            cx.node.share_leader.end_session(&session);
+            cx.node.services.share_leader.end_session(&session);
             ShareFetch::new(session, vec![], vec![], room)
         } else {
             fetch(&cx, session, room)
         };
-        cx.node.share_leader.prioritize(&mut fetch).await;
+        cx.node.services.share_leader.prioritize(&mut fetch).await;
         fetch.read().await;
         let max_wait = if self.min_bytes > 0 { max_wait } else { Duration::ZERO };
         let is_complete = staged.is_empty() && (fetch.is_complete() || max_wait.is_zero());
@@ -93,7 +93,7 @@ fn session(
     member: SessionMember<'_>,
     has_acknowledgements: bool,
 ) -> Result<Arc<ShareSession>, ErrorCode> {
-    let leader = &cx.node.share_leader;
+    let leader = &cx.node.services.share_leader;
     let session = if request.share_session_epoch == INITIAL_EPOCH {
         if has_acknowledgements {
             return Err(ErrorCode::InvalidRequest);
@@ -157,7 +157,7 @@ fn fetch(cx: &Context, session: Arc<ShareSession>, room: FetchRoom) -> ShareFetc
     let (mut partitions, mut failed) = (vec![], vec![]);
     for at in session.fetched(has_room) {
         let led = led_replica(cx, &image, at).and_then(|replica| {
-            has_room.then(|| cx.node.share_leader.open_partition(&session, replica)).transpose()
+            has_room.then(|| cx.node.services.share_leader.open_partition(&session, replica)).transpose()
         });
         match led {
             Ok(led) => partitions.extend(led),
@@ -186,7 +186,7 @@ impl ShareFetchInProgress {
         }
         let outcomes = self.staged.outcomes().await;
         let cx = &self.cx;
-        let lock_duration = cx.node.share_leader.lock_duration(self.fetch.group());
+        let lock_duration = cx.node.services.share_leader.lock_duration(self.fetch.group());
         let results = self.fetch.into_results();
         let delivered = results.iter().filter_map(|(_, result)| result.as_ref().ok());
         let bytes = delivered.map(|records| records.batches.size()).sum();

@@ -108,7 +108,13 @@ impl StagedAcknowledgements {
                 if !features::has_redrive(&image) {
                     return Err(ErrorCode::UnsupportedVersion);
                 }
-                return cx.node.share_leader.open_partition(session, replica)?.redrive(request).map(Some);
+                return cx
+                    .node
+                    .services
+                    .share_leader
+                    .open_partition(session, replica)?
+                    .redrive(request)
+                    .map(Some);
             }
             // The member has no records of a partition that it has not fetched.
             let led = session.led(at).ok_or(ErrorCode::InvalidRecordState)?;

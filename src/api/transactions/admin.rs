@@ -25,7 +25,7 @@ impl Api for DescribeTransactionsRequest {
                 let found = match cx.authorize(Operation::Describe, Resource::TransactionalId(&id)) {
                     Ok(_) => {
                         loaded(&cx, &id).await;
-                        cx.node.transactions.describe(id.to_string()).await
+                        cx.node.services.transactions.describe(id.to_string()).await
                     }
                     Err(code) => Err(code),
                 };
@@ -89,7 +89,7 @@ impl Api for ListTransactionsRequest {
                 producers: self.producer_id_filters.iter().map(|id| id.0).collect(),
                 longer_than: u64::try_from(self.duration_filter).ok().map(Duration::from_millis),
             };
-            match cx.node.transactions.list(list).await {
+            match cx.node.services.transactions.list(list).await {
                 Ok(mut found) => {
                     let image = cx.image();
                     found.retain(|transaction| {

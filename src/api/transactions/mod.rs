@@ -12,7 +12,7 @@ mod requests;
 mod verification;
 
 pub(super) use coordinator_broker::loaded;
-pub(super) use markers::{serve as write_markers, spawn_writer};
+pub(super) use markers::serve as write_markers;
 pub(super) use verification::{Verification, verify};
 
 use common::types::ErrorCode;

@@ -105,7 +105,7 @@ async fn ask(
     id: &TransactionalId,
     action: TransactionAction,
 ) -> TransactionOutcome {
-    cx.node.transactions.request(TransactionRequest { id: id.to_string(), action }).await
+    cx.node.services.transactions.request(TransactionRequest { id: id.to_string(), action }).await
 }
 
 impl Api for AddPartitionsToTxnRequest {
@@ -282,7 +282,7 @@ impl Api for AddOffsetsToTxnRequest {
             auto_create::internal(&cx, OFFSETS_TOPIC).await;
             loaded(&cx, &self.transactional_id).await;
             let producer = ProducerIdAndEpoch { id: self.producer_id.0, epoch: self.producer_epoch };
-            let partition = cx.node.groups.partition_of(&self.group_id);
+            let partition = cx.node.services.groups.partition_of(&self.group_id);
             let partitions = BTreeSet::from([(OFFSETS_TOPIC.to_owned(), partition)]);
             let action = TransactionAction::Add { producer, partitions };
             match ask(&cx, right, &self.transactional_id, action).await {

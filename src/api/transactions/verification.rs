@@ -1,7 +1,7 @@
 //! Before the first batch of a transaction, the partition's leader asks the coordinator for it (KIP-890).
 
-use super::coordinator_broker::include;
 use crate::api::context::BrokerContext;
+use crate::services::transaction_client::include;
 use common::types::{ErrorCode, ProducerIdAndEpoch};
 use coordinator::transaction::record::NamedPartition;
 use replication::partition::replica::{Replica, VerificationGuard};
@@ -28,7 +28,7 @@ pub async fn verify(
     let lowest_sequence = if batch.adds { 0 } else { batch.sequence };
     let Some(guard) = replica.begin_verification(batch.producer, lowest_sequence)? else { return Ok(None) };
     let partition: NamedPartition = (replica.topic().to_string(), replica.id().partition);
-    let included = include(node, batch.id, batch.producer, partition, batch.adds).await;
+    let included = include(&node.services, batch.id, batch.producer, partition, batch.adds).await;
     included.map(|()| Some(guard)).map_err(|code| match code {
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
         ErrorCode::TransactionAbortable if !batch.knows_abortable => ErrorCode::InvalidTxnState,

@@ -1,10 +1,10 @@
 //! Consumer groups. The coordinator of a group reports it.
 
 use super::{Kind, Metric, gauge, zero};
-use crate::api::{GroupLag, PartitionLag};
 use crate::monitoring::names::MetricName;
 use crate::monitoring::observation::Observation;
 use crate::monitoring::page::Samples;
+use crate::services::group_lag::{GroupLag, PartitionLag};
 
 const fn manager(name: &'static str) -> MetricName {
     MetricName::Bean("coordinator_group", "GroupMetadataManager", name)

@@ -1,9 +1,9 @@
 //! Topics that keep records until some groups have finished them. The leader of a partition reports them.
 
 use super::{Metric, gauge};
-use crate::api::ObservedQueue;
 use crate::monitoring::names::MetricName;
 use crate::monitoring::observation::Observation;
+use crate::services::queues::ObservedQueue;
 
 const QUEUE: &[&str] = &["topic", "partition", "group"];
 

@@ -1,10 +1,10 @@
 //! Schedule topics. The leader of a partition delivers its records, and reports them.
 
 use super::{Metric, counter, gauge};
-use crate::api::ObservedSchedule;
 use crate::monitoring::names::MetricName;
 use crate::monitoring::observation::Observation;
 use crate::monitoring::page::Counted;
+use crate::services::schedules::ObservedSchedule;
 
 const PARTITION: &[&str] = &["topic", "partition"];
 

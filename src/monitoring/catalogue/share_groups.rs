@@ -1,10 +1,10 @@
 //! Share groups. The leader of a partition reports the groups whose members read it.
 
 use super::{Metric, counter, gauge};
-use crate::api::SharedPartition;
 use crate::monitoring::names::MetricName;
 use crate::monitoring::observation::Observation;
 use crate::monitoring::page::{Counted, Samples};
+use crate::services::share_figures::SharedPartition;
 
 const PARTITION: &[&str] = &["sharegroup", "topic", "partition"];
 

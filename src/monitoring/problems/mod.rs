@@ -5,7 +5,8 @@ mod node;
 mod replicas;
 mod stalls;
 
-use crate::api::{self, BrokerContext, ControllerContext, Node};
+use crate::api::{BrokerContext, ControllerContext, Node};
+use crate::services::share_figures;
 use common::problems::{self, Problem};
 use stalls::Stalls;
 
@@ -26,13 +27,13 @@ const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     ("data_loss", replicas::data_loss),
     ("log", replicas::log_faults),
     ("log", replicas::offline_replicas),
-    ("queue", |node| node.queues.problems()),
+    ("queue", |node| node.services.queues.problems()),
     ("reassignment", replicas::blocked_reassignments),
     ("replication_factor", replicas::too_few_replicas),
     ("replication_factor", cluster::impossible_internal_topics),
-    ("schedule", |node| node.scheduler.problems()),
+    ("schedule", |node| node.services.scheduler.problems()),
     ("setting", |node| node.setting_problems()),
-    ("share_group", api::share_problems),
+    ("share_group", |node| share_figures::problems(&node.services)),
 ];
 
 pub(super) fn register(node: &Node) {

@@ -61,9 +61,9 @@ pub(super) fn rejected_listener_settings(node: &ControllerContext) -> Vec<Proble
 
 pub(super) fn failed_coordinators(node: &BrokerContext) -> Vec<Problem> {
     let coordinators = [
-        (OFFSETS_TOPIC, "groups", node.groups.failed_partitions()),
-        (TRANSACTIONS_TOPIC, "transactions", node.transactions.failed_partitions()),
-        (SHARE_STATE_TOPIC, "share groups", node.share_coordinator.failed_partitions()),
+        (OFFSETS_TOPIC, "groups", node.services.groups.failed_partitions()),
+        (TRANSACTIONS_TOPIC, "transactions", node.services.transactions.failed_partitions()),
+        (SHARE_STATE_TOPIC, "share groups", node.services.share_coordinator.failed_partitions()),
     ];
     let mut found = vec![];
     for (topic, subject, partitions) in coordinators {

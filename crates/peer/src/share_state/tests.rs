@@ -1,6 +1,7 @@
 //! Requests of broker 1 while it coordinates share partitions itself, and while broker 2 does.
 
 use super::*;
+use crate::LeaderCallError;
 use crate::peer_client::frame;
 use crate::peer_client::tests::{keyed_request, respond};
 use common::config::{BrokerConfig, HostEnvironment, Layers};
@@ -8,7 +9,7 @@ use common::seam::Clock;
 use common::types::{TopicPartition, Uuid};
 use futures_util::FutureExt;
 use metadata::controller::{
-    CreateTopics, FormCluster, NewTopic, Policy, PreviousShutdown, RegisterBroker, UnfenceBroker,
+    CreateTopics, FenceBroker, FormCluster, NewTopic, Policy, PreviousShutdown, RegisterBroker, UnfenceBroker,
 };
 use metadata::image::BrokerEndpoint;
 use metadata::{ControllerEnv, MetadataMachine, SingleController, features};
@@ -177,4 +178,25 @@ async fn a_request_of_another_broker_is_passed_to_the_coordinator() {
     let [ResponseChunk::Bytes(response)] = response.0.as_slice() else { panic!("{response:?}") };
     let body = decode::<ShareStateResult>(&response[9..]);
     assert_eq!(body, Some(Ok(ShareStateResponse::Summary(None))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_to_a_frozen_leader_ends_when_it_is_replaced() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let metadata = cluster(listener.local_addr().unwrap().port()).await;
+    tokio::time::resume();
+    let client = client(&metadata, 2, &[]);
+    client.local.clone().create_topic().await;
+    let route = client.leaders.route(|image| image.topics.coordinator_of(SHARE_STATE_TOPIC, "key"));
+    let Some(LeaderRoute::Remote(leader)) = route else { panic!("broker 2 leads") };
+    let freeze = async {
+        let (mut connection, _) = listener.accept().await.unwrap();
+        keyed_request(&mut connection).await;
+        let epoch = metadata.image().brokers.get(2).unwrap().epoch;
+        metadata.submit(FenceBroker { id: 2, epoch }).await.unwrap();
+        connection
+    };
+    let (response, _open) =
+        tokio::join!(leader.call(SHARE_STATE, VERSION, &[], Duration::from_secs(60)), freeze);
+    assert_eq!(response, Err(LeaderCallError::Replaced(2)));
 }

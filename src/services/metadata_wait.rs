@@ -25,7 +25,7 @@ impl MetadataWait {
     }
 
     /// Runs `refresh`, unless a refresh that began after `then` has succeeded.
-    pub(super) async fn refresh_since(
+    pub async fn refresh_since(
         &self,
         then: Mono,
         now: impl Fn() -> Mono,
@@ -47,7 +47,7 @@ impl MetadataWait {
 
 /// Waits until this broker's image has everything that the controller has decided so far. Creating no topics changes
 /// nothing, and its response arrives after the image that it was decided on.
-pub(super) async fn catch_up(metadata: &Metadata) -> Result<(), ErrorCode> {
+pub async fn catch_up(metadata: &Metadata) -> Result<(), ErrorCode> {
     let nothing = CreateTopics { topics: vec![], validate_only: true, requester: None };
     let caught_up = metadata.submit(nothing).await;
     caught_up.map(|_| ()).inspect_err(

@@ -74,7 +74,7 @@ impl DeadLetterTopics for DeadLetterProducer {
     ) -> BoxFuture<'static, Result<Vec<Bytes>, String>> {
         async move {
             let CopiedRecords { at, offsets } = copies;
-            let image = self.producer.node.metadata.image();
+            let image = self.producer.broker.metadata.image();
             let Some(topic) = image.topics.by_id(at.topic) else {
                 let waits = "the dead-letter topic is deleted, and can still be restored";
                 return if self.exists(at) { Err(waits.to_owned()) } else { Ok(vec![]) };
@@ -91,30 +91,31 @@ impl DeadLetterTopics for DeadLetterProducer {
     }
 
     fn exists(&self, at: TopicPartition) -> bool {
-        self.producer.node.metadata.peek().topics.is_kept(at.topic)
+        self.producer.broker.metadata.peek().topics.is_kept(at.topic)
     }
 }
 
 impl DeadLetterProducer {
     /// The partition for the dead letters of a share partition, by the present settings.
     async fn destination(&self, key: &SharePartitionKey) -> Result<Destination, String> {
-        let InternalProducer { node, clock, replicas, .. } = &self.producer;
-        let mut image = node.metadata.image();
+        let broker = &self.producer.broker;
+        let mut image = broker.metadata.image();
         let GroupDeadLetters { topic, copies_records } =
             image.configs.dead_letters(&key.group).ok_or("the group has no topic for them any more")?;
-        let config = configs::effective(&node.config, &image);
+        let config = configs::effective(&broker.config, &image);
         let prefix = config.dead_letter_topics.name_prefix.as_deref().unwrap_or_default();
         if !topic.starts_with(prefix) {
             return Err(format!("topic {topic}: its name does not begin with {prefix}"));
         }
         let source =
             image.topics.by_id(key.partition.topic).ok_or("their topic does not exist any more")?.clone();
-        node.authorize_copy(&image, CopySetting::DeadLetters { group: &key.group }, &source.name, &topic)
+        broker
+            .authorize_copy(&image, CopySetting::DeadLetters { group: &key.group }, &source.name, &topic)
             .map_err(|denied| format!("{denied}; {}", denied.remedy()))?;
         if image.topics.by_name(&topic).is_none() && config.dead_letter_topics.auto_create {
-            auto_create::for_dead_letters(node, &topic).await;
-            image = node.metadata.image();
-            replicas.caught_up(image.applied.index).await;
+            auto_create::for_dead_letters(broker, &topic).await;
+            image = broker.metadata.image();
+            broker.replicas.caught_up(image.applied.index).await;
         }
         let found = image.topics.by_name(&topic).ok_or_else(|| format!("topic {topic} does not exist"))?;
         let settings = configs::of_topic(&config, &image, &topic);
@@ -129,7 +130,7 @@ impl DeadLetterProducer {
         let partition = key.partition.partition % found.partition_count().max(1);
         let at = TopicPartition { topic: found.id, partition };
         let max_bytes = settings.max_message_bytes.max(0) as usize;
-        let batch = LetterBatch::new(key, &source.name, copies_records, max_bytes, clock.now().wall);
+        let batch = LetterBatch::new(key, &source.name, copies_records, max_bytes, broker.clock.now().wall);
         Ok(Destination { topic, at, batch })
     }
 }

@@ -2,16 +2,15 @@
 //!
 //! Each coordinator records the positions of its groups once a minute. A tagged field of OffsetFetch has them.
 
-use super::context::BrokerContext;
-use super::group_lag::{GroupLag, GroupLags};
-use super::groups::share_positions;
+use super::Services;
+use super::group_lag::GroupLag;
+use super::share_offsets::share_positions;
 use bytes::Bytes;
 use common::types::{Offset, Wall};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::sync::Mutex;
-use tokio::sync::watch;
 use tokio::time::sleep;
 use transport::wire::tagged;
 
@@ -19,11 +18,11 @@ const INTERVAL: Duration = Duration::from_secs(60);
 /// An hour.
 const SAMPLES: usize = 60;
 /// Coordinators with more groups record only some of them.
-pub(super) const MAX_GROUPS: usize = 2_000;
+pub const MAX_GROUPS: usize = 2_000;
 
 /// How far a group has read, as sums over its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct GroupPosition {
+pub struct GroupPosition {
     pub group: String,
     pub consumed: Offset,
     pub end: Offset,
@@ -55,7 +54,7 @@ impl ProgressHistory {
 
     /// Three numbers for each sample, the oldest first: its time in milliseconds since the epoch, the consumed records
     /// and all records.
-    pub(super) fn encoded(&self, group: &str) -> Bytes {
+    pub fn encoded(&self, group: &str) -> Bytes {
         let known = self.0.lock();
         let samples = known.get(group).into_iter().flatten();
         tagged::encode_numbers(samples.flat_map(|sample| [sample.at.unix_ms(), sample.consumed, sample.end]))
@@ -74,23 +73,22 @@ impl GroupPosition {
     }
 }
 
-/// Starts the task that records the progress of the groups, as long as their lag is updated.
-pub fn record_progress(node: Arc<BrokerContext>, mut lags: watch::Receiver<GroupLags>) {
-    tokio::spawn(async move {
-        while lags.changed().await.is_ok() {
-            let newest = lags.borrow_and_update().clone();
-            let mut positions: Vec<_> = newest.iter().filter_map(GroupPosition::of).collect();
-            positions.extend(share_positions(&node).await);
-            node.progress.add(positions, node.clock.now().wall);
-            sleep(INTERVAL).await;
-        }
-    });
+/// Keeps [`Services::progress`] up to date.
+pub async fn run(services: Arc<Services>) {
+    let mut lags = services.group_lags.subscribe();
+    while lags.changed().await.is_ok() {
+        let newest = lags.borrow_and_update().clone();
+        let mut positions: Vec<_> = newest.iter().filter_map(GroupPosition::of).collect();
+        positions.extend(share_positions(&services).await);
+        services.progress.add(positions, services.broker.clock.now().wall);
+        sleep(INTERVAL).await;
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::PartitionLag;
+    use crate::services::group_lag::PartitionLag;
 
     fn group(lags: &[Option<u64>]) -> GroupLag {
         let partition = |records: &Option<u64>| PartitionLag {

@@ -3,14 +3,13 @@
 //! Every few seconds the coordinator asks the leaders for the ends of all partitions for which its groups have
 //! committed offsets, and for the time of the first unread records.
 
-use super::context::BrokerContext;
+use super::Services;
 use super::partition_ends::{PartitionEnds, Question, find_ends};
 use common::types::Offset;
 use coordinator::group::command::{GroupSummary, SummarizedOffset};
 use metadata::MetadataImage;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
 use tokio::time::sleep_until;
 
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -41,24 +40,20 @@ pub struct PartitionLag {
 /// The groups of this broker, by name.
 pub type GroupLags = Arc<Vec<GroupLag>>;
 
-/// Starts the task that updates the lag, until the last receiver is dropped.
-pub fn follow_group_lag(node: Arc<BrokerContext>) -> watch::Receiver<GroupLags> {
-    let (newest, lags) = watch::channel(GroupLags::default());
-    tokio::spawn(async move {
-        let mut ends = PartitionEnds::default();
-        while !newest.is_closed() {
-            // While a shard is loading, the last known lag stands.
-            if let Ok(mut groups) = node.groups.summaries().await {
-                remove_deleted(&mut groups, &node.metadata.image());
-                ends = find_ends(&node, question(&groups), &ends).await;
-                let mut lags: Vec<GroupLag> = groups.into_iter().map(|group| lag_of(group, &ends)).collect();
-                lags.sort_by(|a, b| a.group.cmp(&b.group));
-                newest.send_replace(lags.into());
-            }
-            sleep_until(node.clock.next_tick(INTERVAL)).await;
+/// Keeps [`Services::group_lags`] up to date.
+pub async fn run(services: Arc<Services>) {
+    let mut ends = PartitionEnds::default();
+    loop {
+        // While a shard is loading, the last known lag stands.
+        if let Ok(mut groups) = services.groups.summaries().await {
+            remove_deleted(&mut groups, &services.broker.metadata.image());
+            ends = find_ends(&services, question(&groups), &ends).await;
+            let mut lags: Vec<GroupLag> = groups.into_iter().map(|group| lag_of(group, &ends)).collect();
+            lags.sort_by(|a, b| a.group.cmp(&b.group));
+            services.group_lags.send_replace(lags.into());
         }
-    });
-    lags
+        sleep_until(services.broker.clock.next_tick(INTERVAL)).await;
+    }
 }
 
 /// Removes the offsets of deleted topics. Groups keep them as long as the topic can be restored.

@@ -4,9 +4,10 @@ mod led_schedule;
 mod problems;
 
 use super::internal_producer::InternalProducer;
-use super::problems::Problem;
+use super::leader_tasks::LeaderTasks;
 use super::producer_ids::ProducerIdBlock;
 use common::config::schedule_target;
+use common::problems::Problem;
 use common::seam::SteadyClock;
 use common::types::{LeaderEpoch, TopicPartition};
 use led_schedule::LedSchedule;
@@ -17,7 +18,6 @@ use schedule::ReadAheadBudget;
 use std::collections::HashMap;
 use std::sync::Arc;
 use storage::sync::Mutex;
-use tokio::task::JoinHandle;
 
 /// The memory in which the schedules of this broker hold records that are due soon.
 const READ_AHEAD_BYTES: usize = 256 << 20;
@@ -25,6 +25,7 @@ const READ_AHEAD_BYTES: usize = 256 << 20;
 pub struct Scheduler {
     context: Arc<ScheduleContext>,
     running: Mutex<HashMap<TopicPartition, RunningSchedule>>,
+    tasks: LeaderTasks,
 }
 
 /// The parts that all schedules share.
@@ -38,59 +39,48 @@ struct ScheduleContext {
 /// The deliveries of a partition. If they are stopped, the next ones continue wherever that was.
 struct RunningSchedule {
     epoch: LeaderEpoch,
-    /// `None` once the deliveries are ending.
-    target: Option<String>,
+    target: String,
     schedule: Arc<LedSchedule>,
-    task: JoinHandle<()>,
 }
 
 impl Scheduler {
     pub fn new(producer: InternalProducer) -> Scheduler {
-        let clock = SteadyClock::new(producer.clock);
+        let clock = SteadyClock::new(producer.broker.clock);
         let context = ScheduleContext {
             producer,
             producer_ids: ProducerIdBlock::default(),
             clock,
             read_ahead: ReadAheadBudget::new(READ_AHEAD_BYTES),
         };
-        Scheduler { context: Arc::new(context), running: Mutex::default() }
+        Scheduler { context: Arc::new(context), running: Mutex::default(), tasks: LeaderTasks::default() }
+    }
+
+    pub fn cancel_all(&self) {
+        self.tasks.cancel_all();
     }
 
     /// The role of this broker in a partition has changed, or its leader epoch.
     pub fn role_changed(&self, at: TopicPartition, image: &MetadataImage) {
         let target = image.topics.by_id(at.topic).and_then(|topic| target_of(image, &topic.name));
-        let replica = self.context.producer.replicas.get(at).ok();
+        let replica = self.context.producer.broker.replicas.get(at).ok();
         let led = replica.filter(|replica| replica.published_offsets().leads);
         let mut running = self.running.lock();
         let epoch = led.as_ref().map(|replica| replica.published_offsets().leader_epoch);
-        match running.get_mut(&at) {
-            Some(known) if Some(known.epoch) != epoch => known.task.abort(),
-            Some(known) if target.is_some() && known.target.as_deref() == target => {
-                return known.schedule.configure(image);
-            }
-            Some(known) => {
-                known.target = None;
-                known.schedule.end();
-                if target.is_none() && !known.task.is_finished() {
-                    // The deliveries to the next target must wait for this task.
-                    return;
-                }
-            }
-            None => {}
+        self.tasks.role_changed(at, epoch);
+        if let Some(known) = running.get(&at)
+            && Some(known.epoch) == epoch
+            && Some(&*known.target) == target
+        {
+            return known.schedule.configure(image);
         }
-        let previous = running.remove(&at).map(|previous| previous.task);
+        if let Some(previous) = running.remove(&at) {
+            previous.schedule.end();
+        }
         if let (Some(target), Some(replica), Some(epoch)) = (target, led, epoch) {
             let schedule = Arc::new(LedSchedule::new(self.context.clone(), replica, epoch, target));
             schedule.configure(image);
-            let deliveries = schedule.clone().run();
-            let task = tokio::spawn(async move {
-                // In the same epoch, the log would take progress of both.
-                if let Some(previous) = previous {
-                    _ = previous.await;
-                }
-                deliveries.await;
-            });
-            running.insert(at, RunningSchedule { epoch, target: Some(target.to_owned()), schedule, task });
+            self.tasks.spawn(at, epoch, Box::pin(schedule.clone().run()));
+            running.insert(at, RunningSchedule { epoch, target: target.to_owned(), schedule });
         }
     }
 
@@ -103,10 +93,8 @@ impl Scheduler {
 
     /// The partitions whose records this broker delivers.
     pub fn observe(&self) -> Vec<ObservedSchedule> {
-        let running = self.running.lock();
-        let active = running.values().filter(|running| running.target.is_some());
-        let schedules: Vec<_> = active.map(|running| running.schedule.clone()).collect();
-        drop(running);
+        let schedules: Vec<_> =
+            self.running.lock().values().map(|running| running.schedule.clone()).collect();
         schedules.iter().map(|schedule| schedule.observe()).collect()
     }
 
@@ -115,6 +103,6 @@ impl Scheduler {
     }
 }
 
-pub(super) fn target_of<'a>(image: &'a MetadataImage, topic: &str) -> Option<&'a str> {
+pub fn target_of<'a>(image: &'a MetadataImage, topic: &str) -> Option<&'a str> {
     schedule_target(image.configs.of(&ConfigResource::topic(topic))?)
 }

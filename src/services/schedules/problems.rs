@@ -1,7 +1,7 @@
 //! The problems of a schedule for `drave status`.
 
 use super::ObservedSchedule;
-use crate::api::problems::Problem;
+use common::problems::Problem;
 
 impl ObservedSchedule {
     pub fn problems(&self) -> Vec<Problem> {

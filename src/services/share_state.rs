@@ -1,9 +1,8 @@
 //! The share coordinator of this broker: its requests, and the deletion of outdated records (KIP-932). Leaders of
 //! queues also ask for the progress of consumer groups, and other brokers about the logs that this one leads.
 
-use super::auto_create;
-use super::context::{BrokerContext, ControllerContext};
 use super::metadata_wait::catch_up;
+use super::{LocalBroker, Services, auto_create};
 use common::seam;
 use common::types::{
     ErrorCode, LeaderEpoch, Offset, QueueProgress, SharePartitionKey, ShareStateChange, TopicPartition,
@@ -17,11 +16,10 @@ use metadata::controller::SHARE_STATE_TOPIC;
 use metadata::features;
 use peer::{ShareStateHandler, ShareStateRequest, ShareStateResponse, ShareStateResult};
 use replication::partition::replica::{BatchSelection, Isolation, Replica};
-use replication::partition::table::PartitionTable;
 use std::ops::Deref;
 use std::sync::Arc;
-use tokio::sync::{Mutex, watch};
-use tokio::time::timeout;
+use tokio::sync::Mutex;
+use tokio::time::sleep;
 
 /// Bytes per read of dead letters.
 const READ_BYTES: usize = 1 << 20;
@@ -30,8 +28,7 @@ const READ_BYTES: usize = 1 << 20;
 pub struct LocalShareCoordinator {
     coordinator: ShareCoordinator,
     groups: Arc<GroupCoordinator>,
-    replicas: Arc<PartitionTable>,
-    node: ControllerContext,
+    broker: LocalBroker,
     /// Locked while the topic is created, so that one attempt is enough for all requests.
     creation: Mutex<()>,
 }
@@ -40,17 +37,16 @@ impl LocalShareCoordinator {
     pub fn new(
         coordinator: ShareCoordinator,
         groups: Arc<GroupCoordinator>,
-        replicas: Arc<PartitionTable>,
-        node: ControllerContext,
+        broker: LocalBroker,
     ) -> LocalShareCoordinator {
-        LocalShareCoordinator { coordinator, groups, replicas, node, creation: Mutex::default() }
+        LocalShareCoordinator { coordinator, groups, broker, creation: Mutex::default() }
     }
 
     /// The offset that a consumer group has committed. One for a deleted topic with the same name does not count, nor
     /// one of the first release, which does not say for which topic it is.
     async fn committed(&self, key: SharePartitionKey) -> Result<Option<QueueProgress>, ErrorCode> {
         let TopicPartition { topic, partition } = key.partition;
-        let image = self.node.metadata.image();
+        let image = self.broker.metadata.image();
         let Some(found) = image.topics.by_id(topic) else { return Ok(None) };
         let names = [found.name.clone(), displaced_name(&found.name, topic)];
         let topics = Some(names.map(|name| (name, vec![partition])).into());
@@ -67,12 +63,12 @@ impl LocalShareCoordinator {
 
     /// The present leader epoch of a partition, if every node can store it with a seek.
     fn seek_epoch(&self, at: TopicPartition) -> Option<LeaderEpoch> {
-        let image = self.node.metadata.image();
+        let image = self.broker.metadata.image();
         Some(image.topics.partition(at)?.leader_epoch).filter(|_| features::has_format_4(&image))
     }
 
     fn bounds(&self, at: TopicPartition, epoch: Option<LeaderEpoch>) -> ShareStateResult {
-        let replica = self.replicas.get(at)?;
+        let replica = self.broker.replicas.get(at)?;
         let offsets = replica.published_offsets();
         offsets.check_leader(-1)?;
         // A leader that was replaced may not know it yet.
@@ -89,7 +85,7 @@ impl LocalShareCoordinator {
         first: Offset,
         last: Offset,
     ) -> Result<Vec<u8>, ErrorCode> {
-        let replica = self.replicas.get(at)?;
+        let replica = self.broker.replicas.get(at)?;
         let offsets = replica.published_offsets();
         offsets.check_leader(-1)?;
         if !(offsets.log_start..offsets.log_end).contains(&first) {
@@ -160,7 +156,7 @@ impl ShareStateHandler for LocalShareCoordinator {
     fn create_topic(self: Arc<Self>) -> BoxFuture<'static, ()> {
         async move {
             let _creation = self.creation.lock().await;
-            auto_create::for_broker(&self.node, SHARE_STATE_TOPIC).await;
+            auto_create::for_broker(&self.broker, SHARE_STATE_TOPIC).await;
         }
         .boxed()
     }
@@ -177,14 +173,14 @@ fn finished(progress: Option<QueueProgress>) -> ShareStateResponse {
 
 /// Deletes the outdated records of the partitions of `__share_group_state` that this broker leads, until it stops. The
 /// topic has no retention.
-pub async fn prune_share_state(node: Arc<BrokerContext>, mut stopping: watch::Receiver<bool>) {
-    let interval = node.config.share_state.prune_interval;
-    while timeout(interval, stopping.wait_for(|is_stopping| *is_stopping)).await.is_err() {
+pub async fn prune_share_state(services: Arc<Services>) {
+    loop {
+        sleep(services.broker.config.share_state.prune_interval).await;
         let is_led = |replica: &Arc<Replica>| {
             &**replica.topic() == SHARE_STATE_TOPIC && replica.published_offsets().leads
         };
-        for replica in node.replicas.all().into_iter().filter(is_led) {
-            if let Err(code) = prune(&node, &replica).await {
+        for replica in services.broker.replicas.all().into_iter().filter(is_led) {
+            if let Err(code) = prune(&services, &replica).await {
                 // The next attempt follows, on this broker or on the next leader.
                 tracing::debug!(partition = replica.id().partition, %code, "failed to delete outdated share group state");
             }
@@ -192,30 +188,30 @@ pub async fn prune_share_state(node: Arc<BrokerContext>, mut stopping: watch::Re
     }
 }
 
-async fn prune(node: &BrokerContext, replica: &Replica) -> Result<(), ErrorCode> {
+async fn prune(services: &Services, replica: &Replica) -> Result<(), ErrorCode> {
     let partition = replica.id().partition;
-    for key in keys_of_deleted_topics(node, partition).await? {
-        node.share_coordinator.delete(key).await?;
+    for key in keys_of_deleted_topics(services, partition).await? {
+        services.share_coordinator.delete(key).await?;
     }
-    let needed_from = node.share_coordinator.needed_from(partition).await?;
+    let needed_from = services.share_coordinator.needed_from(partition).await?;
     replica.delete_records(needed_from).map(|_| ())
 }
 
 /// The share partitions with state whose topics do not exist any more.
 async fn keys_of_deleted_topics(
-    node: &BrokerContext,
+    services: &Services,
     partition: i32,
 ) -> Result<Vec<SharePartitionKey>, ErrorCode> {
     let unknown = |keys: Vec<SharePartitionKey>| {
-        let image = node.metadata.image();
+        let image = services.broker.metadata.image();
         let is_unknown = |key: &SharePartitionKey| !image.topics.is_kept(key.partition.topic);
         keys.into_iter().filter(is_unknown).collect::<Vec<_>>()
     };
-    let keys = unknown(node.share_coordinator.keys(partition).await?);
+    let keys = unknown(services.share_coordinator.keys(partition).await?);
     if keys.is_empty() {
         return Ok(keys);
     }
     // This broker may not know a new topic yet, whose state another broker has initialised.
-    catch_up(&node.metadata).await?;
+    catch_up(&services.broker.metadata).await?;
     Ok(unknown(keys))
 }

@@ -12,7 +12,7 @@ pub struct ProducerIdBlock(Mutex<Range<i64>>);
 
 impl ProducerIdBlock {
     /// An id that no producer of this cluster ever had.
-    pub(super) async fn next(&self, broker: BrokerId, metadata: &Metadata) -> Result<i64, ErrorCode> {
+    pub async fn next(&self, broker: BrokerId, metadata: &Metadata) -> Result<i64, ErrorCode> {
         let mut block = self.0.lock().await;
         if let Some(id) = block.next() {
             return Ok(id);

@@ -1,9 +1,9 @@
 //! A partition of a schedule topic that this broker leads.
 
 use super::{ScheduleContext, target_of};
-use crate::api::configs;
-use crate::api::copy_permission::CopySetting;
-use crate::api::internal_producer::AppendFailure;
+use crate::services::configs;
+use crate::services::copy_permission::CopySetting;
+use crate::services::internal_producer::AppendFailure;
 use bytes::Bytes;
 use common::seam;
 use common::types::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicPartition};
@@ -112,7 +112,7 @@ impl LedSchedule {
 
     /// Applies `drave.schedule.paused`. Must not follow [`LedSchedule::end`].
     pub fn configure(&self, image: &MetadataImage) {
-        let settings = configs::of_topic(&self.context.producer.node.config, image, self.replica.topic());
+        let settings = configs::of_topic(&self.context.producer.broker.config, image, self.replica.topic());
         self.set_mode(if settings.is_schedule_paused {
             ScheduleMode::Paused
         } else {
@@ -136,7 +136,7 @@ impl LedSchedule {
         let status = self.status.lock();
         let (figures, stopped_by) = (status.figures, status.stopped_by.clone());
         drop(status);
-        let image = self.context.producer.node.metadata.image();
+        let image = self.context.producer.broker.metadata.image();
         let foreseen = self.check_target(&image, &self.target).err().filter(|_| figures.waiting > 0);
         let remedy =
             || format!("check the replicas and the limits of {} and {}", self.replica.topic(), self.target);
@@ -160,7 +160,8 @@ impl LedSchedule {
     /// Checks that records may be copied to a topic now. Returns the partition for them.
     fn check_target(&self, image: &MetadataImage, name: &str) -> Result<TopicPartition, DeliveryObstacle> {
         let source = self.replica.topic();
-        let permitted = self.context.producer.node.authorize_copy(image, CopySetting::Schedule, source, name);
+        let permitted =
+            self.context.producer.broker.authorize_copy(image, CopySetting::Schedule, source, name);
         permitted
             .map_err(|denied| DeliveryObstacle { reason: denied.to_string(), remedy: denied.remedy() })?;
         let topic = image.topics.by_name(name).ok_or_else(|| DeliveryObstacle {
@@ -175,7 +176,7 @@ impl LedSchedule {
 
     /// Checks that a batch may be sent now. A repeated one can be for an earlier target.
     fn check_attempt(&self, to: TopicPartition) -> Result<(), TargetError> {
-        let image = self.context.producer.node.metadata.image();
+        let image = self.context.producer.broker.metadata.image();
         if target_of(&image, self.replica.topic()) != Some(&self.target) {
             // The stored principal belongs to the new setting.
             return Err(TargetError::Deferred("the target has changed".into()));
@@ -276,19 +277,20 @@ impl ScheduleHost for LedSchedule {
     }
 
     async fn new_producer(&self) -> Result<i64, ErrorCode> {
-        let node = &self.context.producer.node;
-        Ok(self.context.producer_ids.next(node.config.node_id, &node.metadata).await? | LONG_LIVED_PRODUCER)
+        let broker = &self.context.producer.broker;
+        Ok(self.context.producer_ids.next(broker.config.node_id, &broker.metadata).await?
+            | LONG_LIVED_PRODUCER)
     }
 
     fn target(&self) -> Result<ScheduleTarget, String> {
-        let node = &self.context.producer.node;
-        let image = node.metadata.image();
+        let broker = &self.context.producer.broker;
+        let image = broker.metadata.image();
         let known = self.status.lock().target.filter(|(entry, _)| *entry == image.last_entry);
         if let Some((_, target)) = known {
             return Ok(target);
         }
         let partition = self.check_target(&image, &self.target).map_err(|obstacle| obstacle.reason)?;
-        let config = configs::effective(&node.config, &image);
+        let config = configs::effective(&broker.config, &image);
         let target = ScheduleTarget {
             partition,
             rules: target_rules(&configs::of_topic(&config, &image, &self.target), has_format_4(&image)),

@@ -2,16 +2,14 @@
 //!
 //! A task looks up the times of the oldest unacknowledged records, so that no scrape waits for a disk.
 
-use super::context::BrokerContext;
-use super::problems::Problem;
-use common::problems::shell_word;
+use super::Services;
+use common::problems::{Problem, shell_word};
 use common::seam;
 use common::types::SharePartitionKey;
 use share::ShareFigures;
 use share::leader::ShareProblem;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
 use tokio::time::sleep_until;
 
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -31,32 +29,28 @@ pub struct SharedPartition {
 /// The partitions of this broker that members of share groups read.
 pub type SharedPartitions = Arc<Vec<SharedPartition>>;
 
-/// Starts the task that updates the figures, until the last receiver is dropped.
-pub fn follow_share_groups(node: Arc<BrokerContext>) -> watch::Receiver<SharedPartitions> {
-    let (newest, partitions) = watch::channel(SharedPartitions::default());
-    tokio::spawn(async move {
-        while !newest.is_closed() {
-            if let Some((_, found)) = seam::read_file_data(node.clone(), shared_partitions).await {
-                newest.send_replace(found.into());
-            }
-            sleep_until(node.clock.next_tick(INTERVAL)).await;
+/// Keeps [`Services::shared_partitions`] up to date.
+pub async fn run(services: Arc<Services>) {
+    loop {
+        if let Some((_, found)) = seam::read_file_data(services.clone(), shared_partitions).await {
+            services.shared_partitions.send_replace(found.into());
         }
-    });
-    partitions
+        sleep_until(services.broker.clock.next_tick(INTERVAL)).await;
+    }
 }
 
-fn shared_partitions(node: &Arc<BrokerContext>) -> Vec<SharedPartition> {
-    let read = |(key, figures)| shared_partition(node, key, figures);
-    node.share_leader.figures().into_iter().filter_map(read).collect()
+fn shared_partitions(services: &Arc<Services>) -> Vec<SharedPartition> {
+    let read = |(key, figures)| shared_partition(services, key, figures);
+    services.share_leader.figures().into_iter().filter_map(read).collect()
 }
 
 /// `None` if this broker has lost the partition.
 fn shared_partition(
-    node: &BrokerContext,
+    services: &Services,
     key: SharePartitionKey,
     figures: ShareFigures,
 ) -> Option<SharedPartition> {
-    let replica = node.replicas.get(key.partition).ok()?;
+    let replica = services.broker.replicas.get(key.partition).ok()?;
     let time = |offset| replica.timestamp_at(offset).ok().flatten();
     Some(SharedPartition {
         group: key.group,
@@ -67,8 +61,8 @@ fn shared_partition(
     })
 }
 
-pub fn problems(node: &BrokerContext) -> Vec<Problem> {
-    let image = node.metadata.image();
+pub fn problems(services: &Services) -> Vec<Problem> {
+    let image = services.broker.metadata.image();
     let problem = |(SharePartitionKey { group, partition: at }, problem)| {
         let topic = &image.topics.by_id(at.topic)?.name;
         let subject = format!("share group {group} on {topic}-{}", at.partition);
@@ -108,12 +102,12 @@ pub fn problems(node: &BrokerContext) -> Vec<Problem> {
         };
         Some(problem.group(&group).topic(topic))
     };
-    let full = node.share_leader.is_full().then(|| {
+    let full = services.share_leader.is_full().then(|| {
         Problem::new(
-            format!("node {} has no room for another share session", node.id),
+            format!("node {} has no room for another share session", services.broker.id),
             "new share consumers receive no records from it",
             "raise group.share.max.share.sessions and queued.max.request.bytes",
         )
     });
-    node.share_leader.problems().into_iter().filter_map(problem).chain(full).collect()
+    services.share_leader.problems().into_iter().filter_map(problem).chain(full).collect()
 }

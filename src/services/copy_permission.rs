@@ -2,11 +2,10 @@
 //!
 //! The broker copies on behalf of the principal that configured the copy, with the permissions that it has now.
 
-use super::authorizer::Resource;
-use super::context::ControllerContext;
+use super::{LocalBroker, acls};
 use common::config::SCHEDULE_TARGET;
 use metadata::MetadataImage;
-use metadata::change::Operation;
+use metadata::change::{AclResourceType, Operation};
 use metadata::image::{AclRequester, ConfigResource};
 use metadata::principals::{self, ConfigRequester, DEAD_LETTER_TOPIC};
 
@@ -36,7 +35,7 @@ impl CopyDenied {
     }
 }
 
-impl ControllerContext {
+impl LocalBroker {
     /// Checks that records may be copied now. `target` must come from `image`, which has the principal that chose it.
     pub fn authorize_copy(
         &self,
@@ -56,7 +55,7 @@ impl ControllerContext {
         for ConfigRequester { principal, host } in principals::stored(values) {
             for (operation, topic) in [(Operation::Read, source), (Operation::Write, target)] {
                 let requester = AclRequester { principal: &principal, host: &host, operation };
-                if self.refusal_of(image, requester, Resource::Topic(topic)).is_some() {
+                if acls::refusal(&self.config, image, requester, AclResourceType::Topic, topic).is_some() {
                     return Err(CopyDenied { principal, host, operation, topic: topic.to_owned(), key });
                 }
             }

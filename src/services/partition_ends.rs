@@ -3,18 +3,19 @@
 //! It asks each leader once for all partitions. A tagged field of the request asks for the times of records too.
 //! Leaders of earlier releases ignore it, and the times are unknown then.
 
-use super::context::BrokerContext;
-use super::list_offsets::LATEST;
-use bytes::{Bytes, BytesMut};
+use super::Services;
+use super::leader_calls::{self, leader_of, leader_of_any};
 use common::seam;
 use common::types::{BrokerId, Offset, TopicPartition};
+use coordinator::transaction::record::NamedPartition;
 use futures_util::future::join_all;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{
-    ApiKey, BrokerId as WireBrokerId, ListOffsetsRequest, ListOffsetsResponse, TopicName,
+    BrokerId as WireBrokerId, ListOffsetsRequest, ListOffsetsResponse, TopicName,
 };
-use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
+use kafka_protocol::protocol::StrBytes;
 use metadata::MetadataImage;
+use peer::LeaderRoute;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,33 +24,32 @@ use transport::wire::tagged::{RECORD_TIMES, decode_numbers, encode_numbers};
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A version of ListOffsets with tagged fields that every release serves.
 const VERSION: i16 = 7;
-
-type NamedPartition = (String, i32);
+/// The timestamp with which ListOffsets asks for the end of a partition.
+pub const LATEST: i64 = -1;
 
 /// The offsets whose times are wanted, by partition.
-pub(super) type Question = BTreeMap<NamedPartition, BTreeSet<Offset>>;
+pub type Question = BTreeMap<NamedPartition, BTreeSet<Offset>>;
 
 /// The high watermark of a partition, and the times of records by offset.
 #[derive(Clone, Debug, Default)]
-pub(super) struct PartitionEnd {
+pub struct PartitionEnd {
     pub end: Offset,
     pub times: BTreeMap<Offset, i64>,
 }
 
 /// Lacks the partitions whose leader did not respond.
-pub(super) type PartitionEnds = BTreeMap<NamedPartition, PartitionEnd>;
+pub type PartitionEnds = BTreeMap<NamedPartition, PartitionEnd>;
 
 /// Asks all leaders at once. `previous` has times that are known already.
-pub(super) async fn find_ends(
-    node: &Arc<BrokerContext>,
+pub async fn find_ends(
+    services: &Arc<Services>,
     question: Question,
     previous: &PartitionEnds,
 ) -> PartitionEnds {
-    let image = node.metadata.image();
+    let image = services.broker.metadata.image();
     let mut questions: BTreeMap<BrokerId, Question> = BTreeMap::new();
     for (key, offsets) in question {
-        let found = image.topics.by_name(&key.0).and_then(|topic| topic.partition(key.1));
-        let Some(leader) = found.and_then(|found| found.leader) else { continue };
+        let Some(leader) = leader_of(&image, &key) else { continue };
         questions.entry(leader).or_default().insert(key, offsets);
     }
     let asked = questions.into_iter().map(async |(leader, wanted)| {
@@ -60,11 +60,7 @@ pub(super) async fn find_ends(
             (key.clone(), offsets.iter().copied().filter(|offset| is_unknown(key, offset)).collect())
         };
         let question: Question = wanted.iter().map(unknown).collect();
-        let mut answer = if leader == node.id {
-            read_ends(node, question).await
-        } else {
-            request_ends(node, leader, question).await.unwrap_or_default()
-        };
+        let mut answer = ask_leader(services, leader, question).await.unwrap_or_default();
         for (key, found) in &mut answer {
             let (Some(known), Some(wanted)) = (previous.get(key), wanted.get(key)) else { continue };
             let still_wanted = known.times.iter().filter(|(offset, _)| wanted.contains(offset));
@@ -76,11 +72,11 @@ pub(super) async fn find_ends(
 }
 
 /// The ends of partitions that this broker leads.
-async fn read_ends(node: &Arc<BrokerContext>, question: Question) -> PartitionEnds {
-    let read = seam::read_file_data((node.clone(), question), |(node, question)| {
-        let image = node.metadata.image();
+async fn read_ends(services: &Arc<Services>, question: Question) -> PartitionEnds {
+    let read = seam::read_file_data((services.clone(), question), |(services, question)| {
+        let image = services.broker.metadata.image();
         let ends = question.iter().filter_map(|(key, offsets)| {
-            let end = read_end(node, &image, key, offsets)?;
+            let end = read_end(services, &image, key, offsets)?;
             Some((key.clone(), end))
         });
         ends.collect::<PartitionEnds>()
@@ -90,26 +86,28 @@ async fn read_ends(node: &Arc<BrokerContext>, question: Question) -> PartitionEn
 
 /// `None` if this broker does not lead the partition.
 fn read_end(
-    node: &BrokerContext,
+    services: &Services,
     image: &MetadataImage,
     key: &NamedPartition,
     offsets: &BTreeSet<Offset>,
 ) -> Option<PartitionEnd> {
     let topic = image.topics.by_name(&key.0)?.id;
-    let replica = node.replicas.get(TopicPartition { topic, partition: key.1 }).ok()?;
+    let replica = services.broker.replicas.get(TopicPartition { topic, partition: key.1 }).ok()?;
     replica.check_leader(-1).ok()?;
     let time = |offset: &Offset| Some((*offset, replica.timestamp_at(*offset).ok()??));
     let times = offsets.iter().filter_map(time).collect();
     Some(PartitionEnd { end: replica.published_offsets().high_watermark, times })
 }
 
-/// The ends of partitions that another broker leads. `None` if it does not respond.
-async fn request_ends(node: &BrokerContext, leader: BrokerId, question: Question) -> Option<PartitionEnds> {
-    let client = node.brokers.client(leader)?;
-    let mut body = BytesMut::new();
-    request(&question).encode(&mut body, VERSION).ok()?;
-    let response = client.call(ApiKey::ListOffsets as i16, VERSION, &body, RESPONSE_TIMEOUT).await.ok()?;
-    Some(ends_in(response, &question))
+/// `None` if the leader does not respond, or is replaced.
+async fn ask_leader(services: &Arc<Services>, leader: BrokerId, question: Question) -> Option<PartitionEnds> {
+    match services.leaders.route(|image| leader_of_any(image, leader, question.keys()))? {
+        LeaderRoute::Local => Some(read_ends(services, question).await),
+        LeaderRoute::Remote(leader) => {
+            let response = leader_calls::send(&leader, &request(&question), VERSION, RESPONSE_TIMEOUT).await;
+            Some(ends_in(response.ok()?, &question))
+        }
+    }
 }
 
 fn request(question: &Question) -> ListOffsetsRequest {
@@ -127,10 +125,7 @@ fn request(question: &Question) -> ListOffsetsRequest {
     ListOffsetsRequest::default().with_replica_id(WireBrokerId(-1)).with_topics(topics)
 }
 
-fn ends_in(mut response: Bytes, question: &Question) -> PartitionEnds {
-    let Ok(response) = ListOffsetsResponse::decode(&mut response, VERSION) else {
-        return PartitionEnds::default();
-    };
+fn ends_in(response: ListOffsetsResponse, question: &Question) -> PartitionEnds {
     let mut ends = PartitionEnds::default();
     for topic in response.topics {
         for partition in topic.partitions.iter().filter(|partition| partition.error_code == 0) {

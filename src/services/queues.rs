@@ -6,10 +6,9 @@
 //! Aborted records and markers do not fill a queue, but they too stay until the groups have passed them: a consumer
 //! whose position is deleted applies `auto.offset.reset`, and would skip the records behind them.
 
-use super::context::BrokerContext;
-use super::problems::Problem;
+use super::Services;
 use common::config::is_queue;
-use common::problems::shell_word;
+use common::problems::{Problem, shell_word};
 use common::seam;
 use common::types::{Offset, QueueProgress, SharePartitionKey};
 use futures_util::future::join_all;
@@ -17,8 +16,7 @@ use replication::partition::replica::{BatchSelection, Isolation, QueueBacklog, R
 use std::sync::Arc;
 use std::time::Duration;
 use storage::sync::Mutex;
-use tokio::sync::watch;
-use tokio::time::{timeout, timeout_at};
+use tokio::time::{sleep_until, timeout};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The longest wait for a coordinator. The next attempt follows soon.
@@ -96,32 +94,30 @@ impl ObservedQueue {
 }
 
 /// Deletes the finished records of queues until the broker stops.
-pub async fn delete_finished_records(node: Arc<BrokerContext>, mut stopping: watch::Receiver<bool>) {
-    while timeout_at(node.clock.next_tick(INTERVAL), stopping.wait_for(|is_stopping| *is_stopping))
-        .await
-        .is_err()
-    {
+pub async fn delete_finished_records(services: Arc<Services>) {
+    loop {
+        sleep_until(services.broker.clock.next_tick(INTERVAL)).await;
         let mut observed = vec![];
-        for replicas in led_queues(&node).chunks(CONCURRENT_PARTITIONS) {
-            let deletions = replicas.iter().cloned().map(|replica| delete_finished_in(&node, replica));
+        for replicas in led_queues(&services).chunks(CONCURRENT_PARTITIONS) {
+            let deletions = replicas.iter().cloned().map(|replica| delete_finished_in(&services, replica));
             observed.extend(join_all(deletions).await.into_iter().flatten());
         }
-        *node.queues.0.lock() = observed;
+        *services.queues.0.lock() = observed;
     }
 }
 
-fn led_queues(node: &BrokerContext) -> Vec<Arc<Replica>> {
-    let image = node.metadata.image();
-    let replicas = image.partitions_with(is_queue).filter_map(|at| node.replicas.get(at).ok());
+fn led_queues(services: &Services) -> Vec<Arc<Replica>> {
+    let image = services.broker.metadata.image();
+    let replicas = image.partitions_with(is_queue).filter_map(|at| services.broker.replicas.get(at).ok());
     replicas.filter(|replica| replica.published_offsets().leads).collect()
 }
 
 /// `None` if the topic is no queue any more, or has changed meanwhile.
-async fn delete_finished_in(node: &BrokerContext, replica: Arc<Replica>) -> Option<ObservedQueue> {
+async fn delete_finished_in(services: &Services, replica: Arc<Replica>) -> Option<ObservedQueue> {
     let (epoch, groups) = (replica.published_offsets().leader_epoch, replica.queue_groups());
     let mut progress = vec![];
     for group in &groups {
-        progress.push((progress_of(node, group, &replica).await, group));
+        progress.push((progress_of(services, group, &replica).await, group));
     }
     let offsets = replica.published_offsets();
     if offsets.leader_epoch != epoch || replica.queue_groups() != groups {
@@ -160,10 +156,10 @@ async fn delete_finished_in(node: &BrokerContext, replica: Arc<Replica>) -> Opti
 }
 
 /// `None` if the group has none, or if it is unknown.
-async fn progress_of(node: &BrokerContext, group: &str, replica: &Replica) -> Option<QueueProgress> {
+async fn progress_of(services: &Services, group: &str, replica: &Replica) -> Option<QueueProgress> {
     let offsets = Some(replica.published_offsets()).filter(|offsets| offsets.log_start < offsets.log_end)?;
     let key = SharePartitionKey { group: group.to_owned(), partition: replica.id() };
-    timeout(RESPONSE_TIMEOUT, node.share_state.progress(key, offsets.log_start)).await.ok()?.ok()?
+    timeout(RESPONSE_TIMEOUT, services.share_state.progress(key, offsets.log_start)).await.ok()?.ok()?
 }
 
 /// The offset below which a group has finished all records of this log. After an unclean election, its progress can

@@ -1,17 +1,13 @@
 //! Appends records of this broker to the topics of clients: dead letters of share groups, and scheduled records.
 
-use super::context::ControllerContext;
-use bytes::{Bytes, BytesMut};
-use common::seam::Clock;
-use common::types::{BrokerId, ErrorCode, Offset, TopicPartition};
+use super::{LocalBroker, leader_calls};
+use bytes::Bytes;
+use common::types::{ErrorCode, Offset, TopicPartition};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{ApiKey, ProduceRequest, ProduceResponse};
-use kafka_protocol::protocol::{Decodable, Encodable};
-use peer::BrokerConnector;
+use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
+use peer::{LeaderClient, LeaderRoute};
 use replication::partition::replica::{Acks, LeaderAppend};
-use replication::partition::table::PartitionTable;
 use std::fmt;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -25,11 +21,9 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub struct InternalProducer {
-    pub(super) node: ControllerContext,
-    pub(super) clock: Clock,
-    pub(super) replicas: Arc<PartitionTable>,
+    pub broker: LocalBroker,
     /// Connections for these records alone: a response that waits for replicas delays the following ones.
-    brokers: BrokerConnector,
+    pub leaders: LeaderClient,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -64,42 +58,22 @@ impl fmt::Display for AppendFailure {
 }
 
 impl InternalProducer {
-    pub fn new(
-        node: ControllerContext,
-        clock: Clock,
-        replicas: Arc<PartitionTable>,
-        brokers: BrokerConnector,
-    ) -> InternalProducer {
-        InternalProducer { node, clock, replicas, brokers }
-    }
-
     /// Appends a batch with acks=all. Fails as soon as the partition has another leader: a frozen one never responds.
     pub async fn append(&self, at: TopicPartition, records: Bytes) -> Result<ProducedBatch, AppendFailure> {
-        let leader = self.node.metadata.image().topics.partition(at).and_then(|partition| partition.leader);
-        let no_leader = || AppendFailure::unanswered(format!("partition {} has no leader", at.partition));
-        match leader.ok_or_else(no_leader)? {
-            me if me == self.node.config.node_id => self.append_here(at, records).await,
-            other => tokio::select! {
-                biased;
-                outcome = self.append_there(other, at, records) => outcome,
-                () = self.replaced(other, at) => {
-                    Err(AppendFailure::unanswered(format!("broker {other} no longer leads the partition")))
-                }
-            },
+        match self.leaders.route(|image| image.topics.partition(at)?.leader) {
+            None => Err(AppendFailure::unanswered(format!("partition {} has no leader", at.partition))),
+            Some(LeaderRoute::Local) => self.append_here(at, records).await,
+            Some(LeaderRoute::Remote(leader)) => {
+                let request = request(at, records);
+                let response = leader_calls::send(&leader, &request, PRODUCE_VERSION, RESPONSE_TIMEOUT).await;
+                outcome(&response.map_err(AppendFailure::unanswered)?)
+            }
         }
     }
 
-    async fn replaced(&self, leader: BrokerId, at: TopicPartition) {
-        let mut images = self.node.metadata.watch();
-        // Without further images, the node stops.
-        let _ = images
-            .wait_for(|image| image.topics.partition(at).is_none_or(|now| now.leader != Some(leader)))
-            .await;
-    }
-
     async fn append_here(&self, at: TopicPartition, records: Bytes) -> Result<ProducedBatch, AppendFailure> {
-        let replica = self.replicas.get(at).map_err(|code| AppendFailure::refused(code, None))?;
-        let appended = replica.append(LeaderAppend { records, acks: Acks::All }, self.clock.now());
+        let replica = self.broker.replicas.get(at).map_err(|code| AppendFailure::refused(code, None))?;
+        let appended = replica.append(LeaderAppend { records, acks: Acks::All }, self.broker.clock.now());
         let appended = appended
             .map_err(|rejected| AppendFailure::refused(rejected.code, rejected.message.as_deref()))?;
         let batch = ProducedBatch { base_offset: appended.base_offset, log_start: appended.log_start };
@@ -107,38 +81,19 @@ impl InternalProducer {
         let committed = timeout(COMMIT_TIMEOUT, pending).await.unwrap_or(Err(ErrorCode::RequestTimedOut));
         committed.map(|()| batch).map_err(|code| AppendFailure::refused(code, None))
     }
-
-    async fn append_there(
-        &self,
-        leader: BrokerId,
-        at: TopicPartition,
-        records: Bytes,
-    ) -> Result<ProducedBatch, AppendFailure> {
-        let unregistered = || AppendFailure::unanswered(format!("broker {leader} is not registered"));
-        let client = self.brokers.client(leader).ok_or_else(unregistered)?;
-        let body = request(at, records)
-            .ok_or_else(|| AppendFailure::refused(ErrorCode::UnknownServerError, None))?;
-        let response = client.call(ApiKey::Produce as i16, PRODUCE_VERSION, &body, RESPONSE_TIMEOUT).await;
-        outcome(response.map_err(AppendFailure::unanswered)?)
-    }
 }
 
-fn request(at: TopicPartition, records: Bytes) -> Option<Bytes> {
+fn request(at: TopicPartition, records: Bytes) -> ProduceRequest {
     let partition = PartitionProduceData::default().with_index(at.partition).with_records(Some(records));
     let topic = TopicProduceData::default().with_topic_id(at.topic).with_partition_data(vec![partition]);
-    let request = ProduceRequest::default()
+    ProduceRequest::default()
         .with_acks(ALL)
         .with_timeout_ms(COMMIT_TIMEOUT.as_millis() as i32)
-        .with_topic_data(vec![topic]);
-    let mut body = BytesMut::new();
-    request.encode(&mut body, PRODUCE_VERSION).ok()?;
-    Some(body.freeze())
+        .with_topic_data(vec![topic])
 }
 
 /// The outcome in a response for one partition.
-fn outcome(mut response: Bytes) -> Result<ProducedBatch, AppendFailure> {
-    let response =
-        ProduceResponse::decode(&mut response, PRODUCE_VERSION).map_err(AppendFailure::unanswered)?;
+fn outcome(response: &ProduceResponse) -> Result<ProducedBatch, AppendFailure> {
     let mut partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
     let missing = || AppendFailure::unanswered("the response lacks the partition");
     let partition = partitions.next().ok_or_else(missing)?;

@@ -1,0 +1,157 @@
+//! The work that a broker does on its own: background tasks, and their calls to other brokers.
+//!
+//! Request handlers use this module, never the reverse.
+//!
+//! | to | use |
+//! |---|---|
+//! | run until the broker stops | an `async fn`, listed in `broker::tasks` |
+//! | run while this broker leads a partition | `LeaderTasks`, from [`events::role_changed`] |
+//! | call the leader of a partition | [`LeaderClient::route`] and `leader_calls::send` |
+
+pub mod acls;
+pub mod auto_create;
+pub mod configs;
+mod copy_permission;
+mod dead_letters;
+pub mod events;
+pub mod group_lag;
+pub mod group_progress;
+mod internal_producer;
+mod leader_calls;
+mod leader_tasks;
+pub mod markers;
+pub mod metadata_wait;
+pub mod partition_ends;
+pub mod producer_ids;
+pub mod protections;
+pub mod queues;
+pub mod schedules;
+pub mod share_figures;
+pub mod share_offsets;
+pub mod share_state;
+mod share_work;
+pub mod transaction_client;
+
+use common::config::BrokerConfig;
+use common::seam::Clock;
+use common::types::BrokerId;
+use coordinator::group::config::GroupConfig;
+use coordinator::group::groups::GroupCoordinator;
+use coordinator::share::config::ShareStateConfig;
+use coordinator::share::coordinator::ShareCoordinator;
+use coordinator::transaction::config::TransactionConfig;
+use coordinator::transaction::coordinator::TransactionCoordinator;
+use dead_letters::DeadLetterProducer;
+use group_lag::GroupLags;
+use group_progress::ProgressHistory;
+use internal_producer::InternalProducer;
+use leader_tasks::LeaderTasks;
+use metadata::Metadata;
+use peer::{BrokerConnector, LeaderClient, ShareStateClient, ShareTurnsClient};
+use queues::Queues;
+use replication::partition::table::PartitionTable;
+use schedules::Scheduler;
+use share::leader::ShareLeader;
+use share_figures::SharedPartitions;
+use share_state::LocalShareCoordinator;
+use std::sync::Arc;
+use tokio::sync::watch;
+use transport::dialer::Dialer;
+
+/// The parts of this broker on which all services build.
+#[derive(Clone)]
+pub struct LocalBroker {
+    pub id: BrokerId,
+    pub config: Arc<BrokerConfig>,
+    pub clock: Clock,
+    pub metadata: Metadata,
+    pub replicas: Arc<PartitionTable>,
+}
+
+/// The coordinators of this broker, the state of its background tasks, and its clients for other brokers.
+pub struct Services {
+    pub broker: LocalBroker,
+    pub groups: Arc<GroupCoordinator>,
+    pub transactions: TransactionCoordinator,
+    pub share_coordinator: Arc<LocalShareCoordinator>,
+    /// The share coordinators of all brokers.
+    pub share_state: Arc<ShareStateClient>,
+    /// The share groups that read partitions of this broker.
+    pub share_leader: Arc<ShareLeader>,
+    pub scheduler: Scheduler,
+    pub queues: Queues,
+    pub group_lags: watch::Sender<GroupLags>,
+    pub shared_partitions: watch::Sender<SharedPartitions>,
+    pub progress: ProgressHistory,
+    /// The shared connections to other brokers.
+    pub brokers: Arc<BrokerConnector>,
+    leaders: LeaderClient,
+    coordinator_tasks: LeaderTasks,
+}
+
+impl Services {
+    /// `dialer` connects to other brokers. Share sessions may use up to `session_bytes` of memory.
+    pub fn new(broker: LocalBroker, dialer: &Dialer, session_bytes: usize) -> Services {
+        let LocalBroker { id, config, clock, metadata, .. } = broker.clone();
+        let connector = || {
+            BrokerConnector::new(metadata.clone(), config.inter_broker_listener_name.clone(), dialer.clone())
+        };
+        let leaders = |brokers| LeaderClient::new(id, metadata.clone(), brokers);
+        let producer =
+            || InternalProducer { broker: broker.clone(), leaders: leaders(Arc::new(connector())) };
+        let images = metadata.clone();
+        let image = move || images.image();
+        let brokers = Arc::new(connector());
+        let groups = Arc::new(GroupCoordinator::new(GroupConfig::from(&*config), clock, image.clone()));
+        let share_coordinator = Arc::new(share_coordinator(broker.clone(), groups.clone()));
+        let share_state =
+            Arc::new(ShareStateClient::new(id, metadata.clone(), brokers.clone(), share_coordinator.clone()));
+        let letters = Arc::new(DeadLetterProducer { producer: producer(), leaders: share_state.clone() });
+        let share_leader =
+            ShareLeader::new(clock, share_state.clone(), letters, config.share_groups.clone(), image.clone())
+                .with_session_memory(session_bytes)
+                .with_peers(ShareTurnsClient { me: id, brokers: connector() });
+        Services {
+            groups,
+            transactions: TransactionCoordinator::new(
+                TransactionConfig::from(&*config),
+                clock,
+                Arc::new(image),
+            ),
+            share_coordinator,
+            share_state,
+            share_leader: Arc::new(share_leader),
+            scheduler: Scheduler::new(producer()),
+            queues: Queues::default(),
+            group_lags: watch::Sender::default(),
+            shared_partitions: watch::Sender::default(),
+            progress: ProgressHistory::default(),
+            leaders: leaders(brokers.clone()),
+            brokers,
+            coordinator_tasks: LeaderTasks::default(),
+            broker,
+        }
+    }
+
+    /// Fails pending requests, so that clients look for the next coordinator.
+    pub fn close_coordinators(&self) {
+        self.groups.close();
+        self.transactions.close();
+        self.share_coordinator.close();
+    }
+
+    pub fn cancel_leader_tasks(&self) {
+        self.coordinator_tasks.cancel_all();
+        self.scheduler.cancel_all();
+    }
+}
+
+fn share_coordinator(broker: LocalBroker, groups: Arc<GroupCoordinator>) -> LocalShareCoordinator {
+    let settings = &broker.config.share_state;
+    let config = ShareStateConfig {
+        partitions: settings.topic_partitions,
+        updates_per_snapshot: settings.updates_per_snapshot,
+        commit_timeout: settings.write_timeout,
+    };
+    LocalShareCoordinator::new(ShareCoordinator::new(config, broker.clock), groups, broker)
+}
