@@ -1,6 +1,8 @@
 //! Batches that are on disk but not in the page cache: another thread looks them up, with the same result.
 
+use crate::metrics::get;
 use crate::support::broker::Broker;
+use crate::support::port::Port;
 use crate::support::wire::{Wire, batch_of, text};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -60,7 +62,13 @@ fn evict(partition: &Path) -> io::Result<bool> {
 
 #[test]
 fn records_outside_the_page_cache_are_found_too() {
-    let broker = Broker::start(&[("log.segment.bytes", "1048576"), ("log.index.interval.bytes", "4096")]);
+    let http = Port::reserve();
+    let listener = format!("127.0.0.1:{}", http.number());
+    let broker = Broker::start(&[
+        ("drave.http.listeners", &*listener),
+        ("log.segment.bytes", "1048576"),
+        ("log.index.interval.bytes", "4096"),
+    ]);
     let mut wire = Wire::connect(&broker.address());
     wire.create_topic(TOPIC, 1);
     let batch = batch_of(&[7; 10_000]);
@@ -74,4 +82,10 @@ fn records_outside_the_page_cache_are_found_too() {
     evict(&partition).unwrap();
     assert!(read_all(&mut wire) == warm, "the cold read returns different bytes");
     assert!(!broker.log().contains("offline"), "{}", broker.log());
+    let (_, page) = get(http.number(), "/metrics").unwrap();
+    let failures: Vec<_> = page
+        .lines()
+        .filter(|line| !line.starts_with('#') && line.to_lowercase().contains("failedfetchrequests"))
+        .collect();
+    assert!(!failures.is_empty() && failures.iter().all(|line| line.ends_with(" 0")), "{failures:?}");
 }

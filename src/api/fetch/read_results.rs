@@ -51,6 +51,9 @@ pub(super) struct ReadResults {
     totals: Totals,
     leaders: CurrentLeaders,
     partitions: Vec<ReadResult>,
+    /// The replicas whose read has failed. They count only with the response: after a miss in the page cache, these
+    /// results are discarded and the read is repeated.
+    failures: Vec<Arc<Replica>>,
 }
 
 /// Sums over all partitions.
@@ -94,7 +97,7 @@ impl ReadResults {
     pub fn new(max_bytes: usize, rack: Option<Arc<str>>) -> ReadResults {
         let totals = Totals::default();
         let leaders = CurrentLeaders::default();
-        ReadResults { max_bytes, rack, totals, leaders, partitions: vec![] }
+        ReadResults { max_bytes, rack, totals, leaders, partitions: vec![], failures: vec![] }
     }
 
     /// Whether to respond at once.
@@ -146,13 +149,16 @@ impl ReadResults {
         self.partitions[nth].source.as_ref().is_some_and(|(_, offsets)| !offsets.is_in_sync)
     }
 
-    /// Counts the partitions that were read, and the bytes of their records.
+    /// Counts the partitions that were read, the bytes of their records, and the failures.
     pub fn count(&self, reader: Reader) {
         let sent = if reader.is_consumer() { TopicCount::BytesOut } else { TopicCount::ReplicationBytesOut };
         for ReadResult { source, bytes, .. } in &self.partitions {
             let Some((replica, _)) = source else { continue };
             replica.counters().add(TopicCount::FetchRequests, 1);
             replica.counters().add(sent, *bytes as u64);
+        }
+        for replica in &self.failures {
+            replica.counters().add(TopicCount::FailedFetchRequests, 1);
         }
     }
 
@@ -231,7 +237,7 @@ impl ReadResults {
                 result
             }
             Err(code) => {
-                replica.counters().add(TopicCount::FailedFetchRequests, 1);
+                self.failures.push(replica.clone());
                 let log_start = needs_log_start(reader, code).then(|| replica.published_offsets().log_start);
                 self.failed(cx, image, key, code, log_start)
             }
