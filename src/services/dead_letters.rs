@@ -14,7 +14,7 @@ use batch::LetterBatch;
 use bytes::Bytes;
 use common::config::GroupDeadLetters;
 use common::seam;
-use common::types::{ErrorCode, SharePartitionKey, TopicPartition};
+use common::types::{ErrorCode, GivenUpRange, LeaderEpoch, Offset, SharePartitionKey, TopicPartition};
 use futures_util::future::{BoxFuture, FutureExt};
 use peer::ShareStateClient;
 use share::leader::{DeadLetterTopics, GivenUpRecords};
@@ -46,6 +46,7 @@ impl DeadLetterTopics for DeadLetterProducer {
                 Some(copies) => self.clone().restore(given_up.key.clone(), copies).await?,
                 None => vec![],
             };
+            let key = SharePartitionKey { partition: at, ..given_up.key.clone() };
             // Decompression can take long.
             let filled = seam::run_blocking(move || {
                 let letters = batch.fill(&given_up, &restored)?;
@@ -56,12 +57,19 @@ impl DeadLetterTopics for DeadLetterProducer {
             let Some((records, contents)) = batch else {
                 return Ok(WrittenLetters { letters, ..WrittenLetters::default() });
             };
+            let epoch =
+                self.producer.broker.metadata.image().topics.partition(at).map(|found| found.leader_epoch);
+            let epoch = epoch.ok_or_else(|| format!("topic {topic} does not exist"))?;
             let appended = self
                 .producer
                 .append(at, records)
                 .await
                 .map_err(|reason| format!("topic {topic}: {reason}"))?;
-            let sources = contents.sources(at, appended.base_offset);
+            let sources = contents.sources(at, epoch, appended.base_offset);
+            if sources.iter().any(GivenUpRange::is_copied) {
+                let confirmed = self.confirm_epoch(key, epoch, appended.base_offset).await;
+                confirmed.map_err(|code| format!("topic {topic}: {code}"))?;
+            }
             Ok(WrittenLetters { letters, sources, log_start: Some((at, appended.log_start)) })
         }
         .boxed()
@@ -73,7 +81,7 @@ impl DeadLetterTopics for DeadLetterProducer {
         copies: CopiedRecords,
     ) -> BoxFuture<'static, Result<Vec<Bytes>, String>> {
         async move {
-            let CopiedRecords { at, offsets } = copies;
+            let CopiedRecords { at, epoch, offsets } = copies;
             let image = self.producer.broker.metadata.image();
             let Some(topic) = image.topics.by_id(at.topic) else {
                 let waits = "the dead-letter topic is deleted, and can still be restored";
@@ -84,7 +92,8 @@ impl DeadLetterTopics for DeadLetterProducer {
             let letters = SharePartitionKey { partition: at, ..key.clone() };
             let failure = |code| format!("partition {}-{}: {code}", topic.name, at.partition);
             let read = self.leaders.dead_letters(letters, first, last).await.map_err(failure)?;
-            let restored = seam::run_blocking(move || copy::restore(&key, &read.into(), &offsets)).await;
+            let restored =
+                seam::run_blocking(move || copy::restore(&key, &read.into(), epoch, &offsets)).await;
             restored.ok_or_else(|| failure(ErrorCode::CorruptMessage))
         }
         .boxed()
@@ -96,6 +105,22 @@ impl DeadLetterTopics for DeadLetterProducer {
 }
 
 impl DeadLetterProducer {
+    /// Checks that the batch at `offset` was written in `epoch` or before, as a redrive would ignore it otherwise. The
+    /// metadata of this broker may be outdated, and a Produce response does not contain the epoch.
+    async fn confirm_epoch(
+        &self,
+        letters: SharePartitionKey,
+        epoch: LeaderEpoch,
+        offset: Offset,
+    ) -> Result<(), ErrorCode> {
+        match self.leaders.bounds(letters, Some(epoch)).await {
+            Ok((_, end)) if end <= offset => Err(ErrorCode::FencedLeaderEpoch),
+            // While a broker runs release 0.3.0, the positions of dead letters are not stored.
+            Ok(_) | Err(ErrorCode::UnsupportedVersion) => Ok(()),
+            Err(code) => Err(code),
+        }
+    }
+
     /// The partition for the dead letters of a share partition, by the present settings.
     async fn destination(&self, key: &SharePartitionKey) -> Result<Destination, String> {
         let broker = &self.producer.broker;

@@ -214,7 +214,8 @@ fn share_history_and_queues() {
         delivery_complete_count: 0,
         batches: vec![],
     };
-    let sources = [None, Some(RedriveSource::Retained), Some(RedriveSource::Copy { at, shift: -4 })];
+    let sources =
+        [None, Some(RedriveSource::Retained), Some(RedriveSource::Copy { at, shift: -4, epoch: 1 })];
     let given_up = sources.map(|source| GivenUpRange { first: 5, last: 6, source }).into();
     let change = ShareStateChange { state: state.clone(), replaces: true, given_up };
     for (name, request) in [

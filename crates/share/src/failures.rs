@@ -76,7 +76,7 @@ impl Failures {
             return;
         }
         let is_gone = |range: &GivenUpRange| match range.source {
-            Some(RedriveSource::Copy { at: own, shift }) if own == at => range.last + shift < start,
+            Some(RedriveSource::Copy { at: own, shift, .. }) if own == at => range.last + shift < start,
             Some(RedriveSource::Copy { at: other, .. }) => !exists(other),
             _ => false,
         };
@@ -138,7 +138,7 @@ mod tests {
     fn copied(count: i64) -> Failures {
         let mut failures = Failures::default();
         for nth in 0..count {
-            let source = Some(RedriveSource::Copy { at: LETTERS, shift: -9 * nth });
+            let source = Some(RedriveSource::Copy { at: LETTERS, shift: -9 * nth, epoch: 0 });
             failures.set(GivenUpRange { first: 10 * nth, last: 10 * nth, source });
         }
         failures

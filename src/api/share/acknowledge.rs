@@ -53,7 +53,7 @@ impl Api for ShareAcknowledgeRequest {
 async fn remove_deleted(cx: &Context, group: &str, log_start: Offset, given_up: &mut Vec<GivenUpRange>) {
     let mut starts = BTreeMap::new();
     for range in given_up.iter_mut().filter(|range| range.first < log_start) {
-        let Some(RedriveSource::Copy { at, shift }) = range.source else { continue };
+        let Some(RedriveSource::Copy { at, shift, .. }) = range.source else { continue };
         if let Entry::Vacant(unknown) = starts.entry(at) {
             let key = SharePartitionKey { group: group.to_owned(), partition: at };
             let assumed = if cx.image().topics.is_kept(at.topic) { 0 } else { Offset::MAX };

@@ -3,7 +3,7 @@
 use super::copy::{COPY, OWN, TIMESTAMP, escaped};
 use bytes::Bytes;
 use common::types::{
-    ErrorCode, GivenUpRange, Offset, RedriveSource, SharePartitionKey, TopicPartition, Wall,
+    ErrorCode, GivenUpRange, LeaderEpoch, Offset, RedriveSource, SharePartitionKey, TopicPartition, Wall,
 };
 use replication::partition::replica::{BatchSelection, Isolation};
 use share::leader::GivenUpRecords;
@@ -50,12 +50,12 @@ type Original<'a> = (Offset, Option<&'a Record<'a>>);
 
 impl LetterContents {
     /// The sources for a redrive, once the batch is in `at`.
-    pub fn sources(&self, at: TopicPartition, base_offset: Offset) -> Vec<GivenUpRange> {
+    pub fn sources(&self, at: TopicPartition, epoch: LeaderEpoch, base_offset: Offset) -> Vec<GivenUpRange> {
         let (mut sources, mut letter) = (vec![], base_offset);
         for run in self.letters.chunk_by(|a, b| (a.0 + 1, a.1) == *b) {
             let ((first, is_copied), count) = (run[0], run.len() as i64);
             let source = if is_copied {
-                RedriveSource::Copy { at, shift: letter - first }
+                RedriveSource::Copy { at, shift: letter - first, epoch }
             } else {
                 RedriveSource::Retained
             };
@@ -302,9 +302,9 @@ mod tests {
         let mut second = empty(true, 1_500);
         assert_eq!(second.add(&original, &[given_up(11, 12, DeadLetterReason::Rejected)]), None);
         let at = second.key.partition;
-        let sources = [(11, RedriveSource::Retained), (12, RedriveSource::Copy { at, shift: 89 })];
+        let sources = [(11, RedriveSource::Retained), (12, RedriveSource::Copy { at, shift: 89, epoch: 4 })];
         let sources = sources.map(|(offset, source)| OffsetRange::single(offset).with_source(Some(source)));
-        assert_eq!(second.contents.sources(at, 100), sources);
+        assert_eq!(second.contents.sources(at, 4, 100), sources);
         assert_eq!(content(second), ["-=-", "key=c"]);
     }
 
@@ -315,15 +315,27 @@ mod tests {
         batch.add(&original, &[given_up(10, 11, DeadLetterReason::Rejected)]);
         let key = batch.key.clone();
         let letters = batch.finish().unwrap().unwrap().0;
-        let restored = restore(&key, &letters, &[(11, 1), (12, 2)]).unwrap();
+        let restored = restore(&key, &letters, 0, &[(11, 1), (12, 2)]).unwrap();
         assert_eq!(restored.len(), 1);
         let [restored, original] =
             [RawBatch::first(&restored[0]).unwrap(), original].map(|batch| records(&batch, ROOM).unwrap());
         assert_eq!(restored.iter().next().unwrap().unwrap(), original.iter().nth(1).unwrap().unwrap());
-        assert_eq!(restore(&key, &letters, &[(11, 0)]), Some(vec![]));
+        assert_eq!(restore(&key, &letters, 0, &[(11, 0)]), Some(vec![]));
         assert_eq!(
-            restore(&SharePartitionKey { group: "others".into(), ..key }, &letters, &[(11, 1)]),
+            restore(&SharePartitionKey { group: "others".into(), ..key }, &letters, 0, &[(11, 1)]),
             Some(vec![])
         );
+    }
+
+    #[test]
+    fn a_forgery_at_the_offset_of_a_truncated_dead_letter_is_not_restored() {
+        let restored = [4, 5].map(|written_in| {
+            let mut batch = empty(true, ROOM);
+            batch.add(&original(&[b"a"]), &[given_up(10, 10, DeadLetterReason::Rejected)]);
+            let mut letters = batch.records.finish().unwrap();
+            letters.assign(100, written_in);
+            restore(&batch.key, &letters.to_bytes(), 4, &[(10, 100)]).unwrap().len()
+        });
+        assert_eq!(restored, [1, 0]);
     }
 }

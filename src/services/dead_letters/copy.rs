@@ -5,7 +5,7 @@
 
 use super::batch::DECOMPRESSED_BATCH_MAX_BYTES;
 use bytes::Bytes;
-use common::types::{Offset, SharePartitionKey};
+use common::types::{LeaderEpoch, Offset, SharePartitionKey};
 use std::collections::BTreeMap;
 use storage::batch::{BatchBuilder, Record, batches, records};
 use storage::compress::Compression;
@@ -28,12 +28,23 @@ pub fn escaped(name: &[u8]) -> Vec<u8> {
 
 /// A batch for each wanted record, by its offset and that of its dead letter, up to the first one that `letters` lack.
 /// `None` if they are damaged.
-pub fn restore(key: &SharePartitionKey, letters: &Bytes, wanted: &[(Offset, Offset)]) -> Option<Vec<Bytes>> {
+///
+/// Batches from after the leader epoch `epoch` are ignored. A producer can forge all headers, but not the epoch.
+pub fn restore(
+    key: &SharePartitionKey,
+    letters: &Bytes,
+    epoch: LeaderEpoch,
+    wanted: &[(Offset, Offset)],
+) -> Option<Vec<Bytes>> {
     let originals: BTreeMap<_, _> = wanted.iter().map(|(offset, letter)| (*letter, *offset)).collect();
     let (mut restored, mut bytes) = (BTreeMap::new(), 0);
     let first = wanted.first()?.1;
     for batch in batches(letters) {
-        for letter in &records(&batch.ok()?, DECOMPRESSED_BATCH_MAX_BYTES).ok()? {
+        let batch = batch.ok()?;
+        if batch.header.partition_leader_epoch > epoch {
+            break;
+        }
+        for letter in &records(&batch, DECOMPRESSED_BATCH_MAX_BYTES).ok()? {
             let letter = letter.ok()?;
             if (bytes < RESTORED_BYTES || letter.offset == first)
                 && let Some(offset) = originals.get(&letter.offset)
@@ -47,7 +58,7 @@ pub fn restore(key: &SharePartitionKey, letters: &Bytes, wanted: &[(Offset, Offs
     Some(wanted.iter().map_while(|(offset, _)| restored.remove(offset)).collect())
 }
 
-/// `None` if another record has taken the offset of the dead letter, after an unclean election.
+/// `None` if the dead letter does not contain this record.
 fn original(key: &SharePartitionKey, offset: Offset, letter: &Record<'_>) -> Option<Bytes> {
     let own = |wanted: &str| {
         let is_wanted = |name: &[u8]| name.strip_prefix(OWN.as_bytes()) == Some(wanted.as_bytes());

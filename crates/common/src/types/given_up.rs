@@ -14,8 +14,9 @@ pub enum RedriveSource {
     Log,
     /// The log. The dead letter does not contain the record, so a queue retains it.
     Retained,
-    /// The log, and then the dead letter in `at` whose offset is that of the record plus `shift`.
-    Copy { at: TopicPartition, shift: i64 },
+    /// The log, and then the dead letter in `at` whose offset is that of the record plus `shift`. It was written in
+    /// the leader epoch `epoch` or before. A record that takes its offset after a truncation has a later one.
+    Copy { at: TopicPartition, shift: i64, epoch: LeaderEpoch },
     /// Like `Retained`, for ranges that were merged in a full index. The group has accepted some of these records.
     Merged,
 }

@@ -10,17 +10,18 @@ use common::types::{GivenUpRange, LeaderEpoch, RedriveSource, TopicPartition};
 const SOURCES: [Option<RedriveSource>; 4] =
     [None, Some(RedriveSource::Log), Some(RedriveSource::Retained), Some(RedriveSource::Merged)];
 
-/// Seek epoch, partitions of dead-letter topics, and for each range: distance, length, code of the source, shift.
-type Packed = (Option<LeaderEpoch>, Vec<TopicPartition>, Vec<(i64, i64, usize, i64)>);
+/// Seek epoch, partitions of dead-letter topics with a leader epoch, and for each range: distance, length, code of the
+/// source, shift.
+type Packed = (Option<LeaderEpoch>, Vec<(TopicPartition, LeaderEpoch)>, Vec<(i64, i64, usize, i64)>);
 
 pub fn encode(seek_epoch: Option<LeaderEpoch>, ranges: impl Iterator<Item = GivenUpRange>) -> Bytes {
     let (mut partitions, mut packed) = (vec![], vec![]);
     let (mut previous, mut previous_shift) = (0, 0);
     for GivenUpRange { first, last, source } in ranges {
         let (code, shift) = match source {
-            Some(RedriveSource::Copy { at, shift }) => {
-                let nth = partitions.iter().position(|known| *known == at).unwrap_or_else(|| {
-                    partitions.push(at);
+            Some(RedriveSource::Copy { at, shift, epoch }) => {
+                let nth = partitions.iter().rposition(|known| *known == (at, epoch)).unwrap_or_else(|| {
+                    partitions.push((at, epoch));
                     partitions.len() - 1
                 });
                 (SOURCES.len() + nth, shift)
@@ -41,7 +42,10 @@ pub fn decode(bytes: &[u8]) -> Option<(Option<LeaderEpoch>, Vec<GivenUpRange>)> 
     let ranges = packed.into_iter().map(|(distance, length, code, moved)| {
         (first, shift) = (first.checked_add(distance)?, shift.wrapping_add(moved));
         let source = match code.checked_sub(SOURCES.len()) {
-            Some(nth) => Some(RedriveSource::Copy { at: *partitions.get(nth)?, shift }),
+            Some(nth) => {
+                let (at, epoch) = *partitions.get(nth)?;
+                Some(RedriveSource::Copy { at, shift, epoch })
+            }
             None => SOURCES[code],
         };
         Some(GivenUpRange { first, last: first.checked_add(length)?, source }).filter(is_valid)
@@ -63,11 +67,15 @@ mod tests {
         let at = TopicPartition { topic: Uuid::from_bytes([9; 16]), partition: 1 };
         let ranges = [
             GivenUpRange { first: 20, last: 29, source: None },
-            GivenUpRange { first: 21, last: 21, source: Some(RedriveSource::Copy { at, shift: -21 }) },
+            GivenUpRange {
+                first: 21,
+                last: 21,
+                source: Some(RedriveSource::Copy { at, shift: -21, epoch: 7 }),
+            },
             GivenUpRange { first: 5, last: 6, source: Some(RedriveSource::Retained) },
         ];
         let bytes = encode(Some(3), ranges.into_iter());
-        let expected = [&[1, 6, 1, 16][..], &[9; 16], &[2, 3, 40, 18, 0, 0, 2, 0, 4, 41, 31, 2, 2, 0]];
+        let expected = [&[1, 6, 1, 16][..], &[9; 16], &[2, 14, 3, 40, 18, 0, 0, 2, 0, 4, 41, 31, 2, 2, 0]];
         assert_eq!(bytes, expected.concat());
         assert_eq!(decode(&bytes), Some((Some(3), ranges.to_vec())));
         for (nth, byte) in (0..bytes.len()).flat_map(|nth| (0..=255).map(move |byte| (nth, byte))) {

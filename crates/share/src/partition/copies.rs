@@ -3,35 +3,37 @@
 use super::SharePartition;
 use crate::delivery::{Delivery, DeliveryState};
 use crate::offsets::OffsetRange;
-use common::types::{GivenUpRange, Mono, Offset, RedriveSource, TopicPartition};
+use common::types::{GivenUpRange, LeaderEpoch, Mono, Offset, RedriveSource, TopicPartition};
 use std::iter::successors;
 use std::time::Duration;
 
 /// The time between two attempts to read a dead letter.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Records whose dead letters are in one partition.
+/// Records whose dead letters are in one partition and leader epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CopiedRecords {
     pub at: TopicPartition,
+    /// Batches of later leader epochs are not these dead letters, whatever they contain.
+    pub epoch: LeaderEpoch,
     /// The offset of each record, in ascending order, and that of its dead letter. Never empty.
     pub offsets: Vec<(Offset, Offset)>,
 }
 
 impl SharePartition {
-    /// The first ones of these records, as long as they exist only in dead letters of the same partition.
+    /// The first ones of these records, as long as they exist only in dead letters of one partition and leader epoch.
     pub fn copies_of(&self, offsets: impl Iterator<Item = Offset>) -> Option<CopiedRecords> {
         let failures = self.failures.as_ref()?;
         let copy = |offset| match failures.within(OffsetRange::single(offset)).next()?.source? {
-            RedriveSource::Copy { at, shift } if offset < self.log_start => {
-                Some((at, (offset, offset + shift)))
+            RedriveSource::Copy { at, shift, epoch } if offset < self.log_start => {
+                Some(((at, epoch), (offset, offset + shift)))
             }
             _ => None,
         };
         let mut copies = offsets.map_while(copy).peekable();
-        let at = copies.peek()?.0;
-        let offsets = copies.map_while(|(own, offsets)| (own == at).then_some(offsets)).collect();
-        Some(CopiedRecords { at, offsets })
+        let (at, epoch) = copies.peek()?.0;
+        let offsets = copies.map_while(|(own, offsets)| (own == (at, epoch)).then_some(offsets)).collect();
+        Some(CopiedRecords { at, epoch, offsets })
     }
 
     /// The next records to deliver, if `next_read` begins at `first` below the log start offset. `None` if that record

@@ -279,7 +279,7 @@ impl DeadLetterTopics for MemoryLetters {
             }
             let written = given_up.letters[..1].to_vec();
             self.written.lock().extend(&written);
-            let copy = RedriveSource::Copy { at: PARTITION, shift: 0 };
+            let copy = RedriveSource::Copy { at: PARTITION, shift: 0, epoch: 0 };
             let source = if self.copies.load(Ordering::Relaxed) { copy } else { RedriveSource::Retained };
             let sources = vec![written[0].offsets.with_source(Some(source))];
             Ok(WrittenLetters { letters: written, sources, log_start: None })
