@@ -5,10 +5,16 @@ use crate::metrics::get;
 use crate::support::broker::Broker;
 use crate::support::port::Port;
 use crate::support::process::{Output, wait_until};
+use crate::support::wire::{Wire, text};
+use crate::transaction_requests::Producer;
+use kafka_protocol::messages::OffsetCommitRequest;
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
 
 /// The user of a queue that holds five records.
 struct Queue {
-    _broker: Broker,
+    broker: Broker,
     user: User,
     http: Port,
 }
@@ -21,7 +27,7 @@ impl Queue {
         let user = User::of(&broker.address());
         let limits = "--config drave.queue.max.records=5 --config retention.ms=1";
         user.drave(&format!("topic create jobs --config drave.queue.groups={groups} {limits}")).ok();
-        Queue { _broker: broker, user, http }
+        Queue { broker, user, http }
     }
 
     fn produce(&self, lines: &str) -> Output {
@@ -130,4 +136,28 @@ fn dead_letters_return_to_their_group_alone() {
     assert_eq!(drave("group discard workers --yes"), "jobs\t0\t4\n");
     queue.waits_for_log("6\n");
     assert_eq!(drave("group seek workers --by 0 --yes"), "jobs\t0\t8\t8\n");
+}
+
+#[test]
+fn a_commit_beyond_the_log_end_does_not_cover_later_records() {
+    let queue = Queue::create("plain,transactional-group");
+    assert_eq!(queue.consume("--group plain --exit"), "");
+    let mut wire = Wire::connect(&queue.broker.address());
+    let partition = OffsetCommitRequestPartition::default().with_committed_offset(2);
+    let topic =
+        OffsetCommitRequestTopic::default().with_name(text("jobs").into()).with_partitions(vec![partition]);
+    let commit = OffsetCommitRequest::default().with_group_id(text("plain").into()).with_topics(vec![topic]);
+    wait_until("the commit succeeds", TIMEOUT, || {
+        wire.call(8, &commit).topics[0].partitions[0].error_code == 0
+    });
+    let mut producer = Producer::start(&mut wire, "shop");
+    wait_until("the transaction has the offset", TIMEOUT, || producer.commit_offset(5, "jobs") == 0);
+    assert_eq!(producer.end(5, true), 0);
+    wait_until("the transaction has ended", TIMEOUT, || producer.init(60_000) == 0);
+
+    queue.produce("a\nb\nc\n").ok();
+    for group in ["plain", "transactional-group"] {
+        assert_eq!(queue.consume(&format!("--group {group} --exit")), "a\nb\nc\n");
+    }
+    queue.waits_for_log("");
 }

@@ -105,7 +105,7 @@ impl<'a> Producer<'a> {
         self.wire.call(version, &request).error_code
     }
 
-    fn commit_offset(&mut self, version: i16, topic: &str) -> i16 {
+    pub fn commit_offset(&mut self, version: i16, topic: &str) -> i16 {
         let partition = TxnOffsetCommitRequestPartition::default().with_committed_offset(1);
         let topic = TxnOffsetCommitRequestTopic::default()
             .with_name(TopicName(text(topic)))

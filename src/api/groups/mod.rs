@@ -12,6 +12,7 @@ mod leadership;
 mod membership;
 mod offset_topic_ids;
 mod offsets;
+mod queue_commits;
 mod queue_offsets;
 mod share;
 mod share_describe;

@@ -4,6 +4,7 @@ use super::displaced_offsets::with_displaced;
 use super::history::{read_history, with_history};
 use super::leadership::read_as_coordinator;
 use super::offset_topic_ids::RequestedIds;
+use super::queue_commits::reset_invalid_offsets;
 use super::queue_offsets::within_queues;
 use super::{authorize, call, code, code_of, in_order, name_of, string, text};
 use crate::api::authorizer::Resource;
@@ -65,7 +66,7 @@ impl Api for OffsetCommitRequest {
         let results = validated(&cx, &image, &requested);
         let accepted = requested.iter().zip(&results);
         let retention = self.retention_time_ms;
-        let commit = CommitOffsets {
+        let mut commit = CommitOffsets {
             group: self.group_id.to_string(),
             member: string(&self.member_id),
             instance: self.group_instance_id.as_ref().map(string),
@@ -77,6 +78,10 @@ impl Api for OffsetCommitRequest {
                 .filter_map(|((_, partitions), result)| commit_topic(&image, partitions, result))
                 .collect(),
         };
+        // The connection waits, so that a later commit cannot overtake this one.
+        if let Err(code) = reset_invalid_offsets(&cx.node, &mut commit).await {
+            return Ok(ApiReply::Now(commit_response(ids, with_reply(results, Err(code)))));
+        }
         let topics: Vec<_> = commit.topics.iter().map(|topic| (topic.name.clone(), topic.id)).collect();
         let node = cx.node.clone();
         let response = move |reply| commit_response(ids, commit_results(&node, topics, results, reply));

@@ -10,7 +10,7 @@ use coordinator::group::command::{FetchOffsets, FetchOffsetsReply, FetchedOffset
 use futures_util::future::join_all;
 
 /// Requests to the leaders at a time. The connections to other brokers are shared.
-const CONCURRENT_REQUESTS: usize = 32;
+pub(super) const CONCURRENT_REQUESTS: usize = 32;
 
 pub(super) async fn within_queues(
     node: &BrokerContext,

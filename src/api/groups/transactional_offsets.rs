@@ -1,6 +1,7 @@
 //! TxnOffsetCommit: offsets that become committed if the producer's transaction commits.
 
 use super::offsets::{all_failed, commit_topic, deleted, fail_deleted, validated, with_reply};
+use super::queue_commits::reset_invalid_offsets;
 use super::{code_of, string, text};
 use crate::api::authorizer::Resource;
 use crate::api::context::Context;
@@ -42,7 +43,7 @@ async fn commit(cx: &Context, request: TxnOffsetCommitRequest) -> TxnOffsetCommi
     }
     let results = validated(cx, &image, &requested);
     let accepted = requested.iter().zip(&results);
-    let commit = CommitOffsets {
+    let mut commit = CommitOffsets {
         group: request.group_id.to_string(),
         member: string(&request.member_id),
         instance: request.group_instance_id.as_ref().map(string),
@@ -55,7 +56,11 @@ async fn commit(cx: &Context, request: TxnOffsetCommitRequest) -> TxnOffsetCommi
     };
     let topics: Vec<_> = commit.topics.iter().map(|topic| (topic.name.clone(), topic.id)).collect();
     let producer = ProducerIdAndEpoch { id: request.producer_id.0, epoch: request.producer_epoch };
-    let reply = match verified(cx, &commit.group, &request.transactional_id, producer).await {
+    let transaction = async {
+        reset_invalid_offsets(&cx.node, &mut commit).await?;
+        verified(cx, &commit.group, &request.transactional_id, producer).await
+    };
+    let reply = match transaction.await {
         Ok(transaction) => {
             let groups = &cx.node.services.groups;
             let group = commit.group.clone();
