@@ -123,6 +123,7 @@ fn delete_topic(cx: &Context, topic: &DeleteRecordsTopic) -> DeleteRecordsTopicR
     let image = cx.image();
     let found = match cx.topic(&image, &by_name(&topic.name), Operation::Delete) {
         Ok(found) if is_internal(&found.name) => Err(ErrorCode::InvalidTopicException),
+        Ok(found) if image.configs.is_protected(&found.name) => Err(ErrorCode::PolicyViolation),
         found => found,
     };
     let partitions = topic.partitions.iter().map(|partition| delete_partition(cx, found, partition));

@@ -263,6 +263,7 @@ fn check_values(
         ResourceKind::Topic => {
             config::validate_all(Scope::Topic, values, &policy.config).map_err(invalid_config)?;
             setting_levels::check(image, present, values)?;
+            check_protection(&resource.name, image, present, values)?;
             schedules::check(&resource.name, image, &policy.config, values)?;
             queues::check(&resource.name, &policy.config, values)?;
             queues::check_default_cleanup(image, &policy.config, present, values)?;
@@ -279,6 +280,24 @@ fn check_values(
             config::validate_all(Scope::ClientMetrics, values, &policy.config).map_err(invalid_client_metrics)
         }
     }
+}
+
+/// A new schedule empties its topic: all records without a due time move to the target at once.
+fn check_protection(
+    topic: &str,
+    image: &MetadataImage,
+    present: &Overrides,
+    values: &Overrides,
+) -> ItemResult<()> {
+    let becomes_schedule =
+        config::schedule_target(present).is_none() && config::schedule_target(values).is_some();
+    if becomes_schedule && image.configs.is_protected(topic) {
+        let message = format!(
+            "Topic '{topic}' is protected, and a schedule target would empty it: set drave.deletion.protection=false first."
+        );
+        return Err(ApiError::new(ErrorCode::PolicyViolation, message));
+    }
+    Ok(())
 }
 
 /// A stored filter is not checked again, so that it does not block other changes of its group.

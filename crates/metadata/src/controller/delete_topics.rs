@@ -10,9 +10,6 @@ use common::types::{BrokerId, ErrorCode, Uuid};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// The setting of a topic that must not be deleted.
-pub(super) const PROTECTION: &str = "drave.deletion.protection";
-
 /// Deletes topics. Each topic has its own result.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DeleteTopics {
@@ -121,9 +118,9 @@ pub(super) fn delete_topic(
     is_final: bool,
 ) -> ItemResult<()> {
     let image = draft.image();
-    let protection = image.configs.get(&ConfigResource::topic(&topic.name), PROTECTION);
-    if protection.is_some_and(|value| value.trim().eq_ignore_ascii_case("true")) {
-        let message = format!("Topic '{}' is protected: set {PROTECTION}=false to delete it.", topic.name);
+    if image.configs.is_protected(&topic.name) {
+        let message =
+            format!("Topic '{}' is protected: set drave.deletion.protection=false to delete it.", topic.name);
         return Err(ApiError::new(ErrorCode::PolicyViolation, message));
     }
     let has_restore_time = !inputs.policy.config.topics.restore_time.is_zero();

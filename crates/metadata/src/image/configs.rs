@@ -8,6 +8,9 @@ use rpds::RedBlackTreeMapSync;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// The setting of a topic that must not be deleted or emptied.
+const PROTECTION: &str = "drave.deletion.protection";
+
 /// Values by resource and key. Resources without values are absent.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ConfigsImage(RedBlackTreeMapSync<ConfigResource, Arc<BTreeMap<String, String>>>);
@@ -42,6 +45,12 @@ impl ConfigsImage {
     pub fn is_queue_of(&self, topic: &str, group: &str) -> bool {
         let groups = self.get(&ConfigResource::topic(topic), "drave.queue.groups");
         !group.is_empty() && groups.is_some_and(|groups| groups.split(',').any(|named| named.trim() == group))
+    }
+
+    /// Whether the topic has deletion protection.
+    pub fn is_protected(&self, topic: &str) -> bool {
+        let protection = self.get(&ConfigResource::topic(topic), PROTECTION);
+        protection.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     }
 
     /// Every resource that has values.
