@@ -34,11 +34,16 @@ impl User {
         user
     }
 
-    pub fn run(&self, program: &str, args: &[&str], stdin: &str) -> Output {
+    pub fn command(&self, program: &str, args: &[&str]) -> Command {
         let mut command = Command::new(program);
         let path = format!("{}:/usr/bin:/bin", self.home.path().display());
         command.args(args).env_clear().env("PATH", path).env("HOME", self.home.path());
-        run(command.env("DRAVE_BOOTSTRAP", &self.address), stdin.as_bytes(), TIMEOUT)
+        command.env("DRAVE_BOOTSTRAP", &self.address);
+        command
+    }
+
+    pub fn run(&self, program: &str, args: &[&str], stdin: &str) -> Output {
+        run(&mut self.command(program, args), stdin.as_bytes(), TIMEOUT)
     }
 
     /// Runs a command line whose output goes to a terminal.
@@ -220,7 +225,10 @@ pub fn difference(user: &User, home: &Path, tool: &str, options: &str, stdin: &s
         None => line,
     };
     let lines = |out: &str| out.lines().map(reason).map(settings).collect::<BTreeSet<_>>();
-    let is_same = own.status.code() == kafka.status.code()
+    // Kafka's tools for groups exit with 0 after most errors.
+    let is_stricter =
+        tool.ends_with("-groups") && kafka.out.contains("Error") && own.status.code() == Some(1);
+    let is_same = (own.status.code() == kafka.status.code() || is_stricter)
         && (lines(&own.out) == lines(&kafka.out) || !kafka.status.success());
     (!is_same).then(|| format!("{kafka}\n{own}\n"))
 }

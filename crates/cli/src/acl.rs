@@ -69,6 +69,10 @@ impl AclArgs {
                 plan(screen, &acls, "Delete these ACLs?")?;
                 match cluster.delete_acls(&acls).await? {
                     0 => Err(CommandError::NotFound("no such ACL exists".into())),
+                    deleted if deleted < acls.len() => Ok(screen.warn(format!(
+                        "only {deleted} of these {} ACLs existed: see drave acl list",
+                        acls.len()
+                    ))?),
                     _ => Ok(()),
                 }
             }

@@ -1,12 +1,16 @@
 //! `drave config`
 
+mod record_loss;
+
 use super::error::CommandError;
 use super::output::Table;
 use super::screen::Screen;
 use super::setting::setting;
 use super::target::ClusterArgs;
+use super::unknown_word::suggestion;
 use crate::client::{ClientError, ClusterClient, ConfigOwner, DescribedConfig};
 use clap::{ArgGroup, Args, Subcommand};
+use common::config::{Scope, keys};
 
 #[derive(Clone, Debug, Args)]
 pub struct ConfigArgs {
@@ -19,6 +23,7 @@ pub struct ConfigArgs {
 #[derive(Clone, Debug, Subcommand)]
 enum ConfigAction {
     /// Shows the settings that differ from the defaults
+    #[command(alias = "describe")]
     Show {
         owner: ConfigOwner,
         name: String,
@@ -40,6 +45,9 @@ enum ConfigAction {
         /// Resets a setting to its default; may be repeated
         #[arg(long, value_name = "key", group = "change")]
         reset: Vec<String>,
+        /// Does not ask before a change that deletes records
+        #[arg(long)]
+        yes: bool,
     },
 }
 
@@ -55,11 +63,11 @@ impl ConfigArgs {
             ConfigAction::Show { owner, name, all } => {
                 screen.show(show(cluster, owner, resource(owner, name), all).await?)?;
             }
-            ConfigAction::Set { owner, name, values, reset } => {
+            ConfigAction::Set { owner, name, values, reset, yes } => {
                 let name = resource(owner, name);
-                if screen.wants_plan() {
-                    plan_changes(cluster, screen, owner, &name, &values, &reset).await?;
-                }
+                SettingChanges { owner, name: &name, values: &values, reset: &reset }
+                    .review(cluster, screen, yes)
+                    .await?;
                 screen.announce("Change these settings?")?;
                 cluster.set_configs(owner, &name, &values, &reset).await?;
             }
@@ -68,19 +76,83 @@ impl ConfigArgs {
     }
 }
 
-/// Shows the present and the new values. Fails if the cluster would refuse a change.
-pub(super) async fn plan_changes(
-    cluster: &mut ClusterClient,
-    screen: &mut Screen,
-    owner: ConfigOwner,
-    name: &str,
-    values: &[(String, String)],
-    reset: &[String],
-) -> Result<(), CommandError> {
-    if values.is_empty() && reset.is_empty() {
-        return Ok(());
+/// New values and resets for one resource.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SettingChanges<'a> {
+    pub owner: ConfigOwner,
+    pub name: &'a str,
+    pub values: &'a [(String, String)],
+    pub reset: &'a [String],
+}
+
+impl SettingChanges<'_> {
+    /// Refuses mistyped keys, shows the plan, and asks if records would be deleted.
+    pub async fn review(
+        self,
+        cluster: &mut ClusterClient,
+        screen: &mut Screen,
+        yes: bool,
+    ) -> Result<(), CommandError> {
+        self.check_keys(cluster, screen).await?;
+        if screen.is_confirmed() || (self.values.is_empty() && self.reset.is_empty()) {
+            return Ok(());
+        }
+        let losses = record_loss::losses(cluster, self).await?;
+        if screen.wants_plan() || !losses.is_empty() {
+            cluster.check_configs(self.owner, self.name, self.values, self.reset).await?;
+        }
+        if screen.wants_plan() {
+            screen.show(plan(cluster, self).await?)?;
+        }
+        screen.confirm_losses(&losses, "Change these settings?", yes)
     }
-    cluster.check_configs(owner, name, values, reset).await?;
+
+    /// Brokers accept the reset of any key, and any new key for a node, where it could belong to a plugin.
+    async fn check_keys(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+        for key in self.reset {
+            if let Some(why) = self.unknown_key(cluster, key).await? {
+                return Err(CommandError::Usage(format!("nothing was changed: {why}")));
+            }
+        }
+        if self.owner == ConfigOwner::Node {
+            for (key, _) in self.values {
+                if let Some(why) = self.unknown_key(cluster, key).await? {
+                    screen.warn(format!("warning: {why}"))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// A message if neither this program nor the cluster knows the key.
+    async fn unknown_key(
+        self,
+        cluster: &mut ClusterClient,
+        key: &str,
+    ) -> Result<Option<String>, ClientError> {
+        let scope = match self.owner {
+            ConfigOwner::Topic => Scope::Topic,
+            ConfigOwner::Node => Scope::Broker,
+            ConfigOwner::ClientMetrics => Scope::ClientMetrics,
+            ConfigOwner::Group => Scope::Group,
+        };
+        if keys::find(scope, key).is_some() || (scope == Scope::Broker && key.starts_with("listener.name.")) {
+            return Ok(None);
+        }
+        // The default node only describes the keys that are set.
+        let mut names = vec![self.name.to_owned()];
+        names.extend(cluster.brokers.keys().next().filter(|_| self.name.is_empty()).map(i32::to_string));
+        let described = cluster.configs(self.owner, &names).await?;
+        let known = || described.iter().flat_map(|(_, configs)| configs).map(|config| &*config.name);
+        let message =
+            || format!("{} has no setting {key}{}", self.owner.subject(self.name), suggestion(key, known()));
+        Ok(known().all(|name| name != key).then(message))
+    }
+}
+
+/// The present and the new values.
+async fn plan(cluster: &mut ClusterClient, changes: SettingChanges<'_>) -> Result<Table, ClientError> {
+    let SettingChanges { owner, name, values, reset } = changes;
     let described = cluster.configs(owner, &[name.to_owned()]).await?;
     let present: Vec<DescribedConfig> = described.into_iter().flat_map(|(_, configs)| configs).collect();
     let find = |key: &String| present.iter().find(|config| config.name == *key);
@@ -94,7 +166,7 @@ pub(super) async fn plan_changes(
         let old = find(key).and_then(|config| config.value.clone());
         table.push([key.as_str().into(), old.into(), new.into()]);
     }
-    Ok(screen.show(table)?)
+    Ok(table)
 }
 
 /// Secrets have no value. Without `all`, the table has only settings that differ from the defaults.

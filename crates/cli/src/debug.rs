@@ -9,10 +9,12 @@ use crate::client::{ClusterClient, ConfigOwner, Destination};
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use common::seam::Clock;
+use regex::Regex;
 use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 use storage::compress::{Codec, Compression, compress};
 use tar::{Builder, Header};
 use transport::wire::tagged;
@@ -42,15 +44,22 @@ impl DebugArgs {
     pub async fn run(self) -> Result<(), CommandError> {
         let DebugAction::Bundle { file } = self.action;
         let mut cluster = self.cluster.connect().await?;
-        let mut bundle = Bundle(Builder::new(vec![]));
+        let mut bundle = Bundle { archive: Builder::new(vec![]), missing: vec![] };
         bundle.add_cluster(&mut cluster).await?;
         for node in cluster.brokers.keys().copied().collect::<Vec<_>>() {
             bundle.add_node(&mut cluster, node).await?;
         }
-        let archive = compress(Compression::from(Codec::Gzip), Bytes::from(bundle.0.into_inner()?));
+        let archive = compress(Compression::from(Codec::Gzip), Bytes::from(bundle.archive.into_inner()?));
         create(&file)?.write_all(&archive.map_err(io::Error::other)?)?;
         let file = file.display();
-        Ok(writeln!(stderr(), "{file} has names of topics, users and hosts: read it before you send it")?)
+        writeln!(stderr(), "{file} has names of topics, users and hosts: read it before you send it")?;
+        match bundle.missing.first() {
+            Some(first) => Err(CommandError::Refused(format!(
+                "{file} was written, but {} of its reports failed, such as {first}",
+                bundle.missing.len()
+            ))),
+            None => Ok(()),
+        }
     }
 }
 
@@ -64,7 +73,11 @@ fn create(file: &Path) -> Result<File, CommandError> {
 }
 
 /// An archive of texts.
-struct Bundle(Builder<Vec<u8>>);
+struct Bundle {
+    archive: Builder<Vec<u8>>,
+    /// The reports that could not be collected, with the reasons.
+    missing: Vec<String>,
+}
 
 impl Bundle {
     async fn add_cluster(&mut self, cluster: &mut ClusterClient) -> io::Result<()> {
@@ -72,7 +85,10 @@ impl Bundle {
         self.add_table("nodes.txt", node::list(cluster).await)?;
         let features = cluster.features(Destination::Any).await;
         self.add_table("features.txt", features.map(|found| feature::table(found.features)))?;
-        let topics = cluster.all_topics().await.unwrap_or_default();
+        let topics = match cluster.all_topics().await {
+            Ok(topics) => topics,
+            Err(error) => return self.add("topics.txt", Err(error)),
+        };
         let names: Vec<String> = topics.into_iter().map(|topic| topic.name).collect();
         self.add_table("topics.txt", topic::show(cluster, &names).await)?;
         for name in names {
@@ -102,11 +118,48 @@ impl Bundle {
 
     /// An error is a part of the report, too: a node can be down, or the user lack a right.
     fn add(&mut self, name: &str, text: Result<String, impl Display>) -> io::Result<()> {
-        let text = text.unwrap_or_else(|error| format!("{error}\n"));
+        let text = text.unwrap_or_else(|error| {
+            self.missing.push(format!("{name}: {error}"));
+            format!("{error}\n")
+        });
+        let text = without_url_secrets(&text);
         let mut header = Header::new_gnu();
         header.set_size(text.len() as u64);
         header.set_mode(0o644);
         header.set_mtime(Clock::wall().unix_ms().max(0) as u64 / 1000);
-        self.0.append_data(&mut header, format!("{FOLDER}/{name}"), text.as_bytes())
+        self.archive.append_data(&mut header, format!("{FOLDER}/{name}"), text.as_bytes())
+    }
+}
+
+/// Hides the user information and the query of each URL. Either can hold a password or a token.
+fn without_url_secrets(text: &str) -> String {
+    static URL: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"://[^ \t\n]+").expect("a valid pattern"));
+    let hide = |url: &regex::Captures<'_>| {
+        let rest = &url[0]["://".len()..];
+        // Passwords are not always percent-encoded, so they can contain any delimiter.
+        let start = rest.rfind('@').map_or(0, |at| at + 1);
+        let end = rest.find('?').unwrap_or(rest.len());
+        let Some(address) = rest.get(start..end) else { return "://[hidden]".to_owned() };
+        let user = if start > 0 { "[hidden]@" } else { "" };
+        let query = if end < rest.len() { "?[hidden]" } else { "" };
+        format!("://{user}{address}{query}")
+    };
+    URL.replace_all(text, hide).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn urls_lose_their_secrets() {
+        for (text, expected) in [
+            ("url https://al:p@s/s@idp/token STATIC", "url https://[hidden]@idp/token STATIC"),
+            ("https://idp/token?client_secret=s\nnext", "https://idp/token?[hidden]\nnext"),
+            ("https://idp/?user=al@shop&password=s", "https://[hidden]"),
+            ("PLAINTEXT://a:1,SSL://b:2 1@a:3", "PLAINTEXT://a:1,SSL://b:2 1@a:3"),
+        ] {
+            assert_eq!(without_url_secrets(text), expected);
+        }
     }
 }

@@ -40,11 +40,13 @@ impl DiskArgs {
         }
         let mut table = Table::new(&["topic", "size_bytes", "oldest_record_ms", "retention_ms"]);
         let mut sizes: BTreeMap<String, u64> = BTreeMap::new();
+        let mut silent = vec![];
         for node in nodes {
             let dirs = match cluster.log_dirs(node).await {
                 // The other nodes do not know it yet.
                 Err(error) if error.is_outage() && self.node.is_none() => {
                     table.add_heading(format!("node {node} does not respond"));
+                    silent.push(node.to_string());
                     continue;
                 }
                 dirs => dirs?,
@@ -66,7 +68,11 @@ impl DiskArgs {
             let (size, age) = (sizes.get(&name).copied(), ages.get(&name).copied());
             table.push([name.into(), size.into(), age.into(), retention(&configs).into()]);
         }
-        Ok(screen.show(table)?)
+        screen.show(table)?;
+        if silent.is_empty() {
+            return Ok(());
+        }
+        screen.incomplete(format!("the sizes omit these nodes, which do not respond: {}", silent.join(", ")))
     }
 }
 

@@ -1,16 +1,19 @@
-//! Durations on the command line: `500ms`, `30s`, `5m`, `2h`, `7d`.
+//! Durations on the command line: `500ms`, `30s`, `5m`, `2h`, `7d`, `1w`.
 
 use std::time::Duration;
 
 /// The units in milliseconds, the longest first.
 const UNITS: &[(&str, u64)] = &[("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
+/// Only for input: retention times are commonly shown in days.
+const WEEK: (&str, u64) = ("w", 7 * 86_400_000);
 
 /// The error is a message.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let unit = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at(unit);
-    let unit = UNITS.iter().find(|(name, _)| *name == unit);
-    let (_, unit_ms) = unit.ok_or("expected a duration such as 30s, 5m or 2h")?;
+    let unit = UNITS.iter().chain([&WEEK]).find(|(name, _)| *name == unit && !number.is_empty());
+    let (_, unit_ms) =
+        unit.ok_or("expected a duration such as 30s, 5m or 2h: a whole number with ms, s, m, h, d or w")?;
     let ms = number.parse::<u64>().ok().and_then(|number| number.checked_mul(*unit_ms));
     ms.map(Duration::from_millis).ok_or_else(|| "the duration is too long".into())
 }

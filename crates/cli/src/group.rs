@@ -1,22 +1,24 @@
 //! `drave group`
 
+mod seek;
+
 use super::completion::{group_names, topic_names};
 use super::dead_letters::{ShownLetters, dead_letters};
 use super::error::CommandError;
-use super::group_progress::{state_text, summary};
-use super::local_time::local_text;
+use super::group_progress::{idle_members, state_text, summary};
 use super::output::{Table, clear_terminal, is_stdout_closed};
 use super::position::{POSITIONS, Position};
-use super::redrive::{RecordPlace, discard, redrive, skip_finished};
+use super::redrive::{RecordPlace, discard, redrive};
 use super::screen::Screen;
 use super::target::ClusterArgs;
 use crate::client::{
-    ClientError, ClusterClient, ClusterTopic, ConsumerGroup, DescribedShareGroup, GroupConsumer, OffsetAt,
-    PartitionPlace,
+    ClientError, ClusterClient, ClusterTopic, ConsumerGroup, DescribedShareGroup, GroupConsumer,
+    ItemOutcomes, OffsetAt, PartitionPlace,
 };
 use clap::{Args, Subcommand};
 use clap_complete::engine::ArgValueCompleter;
 use common::types::ErrorCode;
+use seek::{NewGroupType, plan_seek, seek};
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 use std::time::Duration;
@@ -37,12 +39,16 @@ enum GroupAction {
     /// Lists the groups
     List,
     /// Shows how far a group has read, and its members
+    #[command(alias = "describe")]
     Show {
         #[arg(add = ArgValueCompleter::new(group_names))]
         group: String,
         /// Shows the group again every two seconds
         #[arg(short, long)]
         watch: bool,
+        /// Lists the members instead of the partitions
+        #[arg(long)]
+        members: bool,
     },
     /// Moves the committed offsets of a group without members
     Seek {
@@ -56,6 +62,9 @@ enum GroupAction {
         /// Only these topics, or partitions like orders:0,1, also if the group has not read them yet
         #[arg(short, long = "topic", value_name = "topic", add = ArgValueCompleter::new(topic_names))]
         topics: Vec<PartitionChoice>,
+        /// Creates the group with this type if it does not exist
+        #[arg(long, value_name = "type", requires = "topics")]
+        create: Option<NewGroupType>,
         /// Does not ask
         #[arg(long)]
         yes: bool,
@@ -109,26 +118,16 @@ impl GroupArgs {
 
     pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
         match self.action {
-            GroupAction::List => {
-                let mut table = Table::new(&["group", "state", "coordinator", "protocol"]);
-                for group in cluster.groups().await? {
-                    table.push([
-                        group.group.into(),
-                        group.state.into(),
-                        group.coordinator.into(),
-                        group.protocol.into(),
-                    ]);
-                }
+            GroupAction::List => list(cluster, screen).await?,
+            GroupAction::Show { group, members, watch: false } => {
+                let table = show(cluster, screen, &group, members).await?;
                 screen.show(table)?;
             }
-            GroupAction::Show { group, watch: false } => {
-                let table = show(cluster, screen, &group).await?;
-                screen.show(table)?;
-            }
-            GroupAction::Show { group, .. } => {
+            GroupAction::Show { group, members, .. } => {
                 screen.need_terminal()?;
+                screen.on_interrupt("stopped watching the group");
                 loop {
-                    let table = show(cluster, screen, &group).await?;
+                    let table = show(cluster, screen, &group, members).await?;
                     clear_terminal()?;
                     screen.show(table)?;
                     if is_stdout_closed() {
@@ -137,10 +136,10 @@ impl GroupArgs {
                     sleep(WATCH_INTERVAL).await;
                 }
             }
-            GroupAction::Seek { group, to, by, topics, yes } => {
+            GroupAction::Seek { group, to, by, topics, create, yes } => {
                 let to = by.map_or(SeekTarget::To(to.unwrap_or(Position::End)), SeekTarget::By);
                 let plan = plan_seek(cluster, &group, to, topics).await?;
-                seek(cluster, screen, &group, plan, yes).await?;
+                seek(cluster, screen, &group, plan, create, yes).await?;
             }
             GroupAction::DeadLetters { group, count } => {
                 let part = match screen {
@@ -158,9 +157,11 @@ impl GroupArgs {
             }
             GroupAction::Delete { groups, yes } => {
                 screen.confirm(&format!("Delete the offsets of {}?", groups.join(", ")), yes)?;
+                let mut outcomes = ItemOutcomes::default();
                 for group in groups {
-                    cluster.delete_group(&group).await?;
+                    outcomes.add(format!("group {group}"), cluster.delete_group(&group).await);
                 }
+                outcomes.finish("deleted")?;
             }
         }
         Ok(())
@@ -183,22 +184,6 @@ impl GroupLagRow {
     pub fn lag(&self) -> Option<i64> {
         self.committed.zip(self.end).map(|(committed, end)| (end - committed).max(0))
     }
-}
-
-/// New offsets of a group without members.
-struct SeekPlan {
-    group: StoppedGroup,
-    to: SeekTarget,
-    offsets: BTreeMap<PartitionPlace, i64>,
-}
-
-/// A group without members, or a name for a new consumer group.
-struct StoppedGroup {
-    is_shared: bool,
-    /// The partitions that it has read, or will read.
-    partitions: BTreeSet<PartitionPlace>,
-    /// The committed offsets, or the start offsets of a share group.
-    committed: BTreeMap<PartitionPlace, i64>,
 }
 
 /// A row for each partition that the group has read, or that is assigned to a member.
@@ -237,13 +222,53 @@ async fn leaders_of(
     Ok(leaders.filter(|(place, _)| partitions.contains(place)).collect())
 }
 
-async fn show(cluster: &mut ClusterClient, screen: &mut Screen, group: &str) -> Result<Table, CommandError> {
-    if let Some(shared) = cluster.share_group(group).await? {
-        return show_shared(cluster, screen, group, &shared).await;
+async fn list(cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+    let mut table = Table::new(&["group", "state", "coordinator", "protocol"]);
+    for group in cluster.groups().await? {
+        table.push([group.group.into(), group.state.into(), group.coordinator.into(), group.protocol.into()]);
     }
+    screen.show(table)?;
+    // The topic may not exist yet, and listing groups needs no permission for it.
+    let offsets_topic = cluster.topics(&["__consumer_offsets".to_owned()]).await.unwrap_or_default();
+    match offsets_topic.iter().find_map(|topic| topic.leaders().err()) {
+        Some(error) => screen.incomplete(format!("groups may be missing: {error}; see drave status")),
+        None => Ok(()),
+    }
+}
+
+fn member_table(members: &[GroupConsumer]) -> Table {
+    let mut table = Table::new(&["member", "client", "host", "partitions"]);
+    for GroupConsumer { id, client_id, host, partitions, .. } in members {
+        let partitions = partitions.iter().map(|(topic, index)| format!("{topic}-{index}"));
+        table.push([
+            id.as_str().into(),
+            client_id.as_str().into(),
+            host.as_str().into(),
+            partitions.collect(),
+        ]);
+    }
+    table
+}
+
+async fn show(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    group: &str,
+    lists_members: bool,
+) -> Result<Table, CommandError> {
+    match cluster.share_group(group).await? {
+        Some(shared) if lists_members => Ok(member_table(&shared.members)),
+        Some(shared) => show_shared(cluster, screen, group, &shared).await,
+        None if lists_members => Ok(member_table(&cluster.group(group).await?.members)),
+        None => show_consumers(cluster, group).await,
+    }
+}
+
+async fn show_consumers(cluster: &mut ClusterClient, group: &str) -> Result<Table, CommandError> {
     let (group, rows) = lag(cluster, group).await?;
     let mut table = Table::new(&["topic", "partition", "offset", "end", "lag", "client", "host"]);
     summary(cluster, &group, &rows).await?.into_iter().for_each(|line| table.add_heading(line));
+    idle_members(&group.members).for_each(|line| table.add_heading(line));
     for row in rows {
         let owner = row.owner.as_ref();
         table.push([
@@ -277,12 +302,14 @@ async fn show_shared(
     let in_flight = cluster.records_in_flight(&leaders, name).await?;
     let mut table = Table::new(&["topic", "partition", "start", "end", "lag", "shared_by", "hosts"]);
     table.add_heading(state_text(&group.state, group.members.len()));
+    idle_members(&group.members).for_each(|line| table.add_heading(line));
     for ((topic, partition), records) in in_flight.iter().filter(|(_, records)| **records > 0) {
         table.add_heading(format!("in flight: {records} records of {topic}-{partition}"));
     }
     for (place, readers) in &readers {
         let offsets = offsets.get(*place).cloned().unwrap_or_default();
-        if let Some(problem) = offsets.problem {
+        let unreadable = offsets.error.map(|error| format!("cannot read the offsets: {error}"));
+        if let Some(problem) = offsets.problem.or(unreadable) {
             screen.warn(format!("{}-{}: {problem}", place.0, place.1))?;
         }
         let of_readers = |text: fn(&GroupConsumer) -> &str| {
@@ -391,20 +418,6 @@ fn refuse_members(group: &str, members: &[GroupConsumer]) -> Result<(), CommandE
     Err(CommandError::Refused(format!("group {group} has active members: stop {names} first")))
 }
 
-/// Fails if the group has members.
-async fn stopped_group(cluster: &mut ClusterClient, name: &str) -> Result<StoppedGroup, CommandError> {
-    let Some(group) = cluster.share_group(name).await? else {
-        let committed = inactive_group(cluster, name).await?.committed;
-        let partitions = committed.keys().cloned().collect();
-        return Ok(StoppedGroup { partitions, committed, is_shared: false });
-    };
-    refuse_members(name, &group.members)?;
-    let offsets = cluster.shared_offsets(name).await?;
-    let partitions = offsets.keys().cloned().collect();
-    let started = offsets.into_iter().filter_map(|(place, offsets)| Some((place, offsets.start?)));
-    Ok(StoppedGroup { partitions, committed: started.collect(), is_shared: true })
-}
-
 /// The leaders of the chosen partitions.
 pub(super) async fn leaders(
     cluster: &mut ClusterClient,
@@ -426,58 +439,4 @@ pub(super) async fn leaders(
         leaders.extend(topic.leaders()?);
     }
     Ok(leaders)
-}
-
-/// The new offsets of the chosen partitions, or else of all topics that the group has read.
-async fn plan_seek(
-    cluster: &mut ClusterClient,
-    name: &str,
-    to: SeekTarget,
-    mut chosen: Vec<PartitionChoice>,
-) -> Result<SeekPlan, CommandError> {
-    let mut group = stopped_group(cluster, name).await?;
-    if chosen.is_empty() {
-        chosen = match to {
-            // The group begins there in partitions that it has not read yet, too.
-            SeekTarget::To(_) => {
-                group.partitions.iter().map(|(topic, _)| PartitionChoice::whole(topic)).collect()
-            }
-            SeekTarget::By(_) | SeekTarget::Committed => {
-                group.committed.keys().map(PartitionChoice::single).collect()
-            }
-        };
-    }
-    if chosen.is_empty() {
-        return Err(CommandError::NotFound(format!("group {name} has no offsets: expected --topic")));
-    }
-    let partitions = leaders(cluster, &chosen).await?;
-    if group.is_shared && matches!(to, SeekTarget::By(_)) {
-        skip_finished(cluster, name, &mut group.committed, &partitions).await?;
-    }
-    let offsets = to.resolve(cluster, &group.committed, &partitions).await?;
-    Ok(SeekPlan { group, to, offsets })
-}
-
-async fn seek(
-    cluster: &mut ClusterClient,
-    screen: &mut Screen,
-    name: &str,
-    plan: SeekPlan,
-    yes: bool,
-) -> Result<(), CommandError> {
-    let mut table = Table::new(&["topic", "partition", "offset", "new_offset"]);
-    if let SeekTarget::To(Position::Time(ms)) = plan.to {
-        table.add_heading(format!("to the first records from {} on", local_text(ms)));
-    }
-    for (place, offset) in &plan.offsets {
-        let old = plan.group.committed.get(place).copied();
-        table.push([place.0.as_str().into(), place.1.into(), old.into(), (*offset).into()]);
-    }
-    screen.show(table)?;
-    screen.confirm(&format!("Move the offsets of group {name}?"), yes)?;
-    if plan.group.is_shared {
-        Ok(cluster.set_shared_offsets(name, &plan.offsets).await?)
-    } else {
-        Ok(cluster.commit(name, &plan.offsets).await?)
-    }
 }

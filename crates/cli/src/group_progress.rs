@@ -2,7 +2,7 @@
 
 use super::duration::duration_text;
 use super::group::GroupLagRow;
-use crate::client::{ClientError, ClusterClient, ConsumerGroup, OffsetAt, PartitionPlace};
+use crate::client::{ClientError, ClusterClient, ConsumerGroup, GroupConsumer, OffsetAt, PartitionPlace};
 use common::seam::Clock;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -49,6 +49,12 @@ pub async fn summary(
 
 pub(super) fn state_text(state: &str, members: usize) -> String {
     format!("{state}, {members} member{}", if members == 1 { "" } else { "s" })
+}
+
+/// A line for each member that no row of the table names.
+pub(super) fn idle_members(members: &[GroupConsumer]) -> impl Iterator<Item = String> {
+    let idle = members.iter().filter(|member| member.partitions.is_empty());
+    idle.map(|member| format!("member without partitions: {} on {}", member.client_id, member.host))
 }
 
 /// The records that were written since these offsets.

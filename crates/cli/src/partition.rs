@@ -1,5 +1,7 @@
 //! `drave partition`
 
+mod checks;
+
 use super::balance::{Racks, plan};
 use super::error::CommandError;
 use super::output::Table;
@@ -7,6 +9,7 @@ use super::progress::{Progress, bytes};
 use super::screen::Screen;
 use super::target::ClusterArgs;
 use crate::client::{ClientError, ClusterClient, PartitionMove, PartitionPlace};
+use checks::{assignments, check_nodes, losses, present_replicas, verify};
 use clap::{Args, Subcommand};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -39,6 +42,9 @@ enum PartitionAction {
         partition: i32,
         #[arg(long, value_name = "node,…", required = true, value_delimiter = ',')]
         to: Vec<i32>,
+        /// Does not ask before deleting replicas
+        #[arg(long)]
+        yes: bool,
     },
     /// Makes the first replica of each partition its leader again
     Elect,
@@ -49,7 +55,7 @@ enum PartitionAction {
 }
 
 /// The bytes of each replica, by node.
-struct ReplicaSizes(BTreeMap<i32, BTreeMap<PartitionPlace, i64>>);
+pub(super) struct ReplicaSizes(BTreeMap<i32, BTreeMap<PartitionPlace, i64>>);
 
 impl PartitionArgs {
     pub async fn run(self) -> Result<(), CommandError> {
@@ -61,13 +67,17 @@ impl PartitionArgs {
     pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
         match self.action {
             PartitionAction::Balance { without, yes } => rebalance(cluster, screen, &without, yes).await,
-            PartitionAction::Move { topic, partition, to } => {
+            PartitionAction::Move { topic, partition, to, yes } => {
+                check_nodes(cluster, &to).await?;
                 let planned = PartitionMove { place: (topic, partition), replicas: to };
                 if screen.wants_plan() {
                     plan_move(cluster, screen, &planned).await?;
                 }
+                if !screen.is_confirmed() {
+                    screen.confirm_losses(&losses(cluster, &planned).await?, "Move this partition?", yes)?;
+                }
                 screen.announce("Move this partition?")?;
-                move_partitions(cluster, screen, &[planned]).await
+                move_partitions(cluster, screen, &[planned], &[]).await
             }
             PartitionAction::Elect => {
                 screen.announce("Make the first replica of each partition its leader, if it is in sync?")?;
@@ -75,6 +85,7 @@ impl PartitionArgs {
             }
             PartitionAction::Watch => {
                 screen.need_terminal()?;
+                screen.on_interrupt("the cluster continues to move the partitions");
                 watch(cluster).await
             }
             PartitionAction::Moving => Ok(screen.show(moving(cluster).await?)?),
@@ -89,12 +100,14 @@ pub(super) async fn rebalance(
     without: &[i32],
     yes: bool,
 ) -> Result<(), CommandError> {
+    check_nodes(cluster, without).await?;
     let moves = balance(cluster, screen, without).await?;
     if moves.is_empty() {
+        without.iter().try_for_each(|node| screen.tell(format!("node {node} has no replicas")))?;
         return Ok(screen.tell("the partitions are balanced".into())?);
     }
     screen.confirm("Move these partitions?", yes)?;
-    move_partitions(cluster, screen, &moves).await
+    move_partitions(cluster, screen, &moves, without).await
 }
 
 /// Shows the present and the new replicas of a partition.
@@ -104,19 +117,15 @@ async fn plan_move(
     planned: &PartitionMove,
 ) -> Result<(), CommandError> {
     let PartitionMove { place, replicas } = planned;
-    let topics = cluster.topics(std::slice::from_ref(&place.0)).await?;
-    let mut partitions = topics.into_iter().flat_map(|topic| topic.partitions);
-    let Some(present) = partitions.find(|partition| partition.index == place.1) else {
-        return Err(CommandError::NotFound(format!("partition {}-{} does not exist", place.0, place.1)));
-    };
-    let is_new = |node: &&i32| !present.replicas.contains(*node);
+    let present = present_replicas(cluster, place).await?;
+    let is_new = |node: &&i32| !present.contains(*node);
     let adding: Vec<i32> = replicas.iter().filter(is_new).copied().collect();
     let to_copy = ReplicaSizes::read(cluster).await?.left(place, &adding);
     let mut table = Table::new(&["topic", "partition", "replicas", "new_replicas", "to_copy_bytes"]);
     table.push([
         place.0.as_str().into(),
         place.1.into(),
-        present.replicas.clone().into(),
+        present.clone().into(),
         replicas.clone().into(),
         to_copy.into(),
     ]);
@@ -151,14 +160,7 @@ async fn balance(
     screen: &mut Screen,
     without: &[i32],
 ) -> Result<Vec<PartitionMove>, CommandError> {
-    let topics = cluster.all_topics().await?;
-    let replicas = topics.iter().flat_map(|topic| {
-        topic
-            .partitions
-            .iter()
-            .map(|partition| ((topic.name.clone(), partition.index), partition.replicas.clone()))
-    });
-    let partitions: Vec<(PartitionPlace, Vec<i32>)> = replicas.collect();
+    let partitions = Vec::from_iter(assignments(cluster.all_topics().await?));
     check_settled(cluster, &partitions, without).await?;
     let racks: Racks = cluster
         .brokers
@@ -204,12 +206,16 @@ async fn move_partitions(
     cluster: &mut ClusterClient,
     screen: &mut Screen,
     moves: &[PartitionMove],
+    drained: &[i32],
 ) -> Result<(), CommandError> {
     cluster.reassign(moves, true).await?;
     if matches!(screen, Screen::Page(_)) {
         return Ok(screen.tell("The partitions are moving.".into())?);
     }
+    screen
+        .on_interrupt("the moves continue: wait with drave partition watch, then run drave partition elect");
     watch(cluster).await?;
+    verify(cluster, moves, drained).await?;
     let moved: Vec<PartitionPlace> = moves.iter().map(|planned| planned.place.clone()).collect();
     Ok(cluster.elect_preferred_leaders(Some(&moved)).await?)
 }
@@ -251,7 +257,7 @@ async fn moving(cluster: &mut ClusterClient) -> Result<Table, ClientError> {
 }
 
 impl ReplicaSizes {
-    async fn read(cluster: &mut ClusterClient) -> Result<ReplicaSizes, ClientError> {
+    pub async fn read(cluster: &mut ClusterClient) -> Result<ReplicaSizes, ClientError> {
         let mut sizes = BTreeMap::new();
         for broker in cluster.brokers.keys().copied().collect::<Vec<_>>() {
             let dirs = match cluster.log_dirs(broker).await {
@@ -265,10 +271,15 @@ impl ReplicaSizes {
         Ok(ReplicaSizes(sizes))
     }
 
+    /// The bytes of the largest replica of a partition.
+    pub fn largest(&self, place: &PartitionPlace) -> i64 {
+        self.0.values().filter_map(|sizes| sizes.get(place)).copied().max().unwrap_or(0)
+    }
+
     /// The bytes that new replicas of a partition still lack, compared with its largest one.
     fn left(&self, place: &PartitionPlace, adding: &[i32]) -> u64 {
         let size = |broker: &i32| self.0.get(broker).and_then(|sizes| sizes.get(place)).copied().unwrap_or(0);
-        let whole = self.0.keys().map(size).max().unwrap_or(0);
+        let whole = self.largest(place);
         adding.iter().map(|broker| (whole - size(broker)).max(0) as u64).sum()
     }
 }

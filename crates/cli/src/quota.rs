@@ -3,7 +3,7 @@
 use super::error::CommandError;
 use super::output::Table;
 use super::screen::Screen;
-use super::setting::parse_size;
+use super::setting::{EXPECTED_SIZE, parse_size};
 use super::target::ClusterArgs;
 use super::topic::assignment;
 use crate::client::{ClientError, ClusterClient, ListedQuotas, OwnerFilter, OwnerName, QuotaOwner};
@@ -67,7 +67,8 @@ fn rate(text: &str) -> Result<(String, f64), String> {
     let (key, limit) = assignment(text)?;
     let size = parse_size(&limit).filter(|_| key.ends_with("_byte_rate")).map(|bytes| bytes as f64);
     let limit = size.or_else(|| limit.parse().ok());
-    limit.map(|limit| (key, limit)).ok_or_else(|| "expected a number, or a size such as 10MB".into())
+    let expected = if key.ends_with("_byte_rate") { EXPECTED_SIZE } else { "expected a number" };
+    limit.map(|limit| (key, limit)).ok_or_else(|| expected.into())
 }
 
 impl QuotaArgs {

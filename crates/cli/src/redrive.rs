@@ -72,6 +72,7 @@ pub(super) async fn redrive(
     all: bool,
 ) -> Result<(), CommandError> {
     screen.announce(&format!("Return records to group {group}, which has given them up?"))?;
+    screen.on_interrupt("some records may have been returned: run the command again for the rest");
     let mut counts = CountsByPartition::new();
     match &single {
         Some(RecordPlace { place, offset }) => {
@@ -82,10 +83,9 @@ pub(super) async fn redrive(
             counts.insert(place.clone(), outcome);
         }
         None => {
-            let mut remaining = list_given_up(cluster, group).await?;
+            let mut remaining = list_given_up(cluster, group, all).await?;
             return_new(cluster, group, &mut counts, &mut remaining).await?;
-            let ranges = remaining.values().flat_map(|(_, index)| index.within(0, i64::MAX));
-            let left: i64 = ranges.map(|range| range.last - range.first + 1).sum();
+            let left: i64 = remaining.values().map(|(_, index)| record_count(index)).sum();
             if all {
                 return_remaining(cluster, group, &mut counts, remaining).await?;
             } else if left > 0 {
@@ -120,13 +120,27 @@ pub(super) async fn redrive(
     Ok(())
 }
 
-async fn list_given_up(cluster: &mut ClusterClient, group: &str) -> Result<Remaining, CommandError> {
+fn record_count(index: &GivenUpIndex) -> i64 {
+    index.within(0, i64::MAX).map(|range| range.last - range.first + 1).sum()
+}
+
+/// With `needs_all`, a partition that cannot be listed is an error.
+async fn list_given_up(
+    cluster: &mut ClusterClient,
+    group: &str,
+    needs_all: bool,
+) -> Result<Remaining, CommandError> {
     let mut remaining = Remaining::new();
-    for (place, offsets) in cluster.shared_offsets(group).await? {
+    let offsets = if needs_all {
+        cluster.complete_shared_offsets(group).await?
+    } else {
+        cluster.shared_offsets(group).await?
+    };
+    for (place, offsets) in offsets {
         let (Some(_), Some(topic)) = (offsets.start, topic_id(cluster, &place).await?) else { continue };
         match cluster.given_up(group, topic, &place).await {
             // The user could not return these records.
-            Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {}
+            Err(error) if !needs_all && error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {}
             listed => remaining.extend(listed?.map(|(_, index)| (place, (topic, index)))),
         }
     }
@@ -185,10 +199,17 @@ pub(super) async fn discard(
 ) -> Result<(), CommandError> {
     let (records, places) = match &single {
         Some(record) => (format!("record {record}"), vec![record.place.clone()]),
-        None => ("all records".to_owned(), cluster.shared_offsets(group).await?.into_keys().collect()),
+        None => {
+            ("all records".to_owned(), cluster.complete_shared_offsets(group).await?.into_keys().collect())
+        }
     };
     if places.is_empty() {
         return Err(CommandError::NotFound(format!("there is no share group {group} with offsets")));
+    }
+    if single.is_none() && !yes && !screen.is_confirmed() {
+        for ((topic, partition), (_, index)) in list_given_up(cluster, group, true).await? {
+            screen.tell(format!("{topic}-{partition}: {} dead-lettered records", record_count(&index)))?;
+        }
     }
     screen.confirm(
         &format!(

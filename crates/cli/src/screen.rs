@@ -5,7 +5,7 @@ use super::output::{OutputFormat, Table, stderr};
 use super::stop_signals::on_interrupt;
 use super::target::confirm;
 use serde_json::{Value, json};
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 
 #[derive(Debug)]
 pub enum Screen {
@@ -63,6 +63,34 @@ impl Screen {
             Screen::Terminal(_) => confirm(question, yes),
             Screen::Page(_) => self.announce(question),
         }
+    }
+
+    /// Warns of the replicas or records that a change removes, and asks on a terminal. Unlike [`Screen::confirm`], it
+    /// lets a script continue without `--yes`, as earlier releases did. A page asks with [`Screen::announce`].
+    pub fn confirm_losses(
+        &mut self,
+        losses: &[String],
+        question: &str,
+        yes: bool,
+    ) -> Result<(), CommandError> {
+        losses.iter().try_for_each(|loss| self.warn(format!("warning: {loss}")))?;
+        match self {
+            Screen::Terminal(_) if !losses.is_empty() && io::stdin().is_terminal() => confirm(question, yes),
+            _ => Ok(()),
+        }
+    }
+
+    /// Ends a command whose output lacks a part. A page would hide the output after an error, so it gets a warning.
+    pub fn incomplete(&mut self, why: String) -> Result<(), CommandError> {
+        match self {
+            Screen::Terminal(_) => Err(CommandError::Refused(why)),
+            Screen::Page(_) => Ok(self.warn(why)?),
+        }
+    }
+
+    /// Whether the user of a page has seen the plan already.
+    pub fn is_confirmed(&self) -> bool {
+        matches!(self, Screen::Page(page) if page.is_confirmed)
     }
 
     /// Names a change for which a terminal does not ask. On a page, it needs the consent of the user.

@@ -1,16 +1,19 @@
 //! `drave topic`
 
 use super::completion::topic_names;
-use super::config::plan_changes;
+use super::config::SettingChanges;
 use super::error::CommandError;
 use super::output::Table;
 use super::screen::Screen;
 use super::setting::setting;
 use super::target::ClusterArgs;
 use super::topic_copy::CopyArgs;
-use super::topic_restore::await_restored;
+use super::topic_restore::restore;
 use super::waiting::{SetAsideArgs, waiting};
-use crate::client::{ClientError, ClusterClient, ClusterTopic, ConfigOwner, Destination, OffsetAt};
+use crate::client::{
+    ClientError, ClusterClient, ClusterTopic, ConfigOwner, Destination, ItemOutcomes, OffsetAt,
+    PartitionPlace,
+};
 use bytes::Bytes;
 use clap::{ArgGroup, Args, Subcommand};
 use clap_complete::engine::ArgValueCompleter;
@@ -19,14 +22,13 @@ use kafka_protocol::messages::create_partitions_request::{
     CreatePartitionsAssignment, CreatePartitionsTopic,
 };
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::{
     BrokerId, CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, TopicName,
 };
 use storage::kafka_uuid;
 use transport::wire::{tagged, text};
 
-const TIMEOUT_MS: i32 = 30_000;
+pub(super) const TIMEOUT_MS: i32 = 30_000;
 /// Stands for the high watermark in DeleteRecords.
 const HIGH_WATERMARK: i64 = -1;
 /// The newest version that names topics in a plain list.
@@ -49,6 +51,7 @@ enum TopicAction {
         internal: bool,
     },
     /// Shows the partitions of topics
+    #[command(alias = "describe")]
     Show {
         #[arg(required = true, add = ArgValueCompleter::new(topic_names))]
         topics: Vec<String>,
@@ -93,6 +96,9 @@ enum TopicAction {
         /// The new number of partitions. Keys move to other partitions
         #[arg(short, long, group = "change")]
         partitions: Option<i32>,
+        /// Does not ask before a change that deletes records
+        #[arg(long)]
+        yes: bool,
     },
     /// Copies records to another topic, also in another cluster
     Copy(Box<CopyArgs>),
@@ -124,6 +130,9 @@ enum TopicAction {
         /// Deletes the newer topic that has the name now
         #[arg(long)]
         replace: bool,
+        /// Does not ask before deleting the newer topic
+        #[arg(long)]
+        yes: bool,
     },
 }
 
@@ -173,17 +182,18 @@ impl TopicArgs {
                 }
                 create(cluster, topics, if_missing).await?;
             }
-            TopicAction::Set { topic, configs, reset, partitions } => {
+            TopicAction::Set { topic, configs, reset, partitions, yes } => {
+                let changes = SettingChanges {
+                    owner: ConfigOwner::Topic,
+                    name: &topic,
+                    values: &configs,
+                    reset: &reset,
+                };
+                changes.review(cluster, screen, yes).await?;
                 if screen.wants_plan() {
-                    plan_changes(cluster, screen, ConfigOwner::Topic, &topic, &configs, &reset).await?;
                     return plan_partitions(cluster, screen, topic, partitions).await;
                 }
-                if !configs.is_empty() || !reset.is_empty() {
-                    cluster.set_configs(ConfigOwner::Topic, &topic, &configs, &reset).await?;
-                }
-                if let Some(count) = partitions {
-                    add_partitions(cluster, &topic, count, None).await?;
-                }
+                set(cluster, changes, partitions).await?;
             }
             TopicAction::Copy(args) => {
                 screen.need_terminal()?;
@@ -207,10 +217,8 @@ impl TopicArgs {
                 screen.confirm("Delete these topics with their records?", yes)?;
                 delete(cluster, &topics, now).await?;
             }
-            TopicAction::Restore { topic, id, replace } => {
-                screen.need_terminal()?;
-                let id = restore(cluster, &topic, id, replace).await?;
-                await_restored(cluster, screen, &topic, id).await?;
+            TopicAction::Restore { topic, id, replace, yes } => {
+                restore(cluster, screen, &topic, id, replace, yes).await?
             }
         }
         Ok(())
@@ -265,15 +273,31 @@ pub(super) async fn create(
 ) -> Result<usize, ClientError> {
     let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(TIMEOUT_MS);
     let response = cluster.call(Destination::Controller, i16::MAX, &request).await?;
-    let mut created = 0;
+    let mut outcomes = ItemOutcomes::default();
     for topic in &response.topics {
         if topic.error_code != ErrorCode::TopicAlreadyExists.code() || !if_missing {
             let subject = format!("topic {}", topic.name.as_str());
-            ClientError::check(&subject, topic.error_code, topic.error_message.as_deref())?;
-            created += 1;
+            outcomes.check(subject, topic.error_code, topic.error_message.as_deref());
         }
     }
-    Ok(created)
+    outcomes.finish("created")
+}
+
+async fn set(
+    cluster: &mut ClusterClient,
+    changes: SettingChanges<'_>,
+    partitions: Option<i32>,
+) -> Result<(), ClientError> {
+    let SettingChanges { owner, name, values, reset } = changes;
+    let mut outcomes = ItemOutcomes::default();
+    if !values.is_empty() || !reset.is_empty() {
+        cluster.set_configs(owner, name, values, reset).await?;
+        outcomes.add("the settings".into(), Ok(()));
+    }
+    if let Some(count) = partitions {
+        outcomes.add("the partition count".into(), add_partitions(cluster, name, count, None).await);
+    }
+    outcomes.finish("changed").map(drop)
 }
 
 /// `assignments` are the brokers of each new partition. Without them, the controller chooses.
@@ -352,20 +376,33 @@ async fn plan(
     topics: &[ClusterTopic],
 ) -> Result<(), CommandError> {
     for topic in topics {
-        // A topic can be deleted while a partition is offline.
-        let records = match topic.leaders() {
-            Ok(leaders) => {
-                let starts = cluster.offsets(&leaders, OffsetAt::Start).await?;
-                let ends = cluster.offsets(&leaders, OffsetAt::End).await?;
-                let records: i64 =
-                    ends.iter().map(|(place, end)| end - starts.get(place).unwrap_or(end)).sum();
-                format!("{records} records")
-            }
-            Err(_) => "an unknown number of records".into(),
-        };
-        screen.tell(format!("{}: {} partitions, {records}", topic.name, topic.partitions.len()))?;
+        screen.tell(contents(cluster, topic).await?)?;
     }
     Ok(())
+}
+
+/// `orders: 2 partitions, 3 records`
+pub(super) async fn contents(
+    cluster: &mut ClusterClient,
+    topic: &ClusterTopic,
+) -> Result<String, ClientError> {
+    // A topic can be deleted while a partition is offline.
+    let records = match topic.leaders() {
+        Ok(leaders) => records_before(cluster, &leaders, OffsetAt::End).await?.to_string(),
+        Err(_) => "an unknown number of".into(),
+    };
+    Ok(format!("{}: {} partitions, {records} records", topic.name, topic.partitions.len()))
+}
+
+/// Counts offsets, so that transaction markers and records removed by compaction are included.
+pub(super) async fn records_before(
+    cluster: &mut ClusterClient,
+    partitions: &[(PartitionPlace, i32)],
+    end: OffsetAt,
+) -> Result<i64, ClientError> {
+    let starts = cluster.offsets(partitions, OffsetAt::Start).await?;
+    let ends = cluster.offsets(partitions, end).await?;
+    Ok(ends.iter().map(|(place, end)| end - starts.get(place).unwrap_or(end)).sum())
 }
 
 /// Deletes the records below the high watermarks.
@@ -387,39 +424,10 @@ pub(super) async fn delete(
         request.unknown_tagged_fields.insert(tagged::FINAL, Bytes::new());
     }
     let response = cluster.call(Destination::Controller, DELETE_TOPICS, &request).await?;
-    response.responses.iter().try_for_each(|topic| {
+    let mut outcomes = ItemOutcomes::default();
+    for topic in &response.responses {
         let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
-        ClientError::check(&format!("topic {name}"), topic.error_code, topic.error_message.as_deref())
-    })
-}
-
-/// `id` chooses one of several deleted topics. With `replaces`, a newer topic of the same name is deleted.
-/// Returns the id of the restored topic.
-async fn restore(
-    cluster: &mut ClusterClient,
-    topic: &str,
-    id: Option<Uuid>,
-    replaces: bool,
-) -> Result<Uuid, CommandError> {
-    let id = id.map(|id| Bytes::copy_from_slice(id.as_bytes()));
-    let mut wanted = creatable(topic, None, None, &[]);
-    wanted.unknown_tagged_fields.insert(tagged::RESTORE, id.unwrap_or_default());
-    if replaces {
-        wanted.unknown_tagged_fields.insert(tagged::REPLACE, Bytes::new());
+        outcomes.check(format!("topic {name}"), topic.error_code, topic.error_message.as_deref());
     }
-    // A cluster that cannot restore topics only checks whether it could create this one.
-    let request = CreateTopicsRequest::default().with_validate_only(true);
-    let request = request.with_topics(vec![wanted]).with_timeout_ms(TIMEOUT_MS);
-    let response = cluster.call(Destination::Controller, i16::MAX, &request).await?;
-    for result in &response.topics {
-        let subject = format!("topic {topic}");
-        ClientError::check(&subject, result.error_code, result.error_message.as_deref())?;
-    }
-    let is_restored =
-        |result: &&CreatableTopicResult| result.unknown_tagged_fields.contains_key(&tagged::RESTORE);
-    if let Some(restored) = response.topics.iter().find(is_restored) {
-        Ok(restored.topic_id)
-    } else {
-        Err(CommandError::Refused("this cluster cannot restore topics".into()))
-    }
+    outcomes.finish("deleted").map(drop)
 }

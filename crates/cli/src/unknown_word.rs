@@ -21,8 +21,16 @@ pub fn unknown_word(first: &Path) -> Option<CommandError> {
 
 fn similar_command(word: &str) -> Option<String> {
     let program = Program::command();
-    let names = program.get_subcommands().map(|command| command.get_name().to_owned());
-    let similar = names.map(|name| (strsim::jaro_winkler(word, &name), name));
+    most_similar(word, program.get_subcommands().map(|command| command.get_name())).map(str::to_owned)
+}
+
+/// The end of a message about a mistyped word. Empty if none of the names is similar.
+pub(super) fn suggestion<'a>(word: &str, names: impl Iterator<Item = &'a str>) -> String {
+    most_similar(word, names).map(|name| format!(" (did you mean {name}?)")).unwrap_or_default()
+}
+
+fn most_similar<'a>(word: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let similar = names.map(|name| (strsim::jaro_winkler(word, name), name));
     let best = similar.max_by(|(a, _), (b, _)| a.total_cmp(b))?;
     (best.0 >= SIMILAR).then_some(best.1)
 }

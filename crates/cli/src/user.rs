@@ -4,7 +4,7 @@ use super::error::CommandError;
 use super::output::Table;
 use super::screen::Screen;
 use super::target::ClusterArgs;
-use crate::client::ClusterClient;
+use crate::client::{ClusterClient, ItemOutcomes};
 use clap::{Args, Subcommand};
 use std::io::{BufRead, IsTerminal, stdin};
 use transport::sasl::ScramHash;
@@ -54,9 +54,12 @@ impl UserArgs {
                 }
                 screen.announce(&format!("Set the password of user {name}?"))?;
                 // Clients choose between both mechanisms.
+                let mut outcomes = ItemOutcomes::default();
                 for hash in [ScramHash::Sha256, ScramHash::Sha512] {
-                    cluster.set_password(&name, hash, &password, ITERATIONS).await?;
+                    let outcome = cluster.set_password(&name, hash, &password, ITERATIONS).await;
+                    outcomes.add(hash.mechanism().name().into(), outcome);
                 }
+                outcomes.finish("password set")?;
             }
             UserAction::Delete { name } => {
                 let users = cluster.scram_users(Some(&name)).await?;

@@ -2,6 +2,7 @@
 
 use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
+use super::outcomes::ItemOutcomes;
 use clap::ValueEnum;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
@@ -60,6 +61,10 @@ pub struct Acl {
 }
 
 impl Acl {
+    fn label(&self) -> String {
+        format!("{:?} on {} for {}", self.operation, self.name, self.principal)
+    }
+
     fn pattern(&self) -> i8 {
         if self.is_prefix { 4 } else { 3 }
     }
@@ -105,21 +110,30 @@ impl ClusterClient {
     pub async fn add_acls(&mut self, acls: &[Acl]) -> Result<(), ClientError> {
         let request = CreateAclsRequest::default().with_creations(acls.iter().map(creation).collect());
         let response = self.call(Destination::Controller, i16::MAX, &request).await?;
-        response.results.iter().try_for_each(|result| {
-            ClientError::check("ACLs", result.error_code, result.error_message.as_deref())
-        })
+        let mut outcomes = ItemOutcomes::default();
+        for (acl, result) in acls.iter().zip(&response.results) {
+            outcomes.add(
+                acl.label(),
+                ClientError::check("ACLs", result.error_code, result.error_message.as_deref()),
+            );
+        }
+        outcomes.finish("added").map(drop)
     }
 
     /// Returns the number of deleted ACLs.
     pub async fn delete_acls(&mut self, acls: &[Acl]) -> Result<usize, ClientError> {
         let request = DeleteAclsRequest::default().with_filters(acls.iter().map(filter).collect());
         let response = self.call(Destination::Controller, i16::MAX, &request).await?;
-        let mut deleted = 0;
-        for result in response.filter_results {
-            ClientError::check("ACLs", result.error_code, result.error_message.as_deref())?;
-            deleted += result.matching_acls.len();
+        let mut outcomes = ItemOutcomes::default();
+        for (acl, result) in acls.iter().zip(&response.filter_results) {
+            if result.error_code != 0 {
+                outcomes.check("ACLs".into(), result.error_code, result.error_message.as_deref());
+            }
+            for found in &result.matching_acls {
+                outcomes.check(acl.label(), found.error_code, found.error_message.as_deref());
+            }
         }
-        Ok(deleted)
+        outcomes.finish("deleted")
     }
 }
 

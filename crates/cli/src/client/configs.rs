@@ -41,6 +41,19 @@ pub struct DescribedConfig {
     pub candidates: Vec<(ValueSource, String, Option<String>)>,
 }
 
+impl ConfigOwner {
+    /// Names a resource in a message.
+    pub fn subject(self, name: &str) -> String {
+        match self {
+            ConfigOwner::Topic => format!("topic {name}"),
+            ConfigOwner::Node if name.is_empty() => "node default".into(),
+            ConfigOwner::Node => format!("node {name}"),
+            ConfigOwner::ClientMetrics => format!("client-metrics {name}"),
+            ConfigOwner::Group => format!("group {name}"),
+        }
+    }
+}
+
 impl ValueSource {
     /// The value was set at run time for the resource itself, and not for one that it inherits from.
     pub fn is_own(self, owner: ConfigOwner, is_default: bool) -> bool {
@@ -111,7 +124,11 @@ impl ClusterClient {
                 .with_resources(resources.collect())
                 .with_include_synonyms(true);
             for found in self.call(to, i16::MAX, &request).await?.results {
-                ClientError::check(&found.resource_name, found.error_code, found.error_message.as_deref())?;
+                ClientError::check(
+                    &owner.subject(&found.resource_name),
+                    found.error_code,
+                    found.error_message.as_deref(),
+                )?;
                 let configs = found.configs.iter().map(DescribedConfig::of).collect();
                 described.push((found.resource_name.to_string(), configs));
             }
@@ -161,7 +178,7 @@ impl ClusterClient {
         };
         let response = self.call(to, i16::MAX, &request).await?;
         response.responses.iter().try_for_each(|resource| {
-            ClientError::check(name, resource.error_code, resource.error_message.as_deref())
+            ClientError::check(&owner.subject(name), resource.error_code, resource.error_message.as_deref())
         })
     }
 }

@@ -2,6 +2,7 @@
 
 use super::cluster::{ClusterClient, Destination, PartitionPlace};
 use super::error::ClientError;
+use super::outcomes::ItemOutcomes;
 use bytes::{Buf, Bytes};
 use common::types::ErrorCode;
 use kafka_protocol::messages::consumer_group_describe_response::{Assignment, Member};
@@ -215,9 +216,12 @@ impl ClusterClient {
             Err(ClientError::Unsupported { .. }) => return Ok(ConsumerGroup::dead()),
             Err(error) => return Err(error),
         };
-        let Some(found) = response.groups.into_iter().find(|group| group.error_code == 0) else {
+        let absent = [ErrorCode::GroupIdNotFound.code(), ErrorCode::UnsupportedVersion.code()];
+        let Some(found) = response.groups.into_iter().find(|group| !absent.contains(&group.error_code))
+        else {
             return Ok(ConsumerGroup::dead());
         };
+        ClientError::check(&subject(group), found.error_code, found.error_message.as_deref())?;
         Ok(ConsumerGroup {
             state: found.group_state.to_string(),
             assignor: found.assignor_name.to_string(),
@@ -263,6 +267,9 @@ impl ClusterClient {
             ..GroupOffsets::default()
         };
         for topic in response.topics {
+            for partition in &topic.partitions {
+                ClientError::check(&format!("topic {}", topic.name.as_str()), partition.error_code, None)?;
+            }
             for partition in topic.partitions.iter().filter(|partition| partition.committed_offset >= 0) {
                 let place = (topic.name.to_string(), partition.partition_index);
                 offsets.committed.insert(place.clone(), partition.committed_offset);
@@ -306,9 +313,14 @@ impl ClusterClient {
         self.retry(async |client| {
             let coordinator = client.coordinator(group).await?;
             let response = client.call(coordinator, version, request).await?;
-            let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-            partitions
-                .try_for_each(|partition| ClientError::check(&subject(group), partition.error_code, None))
+            let mut outcomes = ItemOutcomes::default();
+            for topic in &response.topics {
+                for partition in &topic.partitions {
+                    let name = format!("partition {}-{}", topic.name.as_str(), partition.partition_index);
+                    outcomes.add(name, ClientError::check(&subject(group), partition.error_code, None));
+                }
+            }
+            outcomes.finish("committed").map(drop)
         })
         .await
     }

@@ -2,6 +2,7 @@
 
 use super::cluster::{ClusterClient, Destination, PartitionPlace};
 use super::error::ClientError;
+use super::outcomes::ItemOutcomes;
 use clap::ValueEnum;
 use common::seam::Clock;
 use common::types::ErrorCode;
@@ -21,6 +22,8 @@ use storage::disk::Volume;
 use transport::wire::{tagged, text};
 
 const TIMEOUT_MS: i32 = 60_000;
+const NOT_IN_SYNC: &str =
+    "its preferred leader is offline or out of sync: run drave partition elect once it has caught up";
 
 /// The kind of an election, and its number in the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -103,13 +106,14 @@ impl ClusterClient {
             .with_topics(topics.into_iter().map(topic).collect());
         let response = self.call(Destination::Controller, i16::MAX, &request).await?;
         ClientError::check("partitions", response.error_code, response.error_message.as_deref())?;
+        let mut outcomes = ItemOutcomes::default();
         for topic in response.responses {
             for partition in topic.partitions {
                 let subject = format!("partition {}-{}", topic.name.as_str(), partition.partition_index);
-                ClientError::check(&subject, partition.error_code, partition.error_message.as_deref())?;
+                outcomes.check(subject, partition.error_code, partition.error_message.as_deref());
             }
         }
-        Ok(())
+        outcomes.finish("accepted").map(drop)
     }
 
     /// The partitions that are being moved.
@@ -200,18 +204,25 @@ impl ClusterClient {
         Ok(results.collect())
     }
 
-    /// Makes the preferred replicas of these partitions leaders, or of all, as far as they are in sync.
+    /// Makes the preferred replicas of these partitions leaders, or of all. Fails for those that are out of sync.
     pub async fn elect_preferred_leaders(
         &mut self,
         places: Option<&[PartitionPlace]>,
     ) -> Result<(), ClientError> {
-        let harmless = [ErrorCode::ElectionNotNeeded, ErrorCode::PreferredLeaderNotAvailable];
+        let mut outcomes = ItemOutcomes::default();
         for ((topic, index), error) in self.elect_leaders(ElectionKind::Preferred, places).await? {
-            if let Some(error) = error.filter(|error| !harmless.contains(error)) {
-                ClientError::check(&format!("partition {topic}-{index}"), error.code(), None)?;
-            }
+            let message = match error {
+                Some(ErrorCode::ElectionNotNeeded) => continue,
+                Some(ErrorCode::PreferredLeaderNotAvailable) => Some(NOT_IN_SYNC),
+                _ => None,
+            };
+            outcomes.check(
+                format!("partition {topic}-{index}"),
+                error.map_or(0, |error| error.code()),
+                message,
+            );
         }
-        Ok(())
+        outcomes.finish("elected").map(drop)
     }
 }
 

@@ -2,7 +2,9 @@
 
 use super::cluster::{ClusterClient, Destination, PartitionPlace};
 use super::error::ClientError;
+use super::outcomes::ItemOutcomes;
 use bytes::Bytes;
+use common::types::ErrorCode;
 use kafka_protocol::protocol::StrBytes;
 use std::collections::{BTreeMap, BTreeSet};
 use transport::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -14,6 +16,9 @@ use transport::wire::tagged;
 const TIMEOUT_MS: i32 = 30_000;
 /// The offset of a response if there is no such record.
 const NONE: i64 = -1;
+/// DeleteRecords has no error messages, and one code for both causes.
+const NOT_DELETABLE: &str = "the topic is protected or compacted: deleting records requires \
+                             drave.deletion.protection=false, and delete in cleanup.policy";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetAt {
@@ -184,6 +189,7 @@ impl ClusterClient {
         let topics = self.topics(&names.into_iter().collect::<Vec<_>>()).await?;
         let leaders = topics.iter().map(|topic| topic.leaders()).collect::<Result<Vec<_>, _>>()?.concat();
         let mut starts = BTreeMap::new();
+        let mut outcomes = ItemOutcomes::default();
         for (place, leader) in leaders.iter().filter(|(place, _)| before.contains_key(place)) {
             let partition = DeleteRecordsPartition::default().with_partition_index(place.1);
             let topic = DeleteRecordsTopic::default()
@@ -191,16 +197,24 @@ impl ClusterClient {
                 .with_partitions(vec![partition.with_offset(before[place])]);
             let request =
                 DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-            let response = self.call(Destination::Broker(*leader), i16::MAX, &request).await?;
+            let subject = format!("partition {}-{}", place.0, place.1);
+            let response = match self.call(Destination::Broker(*leader), i16::MAX, &request).await {
+                Ok(response) => response,
+                Err(error) => {
+                    outcomes.add(subject, Err(error));
+                    break;
+                }
+            };
             for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
-                ClientError::check(
-                    &format!("partition {}-{}", place.0, place.1),
-                    partition.error_code,
-                    None,
-                )?;
+                if partition.error_code == ErrorCode::PolicyViolation.code() {
+                    outcomes.check(format!("topic {}", place.0), partition.error_code, Some(NOT_DELETABLE));
+                } else {
+                    outcomes.check(subject.clone(), partition.error_code, None);
+                }
                 starts.insert(place.clone(), partition.low_watermark);
             }
         }
+        outcomes.finish("records deleted")?;
         Ok(starts)
     }
 }

@@ -3,6 +3,7 @@
 use super::cluster::{ClusterClient, Destination, PartitionPlace};
 use super::error::ClientError;
 use super::groups::{DEAD, GroupConsumer, id, subject};
+use super::outcomes::ItemOutcomes;
 use common::types::ErrorCode;
 use std::collections::BTreeMap;
 use transport::messages::alter_share_group_offsets_request::{
@@ -42,6 +43,8 @@ pub struct SharedOffsets {
     pub lag: Option<i64>,
     /// The reason for which Drave delivers no records.
     pub problem: Option<String>,
+    /// Set if the coordinator could not read the offsets.
+    pub error: Option<ErrorCode>,
 }
 
 impl ClusterClient {
@@ -72,26 +75,49 @@ impl ClusterClient {
         &mut self,
         group: &str,
     ) -> Result<BTreeMap<PartitionPlace, SharedOffsets>, ClientError> {
-        let asked =
-            DescribeShareGroupOffsetsRequestGroup::default().with_group_id(id(group)).with_topics(None);
-        let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![asked]);
+        self.retry(async |client| client.read_shared_offsets(group).await).await
+    }
+
+    /// Likewise, but fails unless the offsets of every partition can be read.
+    pub async fn complete_shared_offsets(
+        &mut self,
+        group: &str,
+    ) -> Result<BTreeMap<PartitionPlace, SharedOffsets>, ClientError> {
         self.retry(async |client| {
-            let coordinator = client.coordinator(group).await?;
-            let response = client.call(coordinator, i16::MAX, &request).await?;
-            let mut offsets = BTreeMap::new();
-            for found in response.groups {
-                ClientError::check(&subject(group), found.error_code, found.error_message.as_deref())?;
-                for topic in found.topics {
-                    let known = topic.partitions.iter().filter(|partition| partition.error_code == 0);
-                    offsets.extend(known.map(|partition| {
-                        let place = (topic.topic_name.to_string(), partition.partition_index);
-                        (place, SharedOffsets::of(partition))
-                    }));
-                }
+            let offsets = client.read_shared_offsets(group).await?;
+            for ((topic, index), offsets) in &offsets {
+                let code = offsets.error.map_or(0, |error| error.code());
+                ClientError::check(&format!("partition {topic}-{index}"), code, None)?;
             }
             Ok(offsets)
         })
         .await
+    }
+
+    async fn read_shared_offsets(
+        &mut self,
+        group: &str,
+    ) -> Result<BTreeMap<PartitionPlace, SharedOffsets>, ClientError> {
+        let asked =
+            DescribeShareGroupOffsetsRequestGroup::default().with_group_id(id(group)).with_topics(None);
+        let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![asked]);
+
+        let coordinator = self.coordinator(group).await?;
+        let response = self.call(coordinator, i16::MAX, &request).await?;
+        let mut offsets = BTreeMap::new();
+        for found in response.groups {
+            ClientError::check(&subject(group), found.error_code, found.error_message.as_deref())?;
+            for topic in found.topics {
+                let deleted = [ErrorCode::UnknownTopicOrPartition.code(), ErrorCode::UnknownTopicId.code()];
+                let known =
+                    topic.partitions.iter().filter(|partition| !deleted.contains(&partition.error_code));
+                offsets.extend(known.map(|partition| {
+                    let place = (topic.topic_name.to_string(), partition.partition_index);
+                    (place, SharedOffsets::of(partition))
+                }));
+            }
+        }
+        Ok(offsets)
     }
 
     /// Sets the start offsets of a share group without members.
@@ -117,13 +143,15 @@ impl ClusterClient {
             let coordinator = client.coordinator(group).await?;
             let response = client.call(coordinator, i16::MAX, &request).await?;
             ClientError::check(&subject(group), response.error_code, response.error_message.as_deref())?;
-            response.responses.iter().try_for_each(|topic| {
-                topic.partitions.iter().try_for_each(|partition| {
+            let mut outcomes = ItemOutcomes::default();
+            for topic in &response.responses {
+                for partition in &topic.partitions {
                     let subject =
                         format!("partition {}-{}", topic.topic_name.as_str(), partition.partition_index);
-                    ClientError::check(&subject, partition.error_code, partition.error_message.as_deref())
-                })
-            })
+                    outcomes.check(subject, partition.error_code, partition.error_message.as_deref());
+                }
+            }
+            outcomes.finish("moved").map(drop)
         })
         .await
     }
@@ -171,9 +199,13 @@ impl DescribedShareGroup {
 impl SharedOffsets {
     /// Negative numbers stand for unknown ones.
     fn of(partition: &DescribeShareGroupOffsetsResponsePartition) -> SharedOffsets {
+        if let Some(error) = ErrorCode::from_code(partition.error_code) {
+            return SharedOffsets { error: Some(error), ..SharedOffsets::default() };
+        }
         let start = Some(partition.start_offset).filter(|start| *start >= 0);
         SharedOffsets {
             start,
+            error: None,
             leader_epoch: start.and(Some(partition.leader_epoch)).filter(|epoch| *epoch >= 0),
             lag: Some(partition.lag).filter(|lag| *lag >= 0),
             problem: partition.error_message.as_ref().map(ToString::to_string),

@@ -4,7 +4,7 @@ use super::{ConnectionOptions, ToolOptions};
 use crate::acl::CLUSTER;
 use crate::client::{Acl, AclOperation, AclTarget, ClusterClient};
 use crate::error::CommandError;
-use crate::output::stdout;
+use crate::output::{stderr, stdout};
 use clap::{ArgGroup, Parser, ValueEnum};
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -227,7 +227,9 @@ impl AclsOptions {
         }
         let mut removed = cluster.acls().await?;
         removed.retain(|acl| self.selects(resources, acl) && self.is_named(acl));
-        if !removed.is_empty() {
+        if removed.is_empty() {
+            writeln!(stderr(), "Warning: no ACL matches these options, so none was removed.")?;
+        } else {
             cluster.delete_acls(&removed).await?;
         }
         Ok(())

@@ -5,8 +5,10 @@ use crate::client::{
     ClusterClient, ConfigOwner, DescribedConfig, ListedQuotas, ListedUser, OwnerFilter, OwnerName,
     QuotaOwner, ValueSource,
 };
+use crate::config::SettingChanges;
 use crate::error::CommandError;
 use crate::output::stdout;
+use crate::screen::Screen;
 use clap::{ArgGroup, Parser};
 use common::config::ClientConfig;
 use common::config::security::Mechanism;
@@ -96,6 +98,13 @@ impl ToolOptions for ConfigsOptions {
             Some(path) => ClientConfig::properties(path).map_err(CommandError::Usage)?.into_iter().collect(),
             None => parse_configs(self.add_config.as_deref().unwrap_or(""))?,
         };
+        if self.entity_name.len() > self.entity_type.len() || (owner.is_some() && self.entity_type.len() > 1)
+        {
+            return Err(CommandError::Usage("several entities are named: run the tool once for each".into()));
+        }
+        if self.alter && added.is_empty() && self.delete_config.is_empty() && self.add_config_file.is_none() {
+            return Err(CommandError::Usage("--alter needs --add-config or --delete-config".into()));
+        }
         let mut cluster = self.connection.connect().await?;
         let is_credential = |key: &String| Mechanism::by_name(key).is_some();
         match (owner, self.alter) {
@@ -108,6 +117,10 @@ impl ToolOptions for ConfigsOptions {
             (None, false) => self.describe_clients(&mut cluster).await,
             (Some((owner, kind)), true) => {
                 let name = self.name()?;
+                let changes =
+                    SettingChanges { owner, name: &name, values: &added, reset: &self.delete_config };
+                // Like Kafka's tool, this one never asks.
+                changes.review(&mut cluster, &mut Screen::Terminal(None), true).await?;
                 cluster.set_configs(owner, &name, &added, &self.delete_config).await?;
                 let shown = if name.is_empty() {
                     format!("default {kind}s in the cluster")

@@ -40,7 +40,7 @@ use crate::stop_signals::report_interrupts;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Args, Parser};
 use common::config::ClientConfig;
-use common::types::{decode_text, without_quotes};
+use common::types::{ErrorCode, decode_text, without_quotes};
 use regex::Regex;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
@@ -121,13 +121,29 @@ fn run<T: ToolOptions>(args: Vec<OsString>) -> Result<(), ToolFailed> {
     })
 }
 
-/// The tools for consumer groups and share groups exit with 0 after errors of the cluster, and print them like results.
-fn print_failure(failure: &str, outcome: Result<(), CommandError>) -> Result<(), CommandError> {
+/// The tools for consumer groups and share groups print errors of the cluster like results. Kafka's then exit with 0.
+/// These do so only if the error answers the question: `describes_one` group, which does not exist.
+fn print_failure(
+    failure: &str,
+    describes_one: bool,
+    outcome: Result<(), CommandError>,
+) -> Result<(), CommandError> {
     match outcome {
-        Err(error @ (CommandError::Usage(_) | CommandError::Io(_))) => Err(error),
-        Err(error) => Ok(writeln!(stdout(), "{failure}{error}")?),
-        Ok(()) => Ok(()),
+        Ok(()) | Err(CommandError::Usage(_) | CommandError::Io(_) | CommandError::Reported) => outcome,
+        Err(error) => {
+            writeln!(stdout(), "{failure}{error}")?;
+            let is_absent = match &error {
+                CommandError::Client(error) => error.code() == Some(ErrorCode::GroupIdNotFound),
+                error => matches!(error, CommandError::NotFound(_)),
+            };
+            succeed_if(describes_one && is_absent)
+        }
     }
+}
+
+/// Ends a tool that has printed its errors among its results.
+fn succeed_if(is_complete: bool) -> Result<(), CommandError> {
+    if is_complete { Ok(()) } else { Err(CommandError::Reported) }
 }
 
 /// Several tools of Kafka can connect to a controller.

@@ -7,7 +7,7 @@ use super::{ConnectionOptions, ToolOptions, check_unique, read_json};
 use crate::balance::{Racks, plan};
 use crate::client::{ClusterClient, ConfigOwner, OngoingMove, PartitionPlace};
 use crate::error::CommandError;
-use crate::output::stdout;
+use crate::output::{stderr, stdout};
 use clap::{ArgGroup, Parser};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -99,6 +99,7 @@ impl ToolOptions for ReassignOptions {
 impl ReassignOptions {
     async fn generate(&self, cluster: &mut ClusterClient) -> Result<(), CommandError> {
         check_unique("Broker list contains duplicate entries", self.broker_list.iter())?;
+        check_brokers(cluster, &self.broker_list)?;
         let file = self.topics_to_move_json_file.as_deref().map(read_json::<TopicsFile>).transpose()?;
         file.iter().try_for_each(TopicsFile::check)?;
         let topics: Vec<String> =
@@ -137,10 +138,7 @@ impl ReassignOptions {
                     .into(),
             ));
         }
-        let mut replicas = file.partitions.iter().flat_map(|assignment| &assignment.replicas);
-        if let Some(unknown) = replicas.find(|id| !cluster.brokers.contains_key(id)) {
-            return Err(CommandError::NotFound(format!("Unknown broker id {unknown}")));
-        }
+        file.partitions.iter().try_for_each(|assignment| check_brokers(cluster, &assignment.replicas))?;
         let places: BTreeSet<PartitionPlace> =
             file.partitions.iter().map(PartitionAssignment::place).collect();
         let current = assignment(cluster, &file.topics(), |place| places.contains(place)).await?;
@@ -149,6 +147,7 @@ impl ReassignOptions {
         }
         let rollback = "Save this to use as the --reassignment-json-file option during rollback";
         writeln!(stdout(), "Current partition replica assignment\n\n{}\n\n{rollback}", current.json())?;
+        warn_of_fewer_replicas(&current, file)?;
         self.throttle(cluster, file, &current, &moving).await?;
         cluster.reassign(&file.moves(), !self.disallow_replication_factor_change).await?;
         let plural = if places.len() == 1 { "" } else { "s" };
@@ -239,6 +238,7 @@ impl ReassignOptions {
         let topics: BTreeMap<_, _> =
             cluster.all_topics().await?.into_iter().map(|topic| (topic.name, topic.partitions)).collect();
         let list = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+        let mut has_failed = false;
         writeln!(stdout(), "Status of partition reassignment:")?;
         for assignment in &file.partitions {
             let name = names([&assignment.place()]);
@@ -250,6 +250,7 @@ impl ReassignOptions {
             } else if replicas == assignment.replicas {
                 writeln!(stdout(), "Reassignment of partition {name} is completed.")?;
             } else {
+                has_failed = true;
                 let now = list(replicas);
                 let wanted = list(&assignment.replicas);
                 writeln!(
@@ -268,11 +269,20 @@ impl ReassignOptions {
                 ReplicaDirs { current: Some(now), .. } if *now == wanted => "completed successfully",
                 _ => "is not active, but the replica is elsewhere",
             };
+            has_failed |= moving.is_empty() && found.next.is_none() && found.current != Some(wanted);
             is_moving |= found.next.is_some();
             writeln!(stdout(), "Reassignment of replica {name} {state}.")?;
         }
         writeln!(stdout())?;
-        if is_moving || self.preserve_throttles { Ok(()) } else { clear_throttles(cluster, file).await }
+        if !is_moving && !self.preserve_throttles {
+            clear_throttles(cluster, file).await?;
+        }
+        if has_failed {
+            return Err(CommandError::Refused(
+                "some replicas are not where the file assigns them: run --execute".into(),
+            ));
+        }
+        Ok(())
     }
 
     async fn cancel(&self, cluster: &mut ClusterClient, file: &AssignmentFile) -> Result<(), CommandError> {
@@ -303,6 +313,21 @@ impl ReassignOptions {
         self.move_to_dirs(cluster, back).await?;
         if self.preserve_throttles { Ok(()) } else { clear_throttles(cluster, file).await }
     }
+}
+
+fn check_brokers(cluster: &ClusterClient, ids: &[i32]) -> Result<(), CommandError> {
+    let unknown = ids.iter().find(|id| !cluster.brokers.contains_key(id));
+    unknown.map_or(Ok(()), |id| Err(CommandError::NotFound(format!("Unknown broker id {id}"))))
+}
+
+fn warn_of_fewer_replicas(current: &AssignmentFile, wanted: &AssignmentFile) -> Result<(), CommandError> {
+    let factors: BTreeMap<_, _> =
+        current.partitions.iter().map(|old| (old.place(), old.replicas.len())).collect();
+    for new in wanted.partitions.iter().filter(|new| factors.get(&new.place()) > Some(&new.replicas.len())) {
+        let (name, factor) = (names([&new.place()]), new.replicas.len());
+        writeln!(stderr(), "Warning: this lowers the replication factor of {name} to {factor}.")?;
+    }
+    Ok(())
 }
 
 /// The log directory of a replica, and the one to which it is moving.

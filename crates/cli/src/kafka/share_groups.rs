@@ -2,7 +2,7 @@
 
 use super::columns::{Columns, or_none, partition_list};
 use super::consumer_groups::{NAME_WIDTH, delete, list_by_state, milliseconds, table};
-use super::{ConnectionOptions, ToolOptions, print_failure};
+use super::{ConnectionOptions, ToolOptions, print_failure, succeed_if};
 use crate::client::{ClientError, ClusterClient, DescribedShareGroup, PartitionPlace, SharedOffsets};
 use crate::error::CommandError;
 use crate::group::{PartitionChoice, leaders};
@@ -89,7 +89,7 @@ impl ToolOptions for ShareGroupsOptions {
     const FAILURE: &'static str = "\nError: Executing share group command failed due to ";
 
     async fn run(self) -> Result<(), CommandError> {
-        print_failure(Self::FAILURE, self.execute().await)
+        print_failure(Self::FAILURE, self.describe && self.group.len() == 1, self.execute().await)
     }
 }
 
@@ -137,7 +137,7 @@ impl ShareGroupsOptions {
             } else if self.state.is_some() {
                 state(cluster, name, &group, self.verbose)
             } else {
-                offsets(name, &cluster.shared_offsets(name).await?, self.verbose)
+                offsets(name, &cluster.complete_shared_offsets(name).await?, self.verbose)
             };
             if is_empty && (self.members || self.state.is_some()) {
                 writeln!(stderr(), "\nShare group '{name}' has no active members.")?;
@@ -169,7 +169,8 @@ impl ShareGroupsOptions {
                 Some(_) => groups.push(name),
             }
         }
-        delete(cluster, "share", &groups, refused).await.map(drop)
+        let count = groups.len() + refused.len();
+        succeed_if(delete(cluster, "share", &groups, refused).await?.len() == count)
     }
 
     async fn reset(&self, cluster: &mut ClusterClient, group: &str) -> Result<(), CommandError> {
@@ -185,6 +186,9 @@ impl ShareGroupsOptions {
         } else {
             self.topic.clone()
         };
+        if chosen.is_empty() && cluster.share_group(group).await?.is_none() {
+            return Err(CommandError::NotFound(not_found(group)));
+        }
         let partitions = leaders(cluster, &chosen).await?;
         let position = match self.to_datetime {
             Some(time) => Position::Time(time),
@@ -283,5 +287,6 @@ async fn delete_offsets(
     if let Err(error) = &deleted {
         writeln!(stdout(), "\nError: {}", reason(error))?;
     }
-    Ok(writeln!(stdout(), "\n{columns}")?)
+    writeln!(stdout(), "\n{columns}")?;
+    succeed_if(deleted.is_ok_and(|errors| errors.is_empty()))
 }

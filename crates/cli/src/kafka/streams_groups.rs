@@ -2,7 +2,7 @@
 
 use super::columns::{Columns, or_none};
 use super::consumer_groups::{ResetOptions, delete, delete_offsets, list_by_state, print_resets};
-use super::{ConnectionOptions, ToolOptions};
+use super::{ConnectionOptions, ToolOptions, succeed_if};
 use crate::client::{
     ClientError, ClusterClient, DescribedStreamsGroup, OffsetAt, PartitionPlace, StreamsThread, ThreadTasks,
 };
@@ -174,10 +174,12 @@ impl StreamsGroupsOptions {
                 }
             }
         }
+        let count = groups.len() + refused.len();
         // A group that could not be deleted may still need its topics.
         let deleted = delete(cluster, "streams", &groups, refused).await?;
         let topics = deleted.iter().filter_map(|group| internal.remove(group)).flatten();
-        delete_topics(cluster, topics.collect()).await
+        delete_topics(cluster, topics.collect()).await?;
+        succeed_if(deleted.len() == count)
     }
 
     async fn reset(&self, cluster: &mut ClusterClient, groups: &[String]) -> Result<(), CommandError> {
@@ -188,7 +190,7 @@ impl StreamsGroupsOptions {
         let mut resets = vec![];
         let mut internal = BTreeSet::new();
         for name in groups {
-            let offsets = self.new_offsets(cluster, name, groups.len() == 1).await?;
+            let Some(offsets) = self.new_offsets(cluster, name, groups.len() == 1).await? else { continue };
             if self.execute && !offsets.is_empty() {
                 cluster.commit(name, &offsets).await?;
                 internal.extend(self.internal_topics(cluster, name).await?);
@@ -196,15 +198,17 @@ impl StreamsGroupsOptions {
             resets.push((name.clone(), offsets));
         }
         print_resets(&resets, self.export, RESET_NAME_WIDTH)?;
-        delete_topics(cluster, internal).await
+        delete_topics(cluster, internal).await?;
+        succeed_if(resets.len() == groups.len())
     }
 
+    /// `None` after printing why the group cannot be reset.
     async fn new_offsets(
         &self,
         cluster: &mut ClusterClient,
         name: &str,
         is_only: bool,
-    ) -> Result<BTreeMap<PartitionPlace, i64>, CommandError> {
+    ) -> Result<Option<BTreeMap<PartitionPlace, i64>>, CommandError> {
         if self.reset.is_from_file() {
             return self.reset.plan(cluster, name, &[], is_only).await;
         }
@@ -214,12 +218,14 @@ impl StreamsGroupsOptions {
         let is_read = |choice: &PartitionChoice| read.iter().any(|read| read.topic == choice.topic);
         if !self.input_topic.iter().all(is_read) {
             writeln!(stdout(), "\nError: One or more topics are not part of the group '{name}'.")?;
-            return Ok(BTreeMap::new());
+            return Ok(None);
         }
         let chosen = if self.all_input_topics { read } else { self.input_topic.clone() };
         // Without a choice, the plan would have the internal topics too.
         if chosen.is_empty() {
-            return Ok(BTreeMap::new());
+            // Fails for a group that does not exist.
+            cluster.group(name).await?;
+            return Ok(Some(BTreeMap::new()));
         }
         self.reset.plan(cluster, name, &chosen, is_only).await
     }

@@ -1,7 +1,9 @@
 //! `kafka-topics.sh`
 
 use super::{ConnectionOptions, ToolOptions, topic_pattern};
-use crate::client::{ClusterClient, ClusterPartition, ClusterTopic, ConfigOwner, DescribedConfig};
+use crate::client::{
+    ClusterClient, ClusterPartition, ClusterTopic, ConfigOwner, DescribedConfig, ItemOutcomes,
+};
 use crate::error::CommandError;
 use crate::output::stdout;
 use crate::topic::{add_partitions, creatable, create, delete, topic_id};
@@ -135,12 +137,15 @@ impl ToolOptions for TopicsOptions {
         match self.partitions {
             _ if self.delete => delete(&mut cluster, &names, false).await?,
             Some(count) if self.alter => {
+                let mut outcomes = ItemOutcomes::default();
                 for topic in &topics {
                     let assignment =
                         self.replica_assignment.as_ref().map(|assignment| assignment.0.as_slice());
                     let added = assignment.map(|all| all.get(topic.partitions.len()..).unwrap_or_default());
-                    add_partitions(&mut cluster, &topic.name, count, added).await?;
+                    let outcome = add_partitions(&mut cluster, &topic.name, count, added).await;
+                    outcomes.add(format!("topic {}", topic.name), outcome);
                 }
+                outcomes.finish("altered")?;
             }
             _ => self.describe(&mut cluster, &topics).await?,
         }

@@ -51,12 +51,24 @@ impl SetAsideArgs {
         screen.need_terminal()?;
         let mut partitions = schedule_partitions(cluster, &self.topic).await?;
         partitions.retain(|((_, index), _)| self.partition.is_none_or(|wanted| wanted == *index));
-        if self.discard {
-            screen.confirm(&format!("Delete these set-aside records of {}?", self.topic), self.yes)?;
+        if self.discard && !self.yes {
+            let listing = SetAsideArgs { discard: false, ..self.clone() };
+            listing.process(cluster, screen, &partitions).await?;
+            screen.confirm(&format!("Delete these set-aside records of {}?", self.topic), false)?;
         }
+        self.process(cluster, screen, &partitions).await
+    }
+
+    /// Lists, resends or discards the chosen records.
+    async fn process(
+        &self,
+        cluster: &mut ClusterClient,
+        screen: &mut Screen,
+        partitions: &[(PartitionPlace, i32)],
+    ) -> Result<(), CommandError> {
         let mut table = Table::new(&["due", "partition", "offset", "reason", "key", "value"]);
         let (mut found, mut rejected) = (0, 0);
-        for partition in &partitions {
+        for partition in partitions {
             let mut pending = PendingRecords::find(cluster, partition).await?;
             self.check_unique(cluster, &pending).await?;
             let (place, leader) = partition.clone();

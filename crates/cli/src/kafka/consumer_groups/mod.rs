@@ -10,7 +10,7 @@ pub(super) use offsets::{
     NAME_WIDTH, ResetOptions, delete as delete_offsets, milliseconds, print_resets, table,
 };
 
-use super::{ConnectionOptions, ToolOptions, print_failure};
+use super::{ConnectionOptions, ToolOptions, print_failure, succeed_if};
 use crate::client::ClusterClient;
 use crate::error::CommandError;
 use crate::group::PartitionChoice;
@@ -101,7 +101,7 @@ impl ToolOptions for GroupsOptions {
     }
 
     async fn run(self) -> Result<(), CommandError> {
-        print_failure(Self::FAILURE, self.execute().await)
+        print_failure(Self::FAILURE, self.describe && self.group.len() == 1, self.execute().await)
     }
 }
 
@@ -125,7 +125,7 @@ impl GroupsOptions {
         if self.describe {
             self.describe(&mut cluster, &groups).await
         } else if self.delete {
-            delete(&mut cluster, "consumer", &groups, vec![]).await.map(drop)
+            succeed_if(delete(&mut cluster, "consumer", &groups, vec![]).await?.len() == groups.len())
         } else if self.delete_offsets {
             match &*groups {
                 [group] => offsets::delete(&mut cluster, group, &self.topic).await,
@@ -162,13 +162,16 @@ impl GroupsOptions {
         }
         let mut resets = vec![];
         for group in groups {
-            let offsets = self.reset.plan(cluster, group, &self.topic, groups.len() == 1).await?;
+            let Some(offsets) = self.reset.plan(cluster, group, &self.topic, groups.len() == 1).await? else {
+                continue;
+            };
             if self.execute && !offsets.is_empty() {
                 cluster.commit(group, &offsets).await?;
             }
             resets.push((group.clone(), offsets));
         }
-        print_resets(&resets, self.export, NAME_WIDTH)
+        print_resets(&resets, self.export, NAME_WIDTH)?;
+        succeed_if(resets.len() == groups.len())
     }
 }
 

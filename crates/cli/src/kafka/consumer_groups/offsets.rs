@@ -1,6 +1,7 @@
 //! `--reset-offsets` and `--delete-offsets`
 
 use super::super::columns::Columns;
+use super::super::succeed_if;
 use super::csv::{self, GroupReset};
 use crate::client::{ClusterClient, PartitionPlace};
 use crate::duration::parse_iso_duration;
@@ -85,22 +86,22 @@ impl ResetOptions {
         }
     }
 
-    /// The new offsets of a group. `chosen` is empty for all partitions with an offset. A group with members gets none,
-    /// and the others are reset nevertheless.
+    /// The new offsets of a group. `chosen` is empty for all partitions with an offset. `None` after printing why
+    /// this group cannot be reset; the others are reset nevertheless.
     pub async fn plan(
         &self,
         cluster: &mut ClusterClient,
         name: &str,
         chosen: &[PartitionChoice],
         is_only: bool,
-    ) -> Result<BTreeMap<PartitionPlace, i64>, CommandError> {
+    ) -> Result<Option<BTreeMap<PartitionPlace, i64>>, CommandError> {
         let group = match inactive_group(cluster, name).await {
             Err(CommandError::Refused(why)) => {
                 writeln!(
                     stdout(),
                     "\nError: Assignments can only be reset if the group is inactive: {why}."
                 )?;
-                return Ok(BTreeMap::new());
+                return Ok(None);
             }
             group => group?,
         };
@@ -116,10 +117,12 @@ impl ResetOptions {
             }
             let named: Vec<_> = wanted.keys().map(PartitionChoice::single).collect();
             let partitions = leaders(cluster, &named).await?;
-            return Ok(Position::clamp(cluster, &partitions, |place, end| {
-                wanted.get(place).copied().unwrap_or(end)
-            })
-            .await?);
+            let offset = |place: &PartitionPlace, end| wanted.get(place).copied().unwrap_or(end);
+            return Ok(Some(Position::clamp(cluster, &partitions, offset).await?));
+        }
+        if chosen.is_empty() && group.state.is_empty() {
+            writeln!(stdout(), "\nError: Group '{name}' does not exist.")?;
+            return Ok(None);
         }
         let chosen = if chosen.is_empty() {
             group.committed.keys().map(PartitionChoice::single).collect()
@@ -127,7 +130,7 @@ impl ResetOptions {
             chosen.to_vec()
         };
         let partitions = leaders(cluster, &chosen).await?;
-        self.target().resolve(cluster, &group.committed, &partitions).await
+        self.target().resolve(cluster, &group.committed, &partitions).await.map(Some)
     }
 }
 
@@ -185,6 +188,7 @@ pub async fn delete(
         }
         Ok(_) => "\nError: Encountered some partition-level error, see the follow-up details.".to_owned(),
     };
+    let is_complete = outcomes.is_empty() && deleted.as_ref().is_ok_and(BTreeMap::is_empty);
     outcomes.extend(partitions.iter().map(|place| {
         let error = match &deleted {
             Err(error) => Some(error),
@@ -197,7 +201,8 @@ pub async fn delete(
     columns.add("TOPIC", 15, outcomes.iter().map(|(topic, ..)| topic.clone()));
     columns.add("PARTITION", 10, outcomes.iter().map(|(_, partition, _)| partition.clone()));
     columns.add("STATUS", 15, outcomes.iter().map(|(.., status)| status.clone()));
-    Ok(writeln!(stdout(), "{summary}\n\n{columns}")?)
+    writeln!(stdout(), "{summary}\n\n{columns}")?;
+    succeed_if(is_complete)
 }
 
 #[cfg(test)]
