@@ -24,7 +24,7 @@ fn assert_fails(output: Output, text: &str) {
 
 #[test]
 fn old_records_survive_imports_and_copies() {
-    let broker = Broker::start(&[]);
+    let broker = Broker::start(&[("log.retention.ms", "604800000")]);
     let user = User::of(&broker.address());
     let export = |topic: &str| {
         user.drave(&format!("consume {topic} --from earliest --exit -o json")).ok().replace(topic, "old")

@@ -5,7 +5,7 @@ use crate::client::{ClusterClient, ConfigOwner, PartitionPlace};
 use crate::error::CommandError;
 use crate::local_time::local_text;
 use crate::output::Table;
-use crate::position::Position;
+use crate::position::{Position, shift};
 use crate::redrive::skip_finished;
 use crate::screen::Screen;
 use crate::unknown_word::suggestion;
@@ -133,7 +133,15 @@ pub async fn plan_seek(
     if group.is_shared && matches!(to, SeekTarget::By(_)) {
         skip_finished(cluster, name, &mut group.committed, &partitions).await?;
     }
-    let offsets = to.resolve(cluster, &group.committed, &partitions).await?;
+    let mut offsets = to.resolve(cluster, &group.committed, &partitions).await?;
+    // Kafka's tools share `resolve`, and must keep clamping and counting offsets.
+    match to {
+        SeekTarget::To(position) => position.check(cluster, &partitions).await?,
+        SeekTarget::By(records) => {
+            offsets = shift(cluster, &partitions, &group.committed, records, false).await?
+        }
+        SeekTarget::Committed => {}
+    }
     Ok(SeekPlan { group, to, offsets })
 }
 
