@@ -6,6 +6,7 @@
 use serde_json::Value;
 use std::collections::HashMap;
 use std::fmt::Write;
+use storage::varint::{bytes_of, zigzag};
 
 /// Levels of nested values.
 const MAX_DEPTH: usize = 64;
@@ -213,15 +214,7 @@ fn take<'a>(input: &mut &'a [u8], len: usize) -> Option<&'a [u8]> {
 
 /// A number in the variable-length zigzag format.
 fn long(input: &mut &[u8]) -> Option<i64> {
-    let mut number = 0_u64;
-    for shift in (0..64).step_by(7) {
-        let byte = take(input, 1)?[0];
-        number |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Some((number >> 1) as i64 ^ -((number & 1) as i64));
-        }
-    }
-    None
+    zigzag(i64::BITS, bytes_of(input)).ok()
 }
 
 /// Bytes behind their length.

@@ -4,6 +4,8 @@
 //! The same code therefore runs on a real file system and on a simulated one that crashes, tears writes and fills up.
 //! The content of records, such as offset commits or metadata changes, is not interpreted here.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
 pub mod batch;
 pub mod checkpoint;
 pub mod compress;
@@ -21,3 +23,4 @@ pub mod sync;
 pub mod testing;
 pub mod time;
 pub mod validate;
+pub mod varint;

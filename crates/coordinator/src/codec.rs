@@ -2,6 +2,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use common::types::Uuid;
+use storage::varint::{self, VarintError};
 
 /// Reads fields in order. Returns `None` if the bytes do not match the schema.
 #[derive(Debug)]
@@ -101,15 +102,8 @@ impl SchemaReader {
     }
 
     fn varint(&mut self) -> Option<u32> {
-        let mut value = 0u32;
-        for shift in (0..35).step_by(7) {
-            let byte = self.remaining.try_get_u8().ok()?;
-            value |= u32::from(byte & 0x7f).checked_shl(shift)?;
-            if byte & 0x80 == 0 {
-                return Some(value);
-            }
-        }
-        None
+        let next_byte = || self.remaining.try_get_u8().map_err(|_| VarintError::Truncated);
+        Some(varint::unsigned(u32::BITS, next_byte).ok()? as u32)
     }
 }
 

@@ -12,6 +12,7 @@ use thiserror::Error;
 
 use super::{BatchHeader, RawBatch};
 use crate::compress::{self, CompressError};
+use crate::varint::{VarintError, zigzag};
 
 /// The records of a batch are malformed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -32,6 +33,16 @@ pub enum RecordError {
     Count { count: i32 },
     #[error("at least {0} bytes follow the last record")]
     Trailing(usize),
+}
+
+impl From<VarintError> for RecordError {
+    #[inline]
+    fn from(error: VarintError) -> RecordError {
+        match error {
+            VarintError::Truncated => RecordError::Short,
+            VarintError::Overflow => RecordError::Varint,
+        }
+    }
 }
 
 /// A source of record bytes.
@@ -61,7 +72,7 @@ pub(crate) struct RecordFields<S> {
 /// Parses one record from a source that contains nothing else.
 pub(crate) fn parse<S: Source>(source: &mut S) -> Result<RecordFields<S::Span>, RecordError> {
     source.byte()?; // attributes: none is defined
-    let timestamp_delta = varlong(source)?;
+    let timestamp_delta = zigzag(i64::BITS, || source.byte())?;
     let offset_delta = varint(source)?;
     let key = nullable(source)?;
     let value = nullable(source)?;
@@ -92,38 +103,8 @@ pub(crate) fn count<S: Source>(source: &mut S) -> Result<u32, RecordError> {
     u32::try_from(n).map_err(|_| RecordError::Length(n))
 }
 
-pub(crate) fn varint<S: Source>(source: &mut S) -> Result<i32, RecordError> {
-    let raw = u32::try_from(unsigned(source, 5)?).map_err(|_| RecordError::Varint)?;
-    Ok((raw >> 1) as i32 ^ -((raw & 1) as i32))
-}
-
-fn varlong<S: Source>(source: &mut S) -> Result<i64, RecordError> {
-    let raw = unsigned(source, 10)?;
-    Ok((raw >> 1) as i64 ^ -((raw & 1) as i64))
-}
-
-/// Reads an unsigned varint of at most `max_bytes` bytes. Most varints have one byte, and every record has many.
-#[inline]
-fn unsigned<S: Source>(source: &mut S, max_bytes: u32) -> Result<u64, RecordError> {
-    match source.byte()? {
-        byte if byte < 0x80 => Ok(u64::from(byte)),
-        byte => multi_byte(source, u64::from(byte & 0x7f), max_bytes),
-    }
-}
-
-fn multi_byte<S: Source>(source: &mut S, mut value: u64, max_bytes: u32) -> Result<u64, RecordError> {
-    for nth in 1..max_bytes {
-        let byte = source.byte()?;
-        let bits = u64::from(byte & 0x7f);
-        if nth == 9 && bits > 1 {
-            return Err(RecordError::Varint);
-        }
-        value |= bits << (7 * nth);
-        if byte & 0x80 == 0 {
-            return Ok(value);
-        }
-    }
-    Err(RecordError::Varint)
+fn varint<S: Source>(source: &mut S) -> Result<i32, RecordError> {
+    Ok(zigzag(i32::BITS, || source.byte())? as i32)
 }
 
 /// Record bytes in memory.

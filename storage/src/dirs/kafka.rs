@@ -18,6 +18,7 @@ use super::DirsError;
 use crate::batch::{BatchBuilder, batches, records};
 use crate::compress::Compression;
 use crate::disk::{Disk, Open, replace_file};
+use crate::varint::{bytes_of, unsigned};
 
 /// The metadata log of an Apache Kafka node.
 pub(super) const METADATA_LOG: &str = "__cluster_metadata-0";
@@ -221,15 +222,7 @@ fn put_bytes(record: &mut Vec<u8>, bytes: &[u8]) {
 
 /// Reads an unsigned varint.
 fn varint(bytes: &mut &[u8]) -> Option<usize> {
-    let mut varint = 0;
-    for shift in [0, 7, 14, 21] {
-        let byte = usize::from(*bytes.split_off_first()?);
-        varint |= (byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Some(varint);
-        }
-    }
-    None
+    Some(unsigned(u32::BITS, bytes_of(bytes)).ok()? as usize)
 }
 
 fn string(record: &mut &[u8]) -> Option<String> {

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::{BrokerId, GroupId, ProducerId, TopicName, TransactionalId};
 use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::protocol::buf::ByteBuf;
+use storage::varint;
 use uuid::Uuid;
 
 use crate::wire::RecordChunks;
@@ -268,13 +269,5 @@ fn len_of(value: i32) -> Result<Option<usize>> {
 }
 
 pub(super) fn read_varint(buf: &mut impl ByteBuf) -> Result<u32> {
-    let mut value = 0;
-    for shift in (0..32).step_by(7) {
-        let byte = buf.try_get_u8()?;
-        value |= u32::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Ok(value);
-        }
-    }
-    bail!("a varint is longer than 5 bytes")
+    Ok(varint::unsigned(u32::BITS, || anyhow::Ok(buf.try_get_u8()?))? as u32)
 }

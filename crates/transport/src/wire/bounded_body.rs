@@ -17,6 +17,7 @@ use std::ops::Range;
 
 use bytes::{Buf, Bytes, TryGetError};
 use kafka_protocol::protocol::buf::ByteBuf;
+use storage::varint::{self, VarintError};
 
 use super::text::Repairs;
 
@@ -25,8 +26,6 @@ use super::text::Repairs;
 const UNCHECKED_LEN: usize = 32_768;
 /// Negative, and not the -1 of null.
 const NOT_A_LENGTH: i32 = -2;
-/// An unsigned varint of 32 bits takes at most this many bytes.
-const MAX_VARINT: usize = 5;
 /// The number limit of small requests.
 const MIN_NUMBER_LIMIT: usize = 2 << 20;
 
@@ -95,15 +94,13 @@ impl BoundedBody {
 }
 
 /// The value of `bytes` if they begin with a varint.
-fn peek_varint(bytes: &[u8]) -> u32 {
-    let mut value = 0;
-    for (i, byte) in bytes.iter().take(MAX_VARINT).enumerate() {
-        value |= u32::from(byte & 0x7f) << (7 * i);
-        if *byte < 0x80 {
-            break;
-        }
+fn peek_varint(mut bytes: &[u8]) -> u32 {
+    match varint::unsigned(u32::BITS, varint::bytes_of(&mut bytes)) {
+        Ok(value) => value as u32,
+        Err(VarintError::Overflow) => u32::MAX,
+        // Either booleans at the end of the body, or a varint that the decoder refuses itself.
+        Err(VarintError::Truncated) => 0,
     }
-    value
 }
 
 impl Buf for BoundedBody {

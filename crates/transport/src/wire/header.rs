@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use bytes::{Buf, Bytes};
 use kafka_protocol::protocol::StrBytes;
+use storage::varint::{self, VarintError};
 use thiserror::Error;
 
 use super::text::replace_malformed;
@@ -56,6 +57,8 @@ pub enum HeaderError {
     NegativeVersion(i16),
     #[error("negative length of the client id")]
     BadClientId,
+    #[error(transparent)]
+    Varint(#[from] VarintError),
 }
 
 impl RequestHeader {
@@ -109,16 +112,9 @@ pub(super) fn skip_tagged_fields(rest: &mut &[u8]) -> Result<(), HeaderError> {
     Ok(())
 }
 
+#[inline]
 pub(super) fn read_varint(rest: &mut &[u8]) -> Result<u32, HeaderError> {
-    let mut value = 0;
-    for shift in (0..32).step_by(7) {
-        let byte = rest.try_get_u8().map_err(|_| HeaderError::Short)?;
-        value |= u32::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            break;
-        }
-    }
-    Ok(value)
+    Ok(varint::unsigned(u32::BITS, || rest.split_off_first().copied().ok_or(HeaderError::Short))? as u32)
 }
 
 /// A compact string or compact bytes; `None` for null.

@@ -3,6 +3,7 @@
 use super::header::{read_varint, take};
 use super::varint::put_varint;
 use bytes::{BufMut, Bytes, BytesMut};
+use storage::varint::{bytes_of, unsigned};
 
 /// Tags of fields with a length: the number of the field, and the type in the last three bits.
 const FIRST: u8 = 1 << 3 | 2;
@@ -47,7 +48,7 @@ pub fn partial_success(mut response: &[u8]) -> Option<PartialSuccess> {
     let mut found = PartialSuccess::default();
     if content.first() == Some(&REJECTED) {
         content = &content[1..];
-        found.rejected = read_varint_64(&mut content)?;
+        found.rejected = unsigned(u64::BITS, bytes_of(&mut content)).ok()?;
     }
     if let Some(reason) = length_delimited(&mut content, SECOND) {
         found.reason = String::from_utf8_lossy(reason).into_owned();
@@ -62,18 +63,6 @@ fn length_delimited<'a>(rest: &mut &'a [u8], tag: u8) -> Option<&'a [u8]> {
     *rest = &rest[1..];
     let length = read_varint(rest).ok()?;
     take(rest, length as usize).ok()
-}
-
-fn read_varint_64(rest: &mut &[u8]) -> Option<u64> {
-    let mut value = 0;
-    for shift in (0..64).step_by(7) {
-        let byte = *rest.split_off_first()?;
-        value |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Some(value);
-        }
-    }
-    None
 }
 
 /// An element of the attributes in a `Resource`.
