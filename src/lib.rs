@@ -1,9 +1,11 @@
 //! The server: listeners, the handlers of the Kafka protocol, background tasks, and the order of start and stop.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
 pub mod api;
 pub mod broker;
 mod console;
-mod http_client;
+mod http;
 pub mod monitoring;
 mod net;
 pub mod probe;

@@ -1,17 +1,20 @@
 //! The command line: reads the configuration and runs one node until a signal or a failure.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
 mod log;
 mod service;
 mod signals;
 
 use clap::Parser;
-use cli::{Command, CommandError, KafkaTool, Program, kafka_tool, unknown_word};
+use cli::{CommandError, KafkaTool, Program, ProgramCommand, kafka_tool, unknown_word};
 use common::config::{self, Args, Loaded};
 use drave::broker::Broker;
 use drave::monitoring::Monitoring;
 use signals::Signals;
 use std::backtrace::Backtrace;
 use std::ffi::OsString;
+use std::io::Write;
 use std::io::{IsTerminal, stderr};
 use std::panic::PanicHookInfo;
 use std::path::{Path, PathBuf};
@@ -36,7 +39,7 @@ fn main() -> ExitCode {
     // SAFETY: no other thread runs yet.
     unsafe { std::env::set_var("RUST_LIB_BACKTRACE", "0") };
     if let Err(error) = log::start() {
-        eprintln!("drave: cannot start a thread: {error}");
+        let _ = writeln!(std::io::stderr(), "drave: cannot start a thread: {error}");
         return ExitCode::FAILURE;
     }
     common::seam::end_process_on_panic(report_bug);
@@ -61,7 +64,7 @@ fn run_program() -> ExitCode {
             Some(error) => command_failed(&error),
             None => serve(&server),
         },
-        Ok(Program { command: Some(Command::Serve(server)), .. }) => serve(&server),
+        Ok(Program { command: Some(ProgramCommand::Serve(server)), .. }) => serve(&server),
         Ok(Program { command: Some(command), .. }) => run_command(command),
         Err(answer) if answer.use_stderr() => {
             let first = std::env::args_os().nth(1).map(PathBuf::from);
@@ -75,7 +78,7 @@ fn run_program() -> ExitCode {
     }
 }
 
-fn run_command(command: Command) -> ExitCode {
+fn run_command(command: ProgramCommand) -> ExitCode {
     match command.run() {
         Err(error) => command_failed(&error),
         Ok(()) => ExitCode::SUCCESS,
@@ -177,8 +180,7 @@ async fn run(loaded: Loaded) -> Result<(), String> {
     let listeners: Vec<String> = loaded.config.advertised_listeners.iter().map(address).collect();
     let id = loaded.config.node_id;
     let ready_message = loaded.config.monitoring.ready_message.clone();
-    let monitoring =
-        Monitoring::start(&loaded.config.monitoring, log::recent).map_err(|error| error.to_string())?;
+    let monitoring = Monitoring::start(&loaded.config, log::recent).map_err(|error| error.to_string())?;
     let mut signals = Signals::new().map_err(|error| error.to_string())?;
     // In a task of its own, because it may block on the disk.
     let broker = tokio::select! {

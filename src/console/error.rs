@@ -1,5 +1,6 @@
 //! The reasons for which the console refuses a request.
 
+use crate::http::HttpLoginError;
 use cli::{ClientError, CommandError};
 use hyper::StatusCode;
 use thiserror::Error;
@@ -20,14 +21,8 @@ pub enum ConsoleError {
     ForeignPage,
     #[error("log in first")]
     LoggedOut,
-    #[error("the key is wrong: each start of the node writes a new one to its log")]
-    WrongKey,
-    #[error("the user name or the password is wrong")]
-    WrongPassword,
-    #[error("passwords are not accepted without encryption from another machine")]
-    Unencrypted,
-    #[error("the browser has sent no certificate")]
-    NoCertificate,
+    #[error(transparent)]
+    Login(#[from] HttpLoginError),
     #[error("the node is starting")]
     Starting,
     #[error("this node is only a controller: open the console of a broker")]
@@ -60,12 +55,9 @@ impl ConsoleError {
             ConsoleError::Disabled
             | ConsoleError::OtherMachine
             | ConsoleError::UnknownHost(_)
-            | ConsoleError::ForeignPage
-            | ConsoleError::Unencrypted => StatusCode::FORBIDDEN,
-            ConsoleError::LoggedOut
-            | ConsoleError::WrongKey
-            | ConsoleError::WrongPassword
-            | ConsoleError::NoCertificate => StatusCode::UNAUTHORIZED,
+            | ConsoleError::ForeignPage => StatusCode::FORBIDDEN,
+            ConsoleError::LoggedOut => StatusCode::UNAUTHORIZED,
+            ConsoleError::Login(error) => error.status(),
             ConsoleError::Starting | ConsoleError::NoBroker | ConsoleError::Slow => {
                 StatusCode::SERVICE_UNAVAILABLE
             }

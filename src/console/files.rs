@@ -1,7 +1,8 @@
 //! The pages of the console, with their scripts and styles. They are part of the program.
 
+use super::PAGES;
 use super::error::ConsoleError;
-use super::{PAGES, PageResponse, with_type};
+use crate::http::{HttpResponse, with_type};
 use hyper::header::{CACHE_CONTROL, ETAG, HeaderValue, LOCATION};
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
@@ -34,7 +35,7 @@ const FILES: &[PageFile] = &[
     PageFile { path: "topics.js", kind: SCRIPT, text: include_str!("page/topics.js") },
 ];
 
-pub fn serve(head: &Parts) -> Result<PageResponse, ConsoleError> {
+pub fn serve(head: &Parts) -> Result<HttpResponse, ConsoleError> {
     if ![Method::GET, Method::HEAD].contains(&head.method) {
         return Err(ConsoleError::Method);
     }

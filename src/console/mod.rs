@@ -4,7 +4,7 @@
 //!   browser ──► guard ──► files                                        on the thread for metrics
 //!                  └────► sessions ──► cluster, topics                 from the metadata of this node
 //!                                 └──► records, `drave` commands …     on a thread for each request
-//!                                         └──► ClusterClient ──► UserConnection ──► api
+//!                                         └──► ConsoleClient ──► UserConnection ──► api
 //! ```
 //! The console is a Kafka client within the broker, with the rights of the user who has logged in. Its changes are
 //! `drave` commands. Numbers of 64 bits are texts in JSON, because browsers would round them.
@@ -18,22 +18,21 @@ mod progress;
 mod record_rows;
 mod records;
 mod schemas;
-mod sessions;
 mod topics;
 mod user_connection;
 
-pub use sessions::{BrowserCertificate, Visitor};
-
-use crate::api::{BrokerContext, Context, Node};
-use cli::{ClusterClient, ConsoleCommand};
-use common::config::ConsoleAccess;
+use crate::api::{BrokerContext, Node};
+use crate::http::{
+    self, HttpRequest, HttpResponse, HttpRoutes, LoginMethod, Sessions, Visitor, context, with_type,
+};
+use cli::{ConsoleClient, ConsoleCommand};
+use common::config::{ConsoleAccess, MonitoringSettings};
 use common::seam::{self, CatchPanic};
 use error::ConsoleError;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::{Bytes, Incoming};
-use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, SET_COOKIE};
+use http_body_util::{BodyExt, Limited};
+use hyper::header::{CACHE_CONTROL, HeaderName, HeaderValue, SET_COOKIE};
 use hyper::http::request::Parts;
-use hyper::{HeaderMap, Request, Response, StatusCode, Uri};
+use hyper::{HeaderMap, StatusCode, Uri};
 use kafka_protocol::messages::ApiKey;
 use progress::WantedProgress;
 use records::{RecordQuery, WantedContent};
@@ -41,15 +40,15 @@ use schemas::SchemaCache;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use sessions::{LoginMethod, Sessions};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
-use tokio::time::{Instant, timeout};
-use transport::tls::ListenerProtection;
-use transport::wire::{ClientInfo, RequestHeader};
+use tokio::time::timeout;
+use transport::http::HttpError;
+use transport::sasl::nonce;
+use transport::wire::ClientInfo;
 use user_connection::UserConnection;
 
 /// The address of the pages, and that of their data.
@@ -76,8 +75,6 @@ const PROTECTION: [(&str, &str); 4] = [
     ("x-content-type-options", "nosniff"),
 ];
 
-type PageResponse = Response<Full<Bytes>>;
-
 /// Clones share the sessions.
 #[derive(Clone)]
 pub struct Console(Arc<Shared>);
@@ -90,6 +87,8 @@ struct Shared {
     runtime: Handle,
     /// Set once the node serves.
     node: OnceLock<Node>,
+    /// The login key in the log, for nodes whose clients do not log in.
+    key: String,
     sessions: Sessions,
     schemas: SchemaCache,
     workers: Semaphore,
@@ -113,21 +112,23 @@ struct SessionState {
 
 impl Console {
     /// Must run in the runtime that serves clients.
-    pub fn new(access: ConsoleAccess, address: Option<SocketAddr>) -> Console {
-        Console(Arc::new(Shared {
-            access,
+    pub fn new(config: &MonitoringSettings, address: Option<SocketAddr>) -> Result<Console, HttpError> {
+        Ok(Console(Arc::new(Shared {
+            access: config.console,
             address,
             runtime: Handle::current(),
             node: OnceLock::new(),
+            key: nonce(),
             sessions: Sessions::default(),
-            schemas: SchemaCache::default(),
+            schemas: SchemaCache::new(&config.schema_registry)?,
             workers: Semaphore::new(MAX_WORKERS),
-        }))
+        })))
     }
 
-    /// Whether the path belongs to the console.
-    pub fn serves(path: &str) -> bool {
-        path.starts_with(PAGES) || path.starts_with(DATA) || path == PAGES.trim_end_matches('/')
+    pub fn add_routes(&self, routes: &mut HttpRoutes) {
+        let console = self.clone();
+        let paths = [PAGES, PAGES.trim_end_matches('/'), DATA];
+        routes.mount(&paths, move |visitor, request| console.clone().respond(visitor, request));
     }
 
     /// The node serves clients from now on. Logs the link to the console.
@@ -136,9 +137,9 @@ impl Console {
             && let Some(host) = link_host(self.0.access, address.ip())
         {
             let local = Visitor::plain(([127, 0, 0, 1], 0).into());
-            let has_certificate = sessions::certified_listener(&broker.config).is_some();
-            let (scheme, key) = match Sessions::login_method(&broker.config, &local) {
-                LoginMethod::Key => ("http", format!("#key={}", self.0.sessions.key)),
+            let has_certificate = http::certified_listener(&broker.config).is_some();
+            let (scheme, key) = match LoginMethod::for_visitor(&broker.config, &local) {
+                LoginMethod::Key => ("http", format!("#key={}", self.0.key)),
                 LoginMethod::Certificate => ("https", String::new()),
                 // Passwords of other machines need TLS.
                 _ if has_certificate && self.0.access == ConsoleAccess::All => ("https", String::new()),
@@ -150,15 +151,7 @@ impl Console {
         let _ = self.0.node.set(node);
     }
 
-    /// The listener whose certificate browsers get, with its protection. `None` if there is none, or before the node
-    /// serves.
-    pub fn certified_listener(&self) -> Option<(String, Arc<ListenerProtection>)> {
-        let node = self.0.node.get()?;
-        let name = sessions::certified_listener(&node.config)?;
-        Some((name.to_owned(), node.protections.of(name)))
-    }
-
-    pub async fn respond(&self, visitor: Visitor, request: Request<Incoming>) -> PageResponse {
+    async fn respond(self, visitor: Visitor, request: HttpRequest) -> HttpResponse {
         let answered = self.answer(visitor, request).await;
         let mut response = answered.unwrap_or_else(|error| {
             let text = json!({ "error": error.to_string() }).to_string();
@@ -171,11 +164,7 @@ impl Console {
         response
     }
 
-    async fn answer(
-        &self,
-        visitor: Visitor,
-        request: Request<Incoming>,
-    ) -> Result<PageResponse, ConsoleError> {
+    async fn answer(&self, visitor: Visitor, request: HttpRequest) -> Result<HttpResponse, ConsoleError> {
         guard::check_machine(self.0.access, visitor.remote.ip())?;
         let (head, body) = request.into_parts();
         if !head.uri.path().starts_with(DATA) {
@@ -210,7 +199,7 @@ impl Shared {
         visitor: &Visitor,
         head: &Parts,
         body: &[u8],
-    ) -> Result<PageResponse, ConsoleError> {
+    ) -> Result<HttpResponse, ConsoleError> {
         let Node::Broker(node) = self.node.get().ok_or(ConsoleError::Starting)? else {
             return Err(ConsoleError::NoBroker);
         };
@@ -229,7 +218,8 @@ impl Shared {
         let client = self.client(head, visitor);
         match (method, &request.path[..]) {
             ("POST", ["session"]) => {
-                let token = self.sessions.log_in(node, visitor, body).await?;
+                let client = http::log_in(node, visitor, request.parse()?, &self.key).await?;
+                let token = self.sessions.open(client);
                 with_cookie(&format!("{cookie}={token}"), visitor)
             }
             ("DELETE", ["session"]) => {
@@ -238,7 +228,7 @@ impl Shared {
             }
             ("GET", ["session"]) => {
                 let user = client.map(|client| client.principal().to_string());
-                data(&SessionState { user, login: Sessions::login_method(&node.config, visitor) })
+                data(&SessionState { user, login: LoginMethod::for_visitor(&node.config, visitor) })
             }
             _ => self.show(node, &client.ok_or(ConsoleError::LoggedOut)?, &request).await,
         }
@@ -249,7 +239,7 @@ impl Shared {
         node: &Arc<BrokerContext>,
         client: &Arc<ClientInfo>,
         request: &DataRequest<'_>,
-    ) -> Result<PageResponse, ConsoleError> {
+    ) -> Result<HttpResponse, ConsoleError> {
         let cx = |api| context(node.clone(), client, api);
         let connection = || UserConnection::new(node.clone(), client.clone());
         match (request.method, &request.path[..]) {
@@ -257,7 +247,7 @@ impl Shared {
             ("GET", ["topics"]) => data(&topics::list(&cx(ApiKey::Metadata), request.query)),
             ("POST", ["command"]) => {
                 let command: ConsoleCommand = request.parse()?;
-                self.run(connection(), async move |cluster| data(&command.run(cluster).await?)).await
+                self.run(connection(), async move |cluster| data(&cluster.run(command).await?)).await
             }
             ("POST", ["progress"]) => {
                 let wanted: WantedProgress = request.parse()?;
@@ -266,10 +256,9 @@ impl Shared {
             }
             ("POST", ["records"]) => {
                 let query: RecordQuery = request.parse()?;
-                let (shared, config) = (self.clone(), node.config.clone());
+                let shared = self.clone();
                 self.run(connection(), async move |cluster| {
-                    let registry = config.monitoring.schema_registry.as_ref().map(|registry| &registry.0);
-                    data(&records::find(cluster, &shared.schemas, registry, query).await?)
+                    data(&records::find(cluster, &shared.schemas, query).await?)
                 })
                 .await
             }
@@ -286,18 +275,19 @@ impl Shared {
     }
 
     /// Runs the work of a client on a thread of its own: it may search long logs.
+    #[expect(clippy::disallowed_methods, reason = "simulated nodes have no console")]
     async fn run(
         &self,
         connection: UserConnection,
-        work: impl AsyncFnOnce(&mut ClusterClient) -> Result<PageResponse, ConsoleError> + Send + 'static,
-    ) -> Result<PageResponse, ConsoleError> {
+        work: impl AsyncFnOnce(&mut ConsoleClient) -> Result<HttpResponse, ConsoleError> + Send + 'static,
+    ) -> Result<HttpResponse, ConsoleError> {
         let worker = timeout(TIMEOUT, self.workers.acquire()).await;
         let _worker = worker.map_err(|_| ConsoleError::Slow)?;
         let runtime = self.runtime.clone();
         let attempt = move || {
             runtime.block_on(async move {
                 let attempt = async move {
-                    let mut cluster = ClusterClient::within(Arc::new(connection)).await?;
+                    let mut cluster = ConsoleClient::within(Arc::new(connection)).await?;
                     work(&mut cluster).await
                 };
                 timeout(TIMEOUT, attempt).await.unwrap_or(Err(ConsoleError::Slow))
@@ -327,12 +317,6 @@ fn link_host(access: ConsoleAccess, address: IpAddr) -> Option<String> {
     (access == ConsoleAccess::All).then_some(host)
 }
 
-/// The context of a request, as if a Kafka client had called `api`, which the log names if a right is missing.
-fn context<N>(node: N, client: &Arc<ClientInfo>, api: ApiKey) -> Context<N> {
-    let header = RequestHeader { api_key: api as i16, version: 0, correlation_id: 0, client_id: None };
-    Context::new(node, client.clone(), header, Instant::now())
-}
-
 /// Cookies belong to a host, whatever the port, and several nodes may run on one machine. Browsers accept the prefix
 /// `__Host-` only with TLS.
 fn cookie_name(host: &Uri, visitor: &Visitor) -> String {
@@ -346,7 +330,7 @@ fn cookie_value<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 }
 
 /// Pages of other sites cannot use the cookie, and scripts cannot read it.
-fn with_cookie(cookie: &str, visitor: &Visitor) -> Result<PageResponse, ConsoleError> {
+fn with_cookie(cookie: &str, visitor: &Visitor) -> Result<HttpResponse, ConsoleError> {
     let mut response = data(&json!({}))?;
     let secure = if visitor.is_encrypted { "; Secure" } else { "" };
     let cookie = HeaderValue::try_from(format!("{cookie}; Path=/; HttpOnly{secure}; SameSite=Strict"));
@@ -354,20 +338,13 @@ fn with_cookie(cookie: &str, visitor: &Visitor) -> Result<PageResponse, ConsoleE
     Ok(response)
 }
 
-fn data(body: &impl Serialize) -> Result<PageResponse, ConsoleError> {
+fn data(body: &impl Serialize) -> Result<HttpResponse, ConsoleError> {
     let text = serde_json::to_string(body).map_err(|_| ConsoleError::Bug)?;
     Ok(private(with_type("application/json", StatusCode::OK, text)))
 }
 
 /// Browsers keep no copy of the response.
-fn private(mut response: PageResponse) -> PageResponse {
+fn private(mut response: HttpResponse) -> HttpResponse {
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    response
-}
-
-fn with_type(kind: &'static str, status: StatusCode, text: impl Into<Bytes>) -> PageResponse {
-    let mut response = Response::new(Full::new(text.into()));
-    *response.status_mut() = status;
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     response
 }

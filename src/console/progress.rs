@@ -1,7 +1,7 @@
 //! The progress of a group over the last hour, for its charts.
 
 use super::error::ConsoleError;
-use cli::{ClusterClient, ProgressSample};
+use cli::{ConsoleClient, ProgressSample};
 use serde::{Deserialize, Serialize};
 
 #[derive(Deserialize)]
@@ -27,7 +27,7 @@ impl SampleRow {
 
 /// One sample for each minute, the oldest first.
 pub async fn read(
-    cluster: &mut ClusterClient,
+    cluster: &mut ConsoleClient,
     wanted: WantedProgress,
 ) -> Result<impl Serialize, ConsoleError> {
     let samples = cluster.group_progress(&wanted.group).await?;

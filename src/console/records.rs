@@ -6,8 +6,7 @@
 use super::error::ConsoleError;
 use super::record_rows::{MAX_BATCH_BYTES, ReadOrder, RecordRow, RowReader};
 use super::schemas::SchemaCache;
-use cli::{ClusterClient, OffsetAt, PartitionPlace, RecordFilter};
-use common::config::HttpAddress;
+use cli::{ConsoleClient, OffsetAt, PartitionPlace, RecordFilter};
 use common::types::Offset;
 use hyper::StatusCode;
 use hyper::body::Bytes;
@@ -108,7 +107,6 @@ struct RecordSearch<'a> {
     filter: RecordFilter,
     order: ReadOrder,
     schemas: &'a SchemaCache,
-    registry: Option<&'a HttpAddress>,
 }
 
 impl RecordStart {
@@ -122,7 +120,7 @@ impl RecordStart {
     /// The logs of these partitions, each with its leader.
     async fn logs(
         &self,
-        cluster: &mut ClusterClient,
+        cluster: &mut ConsoleClient,
         partitions: Vec<(PartitionPlace, i32)>,
     ) -> Result<PartitionLogs, ConsoleError> {
         let starts = cluster.offsets(&partitions, OffsetAt::Start).await?;
@@ -159,14 +157,12 @@ fn parse(offset: &str) -> Result<Offset, ConsoleError> {
 
 /// Finds the records that a page wants.
 pub async fn find(
-    cluster: &mut ClusterClient,
+    cluster: &mut ConsoleClient,
     schemas: &SchemaCache,
-    registry: Option<&HttpAddress>,
     query: RecordQuery,
 ) -> Result<RecordPage, ConsoleError> {
     let RecordQuery { topic, filter, partition, start } = query;
-    let search =
-        RecordSearch { filter: RecordFilter::parse(&filter)?, order: start.order(), schemas, registry };
+    let search = RecordSearch { filter: RecordFilter::parse(&filter)?, order: start.order(), schemas };
     let topics = cluster.topics(&[topic]).await?;
     let is_wanted = |index: i32| partition.is_none_or(|wanted| wanted == index);
     let mut unread = vec![];
@@ -199,7 +195,7 @@ impl RecordSearch<'_> {
     /// Reads up to [`COUNT`] records of a partition, and moves its position behind them.
     async fn read(
         &self,
-        cluster: &mut ClusterClient,
+        cluster: &mut ConsoleClient,
         log: &mut PartitionLog,
         until: Instant,
     ) -> Result<Vec<RecordRow>, ConsoleError> {
@@ -213,7 +209,7 @@ impl RecordSearch<'_> {
 
     async fn read_backwards(
         &self,
-        cluster: &mut ClusterClient,
+        cluster: &mut ConsoleClient,
         log: &mut PartitionLog,
         reader: &RowReader<'_>,
         until: Instant,
@@ -246,7 +242,7 @@ impl RecordSearch<'_> {
 
     async fn read_forwards(
         &self,
-        cluster: &mut ClusterClient,
+        cluster: &mut ConsoleClient,
         log: &mut PartitionLog,
         reader: &RowReader<'_>,
         until: Instant,
@@ -272,10 +268,12 @@ impl RecordSearch<'_> {
     }
 
     async fn learn_schemas(&self, batches: &[RawBatch]) {
-        let Some(registry) = self.registry else { return };
+        if !self.schemas.has_registry() {
+            return;
+        }
         for all in batches.iter().filter_map(|batch| records(batch, MAX_BATCH_BYTES).ok()) {
             let contents = all.iter().flatten().flat_map(|record| [record.key, record.value]);
-            self.schemas.learn(registry, contents.flatten()).await;
+            self.schemas.learn(contents.flatten()).await;
         }
     }
 
@@ -319,7 +317,7 @@ impl RecordSearch<'_> {
 }
 
 /// The whole key or value of a record.
-pub async fn content(cluster: &mut ClusterClient, wanted: WantedContent) -> Result<Bytes, ConsoleError> {
+pub async fn content(cluster: &mut ConsoleClient, wanted: WantedContent) -> Result<Bytes, ConsoleError> {
     let offset = parse(&wanted.offset)?;
     let topics = cluster.topics(&[wanted.topic]).await?;
     let mut led = topics.iter().flat_map(|topic| topic.known_leaders());
@@ -351,8 +349,7 @@ mod tests {
             [(ReadOrder::NewestFirst, 2..52, 2), (ReadOrder::OldestFirst, 0..50, 50)]
         {
             let schemas = SchemaCache::default();
-            let search =
-                RecordSearch { filter: RecordFilter::default(), order, schemas: &schemas, registry: None };
+            let search = RecordSearch { filter: RecordFilter::default(), order, schemas: &schemas };
             let mut rows: Vec<RecordRow> =
                 (0..COUNT as i64 + 2).map(|offset| RecordRow::at(0, offset)).collect();
             let mut logs =

@@ -1,22 +1,20 @@
 //! The schemas of a registry, by which Avro values become JSON.
 
 use super::avro::AvroSchema;
-use crate::http_client;
-use common::config::HttpAddress;
-use http_body_util::Full;
-use hyper::Request;
-use hyper::body::Bytes;
-use hyper::header::HOST;
+use common::config::SchemaRegistrySettings;
+use hyper::StatusCode;
 use serde::Deserialize;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use storage::sync::Mutex;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
+use transport::http::{HttpClient, HttpError, HttpLimits, HttpLogin};
 
 /// For one schema.
-const TIMEOUT: Duration = Duration::from_secs(2);
-const MAX_BYTES: usize = 1 << 20;
+const LIMITS: HttpLimits = HttpLimits { timeout: Duration::from_secs(2), max_response_bytes: 1 << 20 };
+const SCHEMA_TYPES: &str = "application/vnd.schemaregistry.v1+json, application/json, */*;q=0.1";
 /// Schemas in memory.
 const MAX_KNOWN: usize = 200;
 /// New schemas for one response. Other binary values can look like ids.
@@ -26,7 +24,22 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The schemas that were read, by id.
 #[derive(Default)]
-pub struct SchemaCache(Mutex<HashMap<u32, KnownSchema>>);
+pub struct SchemaCache {
+    registry: Option<HttpClient>,
+    known: Mutex<HashMap<u32, KnownSchema>>,
+    /// Only the first of consecutive failures is logged.
+    has_failed: AtomicBool,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum RegistryError {
+    #[error(transparent)]
+    Http(#[from] HttpError),
+    #[error("status {0}")]
+    Status(StatusCode),
+    #[error("the response is not a schema: {0}")]
+    Malformed(#[from] serde_json::Error),
+}
 
 struct KnownSchema {
     /// `None` if the registry has no Avro schema with this id, or does not respond.
@@ -50,16 +63,43 @@ fn split_id(value: &[u8]) -> Option<(u32, &[u8])> {
 }
 
 impl SchemaCache {
+    pub fn new(settings: &SchemaRegistrySettings) -> Result<SchemaCache, HttpError> {
+        let Some(url) = settings.url.as_ref().map(|url| &url.0) else { return Ok(SchemaCache::default()) };
+        let mut registry = HttpClient::new(&url.to_string(), settings.trust_store().as_ref(), LIMITS)?;
+        let basic = settings.user_info.as_ref().map(|user_info| HttpLogin::Basic(&user_info.0));
+        if let Some(login) = basic.or(settings.bearer_token.as_ref().map(HttpLogin::Bearer)) {
+            registry = registry.with_login(login)?;
+            if !url.has_tls {
+                tracing::warn!(
+                    "the credentials for {registry} are sent unencrypted; use https in drave.schema.registry.url"
+                );
+            }
+        }
+        Ok(SchemaCache { registry: Some(registry), ..SchemaCache::default() })
+    }
+
+    pub fn has_registry(&self) -> bool {
+        self.registry.is_some()
+    }
+
     /// Reads the schemas of these values that are not known yet.
-    pub async fn learn<'a>(&self, registry: &HttpAddress, values: impl Iterator<Item = &'a [u8]>) {
-        let is_unknown = |id: &u32| match self.0.lock().get(id) {
+    pub async fn learn<'a>(&self, values: impl Iterator<Item = &'a [u8]>) {
+        let Some(registry) = &self.registry else { return };
+        let is_unknown = |id: &u32| match self.known.lock().get(id) {
             Some(known) => known.schema.is_none() && known.read_at.elapsed() > RETRY_INTERVAL,
             None => true,
         };
         let ids: BTreeSet<u32> = values.filter_map(split_id).map(|(id, _)| id).collect();
         for id in ids.into_iter().filter(is_unknown).take(MAX_NEW).collect::<Vec<_>>() {
-            let schema = timeout(TIMEOUT, read(registry, id)).await.ok().flatten().map(Arc::new);
-            let mut known = self.0.lock();
+            let schema = read(registry, id).await;
+            let had_failed = self.has_failed.swap(schema.is_err(), Ordering::Relaxed);
+            if !had_failed && let Err(error) = &schema {
+                tracing::warn!(
+                    "the console cannot read schema {id} from {registry}: {error}; check drave.schema.registry.*"
+                );
+            }
+            let schema = schema.ok().flatten().map(Arc::new);
+            let mut known = self.known.lock();
             if known.len() >= MAX_KNOWN {
                 known.clear();
             }
@@ -70,37 +110,59 @@ impl SchemaCache {
     /// The value as JSON. `None` if its schema is not known.
     pub fn decode(&self, value: &[u8]) -> Option<String> {
         let (id, content) = split_id(value)?;
-        let schema = self.0.lock().get(&id)?.schema.clone()?;
+        let schema = self.known.lock().get(&id)?.schema.clone()?;
         schema.decode(content)
     }
 }
 
-async fn read(registry: &HttpAddress, id: u32) -> Option<AvroSchema> {
-    let path = format!("{}/schemas/ids/{id}", registry.path);
-    let request =
-        Request::get(path).header(HOST, registry.at.to_string()).body(Full::new(Bytes::new())).ok()?;
-    let response = http_client::send(&registry.at, request, MAX_BYTES).await;
-    let response =
-        response.inspect_err(|error| tracing::debug!("schema registry {registry}: {error}")).ok()?;
-    let found: RegisteredSchema = serde_json::from_slice(response.body()).ok()?;
+/// `None` if the registry has no Avro schema with this id.
+async fn read(registry: &HttpClient, id: u32) -> Result<Option<AvroSchema>, RegistryError> {
+    let response = registry.get(&["schemas", "ids", &id.to_string()], SCHEMA_TYPES).await?;
+    let found: RegisteredSchema = match response.status() {
+        StatusCode::OK => serde_json::from_slice(response.body())?,
+        StatusCode::NOT_FOUND => return Ok(None),
+        status => return Err(RegistryError::Status(status)),
+    };
     let is_avro = found.schema_type.is_none_or(|kind| kind == "AVRO");
-    AvroSchema::parse(&found.schema).filter(|_| is_avro)
+    Ok(AvroSchema::parse(&found.schema).filter(|_| is_avro))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::config::HostPort;
+    use common::config::{BrokerConfig, HostEnvironment, Layers};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
+
+    fn settings(pairs: &[(&str, &str)]) -> Result<SchemaRegistrySettings, String> {
+        let fixed =
+            pairs.iter().map(|(key, value)| (format!("drave.schema.registry.{key}"), value.to_string()));
+        let config = BrokerConfig::new(
+            Layers { fixed: fixed.collect(), ..Layers::default() },
+            HostEnvironment::default(),
+        );
+        Ok(config.map_err(|error| error.to_string())?.monitoring.schema_registry)
+    }
+
+    #[test]
+    fn invalid_credentials_are_refused_without_being_quoted() {
+        for pairs in [
+            &[("url", "https://al:secret@localhost")][..],
+            &[("basic.auth.user.info", "secret")],
+            &[("basic.auth.user.info", "al:secret"), ("bearer.auth.token", "secret")],
+        ] {
+            let refusal = settings(pairs).unwrap_err();
+            assert!(refusal.contains(pairs[0].0) && !refusal.contains("secret"), "{refusal}");
+        }
+    }
 
     #[tokio::test]
     async fn the_schema_of_a_value_is_read_once() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let registry =
-            HttpAddress { at: HostPort { host: "127.0.0.1".into(), port }, path: "/registry".into() };
-        let schemas = SchemaCache::default();
+        let url = format!("http://127.0.0.1:{port}/registry/");
+        let settings = settings(&[("url", &url), ("basic.auth.user.info", "al:pw")]).unwrap();
+        let schemas = SchemaCache::new(&settings).unwrap();
         let value = [0, 0, 0, 1, 2, 14];
         let serve = async {
             let (mut stream, _) = listener.accept().await.unwrap();
@@ -111,10 +173,11 @@ mod tests {
             stream.write_all(response.as_bytes()).await.unwrap();
             String::from_utf8_lossy(&request[..len]).into_owned()
         };
-        let (request, ()) = tokio::join!(serve, schemas.learn(&registry, [&value[..]].into_iter()));
+        let (request, ()) = tokio::join!(serve, schemas.learn([&value[..]].into_iter()));
         assert!(request.starts_with("GET /registry/schemas/ids/258 HTTP/1.1"), "{request}");
+        assert!(request.contains("authorization: Basic YWw6cHc="), "{request}");
         drop(listener);
-        schemas.learn(&registry, [&value[..], b"\0", b"text"].into_iter()).await;
+        schemas.learn([&value[..], b"\0", b"text"].into_iter()).await;
         assert_eq!(schemas.decode(&value).as_deref(), Some("7"));
         assert_eq!(schemas.decode(&[0, 0, 0, 1, 3, 14]), None);
     }

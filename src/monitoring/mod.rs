@@ -16,15 +16,15 @@ mod observation;
 mod page;
 mod problems;
 mod process;
-mod server;
+mod routes;
 mod telemetry;
 
 pub use observation::BrokerState;
-pub use server::MonitoringError;
 
 use crate::api::Node;
 use crate::console::Console;
-use common::config::MonitoringSettings;
+use crate::http::{HttpBindError, HttpRoutes, HttpServer};
+use common::config::{BrokerConfig, MonitoringSettings};
 use common::seam::{self, Clock};
 use counters::{CounterHistory, CounterState, WINDOW};
 use health::Readiness;
@@ -36,10 +36,23 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use storage::sync::Mutex;
 use tokio::runtime::Handle;
+use transport::http::{HttpClient, HttpError};
 use transport::wire::tagged;
 
 /// The time between two checks for problems if nobody asks for them.
 const PROBLEM_INTERVAL: Duration = Duration::from_secs(15);
+
+#[derive(Debug, thiserror::Error)]
+pub enum MonitoringError {
+    #[error(transparent)]
+    Listen(#[from] HttpBindError),
+    #[error("cannot use the schema registry: {0}; check drave.schema.registry.*")]
+    SchemaRegistry(HttpError),
+    #[error("drave.client.telemetry.receiver: {0}")]
+    TelemetryReceiver(HttpError),
+    #[error("cannot start the thread for metrics: {0}")]
+    Thread(std::io::Error),
+}
 
 /// Serves the metrics and the health of this process.
 #[derive(Clone)]
@@ -54,43 +67,54 @@ struct Shared {
     log: fn() -> String,
     state: Mutex<BrokerState>,
     /// Set once the node serves.
-    node: OnceLock<Node>,
+    node: Arc<OnceLock<Node>>,
     history: CounterHistory,
     readiness: Readiness,
     console: Console,
+    /// For the receiver of the metrics that clients send.
+    telemetry: Option<Arc<HttpClient>>,
 }
 
 impl Monitoring {
     /// Listens on `drave.http.listeners`, on a thread of its own. Must run in the runtime that serves clients. `log`
     /// returns the newest log lines.
-    pub fn start(config: &MonitoringSettings, log: fn() -> String) -> Result<Monitoring, MonitoringError> {
+    pub fn start(config: &BrokerConfig, log: fn() -> String) -> Result<Monitoring, MonitoringError> {
         let runtime = Handle::current();
         let clock = Clock::start();
         let history = CounterHistory::begin(CounterState::read(None, &runtime));
-        let listeners = server::bind(config)?;
-        let address = listeners.first().and_then(|listener| listener.local_addr().ok());
+        let server = HttpServer::bind(&config.monitoring.listeners.0)?;
+        let console =
+            Console::new(&config.monitoring, server.address()).map_err(MonitoringError::SchemaRegistry)?;
+        let telemetry = config.telemetry.receiver.as_ref().map(telemetry::client).transpose();
         let monitoring = Monitoring(Arc::new(Shared {
             runtime,
             clock,
-            config: config.clone(),
+            config: config.monitoring.clone(),
             log,
             state: Mutex::new(BrokerState::Recovering),
-            node: OnceLock::new(),
+            node: Arc::default(),
             history,
             readiness: Readiness::default(),
-            console: Console::new(config.console, address),
+            console,
+            telemetry: telemetry.map_err(MonitoringError::TelemetryReceiver)?,
         }));
-        let (server, checks) =
-            (server::run(listeners, monitoring.clone()), monitoring.clone().log_problems());
-        seam::Thread::spawn("monitoring", async { _ = tokio::join!(server, checks) }, ())
+        seam::Thread::spawn("monitoring", monitoring.clone().run(server), ())
             .map_err(MonitoringError::Thread)?;
         Ok(monitoring)
+    }
+
+    async fn run(self, server: HttpServer) {
+        let mut routes = HttpRoutes::default();
+        self.0.console.add_routes(&mut routes);
+        self.add_routes(&mut routes);
+        server.spawn(routes, self.0.node.clone());
+        tokio::join!(self.keep_history(), self.log_problems());
     }
 
     /// The node serves clients from now on.
     pub fn serving(&self, node: Node) {
         if let Node::Broker(broker) = &node
-            && let Some(receiver) = &broker.config.telemetry.receiver
+            && let Some(receiver) = &self.0.telemetry
             && let Some(metrics) = broker.telemetry.take_receiver()
         {
             tokio::spawn(telemetry::forward(metrics, receiver.clone()));
@@ -149,7 +173,7 @@ impl Monitoring {
         page.into_text()
     }
 
-    async fn log_problems(self) {
+    async fn log_problems(&self) {
         loop {
             tokio::time::sleep(PROBLEM_INTERVAL).await;
             if let (BrokerState::Running, Some(node)) = (self.state(), self.0.node.get()) {

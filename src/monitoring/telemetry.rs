@@ -2,25 +2,26 @@
 //! down: clients send the growth of their counters, so that a lost message would leave the counters too low for ever.
 
 use crate::api::TelemetryReceiver;
-use crate::http_client::{self, HttpFailure};
+use chrono::NaiveDateTime;
 use common::config::HttpAddress;
 use common::seam::Clock;
-use http_body_util::Full;
 use hyper::body::Bytes;
-use hyper::header::{CONTENT_TYPE, HOST, RETRY_AFTER};
-use hyper::{Request, Response, StatusCode};
-use std::time::{Duration, SystemTime};
-use tokio::time::{sleep, timeout};
+use hyper::header::RETRY_AFTER;
+use hyper::{Response, StatusCode};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::sleep;
+use transport::http::{HttpClient, HttpError, HttpLimits};
 use transport::wire::otlp::{self, PartialSuccess};
 
-const TIMEOUT: Duration = Duration::from_secs(10);
+const LIMITS: HttpLimits = HttpLimits { timeout: Duration::from_secs(10), max_response_bytes: 64 << 10 };
 /// Between two attempts, unless the receiver names another time.
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 const LONGEST_BACKOFF: Duration = Duration::from_secs(30);
 /// The longest time for which a receiver can stop the forwarding.
 const LONGEST_RETRY_AFTER: Duration = Duration::from_secs(300);
-/// Responses have a few bytes.
-const MAX_RESPONSE_BYTES: usize = 64 << 10;
+/// The three formats of HTTP dates (RFC 9110, section 5.6.7).
+const DATE_FORMATS: [&str; 3] = ["%a, %d %b %Y %T GMT", "%A, %d-%b-%y %T GMT", "%a %b %e %T %Y"];
 /// The longest text of a receiver in the log, in characters.
 const MAX_REASON: usize = 300;
 
@@ -39,14 +40,18 @@ enum Delivery {
 
 /// Forwards metrics, and logs the first message of each kind.
 struct Forwarder {
-    to: HttpAddress,
+    to: Arc<HttpClient>,
     has_failed: bool,
     has_warned: bool,
 }
 
+pub fn client(receiver: &HttpAddress) -> Result<Arc<HttpClient>, HttpError> {
+    HttpClient::new(&receiver.to_string(), None, LIMITS).map(Arc::new)
+}
+
 /// Runs until the broker ends. While the receiver is busy, up to a full queue of metrics waits; then the oldest are
 /// lost.
-pub async fn forward(mut metrics: TelemetryReceiver, to: HttpAddress) {
+pub async fn forward(mut metrics: TelemetryReceiver, to: Arc<HttpClient>) {
     let mut forwarder = Forwarder { to, has_failed: false, has_warned: false };
     while let Some(waiting) = metrics.recv().await {
         let mut backoff = FIRST_BACKOFF;
@@ -63,10 +68,11 @@ pub async fn forward(mut metrics: TelemetryReceiver, to: HttpAddress) {
 impl Forwarder {
     /// Sends the metrics once. `Some` if they have to be sent again, with the time that the receiver names.
     async fn attempt(&mut self, body: &Bytes) -> Option<Option<Duration>> {
-        let delivery = match timeout(TIMEOUT, post(&self.to, body.clone())).await {
-            Ok(Ok(delivery)) => delivery,
-            Ok(Err(error)) => Delivery::Busy { why: error.to_string(), retry_after: None },
-            Err(_) => Delivery::Busy { why: "no response".into(), retry_after: None },
+        let delivery = match self.to.post("application/x-protobuf", body.clone()).await {
+            Ok(response) => delivery(&response),
+            // The status decides: a retry of accepted metrics would count them twice.
+            Err(HttpError::Body { head, .. }) => delivery(&Response::from_parts(*head, Bytes::new())),
+            Err(error) => Delivery::Busy { why: error.to_string(), retry_after: None },
         };
         match delivery {
             Delivery::Accepted(remark) => {
@@ -108,14 +114,6 @@ impl Forwarder {
     }
 }
 
-async fn post(to: &HttpAddress, body: Bytes) -> Result<Delivery, HttpFailure> {
-    let request = Request::post(&to.path)
-        .header(HOST, to.at.to_string())
-        .header(CONTENT_TYPE, "application/x-protobuf")
-        .body(Full::new(body))?;
-    Ok(delivery(&http_client::send(&to.at, request, MAX_RESPONSE_BYTES).await?))
-}
-
 /// The meaning of a response in the specification of OTLP over HTTP.
 fn delivery(response: &Response<Bytes>) -> Delivery {
     let retry_after = response.headers().get(RETRY_AFTER).and_then(|value| retry_after(value.to_str().ok()?));
@@ -138,9 +136,10 @@ fn delivery(response: &Response<Bytes>) -> Delivery {
 fn retry_after(text: &str) -> Option<Duration> {
     let seconds = text.trim().parse().map(Duration::from_secs);
     let date = || {
-        let date = httpdate::parse_http_date(text.trim()).ok()?;
-        let date = date.duration_since(SystemTime::UNIX_EPOCH).ok()?;
-        Some(date.saturating_sub(Duration::from_millis(Clock::wall().unix_ms().max(0) as u64)))
+        let date =
+            DATE_FORMATS.iter().find_map(|format| NaiveDateTime::parse_from_str(text.trim(), format).ok())?;
+        let wait_ms = date.and_utc().timestamp_millis() - Clock::wall().unix_ms();
+        Some(Duration::from_millis(wait_ms.max(0) as u64))
     };
     seconds.ok().or_else(date).map(|time| time.min(LONGEST_RETRY_AFTER))
 }
@@ -158,7 +157,11 @@ mod tests {
     fn a_receiver_names_the_time_of_the_next_attempt() {
         assert_eq!(retry_after(" 7 "), Some(Duration::from_secs(7)));
         assert_eq!(retry_after("999999999"), Some(LONGEST_RETRY_AFTER));
-        assert_eq!(retry_after("Sun, 06 Nov 1994 08:49:37 GMT"), Some(Duration::ZERO));
+        for date in
+            ["Sun, 06 Nov 1994 08:49:37 GMT", "Sunday, 06-Nov-94 08:49:37 GMT", "Sun Nov  6 08:49:37 1994"]
+        {
+            assert_eq!(retry_after(date), Some(Duration::ZERO), "{date}");
+        }
         assert_eq!(retry_after("Fri, 31 Dec 9999 23:59:59 GMT"), Some(LONGEST_RETRY_AFTER));
         assert_eq!(retry_after("soon"), None);
     }

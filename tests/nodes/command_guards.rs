@@ -37,7 +37,10 @@ const STEPS: &[(&str, i32, &str)] = &[
 
 #[test]
 fn mistakes_and_losses_are_named() {
-    let broker = Broker::start(&[("offsets.topic.num.partitions", "1"), ("share.coordinator.state.topic.num.partitions", "1")]);
+    let broker = Broker::start(&[
+        ("offsets.topic.num.partitions", "1"),
+        ("share.coordinator.state.topic.num.partitions", "1"),
+    ]);
     let user = User::of(&broker.address());
     user.drave("topic create orders other").ok();
     user.run("drave", &["produce", "orders"], "a\nb\n").ok();

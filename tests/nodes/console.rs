@@ -53,7 +53,10 @@ impl Visitor {
     /// The head of the response, and its body. `None` if the node does not respond.
     fn try_ask(&self, request: &str, body: &str) -> Option<(String, String)> {
         let len = body.len();
-        let request = format!("{request} HTTP/1.1\r\n{}Content-Length: {len}\r\n\r\n{body}", self.headers);
+        let request = format!(
+            "{request} HTTP/1.1\r\n{}Connection: close\r\nContent-Length: {len}\r\n\r\n{body}",
+            self.headers
+        );
         let response = match &self.tls {
             None => exchange(self.port.number(), &request).ok()?,
             Some(settings) => exchange_with_tls(settings, self.port.number(), &request).ok()?,

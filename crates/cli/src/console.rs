@@ -2,6 +2,9 @@
 //!
 //! A page shows the same words that it sends, so that a user can repeat a change in a terminal. Commands that need
 //! files, reach other clusters or never end are absent.
+//!
+//! An `async fn` is compiled again in each crate that awaits it, with everything that it awaits. The server therefore
+//! gets boxed futures from functions that are never inlined.
 
 use super::acl::AclArgs;
 use super::config::ConfigArgs;
@@ -16,10 +19,21 @@ use super::screen::{CommandPage, Screen};
 use super::status::StatusArgs;
 use super::topic::TopicArgs;
 use super::user::UserArgs;
-use crate::client::ClusterClient;
+use crate::client::{
+    ClientError, ClusterClient, ClusterTopic, HostBroker, OffsetAt, PartitionPlace, ProgressSample,
+};
 use clap::{Parser, Subcommand};
 use serde::Deserialize;
 use serde_json::Value;
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::sync::Arc;
+use storage::batch::RawBatch;
+
+type Boxed<'a, T, E = ClientError> = Pin<Box<dyn Future<Output = Result<T, E>> + 'a>>;
+
+/// The methods of [`ClusterClient`] that the console uses.
+pub struct ConsoleClient(ClusterClient);
 
 /// A request of a page to run a command.
 #[derive(Debug, Default, Deserialize)]
@@ -55,9 +69,54 @@ enum PageCommand {
     Disk(DiskArgs),
 }
 
+impl ConsoleClient {
+    #[inline(never)]
+    pub fn within(host: Arc<dyn HostBroker>) -> Boxed<'static, ConsoleClient> {
+        Box::pin(async move { ClusterClient::within(host).await.map(ConsoleClient) })
+    }
+
+    pub fn run(&mut self, command: ConsoleCommand) -> Boxed<'_, Value, CommandError> {
+        command.run(&mut self.0)
+    }
+
+    #[inline(never)]
+    pub fn topics<'a>(&'a mut self, names: &'a [String]) -> Boxed<'a, Vec<ClusterTopic>> {
+        Box::pin(self.0.topics(names))
+    }
+
+    #[inline(never)]
+    pub fn offsets<'a>(
+        &'a mut self,
+        partitions: &'a [(PartitionPlace, i32)],
+        at: OffsetAt,
+    ) -> Boxed<'a, BTreeMap<PartitionPlace, i64>> {
+        Box::pin(self.0.offsets(partitions, at))
+    }
+
+    #[inline(never)]
+    pub fn fetch_batches<'a>(
+        &'a mut self,
+        leader: i32,
+        place: &'a PartitionPlace,
+        offset: i64,
+    ) -> Boxed<'a, Vec<RawBatch>> {
+        Box::pin(self.0.fetch_batches(leader, place, offset))
+    }
+
+    #[inline(never)]
+    pub fn group_progress<'a>(&'a mut self, group: &'a str) -> Boxed<'a, Vec<ProgressSample>> {
+        Box::pin(self.0.group_progress(group))
+    }
+}
+
 impl ConsoleCommand {
     /// Runs the command, or returns the plan of a change that is not confirmed. Numbers in the result are texts.
-    pub async fn run(self, cluster: &mut ClusterClient) -> Result<Value, CommandError> {
+    #[inline(never)]
+    pub fn run(self, cluster: &mut ClusterClient) -> Boxed<'_, Value, CommandError> {
+        Box::pin(self.perform(cluster))
+    }
+
+    async fn perform(self, cluster: &mut ClusterClient) -> Result<Value, CommandError> {
         let program = ConsoleProgram::try_parse_from(self.words);
         let command = program.map_err(|error| CommandError::Usage(error.to_string()))?.command;
         let page =

@@ -1,5 +1,7 @@
 //! Commands for any Kafka cluster. They run without the server, in a runtime of one thread.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
 mod acl;
 mod acl_resources;
 mod balance;
@@ -55,7 +57,7 @@ pub use client::{
     ProgressSample,
 };
 pub use completion::complete;
-pub use console::ConsoleCommand;
+pub use console::{ConsoleClient, ConsoleCommand};
 pub use error::CommandError;
 pub use kafka::{KafkaTool, ToolFailed, kafka_tool};
 pub use search::RecordFilter;
@@ -77,13 +79,13 @@ use std::path::PathBuf;
 )]
 pub struct Program {
     #[command(subcommand)]
-    pub command: Option<Command>,
+    pub command: Option<ProgramCommand>,
     #[command(flatten)]
     pub server: Args,
 }
 
 #[derive(Clone, Debug, Subcommand)]
-pub enum Command {
+pub enum ProgramCommand {
     /// Lists, shows, creates, changes, empties, deletes and restores topics
     Topic(topic::TopicArgs),
     /// Lists and shows consumer groups and share groups, moves their offsets and deletes them
@@ -135,41 +137,41 @@ pub enum Command {
     Serve(Args),
 }
 
-impl Command {
-    /// Runs a command other than [`Command::Serve`].
+impl ProgramCommand {
+    /// Runs a command other than [`ProgramCommand::Serve`].
     pub fn run(self) -> Result<(), CommandError> {
         stop_signals::report_interrupts()?;
         match self {
-            Command::Completion { shell } => return completion::print_script(&shell),
-            Command::Manual { folder } => return manual::write_pages(&folder),
-            Command::Links { folder, to } => return kafka::create_links(&folder, to),
+            ProgramCommand::Completion { shell } => return completion::print_script(&shell),
+            ProgramCommand::Manual { folder } => return manual::write_pages(&folder),
+            ProgramCommand::Links { folder, to } => return kafka::create_links(&folder, to),
             _ => {}
         }
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let outcome = runtime.block_on(async {
             match self {
-                Command::Topic(args) => args.run().await,
-                Command::Group(args) => args.run().await,
-                Command::Consume(args) => args.run().await,
-                Command::Produce(args) => args.run().await,
-                Command::Config(args) => args.run().await,
-                Command::Acl(args) => args.run().await,
-                Command::User(args) => args.run().await,
-                Command::Quota(args) => args.run().await,
-                Command::Partition(args) => args.run().await,
-                Command::Status(args) => args.run().await,
-                Command::Disk(args) => args.run().await,
-                Command::Client(args) => args.run().await,
-                Command::Node(args) => args.run().await,
-                Command::Feature(args) => args.run().await,
-                Command::Ready(args) => args.run().await,
-                Command::Import(args) => args.run().await,
-                Command::Debug(args) => args.run().await,
-                Command::Context(args) => args.run(),
-                Command::Completion { .. }
-                | Command::Manual { .. }
-                | Command::Links { .. }
-                | Command::Serve(_) => Ok(()),
+                ProgramCommand::Topic(args) => args.run().await,
+                ProgramCommand::Group(args) => args.run().await,
+                ProgramCommand::Consume(args) => args.run().await,
+                ProgramCommand::Produce(args) => args.run().await,
+                ProgramCommand::Config(args) => args.run().await,
+                ProgramCommand::Acl(args) => args.run().await,
+                ProgramCommand::User(args) => args.run().await,
+                ProgramCommand::Quota(args) => args.run().await,
+                ProgramCommand::Partition(args) => args.run().await,
+                ProgramCommand::Status(args) => args.run().await,
+                ProgramCommand::Disk(args) => args.run().await,
+                ProgramCommand::Client(args) => args.run().await,
+                ProgramCommand::Node(args) => args.run().await,
+                ProgramCommand::Feature(args) => args.run().await,
+                ProgramCommand::Ready(args) => args.run().await,
+                ProgramCommand::Import(args) => args.run().await,
+                ProgramCommand::Debug(args) => args.run().await,
+                ProgramCommand::Context(args) => args.run(),
+                ProgramCommand::Completion { .. }
+                | ProgramCommand::Manual { .. }
+                | ProgramCommand::Links { .. }
+                | ProgramCommand::Serve(_) => Ok(()),
             }
         });
         // Does not wait for a lookup of a host name.

@@ -1,6 +1,8 @@
 //! The ground that all higher packages stand on: types, the configuration, the interface to the system, counters and
 //! limits.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
 pub mod config;
 pub mod metrics;
 pub mod problems;

@@ -7,6 +7,8 @@
 //! ```
 //! If the log refuses the append, the durable state is unchanged and the replies of that step fail.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
 pub mod codec;
 pub mod group;
 pub mod log;

@@ -28,6 +28,8 @@
 //! [`BrokerConnector`] sends Kafka's own requests to other brokers, and those of a [`ShareStateClient`]. A fetcher gets
 //! a [`FetchConnection`] of its own.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
 mod auto_join;
 mod bootstrap;
 mod broker_connector;

@@ -25,6 +25,8 @@
 //! **Rejected records.** A record that the target does not accept is replaced in the same way, by a copy that is never
 //! due ([`SetAsideRecord`]).
 
+#![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
 mod content;
 mod copies;
 mod deliveries;

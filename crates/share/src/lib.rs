@@ -13,6 +13,8 @@
 //! One write is in flight at a time. Changes that are made meanwhile form the next one, so that single acknowledgements
 //! cost little.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
 mod breaker;
 mod delivery;
 mod failures;

@@ -6,9 +6,9 @@ use crate::error::CommandError;
 use crate::output::stdout;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use chrono::DateTime;
 use clap::{ArgGroup, Parser};
 use std::io::{self, Write};
-use time::OffsetDateTime;
 
 #[derive(Clone, Debug, Parser)]
 #[command(
@@ -112,11 +112,8 @@ fn names(principals: &[PrincipalName]) -> String {
 
 /// A time in UTC.
 fn minute(ms: i64) -> String {
-    let Ok(time) = OffsetDateTime::from_unix_timestamp(ms.div_euclid(1000)) else { return ms.to_string() };
-    let date = time.date();
-    let hour = time.hour();
-    let minute = time.minute();
-    format!("{:04}-{:02}-{:02}T{hour:02}:{minute:02}", date.year(), date.month() as u8, date.day())
+    DateTime::from_timestamp_millis(ms)
+        .map_or_else(|| ms.to_string(), |time| time.format("%FT%R").to_string())
 }
 
 fn print(out: &mut impl Write, tokens: &[ListedToken]) -> Result<(), CommandError> {

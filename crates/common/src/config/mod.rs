@@ -52,8 +52,9 @@ pub use security::{Secret, SecurityConfig};
 pub use settings::{
     ClassicGroupSettings, CleanerSettings, CompactionConfig, CompressionConfig, ConsoleAccess,
     ConsumerGroupSettings, GroupDeadLetters, GroupMigration, LogMaintenanceSettings, MonitoringSettings,
-    OffsetSettings, ReplicaSelector, ReplicationSettings, ShareGroupDefaults, ShareGroupSettings,
-    ShareStateSettings, StreamsGroupDefaults, StreamsGroupSettings, Temporality, TopicConfig,
+    OffsetSettings, ReplicaSelector, ReplicationSettings, SchemaRegistrySettings, ShareGroupDefaults,
+    ShareGroupSettings, ShareStateSettings, StreamsGroupDefaults, StreamsGroupSettings, Temporality,
+    TopicConfig,
 };
 pub use share_filter::ShareFilter;
 pub use topic::{

@@ -34,6 +34,8 @@ pub enum TlsError {
          those of its authorities"
     )]
     OtherKey(String),
+    #[error("the system has no trusted certificates{0}; install ca-certificates, or set SSL_CERT_FILE")]
+    NoAuthorities(String),
     #[error("{0}")]
     Invalid(String),
     #[error(transparent)]
@@ -185,6 +187,16 @@ fn alternative_names(certificate: &[u8]) -> BTreeSet<String> {
     })
 }
 
+fn system_authorities() -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    let found = rustls_native_certs::load_native_certs();
+    if found.certs.is_empty() {
+        return Err(TlsError::NoAuthorities(
+            found.errors.iter().map(|error| format!(" ({error})")).collect(),
+        ));
+    }
+    Ok(found.certs)
+}
+
 impl ClientTls {
     pub fn new(settings: &TlsSettings) -> Result<ClientTls, TlsError> {
         let provider = provider(settings)?;
@@ -206,8 +218,12 @@ impl ClientTls {
         Ok(ClientTls(Arc::new(config)))
     }
 
-    /// For servers whose certificates one of these has signed.
-    pub fn trusting(certificates: Vec<CertificateDer<'static>>) -> Result<ClientTls, TlsError> {
+    /// For servers that `store` trusts, or else the certificate authorities of the system.
+    pub fn trusting(store: Option<&StoreSettings>) -> Result<ClientTls, TlsError> {
+        let certificates = match store {
+            Some(store) => read_trusted(store)?,
+            None => system_authorities()?,
+        };
         let provider = Arc::new(aws_lc_rs::default_provider());
         let verifier = CertificateVerifier::new(provider.clone(), certificates);
         let config = ClientConfig::builder_with_provider(provider)

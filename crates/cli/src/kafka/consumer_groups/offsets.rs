@@ -9,14 +9,13 @@ use crate::error::CommandError;
 use crate::group::{PartitionChoice, SeekTarget, inactive_group, leaders};
 use crate::output::stdout;
 use crate::position::Position;
+use chrono::DateTime;
 use clap::Args;
 use common::types::{ErrorCode, decode_text};
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 /// The least width of the names of groups and topics, except in the tool for streams groups.
 pub const NAME_WIDTH: usize = 15;
@@ -50,7 +49,7 @@ pub struct ResetOptions {
 
 /// Milliseconds since the epoch.
 pub fn milliseconds(text: &str) -> Result<i64, String> {
-    let parse = |text: &str| OffsetDateTime::parse(text, &Rfc3339);
+    let parse = DateTime::parse_from_rfc3339;
     // Java also reads offsets such as +01 and +0100.
     let time_of_day = text.find('T').unwrap_or(text.len());
     let offset = text[time_of_day..].find(['+', '-']).map(|at| text.split_at(time_of_day + at));
@@ -63,7 +62,7 @@ pub fn milliseconds(text: &str) -> Result<i64, String> {
     };
     let time = parse(&text).or_else(|_| parse(&format!("{text}Z")));
     let time = time.map_err(|_| "expected YYYY-MM-DDThh:mm:ss.sss".to_owned())?;
-    Ok((time.unix_timestamp_nanos() / 1_000_000) as i64)
+    Ok(time.timestamp_millis())
 }
 
 impl ResetOptions {

@@ -15,9 +15,7 @@ pub(super) use jaas::{FILE_KEY as JAAS_FILE, is_jaas};
 pub use principal_rules::PrincipalRules;
 pub use sasl::{Mechanism, MechanismSettings, NodeLogin};
 pub use tls::{ClientAuth, StoreSettings, StoreSource, TlsSettings, TlsVersion};
-pub use tokens::{
-    DelegationTokenSettings, KeyLocation, SignedTokens, TokenSettings, host_and_port, without_secrets,
-};
+pub use tokens::{DelegationTokenSettings, KeyLocation, SignedTokens, TokenSettings};
 
 use super::check::InvalidSetting;
 use super::layers::Layers;

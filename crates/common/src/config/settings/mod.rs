@@ -15,6 +15,7 @@ mod groups;
 mod logs;
 mod monitoring;
 mod replication;
+mod schema_registry;
 mod share;
 mod streams;
 mod topics;
@@ -26,6 +27,7 @@ pub use groups::{ClassicGroupSettings, ConsumerGroupSettings, GroupMigration, Of
 pub use logs::{CleanerSettings, LogMaintenanceSettings};
 pub use monitoring::{ConsoleAccess, MonitoringSettings, TelemetrySettings, Temporality};
 pub use replication::{ReplicationSettings, ThrottledRates};
+pub use schema_registry::SchemaRegistrySettings;
 pub use share::{
     DeadLetterTopicSettings, GroupDeadLetters, ShareGroupDefaults, ShareGroupSettings, ShareStateSettings,
 };
@@ -57,6 +59,7 @@ pub(super) const BROKER_KEYS: &[&[Key]] = &[
     TransactionSettings::KEYS,
     ShareStateSettings::KEYS,
     MonitoringSettings::KEYS,
+    SchemaRegistrySettings::KEYS,
     TelemetrySettings::KEYS,
 ];
 

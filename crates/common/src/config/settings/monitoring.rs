@@ -1,6 +1,6 @@
 //! Settings of metrics, health checks and the console.
 
-use super::{SettingType, settings};
+use super::{SchemaRegistrySettings, SettingType, settings};
 use crate::config::key::{Key, int, list, text};
 use crate::config::read::{ConfigReader, dialable, invalid};
 use crate::config::{HostPort, HttpAddress, InvalidSetting};
@@ -14,20 +14,21 @@ settings! {
         /// Whether browsers can open the console: only from this machine (local), also from others (true), or not at
         /// all (false).
         console: ConsoleAccess = text("drave.console.enable").default("local").one_of(&["local", "true", "false"]),
-        /// The schema registry by which the console shows Avro records as JSON, as http://host:port.
-        schema_registry: Option<RegistryAddress> = text("drave.schema.registry.url"),
         /// The number of led partitions up to which a node has metrics for each partition; beyond it, for each topic.
         max_partitions: usize = int("drave.metrics.max.partitions").default("2000").at_least(0),
         /// A line for the log once the node serves clients, for programs that wait for the line of another server.
         ready_message: Option<String> = text("drave.ready.message"),
+    }
+    with {
+        schema_registry: SchemaRegistrySettings,
     }
 }
 
 settings! {
     /// Metrics that clients send (KIP-714).
     pub struct TelemetrySettings {
-        /// The receiver of the metrics that clients send, as http://host:port; if not set, clients are not asked for
-        /// any.
+        /// The http or https URL of the OTLP receiver for the metrics that clients send; if not set, clients are not
+        /// asked for any.
         receiver: Option<HttpAddress> = text("drave.client.telemetry.receiver"),
         /// Whether clients send the growth of their counters or their whole values; Prometheus needs cumulative.
         temporality: Temporality = text("drave.client.telemetry.temporality")
@@ -65,26 +66,7 @@ impl SettingType for HttpListeners {
 
 impl SettingType for Option<HttpAddress> {
     fn read(read: &ConfigReader<'_>, name: &'static str) -> Result<Option<HttpAddress>, InvalidSetting> {
-        let address = |text: String| {
-            HttpAddress::parse(&text, "/v1/metrics").ok_or_else(|| invalid(name, &text, "http://host:port"))
-        };
-        read.optional_text(name).map(address).transpose()
-    }
-}
-
-/// The address of a schema registry. Its path has no slash at the end.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RegistryAddress(pub HttpAddress);
-
-impl SettingType for Option<RegistryAddress> {
-    fn read(read: &ConfigReader<'_>, name: &'static str) -> Result<Option<RegistryAddress>, InvalidSetting> {
-        let address = |text: String| {
-            let parsed = HttpAddress::parse(&text, "/").map(|HttpAddress { at, path }| {
-                RegistryAddress(HttpAddress { at, path: path.trim_end_matches('/').to_owned() })
-            });
-            parsed.ok_or_else(|| invalid(name, &text, "http://host:port"))
-        };
-        read.optional_text(name).map(address).transpose()
+        HttpAddress::read(read, name, "/v1/metrics")
     }
 }
 

@@ -1,46 +1,65 @@
-//! The logins of the console's users. A session has the rights of a Kafka client with the same user and address.
+//! Logins over HTTP. A user has the permissions of a Kafka client with the same principal and address.
 
-use super::context;
-use super::error::ConsoleError;
-use crate::api::{self, BrokerContext, Node};
+use crate::api::{self, BrokerContext, Context, Node};
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use common::config::security::{ClientAuth, ListenerSecurity, Mechanism};
 use common::config::{BrokerConfig, Secret};
+use hyper::StatusCode;
 use kafka_protocol::messages::ApiKey;
 use serde::{Deserialize, Serialize};
-use std::collections::HashMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
-use storage::sync::Mutex;
 use tokio::time::Instant;
-use transport::sasl::nonce;
-use transport::wire::ClientInfo;
+use transport::wire::{ClientInfo, RequestHeader};
 
-/// The time after which a user has to log in again.
-const MAX_AGE: Duration = Duration::from_secs(12 * 60 * 60);
-/// Beyond this number, the oldest session ends.
-const MAX_SESSIONS: usize = 1_000;
+/// The id of the next client. It counts down, because the ids of Kafka connections count up.
+static NEXT_ID: AtomicU64 = AtomicU64::new(u64::MAX);
 
-/// The browser at the other end of a connection.
+#[derive(Debug, thiserror::Error)]
+pub enum HttpLoginError {
+    #[error("the key is wrong: each start of the node writes a new one to its log")]
+    WrongKey,
+    #[error("the user name or the password is wrong")]
+    WrongPassword,
+    #[error("passwords are not accepted without encryption from another machine")]
+    Unencrypted,
+    #[error("the browser has sent no certificate")]
+    NoCertificate,
+    #[error("this node expects another kind of login")]
+    WrongMethod,
+}
+
+impl HttpLoginError {
+    pub fn status(&self) -> StatusCode {
+        match self {
+            HttpLoginError::WrongKey | HttpLoginError::WrongPassword | HttpLoginError::NoCertificate => {
+                StatusCode::UNAUTHORIZED
+            }
+            HttpLoginError::Unencrypted => StatusCode::FORBIDDEN,
+            HttpLoginError::WrongMethod => StatusCode::BAD_REQUEST,
+        }
+    }
+}
+
+/// The HTTP client at the other end of a connection.
 #[derive(Clone, Debug)]
 pub struct Visitor {
     pub remote: SocketAddr,
     /// The connection uses TLS.
     pub is_encrypted: bool,
-    pub certificate: Option<BrowserCertificate>,
+    pub certificate: Option<VisitorCertificate>,
 }
 
 /// A certificate that the browser has sent, and that a listener for clients accepts.
 #[derive(Clone, Debug)]
-pub struct BrowserCertificate {
+pub struct VisitorCertificate {
     pub listener: String,
     /// The principal without its type.
     pub name: String,
 }
 
-/// How users of the console log in. If the listeners for clients differ, the first of their methods counts.
+/// How visitors log in. If the listeners for clients differ, the first of their methods counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LoginMethod {
@@ -50,35 +69,22 @@ pub enum LoginMethod {
     Unencrypted,
     /// With the certificate of a Kafka client.
     Certificate,
-    /// Clients of the broker need tokens, which the console does not support.
+    /// Clients of the broker need tokens, which are not supported over HTTP.
     Unsupported,
     /// With the key in the log of the node. Clients of the broker do not log in.
     Key,
 }
 
-/// The listener whose users and rights the console has.
+/// The listener whose users and permissions apply to HTTP.
 #[derive(Debug, PartialEq, Eq)]
 struct UserListener {
     method: LoginMethod,
     name: String,
 }
 
-pub struct Sessions {
-    /// The key in the log.
-    pub key: String,
-    /// By the token in the browser's cookie.
-    open: Mutex<HashMap<String, Session>>,
-    logins: AtomicU64,
-}
-
-struct Session {
-    client: Arc<ClientInfo>,
-    begun: Instant,
-}
-
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum Credentials {
+pub enum HttpCredentials {
     Password {
         user: String,
         password: String,
@@ -106,7 +112,7 @@ impl Visitor {
 }
 
 impl UserListener {
-    /// If any listener for clients requires a login, the console does so too. The listener between brokers counts only
+    /// If any listener for clients requires a login, HTTP does so too. The listener between brokers counts only
     /// if there is no other.
     fn of(config: &BrokerConfig, visitor: &Visitor) -> UserListener {
         let of_controllers = &config.controller_listener_names;
@@ -126,6 +132,10 @@ impl UserListener {
 }
 
 impl LoginMethod {
+    pub fn for_visitor(config: &BrokerConfig, visitor: &Visitor) -> LoginMethod {
+        UserListener::of(config, visitor).method
+    }
+
     fn of(listener: &ListenerSecurity, visitor: &Visitor, has_certificate: bool) -> LoginMethod {
         let needs_certificate = client_auth(listener) == Some(ClientAuth::Required);
         let mut mechanisms = listener.mechanisms.iter().map(|enabled| enabled.mechanism);
@@ -148,7 +158,7 @@ fn client_auth(listener: &ListenerSecurity) -> Option<ClientAuth> {
     listener.tls.as_ref().map(|tls| tls.client_auth)
 }
 
-/// The listener with the certificate that browsers get: the one whose users the console has, or else one that needs no
+/// The listener with the certificate that browsers get: the one whose users apply to HTTP, or else one that needs no
 /// certificate of them. `None` if there is no such listener.
 pub fn certified_listener(config: &BrokerConfig) -> Option<&str> {
     let listeners = &config.security.listeners;
@@ -158,83 +168,49 @@ pub fn certified_listener(config: &BrokerConfig) -> Option<&str> {
     own.or_else(open).map(|(name, _)| name.as_str())
 }
 
-impl Default for Sessions {
-    fn default() -> Sessions {
-        Sessions { key: nonce(), open: Mutex::default(), logins: AtomicU64::default() }
+/// Checks the credentials of a visitor. `expected_key` applies if Kafka clients do not log in.
+pub async fn log_in(
+    node: &Arc<BrokerContext>,
+    visitor: &Visitor,
+    credentials: HttpCredentials,
+    expected_key: &str,
+) -> Result<Arc<ClientInfo>, HttpLoginError> {
+    let UserListener { method, name } = UserListener::of(&node.config, visitor);
+    let sasl = node.protections.of(&name).sasl();
+    let certificate = visitor.certificate_for(&name);
+    let has_certificate = certificate.is_some();
+    let id = NEXT_ID.fetch_sub(1, Ordering::Relaxed);
+    let client = ClientInfo::new(id, visitor.remote, name.into()).identified_by(sasl, certificate);
+    let client = Arc::new(client);
+    let cx = context(Node::Broker(node.clone()), &client, ApiKey::SaslAuthenticate);
+    match (method, credentials) {
+        (LoginMethod::Password, HttpCredentials::Password { user, password }) => {
+            if !api::log_in(&cx, user, Secret::new(&password)).await {
+                return Err(HttpLoginError::WrongPassword);
+            }
+        }
+        (LoginMethod::Key, HttpCredentials::Key { key }) => {
+            if verify_slices_are_equal(key.as_bytes(), expected_key.as_bytes()).is_err() {
+                api::delay_refusal(&cx).await;
+                return Err(HttpLoginError::WrongKey);
+            }
+        }
+        (LoginMethod::Certificate, HttpCredentials::Certificate { certificate: true }) => {
+            // The password of a listener that wants both is still missing.
+            if !has_certificate || !client.is_identified() {
+                return Err(HttpLoginError::NoCertificate);
+            }
+        }
+        (LoginMethod::Unencrypted, _) => return Err(HttpLoginError::Unencrypted),
+        _ => return Err(HttpLoginError::WrongMethod),
     }
+    Ok(client)
 }
 
-impl Sessions {
-    pub fn login_method(config: &BrokerConfig, visitor: &Visitor) -> LoginMethod {
-        UserListener::of(config, visitor).method
-    }
-
-    /// Checks the credentials in the body of a request. Returns the token of a new session.
-    pub async fn log_in(
-        &self,
-        node: &Arc<BrokerContext>,
-        visitor: &Visitor,
-        body: &[u8],
-    ) -> Result<String, ConsoleError> {
-        let UserListener { method, name } = UserListener::of(&node.config, visitor);
-        let sasl = node.protections.of(&name).sasl();
-        let certificate = visitor.certificate_for(&name);
-        let has_certificate = certificate.is_some();
-        // The ids of connections begin at the other end.
-        let id = u64::MAX - self.logins.fetch_add(1, Ordering::Relaxed);
-        let client = ClientInfo::new(id, visitor.remote, name.into()).identified_by(sasl, certificate);
-        let client = Arc::new(client);
-        let cx = context(Node::Broker(node.clone()), &client, ApiKey::SaslAuthenticate);
-        let credentials: Credentials = serde_json::from_slice(body).map_err(|_| ConsoleError::Malformed)?;
-        match (method, credentials) {
-            (LoginMethod::Password, Credentials::Password { user, password }) => {
-                if !api::log_in(&cx, user, Secret::new(&password)).await {
-                    return Err(ConsoleError::WrongPassword);
-                }
-            }
-            (LoginMethod::Key, Credentials::Key { key }) => {
-                if verify_slices_are_equal(key.as_bytes(), self.key.as_bytes()).is_err() {
-                    api::delay_refusal(&cx).await;
-                    return Err(ConsoleError::WrongKey);
-                }
-            }
-            (LoginMethod::Certificate, Credentials::Certificate { certificate: true }) => {
-                // The password of a listener that wants both is still missing.
-                if !has_certificate || !client.is_identified() {
-                    return Err(ConsoleError::NoCertificate);
-                }
-            }
-            (LoginMethod::Unencrypted, _) => return Err(ConsoleError::Unencrypted),
-            _ => return Err(ConsoleError::Malformed),
-        }
-        Ok(self.open(client))
-    }
-
-    fn open(&self, client: Arc<ClientInfo>) -> String {
-        let token = nonce();
-        let mut open = self.open.lock();
-        open.retain(|_, session| session.begun.elapsed() < MAX_AGE);
-        if open.len() >= MAX_SESSIONS
-            && let Some(oldest) = open.iter().min_by_key(|(_, session)| session.begun)
-        {
-            let oldest = oldest.0.clone();
-            open.remove(&oldest);
-        }
-        open.insert(token.clone(), Session { client, begun: Instant::now() });
-        token
-    }
-
-    /// The client to which a token belongs. `None` if the session has ended or has another address.
-    pub fn client(&self, token: &str, remote: IpAddr) -> Option<Arc<ClientInfo>> {
-        let open = self.open.lock();
-        let Session { client, begun } = open.get(token)?;
-        let is_valid = client.remote.ip() == remote && begun.elapsed() < MAX_AGE && client.permits_requests();
-        is_valid.then(|| client.clone())
-    }
-
-    pub fn end(&self, token: &str) {
-        self.open.lock().remove(token);
-    }
+/// The context of a request, as if a Kafka client had called `api`, which the log names if a permission is missing.
+pub fn context<N>(node: N, client: &Arc<ClientInfo>, api: ApiKey) -> Context<N> {
+    let header = RequestHeader { api_key: api as i16, version: 0, correlation_id: 0, client_id: None };
+    Context::new(node, client.clone(), header, Instant::now())
 }
 
 #[cfg(test)]
@@ -264,7 +240,7 @@ mod tests {
 
     fn visitor(address: [u8; 4], is_encrypted: bool, certified_for: Option<&str>) -> Visitor {
         let certificate =
-            certified_for.map(|listener| BrowserCertificate { listener: listener.into(), name: "al".into() });
+            certified_for.map(|listener| VisitorCertificate { listener: listener.into(), name: "al".into() });
         Visitor { remote: (address, 5_000).into(), is_encrypted, certificate }
     }
 
@@ -296,7 +272,7 @@ mod tests {
             ([10, 0, 0, 1], false, LoginMethod::Unencrypted),
             ([10, 0, 0, 1], true, LoginMethod::Password),
         ] {
-            let method = Sessions::login_method(&users, &visitor(address, is_encrypted, None));
+            let method = LoginMethod::for_visitor(&users, &visitor(address, is_encrypted, None));
             assert_eq!(method, expected, "{address:?} {is_encrypted}");
         }
     }
@@ -305,7 +281,7 @@ mod tests {
     fn a_certificate_counts_only_at_its_listener() {
         let method = |protocols, certified_for| {
             let visitor = visitor([10, 0, 0, 1], true, Some(certified_for));
-            Sessions::login_method(&config(protocols, "required"), &visitor)
+            LoginMethod::for_visitor(&config(protocols, "required"), &visitor)
         };
         // A listener with SASL obeys ssl.client.auth only with its own prefix.
         assert_eq!(method("B:PLAINTEXT,C:SSL", "C"), LoginMethod::Certificate);
@@ -327,19 +303,5 @@ mod tests {
             let config = config(protocols, client_auth);
             assert_eq!(certified_listener(&config), expected, "{protocols} {client_auth}");
         }
-    }
-
-    #[test]
-    fn a_session_belongs_to_one_address_and_ends_with_the_login() {
-        let sessions = Sessions::default();
-        let client = |id| Arc::new(ClientInfo::new(id, "10.0.0.1:5000".parse().unwrap(), "C".into()));
-        let [here, there] = ["10.0.0.1", "10.0.0.2"].map(|address| address.parse::<IpAddr>().unwrap());
-        let first = sessions.open(client(0));
-        assert!(sessions.client(&first, here).is_some());
-        assert!(sessions.client(&first, there).is_none() && sessions.client("", here).is_none());
-        let others: Vec<String> = (0..MAX_SESSIONS as u64).map(|id| sessions.open(client(id))).collect();
-        assert!(sessions.client(&first, here).is_none(), "the oldest of too many sessions has ended");
-        sessions.end(&others[0]);
-        assert!(sessions.client(&others[0], here).is_none() && sessions.client(&others[1], here).is_some());
     }
 }
