@@ -27,6 +27,7 @@ const LAST_LINES_TIMEOUT: Duration = Duration::from_secs(1);
 static LOG: Log = Log::new();
 
 /// Starts the writer thread.
+#[expect(clippy::disallowed_methods, reason = "the log starts before any runtime")]
 pub fn start() -> io::Result<()> {
     thread::Builder::new().name("drave-log".into()).spawn(|| LOG.write_to(&mut Stderr)).map(drop)
 }

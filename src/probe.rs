@@ -36,6 +36,7 @@ fn is_refused(error: &io::Error) -> bool {
     matches!(error.kind(), ConnectionRefused | TimedOut | WouldBlock)
 }
 
+#[expect(clippy::disallowed_methods, reason = "the probe is a process of its own, without a runtime")]
 fn connect(address: SocketAddr) -> io::Result<TcpStream> {
     let stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
     stream.set_read_timeout(Some(TIMEOUT))?;

@@ -1,9 +1,10 @@
-//! Rules for the source code: sizes, banned calls, comments, names, and the map in docs/architecture.md; links between
-//! the pages of the manual.
+//! Rules for the source code: sizes, layers, comments, names, and the map in docs/architecture.md; links between the
+//! pages of the manual. Banned calls are in clippy.toml.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 /// The packages beside the program.
 const PACKAGES: &[&str] = &[
@@ -24,25 +25,14 @@ const PACKAGES: &[&str] = &[
 const FUNCTION_LINES: usize = 70;
 /// Widest comment. rustfmt limits only the code.
 const COMMENT_COLUMNS: usize = 120;
-/// Longest file, likewise, without its test module.
+/// Longest file, likewise, without its test modules.
 const FILE_LINES: usize = 450;
 
-/// Text that must not stand in product code, and the only files that may have it.
-const BANNED: &[(&str, &[&str])] = &[
-    ("todo!", &[]),
-    ("unimplemented!", &[]),
-    ("dbg!", &[]),
-    ("TODO", &[]),
-    ("FIXME", &[]),
-    ("allow(dead_code)", &[]),
-    ("allow(unused", &[]),
-    ("SystemTime::now", &["crates/common/src/seam/clock.rs"]),
-    ("std::time::Instant", &[]),
-    ("thread::sleep", &[]),
-    // Times are in milliseconds: see storage/src/time.rs.
-    ("as_nanos", &["storage/src/disk/real.rs"]),
-    ("println!", &["src/main.rs"]),
-];
+/// Text that must not appear in product code or its comments.
+const BANNED: &[&str] = &["TODO", "FIXME", "allow(dead_code", "allow(unused", "allow(clippy::disallowed"];
+
+/// The attribute that enables clippy.toml for the product code of a crate, without white space.
+const CLIPPY_BANS: &str = "#![cfg_attr(not(test),warn(clippy::disallowed_macros,clippy::disallowed_methods,clippy::disallowed_types))]";
 
 /// Functions that would make text of users a part of the console's pages, or round their numbers.
 const BANNED_IN_PAGES: &[&str] =
@@ -63,22 +53,70 @@ const AMBIGUOUS_TYPES: &[&str] = &["Output"];
 struct Source {
     path: String,
     text: String,
-    /// The text without comments and literals, up to the test module, line by line.
+}
+
+struct ProductSource {
+    path: String,
+    /// The text without test modules.
+    text: String,
+    /// The same without comments and literals, line by line.
     code: Vec<String>,
 }
 
 /// Packages without `kafka-protocol` among their dependencies cannot name messages anyway.
 #[test]
-fn only_handlers_name_messages() {
-    let names_messages = |source: &Source| {
+fn only_handlers_and_services_name_messages() {
+    let names_messages = |source: &&ProductSource| {
         source.path.starts_with("src/")
             && !source.path.starts_with("src/api/")
+            && !source.path.starts_with("src/services/")
             && source.code.iter().any(|line| {
                 line.contains("kafka_protocol::messages")
                     && !line.contains("kafka_protocol::messages::ApiKey;")
             })
     };
-    report(product().into_iter().filter(names_messages).map(|source| source.path).collect());
+    report(product().iter().filter(names_messages).map(|source| source.path.clone()).collect());
+}
+
+/// Background tasks belong in `src/services`, where one list starts and stops them.
+#[test]
+fn handlers_spawn_no_tasks() {
+    report(lines_with("src/api/", |word| word.split("::").any(|name| name.starts_with("spawn"))));
+}
+
+#[test]
+fn services_do_not_import_handlers() {
+    report(lines_with("src/services/", |word| {
+        word.contains("::") && word.split("::").any(|name| name == "api")
+    }));
+}
+
+/// The lines of product code in `folder` with a banned name or path.
+fn lines_with(folder: &str, is_banned: fn(&str) -> bool) -> Vec<String> {
+    let is_separator = |c: char| !c.is_alphanumeric() && !"_:".contains(c);
+    let mut found = vec![];
+    for source in product().iter().filter(|source| source.path.starts_with(folder)) {
+        let lines = source.code.iter().filter(|line| line.split(is_separator).any(is_banned));
+        found.extend(lines.map(|line| format!("{}: {}", source.path, line.trim())));
+    }
+    found
+}
+
+#[test]
+fn each_crate_enables_the_bans_of_clippy() {
+    let is_root = |source: &&ProductSource| {
+        ["src/lib.rs", "src/main.rs"].iter().any(|root| source.path.ends_with(root))
+    };
+    let lacks_bans = |source: &&ProductSource| !source.code.concat().replace(' ', "").contains(CLIPPY_BANS);
+    let wrong = product().iter().filter(is_root).filter(lacks_bans);
+    report(wrong.map(|source| format!("{} lacks {CLIPPY_BANS}", source.path)).collect());
+}
+
+#[test]
+fn code_after_a_test_module_is_checked() {
+    let text =
+        "#[cfg(test)]\nmod a;\nfn b() {}\n#[cfg(test)]\npub mod c {\n    fn d() { \"\n}\" }\n}\nfn e() {}\n";
+    assert_eq!(without_test_modules(text), "fn b() {}\nfn e() {}\n");
 }
 
 #[test]
@@ -101,11 +139,8 @@ fn functions_and_files_are_short() {
 fn banned_text_is_absent() {
     let mut wrong = vec![];
     for source in product() {
-        for (banned, except) in BANNED {
-            let product_text = source.text.split("#[cfg(test)]\nmod ").next().unwrap_or_default();
-            if product_text.contains(banned) && !except.contains(&source.path.as_str()) {
-                wrong.push(format!("{} has {banned}", source.path));
-            }
+        for banned in BANNED.iter().filter(|banned| source.text.contains(**banned)) {
+            wrong.push(format!("{} has {banned}", source.path));
         }
     }
     report(wrong);
@@ -280,11 +315,20 @@ fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
 }
 
-fn product() -> Vec<Source> {
+fn product() -> &'static [ProductSource] {
+    static PRODUCT: LazyLock<Vec<ProductSource>> = LazyLock::new(read_product);
+    &PRODUCT
+}
+
+fn read_product() -> Vec<ProductSource> {
     let folders: Vec<String> = PACKAGES.iter().map(|package| format!("{package}/src")).collect();
     let mut all = sources(&folders.iter().map(String::as_str).chain(["src"]).collect::<Vec<_>>());
     all.retain(|source| !TEST_PLACES.iter().any(|place| source.path.contains(place)));
-    all
+    let product_part = |source: Source| {
+        let text = without_test_modules(&source.text);
+        ProductSource { path: source.path, code: strip(&text).lines().map(str::to_owned).collect(), text }
+    };
+    all.into_iter().map(product_part).collect()
 }
 
 fn sources(folders: &[&str]) -> Vec<Source> {
@@ -308,10 +352,31 @@ fn collect(folder: &Path, into: &mut Vec<PathBuf>) {
 impl Source {
     fn read(path: &Path) -> Source {
         let text = fs::read_to_string(path).unwrap();
-        let code = strip(text.split("#[cfg(test)]\nmod ").next().unwrap_or_default());
         let path = path.strip_prefix(root()).unwrap().to_string_lossy().into_owned();
-        Source { path, text, code: code.lines().map(str::to_owned).collect() }
+        Source { path, text }
     }
+}
+
+/// Removes test modules and their declarations, wherever they are in the file.
+fn without_test_modules(text: &str) -> String {
+    let stripped = strip(text);
+    let mut lines = text.lines().zip(stripped.lines()).peekable();
+    let is_module = |code: &str| code.split(' ').take(2).any(|word| word == "mod");
+    let mut kept = String::new();
+    while let Some((line, code)) = lines.next() {
+        if code != "#[cfg(test)]" || !lines.peek().is_some_and(|(_, next)| is_module(next)) {
+            kept.extend([line, "\n"]);
+            continue;
+        }
+        let mut depth = 0;
+        for (_, code) in lines.by_ref() {
+            depth = depth + code.matches('{').count() - code.matches('}').count();
+            if depth == 0 {
+                break;
+            }
+        }
+    }
+    kept
 }
 
 fn live(lines: &[String]) -> usize {

@@ -15,6 +15,8 @@
 //!
 //! The public interface has no type of openraft. `raft/histogram` replaces a dependency of openraft.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
 mod applier;
 mod candidates;
 mod codec;

@@ -43,6 +43,7 @@ impl fmt::Debug for DiskPace {
 }
 
 impl DiskExecutor {
+    #[expect(clippy::disallowed_methods, reason = "simulations use another executor")]
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,

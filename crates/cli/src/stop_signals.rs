@@ -1,5 +1,7 @@
 //! SIGINT and SIGTERM. They end a command with a message, unless it listens for them to stop in an orderly way.
 
+#![expect(clippy::disallowed_methods, reason = "simulated commands receive no signals")]
+
 use super::output::stderr;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;

@@ -3,6 +3,8 @@
 //! Without the feature `simulation`, this is only a thin layer over the operating system. With it, one thread can
 //! simulate the machines of a whole cluster (`simulation`). All other threads still use the operating system.
 
+#![expect(clippy::disallowed_methods, reason = "the seam makes these calls for all other code")]
+
 mod clock;
 mod dedicated;
 mod machine;

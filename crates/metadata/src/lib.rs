@@ -8,6 +8,8 @@
 //!      └── other nodes forward their commands to the leader of the quorum
 //! ```
 
+#![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
 mod balance;
 pub mod broker_sessions;
 pub mod change;

@@ -45,6 +45,7 @@ impl WalJob {
 const MAX_BATCH: usize = 4096;
 
 impl WalWriter {
+    #[expect(clippy::disallowed_methods, reason = "simulations use another executor")]
     pub fn start(wal: Wal, executor: &DiskExecutor) -> io::Result<WalWriter> {
         let journal = Journal { wal, committed: None, failed: None };
         match executor {

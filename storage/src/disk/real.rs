@@ -103,6 +103,7 @@ impl Disk for RealDisk {
     }
 
     /// The inode number and, if the file system stores it, the creation time, because inode numbers are reused.
+    #[expect(clippy::disallowed_methods, reason = "the nanoseconds identify a file")]
     fn identity(&self, path: &Path) -> io::Result<u128> {
         let meta = fs::metadata(path).map_err(|e| at_path(path, e))?;
         let created =

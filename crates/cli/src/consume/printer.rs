@@ -18,6 +18,7 @@ pub struct Printer {
 }
 
 impl Printer {
+    #[expect(clippy::disallowed_methods, reason = "standard output is not simulated")]
     pub fn start(format: RecordFormat, skips_unreadable: bool) -> io::Result<Printer> {
         let (writer, queue) = mpsc::channel::<(Vec<u8>, oneshot::Sender<_>)>();
         std::thread::Builder::new().spawn(move || {

@@ -33,6 +33,7 @@ pub struct InputReader {
 
 impl InputReader {
     /// An error is the last item, and follows the records of all lines before it.
+    #[expect(clippy::disallowed_methods, reason = "standard input is not simulated")]
     pub fn start(
         self,
         input: Box<dyn Read + Send>,

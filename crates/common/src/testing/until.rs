@@ -1,5 +1,7 @@
 //! Waiting in tests.
 
+#![expect(clippy::disallowed_types, reason = "tests time out in real time, even with a paused clock")]
+
 use std::future::Future;
 use std::panic::Location;
 use std::time::{Duration, Instant};

@@ -2,7 +2,7 @@
 
 use super::create_topics::{PlacementContext, check_partition_limit};
 use super::draft::distinct;
-use super::placement::Assignment;
+use super::placement::AssignedReplicas;
 use super::replicas::check_brokers;
 use super::{ApiError, Command, Decision, Inputs, ItemResult, internal_topics};
 use crate::image::{MetadataImage, TopicImage};
@@ -75,7 +75,7 @@ fn assignments(
     request: &NewPartitions,
     topic: &TopicImage,
     context: &PlacementContext,
-) -> ItemResult<Vec<Assignment>> {
+) -> ItemResult<Vec<AssignedReplicas>> {
     let present = topic.partition_count();
     let factor = topic.partition(0).map_or(1, |partition| partition.settled_replicas().count());
     let Some(assignments) = &request.assignments else {

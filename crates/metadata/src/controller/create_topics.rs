@@ -3,7 +3,7 @@
 use super::configs::check_lengths;
 use super::draft::{Draft, distinct};
 use super::names::{collision, is_reserved, topic_name_error};
-use super::placement::{Assignment, Placer};
+use super::placement::{AssignedReplicas, Placer};
 use super::replicas::{Directories, check_brokers, new_partition};
 use super::{
     ApiError, Command, Decision, Inputs, ItemResult, dead_letters, internal_topics, queues, schedules,
@@ -109,7 +109,11 @@ impl PlacementContext {
     }
 
     /// Chooses brokers for the partitions with these numbers.
-    pub fn place(&self, partitions: Range<i32>, replication_factor: usize) -> ItemResult<Vec<Assignment>> {
+    pub fn place(
+        &self,
+        partitions: Range<i32>,
+        replication_factor: usize,
+    ) -> ItemResult<Vec<AssignedReplicas>> {
         let placer = Placer::new(&self.draft.image().brokers, replication_factor, self.seed)?;
         Ok(placer.place(partitions))
     }
@@ -119,7 +123,7 @@ impl PlacementContext {
         &mut self,
         topic: Uuid,
         first: i32,
-        assignments: &[Assignment],
+        assignments: &[AssignedReplicas],
     ) -> ItemResult<Vec<Change>> {
         let brokers = &self.draft.image().brokers;
         let partitions = (first..).zip(assignments).map(|(index, assigned)| {
@@ -202,7 +206,7 @@ fn assignments(
     topic: &NewTopic,
     context: &PlacementContext,
     inputs: &Inputs<'_>,
-) -> ItemResult<Vec<Assignment>> {
+) -> ItemResult<Vec<AssignedReplicas>> {
     if !topic.assignments.is_empty() {
         return manual(topic, context.draft.image(), context.partitions_left);
     }
@@ -229,7 +233,11 @@ fn assignments(
     context.place(0..count, factor as usize)
 }
 
-fn manual(topic: &NewTopic, image: &MetadataImage, partitions_left: usize) -> ItemResult<Vec<Assignment>> {
+fn manual(
+    topic: &NewTopic,
+    image: &MetadataImage,
+    partitions_left: usize,
+) -> ItemResult<Vec<AssignedReplicas>> {
     if topic.partitions != -1 || topic.replication_factor != -1 {
         let message = "With assignments given, partition count and replication factor must both be -1.";
         return Err(ApiError::new(ErrorCode::InvalidRequest, message));

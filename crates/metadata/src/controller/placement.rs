@@ -12,7 +12,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 /// The brokers of one partition. The preferred leader is the first.
-pub(super) type Assignment = Vec<BrokerId>;
+pub(super) type AssignedReplicas = Vec<BrokerId>;
 
 /// Assigns consecutive partitions.
 pub(super) struct Placer {
@@ -46,11 +46,11 @@ impl Placer {
         Ok(Placer { ring, inactive, replication_factor, start })
     }
 
-    pub fn place(&self, partitions: Range<i32>) -> Vec<Assignment> {
+    pub fn place(&self, partitions: Range<i32>) -> Vec<AssignedReplicas> {
         partitions.map(|partition| self.place_one(partition as usize)).collect()
     }
 
-    fn place_one(&self, partition: usize) -> Assignment {
+    fn place_one(&self, partition: usize) -> AssignedReplicas {
         let brokers = self.ring.len();
         let first = (self.start + partition) % brokers;
         let others = brokers - 1;

@@ -11,6 +11,7 @@ const MAX_SINGLE_THREADED: usize = 8;
 
 /// Calls `work` for each item, on up to `threads` threads if there are many. Returns the results in the order of the
 /// items.
+#[expect(clippy::disallowed_methods, reason = "seam::can_block keeps simulations on one thread")]
 pub fn map<T: Sync, R: Send>(items: &[T], threads: usize, work: impl Fn(&T) -> R + Sync) -> Vec<R> {
     if items.len() <= MAX_SINGLE_THREADED || !seam::can_block() {
         return items.iter().map(work).collect();
