@@ -1,6 +1,6 @@
 //! A connection to one broker. Each request has the newest version that both sides support.
 
-use super::error::ClientError;
+use super::error::{ClientError, CloseCause};
 use super::link::{Connector, Link, OpenLink};
 use bytes::{Bytes, BytesMut};
 use common::config::HostPort;
@@ -32,6 +32,7 @@ pub struct ClientConnection {
     /// The lowest and the highest supported version, by API key.
     pub versions: BTreeMap<i16, (i16, i16)>,
     correlation_id: i32,
+    is_bootstrap: bool,
     last_used: Instant,
     /// The end of the login, with a margin. `None` if it does not end.
     expires: Option<Instant>,
@@ -44,23 +45,27 @@ impl ClientConnection {
         id: i32,
         address: &HostPort,
     ) -> Result<ClientConnection, ClientError> {
+        // A broker id comes from a response of the cluster, so the security settings have worked before.
+        let is_bootstrap = id < 0;
+        let cause = if is_bootstrap { CloseCause::NoResponse } else { CloseCause::Stopped };
         let opened = timeout(CONNECT_TIMEOUT, connector.open(id, address)).await;
         let OpenLink { link, expires } = match opened {
             Ok(Ok(opened)) => opened,
-            Ok(Err(error)) => return Err(failed(address, &error)),
-            Err(_) => return Err(failed(address, &io::ErrorKind::TimedOut.into())),
+            Ok(Err(error)) => return Err(failed(address, &error, cause)),
+            Err(_) => return Err(failed(address, &io::ErrorKind::TimedOut.into(), cause)),
         };
         let mut connection = ClientConnection {
             address: address.clone(),
             link,
             versions: BTreeMap::new(),
             correlation_id: 0,
+            is_bootstrap,
             last_used: Instant::now(),
             expires,
         };
         match timeout(FIRST_RESPONSE_TIMEOUT, connection.negotiate()).await {
             Ok(negotiated) => negotiated.map(|()| connection),
-            Err(_) => Err(failed(address, &io::ErrorKind::TimedOut.into())),
+            Err(_) => Err(failed(address, &io::ErrorKind::TimedOut.into(), cause)),
         }
     }
 
@@ -117,11 +122,12 @@ impl ClientConnection {
 
     /// Does not depend on the API, so that the program has it only once.
     async fn exchange_frame(&mut self, key: i16, frame: Bytes, header: i16) -> Result<Bytes, ClientError> {
+        let sent = Instant::now();
         let exchanged = timeout(RESPONSE_TIMEOUT, self.link.exchange(frame)).await;
         self.last_used = Instant::now();
         let mut response = match exchanged.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
             Ok(response) => response,
-            Err(error) => return Err(failed(&self.address, &error)),
+            Err(error) => return Err(failed(&self.address, &error, self.close_cause(sent))),
         };
         match ResponseHeader::decode(&mut response, header) {
             Ok(header) if header.correlation_id == self.correlation_id => Ok(response),
@@ -146,6 +152,14 @@ impl ClientConnection {
         Ok(frame)
     }
 
+    fn close_cause(&self, sent: Instant) -> CloseCause {
+        if self.is_bootstrap {
+            CloseCause::of(self.correlation_id, sent.elapsed())
+        } else {
+            CloseCause::Stopped
+        }
+    }
+
     fn malformed(&self, key: i16, why: &dyn std::fmt::Display) -> ClientError {
         ClientError::Malformed {
             address: self.address.to_string(),
@@ -155,11 +169,13 @@ impl ClientConnection {
     }
 }
 
-fn failed(address: &HostPort, error: &io::Error) -> ClientError {
+fn failed(address: &HostPort, error: &io::Error, cause: CloseCause) -> ClientError {
     let address = address.to_string();
     let why = error.to_string();
     match error.kind() {
-        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => ClientError::Closed { address },
+        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
+            ClientError::Closed { address, cause }
+        }
         // From the TLS handshake or the login.
         io::ErrorKind::Other => ClientError::Login { address, why },
         io::ErrorKind::TimedOut => ClientError::Unreachable { address, why: "it does not respond".into() },

@@ -1,8 +1,12 @@
 //! Errors of a client.
 
 use common::types::ErrorCode;
+use std::time::Duration;
 use storage::batch::BuildError;
 use thiserror::Error;
+
+/// A node that is starting holds a request for longer than this. A wrong security protocol fails at once.
+const STARTUP_HOLD: Duration = Duration::from_secs(4);
 
 const TRANSIENT: &[ErrorCode] = &[
     ErrorCode::CoordinatorLoadInProgress,
@@ -19,8 +23,8 @@ pub enum ClientError {
     Unreachable { address: String, why: String },
     #[error("cannot reach {address}: nothing listens there")]
     NotListening { address: String },
-    #[error("{address} closed the connection; a listener with TLS or SASL needs a --command-config")]
-    Closed { address: String },
+    #[error("{address} closed the connection; {cause}")]
+    Closed { address: String, cause: CloseCause },
     /// TLS or SASL failed.
     #[error("cannot log in at {address}: {why}")]
     Login { address: String, why: String },
@@ -31,6 +35,36 @@ pub enum ClientError {
     /// The broker responded with an error.
     #[error("{subject}: {why}")]
     Refused { subject: String, code: ErrorCode, why: String },
+}
+
+/// The likely reason why a broker closed a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum CloseCause {
+    #[error(
+        "the node is starting, or is waiting for the controller quorum: start the other nodes, and check its log"
+    )]
+    Starting,
+    #[error(
+        "the node may be starting or stopping: check its log. If the listener uses TLS, pass --command-config"
+    )]
+    NoResponse,
+    #[error("if the listener requires SASL, pass --command-config; otherwise check the node's log")]
+    LoginRequired,
+    #[error("the node may have stopped or restarted: check its log, and retry")]
+    Stopped,
+}
+
+impl CloseCause {
+    /// `request` counts the requests of the connection from 1; the last one was pending for `waited`.
+    pub(super) fn of(request: i32, waited: Duration) -> CloseCause {
+        match request {
+            ..=1 if waited >= STARTUP_HOLD => CloseCause::Starting,
+            ..=1 => CloseCause::NoResponse,
+            // A SASL listener answers ApiVersions before the login, and rejects the next request at once.
+            2 if waited < STARTUP_HOLD => CloseCause::LoginRequired,
+            _ => CloseCause::Stopped,
+        }
+    }
 }
 
 impl ClientError {
@@ -80,5 +114,18 @@ impl ClientError {
             ClientError::Refused { code, .. } => Some(*code),
             _ => None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::CloseCause::{self, *};
+    use std::time::Duration;
+
+    #[test]
+    fn only_a_prompt_close_of_a_new_connection_points_to_security_settings() {
+        let cases = [(1, 5), (1, 0), (2, 0), (2, 5), (3, 0)];
+        let causes = cases.map(|(request, seconds)| CloseCause::of(request, Duration::from_secs(seconds)));
+        assert_eq!(causes, [Starting, NoResponse, LoginRequired, Stopped, Stopped]);
     }
 }
