@@ -57,6 +57,8 @@ struct DirMaintenance {
     outdated: HashSet<&'static str>,
     /// The time used for retention, which distrusts clock steps. Set by the first retention.
     calendar: Option<ExpiryClock>,
+    /// There were no records at startup, so old timestamps say nothing about the clock.
+    started_empty: bool,
     /// Bytes synced since the recovery points were last written ahead of schedule.
     synced_bytes: u64,
 }
@@ -79,6 +81,9 @@ impl LogMaintenance {
     /// until then the checkpoints on disk have rows that the table lacks.
     pub async fn run(mut self, mut stop: watch::Receiver<bool>) {
         self.table.caught_up(1).await;
+        for dir in &mut self.idle {
+            dir.started_empty = dir.replicas().iter().all(|replica| replica.published_offsets().log_end == 0);
+        }
         let mut rounds = JoinSet::new();
         while timeout_at(self.clock.next_tick(ROUND_INTERVAL), stop.wait_for(|stop| *stop)).await.is_err() {
             while let Some(ended) = rounds.try_join_next() {
@@ -146,6 +151,7 @@ impl DirMaintenance {
             upkeep_due: HashMap::new(),
             outdated: HashSet::new(),
             calendar: None,
+            started_empty: false,
             synced_bytes: 0,
         }
     }
@@ -253,16 +259,26 @@ impl DirMaintenance {
 
     fn retention_time(&mut self, replicas: &[Arc<Replica>], now: Now) -> Wall {
         let newest = || replicas.iter().filter_map(|replica| replica.newest()).max();
+        let is_first = self.calendar.is_none();
         let was_in_doubt = self.calendar.is_some_and(|calendar| calendar.ignores_clock_jump());
         let calendar = self.calendar.get_or_insert_with(|| ExpiryClock::begin(newest(), now));
         let time = calendar.time(now);
         if calendar.ignores_clock_jump() && !was_in_doubt {
             let ahead_hours = now.wall.since(time).as_secs() / 3600;
-            tracing::warn!(
-                ahead_hours,
-                "system clock is far ahead of its last reading or of the newest record; retention ignores the difference for an \
-                 hour. If the clock is wrong, correct it before then"
-            );
+            if !is_first {
+                tracing::warn!(
+                    ahead_hours,
+                    "system clock jumped ahead; retention ignores the jump for an hour. If the clock is wrong, correct it before then"
+                );
+            } else if self.started_empty {
+                tracing::info!(
+                    "the first records are {ahead_hours} hours old; retention by their age begins in an hour"
+                );
+            } else {
+                tracing::warn!(
+                    "the newest record is {ahead_hours} hours old; retention ignores this gap for an hour. If the gap is unexpected, check the system clock"
+                );
+            }
         }
         time
     }
