@@ -15,8 +15,8 @@ FROM scratch AS static
 COPY --from=build /static /
 COPY --from=build --chown=1000:1000 /data /var/lib/drave
 USER 1000:1000
-# Metrics, health checks and the console are open to the container's network.
-ENV KAFKA_LOG_DIRS=/var/lib/drave KAFKA_DRAVE_HTTP_LISTENERS=:9404 KAFKA_DRAVE_CONSOLE_ENABLE=true
+# Metrics, health checks and the console are open to the container's network, unless a file or a variable says otherwise.
+ENV DRAVE_DEFAULT_LOG_DIRS=/var/lib/drave DRAVE_DEFAULT_DRAVE_HTTP_LISTENERS=:9404 DRAVE_DEFAULT_DRAVE_CONSOLE_ENABLE=true
 VOLUME /var/lib/drave
 ENTRYPOINT ["/drave"]
 
@@ -24,7 +24,7 @@ FROM scratch
 COPY --from=build /default /
 USER 1000:1000
 WORKDIR /home/appuser
-ENV PATH=/opt/kafka/bin:/usr/sbin:/usr/bin:/sbin:/bin KAFKA_DRAVE_HTTP_LISTENERS=:9404 KAFKA_DRAVE_CONSOLE_ENABLE=true
+ENV PATH=/opt/kafka/bin:/usr/sbin:/usr/bin:/sbin:/bin DRAVE_DEFAULT_DRAVE_HTTP_LISTENERS=:9404 DRAVE_DEFAULT_DRAVE_CONSOLE_ENABLE=true
 VOLUME /var/lib/kafka/data
 EXPOSE 9092
 CMD ["/etc/kafka/docker/run"]

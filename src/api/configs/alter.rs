@@ -6,7 +6,7 @@ use crate::api::context::{Context, Node};
 use crate::api::reply::message;
 use crate::api::{Api, ApiReply, Handled};
 use crate::services::configs::overrides;
-use common::config::Overrides;
+use common::config::{Overrides, validate_dynamic};
 use common::types::ErrorCode;
 use kafka_protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
@@ -49,7 +49,8 @@ impl Api<Node> for IncrementalAlterConfigsRequest {
                 (config.name.as_str(), config.value.as_deref().filter(|_| config.config_operation != DELETE))
             });
             // The right comes first: an error in the changes must not reveal anything.
-            let found = permitted(&cx, requested.resource_type, &requested.resource_name, values);
+            let found = permitted(&cx, requested.resource_type, &requested.resource_name, values.clone());
+            let found = found.and_then(|resource| consistent(&cx, resource, values, true));
             match found.and_then(|resource| Ok(ResourceChanges { resource, changes: changes(requested)? })) {
                 Ok(changes) => resources.push(changes),
                 Err(refused) => {
@@ -103,6 +104,29 @@ fn permitted<'a>(
         ResourceKind::Broker | ResourceKind::ClientMetrics => {}
     }
     Ok(resource)
+}
+
+/// Rejects values for this broker that contradict its static settings, which the controller does not know.
+fn consistent<'a>(
+    cx: &Context<Node>,
+    resource: ConfigResource,
+    values: impl Iterator<Item = (&'a str, Option<&'a str>)>,
+    is_incremental: bool,
+) -> Result<ConfigResource, Refused> {
+    if resource != ConfigResource::broker(cx.node.config.node_id) {
+        return Ok(resource);
+    }
+    let image = cx.node.metadata.image();
+    let (default, before) = (overrides(&image, &ConfigResource::all_brokers()), overrides(&image, &resource));
+    let mut after = if is_incremental { before.clone() } else { Overrides::new() };
+    for (key, value) in values.filter(|(key, _)| validate_dynamic(key, true).is_ok()) {
+        match value {
+            Some(value) => after.insert(key.into(), value.into()),
+            None => after.remove(key),
+        };
+    }
+    let checked = cx.node.config.check_change([&default, &before], [&default, &after]);
+    checked.map(|()| resource).map_err(|why| (ErrorCode::InvalidRequest, why.to_string()))
 }
 
 /// Checks that a client on whose behalf dead letters will be written may write to their topic. The topics that the
@@ -203,7 +227,8 @@ impl Api<Node> for AlterConfigsRequest {
             let given = given.map(|config| (config.name.as_str(), config.value.as_deref()));
             // The request removes the dead-letter topic unless it names one.
             let given = given.chain([(DEAD_LETTER_TOPIC, None)]);
-            match permitted(&cx, requested.resource_type, &requested.resource_name, given) {
+            let found = permitted(&cx, requested.resource_type, &requested.resource_name, given.clone());
+            match found.and_then(|resource| consistent(&cx, resource, given, false)) {
                 Ok(resource) => resources.push(ResourceValues { resource, values: values.collect() }),
                 Err(refused) => {
                     let name = requested.resource_name.to_string();

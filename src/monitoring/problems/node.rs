@@ -4,6 +4,7 @@ use crate::api::{BrokerContext, ControllerContext};
 use common::problems::{CERTIFICATE_NOTICE, MAX_DISK_SILENCE, Problem};
 use common::seam::Clock;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
+use metadata::image::ConfigResource;
 use storage::dirs::DirHandle;
 
 pub(super) fn disks(node: &BrokerContext) -> Vec<Problem> {
@@ -22,6 +23,21 @@ fn disk(dir: &DirHandle) -> Option<Problem> {
     };
     let path = dir.path().display().to_string();
     Some(Problem::new(format!("log directory {path} {state}"), consequence, remedy).key(path))
+}
+
+pub(super) fn contradictory_settings(node: &ControllerContext) -> Vec<Problem> {
+    let (image, id) = (node.metadata.image(), node.config.node_id);
+    let layers = [ConfigResource::all_brokers(), ConfigResource::broker(id)];
+    let [default, own] = layers.map(|layer| image.configs.of(&layer).cloned().unwrap_or_default());
+    let problems = node.config.contradictions_with([&default, &own]).into_iter().map(|why| {
+        let problem = Problem::new(
+            format!("node {id} has contradictory settings: {why}"),
+            "they may not take effect, and a new node or a dynamic change would reject them",
+            "correct one of them; restart the node if it is in its configuration file",
+        );
+        problem.warning().key(why.to_string())
+    });
+    problems.collect()
 }
 
 /// Includes the listeners between nodes, which `drave status` does not connect to.

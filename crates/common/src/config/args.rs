@@ -29,7 +29,7 @@ pub struct Args {
 }
 
 fn address(text: &str) -> Result<HostPort, String> {
-    HostPort::parse(text).ok_or_else(|| "expected host:port".into())
+    HostPort::parse_bootstrap(text).ok_or_else(|| "expected host:port".into())
 }
 
 fn assignment(text: &str) -> Result<(String, String), String> {

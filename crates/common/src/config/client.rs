@@ -119,7 +119,7 @@ impl ClientConfig {
     pub fn addresses(text: &str) -> Result<Vec<HostPort>, String> {
         let items = text.split(',').map(str::trim).filter(|item| !item.is_empty());
         let address = |item: &str| {
-            let parsed = HostPort::parse(item).filter(|address| !address.host.is_empty());
+            let parsed = HostPort::parse_bootstrap(item).filter(|address| !address.host.is_empty());
             parsed.ok_or_else(|| format!("{item}: expected host:port"))
         };
         items.map(address).collect()
@@ -148,6 +148,15 @@ mod tests {
 
     fn read(lines: &[(&str, &str)]) -> Result<ClientConfig, String> {
         ClientConfig::read(&lines.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect())
+    }
+
+    #[test]
+    fn a_protocol_before_an_address_is_ignored() {
+        let plain = ClientConfig::addresses("a:1,[::1]:2").unwrap();
+        assert_eq!(ClientConfig::addresses("PLAINTEXT://a:1, sasl_ssl://[::1]:2"), Ok(plain));
+        for wrong in ["SSL://:1", "SSL://a", "a:1 SSL://b:2"] {
+            assert!(ClientConfig::addresses(wrong).is_err(), "{wrong}");
+        }
     }
 
     #[test]

@@ -83,6 +83,12 @@ impl HostPort {
         };
         Some(HostPort { host: host.to_owned(), port: port.parse().ok()? }).filter(|_| is_host(host))
     }
+
+    /// Parses an address to connect to. Like Kafka's clients, it ignores a prefix such as `PLAINTEXT://`.
+    pub fn parse_bootstrap(text: &str) -> Option<HostPort> {
+        let prefixed = text.trim().split_once("://").filter(|(name, _)| is_host(name) && !name.contains(':'));
+        HostPort::parse(prefixed.map_or(text, |(_, address)| address))
+    }
 }
 
 /// Whether `text` consists only of characters that host names and addresses can have.

@@ -12,7 +12,8 @@ use super::check::{InvalidSetting, check, split_list};
 use super::key::Scope;
 use super::layers::{Layers, Overrides};
 use super::sources::{
-    PROVIDERS, Providers, Setting, cluster_id, from_command_line, from_environment, from_file, jaas_file,
+    PROVIDERS, Providers, Setting, add_image_defaults, cluster_id, from_command_line, from_environment,
+    from_file, jaas_file,
 };
 use super::{Args, host, keys, protection};
 
@@ -65,8 +66,10 @@ pub(super) fn load_with(
     let environment = from_environment(&variables).map_err(ConfigError)?;
     let logins = jaas_file(&variables).map_err(|why| ConfigError(vec![why]))?;
     let logins = logins.into_iter().collect();
-    let settings = [file, environment, logins, from_command_line(overrides)].concat();
-    let loaded = resolve_settings(settings, &variables, host_environment)?;
+    let mut settings = [file, environment, logins, from_command_line(overrides)].concat();
+    let warning = add_image_defaults(&mut settings, &variables);
+    let mut loaded = resolve_settings(settings, &variables, host_environment)?;
+    loaded.warnings.extend(warning);
     Ok(Loaded { cluster_id, ..loaded })
 }
 

@@ -157,7 +157,7 @@ impl ConfigReader<'_> {
 
 /// Parses an address to connect to. The host must not be a wildcard address.
 pub(super) fn dialable(text: &str) -> Option<HostPort> {
-    HostPort::parse(text).filter(|address| !["", "0.0.0.0", "::"].contains(&address.host.as_str()))
+    HostPort::parse_bootstrap(text).filter(|address| !["", "0.0.0.0", "::"].contains(&address.host.as_str()))
 }
 
 pub(super) fn invalid(name: &str, item: &str, expected: &str) -> InvalidSetting {

@@ -55,7 +55,11 @@ fn check_static(read: &ConfigReader<'_>) -> Result<(), InvalidSetting> {
     cleaner(read)
 }
 
-fn ordered(read: &ConfigReader<'_>, less: &'static str, more: &'static str) -> Result<(), InvalidSetting> {
+pub(super) fn ordered(
+    read: &ConfigReader<'_>,
+    less: &'static str,
+    more: &'static str,
+) -> Result<(), InvalidSetting> {
     match (read.long(less), read.long(more)) {
         (low, high) if low > high => Err(disordered(read, less, low, "more than", more, high)),
         _ => Ok(()),
@@ -99,7 +103,7 @@ fn zookeeper(read: &ConfigReader<'_>) -> Result<(), InvalidSetting> {
 }
 
 /// `cordoned.log.dirs` is `*` or some of the log directories.
-fn cordoned(read: &ConfigReader<'_>) -> Result<(), InvalidSetting> {
+pub(super) fn cordoned(read: &ConfigReader<'_>) -> Result<(), InvalidSetting> {
     let name = "cordoned.log.dirs";
     let cordoned = read.list(name);
     let dirs = read.list(if read.is_set("log.dirs") { "log.dirs" } else { "log.dir" });
@@ -112,7 +116,7 @@ fn cordoned(read: &ConfigReader<'_>) -> Result<(), InvalidSetting> {
     Err(conflict(name, why))
 }
 
-fn groups(read: &ConfigReader<'_>) -> Result<(), InvalidSetting> {
+pub(super) fn groups(read: &ConfigReader<'_>) -> Result<(), InvalidSetting> {
     if !read.list("group.coordinator.rebalance.protocols").iter().any(|protocol| protocol == "classic") {
         let name = "group.coordinator.rebalance.protocols";
         return Err(conflict(name, format!("{name} must contain classic")));
@@ -160,7 +164,7 @@ fn idle_connections(read: &ConfigReader<'_>) -> Result<(), InvalidSetting> {
 }
 
 /// Checks the buffer size of each cleaner thread.
-fn cleaner(read: &ConfigReader<'_>) -> Result<(), InvalidSetting> {
+pub(super) fn cleaner(read: &ConfigReader<'_>) -> Result<(), InvalidSetting> {
     const MIN_BUFFER: i64 = 1 << 20;
     let buffer = "log.cleaner.dedupe.buffer.size";
     let threads = "log.cleaner.threads";
@@ -179,7 +183,7 @@ fn cleaner(read: &ConfigReader<'_>) -> Result<(), InvalidSetting> {
 }
 
 /// Refuses a retention time of 0, with which no record could be read.
-fn retention(read: &ConfigReader<'_>) -> Result<(), InvalidSetting> {
+pub(super) fn retention(read: &ConfigReader<'_>) -> Result<(), InvalidSetting> {
     let zero = read.layers.family_value("log.retention.ms") == Some(Value::Number(0));
     let set = ["log.retention.ms", "log.retention.minutes", "log.retention.hours"];
     match set.into_iter().find(|name| zero && read.is_set(name)) {
@@ -206,7 +210,7 @@ fn memory(read: &ConfigReader<'_>) -> Result<(), InvalidSetting> {
     }
 }
 
-fn connections(read: &ConfigReader<'_>) -> Result<(), InvalidSetting> {
+pub(super) fn connections(read: &ConfigReader<'_>) -> Result<(), InvalidSetting> {
     let name = "max.connections.per.ip";
     if read.int(name) == 0 && read.text("max.connections.per.ip.overrides").is_empty() {
         Err(conflict(name, format!("{name} is 0 and {name}.overrides is empty: no client could connect")))

@@ -344,14 +344,23 @@ fn check_broker(
         config::validate_dynamic(key, !is_default)?;
         values.get(key).map_or(Ok(()), |value| config::validate(Scope::Broker, key, value))?;
     }
-    let own = ConfigResource::broker(policy.config.node_id);
-    let of =
-        |other: ConfigResource| if other == *resource { values.clone() } else { values_of(image, &other) };
-    if is_default || *resource == own {
-        policy.config.with_dynamic(&of(ConfigResource::all_brokers()), &of(own)).map(|_| ())
-    } else {
-        Ok(())
+    let dynamic_values = |id| {
+        let layers = [ConfigResource::all_brokers(), ConfigResource::broker(id)];
+        let before = layers.each_ref().map(|layer| values_of(image, layer));
+        let after = |layer| if layer == *resource { values.clone() } else { values_of(image, &layer) };
+        (before, layers.map(after))
+    };
+    if is_default || *resource == ConfigResource::broker(policy.config.node_id) {
+        let (before, after) = dynamic_values(policy.config.node_id);
+        policy.config.with_dynamic(&after[0], &after[1])?;
+        policy.config.check_change(before.each_ref(), after.each_ref())?;
     }
+    for (before, after) in image.brokers.iter().map(|broker| dynamic_values(broker.id)) {
+        if config::check_dynamic_values(before.each_ref()).is_ok() {
+            config::check_dynamic_values(after.each_ref())?;
+        }
+    }
+    Ok(())
 }
 
 fn check_repeats<'a>(keys: impl Iterator<Item = &'a String>) -> ItemResult<()> {

@@ -13,7 +13,7 @@ settings! {
         listeners: HttpListeners = list("drave.http.listeners").default("127.0.0.1:9404"),
         /// Whether browsers can open the console: only from this machine (local), also from others (true), or not at
         /// all (false).
-        console: ConsoleAccess = text("drave.console.enable").default("local").one_of(&["local", "true", "false"]),
+        console: ConsoleAccess = text("drave.console.enable").default("local").any_case(&["local", "true", "false"]),
         /// The number of led partitions up to which a node has metrics for each partition; beyond it, for each topic.
         max_partitions: usize = int("drave.metrics.max.partitions").default("2000").at_least(0),
         /// A line for the log once the node serves clients, for programs that wait for the line of another server.
@@ -54,7 +54,8 @@ impl SettingType for HttpListeners {
     fn read(read: &ConfigReader<'_>, name: &'static str) -> Result<HttpListeners, InvalidSetting> {
         let address = |item: &String| match item.strip_prefix(':') {
             Some(port) => port.parse().ok().map(|port| HostPort { host: String::new(), port }),
-            None => dialable(item),
+            // Ignoring `https://` would serve plain HTTP.
+            None => dialable(item).filter(|_| !item.contains("://")),
         };
         let items = read.list(name);
         let given = items.iter().filter(|item| !item.is_empty());
@@ -80,7 +81,7 @@ pub enum ConsoleAccess {
 
 impl SettingType for ConsoleAccess {
     fn read(read: &ConfigReader<'_>, name: &'static str) -> Result<ConsoleAccess, InvalidSetting> {
-        Ok(match &*read.text(name) {
+        Ok(match &*read.text(name).to_ascii_lowercase() {
             "true" => ConsoleAccess::All,
             "false" => ConsoleAccess::None,
             _ => ConsoleAccess::Local,

@@ -119,7 +119,7 @@ fn key_of(name: &str) -> Option<String> {
 }
 
 /// The key and the value of a variable.
-fn setting_of(name: &str, text: &str) -> Option<(String, String)> {
+pub(super) fn setting_of(name: &str, text: &str) -> Option<(String, String)> {
     let key = key_of(name)?;
     let value = unescape_variable(text);
     let is_literal = if key.ends_with("sasl.jaas.config") {

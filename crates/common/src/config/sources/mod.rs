@@ -1,6 +1,7 @@
 //! Sources of settings: file, environment and command line.
 
 mod environment;
+mod image_defaults;
 mod image_secrets;
 mod properties;
 mod providers;
@@ -11,6 +12,7 @@ use std::path::{Path, PathBuf};
 use properties::Property;
 
 pub(super) use environment::{cluster_id, from_environment};
+pub(super) use image_defaults::add_image_defaults;
 pub(super) use image_secrets::jaas_file;
 pub(super) use providers::{PROVIDERS, Providers};
 
