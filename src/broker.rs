@@ -20,6 +20,7 @@ mod metadata_thread;
 mod registered_broker;
 mod registration;
 mod request_gate;
+mod restore_guard;
 mod tasks;
 
 pub use error::BrokerError;
@@ -70,6 +71,7 @@ impl Broker {
             components.table.data_losses().load(&*components.env.disk, dir);
         }
         let metadata_locks = metadata_dir::lock(&components).await?;
+        check_settings(&components)?;
         let client_quotas = components.client_quotas.clone();
         let server =
             Server::new(ConnectionSettings { client_quotas, ..components::server_settings(&config) });
@@ -191,4 +193,13 @@ impl Broker {
             registered.close_coordinators();
         }
     }
+}
+
+/// An upgrade must not stop a node whose settings an earlier release accepted. `drave status` warns about those.
+fn check_settings(components: &BrokerComponents) -> Result<(), BrokerError> {
+    let dir = components.config.metadata_log_dir.join(metadata_dir::DIRECTORY);
+    if metadata_dir::is_from_earlier_release(&*components.env.disk, &dir)? {
+        return Ok(());
+    }
+    components.config.contradictions().into_iter().next().map_or(Ok(()), |why| Err(why.into()))
 }

@@ -1,11 +1,14 @@
 //! Decides which candidates this member may vote for, itself among them.
 //!
 //! In Raft a voter compares the candidate's log with its own. That is enough as long as no voter loses acknowledged
-//! entries. A voter whose disk was restored from a backup has lost some, and cannot know it. So each voter compares
+//! entries. A voter whose disk was restored from a backup has lost some, and may not know it. So each voter compares
 //! with more:
 //! - always with the newest entry that a leader has called committed;
 //! - after its start also with the logs of all other voters, until a leader has confirmed what is committed. The voter
 //!   waits `VOTERS_TIMEOUT` for their responses: afterwards a majority must be able to elect a leader without the rest.
+//!
+//! A voter that does know of its restore still votes after that timeout, but accepts no votes until all others have
+//! responded. So if all voters were restored, the newest backup leads, however late it starts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,6 +38,8 @@ struct State {
 #[derive(Debug)]
 struct Started {
     at: Instant,
+    /// This member was restored from a backup, and another voter may have a newer log.
+    is_restored: bool,
     /// The other voters; `None` for one that has not responded.
     others: BTreeMap<u64, Option<Position>>,
 }
@@ -49,9 +54,9 @@ struct Position {
 
 impl Candidates {
     /// Called after a start with a log. `others` are the other voters in it.
-    pub fn start(&self, others: impl Iterator<Item = u64>) {
+    pub fn start(&self, others: impl Iterator<Item = u64>, is_restored: bool) {
         let others = others.map(|id| (id, None)).collect();
-        self.0.lock().started = Some(Started { at: Instant::now(), others });
+        self.0.lock().started = Some(Started { at: Instant::now(), is_restored, others });
     }
 
     /// The voters without a response since the start of this member, while they are waited for.
@@ -91,6 +96,19 @@ impl Candidates {
         }
     }
 
+    /// Whether this member may count a vote for its `own` request.
+    pub fn may_lead(&self, own: &VoteRequest<Types>) -> bool {
+        if let Some(started) = self.0.lock().started.as_mut().filter(|started| started.is_restored) {
+            let may_be_newer =
+                |other: &Option<Position>| other.is_none_or(|other| other.last > own.last_log_id);
+            if started.others.values().any(may_be_newer) {
+                return false;
+            }
+            started.is_restored = false;
+        }
+        self.is_up_to_date(own)
+    }
+
     /// Whether the candidate has all entries that may be committed, as far as this member knows.
     pub fn is_up_to_date(&self, candidate: &VoteRequest<Types>) -> bool {
         let state = self.0.lock();
@@ -128,7 +146,7 @@ mod tests {
     async fn after_a_start_all_voters_must_respond_first() {
         let candidates = Candidates::default();
         assert!(is_up_to_date(&candidates, 1, None), "this member has no log");
-        candidates.start([2, 3].into_iter());
+        candidates.start([2, 3].into_iter(), false);
         assert!(!is_up_to_date(&candidates, 4, id(3, 7)), "voter 3 may have more");
         candidates.note_response(3, &response(id(3, 8)));
         assert_eq!(candidates.unanswered(), [2], "a request for a vote is not a response");
@@ -140,9 +158,22 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_restored_voter_votes_but_does_not_lead_while_another_is_missing() {
+        let candidates = Candidates::default();
+        let own = VoteRequest { vote: Vote::new(4, 1), last_log_id: id(3, 7), leadership_transfer: false };
+        candidates.start([2, 3].into_iter(), true);
+        candidates.note_response(2, &response(id(3, 7)));
+        tokio::time::advance(VOTERS_TIMEOUT).await;
+        assert!(is_up_to_date(&candidates, 4, id(3, 7)) && !candidates.may_lead(&own));
+        candidates.note_response(3, &response(id(3, 8)));
+        assert!(!candidates.may_lead(&own));
+        assert!(candidates.may_lead(&VoteRequest { last_log_id: id(3, 8), ..own }));
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_candidate_needs_all_entries_committed_by_a_leader() {
         let candidates = Candidates::default();
-        candidates.start([2, 3].into_iter());
+        candidates.start([2, 3].into_iter(), false);
         candidates.note_committed(4, id(3, 7));
         assert!(!is_up_to_date(&candidates, 5, id(3, 9)), "entries of its own term may follow");
         candidates.note_committed(4, id(4, 10));

@@ -288,7 +288,7 @@ impl PeerLink {
         };
         self.network.candidates.note_response(self.peer.id, &response);
         Ok(VoteResponse {
-            vote_granted: response.vote_granted && self.network.candidates.is_up_to_date(&mine),
+            vote_granted: response.vote_granted && self.network.candidates.may_lead(&mine),
             ..response
         })
     }

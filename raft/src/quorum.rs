@@ -145,7 +145,7 @@ impl Quorum {
         if has_log {
             let known = raft.with_raft_state(|state| state.membership_state.effective().membership().clone());
             let known = known.await.map_err(fatal)?;
-            candidates.start(known.voter_ids().filter(|id| *id != settings.node_id));
+            candidates.start(known.voter_ids().filter(|id| *id != settings.node_id), settings.is_restored);
             tokio::spawn(elect_after_start(raft.clone(), network.clone(), known, settings.clone()));
         }
         let (status_sender, status) =

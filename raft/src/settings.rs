@@ -68,6 +68,8 @@ pub struct QuorumSettings {
     pub node_id: u64,
     /// The directory of the log and its snapshots; created if missing. Nothing else may write there.
     pub dir: PathBuf,
+    /// The log comes from a backup: this member cannot be elected before it has compared logs with all other voters.
+    pub is_restored: bool,
     pub executor: DiskExecutor,
     pub heartbeat: Duration,
     /// After `election_max` without a heartbeat, which is the length of a lease, a follower waits a random time between
@@ -94,6 +96,7 @@ impl QuorumSettings {
         QuorumSettings {
             node_id,
             dir: dir.into(),
+            is_restored: false,
             executor: DiskExecutor::Threads,
             heartbeat: Duration::from_millis(250),
             election_min: Duration::from_millis(1000),

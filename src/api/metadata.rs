@@ -304,6 +304,7 @@ mod tests {
             elr: vec![],
             leader: Some(leader),
             last_known_leader: None,
+            recovery: Default::default(),
             leader_epoch: 3,
             partition_epoch: 3,
             adding: vec![],

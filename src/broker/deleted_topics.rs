@@ -70,6 +70,7 @@ mod tests {
             elr: vec![],
             leader: Some(1),
             last_known_leader: None,
+            recovery: Default::default(),
             leader_epoch: 0,
             partition_epoch: 0,
             adding: vec![],

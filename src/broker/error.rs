@@ -2,6 +2,7 @@
 
 use crate::net::BindError;
 use crate::services::protections::ProtectionError;
+use common::config::InvalidSetting;
 use common::types::{BrokerId, ErrorCode};
 use peer::BootstrapError;
 use raft::StartError;
@@ -13,6 +14,8 @@ use transport::tls::TlsError;
 
 #[derive(Debug, Error)]
 pub enum BrokerError {
+    #[error("{0}; correct one of these settings")]
+    Settings(#[from] InvalidSetting),
     #[error(transparent)]
     Dirs(#[from] DirsError),
     #[error(transparent)]
@@ -58,7 +61,7 @@ pub enum MetadataRuntimeError {
          directories"
     )]
     ClusterId { configured: String, found: String },
-    #[error("{}: this metadata directory belongs to node {other}; correct node.id or metadata.log.dir", dir.display())]
+    #[error("{}: this metadata directory belongs to node {other}; correct node.id or metadata.log.dir, or delete the directory if it never joined a cluster", dir.display())]
     OtherNode { dir: PathBuf, other: BrokerId },
     #[error("the controller refused to form the cluster: {0}")]
     Form(ErrorCode),

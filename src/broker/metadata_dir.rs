@@ -8,14 +8,16 @@ use metadata::change::ScramUser;
 use std::io;
 use std::path::{Path, PathBuf};
 use storage::checkpoint::MetaProperties;
-use storage::dirs::FormattedUser;
+use storage::dirs::{FormattedUser, read_text};
 use storage::disk::{Disk, Open, create_dir_durably, replace_file};
 use storage::kafka_uuid;
 use transport::sasl::{ScramCredential, ScramHash};
 
 /// The id of this node in the quorum. It belongs to the directory: a new directory gets a new id.
 const MEMBER_ID: &str = "raft-node.id";
-const LOCK: &str = ".lock";
+pub const LOCK: &str = ".lock";
+/// Marks a node that was created by a release that rejects all contradictory settings.
+const STRICT_SETTINGS: &str = "strict-settings";
 /// The directory of the metadata log, in `metadata.log.dir`.
 pub const DIRECTORY: &str = "drave-metadata";
 
@@ -50,6 +52,15 @@ fn lock_one(disk: &dyn Disk, dir: &Path) -> Result<Box<dyn Send + Sync>, Metadat
         io::ErrorKind::WouldBlock => MetadataRuntimeError::InUse(dir.to_owned()),
         _ => error.into(),
     })
+}
+
+/// Whether 0.3.0 or an earlier release created this node. Marks a new node, so it must precede [`member_id`].
+pub fn is_from_earlier_release(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
+    let marker = dir.join(STRICT_SETTINGS);
+    if read_text(disk, &dir.join(MEMBER_ID))?.is_none() {
+        replace_file(disk, &marker, b"true\n")?;
+    }
+    Ok(read_text(disk, &marker)?.is_none())
 }
 
 /// Reads the member id, or creates one.
@@ -151,6 +162,22 @@ mod tests {
             let id = member_id(&disk, Path::new(DIR)).unwrap();
             disk.crash();
             assert_eq!(member_id(&disk, Path::new(DIR)).ok(), Some(id), "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn the_origin_of_a_node_survives_restarts() {
+        for is_earlier in [false, true] {
+            let (disk, dir) = (FaultDisk::new(1), Path::new(DIR));
+            create_dir_durably(&disk, dir).unwrap();
+            if is_earlier {
+                member_id(&disk, dir).unwrap();
+            }
+            for _ in 0..2 {
+                assert_eq!(is_from_earlier_release(&disk, dir).unwrap(), is_earlier);
+                member_id(&disk, dir).unwrap();
+                disk.crash();
+            }
         }
     }
 

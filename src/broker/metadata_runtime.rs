@@ -5,6 +5,7 @@ use super::error::MetadataRuntimeError;
 use super::metadata_dir::{self, DIRECTORY, MetadataLocks};
 use super::metadata_setup::{MetadataSetup, known_cluster_id};
 use super::metadata_thread::{self, MetadataHandles, failure};
+use super::restore_guard::RestoreGuard;
 use common::seam::Thread;
 use common::types::ErrorCode;
 use futures_util::FutureExt;
@@ -31,6 +32,7 @@ pub struct MetadataRuntime {
     handles: MetadataHandles,
     bootstrap_failed: Mutex<oneshot::Receiver<MetadataRuntimeError>>,
     bootstrap: Bootstrap,
+    restore_guard: RestoreGuard,
     configured_id: Option<String>,
     stop: oneshot::Sender<()>,
     thread: Thread,
@@ -46,14 +48,24 @@ impl MetadataRuntime {
         let (reply, started) = oneshot::channel();
         let (failed, bootstrap_failed) = oneshot::channel();
         let dir = components.config.metadata_log_dir.join(DIRECTORY);
-        let setup = MetadataSetup::new(components, dir, configured_id.clone())?;
+        let restore_guard = RestoreGuard::read(&*components.env.disk, &dir)?;
+        let mut setup = MetadataSetup::new(components, dir, configured_id.clone())?;
+        setup.settings.is_restored = restore_guard.is_restored();
         let bootstrap = setup.bootstrap.clone();
         let (stop, stopped) = oneshot::channel();
         let thread = Thread::spawn("metadata", metadata_thread::run(setup, reply, failed, stopped), locks)?;
         let ended = |_| MetadataRuntimeError::Failed("its thread ended".into());
         let handles = started.await.map_err(ended)??;
         let bootstrap_failed = Mutex::new(bootstrap_failed);
-        Ok(MetadataRuntime { handles, bootstrap_failed, bootstrap, configured_id, stop, thread })
+        Ok(MetadataRuntime {
+            handles,
+            bootstrap_failed,
+            bootstrap,
+            restore_guard,
+            configured_id,
+            stop,
+            thread,
+        })
     }
 
     /// Waits until this node is in a cluster, and checks that it is the configured one.
@@ -134,7 +146,7 @@ impl MetadataRuntime {
         let found = loop {
             match self.handles.metadata.submit(command.clone()).await {
                 Err(ErrorCode::NotController | ErrorCode::RequestTimedOut) => {
-                    tracing::info!("waiting for a controller; a majority of the voters must be up");
+                    tracing::info!("waiting for a controller; {}", self.restore_guard.election_requirement());
                     sleep(RETRY_INTERVAL).await;
                 }
                 formed => break formed.map_err(MetadataRuntimeError::Form)?,
@@ -144,6 +156,7 @@ impl MetadataRuntime {
             return Err(MetadataRuntimeError::ClusterId { configured, found });
         }
         components.dirs.set_cluster_id(&found)?;
+        self.restore_guard.renew(&*components.env.disk);
         metadata_dir::write_cluster_id(components, &found)
     }
 
@@ -154,7 +167,10 @@ impl MetadataRuntime {
         loop {
             match timeout(REPORT_INTERVAL, status.wait_for(is_settled)).await {
                 Err(_) => {
-                    tracing::info!("still waiting for a controller; a majority of the voters must be up")
+                    tracing::info!(
+                        "still waiting for a controller; {}",
+                        self.restore_guard.election_requirement()
+                    )
                 }
                 Ok(Err(_)) => return Err(MetadataRuntimeError::Failed("it stopped".into())),
                 Ok(Ok(status)) => match &status.state {

@@ -44,6 +44,7 @@ pub async fn register(
         boot_id: components.boot_id.clone(),
         start: unclean.into(),
         directory_epochs: intact,
+        copied_directories: copied_directories(components)?,
     };
     let deadline = Instant::now() + PREDECESSOR_TIMEOUT;
     // The command is idempotent.
@@ -66,6 +67,18 @@ pub async fn register(
             Ok(epoch) => return Ok(Registration { incarnation, epoch }),
         }
     }
+}
+
+fn copied_directories(components: &BrokerComponents) -> Result<Vec<Uuid>, BrokerError> {
+    let mut copied = vec![];
+    for dir in components.dirs.all() {
+        match dir.is_copy() {
+            Ok(true) => copied.push(dir.id()),
+            Err(error) if dir.is_online() => return Err(error.into()),
+            Ok(false) | Err(_) => {}
+        }
+    }
+    Ok(copied)
 }
 
 /// Fences the previous process of this broker. A sole voter has to do this itself. The process is known to have ended,

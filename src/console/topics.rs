@@ -105,6 +105,7 @@ mod tests {
             elr: vec![],
             leader: isr.first().copied(),
             last_known_leader: None,
+            recovery: Default::default(),
             leader_epoch: 0,
             partition_epoch: 0,
             adding: vec![],

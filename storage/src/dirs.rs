@@ -17,7 +17,7 @@ use uuid::Uuid;
 use crate::checkpoint::{CheckpointError, MetaProperties};
 use crate::disk::{Disk, DiskErrorKind, classify_error, create_dir_durably};
 
-pub use handle::{DirHandle, OnFailure, PartitionDir};
+pub use handle::{DirHandle, OnFailure, PartitionDir, read_text};
 pub use kafka::{FormattedUser, formatted_users, write_bootstrap};
 pub use name::{DirKind, PartitionName};
 
@@ -38,8 +38,10 @@ pub enum DirsError {
     KafkaCheckpoint { path: PathBuf, why: String },
     #[error("{}: log directory has partitions but no meta.properties, so it is not formatted; restore the file or choose another log directory", .0.display())]
     Unformatted(PathBuf),
-    #[error("{}: log directory belongs to node.id {found}, but node.id {configured} is configured", path.display())]
+    #[error("{}: log directory belongs to node.id {found}, but node.id {configured} is configured; correct node.id or log.dirs", path.display())]
     NodeId { path: PathBuf, found: i32, configured: i32 },
+    #[error("{}: log directory belongs to node.id {found}, but node.id {configured} is configured; it never joined a cluster, so if {configured} is correct, delete the directory and restart", path.display())]
+    UnusedWithOtherNodeId { path: PathBuf, found: i32, configured: i32 },
     #[error("{}: log directory belongs to cluster {found}, not to cluster {expected}", path.display())]
     ClusterId { path: PathBuf, found: String, expected: String },
     #[error("{} and {}: log directories have the same directory.id {id}, because one is a copy of the other; configure only one of them", first.display(), second.display())]
@@ -77,6 +79,7 @@ struct LockedDir {
     lock: Box<dyn Send + Sync>,
     /// `None` if the directory must be formatted.
     meta: Option<MetaProperties>,
+    has_partitions: bool,
 }
 
 impl LogDirs {
@@ -94,7 +97,7 @@ impl LogDirs {
         let mut locked =
             skip_broken(paths.iter().map(|path| (path.clone(), lock_and_check(&**disk, path))), &mut broken)?;
         let cluster_id = verify(&locked, node_id)?;
-        let opened = locked.drain(..).map(|LockedDir { path, lock, meta }| {
+        let opened = locked.drain(..).map(|LockedDir { path, lock, meta, .. }| {
             let meta = format(&**disk, &path, meta, node_id, cluster_id.clone(), new_id);
             let open =
                 |meta| Arc::new(DirHandle::new(disk.clone(), path.clone(), meta, lock, on_failure.clone()));
@@ -193,7 +196,7 @@ fn lock_and_check(disk: &dyn Disk, path: &Path) -> Result<LockedDir, DirsError> 
     if used && meta.is_none() {
         return Err(DirsError::Unformatted(path.to_owned()));
     }
-    Ok(LockedDir { path: path.to_owned(), lock, meta })
+    Ok(LockedDir { path: path.to_owned(), lock, meta, has_partitions: used })
 }
 
 /// Checks that all directories belong to this node and to one cluster, and that none is a copy of another. Returns the
@@ -203,7 +206,12 @@ fn verify(locked: &[LockedDir], node_id: i32) -> Result<Option<String>, DirsErro
     let mut ids = BTreeMap::new();
     for (path, meta) in locked.iter().filter_map(|dir| Some((&dir.path, dir.meta.as_ref()?))) {
         if meta.node_id != node_id {
-            return Err(DirsError::NodeId { path: path.clone(), found: meta.node_id, configured: node_id });
+            let (path, found, configured) = (path.clone(), meta.node_id, node_id);
+            return Err(if meta.cluster_id.is_none() && locked.iter().all(|dir| !dir.has_partitions) {
+                DirsError::UnusedWithOtherNodeId { path, found, configured }
+            } else {
+                DirsError::NodeId { path, found, configured }
+            });
         }
         if let Some(first) = meta.directory_id.and_then(|id| ids.insert(id, path)) {
             let id = meta.directory_id.map(crate::kafka_uuid::encode).unwrap_or_default();

@@ -25,6 +25,8 @@ fn start() -> (Cluster, i32, i32) {
         ("broker.rack", "rack-{id}"),
         ("replica.selector.class", selector),
         ("replica.fetch.wait.max.ms", MAX_WAIT_MS),
+        ("replica.lag.time.max.ms", MAX_WAIT_MS),
+        ("replica.socket.timeout.ms", MAX_WAIT_MS),
     ];
     let mut cluster = Cluster::start(3, &keys);
     Wire::connect(&cluster.node(1).address()).create_topic(TOPIC, 1);

@@ -1,5 +1,6 @@
 //! A node's disks are restored from a backup. Records acknowledged since the backup must survive.
 
+use crate::command_line::User;
 use crate::support::cluster::Cluster;
 use crate::support::process::poll;
 use crate::support::wire::{Wire, batch_of};
@@ -63,4 +64,57 @@ fn a_restored_node_serves_again_and_loses_no_record() {
         cluster.until_whole();
         assert_eq!(append(&mut cluster), 3, "acknowledged records are gone");
     }
+}
+
+/// A stopped cluster in which node N was restored from a backup with N records.
+fn restored_cluster() -> Cluster {
+    let mut cluster = Cluster::start(3, &[]);
+    Wire::connect(&cluster.node(1).address()).create_topic(TOPIC, 1);
+    for id in 1..=3 {
+        cluster.until_whole();
+        append(&mut cluster);
+        cluster.until_whole();
+        let node = cluster.node(id);
+        assert!(node.terminate().success());
+        copy(&node.data(), &node.scratch().join("backup"));
+        node.restart();
+    }
+    for id in 1..=3 {
+        let node = cluster.node(id);
+        node.kill9();
+        fs::remove_dir_all(node.data()).unwrap();
+        copy(&node.scratch().join("backup"), &node.data());
+    }
+    cluster
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_newest_backup_leads_although_it_starts_late() {
+    let mut cluster = restored_cluster();
+    (1..=2).for_each(|id| cluster.node(id).begin());
+    cluster.node(2).await_log("this node was restored from a backup");
+    cluster.node(3).begin();
+    (1..=3).for_each(|id| cluster.node(id).await_ready());
+    cluster.until_whole();
+    assert_eq!(append(&mut cluster), 3);
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_administrator_continues_without_a_lost_backup() {
+    let mut cluster = restored_cluster();
+    for id in 1..=2 {
+        fs::remove_file(cluster.node(id).data().join("drave-metadata/restore.guard")).unwrap();
+        cluster.node(id).begin();
+    }
+    (1..=2).for_each(|id| cluster.node(id).await_ready());
+    let user = User::of(&cluster.node(1).address());
+    let is_reported = || user.drave("status").out.contains("waits for its replicas on nodes 3");
+    poll(TIMEOUT, || is_reported().then_some(())).expect("status names the missing replica");
+    user.drave("partition elect --unclean --topic orders --yes").ok();
+    assert_eq!(append(&mut cluster), 2);
+    fs::remove_dir_all(cluster.node(3).data()).unwrap();
+    cluster.node(3).restart();
+    cluster.until_whole();
 }

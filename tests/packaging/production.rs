@@ -225,6 +225,8 @@ fn back_up_and_restore(site: &mut Site) {
     site.follow(copy, "node3");
     site.check_records();
     site.follow(restore, "node3");
+    // Waits for the start, which the page does not.
+    site.run("node3", "systemctl start drave");
     site.check_records();
 }
 

@@ -8,9 +8,10 @@ use super::output::Table;
 use super::progress::{Progress, bytes};
 use super::screen::Screen;
 use super::target::ClusterArgs;
-use crate::client::{ClientError, ClusterClient, PartitionMove, PartitionPlace};
+use crate::client::{ClientError, ClusterClient, ElectionKind, PartitionMove, PartitionPlace};
 use checks::{assignments, check_nodes, losses, present_replicas, verify};
 use clap::{Args, Subcommand};
+use common::types::ErrorCode;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -47,7 +48,17 @@ enum PartitionAction {
         yes: bool,
     },
     /// Makes the first replica of each partition its leader again
-    Elect,
+    Elect {
+        /// Instead, elects out-of-sync replicas for partitions without a leader, which can lose records
+        #[arg(long)]
+        unclean: bool,
+        /// Limits the unclean election to this topic; may be repeated
+        #[arg(long, value_name = "topic", requires = "unclean")]
+        topic: Vec<String>,
+        /// Does not ask
+        #[arg(long)]
+        yes: bool,
+    },
     /// Shows the progress of moves
     Watch,
     /// Lists the partitions that are moving, with the bytes that are left
@@ -79,7 +90,10 @@ impl PartitionArgs {
                 screen.announce("Move this partition?")?;
                 move_partitions(cluster, screen, &[planned], &[]).await
             }
-            PartitionAction::Elect => {
+            PartitionAction::Elect { unclean: true, topic, yes } => {
+                elect_unclean(cluster, screen, &topic, yes).await
+            }
+            PartitionAction::Elect { .. } => {
                 screen.announce("Make the first replica of each partition its leader, if it is in sync?")?;
                 Ok(cluster.elect_preferred_leaders(None).await?)
             }
@@ -91,6 +105,42 @@ impl PartitionArgs {
             PartitionAction::Moving => Ok(screen.show(moving(cluster).await?)?),
         }
     }
+}
+
+/// Lists the offline partitions of `topics`, or of all topics, and elects a leader for each.
+async fn elect_unclean(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    topics: &[String],
+    yes: bool,
+) -> Result<(), CommandError> {
+    let topics = if topics.is_empty() { cluster.all_topics().await? } else { cluster.topics(topics).await? };
+    let mut table = Table::new(&["topic", "partition", "replicas"]);
+    let mut offline = vec![];
+    for topic in topics {
+        for partition in topic.partitions.into_iter().filter(|partition| partition.leader.is_none()) {
+            table.push([topic.name.as_str().into(), partition.index.into(), partition.replicas.into()]);
+            offline.push((topic.name.clone(), partition.index));
+        }
+    }
+    if offline.is_empty() {
+        return Ok(screen.tell("every partition has a leader".into())?);
+    }
+    screen.show(table)?;
+    screen.confirm("Elect leaders, and lose the records that they do not have?", yes)?;
+    let mut failed = 0;
+    for ((topic, index), error) in cluster.elect_leaders(ElectionKind::Unclean, Some(&offline)).await? {
+        if let Some(error) = error.filter(|error| *error != ErrorCode::ElectionNotNeeded) {
+            screen.warn(format!("partition {topic}-{index}: {error}"))?;
+            failed += 1;
+        }
+    }
+    let total = offline.len();
+    if failed > 0 {
+        let advice = "start a node with one of their replicas, and retry";
+        return screen.incomplete(format!("{failed} of {total} partitions still have no leader: {advice}"));
+    }
+    Ok(screen.tell(format!("leaders elected: {total}"))?)
 }
 
 /// Shows a plan for an even distribution without some nodes, and performs it.

@@ -145,6 +145,7 @@ mod tests {
             boot_id: String::new(),
             start: PreviousShutdown::Clean,
             directory_epochs: vec![],
+            copied_directories: vec![],
         }
     }
 

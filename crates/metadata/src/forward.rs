@@ -64,7 +64,7 @@ impl<C: Command> ErasedCommand for C {
 }
 
 /// The largest number of fields that any command has gained since 0.1.0. New fields are added at the end.
-const MAX_ADDED_FIELDS: usize = 2;
+const MAX_ADDED_FIELDS: usize = 3;
 
 /// The table of commands: number, version, name. Lines are added, never changed. A command may gain fields at its end
 /// if releases that do not know them can ignore them.
@@ -120,6 +120,7 @@ commands! {
     30, 1, FinishDeletions;
     31, 1, LogsMissing;
     32, 1, RecordMissedCommit;
+    33, 1, ReportLogEnds;
 }
 
 pub(super) fn encode_request<C: Command>(command: &C) -> Bytes {

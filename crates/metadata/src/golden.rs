@@ -64,6 +64,7 @@ fn partition(index: i32) -> PartitionImage {
         elr: vec![300],
         leader: (index == 0).then_some(1),
         last_known_leader: (index == 1).then_some(300),
+        recovery: Default::default(),
         leader_epoch: 5,
         partition_epoch: 70_000,
         adding: vec![],
@@ -301,11 +302,28 @@ fn a_missed_commit_keeps_its_bytes() {
     assert_eq!(Change::decode(&mut &pinned[..]), Ok(missed_commit()));
 }
 
+fn recovering_partition() -> Change {
+    let report = LogEndReport { broker: 2, broker_epoch: 3, end: LogEnd { last_epoch: Some(4), offset: 5 } };
+    let empty: PartitionImage = postcard::from_bytes(&[0; 14]).unwrap();
+    let partition =
+        PartitionImage { recovery: BackupRecovery { restored: vec![1], reports: vec![report] }, ..empty };
+    Change::PartitionChanged(PartitionChanged { topic: Uuid::from_bytes([9; 16]), partition })
+}
+
+#[test]
+fn a_recovering_partition_keeps_its_bytes() {
+    let pinned = [&[0, 7, 4, 0, 0, 0, 37, 16][..], &[9; 16], &[0; 12], &[1, 2, 1, 4, 6, 1, 8, 10]].concat();
+    let mut written = vec![];
+    recovering_partition().encode(&mut written);
+    assert_eq!(written, pinned);
+    assert_eq!(Change::decode(&mut &pinned[..]), Ok(recovering_partition()));
+}
+
 #[test]
 fn the_newest_version_of_every_change_is_pinned() {
     let mut kinds = BTreeMap::new();
     let all = [changes(), moves(), blanks(), failures(), raised(), access(), quotas_and_tokens(), restores()];
-    for change in all.concat().iter().flatten().chain([&missed_commit()]) {
+    for change in all.concat().iter().flatten().chain([&missed_commit(), &recovering_partition()]) {
         let (kind, version) = kind(change);
         let newest: &mut u8 = kinds.entry(kind).or_default();
         *newest = version.max(*newest);
@@ -341,11 +359,12 @@ const LEVEL_3: &[(u16, u8)] = &[(19, 1), (20, 1), (21, 1), (22, 1)];
 const LEVEL_5: &[(u16, u8)] = &[(23, 1), (24, 1)];
 
 /// The kinds and versions that are written from `drave.version` 6 on.
-const LEVEL_6: &[(u16, u8)] = &[(25, 1)];
+const LEVEL_6: &[(u16, u8)] = &[(7, 4), (25, 1)];
 
 #[test]
 fn every_change_belongs_to_a_level() {
     let levels = [LEVEL_1, LEVEL_2, LEVEL_3, LEVEL_5, LEVEL_6].concat();
+    let levels = Vec::from_iter(BTreeMap::from_iter(levels));
     assert_eq!(Change::KINDS, levels, "a newer encoding needs a level of drave.version of its own");
     assert_readable([changes(), moves(), blanks(), failures()].concat().iter().flatten());
 }

@@ -66,6 +66,7 @@ impl Node {
             boot_id: "boot".into(),
             start: PreviousShutdown::Clean,
             directory_epochs: vec![],
+            copied_directories: vec![],
         };
         let epoch = self.metadata.submit(register).await.expect("a controller");
         self.metadata.submit(UnfenceBroker { id: 1, epoch }).await.expect("the newest epoch");

@@ -368,6 +368,7 @@ mod tests {
             boot_id: String::new(),
             start: PreviousShutdown::Clean,
             directory_epochs: vec![],
+            copied_directories: vec![],
         };
         let epoch = metadata.submit(register).await.unwrap();
         metadata.submit(UnfenceBroker { id: 2, epoch }).await.unwrap();

@@ -35,6 +35,34 @@ pub(super) fn availability(node: &ControllerContext) -> Vec<Problem> {
     found
 }
 
+/// Topics with partitions that cannot elect a leader after a restore from backups.
+pub(super) fn waiting_restores(node: &ControllerContext) -> Vec<Problem> {
+    let image = node.metadata.image();
+    let problems = image.topics.iter().filter_map(|topic| {
+        let mut missing = BTreeSet::new();
+        for partition in topic.partitions().filter(|partition| partition.is_recovering()) {
+            let is_missing =
+                |id: &BrokerId| !image.brokers.is_active(*id) || partition.recovery.log_end(*id).is_none();
+            missing.extend(partition.replica_brokers().filter(is_missing));
+        }
+        if missing.is_empty() {
+            return None;
+        }
+        let nodes = id_list(&Vec::from_iter(missing));
+        let problem = Problem::new(
+            format!(
+                "topic {} was restored from backups, and waits for its replicas on nodes {nodes}",
+                topic.name
+            ),
+            "partitions have no leader, because a missing replica may have the newest records",
+            format!("start these nodes with their data or backups; if those are lost, continue with the available \
+                 records: `drave partition elect --unclean --topic {} --yes`", topic.name),
+        );
+        Some(problem.topic(&topic.name))
+    });
+    problems.collect()
+}
+
 pub(super) fn duplicate_addresses(node: &ControllerContext) -> Vec<Problem> {
     let image = node.metadata.image();
     let (mut shared, mut local) = (vec![], vec![]);

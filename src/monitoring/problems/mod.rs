@@ -18,6 +18,8 @@ const NODE_CHECKS: &[Check<ControllerContext>] = &[
     ("certificate", node::certificates),
     ("quorum", cluster::no_controller),
     ("quorum", cluster::ignored_voters),
+    ("restore", cluster::waiting_restores),
+    ("setting", node::contradictory_settings),
     ("setting", node::rejected_listener_settings),
 ];
 

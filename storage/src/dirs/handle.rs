@@ -174,6 +174,13 @@ impl DirHandle {
         Ok(epoch.and_then(|epoch| epoch.trim_start().parse().ok()))
     }
 
+    /// Whether the directory was copied since its last use, as in a restore from a backup.
+    pub fn is_copy(&self) -> io::Result<bool> {
+        let text = self.run(|disk| read_text(disk, &self.path.join(BOOT_FILE)))?;
+        let identity = self.identity_suffix()?;
+        Ok(text.is_some_and(|text| !text.ends_with(&identity)))
+    }
+
     /// Records that the broker uses the directory in this boot, with this epoch. This discards the evidence of earlier
     /// losses, so the controller must know of them first. If it fails, there is no record: the next start after a crash
     /// counts as one after a reboot.
@@ -217,7 +224,7 @@ impl DirHandle {
 }
 
 /// Reads the beginning of a small file. Returns `None` if it does not exist.
-fn read_text(disk: &dyn Disk, path: &Path) -> io::Result<Option<String>> {
+pub fn read_text(disk: &dyn Disk, path: &Path) -> io::Result<Option<String>> {
     let file = match disk.open(path, Open::Read) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
         other => other?,

@@ -38,11 +38,8 @@ macro_rules! kinds {
             /// Number and version of the kind, and the payload.
             fn parts(&self) -> ((u16, u8), Vec<u8>) {
                 match self {
-                    Change::PartitionChanged(payload) if payload.partition.is_at_rest() => {
-                        (PARTITION_AT_REST, shortened(payload, NO_MOVES.len()))
-                    }
-                    Change::PartitionChanged(payload) if payload.partition.blank.is_empty() => {
-                        (PARTITION_MOVING, shortened(payload, NO_BLANKS.len()))
+                    Change::PartitionChanged(payload) if payload.partition.recovery.is_empty() => {
+                        short_partition(payload)
                     }
                     Change::BrokerRegistered(payload) if payload.failed.is_empty() => {
                         (BROKER_WHOLE, shortened(payload, NO_FAILURES.len()))
@@ -58,6 +55,9 @@ macro_rules! kinds {
                     }
                     PARTITION_MOVING => {
                         from_bytes(&[payload, &NO_BLANKS].concat()).map(Change::PartitionChanged)
+                    }
+                    PARTITION_WITH_BLANKS => {
+                        from_bytes(&[payload, &NO_RECOVERY].concat()).map(Change::PartitionChanged)
                     }
                     BROKER_WHOLE => {
                         from_bytes(&[payload, &NO_FAILURES].concat()).map(Change::BrokerRegistered)
@@ -78,7 +78,7 @@ kinds! {
     4,  1, BrokerFencingChanged;
     5,  1, BrokerUnregistered;
     6,  1, TopicCreated;
-    7,  3, PartitionChanged;
+    7,  4, PartitionChanged;
     8,  1, TopicDeleted;
     9,  1, DeletionConfirmed;
     10, 1, ConfigSet;
@@ -99,16 +99,30 @@ kinds! {
     25, 1, CommitMissed;
 }
 
-/// Kind and version of a partition for which `is_at_rest` holds. The four lists at the end of version 3 are omitted.
+/// Kind and version of a partition for which `is_at_rest` holds. The six lists at the end of version 4 are omitted.
 const PARTITION_AT_REST: (u16, u8) = (7, 1);
 /// The omitted lists, empty.
-const NO_MOVES: [u8; 4] = [0; 4];
-/// Kind and version of a partition without blank replicas. The last list of version 3 is omitted.
+const NO_MOVES: [u8; 6] = [0; 6];
+/// Kind and version of a partition without blank replicas. The last three lists of version 4 are omitted.
 const PARTITION_MOVING: (u16, u8) = (7, 2);
-const NO_BLANKS: [u8; 1] = [0];
+const NO_BLANKS: [u8; 3] = [0; 3];
+/// Kind and version of a partition without restored replicas. The last two lists of version 4 are omitted.
+const PARTITION_WITH_BLANKS: (u16, u8) = (7, 3);
+const NO_RECOVERY: [u8; 2] = [0; 2];
 /// Kind and version of a broker without failed directories. The last list of version 2 is omitted.
 const BROKER_WHOLE: (u16, u8) = (3, 1);
 const NO_FAILURES: [u8; 1] = [0];
+
+/// The oldest encoding that can hold a partition without restored replicas.
+fn short_partition(payload: &PartitionChanged) -> ((u16, u8), Vec<u8>) {
+    if payload.partition.is_at_rest() {
+        (PARTITION_AT_REST, shortened(payload, NO_MOVES.len()))
+    } else if payload.partition.blank.is_empty() {
+        (PARTITION_MOVING, shortened(payload, NO_BLANKS.len()))
+    } else {
+        (PARTITION_WITH_BLANKS, shortened(payload, NO_RECOVERY.len()))
+    }
+}
 
 /// Encodes the payload without its last `empty` bytes, one for each empty list.
 fn shortened<T: Serialize>(payload: &T, empty: usize) -> Vec<u8> {

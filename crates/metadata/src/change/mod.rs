@@ -19,7 +19,7 @@ pub use access::{
 pub use broker::{BrokerEndpoint, BrokerRegistration, SupportedFeature};
 pub use codec::DecodeError;
 pub use config::{ConfigResource, ResourceKind};
-pub use partition::{PartitionImage, ReplicaPlacement};
+pub use partition::{BackupRecovery, LogEnd, LogEndReport, PartitionImage, ReplicaPlacement};
 pub use quota::{ClientQuota, ClientQuotaRemoved};
 pub use token::{DelegationToken, DelegationTokenRemoved};
 

@@ -1,6 +1,6 @@
 //! The state of a partition, as the metadata log stores it.
 
-use common::types::{BrokerId, LeaderEpoch, PartitionEpoch, Uuid};
+use common::types::{BrokerId, LeaderEpoch, Offset, PartitionEpoch, Uuid};
 use serde::{Deserialize, Serialize};
 
 /// Replicas, ISR and leader of one partition.
@@ -27,6 +27,42 @@ pub struct PartitionImage {
     pub released: Vec<ReplicaPlacement>,
     /// Replicas that have not been in sync since they were placed, or since their log failed. They may be empty.
     pub blank: Vec<BrokerId>,
+    pub recovery: BackupRecovery,
+}
+
+/// The election state after replicas were restored from backups. Empty below `drave.version` 6.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupRecovery {
+    /// Replicas that were restored, and have not been in sync since.
+    pub restored: Vec<BrokerId>,
+    /// Collected while the partition has no leader.
+    pub reports: Vec<LogEndReport>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogEndReport {
+    pub broker: BrokerId,
+    /// The report expires with this registration: the next process may have another log.
+    pub broker_epoch: i64,
+    pub end: LogEnd,
+}
+
+/// The end of a replica's log. The greater one is more recent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LogEnd {
+    /// The leader epoch of the last record.
+    pub last_epoch: Option<LeaderEpoch>,
+    pub offset: Offset,
+}
+
+impl BackupRecovery {
+    pub fn is_empty(&self) -> bool {
+        self.restored.is_empty() && self.reports.is_empty()
+    }
+
+    pub fn log_end(&self, broker: BrokerId) -> Option<LogEnd> {
+        self.reports.iter().find(|report| report.broker == broker).map(|report| report.end)
+    }
 }
 
 /// The broker and log directory of one replica.
@@ -50,6 +86,11 @@ impl PartitionImage {
     /// Whether `adding`, `removing`, `released` and `blank` are all empty.
     pub fn is_at_rest(&self) -> bool {
         !self.is_reassigning() && self.released.is_empty() && self.blank.is_empty()
+    }
+
+    /// Whether the replicas have to report their log ends for an election.
+    pub fn is_recovering(&self) -> bool {
+        self.leader.is_none() && !self.recovery.restored.is_empty()
     }
 
     pub fn is_reassigning(&self) -> bool {

@@ -3,7 +3,7 @@
 use super::draft::Draft;
 use super::isr_policy::default_min_insync;
 use super::leadership::{settle_replicas_of, settle_started};
-use super::{Command, Decision, Inputs, check_epoch, releases, restore_topics};
+use super::{Command, Decision, Inputs, backup_recovery, check_epoch, releases, restore_topics};
 use crate::MetadataImage;
 use crate::change::*;
 use crate::features;
@@ -35,6 +35,8 @@ pub struct RegisterBroker {
     pub start: PreviousShutdown,
     /// The directory epochs stored in the other directories. Earlier releases do not send them.
     pub directory_epochs: Vec<(Uuid, i64)>,
+    /// Directories that were copied since their last use. Earlier releases do not send them.
+    pub copied_directories: Vec<Uuid>,
 }
 
 /// Whether everything that the previous process had written is still there. The encoding begins like a `bool`, true for
@@ -130,26 +132,41 @@ impl Command for RegisterBroker {
         let mut draft = Draft::new(image);
         draft.add(vec![Change::BrokerRegistered(self.registration(epoch))]);
         // Also for a broker that is no longer registered, as it may still have replicas.
-        let unclean = self.unclean(previous.map(|previous| previous.epoch));
-        settle_started(&mut draft, self.id, &unclean, inputs);
-        restore_topics::distrust_replicas(&mut draft, self.id, &unclean);
+        let registered = previous.map(|previous| previous.epoch);
+        let restored = if features::has_format_4(image) { self.restored(registered) } else { vec![] };
+        if !restored.is_empty() {
+            backup_recovery::skip_producer_ids(&mut draft);
+        }
+        let unclean = self.unclean(registered);
+        settle_started(&mut draft, self.id, &unclean, &restored, inputs);
+        restore_topics::distrust_replicas(&mut draft, self.id, &unclean, &restored);
         Ok((draft.into_changes(), epoch))
     }
 }
 
 impl RegisterBroker {
     /// Directories that may lack acknowledged records, after a crash or after a restore from a backup. The latter have
-    /// another directory epoch than `registered`, the epoch of the last registration. The broker itself cannot detect a
-    /// restore, as its metadata may come from the same backup (KIP-966).
+    /// another directory epoch than `registered`, the epoch of the last registration. The broker itself cannot detect
+    /// every restore, as its metadata may come from the same backup (KIP-966).
     fn unclean(&self, registered: Option<i64>) -> Vec<Uuid> {
         let mut unclean = match &self.start {
             PreviousShutdown::Clean => Vec::new(),
             PreviousShutdown::Unclean(directories) if directories.is_empty() => self.directories.clone(),
             PreviousShutdown::Unclean(unclean) => unclean.clone(),
         };
-        let outdated = self.directory_epochs.iter().filter(|(_, epoch)| Some(*epoch) != registered);
-        unclean.extend(outdated.map(|(directory, _)| *directory));
+        unclean.extend(self.outdated(registered));
         unclean
+    }
+
+    fn outdated(&self, registered: Option<i64>) -> impl Iterator<Item = Uuid> {
+        let outdated = self.directory_epochs.iter().filter(move |(_, epoch)| Some(*epoch) != registered);
+        outdated.map(|(directory, _)| *directory)
+    }
+
+    /// Directories from a backup. A copy counts even with the registered epoch: the metadata may be a backup too.
+    fn restored(&self, registered: Option<i64>) -> Vec<Uuid> {
+        let outdated = self.outdated(registered).filter(|_| registered.is_some());
+        outdated.chain(self.copied_directories.iter().copied()).collect()
     }
 
     /// Two live processes cannot lock the same directory. So if one is shared, the registered process has ended.

@@ -9,10 +9,10 @@
 //! A member of the ELR has every acknowledged record, as nothing is acknowledged while the ISR is below the minimum.
 //! The ELR is empty whenever the ISR has at least the minimum size.
 
-use super::Inputs;
 use super::draft::Draft;
 use super::isr_policy::{DefaultIsrPolicy, IsrPolicy};
 use super::replicas::{Directories, relocate_lost};
+use super::{Inputs, backup_recovery};
 use crate::change::{Change, PartitionChanged};
 use crate::image::{Brokers, PartitionImage, ReplicaPlacement, TopicImage};
 use common::types::{BrokerId, Uuid};
@@ -20,23 +20,26 @@ use std::sync::Arc;
 
 /// Updates leader and ISR of every partition with a replica on `broker`, after the state of the broker has changed.
 pub(super) fn settle_replicas_of(draft: &mut Draft, broker: BrokerId, inputs: &Inputs<'_>) {
-    settle_hosted(draft, broker, &[], inputs);
+    settle_started(draft, broker, &[], &[], inputs);
 }
 
-/// The same after a start of the broker. Its `unclean` directories may lack acknowledged records.
-pub(super) fn settle_started(draft: &mut Draft, broker: BrokerId, unclean: &[Uuid], inputs: &Inputs<'_>) {
-    settle_hosted(draft, broker, unclean, inputs);
-}
-
-fn settle_hosted(draft: &mut Draft, broker: BrokerId, unclean: &[Uuid], inputs: &Inputs<'_>) {
+/// The same after a start of the broker. Its `unclean` and `restored` directories may lack acknowledged records.
+pub(super) fn settle_started(
+    draft: &mut Draft,
+    broker: BrokerId,
+    unclean: &[Uuid],
+    restored: &[Uuid],
+    inputs: &Inputs<'_>,
+) {
     let image = draft.image();
     let defaults = DefaultIsrPolicy::new(image, inputs.policy);
     let mut directories = Directories::new(image);
     let is_unclean = |replica: &ReplicaPlacement| unclean.contains(&replica.directory);
     let settled = image.topics.hosted_by(broker).filter_map(|(topic, before)| {
         let policy = defaults.for_topic(image, &topic.name);
-        let requested = PartitionImage::clone(before);
-        let unclean = before.replica_on(broker).is_some_and(is_unclean).then_some(broker);
+        let mut requested = PartitionImage::clone(before);
+        let is_restored = backup_recovery::mark_restored(&mut requested, broker, restored);
+        let unclean = (is_restored || before.replica_on(broker).is_some_and(is_unclean)).then_some(broker);
         let settled = settle_after(before, requested, &policy, &mut directories, unclean);
         settled.map(|after| changed(topic.id, after))
     });
@@ -118,9 +121,16 @@ fn settle_after(
     complete_reassignment(&mut after, policy);
     after.elr = eligible(before, &after, policy.brokers, unclean);
     after.leader = after.leader.filter(|id| after.isr.contains(id));
+    let mut last_epoch = before.leader_epoch;
     if after.leader.is_none() {
+        backup_recovery::prune(&mut after, policy.brokers);
         elect(&mut after, policy);
+        let was_eligible = |id| before.isr.contains(&id) || before.elr.contains(&id);
+        if before.is_recovering() && after.leader.is_some_and(|id| !was_eligible(id)) {
+            last_epoch = backup_recovery::highest_epoch(&after);
+        }
     }
+    backup_recovery::prune(&mut after, policy.brokers);
     after.blank.retain(|id| !after.isr.contains(id));
     if after.isr.len() >= policy.min_isr(after.replicas.len()) {
         // From now on, records can be acknowledged that members of the ELR do not have.
@@ -136,7 +146,7 @@ fn settle_after(
     }
     after.partition_epoch = before.partition_epoch + 1;
     let is_new_epoch = after.leader != before.leader || loses_replica(before, &after);
-    after.leader_epoch = before.leader_epoch + i32::from(is_new_epoch);
+    after.leader_epoch = last_epoch + i32::from(is_new_epoch);
     Some(after)
 }
 
@@ -202,15 +212,18 @@ fn eligible(
 
 /// Elects a leader from the ISR, else from the ELR, else, if both are empty, the last leader. If the policy allows it,
 /// the last resort is any replica that has been in sync since it was placed. Another one may be empty, and the others
-/// would truncate their logs to match it.
+/// would truncate their logs to match it. After a restore from backups, the most recent log replaces the last leader.
 fn elect(partition: &mut PartitionImage, policy: &IsrPolicy<'_>) {
     let serves = |id: &BrokerId| can_serve(partition, *id, policy.brokers);
     let first_of = |set: &[BrokerId]| partition.replica_brokers().find(|id| set.contains(id) && serves(id));
     let has_no_candidate = partition.isr.is_empty() && partition.elr.is_empty();
     let is_blank = |id: &BrokerId| partition.blank.contains(id);
     let last = partition.last_known_leader.filter(|id| has_no_candidate && serves(id) && !is_blank(id));
+    let last = last.filter(|_| !partition.is_recovering());
     let clean = first_of(&partition.isr).or_else(|| first_of(&partition.elr)).or(last);
-    let Some(leader) = clean.or_else(|| unclean_leader(partition, policy)) else { return };
+    let unclean =
+        || backup_recovery::most_recent(partition, policy).or_else(|| unclean_leader(partition, policy));
+    let Some(leader) = clean.or_else(unclean) else { return };
     partition.leader = Some(leader);
     if !partition.isr.contains(&leader) {
         partition.isr = vec![leader];
@@ -226,6 +239,7 @@ fn unclean_leader(partition: &PartitionImage, policy: &IsrPolicy<'_>) -> Option<
     let serves = |id: &BrokerId| can_serve(partition, *id, policy.brokers);
     let is_blank = |id: &BrokerId| partition.blank.contains(id);
     let mut serving: Vec<BrokerId> = partition.replica_brokers().filter(serves).collect();
+    serving.retain(|id| policy.blank_election || !partition.recovery.restored.contains(id));
     serving.sort_by_key(is_blank);
     let first = serving.first().copied().filter(|id| policy.blank_election || !is_blank(id));
     first.filter(|_| policy.unclean_election)

@@ -6,6 +6,7 @@
 mod acls;
 mod alter_partition;
 mod assign_directory;
+mod backup_recovery;
 mod brokers;
 mod client_quotas;
 mod configs;
@@ -42,6 +43,7 @@ mod update_features;
 pub use acls::{AclFilter, AclPatternFilter, CLUSTER_NAME, CreateAcls, DeleteAcls};
 pub use alter_partition::{AlterPartition, IsrProposal};
 pub use assign_directory::AssignDirectory;
+pub use backup_recovery::{ReportLogEnds, ReportedLog};
 pub use brokers::{
     BeginShutdown, DirectoriesFailed, FenceBroker, FormCluster, PreviousShutdown, RegisterBroker,
     UnfenceBroker, UnregisterBroker,

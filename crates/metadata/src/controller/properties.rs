@@ -101,6 +101,7 @@ impl Cluster {
             Step::Register { id, crashed, dirs } => self.submit(RegisterBroker {
                 start: if crashed { PreviousShutdown::Unclean(vec![]) } else { PreviousShutdown::Clean },
                 directory_epochs: vec![],
+                copied_directories: vec![],
                 id,
                 incarnation: Uuid::from_u128(u128::from(self.image.last_entry)),
                 listeners: Vec::new(),

@@ -119,6 +119,7 @@ pub(super) fn new_partition(
         elr: Vec::new(),
         leader: Some(leader),
         last_known_leader: None,
+        recovery: Default::default(),
         leader_epoch: 0,
         partition_epoch: 0,
         adding: Vec::new(),

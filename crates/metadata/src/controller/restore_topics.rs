@@ -8,7 +8,7 @@ use super::draft::Draft;
 use super::isr_policy::{DefaultIsrPolicy, IsrPolicy};
 use super::leadership::{changed, settle};
 use super::replicas::Directories;
-use super::{ApiError, Command, Decision, Inputs, ItemResult, schedules};
+use super::{ApiError, Command, Decision, Inputs, ItemResult, backup_recovery, schedules};
 use crate::change::{Change, TopicRestored};
 use crate::image::{MetadataImage, PartitionImage, RestorableTopic};
 use common::types::{BrokerId, ErrorCode, Uuid, Wall};
@@ -140,11 +140,15 @@ fn restored_partition(
 
 /// Removes replicas of deleted topics from ISR and ELR after a start of their broker. Its `unclean` directories may
 /// lack acknowledged records. As no replica can catch up meanwhile, the last one stays: its broker has run for the
-/// longest time since the deletion, and has synced its log then.
-pub(super) fn distrust_replicas(draft: &mut Draft, broker: BrokerId, unclean: &[Uuid]) {
+/// longest time since the deletion, and has synced its log then. That does not hold in `restored` directories.
+pub(super) fn distrust_replicas(draft: &mut Draft, broker: BrokerId, unclean: &[Uuid], restored: &[Uuid]) {
     let deleted = draft.image().topics.restorable().map(|deleted| &deleted.topic);
     let partitions = deleted.flat_map(|topic| topic.partitions().map(move |partition| (topic.id, partition)));
     let distrusted = partitions.filter_map(|(topic, before)| {
+        let mut marked = PartitionImage::clone(before);
+        if backup_recovery::mark_restored(&mut marked, broker, restored) {
+            return Some(changed(topic, without_trust(&marked, broker)));
+        }
         let is_unclean =
             before.replica_on(broker).is_some_and(|replica| unclean.contains(&replica.directory));
         let trusted: Vec<BrokerId> = before.isr.iter().chain(&before.elr).copied().collect();

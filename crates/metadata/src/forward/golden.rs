@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::change::{
-    AclBinding, AclPattern, AclPatternType, AclPermission, AclResourceType, AclRule, DelegationToken,
+    AclBinding, AclPattern, AclPatternType, AclPermission, AclResourceType, AclRule, DelegationToken, LogEnd,
     Operation, ScramUser, ScramUserRemoved,
 };
 use crate::image::{BrokerEndpoint, ConfigResource, ResourceKind, SupportedFeature};
@@ -64,18 +64,22 @@ fn register(rack: Option<String>, start: PreviousShutdown) -> RegisterBroker {
         boot_id: "boot".into(),
         start,
         directory_epochs: vec![],
+        copied_directories: vec![],
     }
 }
 
 #[test]
 fn broker_commands_keep_their_bytes() {
     let unclean = register(Some("a".into()), PreviousShutdown::Unclean(vec![DIRECTORY]));
-    pin_command("register_broker", &unclean, &[0]);
+    pin_command("register_broker", &unclean, &[0, 0]);
     pin_answer::<RegisterBroker>("register_broker", 70_000);
-    pin_command("register_broker.clean", &register(None, PreviousShutdown::Clean), &[0]);
+    pin_command("register_broker.clean", &register(None, PreviousShutdown::Clean), &[0, 0]);
     pin_answer::<RegisterBroker>("register_broker.clean", 5);
     let directory_epochs = vec![(DIRECTORY, 70_000)];
-    pin_command("register_broker.directory_epochs", &RegisterBroker { directory_epochs, ..unclean }, &[]);
+    pin_command("register_broker.directory_epochs", &RegisterBroker { directory_epochs, ..unclean }, &[0]);
+    let copied =
+        RegisterBroker { copied_directories: vec![DIRECTORY], ..register(None, PreviousShutdown::Clean) };
+    pin_command("register_broker.copied_directories", &copied, &[]);
 
     let id = 300;
     let epoch = 70_000;
@@ -212,6 +216,9 @@ fn partition_commands_keep_their_bytes() {
     pin("logs_failed", LogsFailed { broker, broker_epoch, logs }, ());
     let logs = vec![MissingLog { topic, partition, partition_epoch: 5, complete: vec![(1, 7)] }];
     pin("logs_missing", LogsMissing { broker, broker_epoch, logs }, ());
+    let end = LogEnd { last_epoch: Some(4), offset: 6 };
+    let logs = vec![ReportedLog { topic, partition: 3, leader_epoch: 5, end }];
+    pin("report_log_ends", ReportLogEnds { broker: 1, broker_epoch: 2, logs }, ());
     pin("record_missed_commit", RecordMissedCommit { topic, restored_in: -1, producer_id: 7 }, true);
     let partition_epoch = 80_000;
     let directory = DIRECTORY;

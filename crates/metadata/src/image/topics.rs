@@ -289,6 +289,7 @@ mod tests {
             elr: vec![],
             leader: Some(leader),
             last_known_leader: None,
+            recovery: Default::default(),
             leader_epoch: 1,
             partition_epoch: 1,
             adding: vec![],

@@ -64,7 +64,8 @@ pub enum BootstrapError {
     )]
     OtherCluster { node: BrokerId, at: HostPort, theirs: String, ours: String },
     #[error(
-        "controller.quorum.voters names node {expected} at {at}, but node {found} answers there; correct it"
+        "controller.quorum.voters names node {expected} at {at}, but node {found} answers there; set \
+         node.id={expected} on that machine, or correct controller.quorum.voters"
     )]
     OtherNode { expected: BrokerId, found: BrokerId, at: HostPort },
     #[error(

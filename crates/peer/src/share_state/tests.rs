@@ -56,6 +56,7 @@ async fn cluster(port: u16) -> Metadata {
             boot_id: String::new(),
             start: PreviousShutdown::Clean,
             directory_epochs: vec![],
+            copied_directories: vec![],
         };
         let epoch = metadata.submit(register).await.unwrap();
         metadata.submit(UnfenceBroker { id, epoch }).await.unwrap();

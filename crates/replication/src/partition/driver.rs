@@ -4,7 +4,9 @@ use super::reconcile::{Confirmations, Reconciler};
 use common::seam::{self, Clock};
 use common::types::{BrokerId, Uuid};
 use metadata::Metadata;
-use metadata::controller::{Command, ConfirmDeletions, ConfirmReleases, LogsFailed, LogsMissing};
+use metadata::controller::{
+    Command, ConfirmDeletions, ConfirmReleases, LogsFailed, LogsMissing, ReportLogEnds,
+};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -52,7 +54,10 @@ pub async fn run(
 
 /// Sends the confirmations to the controller. Rejected ones are repeated after the next image.
 fn confirm(metadata: &Metadata, broker: BrokerId, broker_epoch: i64, confirmations: Confirmations) {
-    let Confirmations { topics, replicas, failed: logs, missing } = confirmations;
+    let Confirmations { topics, replicas, failed: logs, missing, log_ends } = confirmations;
+    if !log_ends.is_empty() {
+        submit(metadata.clone(), ReportLogEnds { broker, broker_epoch, logs: log_ends });
+    }
     if !topics.is_empty() {
         submit(metadata.clone(), ConfirmDeletions { broker, broker_epoch, topics });
     }

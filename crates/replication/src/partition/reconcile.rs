@@ -242,6 +242,7 @@ impl Reconciler {
     fn compare(&mut self, last: &MetadataImage, image: &MetadataImage, now: Now) -> Vec<Arc<TopicImage>> {
         let mut delta = image.topics.delta_since(&last.topics);
         self.note_released(&delta);
+        self.note_recovering(&delta, image);
         self.note_restored(last, image);
         self.add_unfinished(image, &mut delta.changed);
         for topic in delta.gone.iter().filter_map(|id| last.topics.by_id(*id)) {
@@ -283,6 +284,7 @@ impl Reconciler {
         self.phase == Phase::LoweringRecoveryPoints
             || !self.disk_work.stale_rows.is_empty()
             || !self.parts.table.retryable_topics().is_empty()
+            || !self.confirmation.unreported.is_empty()
             || self.parts.table.has_failed()
             || self.parts.dirs.all().iter().any(|dir| dir.space().is_full())
     }

@@ -42,6 +42,7 @@ fn partition(index: i32) -> PartitionImage {
         elr: vec![],
         leader: None,
         last_known_leader: None,
+        recovery: Default::default(),
         leader_epoch: 1,
         partition_epoch: 1,
         adding: vec![],

@@ -328,6 +328,7 @@ fn register(words: &Words<'_>, world: &World) -> RegisterBroker {
         features: features(words, world),
         boot_id: "boot".into(),
         start: directories(crashed).into(),
+        copied_directories: if words.has("copied") { directories(dirs) } else { vec![] },
         directory_epochs: words.number("as-of").map_or_else(Vec::new, |epoch| {
             directories(dirs).into_iter().map(|directory| (directory, epoch)).collect()
         }),

@@ -181,7 +181,7 @@ fn moves(new: &PartitionImage) -> String {
         new.released.iter().map(|r| format!(" {}@{}", r.broker, directory(r.directory))).collect();
     let released = if released.is_empty() { released } else { format!(", released{released}") };
     let moving = named("adding", &new.adding) + &named("removing", &new.removing);
-    moving + &released + &named("blank", &new.blank)
+    moving + &released + &named("blank", &new.blank) + &named("restored", &new.recovery.restored)
 }
 
 fn broker(new: &BrokerRegistration) -> String {

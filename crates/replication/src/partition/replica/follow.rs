@@ -8,6 +8,7 @@ use crate::partition::changes::BackgroundTask;
 use bytes::Bytes;
 use common::metrics::TopicCount;
 use common::types::{ErrorCode, LeaderEpoch, Now, Offset};
+use metadata::change::LogEnd;
 use std::sync::Arc;
 
 /// The leader's offsets in a fetch response.
@@ -73,6 +74,13 @@ impl Replica {
             may_acknowledge,
             is_log_start_checkpointed,
         })
+    }
+
+    /// The end of the log, for an election that compares replicas.
+    pub(in crate::partition) fn end_for_election(&self) -> LogEnd {
+        let inner = self.inner.lock();
+        let offset = inner.log.log_end_offset();
+        LogEnd { last_epoch: inner.log.epochs().epoch_at(offset - 1), offset }
     }
 
     /// The checkpoint has this log start. A truncation since then may have lowered it.

@@ -43,6 +43,7 @@ async fn register_as(metadata: &Metadata, id: BrokerId, incarnation: u128) {
         boot_id: String::new(),
         start: PreviousShutdown::Clean,
         directory_epochs: vec![],
+        copied_directories: vec![],
     };
     let epoch = submit(metadata, register).await;
     submit(metadata, UnfenceBroker { id, epoch }).await;

@@ -136,6 +136,7 @@ fn placed(id: Uuid, name: &str, nth: u128, leader_epoch: i32) -> Vec<Change> {
         elr: vec![],
         leader: Some(ME),
         last_known_leader: None,
+        recovery: Default::default(),
         leader_epoch,
         partition_epoch: leader_epoch,
         adding: vec![],

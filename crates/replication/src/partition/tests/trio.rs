@@ -86,6 +86,7 @@ impl DecidedPartition {
             elr: self.elr.clone(),
             leader: self.leader,
             last_known_leader: None,
+            recovery: Default::default(),
             leader_epoch: self.leader_epoch,
             partition_epoch: self.partition_epoch,
             adding: vec![],

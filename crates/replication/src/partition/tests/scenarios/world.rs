@@ -242,6 +242,7 @@ impl World {
             boot_id: String::new(),
             start: unclean.into(),
             directory_epochs: vec![],
+            copied_directories: vec![],
         };
         self.controller.decide(register).unwrap();
         self.send_image(id);

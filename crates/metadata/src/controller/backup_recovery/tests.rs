@@ -1,0 +1,102 @@
+use super::*;
+use crate::controller::scenarios::World;
+
+/// Three brokers with the partition t-0, which broker 1 leads.
+fn cluster() -> World {
+    let mut world = World::default();
+    world.run("form cluster");
+    start(&mut world, &[1, 2, 3], "");
+    world.run("create-topics\n t assign=0:1,2,3 set:min.insync.replicas=2");
+    world
+}
+
+/// The brokers register before any of them is unfenced.
+fn start(world: &mut World, brokers: &[BrokerId], options: &str) {
+    brokers.iter().for_each(|id| _ = world.run(&format!("register {id} {options}")));
+    brokers.iter().for_each(|id| _ = world.run(&format!("unfence {id}")));
+}
+
+fn partition(world: &World) -> &PartitionImage {
+    world.topic("t").partition(0).unwrap()
+}
+
+/// Returns the leader afterwards.
+fn report(world: &mut World, broker: BrokerId, last_epoch: LeaderEpoch, offset: i64) -> Option<BrokerId> {
+    let end = LogEnd { last_epoch: Some(last_epoch), offset };
+    let log = ReportedLog {
+        topic: world.topic("t").id,
+        partition: 0,
+        leader_epoch: partition(world).leader_epoch,
+        end,
+    };
+    let broker_epoch = world.image.brokers.get(broker).unwrap().epoch;
+    world.decide(ReportLogEnds { broker, broker_epoch, logs: vec![log] }).unwrap();
+    partition(world).leader
+}
+
+#[test]
+fn the_highest_epoch_and_then_the_highest_offset_leads() {
+    for (evidence, unclean) in [("copied", false), ("as-of=0", false), ("copied", true)] {
+        let mut world = cluster();
+        world.run(&format!("alter-configs\n topic t set:unclean.leader.election.enable={unclean}"));
+        start(&mut world, &[1, 2, 3], evidence);
+        assert_eq!(report(&mut world, 1, 50, 100), None);
+        assert_eq!(report(&mut world, 2, 50, 200), None);
+        assert_eq!(report(&mut world, 3, 49, 900), Some(2));
+        assert_eq!(partition(&world).leader_epoch, 51, "the logs are newer than the metadata");
+        assert!(world.image.next_producer_id >= PRODUCER_ID_GAP);
+        world.run("alter-partition 2\n t/0 isr=1,2,3");
+        assert!(partition(&world).recovery.is_empty());
+    }
+}
+
+#[test]
+fn only_an_administrator_elects_while_a_replica_is_missing() {
+    let mut world = cluster();
+    world.run("fence 3");
+    start(&mut world, &[2, 1], "copied");
+    assert_eq!([report(&mut world, 1, 0, 100), report(&mut world, 2, 0, 200)], [None; 2]);
+    world.run("elect-leaders unclean all");
+    assert_eq!(partition(&world).leader, Some(2));
+    assert!(partition(&world).leader_epoch > LEADER_EPOCH_GAP);
+}
+
+#[test]
+fn a_replica_that_crashes_is_awaited_and_reports_again() {
+    let mut world = cluster();
+    start(&mut world, &[1, 2, 3], "copied");
+    report(&mut world, 1, 0, 300);
+    world.run("fence 1");
+    assert_eq!([report(&mut world, 2, 0, 200), report(&mut world, 3, 0, 100)], [None; 2]);
+    start(&mut world, &[1], "crashed");
+    assert_eq!(report(&mut world, 1, 0, 150), Some(2));
+}
+
+#[test]
+fn an_eligible_replica_that_was_not_restored_leads_without_reports() {
+    let mut world = cluster();
+    start(&mut world, &[1, 2], "copied");
+    start(&mut world, &[3], "");
+    assert_eq!(partition(&world).leader, Some(3));
+}
+
+#[test]
+fn the_last_leader_returns_after_a_power_loss_and_below_level_6() {
+    for (level, options) in [(6, "crashed"), (5, "copied as-of=0")] {
+        let mut world = cluster();
+        world.run(&format!("stored-feature drave.version={level}"));
+        start(&mut world, &[1, 2, 3], options);
+        assert_eq!(partition(&world).leader, Some(3));
+        assert!(partition(&world).recovery.is_empty());
+    }
+}
+
+#[test]
+fn the_logs_of_a_deleted_topic_are_compared_when_it_returns() {
+    let mut world = cluster();
+    world.run("delete-topics\n t");
+    start(&mut world, &[1, 2, 3], "copied");
+    world.run("restore-topics\n t");
+    assert_eq!([report(&mut world, 1, 0, 100), report(&mut world, 2, 0, 200)], [None; 2]);
+    assert_eq!(report(&mut world, 3, 0, 100), Some(2));
+}

@@ -1,0 +1,52 @@
+//! Detects that the metadata log is a copy, as after a restore from a backup.
+//!
+//! The guard file has the identity of the directory's lock file, which a copy does not preserve. An administrator
+//! deletes the guard file to let a restored controller lead without the missing voters.
+
+use super::metadata_dir::LOCK;
+use std::io;
+use std::path::{Path, PathBuf};
+use storage::dirs::read_text;
+use storage::disk::{Disk, replace_file};
+
+const FILE: &str = "restore.guard";
+
+pub struct RestoreGuard {
+    path: PathBuf,
+    identity: String,
+    stored: Option<String>,
+}
+
+impl RestoreGuard {
+    /// `dir` is the locked directory of the metadata log.
+    pub fn read(disk: &dyn Disk, dir: &Path) -> io::Result<RestoreGuard> {
+        let path = dir.join(FILE);
+        let identity = format!("{:x}\n", disk.identity(&dir.join(LOCK))?);
+        Ok(RestoreGuard { stored: read_text(disk, &path)?, path, identity })
+    }
+
+    pub fn is_restored(&self) -> bool {
+        self.stored.as_ref().is_some_and(|stored| *stored != self.identity)
+    }
+
+    /// The condition for the election of a controller, as text for the log.
+    pub fn election_requirement(&self) -> String {
+        if !self.is_restored() {
+            return "a majority of the voters must be up".into();
+        }
+        format!(
+            "this node was restored from a backup, and another one may have newer metadata: start all controllers. \
+             If one is lost for good, delete {} on the others and restart them",
+            self.path.display()
+        )
+    }
+
+    /// Call this only once the log has caught up with a leader: a crash before that must not hide the restore.
+    pub fn renew(&self, disk: &dyn Disk) {
+        if self.stored.as_ref() != Some(&self.identity)
+            && let Err(error) = replace_file(disk, &self.path, self.identity.as_bytes())
+        {
+            tracing::warn!(%error, "failed to write {}; retrying at the next start", self.path.display());
+        }
+    }
+}
