@@ -73,7 +73,7 @@ fn malformed_fields_are_refused() {
     let cases: [(&[u8], i16, &str); 5] = [
         (&[0xff, 0xfe], 0, "the length -2 is negative"),
         (&[0, 5, b'h'], 0, "Not enough bytes"),
-        (&[0xff; 6], 1, "a varint is longer than 5 bytes"),
+        (&[0xff; 6], 1, "a varint exceeds its type"),
         (&[0xff, 0xff, 0x03], 1, "a string is longer than 32767 bytes"),
         (&[0, 0xff, 0xff, 0xff, 0, 1, 0, 1, 0], 2, "null in a field that cannot be null"),
     ];
