@@ -19,6 +19,7 @@ mod copy;
 mod error;
 mod flush;
 mod group;
+mod invariants;
 mod lookup;
 mod reader;
 mod recover;

@@ -182,12 +182,14 @@ impl LogWriter {
         if result.is_err() {
             shared.fail();
         }
+        self.assert_segment_order(0);
         self.publish();
         result
     }
 
     /// Publishes the current state. Everything in it must have been written.
     pub(super) fn publish(&self) {
+        self.assert_invariants();
         self.shared.publish(self.current_view());
     }
 

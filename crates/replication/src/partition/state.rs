@@ -15,6 +15,7 @@
 //! that a new leader shares with its predecessor (`predecessor`).
 
 mod follower;
+mod invariants;
 mod isr;
 mod predecessor;
 #[cfg(test)]
@@ -158,12 +159,14 @@ impl State {
             self.shared_log.end_epoch(known, assignment.leader_epoch);
         }
         self.assignment = assignment;
-        if new_epoch {
+        let transition = if new_epoch {
             self.begin_epoch(now)
         } else {
             self.remove_replaced();
             RoleTransition::Stays
-        }
+        };
+        self.assert_invariants();
+        transition
     }
 
     /// Gives up its role for good: later assignments are ignored. A pending ISR change stays pending until the
@@ -173,6 +176,7 @@ impl State {
         (self.assignment.leader_epoch, self.assignment.partition_epoch) =
             (LeaderEpoch::MAX, PartitionEpoch::MAX);
         self.followers.clear();
+        self.assert_invariants();
     }
 
     fn has_resigned(&self) -> bool {
@@ -417,6 +421,7 @@ impl State {
         if moved {
             self.high_watermark = reached;
         }
+        self.assert_invariants();
         moved
     }
 
@@ -425,7 +430,9 @@ impl State {
         self.high_watermark = self.high_watermark.min(self.extent.log_end).max(self.extent.log_start);
     }
 
+    /// The last step of each change to the log, the followers or the ISR.
     fn advance_high_watermark(&mut self) -> bool {
+        self.assert_invariants();
         if !self.leads() {
             return false;
         }
@@ -435,6 +442,9 @@ impl State {
         };
         let moved = reached.is_some_and(|reached| reached > self.high_watermark);
         self.high_watermark = self.high_watermark.max(reached.unwrap_or(Offset::MIN));
+        if moved {
+            self.assert_committed();
+        }
         moved
     }
 

@@ -4,6 +4,7 @@ mod acknowledge;
 mod acquire;
 mod copies;
 mod dead_letters;
+mod invariants;
 mod reopen;
 mod writes;
 
@@ -314,6 +315,7 @@ impl SharePartition {
 
     /// Changes the records of a range, or of a part of one.
     fn change(&mut self, range: DeliveryRange, to: Delivery) {
+        self.assert_transition(range, to);
         let DeliveryRange { offsets, delivery: from } = range;
         if from.member != to.member {
             if let Some(member) = to.member {
@@ -334,6 +336,7 @@ impl SharePartition {
             }
         }
         self.ranges.set(offsets, to);
+        self.assert_invariants();
     }
 
     /// Changes all records between two offsets, range by range.
@@ -349,6 +352,7 @@ impl SharePartition {
     }
 
     fn skip_finished(&mut self) {
+        self.assert_counters();
         loop {
             let first = self.ranges.get(self.ranges.start());
             if first.delivery != Delivery::FINISHED {
@@ -367,6 +371,7 @@ impl SharePartition {
                 self.finished -= offsets.count();
             }
         }
+        self.assert_invariants();
     }
 }
 
