@@ -4,7 +4,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 if [ -z "${DRAVE_BINARY:-}" ]; then
-  cargo build --release --locked --package drave --bin drave >&2
-  DRAVE_BINARY=target/release/drave
+  cargo build --profile dist --locked --package drave --bin drave >&2
+  DRAVE_BINARY=target/dist/drave
 fi
 realpath "$DRAVE_BINARY"

@@ -190,16 +190,16 @@ fn on_path(name: &str) -> Option<PathBuf> {
     std::env::split_paths(&path).map(|dir| dir.join(name)).find(|file| file.is_file())
 }
 
-/// Builds the release binary of Drave; returns its path.
+/// Builds Drave with the profile of packages and published figures; returns its path.
 fn build() -> Result<PathBuf> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let built = Command::new(cargo).args(["build", "--release", "--package", "drave"]).status();
+    let built = Command::new(cargo).args(["build", "--profile", "dist", "--package", "drave"]).status();
     ensure!(
         built.context("cargo cannot be run: name a binary with --drave")?.success(),
         "Drave does not build"
     );
     let own = std::env::current_exe()?;
-    let beside = own.parent().and_then(Path::parent).context("no target directory")?.join("release/drave");
+    let beside = own.parent().and_then(Path::parent).context("no target directory")?.join("dist/drave");
     ensure!(beside.exists(), "no {}: name a binary with --drave", beside.display());
     Ok(beside)
 }
