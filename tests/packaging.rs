@@ -584,10 +584,10 @@ fn an_upgrade_keeps_records_in_the_private_tmp_of_the_old_service() {
     ok("docker", &["rmi", &image]);
 }
 
-/// The commands of the README that begin with this one, with the names for this architecture.
+/// The commands of docs/install.md that begin with this one, with the names for this architecture.
 fn first_commands(first: &str) -> Vec<String> {
-    let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/README.md")).unwrap();
-    let (_, block) = page.split_once(&format!("```sh\n{first}")).expect("the README has the command");
+    let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/install.md")).unwrap();
+    let (_, block) = page.split_once(&format!("```sh\n{first}")).expect("the page has the command");
     let (block, _) = block.split_once("\n```").expect("the block ends");
     let debian = if ARCH == "aarch64" { "arm64" } else { "amd64" };
     let commands = format!("{first}{block}").replace("x86_64", ARCH).replace("amd64", debian);
@@ -642,7 +642,7 @@ fn three_commands_lead_from_each_file_of_a_release_to_a_first_record() {
         line.replace("--name drave ", &format!("--name {name} "))
             .replace("exec drave ", &format!("exec {name} "))
     };
-    let serve = own(&serve).replace("9092:", &format!("{}:", port.number()));
+    let serve = own(&serve).replace("9092:", &format!("{}:", port.number())).replace(":9404:", "::");
     let lines = format!("cd {files}; {load}; {serve}; {}", own(&records));
     let said = run(Command::new("sh").args(["-ec", &lines]), b"", TIMEOUT);
     let _container = Container(name);

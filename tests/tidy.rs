@@ -245,6 +245,11 @@ fn the_architecture_page_maps_the_tree() {
 }
 
 #[test]
+fn the_readme_is_short() {
+    assert!(pages()["README.md"].lines().count() <= 110);
+}
+
+#[test]
 fn two_clicks_lead_from_the_readme_to_each_page() {
     let pages = pages();
     let clicked = |path: &String| links(path, &pages[path]).into_iter().map(|(to, _)| to);
