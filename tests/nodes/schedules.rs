@@ -267,4 +267,7 @@ fn a_delivery_does_not_wait_for_a_frozen_leader_that_has_a_successor() {
     schedule();
     leader(&cluster, healthy.leader_id.0, frozen);
     wait_until("the second record arrives", SOON, || arrived() == 2);
+    // An offline partition does not stop commands for another one.
+    schedule();
+    user.drave(&format!("consume later -p {} --exit", healthy.partition_index)).ok();
 }

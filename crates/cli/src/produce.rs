@@ -174,9 +174,10 @@ async fn targets(
 ) -> Result<Vec<(PartitionPlace, i32)>, CommandError> {
     let topics = [topic.to_owned()];
     cluster.create_by_use(&topics).await?;
-    let found = cluster.topics(&topics).await?;
-    let mut leaders = found.iter().map(|topic| topic.leaders()).collect::<Result<Vec<_>, _>>()?.concat();
-    leaders.retain(|((_, index), _)| partition.is_none_or(|wanted| wanted == *index));
+    let mut leaders = vec![];
+    for topic in cluster.topics(&topics).await? {
+        leaders.extend(topic.leaders_of(|index| partition.is_none_or(|wanted| wanted == index))?);
+    }
     if leaders.is_empty() {
         return Err(CommandError::NotFound(format!("{topic} does not have this partition")));
     }

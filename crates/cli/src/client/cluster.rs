@@ -408,11 +408,19 @@ impl ClusterTopic {
 
     /// The leaders of the partitions. Fails if one is offline.
     pub fn leaders(&self) -> Result<Vec<(PartitionPlace, i32)>, ClientError> {
+        self.leaders_of(|_| true)
+    }
+
+    /// The leaders of the selected partitions. Fails only if one of these is offline.
+    pub fn leaders_of(
+        &self,
+        is_selected: impl Fn(i32) -> bool,
+    ) -> Result<Vec<(PartitionPlace, i32)>, ClientError> {
         let leader = |partition: &ClusterPartition| match partition.leader {
             Some(leader) => Ok(((self.name.clone(), partition.index), leader)),
             None => Err(no_leader(&(self.name.clone(), partition.index))),
         };
-        self.partitions.iter().map(leader).collect()
+        self.partitions.iter().filter(|partition| is_selected(partition.index)).map(leader).collect()
     }
 }
 

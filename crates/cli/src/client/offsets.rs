@@ -187,10 +187,13 @@ impl ClusterClient {
     ) -> Result<BTreeMap<PartitionPlace, i64>, ClientError> {
         let names: BTreeSet<String> = before.keys().map(|(topic, _)| topic.clone()).collect();
         let topics = self.topics(&names.into_iter().collect::<Vec<_>>()).await?;
-        let leaders = topics.iter().map(|topic| topic.leaders()).collect::<Result<Vec<_>, _>>()?.concat();
+        let mut leaders = vec![];
+        for topic in &topics {
+            leaders.extend(topic.leaders_of(|index| before.contains_key(&(topic.name.clone(), index)))?);
+        }
         let mut starts = BTreeMap::new();
         let mut outcomes = ItemOutcomes::default();
-        for (place, leader) in leaders.iter().filter(|(place, _)| before.contains_key(place)) {
+        for (place, leader) in &leaders {
             let partition = DeleteRecordsPartition::default().with_partition_index(place.1);
             let topic = DeleteRecordsTopic::default()
                 .with_name(TopicName(StrBytes::from_string(place.0.clone())))

@@ -316,9 +316,8 @@ pub async fn partitions(
 ) -> Result<Vec<(PartitionPlace, i32)>, CommandError> {
     let mut partitions = vec![];
     for topic in cluster.topics(reading.topics).await? {
-        partitions.extend(topic.leaders()?);
+        partitions.extend(topic.leaders_of(|index| reading.partition.is_none_or(|wanted| wanted == index))?);
     }
-    partitions.retain(|((_, index), _)| reading.partition.is_none_or(|wanted| wanted == *index));
     match (partitions.is_empty(), reading.partition) {
         (true, Some(wanted)) => Err(CommandError::NotFound(format!("partition {wanted} does not exist"))),
         _ => Ok(partitions),
