@@ -39,7 +39,7 @@ settings! {
             .broker("log.cleaner.delete.retention.ms"),
         /// The time, in milliseconds since 1970, up to which drave status no longer reports lost records.
         data_loss_acknowledged_at: i64 = long("drave.data.loss.acknowledged.at").default("0").at_least(0),
-        /// Whether requests to delete the topic are refused.
+        /// Whether the broker refuses DeleteTopics, DeleteRecords and a new schedule target for this topic.
         is_protected: bool = flag("drave.deletion.protection").default("false"),
         /// The groups that must have finished a record before the topic deletes it. It then does so at once.
         queue_groups: Vec<String> = list("drave.queue.groups").default(""),
