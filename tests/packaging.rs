@@ -432,6 +432,7 @@ fn pods_form_a_cluster_and_replace_a_lost_disk() {
     nodes.remove(2);
     nodes.push(pods.start(2));
     nodes.push(pods.start(3));
+    nodes.iter().for_each(|node| node.wait_for("ready on"));
     wait_until("the empty disk and the new pod have votes", TIMEOUT, || pods.votes() == 4);
 }
 

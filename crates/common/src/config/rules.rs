@@ -246,7 +246,7 @@ fn auto_join(read: &ConfigReader<'_>) -> Result<(), InvalidSetting> {
 /// If `controller.quorum.voters` is set, it must list this node exactly if this node is a controller. A node without
 /// the controller role needs the address of a controller.
 fn voters(read: &ConfigReader<'_>) -> Result<(), InvalidSetting> {
-    let ControllerSettings { voters, bootstrap_servers, .. } = ControllerSettings::read(read)?;
+    let ControllerSettings { voters, bootstrap_servers, auto_join, .. } = ControllerSettings::read(read)?;
     let id = read.node_id()?;
     let roles = read.roles()?;
     let is_listed = voters.iter().any(|voter| voter.id == id);
@@ -258,7 +258,8 @@ fn voters(read: &ConfigReader<'_>) -> Result<(), InvalidSetting> {
         false if is_listed => {
             format!("{name}: {id} is the node.id of this node, which does not have the controller role")
         }
-        true if !voters.is_empty() && !is_listed => {
+        // An unlisted controller never forms a cluster. With auto-join, it waits for the listed ones and joins them.
+        true if !voters.is_empty() && !is_listed && !auto_join => {
             format!("{name} does not list this controller: node.id is {id}")
         }
         _ => return Ok(()),
