@@ -24,16 +24,16 @@ pub struct NodeArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum NodeAction {
-    /// Lists the brokers, whether they serve clients, and their partitions
+    /// Lists the brokers with their state (active or fenced) and partition counts
     List,
-    /// Moves all partitions away from a node, so that it can be removed
+    /// Reassigns all replicas on a node to other nodes, in preparation for decommissioning
     Drain {
         node: i32,
-        /// Does not ask
+        /// Skips the confirmation prompt
         #[arg(long)]
         yes: bool,
     },
-    /// Forgets a stopped node without partitions: its registration, and its vote if it was a controller
+    /// Decommissions a stopped, drained node: unregisters it and, if it is a voter, removes it from the metadata quorum
     Remove { node: i32 },
 }
 
@@ -89,7 +89,7 @@ async fn remove(cluster: &mut ClusterClient, node: i32) -> Result<(), CommandErr
     let hosted = partitions.filter(|partition| partition.replicas.contains(&node)).count();
     if hosted > 0 {
         return Err(CommandError::Refused(format!(
-            "node {node} has replicas of {hosted} partitions: move them with drave node drain {node}"
+            "node {node} still hosts {hosted} replicas: reassign them with drave node drain {node}"
         )));
     }
     let mut votes = cluster.quorum().await?.voters;
@@ -117,7 +117,9 @@ async fn await_stop(cluster: &mut ClusterClient, node: i32) -> Result<bool, Comm
             return Ok(is_fenced);
         }
         if begun.elapsed() >= STOP_TIME {
-            return Err(CommandError::Refused(format!("node {node} serves clients: stop it first")));
+            return Err(CommandError::Refused(format!(
+                "node {node} is still serving clients: stop it first"
+            )));
         }
         sleep(INTERVAL).await;
     }

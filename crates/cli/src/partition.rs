@@ -28,40 +28,40 @@ pub struct PartitionArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum PartitionAction {
-    /// Moves replicas so that all nodes have the same number, for example after a node was added
+    /// Reassigns partitions to even out the replica count per node, for example after adding a node
     Balance {
-        /// Moves all replicas away from this node, so that it can be removed; may be repeated
+        /// Moves all replicas off this node, so that it can be decommissioned; may be repeated
         #[arg(long, value_name = "node")]
         without: Vec<i32>,
-        /// Does not ask
+        /// Skips the confirmation prompt
         #[arg(long)]
         yes: bool,
     },
-    /// Moves a partition to these nodes; the first one becomes the leader
+    /// Reassigns a partition to the given nodes; the first node becomes the leader
     Move {
         topic: String,
         partition: i32,
         #[arg(long, value_name = "node,…", required = true, value_delimiter = ',')]
         to: Vec<i32>,
-        /// Does not ask before deleting replicas
+        /// Skips the confirmation prompt before deleting replicas
         #[arg(long)]
         yes: bool,
     },
-    /// Makes the first replica of each partition its leader again
+    /// Runs a preferred leader election, which returns leadership to each partition's first replica
     Elect {
-        /// Instead, elects out-of-sync replicas for partitions without a leader, which can lose records
+        /// Runs an unclean leader election instead: elects out-of-sync replicas for offline partitions. Can lose data
         #[arg(long)]
         unclean: bool,
         /// Limits the unclean election to this topic; may be repeated
         #[arg(long, value_name = "topic", requires = "unclean")]
         topic: Vec<String>,
-        /// Does not ask
+        /// Skips the confirmation prompt
         #[arg(long)]
         yes: bool,
     },
-    /// Shows the progress of moves
+    /// Follows the progress of partition reassignments
     Watch,
-    /// Lists the partitions that are moving, with the bytes that are left
+    /// Lists the reassignments in progress, with the bytes left to copy
     Moving,
 }
 
@@ -85,21 +85,25 @@ impl PartitionArgs {
                     plan_move(cluster, screen, &planned).await?;
                 }
                 if !screen.is_confirmed() {
-                    screen.confirm_losses(&losses(cluster, &planned).await?, "Move this partition?", yes)?;
+                    screen.confirm_losses(
+                        &losses(cluster, &planned).await?,
+                        "Reassign this partition?",
+                        yes,
+                    )?;
                 }
-                screen.announce("Move this partition?")?;
+                screen.announce("Reassign this partition?")?;
                 move_partitions(cluster, screen, &[planned], &[]).await
             }
             PartitionAction::Elect { unclean: true, topic, yes } => {
                 elect_unclean(cluster, screen, &topic, yes).await
             }
             PartitionAction::Elect { .. } => {
-                screen.announce("Make the first replica of each partition its leader, if it is in sync?")?;
+                screen.announce("Elect each partition's preferred replica as leader, if it is in sync?")?;
                 Ok(cluster.elect_preferred_leaders(None).await?)
             }
             PartitionAction::Watch => {
                 screen.need_terminal()?;
-                screen.on_interrupt("the cluster continues to move the partitions");
+                screen.on_interrupt("the reassignment continues in the background");
                 watch(cluster).await
             }
             PartitionAction::Moving => Ok(screen.show(moving(cluster).await?)?),
@@ -127,7 +131,8 @@ async fn elect_unclean(
         return Ok(screen.tell("every partition has a leader".into())?);
     }
     screen.show(table)?;
-    screen.confirm("Elect leaders, and lose the records that they do not have?", yes)?;
+    screen
+        .confirm("Run an unclean leader election? Records missing from the new leaders will be lost.", yes)?;
     let mut failed = 0;
     for ((topic, index), error) in cluster.elect_leaders(ElectionKind::Unclean, Some(&offline)).await? {
         if let Some(error) = error.filter(|error| *error != ErrorCode::ElectionNotNeeded) {
@@ -137,8 +142,8 @@ async fn elect_unclean(
     }
     let total = offline.len();
     if failed > 0 {
-        let advice = "start a node with one of their replicas, and retry";
-        return screen.incomplete(format!("{failed} of {total} partitions still have no leader: {advice}"));
+        let advice = "start a node that hosts one of their replicas, and retry";
+        return screen.incomplete(format!("{failed} of {total} partitions are still offline: {advice}"));
     }
     Ok(screen.tell(format!("leaders elected: {total}"))?)
 }
@@ -156,7 +161,7 @@ pub(super) async fn rebalance(
         without.iter().try_for_each(|node| screen.tell(format!("node {node} has no replicas")))?;
         return Ok(screen.tell("the partitions are balanced".into())?);
     }
-    screen.confirm("Move these partitions?", yes)?;
+    screen.confirm("Reassign these partitions?", yes)?;
     move_partitions(cluster, screen, &moves, without).await
 }
 
@@ -189,7 +194,9 @@ async fn check_settled(
     without: &[i32],
 ) -> Result<(), CommandError> {
     if !cluster.moving().await?.is_empty() {
-        return Err(CommandError::Refused("partitions are moving already: see drave partition watch".into()));
+        return Err(CommandError::Refused(
+            "a reassignment is already in progress: see drave partition watch".into(),
+        ));
     }
     // For a moment, the brokers of a cluster still include one that has stopped.
     let fenced = cluster.fenced_brokers().await?;
@@ -198,7 +205,7 @@ async fn check_settled(
     let is_known = |node: &i32| serves(node) || without.contains(node);
     match partitions.iter().flat_map(|(_, replicas)| replicas).find(|node| !is_known(node)) {
         Some(node) => Err(CommandError::Refused(format!(
-            "node {node} has replicas, but does not serve: start it, or replace it with --without {node}"
+            "node {node} hosts replicas but is unavailable: start it, or replace it with --without {node}"
         ))),
         None => Ok(()),
     }
@@ -246,7 +253,7 @@ async fn balance(
             sizes.left(place, &replicas.iter().filter(is_new).copied().collect::<Vec<_>>())
         };
         let to_copy: u64 = moves.iter().map(left).sum();
-        screen.tell(format!("{} partitions change, {} have to be copied", moves.len(), bytes(to_copy)))?;
+        screen.tell(format!("{} partitions to reassign, {} to copy", moves.len(), bytes(to_copy)))?;
     }
     Ok(moves)
 }
@@ -260,10 +267,11 @@ async fn move_partitions(
 ) -> Result<(), CommandError> {
     cluster.reassign(moves, true).await?;
     if matches!(screen, Screen::Page(_)) {
-        return Ok(screen.tell("The partitions are moving.".into())?);
+        return Ok(screen.tell("The reassignment has started.".into())?);
     }
-    screen
-        .on_interrupt("the moves continue: wait with drave partition watch, then run drave partition elect");
+    screen.on_interrupt(
+        "the reassignment continues: follow it with drave partition watch, then run drave partition elect",
+    );
     watch(cluster).await?;
     verify(cluster, moves, drained).await?;
     let moved: Vec<PartitionPlace> = moves.iter().map(|planned| planned.place.clone()).collect();
@@ -272,7 +280,7 @@ async fn move_partitions(
 
 /// Shows the progress until no partition moves any more.
 async fn watch(cluster: &mut ClusterClient) -> Result<(), CommandError> {
-    let mut progress = Progress::begin("the cluster continues if you stop this display")?;
+    let mut progress = Progress::begin("the reassignment continues if you interrupt this command")?;
     loop {
         let moving = cluster.moving().await?;
         if moving.is_empty() {
@@ -280,7 +288,7 @@ async fn watch(cluster: &mut ClusterClient) -> Result<(), CommandError> {
         }
         let sizes = ReplicaSizes::read(cluster).await?;
         let left: u64 = moving.iter().map(|(place, ongoing)| sizes.left(place, &ongoing.adding)).sum();
-        progress.show(&format!("{} partitions are moving", moving.len()), left)?;
+        progress.show(&format!("reassigning {} partitions", moving.len()), left)?;
         sleep(INTERVAL).await;
     }
 }

@@ -14,7 +14,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 /// The forms of [`Position`], for help texts.
-pub const POSITIONS: &str = "start or earliest, end or latest, an offset, -10 for the last 10 records, 2h for the last 2 hours, a local time such as 2026-12-21 or \"yesterday 14:00\", a time with a zone such as 2026-12-21T14:00Z, or @1700000000000 for a time in ms";
+pub const POSITIONS: &str = "start or earliest, end or latest, an offset, -10 for the last 10 records, 2h for the last 2 hours, a local time such as 2026-12-21 or \"yesterday 14:00\", a time with a zone such as 2026-12-21T14:00Z, or @1700000000000 for a timestamp in ms";
 
 /// An offset further than this beyond the end is taken for a mistake.
 const MAX_OVERSHOOT: i64 = 1_000;
@@ -53,7 +53,9 @@ impl FromStr for Position {
         if text.starts_with('@')
             && matches!(parsed, Some(Position::Time(SMALLEST_DATE..10_000_000_000 | 1_000_000_000_000_000..)))
         {
-            return Err("@ takes milliseconds since 1970, which have 13 digits; append 000 to seconds".into());
+            return Err(
+                "@ expects Unix time in milliseconds (13 digits); append 000 to a value in seconds".into()
+            );
         }
         parsed.ok_or_else(|| format!("expected {POSITIONS}"))
     }
@@ -86,8 +88,8 @@ impl Position {
             _ => "2026-12-21 or 14:00".into(),
         };
         Err(CommandError::Usage(format!(
-            "offset {offset} is far beyond the end offset {end}: if it is a time, write it as {time}; for the end, \
-             write end"
+            "offset {offset} is far beyond the end offset {end}: if you meant a time, write it as {time}; \
+             for the latest offset, use end"
         )))
     }
 

@@ -33,44 +33,44 @@ const BATCH_RECORDS: u32 = 500;
 pub struct ProduceArgs {
     #[arg(add = ArgValueCompleter::new(topic_names))]
     topic: String,
-    /// The format of the input. By default json if the first line is output of drave consume --output json
+    /// Input format. Defaults to json if the first line comes from drave consume --output json
     #[arg(long, value_name = "format", conflicts_with_all = ["key", "separator", "null", "again"])]
     input: Option<InputFormat>,
-    /// Partitions JSON records by key. By default they keep their partition if the topic has it
+    /// Partitions JSON records by key. By default they keep their partition if it exists in the topic
     #[arg(long, conflicts_with = "partition")]
     repartition: bool,
     /// Imports JSON records even if the topic's retention will delete them
     #[arg(long)]
     force: bool,
-    /// How long to retry while a queue is full or there are too few in-sync replicas. By default 10s
+    /// How long to retry while a queue is full or there are too few in-sync replicas. Defaults to 10s
     #[arg(long, value_name = "duration", value_parser = parse_duration)]
     wait: Option<Duration>,
-    /// The key of all records
+    /// Sets this key on every record
     #[arg(short, long, conflicts_with = "separator")]
     key: Option<String>,
-    /// Each line has a key, this text, and a value
+    /// Splits each line into a key and a value at this separator
     #[arg(short, long, value_name = "text", value_parser = NonEmptyStringValueParser::new())]
     separator: Option<String>,
-    /// This text stands for an absent key or value. A record without a value is a tombstone
+    /// Marker for a null key or value. A record with a null value is a tombstone
     #[arg(long, value_name = "text")]
     null: Option<String>,
-    /// A header of all records; may be repeated
+    /// Adds this header to every record; may be repeated
     #[arg(short = 'H', long = "header", value_name = "name=value", value_parser = assignment)]
     headers: Vec<(String, String)>,
-    /// Only to this partition. By default a key chooses the partition as in Java clients
+    /// Produces only to this partition. By default, records are partitioned by key, as in the Java client
     #[arg(short, long)]
     partition: Option<i32>,
-    /// Writes a copy of this record, with its key, value and headers, instead of lines
+    /// Produces a copy of this record, with its key, value and headers, instead of reading standard input
     #[arg(
         long,
         value_name = "topic:partition:offset",
         conflicts_with_all = ["key", "separator", "null", "headers"]
     )]
     again: Option<RecordPlace>,
-    /// none, gzip, snappy, lz4 or zstd
+    /// Compression codec: none, gzip, snappy, lz4 or zstd
     #[arg(short = 'z', long, value_name = "codec", default_value = "none", value_parser = codec)]
     compression: Codec,
-    /// The most records in a batch. A worker of a share group gets whole batches
+    /// Maximum number of records per batch. Share group consumers acquire whole batches
     #[arg(long, value_name = "records", default_value_t = BATCH_RECORDS, value_parser = clap::value_parser!(u32).range(1..))]
     batch_records: u32,
     #[command(flatten)]
@@ -104,7 +104,7 @@ impl ProduceArgs {
         };
         if let Some(place) = self.again {
             let record = existing(cluster, &place).await?;
-            screen.announce(&format!("Write a copy of record {place} to topic {}?", self.topic))?;
+            screen.announce(&format!("Produce a copy of record {place} to topic {}?", self.topic))?;
             // A copy in the same topic goes to the same partition.
             let own = Some(place.place.1).filter(|_| place.place.0 == self.topic);
             options.partition = self.partition.or(own);
@@ -123,7 +123,11 @@ impl ProduceArgs {
         let mut typed = None;
         if let Screen::Page(page) = screen {
             let input = typed.insert(std::mem::take(&mut page.input));
-            screen.announce(&format!("Write {} records to topic {}?", input.lines().count(), self.topic))?;
+            screen.announce(&format!(
+                "Produce {} records to topic {}?",
+                input.lines().count(),
+                self.topic
+            ))?;
         }
         let input = self.input.or((has_line_options || typed.is_some()).then_some(InputFormat::Lines));
         let mut producer = LineProducer::open(cluster, &self.topic, options).await?;
@@ -179,7 +183,7 @@ async fn targets(
         leaders.extend(topic.leaders_of(|index| partition.is_none_or(|wanted| wanted == index))?);
     }
     if leaders.is_empty() {
-        return Err(CommandError::NotFound(format!("{topic} does not have this partition")));
+        return Err(CommandError::NotFound(format!("the requested partition does not exist in {topic}")));
     }
     Ok(leaders)
 }

@@ -30,15 +30,15 @@ pub struct QuotaArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum QuotaAction {
-    /// Lists the quotas
+    /// Lists the client quotas
     List,
-    /// Limits a user, a client id, both together, or an IP address
+    /// Sets quotas for a user, a client id, a combination of both, or an IP address
     #[command(group(ArgGroup::new("change").required(true).multiple(true)))]
     Set {
         #[command(flatten)]
         owner: LimitedClients,
         /// producer_byte_rate=10MB, consumer_byte_rate, request_percentage or controller_mutation_rate; for an IP
-        /// address connection_creation_rate
+        /// address, connection_creation_rate
         #[arg(value_name = "quota=limit", value_parser = rate, group = "change")]
         rates: Vec<(String, f64)>,
         /// Removes a quota; may be repeated
@@ -51,13 +51,13 @@ enum QuotaAction {
 #[derive(Clone, Debug, Args)]
 #[group(required = true, multiple = true)]
 struct LimitedClients {
-    /// The name of a user; * stands for all without a quota of their own, also below
+    /// User name, or * for the default user quota
     #[arg(long, value_name = "name")]
     user: Option<String>,
-    /// The client id that a program sends
+    /// The application's client.id, or * for the default client quota
     #[arg(long, value_name = "id")]
     client: Option<String>,
-    /// An IP address
+    /// Client IP address, or * for the default IP quota
     #[arg(long, value_name = "address", conflicts_with_all = ["user", "client"])]
     ip: Option<String>,
 }

@@ -17,13 +17,13 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, Args)]
 pub struct ReadyArgs {
-    /// The longest time to wait for the cluster
+    /// How long to wait for the cluster to become ready
     #[arg(long, value_name = "duration", default_value = "0s", value_parser = parse_duration)]
     wait: Duration,
-    /// The least number of nodes that have to serve clients
+    /// Minimum number of nodes that must be serving clients
     #[arg(long, value_name = "count", default_value_t = 1)]
     nodes: usize,
-    /// Also checks that no node is missing and all replicas are in sync, so that the next node can be restarted
+    /// Also requires all nodes to be up and all replicas to be in sync. Use between the steps of a rolling restart
     #[arg(long)]
     in_sync: bool,
     #[command(flatten)]
@@ -56,7 +56,10 @@ impl ReadyArgs {
         let mut cluster = ClusterClient::connect(config).await?;
         let serving = cluster.brokers.len();
         if serving < self.nodes {
-            return Err(CommandError::Refused(format!("{serving} of {} nodes serve clients", self.nodes)));
+            return Err(CommandError::Refused(format!(
+                "{serving} of {} nodes are serving clients",
+                self.nodes
+            )));
         }
         // A health check of one node may use a listener that every node advertises as localhost.
         if (self.nodes > 1 || self.in_sync)

@@ -135,7 +135,7 @@ impl LineFormat {
             None if self.is_lenient => Ok((None, text)),
             None => {
                 let text = String::from_utf8_lossy(&text[..text.len().min(80)]);
-                Err(CommandError::Refused(format!("the separator is missing in this line: {text:?}")))
+                Err(CommandError::Refused(format!("the separator is missing from this line: {text:?}")))
             }
         }
     }
@@ -186,7 +186,7 @@ pub(super) fn read_line(
     }
     if line.len() > max_bytes {
         return Err(io::Error::other(format!(
-            "too long: it exceeds {max_bytes} bytes; check the line endings, and max.message.bytes of the topic"
+            "too long: it exceeds {max_bytes} bytes; check the line endings and the topic's max.message.bytes"
         )));
     }
     Ok(Some(line))

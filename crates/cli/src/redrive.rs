@@ -26,9 +26,9 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// First level of `drave.version` at which records return from their copies, and accepted ones do not.
 const COPIES_SINCE: i16 = 6;
 /// The reasons for which a record does not return.
-const SKIPPED: &str = "accepted, discarded, never given up, or lost in an unclean election";
+const SKIPPED: &str = "accepted, discarded, never dead-lettered, or lost in an unclean election";
 const DELETED: &str =
-    "deleted from the topic, and either accepted or discarded since, or without a usable copy";
+    "deleted from the topic (already accepted or discarded, or no usable dead-letter copy exists)";
 
 /// A record, such as `jobs:0:17`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,8 +71,8 @@ pub(super) async fn redrive(
     single: Option<RecordPlace>,
     all: bool,
 ) -> Result<(), CommandError> {
-    screen.announce(&format!("Return records to group {group}, which has given them up?"))?;
-    screen.on_interrupt("some records may have been returned: run the command again for the rest");
+    screen.announce(&format!("Redrive dead-lettered records to share group {group}?"))?;
+    screen.on_interrupt("some records may have been redriven: run the command again for the rest");
     let mut counts = CountsByPartition::new();
     match &single {
         Some(RecordPlace { place, offset }) => {
@@ -89,9 +89,10 @@ pub(super) async fn redrive(
             if all {
                 return_remaining(cluster, group, &mut counts, remaining).await?;
             } else if left > 0 {
-                let advice = "--all returns them, and drave group discard drops them";
+                let advice = "redrive them with --all, or drop them with drave group discard";
                 screen.warn(format!(
-                    "{left} given-up records have no new dead letter, and did not return: {advice}"
+                    "{left} dead-lettered records were not redriven because the dead-letter topic contains \
+                     no new entry for them: {advice}"
                 ))?;
             }
         }
@@ -110,11 +111,11 @@ pub(super) async fn redrive(
     let (skipped, deleted) = (sum(|counts| counts.skipped), sum(|counts| counts.deleted));
     if let Some(record) = single.filter(|_| skipped + deleted > 0) {
         let why = if deleted > 0 { DELETED } else { SKIPPED };
-        return Err(CommandError::Refused(format!("record {record} was not returned: {why}")));
+        return Err(CommandError::Refused(format!("record {record} was not redriven: {why}")));
     }
     for (count, why) in [(skipped, SKIPPED), (deleted, DELETED)] {
         if count > 0 {
-            screen.warn(format!("{count} records did not return: {why}"))?;
+            screen.warn(format!("{count} records were not redriven: {why}"))?;
         }
     }
     Ok(())
@@ -204,7 +205,7 @@ pub(super) async fn discard(
         }
     };
     if places.is_empty() {
-        return Err(CommandError::NotFound(format!("there is no share group {group} with offsets")));
+        return Err(CommandError::NotFound(format!("share group {group} does not exist or has no offsets")));
     }
     if single.is_none() && !yes && !screen.is_confirmed() {
         for ((topic, partition), (_, index)) in list_given_up(cluster, group, true).await? {
@@ -212,9 +213,7 @@ pub(super) async fn discard(
         }
     }
     screen.confirm(
-        &format!(
-            "Discard {records} that group {group} has given up? A redrive cannot return them afterwards."
-        ),
+        &format!("Discard {records} dead-lettered by group {group}? Discarded records cannot be redriven."),
         yes,
     )?;
     let mut table = Table::new(&["topic", "partition", "discarded"]);
@@ -225,7 +224,7 @@ pub(super) async fn discard(
             cluster.discard(group, topic, &place, single.as_ref().map(|record| record.offset)).await?;
         if single.is_some() && discarded == 0 {
             return Err(CommandError::NotFound(format!(
-                "{records} has no dead letter of group {group} that can return"
+                "{records} is not a dead-lettered record that group {group} can redrive"
             )));
         }
         table.push([place.0.into(), place.1.into(), discarded.into()]);
@@ -348,7 +347,8 @@ async fn reopen(
         match cluster.reopen(group, topic, place, offsets).await {
             Err(error) if error.code() == Some(ErrorCode::ThrottlingQuotaExceeded) => {
                 if !is_told {
-                    let progress = format!("waiting until group {group} has finished some of the records");
+                    let progress =
+                        format!("waiting for group {group} to process some of the redriven records");
                     writeln!(stderr(), "drave: {progress}")?;
                     is_told = true;
                 }

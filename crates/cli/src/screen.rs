@@ -113,7 +113,9 @@ impl Screen {
     pub fn need_terminal(&self) -> Result<(), CommandError> {
         match self {
             Screen::Terminal(_) => Ok(()),
-            Screen::Page(_) => Err(CommandError::Refused("the console does not run this command".into())),
+            Screen::Page(_) => {
+                Err(CommandError::Refused("this command is not available in the console".into()))
+            }
         }
     }
 }

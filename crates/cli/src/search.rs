@@ -14,12 +14,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 // The part of a topic to read, besides its beginning. A doc comment would replace the description of the command.
 #[derive(Clone, Debug, Default, Args)]
 pub struct SearchArgs {
-    #[arg(long, value_name = "position", help = format!("Ends before this record: {POSITIONS}"), allow_hyphen_values = true)]
+    #[arg(long, value_name = "position", help = format!("Stops before this position: {POSITIONS}"), allow_hyphen_values = true)]
     pub until: Option<Position>,
-    /// Ends after this number of records
+    /// Stops after this many records
     #[arg(short = 'n', long, value_name = "records")]
     pub count: Option<u64>,
-    /// Only this partition
+    /// Reads only this partition
     #[arg(short, long)]
     pub partition: Option<i32>,
     #[command(flatten)]
@@ -33,7 +33,7 @@ pub struct RecordFilter {
     /// Only records with this key
     #[arg(short, long, value_name = "text")]
     key: Option<String>,
-    /// Only records with a match in their key or value
+    /// Only records whose key or value matches this pattern
     #[arg(long, value_name = "regular expression")]
     grep: Option<Regex>,
     /// Only records with this header; may be repeated
@@ -104,7 +104,7 @@ impl RecordFilter {
     pub(super) fn warn_of_unreadable(&self) {
         if let count @ 1.. = self.take_unreadable() {
             crate::output::warn(&format!(
-                "--field could not read {count} records that are not JSON; --grep searches any format"
+                "--field skipped {count} records that are not JSON; --grep searches any format"
             ));
         }
     }

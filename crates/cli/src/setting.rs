@@ -3,8 +3,8 @@
 use super::duration::parse_duration;
 use super::topic::assignment;
 
-pub(super) const EXPECTED_SIZE: &str = "expected a whole number of bytes, or one with KB, MB, GB, TB (powers of \
-                                        1000) or K, M, G, T, KiB, MiB, GiB, TiB (powers of 1024)";
+pub(super) const EXPECTED_SIZE: &str = "expected a whole number of bytes, optionally followed by KB, MB, \
+    GB, TB (powers of 1000) or K, M, G, T, KiB, MiB, GiB, TiB (powers of 1024)";
 
 /// Parses `key=value`. The key shows whether the value is a time or a size. All others are left to the broker.
 pub fn setting(text: &str) -> Result<(String, String), String> {

@@ -40,10 +40,10 @@ const WARNING_LABEL: &str = "warning: ";
 
 #[derive(Clone, Debug, Args)]
 pub struct StatusArgs {
-    /// The longest time to wait until there is no problem
+    /// How long to wait for all problems to clear
     #[arg(long, value_name = "duration", default_value = "0s", value_parser = parse_duration)]
     wait: Duration,
-    /// Shows how long writes, syncs and waits take on each node, compared with the last hour
+    /// Shows each node's write latency, fsync latency and wait times, compared with the last hour
     #[arg(long, conflicts_with = "wait")]
     delays: bool,
     #[command(flatten)]
@@ -94,7 +94,7 @@ impl StatusArgs {
         loop {
             let found = self.find_problems().await;
             if matches!(&found, Ok(problems) if problems.is_empty()) {
-                return Ok(writeln!(stderr(), "the cluster has no problem")?);
+                return Ok(writeln!(stderr(), "no problems found")?);
             }
             if let Ok(warnings) = &found
                 && warnings.iter().all(StatusRow::is_warning)
@@ -216,8 +216,9 @@ pub(super) fn table(problems: &[StatusRow]) -> Table {
 fn missing_node(node: i32, is_spare: bool) -> StatusRow {
     let mut row = StatusRow::from(problems::missing_node(node));
     if is_spare {
-        row.remedy +=
-            &format!("; or remove it: `drave node drain {node} --yes`, then `drave node remove {node}`");
+        row.remedy += &format!(
+            "; or decommission it: `drave node drain {node} --yes`, then `drave node remove {node}`"
+        );
     }
     row
 }
@@ -231,17 +232,17 @@ fn unreachable_node(node: i32, error: &ClientError) -> StatusRow {
 fn unchecked_node(node: i32, error: &ClientError) -> StatusRow {
     StatusRow {
         problem: format!("node {node} cannot be checked: {error}"),
-        consequence: "its problems are unknown, and other clients may fail in the same way".into(),
-        remedy: "read its log, and compare its certificate and security settings with the other nodes".into(),
+        consequence: "the node's health is unknown, and other clients may fail in the same way".into(),
+        remedy: "check its log, and compare certificates and security settings across the nodes".into(),
     }
 }
 
 /// It accepts connections: its disk may hang, or it has far too much to do.
 fn silent_node(node: i32) -> StatusRow {
     StatusRow {
-        problem: format!("node {node} does not respond"),
-        consequence: "clients wait for the partitions that it leads".into(),
-        remedy: "read its log; other nodes lead after it has stopped".into(),
+        problem: format!("node {node} is not responding"),
+        consequence: "requests to the partitions it leads are stalled".into(),
+        remedy: "check the node's log; stopping the node moves leadership to other nodes".into(),
     }
 }
 
@@ -262,9 +263,9 @@ async fn missing_controllers(
         voter.node != quorum.leader && !is_known && is_silent(voter.last_fetch)
     });
     let problem = |node: i32| StatusRow {
-        problem: format!("controller {node} does not respond"),
-        consequence: "the cluster can lose fewer other controllers".into(),
-        remedy: "start it".into(),
+        problem: format!("controller {node} is not responding"),
+        consequence: "the metadata quorum tolerates fewer additional failures".into(),
+        remedy: "start the controller".into(),
     };
     Ok(missing.map(|voter| problem(voter.node)).collect())
 }
@@ -275,12 +276,16 @@ fn offline_partitions(serving: &BTreeSet<i32>, topics: &[ClusterTopic]) -> Optio
     let missing: BTreeSet<&i32> = replicas.filter(|node| !serving.contains(*node)).collect();
     let missing: Vec<String> = missing.iter().map(|node| format!("node {node}")).collect();
     let remedy = if missing.is_empty() {
-        "look for failed disks and missing directories in the logs of the nodes".into()
+        "check the node logs for failed disks and missing directories".into()
     } else {
         format!("start {}", missing.join(", "))
     };
-    let problem = format!("no leader: {}", names(&offline)?);
-    Some(StatusRow { problem, consequence: "these partitions cannot be read or written".into(), remedy })
+    let problem = format!("offline partitions: {}", names(&offline)?);
+    Some(StatusRow {
+        problem,
+        consequence: "clients cannot produce to or consume from these partitions".into(),
+        remedy,
+    })
 }
 
 async fn partitions_out_of_sync(
@@ -301,14 +306,15 @@ async fn partitions_out_of_sync(
         select(topics, |topic, partition| is_out_of_sync(partition) && refuses(topic, partition));
     let above: Vec<_> =
         select(topics, |topic, partition| is_out_of_sync(partition) && !refuses(topic, partition));
-    let refused = out_of_sync(&below, "records with acks=all are refused: see min.insync.replicas");
-    let accepted = out_of_sync(&above, "new records have fewer copies");
+    let refused =
+        out_of_sync(&below, "writes with acks=all are rejected: the ISR is below min.insync.replicas");
+    let accepted = out_of_sync(&above, "new records are stored on fewer replicas");
     Ok([refused, accepted].into_iter().flatten().collect())
 }
 
 fn out_of_sync(partitions: &[(&str, &ClusterPartition)], consequence: &'static str) -> Option<StatusRow> {
-    let problem = format!("replicas are not in sync: {}", names(partitions)?);
-    let remedy = "start missing nodes, or wait until they have caught up".into();
+    let problem = format!("under-replicated partitions: {}", names(partitions)?);
+    let remedy = "start any stopped nodes, or wait for their replicas to catch up".into();
     Some(StatusRow { problem, consequence: consequence.into(), remedy })
 }
 
@@ -318,29 +324,29 @@ fn min_insync(configs: &[DescribedConfig]) -> usize {
 }
 
 fn disk_problem(node: i32, dir: &DescribedLogDir) -> Option<StatusRow> {
-    let place = format!("{} of node {node}", dir.path);
+    let place = format!("{} on node {node}", dir.path);
     if let Some(error) = dir.error {
         return Some(StatusRow {
             problem: format!("{place} is offline: {error}"),
-            consequence: "its partitions have a replica less".into(),
-            remedy: "repair the disk, and start the node again".into(),
+            consequence: "its partitions are under-replicated".into(),
+            remedy: "repair the disk and restart the node".into(),
         });
     }
     if Duration::from_millis(dir.unresponsive_ms) >= MAX_DISK_SILENCE {
         return Some(StatusRow {
             problem: format!("{place} has not responded for {}", duration_text(dir.unresponsive_ms)),
-            consequence: "clients wait for the partitions that this node leads there".into(),
-            remedy: "stop the node, so that others lead them, and repair the disk".into(),
+            consequence: "requests to the leader replicas on this disk are stalled".into(),
+            remedy: "stop the node to move leadership to other nodes, then repair the disk".into(),
         });
     }
     let volume = dir.volume?;
     let left = volume.free.saturating_sub(dir.min_free.unwrap_or(0));
     let consequence = match left {
-        0 => "records of clients are refused",
-        left if left < volume.total / NEARLY_FULL => "records of clients will be refused",
+        0 => "produce requests are rejected",
+        left if left < volume.total / NEARLY_FULL => "produce requests will be rejected if the disk fills up",
         _ => return None,
     };
-    let problem = format!("{} are free in {place}", bytes(volume.free));
+    let problem = format!("low disk space: {} free in {place}", bytes(volume.free));
     Some(StatusRow { problem, consequence: consequence.into(), remedy: format!("drave disk --node {node}") })
 }
 
@@ -349,8 +355,8 @@ fn different_clocks(clocks: &[(i64, i32)]) -> Option<StatusRow> {
     let ((first, slow), (last, fast)) = (clocks.iter().min()?, clocks.iter().max()?);
     let apart = last.abs_diff(*first);
     (apart > MAX_CLOCK_DIFFERENCE_MS).then(|| StatusRow {
-        problem: format!("the clock of node {fast} is {} ahead of that of node {slow}", duration_text(apart)),
-        consequence: "records get wrong times, and are deleted too early or too late".into(),
+        problem: format!("clock skew: node {fast} is {} ahead of node {slow}", duration_text(apart)),
+        consequence: "timestamps are inaccurate, and records are deleted too early or too late".into(),
         remedy: "synchronise the clocks, for example with chrony".into(),
     })
 }
@@ -362,8 +368,8 @@ fn old_certificate(node: i32, end: Wall, now: Wall) -> Option<StatusRow> {
             "the certificate of node {node} expires in {}",
             duration_text(left.as_millis() as u64)
         ),
-        consequence: "clients and nodes will not connect to it".into(),
-        remedy: "replace its key store; a restart is not needed".into(),
+        consequence: "TLS connections from clients and other nodes will fail after expiry".into(),
+        remedy: "replace the node's keystore; no restart is needed".into(),
     })
 }
 
@@ -373,9 +379,9 @@ async fn low_levels(cluster: &mut ClusterClient) -> Result<Option<StatusRow>, Cl
         RELEASE_FEATURES.contains(&feature.name.as_str()) && feature.level > 0 && feature.level < feature.max
     });
     Ok(is_low.then(|| StatusRow {
-        problem: "the feature levels are those of an earlier release".into(),
+        problem: "the finalized feature levels are lower than this release supports".into(),
         consequence: "some features are disabled".into(),
-        remedy: "drave feature upgrade, once all nodes have the new release".into(),
+        remedy: "run drave feature upgrade once all nodes are on the new release".into(),
     }))
 }
 

@@ -19,7 +19,7 @@ const REPEAT_TIME: Duration = Duration::from_secs(1);
 /// The longest wait for standard error, which may be a full pipe.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(2);
 const DEFAULT_ADVICE: &str =
-    "the command did not finish. Any changes so far remain; run it again to continue";
+    "the command did not finish. Changes made so far remain in effect; run it again to continue";
 
 static COMMAND_LISTENS: AtomicBool = AtomicBool::new(false);
 static ADVICE: Mutex<Option<String>> = Mutex::new(None);

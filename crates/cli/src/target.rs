@@ -22,16 +22,16 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Cluster and output")]
 pub struct ClusterArgs {
-    /// Addresses of the cluster. By default those of the context, or localhost:9092
+    /// Bootstrap servers. Defaults to the context's servers, or localhost:9092
     #[arg(short, long, alias = "bootstrap-server", value_name = "host:port,…", global = true)]
     pub bootstrap: Option<String>,
-    /// Security settings of a Java client
+    /// Java client properties file with the TLS and SASL settings
     #[arg(long, value_name = "client.properties", global = true)]
     pub command_config: Option<PathBuf>,
-    /// A context of `drave context`
+    /// The saved context to use; see `drave context`
     #[arg(long, value_name = "name", global = true)]
     pub context: Option<String>,
-    /// By default a table on a terminal, else tabs
+    /// Output format. Defaults to table on a terminal, and to tabs otherwise
     #[arg(short, long, value_enum, value_name = "format", global = true)]
     pub output: Option<OutputFormat>,
 }
@@ -109,7 +109,7 @@ pub fn confirm(question: &str, yes: bool) -> Result<(), CommandError> {
     let mut stderr = io::stderr();
     if !stdin.is_terminal() {
         return Err(CommandError::Usage(format!(
-            "nothing was changed: {question} Repeat the command with --yes"
+            "nothing was changed: {question} To confirm, rerun the command with --yes"
         )));
     }
     write!(stderr, "{question} [y/N] ")?;

@@ -46,41 +46,41 @@ pub struct TopicArgs {
 enum TopicAction {
     /// Lists the topics
     List {
-        /// Also the internal topics
+        /// Includes internal topics
         #[arg(long)]
         internal: bool,
     },
-    /// Shows the partitions of topics
+    /// Describes each partition: leader, replicas, in-sync replicas (ISR), and start and end offsets
     #[command(alias = "describe")]
     Show {
         #[arg(required = true, add = ArgValueCompleter::new(topic_names))]
         topics: Vec<String>,
     },
-    /// Lists the records of a schedule topic that wait for their delivery, with their due times in ms
+    /// Lists the pending records in a schedule topic, with their due times in ms
     Waiting {
         #[arg(add = ArgValueCompleter::new(topic_names))]
         topic: String,
     },
-    /// Lists the records that the target of a schedule has rejected, resends them, or discards them
+    /// Lists, resends or discards the scheduled records that the target topic rejected
     SetAside(SetAsideArgs),
     /// Creates topics
     Create {
         #[arg(required = true)]
         topics: Vec<String>,
-        /// By default num.partitions of the broker
+        /// Partition count. Defaults to the broker's num.partitions
         #[arg(short, long, value_parser = clap::value_parser!(i32).range(1..))]
         partitions: Option<i32>,
-        /// By default default.replication.factor of the broker
+        /// Replication factor. Defaults to the broker's default.replication.factor
         #[arg(short, long, value_parser = clap::value_parser!(i16).range(1..))]
         replicas: Option<i16>,
-        /// A setting of the topics; may be repeated
+        /// A topic-level setting; may be repeated
         #[arg(short, long = "config", value_name = "key=value", value_parser = setting)]
         configs: Vec<(String, String)>,
-        /// Succeeds if a topic exists already
+        /// Succeeds even if a topic already exists
         #[arg(long)]
         if_missing: bool,
     },
-    /// Changes settings of a topic, or adds partitions
+    /// Changes a topic's configuration, or adds partitions
     #[command(
         group(ArgGroup::new("change").required(true).multiple(true)),
         override_usage = "drave topic set [OPTIONS] <TOPIC> <key=value|--reset <key>|--partitions <N>>..."
@@ -93,51 +93,51 @@ enum TopicAction {
         /// Resets a setting to its default; may be repeated
         #[arg(long, value_name = "key", group = "change")]
         reset: Vec<String>,
-        /// The new number of partitions. Keys move to other partitions
+        /// The new partition count. Adding partitions changes the mapping of keys to partitions
         #[arg(short, long, group = "change")]
         partitions: Option<i32>,
-        /// Does not ask before a change that deletes records
+        /// Skips the confirmation prompt before a change that deletes records
         #[arg(long)]
         yes: bool,
     },
-    /// Copies records to another topic, also in another cluster
+    /// Copies records to another topic, in the same or a different cluster
     Copy(Box<CopyArgs>),
-    /// Deletes all records of topics
+    /// Purges topics: deletes all records, but keeps the topics
     Empty {
         #[arg(required = true, add = ArgValueCompleter::new(topic_names))]
         topics: Vec<String>,
-        /// Does not ask
+        /// Skips the confirmation prompt
         #[arg(long)]
         yes: bool,
     },
-    /// Deletes topics with their records. They can be restored within drave.topic.restore.ms, by default an hour
+    /// Deletes topics and their records. A topic can be restored within drave.topic.restore.ms (one hour by default)
     Delete {
         #[arg(required = true, add = ArgValueCompleter::new(topic_names))]
         topics: Vec<String>,
-        /// Frees their space at once. They cannot be restored. Also for topics that were deleted before
+        /// Deletes permanently and frees the disk space immediately. Also works on previously deleted topics
         #[arg(long)]
         now: bool,
-        /// Does not ask
+        /// Skips the confirmation prompt
         #[arg(long)]
         yes: bool,
     },
     /// Restores a deleted topic with its records, settings and committed offsets
     Restore {
         topic: String,
-        /// Chooses one of several deleted topics with the name
+        /// The topic id to restore, if several deleted topics share the name
         #[arg(long, value_parser = topic_id, allow_hyphen_values = true)]
         id: Option<Uuid>,
-        /// Deletes the newer topic that has the name now
+        /// Deletes the newer topic that currently uses the name
         #[arg(long)]
         replace: bool,
-        /// Does not ask before deleting the newer topic
+        /// Skips the confirmation prompt before deleting the newer topic
         #[arg(long)]
         yes: bool,
     },
 }
 
 pub(super) fn topic_id(text: &str) -> Result<Uuid, String> {
-    kafka_uuid::decode(text).ok_or_else(|| "expected a topic id of 22 characters".into())
+    kafka_uuid::decode(text).ok_or_else(|| "expected a 22-character topic id".into())
 }
 
 pub(super) fn assignment(text: &str) -> Result<(String, String), String> {
@@ -202,7 +202,7 @@ impl TopicArgs {
             TopicAction::Empty { topics, yes } => {
                 let found = cluster.topics(&topics).await?;
                 plan(cluster, screen, &found).await?;
-                screen.confirm("Delete all records of these topics?", yes)?;
+                screen.confirm("Delete all records in these topics?", yes)?;
                 empty(cluster, &found).await?;
             }
             TopicAction::Delete { topics, now, yes } => {
@@ -214,7 +214,7 @@ impl TopicArgs {
                     cluster.topics(&topics).await?
                 };
                 plan(cluster, screen, &found).await?;
-                screen.confirm("Delete these topics with their records?", yes)?;
+                screen.confirm("Delete these topics and their records?", yes)?;
                 delete(cluster, &topics, now).await?;
             }
             TopicAction::Restore { topic, id, replace, yes } => {
@@ -361,10 +361,10 @@ async fn plan_partitions(
         let found = cluster.topics(std::slice::from_ref(&topic)).await?;
         let present: usize = found.iter().map(|topic| topic.partitions.len()).sum();
         if count <= present as i32 {
-            return Err(CommandError::Refused(format!("topic {topic} has {present} partitions already")));
+            return Err(CommandError::Refused(format!("topic {topic} already has {present} partitions")));
         }
-        screen.tell(format!("Topic {topic} gets {count} partitions instead of {present}."))?;
-        screen.tell("New records with the same key can go to another partition than before.".into())?;
+        screen.tell(format!("Topic {topic} will grow from {present} to {count} partitions."))?;
+        screen.tell("New records with an existing key may be assigned to a different partition.".into())?;
     }
     screen.announce("Change this topic?")
 }

@@ -32,26 +32,26 @@ const BATCH_BYTES: usize = 256 << 10;
 pub struct CopyArgs {
     #[arg(add = ArgValueCompleter::new(topic_names))]
     topic: String,
-    /// The topic for the copy. It is created if it does not exist, with the source's partition count and settings
+    /// The target topic. If it does not exist, it is created with the source's partition count and settings
     to: String,
-    #[arg(long, value_name = "position", default_value = "start", help = format!("The first record: {POSITIONS}"), allow_hyphen_values = true)]
+    #[arg(long, value_name = "position", default_value = "start", help = format!("Where to start: {POSITIONS}"), allow_hyphen_values = true)]
     from: Position,
-    /// A consumer group that notes how far the copy is, so that the same command continues there
+    /// Commits progress to this consumer group, so that rerunning the command resumes the copy
     #[arg(short, long, conflicts_with = "partition", add = ArgValueCompleter::new(group_names))]
     group: Option<String>,
-    /// Addresses of another cluster for the copy
+    /// Bootstrap servers of the target cluster, if it differs from the source cluster
     #[arg(long, value_name = "host:port,…")]
     to_bootstrap: Option<String>,
-    /// The context of another cluster for the copy
+    /// Saved context for the target cluster, if it differs from the source cluster
     #[arg(long, value_name = "name")]
     to_context: Option<String>,
-    /// none, gzip, snappy, lz4 or zstd
+    /// Compression codec: none, gzip, snappy, lz4 or zstd
     #[arg(short = 'z', long, value_name = "codec", default_value = "lz4", value_parser = codec)]
     compression: Codec,
-    /// Copies what a consumer reads from a schedule topic, instead of its pending records
+    /// Copies a schedule topic as a consumer would see it, instead of copying its pending records
     #[arg(long)]
     raw: bool,
-    /// Copies even if the settings of the target would delete or reject records
+    /// Copies even if the target topic's settings would delete or reject records
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -149,7 +149,7 @@ impl CopyArgs {
             advice += &format!("; {how}");
         }
         if writer.is_writing {
-            advice += "; this can duplicate the last records";
+            advice += "; resuming may duplicate the last records";
         }
         read.outcome.map_err(|error| error.with_advice(advice))
     }

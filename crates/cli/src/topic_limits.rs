@@ -97,7 +97,7 @@ impl TopicLimits {
     pub fn warn_of_append_time(&self, topic: &str) {
         if self.has(TIMESTAMP_TYPE, "LogAppendTime") {
             crate::output::warn(&format!(
-                "{topic} has {TIMESTAMP_TYPE}=LogAppendTime: the records get new timestamps"
+                "{topic} uses {TIMESTAMP_TYPE}=LogAppendTime: the record timestamps will be overwritten"
             ));
         }
     }

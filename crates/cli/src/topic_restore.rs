@@ -32,7 +32,7 @@ pub(super) async fn restore(
         screen.confirm_losses(&[loss], "Replace this topic?", yes)?;
     }
     // Repeating --replace would delete the restored topic.
-    screen.on_interrupt(&format!("the topic may be restored already: check with drave topic show {topic}"));
+    screen.on_interrupt(&format!("the topic may already be restored: check with drave topic show {topic}"));
     let id = restore_metadata(cluster, topic, id, replaces).await?;
     await_restored(cluster, screen, topic, id).await
 }
@@ -64,7 +64,7 @@ async fn restore_metadata(
     if let Some(restored) = response.topics.iter().find(is_restored) {
         Ok(restored.topic_id)
     } else {
-        Err(CommandError::Refused("this cluster cannot restore topics".into()))
+        Err(CommandError::Refused("this cluster does not support restoring topics".into()))
     }
 }
 
@@ -79,14 +79,14 @@ async fn await_restored(
     while let Err(error) = check_logs(cluster, topic, id).await {
         if error.code() == Some(ErrorCode::TopicAuthorizationFailed) {
             let warning =
-                format!("topic {topic} is restored; checking its records needs permission to describe it");
+                format!("topic {topic} was restored; verifying its records requires Describe permission");
             return Ok(screen.warn(warning)?);
         }
         if Instant::now() >= deadline {
             return Err(CommandError::Refused(format!(
-                "topic {topic} exists again, but not all of its records are available: {error}. Start the nodes that \
-                 are down. If the nodes log that the partition is missing, an unclean election with \
-                 kafka-leader-election continues with the records that are left"
+                "topic {topic} was restored, but not all of its records are available: {error}. Start any \
+                 nodes that are down. If the node logs report a missing partition, run an unclean election \
+                 with kafka-leader-election to continue with the remaining records"
             )));
         }
         sleep(RETRY_INTERVAL).await;

@@ -24,9 +24,9 @@ pub struct UserArgs {
 enum UserAction {
     /// Lists the users with SCRAM credentials
     List,
-    /// Creates a user, or changes the password. Asks for it, or reads it as a line from standard input
+    /// Creates a SCRAM user or changes a password. Prompts for the password, or reads one line from standard input
     Set { name: String },
-    /// Deletes the credentials of a user
+    /// Deletes a user's SCRAM credentials
     Delete { name: String },
 }
 
@@ -50,9 +50,9 @@ impl UserArgs {
             UserAction::Set { name } => {
                 let password = password(screen, &name)?;
                 if screen.wants_plan() && !cluster.scram_users(Some(&name)).await?.is_empty() {
-                    screen.tell(format!("User {name} exists already, and gets a new password."))?;
+                    screen.tell(format!("User {name} already exists. The password will be replaced."))?;
                 }
-                screen.announce(&format!("Set the password of user {name}?"))?;
+                screen.announce(&format!("Set the password for user {name}?"))?;
                 // Clients choose between both mechanisms.
                 let mut outcomes = ItemOutcomes::default();
                 for hash in [ScramHash::Sha256, ScramHash::Sha512] {
@@ -67,7 +67,8 @@ impl UserArgs {
                 if credentials.is_empty() {
                     return Err(CommandError::NotFound(format!("user {name} does not exist")));
                 }
-                screen.announce(&format!("Delete user {name}? Open connections stay logged in."))?;
+                screen
+                    .announce(&format!("Delete user {name}? Existing connections remain authenticated."))?;
                 for (hash, _) in credentials {
                     cluster.delete_password(&name, hash).await?;
                 }
@@ -77,7 +78,8 @@ impl UserArgs {
     }
 }
 
-const NOT_UTF8: &str = "the password is not in UTF-8: convert it, for example with iconv -f UTF-16 -t UTF-8";
+const NOT_UTF8: &str =
+    "the password is not valid UTF-8: convert it, for example with iconv -f UTF-16 -t UTF-8";
 
 /// A terminal does not show the password.
 fn password(screen: &Screen, user: &str) -> Result<String, CommandError> {

@@ -13,7 +13,7 @@ use super::screen::Screen;
 use crate::client::{ClusterClient, PartitionPlace};
 use schedule::{DueRecord, SetAsideRecord};
 
-/// Shows the records that wait or are set aside, in the order of their due times.
+/// Shows the pending and set-aside records, in the order of their due times.
 pub(super) async fn waiting(
     cluster: &mut ClusterClient,
     screen: &mut Screen,
@@ -53,7 +53,7 @@ async fn schedule_partitions(
     let partitions = leaders(cluster, &[PartitionChoice::whole(topic)]).await?;
     if schedule_role(cluster, &partitions).await? == ScheduleRole::None {
         return Err(CommandError::Refused(format!(
-            "topic {topic} is not a schedule: it has no drave.schedule.target"
+            "topic {topic} is not a schedule: drave.schedule.target is not set"
         )));
     }
     Ok(partitions)

@@ -58,7 +58,7 @@ pub async fn losses(
     let present = match present_replicas(cluster, &planned.place).await {
         // A move needs no permission for the topic.
         Err(CommandError::Client(error)) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
-            return Ok(vec![format!("cannot check whether this move deletes replicas: {error}")]);
+            return Ok(vec![format!("cannot check whether this reassignment deletes replicas: {error}")]);
         }
         present => present?,
     };
@@ -114,13 +114,13 @@ fn shortfall(present: &ReplicaAssignments, moves: &[PartitionMove], drained: &[i
         if let Some(found) = present.get(place).filter(|found| *found != replicas) {
             let nodes = node_list(found);
             return Some(format!(
-                "the move of {topic}-{index} was cancelled or replaced, and it is on nodes {nodes}"
+                "the reassignment of {topic}-{index} was cancelled or replaced; its replicas are {nodes}"
             ));
         }
     }
     present.iter().find_map(|((topic, index), replicas)| {
         let node = replicas.iter().find(|node| drained.contains(node))?;
-        Some(format!("node {node} has received a replica of {topic}-{index} in the meantime"))
+        Some(format!("node {node} was assigned a replica of {topic}-{index} in the meantime"))
     })
 }
 

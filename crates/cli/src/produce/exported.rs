@@ -50,7 +50,7 @@ pub fn is_exported(line: &[u8]) -> bool {
 pub fn parse(line: &[u8]) -> Result<InputRecord, String> {
     let record: ExportedRecord = serde_json::from_slice(line).map_err(|error| {
         let why = error.to_string().replace(" line 1 column", " column");
-        format!("expected a record as drave consume --output json prints it: {}", why.escape_debug())
+        format!("expected a record in the format of drave consume --output json: {}", why.escape_debug())
     })?;
     if record.timestamp.is_some_and(|timestamp| timestamp < -1) {
         return Err("the timestamp is negative".into());

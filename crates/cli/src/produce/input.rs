@@ -17,7 +17,7 @@ pub const MAX_LINE_BYTES: usize = 256 << 20;
 pub enum InputFormat {
     /// Each line is a value, or a key and a value
     Lines,
-    /// Each line is a record, as drave consume --output json prints it
+    /// Each line is a record in the format of drave consume --output json
     Json,
 }
 

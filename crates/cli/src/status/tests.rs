@@ -38,7 +38,7 @@ fn clocks_may_differ_by_a_second() {
     assert_eq!(different_clocks(&[]), None);
     assert_eq!(different_clocks(&[(-500, 1), (400, 2)]), None);
     let problem = different_clocks(&[(10, 1), (5_020, 2), (0, 3)]).map(|problem| problem.problem);
-    assert_eq!(problem.as_deref(), Some("the clock of node 2 is 5s ahead of that of node 3"));
+    assert_eq!(problem.as_deref(), Some("clock skew: node 2 is 5s ahead of node 3"));
 }
 
 #[test]
@@ -54,9 +54,9 @@ fn a_certificate_is_a_problem_a_month_before_its_end() {
 fn a_disk_is_a_problem_before_it_is_full() {
     for (free, min_free, consequence) in [
         (50, Some(5), None),
-        (14, Some(5), Some("records of clients will be refused")),
-        (5, Some(5), Some("records of clients are refused")),
-        (9, None, Some("records of clients will be refused")),
+        (14, Some(5), Some("produce requests will be rejected if the disk fills up")),
+        (5, Some(5), Some("produce requests are rejected")),
+        (9, None, Some("produce requests will be rejected if the disk fills up")),
     ] {
         let volume = Some(Volume { total: 100, free });
         let dir = DescribedLogDir { volume, min_free, ..log_dir() };
@@ -79,5 +79,5 @@ fn a_disk_may_be_busy_for_seconds_but_not_longer() {
     let problem = |unresponsive_ms| disk_problem(2, &DescribedLogDir { unresponsive_ms, ..log_dir() });
     assert_eq!(problem(5_000), None);
     let hanging = problem(30_000).map(|problem| problem.problem);
-    assert_eq!(hanging.as_deref(), Some("/data of node 2 has not responded for 30s"));
+    assert_eq!(hanging.as_deref(), Some("/data on node 2 has not responded for 30s"));
 }

@@ -33,7 +33,8 @@ impl CopyArgs {
                 && cluster.cluster_id == destination.cluster_id
             {
                 return Err(CommandError::Refused(format!(
-                    "{to} is the target of {topic}, and would get the records early and twice: copy to a new topic"
+                    "{to} is the target of {topic}, so records would arrive early and again when due: \
+                     copy to a new topic"
                 )));
             }
             let limit = settings.max_message_bytes();
@@ -47,7 +48,7 @@ impl CopyArgs {
             return Ok(());
         }
         Err(CommandError::Usage(format!(
-            "{} is a schedule: --group, --from and --until need --raw, which can miss pending records and \
+            "{} is a schedule: --group, --from and --until require --raw, which can miss pending records and \
              includes delivered ones",
             self.topic
         )))
@@ -68,14 +69,15 @@ impl CopyArgs {
             let name = format!("{}-{}", place.0, place.1);
             if pending.uncommitted > 0 {
                 return Err(CommandError::Refused(format!(
-                    "{name} has an open transaction: try again when it has ended"
+                    "{name} has an open transaction: retry after it commits or aborts"
                 )));
             }
             if pending.under_way > 0 {
                 let count = pending.under_way;
                 return Err(CommandError::Refused(format!(
-                    "the target has not confirmed {count} records of {name}, which a copy could deliver twice: pause \
-                     the schedule, keep its target set, and try again when the target is available"
+                    "the target has not acknowledged {count} records from {name}, so a copy could deliver \
+                     them twice: pause the schedule, keep its target set, and retry when the target is \
+                     available"
                 )));
             }
             found.push((place, pending));
@@ -166,7 +168,9 @@ impl CopyArgs {
                  drave.schedule.paused=true on {topic}"
             )));
         }
-        warn(&format!("{topic} is a schedule: its pending records are copied, and it still delivers them"));
+        warn(&format!(
+            "{topic} is a schedule: its pending records are copied, but it will still deliver them"
+        ));
         Ok(())
     }
 }

@@ -24,16 +24,16 @@ pub struct SetAsideArgs {
     /// Only the record at this offset
     #[arg(long, requires = "partition")]
     offset: Option<i64>,
-    /// Schedules the records again
+    /// Reschedules the records for delivery
     #[arg(long)]
     resend: bool,
-    /// Gives this key to resent records that have none
+    /// Sets this key on resent records that have no key
     #[arg(short, long, requires = "resend", requires = "offset")]
     key: Option<String>,
     /// Deletes the records
     #[arg(long, conflicts_with = "resend")]
     discard: bool,
-    /// Does not ask
+    /// Skips the confirmation prompt
     #[arg(long)]
     yes: bool,
 }
@@ -54,7 +54,7 @@ impl SetAsideArgs {
         if self.discard && !self.yes {
             let listing = SetAsideArgs { discard: false, ..self.clone() };
             listing.process(cluster, screen, &partitions).await?;
-            screen.confirm(&format!("Delete these set-aside records of {}?", self.topic), false)?;
+            screen.confirm(&format!("Delete these set-aside records from {}?", self.topic), false)?;
         }
         self.process(cluster, screen, &partitions).await
     }
@@ -106,7 +106,10 @@ impl SetAsideArgs {
             }
         }
         if partitions.is_empty() || (found == 0 && self.offset.is_some()) {
-            return Err(CommandError::NotFound(format!("{} has not set aside such a record", self.topic)));
+            return Err(CommandError::NotFound(format!(
+                "{} contains no matching set-aside record",
+                self.topic
+            )));
         }
         match (self.resend, self.discard) {
             (true, _) => screen.tell(format!("records resent: {}", found - rejected))?,
@@ -133,7 +136,7 @@ impl SetAsideArgs {
         }
         if count > 1 {
             return Err(CommandError::Refused(format!(
-                "{count} set-aside records have offset {offset}: omit --offset to choose all records, or move the \
+                "{count} set-aside records have offset {offset}: omit --offset to select all records, or move the \
                  schedule with drave topic copy, which renumbers them"
             )));
         }
@@ -146,7 +149,7 @@ impl SetAsideArgs {
             return message;
         }
         let size = HEADER_LEN + self.batch(aside, aside.record.codec).len();
-        format!("{message}; raise max.message.bytes of {} and its target to at least {size}", self.topic)
+        format!("{message}; raise max.message.bytes on {} and its target to at least {size}", self.topic)
     }
 
     /// Resends or discards a record.
