@@ -23,7 +23,7 @@ pub struct AclArgs {
 enum AclAction {
     /// Lists the ACLs
     List,
-    /// Allows or denies operations to a user
+    /// Adds ACLs that allow or deny operations for a principal
     Add(AclOptions),
     /// Deletes the ACLs that `add` creates with the same options
     Delete(AclOptions),
@@ -31,20 +31,20 @@ enum AclAction {
 
 #[derive(Clone, Debug, Args)]
 struct AclOptions {
-    /// Such as User:alice; User:* stands for all
+    /// The principal, such as User:alice; User:* matches all users
     #[arg(value_name = "user")]
     principal: String,
     #[arg(short = 'a', long = "operation", required = true, value_enum, value_delimiter = ',')]
     operations: Vec<AclOperation>,
     #[command(flatten)]
     resources: AclResources,
-    /// Operations on the cluster itself
+    /// Applies to the cluster resource
     #[arg(long = "on-cluster")]
     is_cluster: bool,
-    /// Denies the operations. This takes precedence over all that allow them
+    /// Denies the operations. Deny ACLs take precedence over allow ACLs
     #[arg(long = "deny")]
     is_denial: bool,
-    /// Only from this address
+    /// Applies only to clients that connect from this address
     #[arg(long, default_value = "*")]
     host: String,
 }

@@ -42,7 +42,7 @@ const OPTIONS: [ResourceOption; 5] = [
         long: "user-principal",
         short: None,
         value: "user",
-        help: "Such as User:bob, whose delegation tokens others may create or describe",
+        help: "A principal, such as User:bob, whose delegation tokens others can create or describe",
     },
     ResourceOption {
         target: AclTarget::DelegationToken,
@@ -77,7 +77,7 @@ impl Args for AclResources {
             .num_args(0)
             .default_missing_value("")
             .action(ArgAction::Append)
-            .help("The name before this option is a prefix");
+            .help("Treats the preceding resource name as a prefix");
         command.args(named).arg(prefix)
     }
 
@@ -117,7 +117,7 @@ fn named(matches: &ArgMatches, option: &ResourceOption) -> Vec<(usize, AclResour
 }
 
 fn misplaced() -> Error {
-    Error::raw(ErrorKind::ArgumentConflict, "--prefix belongs behind the name that is a prefix\n")
+    Error::raw(ErrorKind::ArgumentConflict, "--prefix must follow the resource name that it applies to\n")
 }
 
 impl AclResources {

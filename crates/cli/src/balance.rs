@@ -21,7 +21,7 @@ pub fn plan(partitions: &[(PartitionPlace, Vec<i32>)], racks: &Racks) -> Result<
         let count = replicas.len();
         let nodes = racks.len();
         return Err(format!(
-            "{}-{} has {count} replicas, but only {nodes} nodes would be left",
+            "{}-{} has replication factor {count}, but only {nodes} nodes would remain",
             place.0, place.1
         ));
     }
@@ -145,7 +145,7 @@ mod tests {
         assert_eq!(moves.len(), 2, "{moves:?}");
         assert_eq!(
             plan(&partitions, &racks(&[1])).unwrap_err(),
-            "t-0 has 2 replicas, but only 1 nodes would be left"
+            "t-0 has replication factor 2, but only 1 nodes would remain"
         );
         assert_eq!(plan(&partitions, &racks(&[1, 2])).unwrap(), []);
     }

@@ -16,9 +16,9 @@ pub struct ClientArgs {
 
 #[derive(Clone, Copy, Debug, Subcommand)]
 enum ClientAction {
-    /// Lists the connections with the most traffic, counted for a second on each node
+    /// Lists the connections with the most traffic, sampled for one second on each node
     List {
-        /// The number of connections
+        /// The number of connections to list
         #[arg(short = 'n', long, value_name = "connections", default_value = "20")]
         count: u32,
     },
@@ -31,9 +31,7 @@ impl ClientArgs {
         let mut clients = vec![];
         for node in cluster.brokers.keys().copied().collect::<Vec<_>>() {
             let Some(found) = cluster.busiest_clients(node, count).await? else {
-                return Err(CommandError::Refused(format!(
-                    "node {node} does not tell the traffic of clients"
-                )));
+                return Err(CommandError::Refused(format!("node {node} does not report client traffic")));
             };
             clients.extend(found.into_iter().map(|client| (node, client)));
         }
@@ -41,7 +39,7 @@ impl ClientArgs {
         let columns =
             &["node", "address", "user", "client", "software", "requests", "received_bytes", "sent_bytes"];
         let mut table = Table::new(columns);
-        table.add_heading("in a second, as the nodes see it".into());
+        table.add_heading("traffic in one second, as received and sent by the nodes".into());
         for (node, client) in clients.into_iter().take(count as usize) {
             let named = |text: String| Some(text).filter(|text| !text.is_empty());
             table.push([

@@ -27,7 +27,7 @@ enum ConfigAction {
     Show {
         owner: ConfigOwner,
         name: String,
-        /// Also the defaults
+        /// Includes settings that are at their default values
         #[arg(long)]
         all: bool,
     },
@@ -38,14 +38,14 @@ enum ConfigAction {
     )]
     Set {
         owner: ConfigOwner,
-        /// For nodes, `default` stands for all
+        /// The resource name. For nodes, `default` sets the cluster-wide default
         name: String,
         #[arg(value_name = "key=value", value_parser = setting, group = "change")]
         values: Vec<(String, String)>,
         /// Resets a setting to its default; may be repeated
         #[arg(long, value_name = "key", group = "change")]
         reset: Vec<String>,
-        /// Does not ask before a change that deletes records
+        /// Skips the confirmation prompt for changes that delete records
         #[arg(long)]
         yes: bool,
     },

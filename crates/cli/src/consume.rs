@@ -25,13 +25,12 @@ use std::time::Duration;
 pub struct ConsumeArgs {
     #[arg(required = true, add = ArgValueCompleter::new(topic_names))]
     topics: Vec<String>,
-    #[arg(long, value_name = "position", default_value = "end", help = format!("The first record: {POSITIONS}"), allow_hyphen_values = true)]
+    #[arg(long, value_name = "position", default_value = "end", help = format!("Where to start consuming: {POSITIONS}"), allow_hyphen_values = true)]
     from: Position,
-    /// Ends after the last record that exists now
+    /// Exits after the last record that currently exists
     #[arg(short, long, conflicts_with = "until")]
     exit: bool,
-    /// Shares the partitions with the other members of a consumer group, and commits offsets. --from applies where the
-    /// group has none
+    /// Joins this consumer group and commits offsets. --from applies to partitions with no committed offset
     #[arg(
         short,
         long,
@@ -39,8 +38,8 @@ pub struct ConsumeArgs {
         add = ArgValueCompleter::new(group_names)
     )]
     group: Option<String>,
-    /// Receives the records that a share group has not finished, and accepts each one that it has printed. With --exit,
-    /// ends when the group has finished all
+    /// Consumes as a member of this share group, and accepts each record after printing it. With --exit, exits when
+    /// the group has processed all records
     #[arg(
         long,
         value_name = "share group",
@@ -48,11 +47,11 @@ pub struct ConsumeArgs {
         add = ArgValueCompleter::new(group_names)
     )]
     share: Option<String>,
-    /// Leaves out the records of open and aborted transactions
+    /// Omits records from open and aborted transactions (read_committed)
     #[arg(long)]
     committed: bool,
-    /// %t topic, %p partition, %o offset, %T time in ms, %k key, %v value, %h headers, %c deliveries by the
-    /// share group, \n, \t
+    /// The output format: %t topic, %p partition, %o offset, %T timestamp in ms, %k key, %v value, %h headers, %c
+    /// share group delivery count, \n, \t
     #[arg(short, long, value_parser = RecordFormat::parse)]
     format: Option<RecordFormat>,
     #[command(flatten)]
@@ -140,7 +139,8 @@ impl ConsumeArgs {
         reading.check_positions(&mut cluster).await?;
         if reading.from == Position::End && reading.until.is_some() && reading.group.is_none() {
             warn(
-                "reading starts at the end of the topic: add --from start, or --from -10 for the last 10 records",
+                "consuming from the end of the topic: add --from start, or --from -10 for the last 10 \
+                 records",
             );
         }
         print_records(&mut cluster, &reading, Printer::start(format, false)?).await.map(drop)
@@ -171,6 +171,7 @@ pub(super) async fn print_records(
 
 pub(super) fn closed_output() -> CommandError {
     CommandError::Refused(
-        "the output was closed before all records were printed: to read only some, limit their count".into(),
+        "the output was closed before all records were printed: to consume only some, limit the record count"
+            .into(),
     )
 }

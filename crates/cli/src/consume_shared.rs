@@ -92,7 +92,7 @@ impl SharedConsumption<'_> {
                 if stop.is_received() { Ok(()) } else { self.print(&mut received, printer, stop).await };
             let acknowledged = stop.finish(self.cluster.acknowledge(&mut self.member, &received)).await;
             if let Err(error) = acknowledged.ok_or(CommandError::Interrupted)? {
-                warn(&format!("{error}: the last records can be delivered again"));
+                warn(&format!("{error}: the last records may be redelivered"));
                 self.is_unacknowledged = true;
             }
             printed?;

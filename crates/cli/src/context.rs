@@ -20,9 +20,9 @@ pub struct ContextArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum ContextAction {
-    /// Stores --bootstrap and the content of --command-config under a name, and uses them from now on
+    /// Saves --bootstrap and the contents of --command-config as a named context, and switches to it
     Add { name: String },
-    /// Uses a context from now on
+    /// Switches to a context
     Use { name: String },
     /// Lists the contexts
     List,
@@ -44,7 +44,7 @@ impl ContextArgs {
 fn add(name: &str, cluster: &ClusterArgs) -> Result<(), CommandError> {
     let path = path_of(name)?;
     if cluster.command_config.is_none() && cluster.bootstrap.is_none() {
-        return Err(CommandError::Usage("a context needs --bootstrap or --command-config".into()));
+        return Err(CommandError::Usage("a context requires --bootstrap or --command-config".into()));
     }
     if let Some(file) = &cluster.command_config {
         ClientConfig::from_file(file).map_err(CommandError::Usage)?;
@@ -59,7 +59,7 @@ fn add(name: &str, cluster: &ClusterArgs) -> Result<(), CommandError> {
 
 fn choose(name: &str) -> Result<(), CommandError> {
     write_private(&folder()?.join("context"), name.as_bytes())?;
-    Ok(writeln!(stderr(), "commands without --bootstrap use the context {name} from now on")?)
+    Ok(writeln!(stderr(), "commands without --bootstrap now use context {name}")?)
 }
 
 fn list(cluster: &ClusterArgs) -> Result<(), CommandError> {
@@ -109,7 +109,7 @@ fn path_of(name: &str) -> Result<PathBuf, CommandError> {
     if is_valid {
         Ok(folder()?.join("contexts").join(format!("{name}.properties")))
     } else {
-        Err(CommandError::Usage(format!("{name}: a name has letters, digits, - and _")))
+        Err(CommandError::Usage(format!("{name}: a context name can contain only letters, digits, - and _")))
     }
 }
 

@@ -66,7 +66,7 @@ pub(super) struct ShownLetters {
     pub max_bytes: usize,
 }
 
-/// Reads a partition of a topic for dead letters, up to its present end.
+/// Reads a partition of a dead-letter topic, up to its current end.
 pub(super) struct DeadLetterReader {
     leader: i32,
     end: i64,
@@ -160,7 +160,7 @@ pub(super) async fn topic_of(cluster: &mut ClusterClient, group: &str) -> Result
     let topic = configs.into_iter().flat_map(|(_, configs)| configs).find(|config| config.name == TOPIC);
     let topic = topic.and_then(|topic| topic.value).filter(|topic| !topic.is_empty());
     topic.ok_or_else(|| {
-        CommandError::NotFound(format!("group {group} has no topic for dead letters: {TOPIC} is not set"))
+        CommandError::NotFound(format!("group {group} has no dead-letter topic: {TOPIC} is not set"))
     })
 }
 

@@ -32,7 +32,7 @@ pub struct DebugArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum DebugAction {
-    /// Packs the problems, topics, settings, metrics and logs of a cluster for a bug report, without secrets
+    /// Archives a cluster's problems, topics, settings, metrics and logs for a bug report, omitting secrets
     Bundle {
         /// The archive to write
         #[arg(default_value = "drave-debug.tar.gz")]
@@ -52,10 +52,10 @@ impl DebugArgs {
         let archive = compress(Compression::from(Codec::Gzip), Bytes::from(bundle.archive.into_inner()?));
         create(&file)?.write_all(&archive.map_err(io::Error::other)?)?;
         let file = file.display();
-        writeln!(stderr(), "{file} has names of topics, users and hosts: read it before you send it")?;
+        writeln!(stderr(), "{file} contains topic, user and host names: review it before sharing it")?;
         match bundle.missing.first() {
             Some(first) => Err(CommandError::Refused(format!(
-                "{file} was written, but {} of its reports failed, such as {first}",
+                "{file} was written, but {} of its reports failed, including {first}",
                 bundle.missing.len()
             ))),
             None => Ok(()),
@@ -66,7 +66,7 @@ impl DebugArgs {
 fn create(file: &Path) -> Result<File, CommandError> {
     File::create_new(file).map_err(|error| match error.kind() {
         io::ErrorKind::AlreadyExists => {
-            CommandError::Refused(format!("{} exists already: name another file", file.display()))
+            CommandError::Refused(format!("{} already exists: choose another file name", file.display()))
         }
         _ => CommandError::Refused(format!("cannot create {}: {error}", file.display())),
     })
@@ -103,7 +103,8 @@ impl Bundle {
         self.add_table(&format!("node-{node}/settings.txt"), settings)?;
         for name in [tagged::LOG, tagged::METRICS, tagged::DELAYS] {
             let report = cluster.report(node, name).await;
-            let report = report.map(|report| report.unwrap_or("this node has no such report\n".into()));
+            let report =
+                report.map(|report| report.unwrap_or("this node does not provide this report\n".into()));
             self.add(&format!("node-{node}/{name}.txt"), report)?;
         }
         Ok(())

@@ -11,7 +11,7 @@ pub async fn delays(cluster: &mut ClusterClient) -> Result<Table, CommandError> 
     let mut table = Table::new(&["node", "time_to", "now_ms", "last_hour_ms", "most_affected"]);
     for node in cluster.brokers.keys().copied().collect::<Vec<_>>() {
         let Some(report) = cluster.report(node, tagged::DELAYS).await? else {
-            return Err(CommandError::Refused(format!("node {node} does not tell its delays")));
+            return Err(CommandError::Refused(format!("node {node} does not report its delays")));
         };
         for line in report.lines() {
             let fields: Vec<&str> = line.split('\t').collect();

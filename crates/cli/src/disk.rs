@@ -15,10 +15,10 @@ use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Args)]
 pub struct DiskArgs {
-    /// Only the log directories and replicas of this node
+    /// Shows only this node's log directories and replicas
     #[arg(long)]
     node: Option<i32>,
-    /// The number of topics
+    /// The number of topics to list
     #[arg(short = 'n', long, value_name = "topics", default_value = "20")]
     count: usize,
     #[command(flatten)]
@@ -36,7 +36,7 @@ impl DiskArgs {
         let is_chosen = |node: &i32| self.node.is_none_or(|chosen| chosen == *node);
         let nodes: Vec<i32> = cluster.brokers.keys().copied().filter(is_chosen).collect();
         if let (Some(node), []) = (self.node, &*nodes) {
-            return Err(CommandError::NotFound(format!("node {node} does not exist, or does not run")));
+            return Err(CommandError::NotFound(format!("node {node} does not exist or is not running")));
         }
         let mut table = Table::new(&["topic", "size_bytes", "oldest_record_ms", "retention_ms"]);
         let mut sizes: BTreeMap<String, u64> = BTreeMap::new();
@@ -45,7 +45,7 @@ impl DiskArgs {
             let dirs = match cluster.log_dirs(node).await {
                 // The other nodes do not know it yet.
                 Err(error) if error.is_outage() && self.node.is_none() => {
-                    table.add_heading(format!("node {node} does not respond"));
+                    table.add_heading(format!("node {node} is not responding"));
                     silent.push(node.to_string());
                     continue;
                 }
@@ -72,7 +72,7 @@ impl DiskArgs {
         if silent.is_empty() {
             return Ok(());
         }
-        screen.incomplete(format!("the sizes omit these nodes, which do not respond: {}", silent.join(", ")))
+        screen.incomplete(format!("the sizes exclude nodes that are not responding: {}", silent.join(", ")))
     }
 }
 
@@ -80,11 +80,13 @@ fn space(dir: &DescribedLogDir) -> String {
     if let Some(error) = dir.error {
         return format!("offline, {error}");
     }
-    let Some(volume) = dir.volume else { return "the free space is unknown".into() };
-    let free = format!("{} of {} are free", bytes(volume.free), bytes(volume.total));
+    let Some(volume) = dir.volume else { return "free space unknown".into() };
+    let free = format!("{} of {} free", bytes(volume.free), bytes(volume.total));
     match dir.min_free {
-        Some(min) if volume.free < min => format!("{free}; records are refused until it is {}", bytes(min)),
-        Some(min) => format!("{free}; records are refused below {}", bytes(min)),
+        Some(min) if volume.free < min => {
+            format!("{free}; records are rejected until free space reaches {}", bytes(min))
+        }
+        Some(min) => format!("{free}; records are rejected if free space falls below {}", bytes(min)),
         None => free,
     }
 }

@@ -12,8 +12,8 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let unit = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at(unit);
     let unit = UNITS.iter().chain([&WEEK]).find(|(name, _)| *name == unit && !number.is_empty());
-    let (_, unit_ms) =
-        unit.ok_or("expected a duration such as 30s, 5m or 2h: a whole number with ms, s, m, h, d or w")?;
+    let (_, unit_ms) = unit
+        .ok_or("expected a duration such as 30s, 5m or 2h: a whole number followed by ms, s, m, h, d or w")?;
     let ms = number.parse::<u64>().ok().and_then(|number| number.checked_mul(*unit_ms));
     ms.map(Duration::from_millis).ok_or_else(|| "the duration is too long".into())
 }

@@ -16,7 +16,7 @@ pub enum CommandError {
     #[error("{0}")]
     Refused(String),
     /// A page of the console shows the plan of a change, which has not begun.
-    #[error("nothing was changed: the plan is not confirmed")]
+    #[error("nothing was changed: the plan was not confirmed")]
     Unconfirmed,
     /// One of Kafka's tools has printed the errors among its results.
     #[error("the errors reported on standard output")]

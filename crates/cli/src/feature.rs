@@ -19,14 +19,14 @@ pub struct FeatureArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum FeatureAction {
-    /// Lists the features with their levels, and the levels that the release supports
+    /// Lists each feature's finalized level and the levels that the release supports
     List,
-    /// Raises feature levels after an upgrade. Earlier releases may then not be able to return
+    /// Raises feature levels after an upgrade. This may prevent a rollback to an earlier release
     Upgrade {
-        /// The levels. By default the highest of each feature
+        /// The target levels. Defaults to the highest supported level of each feature
         #[arg(value_name = "feature=level")]
         levels: Vec<WantedLevel>,
-        /// Does not ask
+        /// Skips the confirmation prompt
         #[arg(long)]
         yes: bool,
     },
@@ -47,7 +47,7 @@ impl FeatureArgs {
                 cluster.change_features(&levels, LevelChange::Upgrade, true).await?;
                 let names = levels.iter().map(|wanted| format!("{} to {}", wanted.name, wanted.level));
                 let names = names.collect::<Vec<_>>().join(", ");
-                confirm(&format!("Raise {names}? Earlier releases may not be able to return."), yes)?;
+                confirm(&format!("Raise {names}? This may prevent a rollback to an earlier release."), yes)?;
                 Ok(cluster.change_features(&levels, LevelChange::Upgrade, false).await?)
             }
         }

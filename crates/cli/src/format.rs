@@ -43,7 +43,7 @@ impl JavaFormat {
         let Some(value) = value else { return Ok(self.null.clone().into_bytes()) };
         let wrong = || {
             let why =
-                format!("a key or value with {} bytes does not have the type {:?}", value.len(), self.kind);
+                format!("cannot deserialize a key or value of {} bytes as {:?}", value.len(), self.kind);
             io::Error::new(io::ErrorKind::InvalidData, why)
         };
         self.kind.text(value).ok_or_else(wrong)

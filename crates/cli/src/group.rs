@@ -38,72 +38,72 @@ pub struct GroupArgs {
 enum GroupAction {
     /// Lists the groups
     List,
-    /// Shows how far a group has read, and its members
+    /// Shows a group's offsets, consumer lag and members
     #[command(alias = "describe")]
     Show {
         #[arg(add = ArgValueCompleter::new(group_names))]
         group: String,
-        /// Shows the group again every two seconds
+        /// Refreshes the output every two seconds
         #[arg(short, long)]
         watch: bool,
         /// Lists the members instead of the partitions
         #[arg(long)]
         members: bool,
     },
-    /// Moves the committed offsets of a group without members
+    /// Resets the committed offsets of a group with no active members
     Seek {
         #[arg(add = ArgValueCompleter::new(group_names))]
         group: String,
-        #[arg(long, value_name = "position", help = format!("The next record to read: {POSITIONS}"), allow_hyphen_values = true, required_unless_present = "by")]
+        #[arg(long, value_name = "position", help = format!("The next record to consume: {POSITIONS}"), allow_hyphen_values = true, required_unless_present = "by")]
         to: Option<Position>,
-        /// Moves by this number of records, such as 1, or -1 to read the last one again
+        /// Shifts the offsets by this many records: 1 skips a record, -1 consumes the last one again
         #[arg(long, value_name = "records", allow_negative_numbers = true, conflicts_with = "to")]
         by: Option<i64>,
-        /// Only these topics, or partitions like orders:0,1, also if the group has not read them yet
+        /// Resets only these topics, or partitions such as orders:0,1, even if the group has not consumed them yet
         #[arg(short, long = "topic", value_name = "topic", add = ArgValueCompleter::new(topic_names))]
         topics: Vec<PartitionChoice>,
         /// Creates the group with this type if it does not exist
         #[arg(long, value_name = "type", requires = "topics")]
         create: Option<NewGroupType>,
-        /// Does not ask
+        /// Skips the confirmation prompt
         #[arg(long)]
         yes: bool,
     },
-    /// Shows the newest records that a share group has given up, and the reasons
+    /// Shows a share group's most recent dead letters and why each record failed
     DeadLetters {
         #[arg(add = ArgValueCompleter::new(group_names))]
         group: String,
-        /// The number of dead letters from each partition of their topic
+        /// The number of dead letters to show from each partition of the dead-letter topic
         #[arg(long, value_name = "records", default_value_t = 100)]
         count: u32,
     },
-    /// Returns records to the share group that has given them up, from its topic for dead letters
+    /// Redelivers records from a share group's dead-letter topic (DLQ) to that group
     Redrive {
         #[arg(add = ArgValueCompleter::new(group_names))]
         group: String,
-        /// Only this record. By default, those of all dead letters since the last time
+        /// Redrives only this record. Defaults to all records dead-lettered since the last redrive
         #[arg(long, value_name = "topic:partition:offset")]
         record: Option<RecordPlace>,
-        /// Also given-up records whose dead letters an earlier redrive has passed, or that are deleted
+        /// Includes failed records whose dead letters have been deleted, or were already read by an earlier redrive
         #[arg(long, conflicts_with = "record")]
         all: bool,
     },
-    /// Drops dead-lettered records for good: they cannot be redriven, and queues no longer retain them
+    /// Permanently discards dead-lettered records: they cannot be redriven, and queues no longer retain them
     Discard {
         #[arg(add = ArgValueCompleter::new(group_names))]
         group: String,
-        /// Only this record. By default, all that the share group has given up
+        /// Discards only this record. Defaults to all of the share group's dead-lettered records
         #[arg(long, value_name = "topic:partition:offset")]
         record: Option<RecordPlace>,
-        /// Does not ask
+        /// Skips the confirmation prompt
         #[arg(long)]
         yes: bool,
     },
-    /// Deletes groups without members
+    /// Deletes groups with no active members
     Delete {
         #[arg(required = true, add = ArgValueCompleter::new(group_names))]
         groups: Vec<String>,
-        /// Does not ask
+        /// Skips the confirmation prompt
         #[arg(long)]
         yes: bool,
     },
@@ -304,7 +304,7 @@ async fn show_shared(
     table.add_heading(state_text(&group.state, group.members.len()));
     idle_members(&group.members).for_each(|line| table.add_heading(line));
     for ((topic, partition), records) in in_flight.iter().filter(|(_, records)| **records > 0) {
-        table.add_heading(format!("in flight: {records} records of {topic}-{partition}"));
+        table.add_heading(format!("in flight: {records} records from {topic}-{partition}"));
     }
     for (place, readers) in &readers {
         let offsets = offsets.get(*place).cloned().unwrap_or_default();
@@ -356,7 +356,8 @@ impl FromStr for PartitionChoice {
         };
         let number = |number: &str| number.trim().parse().ok().filter(|number: &i32| *number >= 0);
         let partitions = partitions.split(',').map(number).collect::<Option<Vec<_>>>();
-        let partitions = partitions.ok_or("expected a topic, or some of its partitions like orders:0,1")?;
+        let partitions =
+            partitions.ok_or("expected a topic, or a topic with partitions such as orders:0,1")?;
         Ok(PartitionChoice { topic: topic.to_owned(), partitions })
     }
 }
@@ -385,7 +386,7 @@ impl SeekTarget {
         };
         let without = partitions.iter().find(|(place, _)| !committed.contains_key(place));
         if let Some(((topic, partition), _)) = without.filter(|_| self != SeekTarget::Committed) {
-            let why = format!("the group has no offset of partition {topic}-{partition}");
+            let why = format!("the group has no committed offset for partition {topic}-{partition}");
             return Err(CommandError::Refused(why));
         }
         let wanted = |place: &PartitionPlace, end| {

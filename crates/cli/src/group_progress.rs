@@ -54,7 +54,7 @@ pub(super) fn state_text(state: &str, members: usize) -> String {
 /// A line for each member that no row of the table names.
 pub(super) fn idle_members(members: &[GroupConsumer]) -> impl Iterator<Item = String> {
     let idle = members.iter().filter(|member| member.partitions.is_empty());
-    idle.map(|member| format!("member without partitions: {} on {}", member.client_id, member.host))
+    idle.map(|member| format!("member with no assigned partitions: {} on {}", member.client_id, member.host))
 }
 
 /// The records that were written since these offsets.
@@ -80,14 +80,17 @@ impl GroupProgress {
     }
 
     fn rate_text(&self) -> String {
-        let written = format!("written: {:.1} records/s", self.written);
+        let written = format!("produced: {:.1} records/s", self.written);
         let Some(read) = self.read else { return written };
-        let rates = format!("{written}, read: {read:.1} records/s");
+        let rates = format!("{written}, consumed: {read:.1} records/s");
         let gain = read - self.written;
         if gain < 0.0 {
-            format!("{rates}, so the group falls behind")
+            format!("{rates}, so the lag is growing")
         } else if gain > 0.0 && self.lag > 0 {
-            format!("{rates}, caught up in {}", duration_text((self.lag as f64 / gain * 1e3) as u64))
+            format!(
+                "{rates}, expected to catch up in {}",
+                duration_text((self.lag as f64 / gain * 1e3) as u64)
+            )
         } else {
             rates
         }
@@ -102,18 +105,18 @@ mod tests {
     fn the_time_to_catch_up_follows_from_the_rates() {
         let behind = GroupProgress { lag: 1200, unread_ms: Some(180_000), written: 80.0, read: Some(100.0) };
         assert_eq!(behind.lag_text(), "lag: 1200 records, the oldest is 3m old");
-        let rates = "written: 80.0 records/s, read: 100.0 records/s";
+        let rates = "produced: 80.0 records/s, consumed: 100.0 records/s";
         for (progress, expected) in [
-            (behind, format!("{rates}, caught up in 60s")),
+            (behind, format!("{rates}, expected to catch up in 60s")),
             (GroupProgress { lag: 0, ..behind }, rates.into()),
             (
                 GroupProgress { written: 0.0, read: Some(0.0), ..behind },
-                "written: 0.0 records/s, read: 0.0 records/s".into(),
+                "produced: 0.0 records/s, consumed: 0.0 records/s".into(),
             ),
-            (GroupProgress { read: None, ..behind }, "written: 80.0 records/s".into()),
+            (GroupProgress { read: None, ..behind }, "produced: 80.0 records/s".into()),
             (
                 GroupProgress { read: Some(0.0), ..behind },
-                "written: 80.0 records/s, read: 0.0 records/s, so the group falls behind".into(),
+                "produced: 80.0 records/s, consumed: 0.0 records/s, so the lag is growing".into(),
             ),
         ] {
             assert_eq!(progress.rate_text(), expected);

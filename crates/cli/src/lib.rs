@@ -72,7 +72,7 @@ use std::path::PathBuf;
 #[command(
     name = "drave",
     version = env!("DRAVE_VERSION"),
-    about = "A Kafka-compatible log server, and commands for any Kafka cluster",
+    about = "A Kafka-compatible log server and a command-line client for any Kafka cluster",
     after_help = common::config::AFTER_HELP,
     args_conflicts_with_subcommands = true,
     subcommand_precedence_over_arg = true
@@ -88,11 +88,11 @@ pub struct Program {
 pub enum ProgramCommand {
     /// Lists, shows, creates, changes, empties, deletes and restores topics
     Topic(topic::TopicArgs),
-    /// Lists and shows consumer groups and share groups, moves their offsets and deletes them
+    /// Lists, shows and deletes consumer groups and share groups, and resets their offsets
     Group(group::GroupArgs),
-    /// Prints records of topics
+    /// Consumes records from topics and prints them
     Consume(consume::ConsumeArgs),
-    /// Writes lines from standard input to a topic
+    /// Produces lines from standard input to a topic
     Produce(produce::ProduceArgs),
     /// Shows and changes settings
     Config(config::ConfigArgs),
@@ -100,40 +100,44 @@ pub enum ProgramCommand {
     Acl(acl::AclArgs),
     /// Manages SCRAM users
     User(user::UserArgs),
-    /// Lists and sets limits for clients
+    /// Lists and sets client quotas
     Quota(quota::QuotaArgs),
-    /// Distributes partitions evenly, and moves them
+    /// Balances and reassigns partitions
     Partition(partition::PartitionArgs),
-    /// Names the problems of the cluster, their consequences and remedies
+    /// Reports cluster problems, their impact and how to fix them
     Status(status::StatusArgs),
-    /// Shows the free space of the log directories, and the largest topics
+    /// Shows the free space in each log directory, and the largest topics
     Disk(disk::DiskArgs),
     /// Lists the clients with the most traffic
     Client(client_list::ClientArgs),
-    /// Lists the brokers, moves all partitions away from one, and removes it
+    /// Lists, drains and decommissions brokers
     Node(node::NodeArgs),
     /// Lists feature levels, and raises them after an upgrade
     Feature(feature::FeatureArgs),
-    /// Succeeds if the cluster serves clients
+    /// Exits successfully if the cluster is ready to serve clients
     Ready(ready::ReadyArgs),
-    /// Copies the records of a stopped node of Kafka or Drave from its log directory
+    /// Imports records from the log directory of a stopped Kafka or Drave node
     Import(import::ImportArgs),
     /// Collects information for bug reports
     Debug(debug::DebugArgs),
-    /// Stores the addresses and settings of clusters
+    /// Manages saved cluster addresses and connection settings
     Context(context::ContextArgs),
     /// Prints a completion script for a shell: bash, zsh, fish, elvish or powershell
     Completion { shell: String },
-    /// Writes a manual page for each command to a folder
-    Manual { folder: PathBuf },
-    /// Creates links to this program with the names of Kafka's tools
-    Links {
+    /// Writes a man page for each command to a directory
+    Manual {
+        #[arg(value_name = "DIRECTORY")]
         folder: PathBuf,
-        /// The program that the links name. By default this one
-        #[arg(long, value_name = "program")]
+    },
+    /// Creates symbolic links to this binary, named after Kafka's tools
+    Links {
+        #[arg(value_name = "DIRECTORY")]
+        folder: PathBuf,
+        /// The binary that the links point to. Defaults to this binary
+        #[arg(long, value_name = "binary")]
         to: Option<PathBuf>,
     },
-    /// Starts the server; the same as without a command
+    /// Starts the server; this is the default when no command is given
     Serve(Args),
 }
 

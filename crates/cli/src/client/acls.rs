@@ -15,7 +15,7 @@ const ANY: i8 = 1;
 /// A kind of resource, and its number in the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum AclTarget {
-    /// A kind of a later release.
+    /// A resource type from a newer release.
     #[value(skip)]
     Unknown = 0,
     Topic = 2,
@@ -29,7 +29,7 @@ pub enum AclTarget {
 /// An operation, and its number in the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum AclOperation {
-    /// An operation of a later release.
+    /// An operation from a newer release.
     #[value(skip)]
     Unknown = 0,
     All = 2,

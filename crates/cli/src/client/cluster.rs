@@ -93,7 +93,7 @@ impl ClusterClient {
         }
         Err(last.unwrap_or(ClientError::Unreachable {
             address: "the cluster".into(),
-            why: "no address is given".into(),
+            why: "no bootstrap address was specified".into(),
         }))
     }
 
@@ -267,7 +267,7 @@ impl ClusterClient {
             Some(broker) => ClientConnection::open(&self.connector, id, &broker.address).await,
             None => Err(ClientError::Unreachable {
                 address: format!("broker {id}"),
-                why: "the cluster does not know it".into(),
+                why: "it is not in the cluster metadata".into(),
             }),
         }
     }

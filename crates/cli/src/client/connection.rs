@@ -131,7 +131,7 @@ impl ClientConnection {
         };
         match ResponseHeader::decode(&mut response, header) {
             Ok(header) if header.correlation_id == self.correlation_id => Ok(response),
-            Ok(_) => Err(self.malformed(key, &"it belongs to another request")),
+            Ok(_) => Err(self.malformed(key, &"the correlation id does not match the request")),
             Err(error) => Err(self.malformed(key, &error)),
         }
     }
@@ -178,7 +178,7 @@ fn failed(address: &HostPort, error: &io::Error, cause: CloseCause) -> ClientErr
         }
         // From the TLS handshake or the login.
         io::ErrorKind::Other => ClientError::Login { address, why },
-        io::ErrorKind::TimedOut => ClientError::Unreachable { address, why: "it does not respond".into() },
+        io::ErrorKind::TimedOut => ClientError::Unreachable { address, why: "it is not responding".into() },
         // The second kind comes from the address ::1 of localhost on a system without IPv6.
         io::ErrorKind::ConnectionRefused | io::ErrorKind::AddrNotAvailable => {
             ClientError::NotListening { address }

@@ -21,12 +21,12 @@ const TRANSIENT: &[ErrorCode] = &[
 pub enum ClientError {
     #[error("cannot reach {address}: {why}")]
     Unreachable { address: String, why: String },
-    #[error("cannot reach {address}: nothing listens there")]
+    #[error("cannot reach {address}: nothing is listening on that port")]
     NotListening { address: String },
     #[error("{address} closed the connection; {cause}")]
     Closed { address: String, cause: CloseCause },
     /// TLS or SASL failed.
-    #[error("cannot log in at {address}: {why}")]
+    #[error("cannot authenticate to {address}: {why}")]
     Login { address: String, why: String },
     #[error("{address} does not support {api}")]
     Unsupported { address: String, api: String },

@@ -41,7 +41,7 @@ impl FromStr for WantedLevel {
 
     fn from_str(text: &str) -> Result<WantedLevel, String> {
         let (name, level) = text.split_once('=').ok_or("expected feature=level")?;
-        let level = level.trim().parse().map_err(|_| format!("{level} is no feature level"))?;
+        let level = level.trim().parse().map_err(|_| format!("{level} is not a valid feature level"))?;
         Ok(WantedLevel { name: name.trim().to_owned(), level })
     }
 }

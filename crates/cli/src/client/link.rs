@@ -15,7 +15,7 @@ const MAX_RESPONSE_BYTES: usize = 256 << 20;
 /// Four bytes that are no length of a response, for example the beginning of "HTTP/1.1".
 const NOT_KAFKA: &str = "it does not speak the Kafka protocol; is this the port of another service?";
 const NEEDS_TLS: &str =
-    "it expects TLS; set security.protocol to SSL or SASL_SSL in the file of --command-config";
+    "it expects TLS; set security.protocol to SSL or SASL_SSL in the --command-config file";
 
 /// The result of a method of [`HostBroker`].
 pub type HostAnswer<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a>>;

@@ -112,9 +112,9 @@ impl ClusterClient {
             member.member = StrBytes::default();
         }
         let why = (joined.error_code == ErrorCode::InconsistentGroupProtocol.code()).then_some(
-            "it is not a consumer group, or its members do not support the range assignor: read a share group with \
-             drave consume --share, or choose another group",
-);
+            "it is not a consumer group, or its members do not support the range assignor: use drave \
+             consume --share for a share group, or choose another group",
+        );
         ClientError::check(&subject(&member.group), joined.error_code, why)?;
         (member.member, member.generation) = (joined.member_id.clone(), joined.generation_id);
         let request = SyncGroupRequest::default()

@@ -29,7 +29,7 @@ const NOT_IN_SYNC: &str =
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum ElectionKind {
     Preferred = 0,
-    /// Also a replica that may lack records.
+    /// Allows an out-of-sync replica to become leader, which can lose records.
     Unclean = 1,
 }
 

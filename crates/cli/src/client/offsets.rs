@@ -18,7 +18,7 @@ const TIMEOUT_MS: i32 = 30_000;
 const NONE: i64 = -1;
 /// DeleteRecords has no error messages, and one code for both causes.
 const NOT_DELETABLE: &str = "the topic is protected or compacted: deleting records requires \
-                             drave.deletion.protection=false, and delete in cleanup.policy";
+     drave.deletion.protection=false and a cleanup.policy that includes delete";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetAt {

@@ -36,7 +36,7 @@ impl ItemOutcomes {
             rest += &format!("\n{}", abridged(&others[1..], "\n"));
         }
         if !self.done.is_empty() {
-            rest += &format!("\n{verb}: {}. Repeat the command for the rest", abridged(&self.done, ", "));
+            rest += &format!("\n{verb}: {}. Retry the command for the rest", abridged(&self.done, ", "));
         }
         Err(match first {
             ClientError::Refused { subject, code, why } => {
@@ -69,7 +69,7 @@ mod tests {
         let error = outcomes.finish("deleted").unwrap_err();
         assert_eq!(error.code(), Some(ErrorCode::UnknownTopicOrPartition));
         let expected =
-            "topic a: does not exist\ntopic c: protected\ndeleted: topic b. Repeat the command for the rest";
+            "topic a: does not exist\ntopic c: protected\ndeleted: topic b. Retry the command for the rest";
         assert_eq!(error.to_string(), expected);
     }
 }

@@ -180,7 +180,7 @@ impl ClusterClient {
         let appended = partitions.next().ok_or_else(|| ClientError::Malformed {
             address: subject.clone(),
             api: "Produce".into(),
-            why: "it has no partition".into(),
+            why: "it contains no partition".into(),
         })?;
         ClientError::check(&subject, appended.error_code, appended.error_message.as_deref())?;
         Ok(appended.base_offset)

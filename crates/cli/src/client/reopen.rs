@@ -48,7 +48,7 @@ impl ClusterClient {
             .retry(async |client| client.acknowledge_once(group, topic, place, batches(offsets)).await)
             .await;
         let numbers = outcome.map_err(|error| {
-            explained(group, error, "records can return to a group once drave.version is 5")
+            explained(group, error, "redriving records requires drave.version 5 or later")
         })?;
         Ok(numbers.first_chunk().map(|&[changed, deleted, skipped]| RedriveOutcome {
             changed,
@@ -94,8 +94,9 @@ impl ClusterClient {
         let all = || vec![batch(offset.unwrap_or(0), offset.unwrap_or(i64::MAX - 1), DISCARD)];
         let outcome =
             self.retry(async |client| client.acknowledge_once(group, topic, place, all()).await).await;
-        let outcome = outcome
-            .map_err(|error| explained(group, error, "records can be discarded once drave.version is 6"))?;
+        let outcome = outcome.map_err(|error| {
+            explained(group, error, "discarding records requires drave.version 6 or later")
+        })?;
         Ok(outcome.first().copied().unwrap_or_default())
     }
 
@@ -142,10 +143,12 @@ impl ClusterClient {
 fn explained(group: &str, error: ClientError, needs: &str) -> ClientError {
     let needs = format!("{needs}: see drave feature list");
     let (code, why) = match error.code() {
-        Some(code @ ErrorCode::InvalidRequest) => (code, "only Drave can return records to a share group"),
+        Some(code @ ErrorCode::InvalidRequest) => {
+            (code, "only a Drave cluster can redrive or discard a share group's records")
+        }
         Some(code @ ErrorCode::UnsupportedVersion) => (code, needs.as_str()),
         // The leader finds no state of the group for this partition.
-        Some(code @ ErrorCode::UnknownServerError) => (code, "the group does not read this partition"),
+        Some(code @ ErrorCode::UnknownServerError) => (code, "the group does not consume this partition"),
         _ => return error,
     };
     ClientError::Refused { subject: subject(group), code, why: why.to_owned() }

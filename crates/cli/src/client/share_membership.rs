@@ -126,9 +126,9 @@ impl ShareMembership {
     /// Names the cause of an error that the protocol does not distinguish.
     fn explained(&self, error: ClientError) -> ClientError {
         let (code, why) = match error.code() {
-            Some(code @ ErrorCode::GroupIdNotFound) => (code, "it exists, but is no share group"),
+            Some(code @ ErrorCode::GroupIdNotFound) => (code, "it exists, but is not a share group"),
             Some(code @ ErrorCode::UnsupportedVersion) => {
-                (code, "the cluster has no share groups before share.version is 1: see drave feature list")
+                (code, "share groups require share.version 1 or later: see drave feature list")
             }
             _ => return error,
         };

@@ -208,15 +208,16 @@ impl LossCause {
 impl fmt::Display for LossCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            LossCause::Age(ms) => write!(f, "retention deletes those older than {}", duration_text(*ms)),
+            LossCause::Age(ms) => write!(f, "retention deletes records older than {}", duration_text(*ms)),
             LossCause::Size(limit) => write!(f, "retention shrinks each partition to {}", bytes(*limit)),
             LossCause::Compaction => write!(f, "compaction keeps only the latest record of each key"),
-            LossCause::Queue(groups) => write!(f, "the queue deletes those finished by {groups}"),
+            LossCause::Queue(groups) => write!(f, "the queue deletes records already processed by {groups}"),
             LossCause::Schedule(target) => write!(
                 f,
-                "the schedule moves them to {target} and deletes them, at once if they have no due time"
+                "the schedule delivers them to {target} and deletes them, immediately if they have no due \
+                 time"
             ),
-            LossCause::Skipped(group) => write!(f, "the queue deletes those that group {group} skips"),
+            LossCause::Skipped(group) => write!(f, "the queue deletes records that group {group} skips"),
         }
     }
 }

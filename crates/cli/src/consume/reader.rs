@@ -179,7 +179,7 @@ impl Consumption<'_> {
             committed = self.cluster.committed_by(member).await?;
             if partitions.len() < all && self.selection.until.is_some() {
                 self.miss(format!(
-                    "other members of the group have {} of {all} partitions",
+                    "{} of {all} partitions are assigned to other group members",
                     all - partitions.len()
                 ));
             }
@@ -225,7 +225,7 @@ impl Consumption<'_> {
             }
         }
         if deleted > 0 {
-            self.miss(format!("up to {deleted} records were deleted before they could be read"));
+            self.miss(format!("up to {deleted} records were deleted before they could be consumed"));
         }
         Ok(())
     }

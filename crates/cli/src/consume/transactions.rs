@@ -40,7 +40,7 @@ pub async fn limit_to_stable(
             }
             ends.extend(open);
             if !is_cut {
-                warn(&format!("{why}: its records are left out"));
+                warn(&format!("{why}: its records are omitted"));
             }
             return Ok(is_cut.then(|| format!("{why} until it commits, aborts or times out")));
         }

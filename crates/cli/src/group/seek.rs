@@ -124,7 +124,7 @@ pub async fn plan_seek(
     }
     if chosen.is_empty() {
         return Err(CommandError::NotFound(if group.exists {
-            format!("group {name} has no offsets: expected --topic")
+            format!("group {name} has no offsets: specify --topic")
         } else {
             format!("{}: to create it, pass --topic and --create", absence(cluster, name).await)
         }));
@@ -156,15 +156,17 @@ pub async fn seek(
     let is_shared = is_share_group(cluster, screen, name, &plan.group, create).await?;
     let mut table = Table::new(&["topic", "partition", "offset", "new_offset"]);
     if let SeekTarget::To(Position::Time(ms)) = plan.to {
-        table.add_heading(format!("to the first records from {} on", local_text(ms)));
+        table.add_heading(format!("to the first records at or after {}", local_text(ms)));
     }
     for (place, offset) in &plan.offsets {
         let old = plan.group.committed.get(place).copied();
         table.push([place.0.as_str().into(), place.1.into(), old.into(), (*offset).into()]);
     }
     screen.show(table)?;
-    screen.confirm(&format!("Move the offsets of group {name}?"), yes)?;
-    screen.on_interrupt(&format!("the offsets may have moved already: check with drave group show {name}"));
+    screen.confirm(&format!("Reset the offsets of group {name}?"), yes)?;
+    screen.on_interrupt(&format!(
+        "the offsets may already have been reset: check with drave group show {name}"
+    ));
     if is_shared {
         Ok(cluster.set_shared_offsets(name, &plan.offsets).await?)
     } else {

@@ -15,7 +15,10 @@ pub enum PartitionCopyError {
     Directory(String),
     #[error("offset {offset} in the directory: {why}{}", remedy(why))]
     Refused { offset: i64, why: ClientError },
-    #[error("others write to it too: from offset {0} on, its records are mixed with theirs")]
+    #[error(
+        "other producers are writing to the partition: from offset {0}, their records are interleaved \
+         with the imported ones"
+    )]
     Mixed(i64),
 }
 
@@ -33,14 +36,16 @@ impl PartitionCopyError {
 /// The setting or the action that lets the cluster accept the record.
 fn remedy(error: &ClientError) -> &'static str {
     match error.code() {
-        Some(ErrorCode::MessageTooLarge) => "; raise max.message.bytes of the topic",
-        Some(ErrorCode::RecordListTooLarge) => "; raise segment.bytes of the topic",
+        Some(ErrorCode::MessageTooLarge) => "; increase the topic's max.message.bytes",
+        Some(ErrorCode::RecordListTooLarge) => "; increase the topic's segment.bytes",
         Some(ErrorCode::InvalidTimestamp) => {
-            "; raise message.timestamp.after.max.ms and message.timestamp.before.max.ms of the topic"
+            "; increase the topic's message.timestamp.after.max.ms and message.timestamp.before.max.ms"
         }
-        Some(ErrorCode::InvalidRecord) => "; a topic whose cleanup.policy contains compact needs keys",
+        Some(ErrorCode::InvalidRecord) => {
+            "; a topic whose cleanup.policy includes compact requires record keys"
+        }
         Some(ErrorCode::OutOfOrderSequenceNumber | ErrorCode::InvalidProducerEpoch) => {
-            "; another import writes to the partition"
+            "; another import is writing to the partition"
         }
         _ => "",
     }

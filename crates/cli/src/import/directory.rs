@@ -29,9 +29,10 @@ pub fn lock(dir: &Path) -> Result<Option<Box<dyn Send + Sync>>, CommandError> {
         Ok(lock) => Ok(Some(lock)),
         // No node can use it either.
         Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => Ok(None),
-        Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-            Err(CommandError::Refused(format!("a running node uses {}: stop it first", dir.display())))
-        }
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(CommandError::Refused(format!(
+            "{} is in use by a running node: stop the node first",
+            dir.display()
+        ))),
         Err(error) => Err(at_path(&path, error).into()),
     }
 }
@@ -122,7 +123,10 @@ fn leave_out_earlier_topics(
             [current] if *current == id => return true,
             [_] => of_earlier_topic(name),
             _ => {
-                format!("{name} is of one of several topics with this name: leave one of them in the folder")
+                format!(
+                    "{name} belongs to one of several topics with this name: keep only one of them in \
+                     the directory"
+                )
             }
         };
         not_copied.add(place, why);
@@ -131,7 +135,10 @@ fn leave_out_earlier_topics(
 }
 
 fn of_earlier_topic(names: &str) -> String {
-    format!("{names} is of an earlier topic: move it to another folder and import that")
+    format!(
+        "{names} belongs to an earlier topic with this name: move it to another directory and import \
+         that directory"
+    )
 }
 
 /// The directory with the records of a partition. Without its metadata, Kafka renames the directories of all
@@ -153,13 +160,16 @@ fn choose(
     match stray[..] {
         [name] if name.len() < NAME_MAX_BYTES => Ok(name.to_owned()),
         [name] => {
-            Err(format!("{name} does not have the whole name of the topic: rename it to TOPIC-{}", place.1))
+            Err(format!("the topic name in {name} is truncated: rename the directory to TOPIC-{}", place.1))
         }
         [] => {
-            Err("its move to this directory was not finished: import the log directory that it came from"
+            Err("the partition's move to this directory did not finish: import its original log directory"
                 .into())
         }
-        _ => Err(format!("{} are of different topics: leave one of them in the folder", stray.join(", "))),
+        _ => Err(format!(
+            "{} belong to different topics: keep only one of them in the directory",
+            stray.join(", ")
+        )),
     }
 }
 
@@ -171,7 +181,7 @@ fn nothing_found(dir: &Path, topics: &[String]) -> String {
         && has_entry(dir, |name, is_dir| !is_dir && name.ends_with(".log"))
     {
         let topic = partition.topic;
-        return format!("{shown} is a single partition: import the folder above it, with --topic {topic}");
+        return format!("{shown} is a single partition: import its parent directory with --topic {topic}");
     }
     let has_partitions = |dir: &Path| {
         has_entry(dir, |name, is_dir| {
@@ -180,16 +190,17 @@ fn nothing_found(dir: &Path, topics: &[String]) -> String {
     };
     if has_partitions(dir) {
         return match topics {
-            [] => format!("{shown} has only deleted topics, and the internal ones of a cluster"),
-            _ => format!("{shown} has no partition of {}", topics.join(", ")),
+            [] => format!("{shown} contains only deleted or internal topics"),
+            _ => format!("{shown} contains no partition of {}", topics.join(", ")),
         };
     }
     let entries = RealDisk.list(dir).unwrap_or_default().into_iter().filter(|entry| entry.is_dir);
     let below = entries.map(|entry| dir.join(entry.name)).find(|below| has_partitions(below));
     match below {
-        Some(below) => format!("{shown} is not a log directory, but {} is: import that", below.display()),
+        Some(below) => format!("{shown} is not a log directory: import {} instead", below.display()),
         None => format!(
-            "{shown} has no partitions: import a log directory (log.dirs), which has folders such as orders-0"
+            "{shown} contains no partitions: import a log directory (log.dirs), which has subdirectories \
+             such as orders-0"
         ),
     }
 }
@@ -240,11 +251,11 @@ mod tests {
         assert_eq!(taken(&[("orders-0", 1), (&stray1, 1)]), (vec![orders(0), orders(1)], None));
         let (found, message) = taken(&[("orders-0", 1), (&stray1, 2)]);
         assert_eq!(found, [orders(0)]);
-        assert!(message.unwrap().contains("is of an earlier topic"));
+        assert!(message.unwrap().contains("belongs to an earlier topic"));
         let other = stray0.replace("0123", "4567");
         assert_eq!(taken(&[(&stray0, 1), (&other, 2), (&stray1, 1)]).0, []);
         let (found, message) = taken(&[(&stray0, 1), (&stray1, 2)]);
         assert_eq!(found, []);
-        assert!(message.unwrap().contains("is of one of several topics with this name"));
+        assert!(message.unwrap().contains("belongs to one of several topics with this name"));
     }
 }

@@ -29,17 +29,18 @@ use std::io::Write;
 use std::path::PathBuf;
 
 const OTHER_RECORDS: &str =
-    "the cluster has other records there: delete the topic, or import into another cluster";
-const DELETED_RECORDS: &str = "the cluster has deleted its first records there, perhaps these; to copy them, import into another cluster";
+    "the target partition contains different records: delete the topic, or import into another cluster";
+const DELETED_RECORDS: &str = "the target partition's oldest records have been deleted, possibly \
+     including these; to copy them, import into another cluster";
 
 #[derive(Clone, Debug, Args)]
 pub struct ImportArgs {
-    /// A log directory of a stopped node, such as /var/lib/kafka/data. It is not changed
+    /// A stopped node's log directory, such as /var/lib/kafka/data. The directory is not modified
     dir: PathBuf,
-    /// Only this topic; may be repeated
+    /// Imports only this topic; may be repeated
     #[arg(short, long = "topic", value_name = "topic")]
     topics: Vec<String>,
-    /// Does not ask
+    /// Skips the confirmation prompt
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -120,7 +121,12 @@ impl Import<'_> {
             files.damage.iter().for_each(|damage| self.not_copied.add(place, damage));
             let undecided = files.contents.undecided();
             if undecided > 0 {
-                self.not_copied.add(place, format!("{undecided} records are of transactions without an end"));
+                self.not_copied.add(
+                    place,
+                    format!(
+                        "{undecided} records belong to transactions that were neither committed nor aborted"
+                    ),
+                );
             }
             match compared {
                 Ok(ComparedPartition { outcome, damage }) => {
@@ -150,7 +156,7 @@ impl Import<'_> {
             let needed = settings::needed(&settings, &self.files_of(&topic, missing));
             if !needed.is_empty() {
                 let why = format!(
-                    "the topic would delete or refuse records: run {}, and import again",
+                    "the topic would delete or reject records: run {}, then retry the import",
                     set_command(&topic, &needed)
                 );
                 self.leave_out(&topic, missing, why);
@@ -228,7 +234,8 @@ impl Import<'_> {
 
     /// Copies one partition after the other. A partition that fails does not stop the others.
     async fn copy(&mut self, missing: BTreeMap<PartitionPlace, MissingRecords>) -> Result<(), CommandError> {
-        let mut progress = Progress::begin("after an interruption, the same command continues")?;
+        let mut progress =
+            Progress::begin("if the import is interrupted, run the same command again to continue")?;
         let mut left: u64 = missing.keys().map(|place| self.partitions[place].bytes).sum();
         let mut copied = 0;
         let mut lost = None;
@@ -270,8 +277,8 @@ fn report_retention(created: &[String]) -> Result<(), CommandError> {
     if let Some(first) = created.first() {
         writeln!(
             stderr(),
-            "new topics keep all records (retention.ms=-1): {}\nto delete old ones as the cluster does by default: \
-             drave topic set {first} --reset retention.ms --reset retention.bytes",
+            "new topics retain all records (retention.ms=-1): {}\nto apply the cluster's default \
+             retention: drave topic set {first} --reset retention.ms --reset retention.bytes",
             created.join(", ")
         )?;
     }

@@ -215,7 +215,8 @@ impl StoredBatches {
                 Err(SegmentError::Io(error)) => return Err(format!("{path}: {error}")),
                 Err(SegmentError::Batch(BatchError::Magic(version @ 0..=1))) => {
                     return Err(format!(
-                        "{path}: message format {version} is not supported: copy the topic from a running Kafka"
+                        "{path}: message format {version} is not supported: copy the topic from a running \
+                         Kafka cluster"
                     ));
                 }
                 Err(SegmentError::Batch(why)) => {

@@ -21,7 +21,7 @@ pub struct AclsOptions {
     remove: bool,
     #[arg(long, group = "action")]
     list: bool,
-    /// Such as User:alice; may be repeated
+    /// The principal to allow, such as User:alice; may be repeated
     #[arg(long, value_name = "allow-principal")]
     allow_principal: Vec<String>,
     #[arg(long, value_name = "deny-principal")]
@@ -30,7 +30,7 @@ pub struct AclsOptions {
     allow_host: String,
     #[arg(long, default_value = "*")]
     deny_host: String,
-    /// An operation; may be repeated. By default all
+    /// An operation; may be repeated. Defaults to all operations
     #[arg(long, value_parser = operation)]
     operation: Vec<AclOperation>,
     #[arg(long)]
@@ -39,30 +39,31 @@ pub struct AclsOptions {
     group: Vec<String>,
     #[arg(long)]
     transactional_id: Vec<String>,
-    /// The id of a token
+    /// A delegation token id
     #[arg(long)]
     delegation_token: Vec<String>,
-    /// A user, as the resource of operations on its tokens
+    /// The user resource for delegation token operations
     #[arg(long)]
     user_principal: Vec<String>,
     #[arg(long)]
     cluster: bool,
-    /// literal or prefixed. To list or remove also any, for both, and match, for all that apply to the resource
+    /// literal or prefixed. --list and --remove also accept any (both types) and match (all ACLs that apply to the
+    /// resource)
     #[arg(long, default_value = "literal", ignore_case = true)]
     resource_pattern_type: PatternType,
-    /// With --list, only the ACLs of this user; may be repeated
+    /// With --list, show only this principal's ACLs; may be repeated
     #[arg(long, requires = "list")]
     principal: Vec<String>,
-    /// The rights that a producer needs
+    /// The ACLs that a producer requires
     #[arg(long)]
     producer: bool,
-    /// With --producer, also the right to write idempotently, which brokers before 2.8 ask for
+    /// With --producer, include the IdempotentWrite permission, which brokers before 2.8 require
     #[arg(long, requires = "producer")]
     idempotent: bool,
-    /// The rights that a consumer needs
+    /// The ACLs that a consumer requires
     #[arg(long)]
     consumer: bool,
-    /// Does not ask
+    /// Skips the confirmation prompt
     #[arg(long)]
     force: bool,
 }
@@ -223,7 +224,9 @@ impl AclsOptions {
         resources: &[(AclTarget, String)],
     ) -> Result<(), CommandError> {
         if !self.force {
-            return Err(CommandError::Usage("--remove needs --force: this tool does not ask".into()));
+            return Err(CommandError::Usage(
+                "--remove requires --force: this tool does not prompt for confirmation".into(),
+            ));
         }
         let mut removed = cluster.acls().await?;
         removed.retain(|acl| self.selects(resources, acl) && self.is_named(acl));

@@ -31,7 +31,7 @@ enum ClusterAction {
     ListEndpoints {
         #[command(flatten)]
         connection: ConnectionOptions,
-        /// Also the brokers that do not serve clients
+        /// Include fenced brokers, which do not serve clients
         #[arg(long)]
         include_fenced_brokers: bool,
     },

@@ -20,7 +20,7 @@ use transport::sasl::ScramHash;
 
 const DEFAULT_ITERATIONS: i32 = 4096;
 /// Why the levels of loggers are no settings of a broker here.
-const BROKER_LOGGERS: &str = "the variable RUST_LOG of the server sets its log levels";
+const BROKER_LOGGERS: &str = "set log levels with the server's RUST_LOG environment variable";
 
 #[derive(Clone, Debug, Parser)]
 #[command(
@@ -37,13 +37,14 @@ pub struct ConfigsOptions {
     /// List the configuration of entities
     #[arg(long, group = "action")]
     describe: bool,
-    /// topics, brokers, users, clients, ips, groups or client-metrics; users and clients together for quotas of both
+    /// topics, brokers, users, clients, ips, groups or client-metrics; combine users and clients for quotas on a user
+    /// and client id pair
     #[arg(long, required = true, value_parser = entity_type)]
     entity_type: Vec<String>,
-    /// A name for each type. --entity-default stands for all entities without settings of their own
+    /// One name per entity type. --entity-default applies to all entities without overrides
     #[arg(long)]
     entity_name: Vec<String>,
-    /// Also the settings that are not dynamic
+    /// Include settings that are not dynamic
     #[arg(long)]
     all: bool,
     /// k1=v1,k2=[v1,v2]
@@ -100,10 +101,12 @@ impl ToolOptions for ConfigsOptions {
         };
         if self.entity_name.len() > self.entity_type.len() || (owner.is_some() && self.entity_type.len() > 1)
         {
-            return Err(CommandError::Usage("several entities are named: run the tool once for each".into()));
+            return Err(CommandError::Usage(
+                "multiple entities were specified: run the tool once for each".into(),
+            ));
         }
         if self.alter && added.is_empty() && self.delete_config.is_empty() && self.add_config_file.is_none() {
-            return Err(CommandError::Usage("--alter needs --add-config or --delete-config".into()));
+            return Err(CommandError::Usage("--alter requires --add-config or --delete-config".into()));
         }
         let mut cluster = self.connection.connect().await?;
         let is_credential = |key: &String| Mechanism::by_name(key).is_some();

@@ -12,7 +12,7 @@ use std::path::Path;
 pub struct ConsoleOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
-    /// A setting of the client, with precedence over --command-config; may be repeated
+    /// A client setting that overrides --command-config; may be repeated
     #[arg(
         long = "command-property",
         aliases = ["consumer-property", "producer-property"],

@@ -33,16 +33,16 @@ pub struct ConsumerOptions {
     /// The number of records after which the tool exits
     #[arg(long, value_name = "num_messages")]
     max_messages: Option<u64>,
-    /// Exit if no record is available for this time
+    /// Exit if no record arrives within this many milliseconds
     #[arg(long, value_name = "timeout_ms")]
     timeout_ms: Option<u64>,
     /// The consumer group
     #[arg(long, conflicts_with = "partition")]
     group: Option<String>,
-    /// read_committed leaves out the records of open and aborted transactions
+    /// read_committed omits records from open and aborted transactions
     #[arg(long, value_parser = ["read_committed", "read_uncommitted"], default_value = "read_uncommitted")]
     isolation_level: String,
-    /// Goes on after a record that a deserializer cannot read
+    /// Skip records that cannot be deserialized
     #[arg(long)]
     skip_message_on_error: bool,
     #[command(flatten)]
@@ -53,7 +53,7 @@ impl ToolOptions for ConsumerOptions {
     const FAILURE: &'static str = "";
     const MISSING: &'static [(&'static str, &'static str)] = &[
         ("--formatter", "use drave consume --format"),
-        ("--include", "use drave consume with the names of the topics"),
+        ("--include", "use drave consume with a list of topic names"),
     ];
     // Kafka's own tests read these events.
     const WITHOUT_EFFECT: &'static [&'static str] = &["enable-systest-events"];

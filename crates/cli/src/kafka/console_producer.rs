@@ -36,13 +36,13 @@ pub struct ProducerOptions {
     /// null.marker or ignore.error; may be repeated
     #[arg(long = "reader-property", alias = "property", value_name = "prop")]
     properties: Vec<String>,
-    /// A file with these properties
+    /// A file of reader properties
     #[arg(long, value_name = "config file")]
     reader_config: Option<PathBuf>,
     /// none, gzip, snappy, lz4 or zstd
     #[arg(long, value_name = "compression-codec", num_args = 0..=1, default_missing_value = "gzip")]
     compression_codec: Option<String>,
-    /// Accepted: records are always acknowledged by all replicas in sync
+    /// Ignored: records are always acknowledged by all in-sync replicas (acks=all)
     #[arg(long = "request-required-acks", value_name = "request required acks", allow_hyphen_values = true)]
     _acks: Option<String>,
 }

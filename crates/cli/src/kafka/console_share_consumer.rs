@@ -23,13 +23,13 @@ pub struct ShareConsumerOptions {
     console: ConsoleOptions,
     #[arg(long)]
     topic: String,
-    /// The share group. By default console-share-consumer
+    /// The share group. Defaults to console-share-consumer
     #[arg(long)]
     group: Option<String>,
     /// The number of records after which the tool exits
     #[arg(long, value_name = "num_messages")]
     max_messages: Option<u64>,
-    /// Exit if no record is available for this time
+    /// Exit if no record arrives within this many milliseconds
     #[arg(long, value_name = "timeout_ms")]
     timeout_ms: Option<u64>,
     /// Reject the records instead of accepting them
@@ -38,7 +38,7 @@ pub struct ShareConsumerOptions {
     /// Release the records, so that they are delivered again
     #[arg(long)]
     release: bool,
-    /// Reject a record that a deserializer cannot read, and go on
+    /// Reject records that cannot be deserialized, and continue
     #[arg(long)]
     reject_message_on_error: bool,
     #[command(flatten)]

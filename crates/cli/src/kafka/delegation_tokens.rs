@@ -27,18 +27,18 @@ pub struct TokensOptions {
     expire: bool,
     #[arg(long, group = "action")]
     describe: bool,
-    /// Such as User:alice; may be repeated
+    /// The token owner, such as User:alice; may be repeated
     #[arg(long, value_parser = principal)]
     owner_principal: Vec<PrincipalName>,
     #[arg(long, value_parser = principal)]
     renewer_principal: Vec<PrincipalName>,
-    /// In milliseconds; -1 for that of the broker
+    /// In milliseconds; -1 uses the broker's default
     #[arg(long, default_value_t = -1, allow_negative_numbers = true)]
     max_life_time_period: i64,
-    /// In milliseconds; -1 for that of the broker
+    /// In milliseconds; -1 uses the broker's default
     #[arg(long, default_value_t = -1, allow_negative_numbers = true)]
     renew_time_period: i64,
-    /// In milliseconds; -1 to end the token at once
+    /// In milliseconds; -1 expires the token immediately
     #[arg(long, default_value_t = -1, allow_negative_numbers = true)]
     expiry_time_period: i64,
     /// The HMAC of the token

@@ -17,7 +17,7 @@ pub struct FeaturesOptions {
     /// The servers to connect to
     #[arg(long)]
     bootstrap_server: Option<String>,
-    /// A property file with the configuration of the client
+    /// A properties file with the client configuration
     #[arg(long)]
     command_config: Option<PathBuf>,
     #[command(subcommand)]
@@ -28,7 +28,7 @@ pub struct FeaturesOptions {
 enum FeaturesAction {
     /// Describes the current active feature flags
     Describe {
-        /// The broker that should respond
+        /// The broker to query
         #[arg(long)]
         node_id: Option<i32>,
     },
@@ -58,7 +58,7 @@ enum FeaturesAction {
         #[arg(long, default_value_t = Release::NEWEST)]
         release_version: Release,
     },
-    /// Look up the features that a feature level needs
+    /// Look up the dependencies of a feature level
     FeatureDependencies {
         #[arg(long = "feature", value_name = "feature=level", required = true)]
         features: Vec<WantedLevel>,
@@ -70,10 +70,10 @@ struct LevelOptions {
     /// Deprecated: the level of metadata.version, such as 4.3-IV0
     #[arg(long)]
     metadata: Option<Release>,
-    /// All features that the cluster supports get their levels in this release
+    /// Set every feature that the cluster supports to its level in this release
     #[arg(long, conflicts_with_all = ["metadata", "features"])]
     release_version: Option<Release>,
-    /// May be repeated
+    /// A feature and its level; may be repeated
     #[arg(long = "feature", value_name = "feature=level")]
     features: Vec<WantedLevel>,
     /// Validate the request, but do not perform it

@@ -21,14 +21,15 @@ pub struct OffsetsOptions {
     /// The partitions, separated by commas
     #[arg(long, value_delimiter = ',')]
     partitions: Vec<i32>,
-    /// Partitions like orders:0, or orders:0-3 without the last one, separated by commas. Topics may be patterns
+    /// Comma-separated partitions such as orders:0, or ranges such as orders:0-3 (end exclusive). Topics may be
+    /// patterns
     #[arg(long, value_delimiter = ',', conflicts_with_all = ["topic", "partitions"])]
     topic_partitions: Vec<PartitionPattern>,
     /// earliest, latest, max-timestamp, earliest-local, latest-tiered, earliest-pending-upload, or a timestamp in
-    /// milliseconds. Partitions without such a record are left out
+    /// milliseconds. Partitions with no matching record are omitted
     #[arg(long, default_value = "latest", value_parser = time, allow_hyphen_values = true)]
     time: OffsetAt,
-    /// Not the internal topics
+    /// Omit internal topics
     #[arg(long)]
     exclude_internal_topics: bool,
 }

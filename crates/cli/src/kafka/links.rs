@@ -14,7 +14,10 @@ pub fn create_links(folder: &Path, program: Option<PathBuf>) -> Result<(), Comma
     let names = TOOLS.iter().flat_map(|(tool, _)| [(*tool).to_owned(), format!("{tool}.sh")]);
     let links: Vec<PathBuf> = names.map(|name| folder.join(name)).collect();
     if let Some(file) = links.iter().find(|path| path.exists() && !path.is_symlink()) {
-        let why = format!("{} is a file, and no link: remove it, or choose another folder", file.display());
+        let why = format!(
+            "{} exists and is not a symbolic link: remove it, or choose another directory",
+            file.display()
+        );
         return Err(CommandError::Refused(why));
     }
     fs::create_dir_all(folder).map_err(|error| at_path(folder, error))?;

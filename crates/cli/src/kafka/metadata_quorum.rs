@@ -23,7 +23,7 @@ pub struct QuorumOptions {
     /// The servers to connect to
     #[arg(long)]
     bootstrap_server: String,
-    /// The configuration of the client; for add-controller, that of the controller
+    /// The client configuration; for add-controller, the new controller's configuration
     #[arg(long)]
     command_config: Option<PathBuf>,
     #[command(subcommand)]
@@ -38,7 +38,7 @@ enum QuorumAction {
         /// A short summary of the quorum
         #[arg(long, group = "part")]
         status: bool,
-        /// The progress of each controller
+        /// The replication progress of each controller
         #[arg(long, group = "part")]
         replication: bool,
         /// Print ages instead of timestamps
@@ -84,7 +84,8 @@ impl ToolOptions for QuorumOptions {
             QuorumAction::AddController { dry_run } => {
                 let config = self.command_config.ok_or_else(|| {
                     CommandError::Usage(
-                        "add-controller needs the --command-config of the new controller".into(),
+                        "add-controller requires --command-config with the new controller's configuration"
+                            .into(),
                     )
                 })?;
                 add_controller(&mut cluster, &config, dry_run).await

@@ -170,7 +170,11 @@ fn parse<T: ToolOptions>(args: Vec<OsString>) -> Result<T, clap::Error> {
 }
 
 fn arg_without_effect(name: &'static str) -> Arg {
-    Arg::new(name).long(name).num_args(0..=1).allow_hyphen_values(false).help("Accepted, without effect")
+    Arg::new(name)
+        .long(name)
+        .num_args(0..=1)
+        .allow_hyphen_values(false)
+        .help("Accepted for compatibility; has no effect")
 }
 
 /// The options that most tools have.
@@ -179,7 +183,7 @@ struct ConnectionOptions {
     /// The servers to connect to
     #[arg(long, value_name = "server to connect to")]
     bootstrap_server: String,
-    /// A property file with the configuration of the client
+    /// A properties file with the client configuration
     #[arg(
         long,
         value_name = "config property file",
@@ -263,7 +267,7 @@ fn parse_config(setting: &str) -> Result<(String, String), CommandError> {
     let malformed = |key: &str| {
         CommandError::Usage(format!("{key}: expected key=value, or key=[value,value] for a list"))
     };
-    let (key, value) = setting.split_once('=').ok_or_else(|| malformed("a setting without ="))?;
+    let (key, value) = setting.split_once('=').ok_or_else(|| malformed("a setting is missing ="))?;
     let key = key.trim();
     let value = value.trim();
     let value = match value.strip_prefix('[') {

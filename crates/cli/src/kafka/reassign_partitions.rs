@@ -34,16 +34,16 @@ pub struct ReassignOptions {
     /// Propose an assignment of the topics in --topics-to-move-json-file to the brokers in --broker-list
     #[arg(long, group = "action", requires_all = ["topics_to_move_json_file", "broker_list"])]
     generate: bool,
-    /// Move the partitions in --reassignment-json-file
+    /// Start the reassignments in --reassignment-json-file
     #[arg(long, group = "action", requires = "reassignment_json_file")]
     execute: bool,
-    /// Show whether the moves are complete, and then remove the throttles
+    /// Check whether the reassignments are complete, and if so remove the throttles
     #[arg(long, group = "action", requires = "reassignment_json_file")]
     verify: bool,
-    /// Cancel the moves
+    /// Cancel the reassignments
     #[arg(long, group = "action", requires = "reassignment_json_file")]
     cancel: bool,
-    /// List the active moves
+    /// List the reassignments in progress
     #[arg(long, group = "action")]
     list: bool,
     /// {"partitions": [{"topic": "foo", "partition": 1, "replicas": [1, 2]}], "version": 1}
@@ -57,22 +57,22 @@ pub struct ReassignOptions {
     /// Ignore the racks of the brokers
     #[arg(long)]
     disable_rack_aware: bool,
-    /// Move these partitions although others are moving
+    /// Start these reassignments even if others are in progress
     #[arg(long)]
     additional: bool,
-    /// Refuse moves that change the number of replicas of a partition
+    /// Reject reassignments that change a partition's replication factor
     #[arg(long)]
     disallow_replication_factor_change: bool,
-    /// The limit for replication between brokers, in bytes/s
+    /// The throttle for replication between brokers, in bytes/s
     #[arg(long)]
     throttle: Option<u64>,
-    /// The limit for moves between log directories, in bytes/s
+    /// The throttle for moves between log directories, in bytes/s
     #[arg(long)]
     replica_alter_log_dirs_throttle: Option<u64>,
     /// Do not change the throttles
     #[arg(long)]
     preserve_throttles: bool,
-    /// The longest time in ms until moves between log directories begin
+    /// How long to wait for moves between log directories to start, in ms
     #[arg(long, default_value_t = 10_000)]
     timeout: u64,
 }

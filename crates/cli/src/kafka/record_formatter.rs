@@ -33,13 +33,13 @@ pub struct FormatterOptions {
     /// print.key, key.separator and so on; may be repeated
     #[arg(long = "formatter-property", alias = "property", value_name = "prop")]
     properties: Vec<String>,
-    /// A file with these properties
+    /// A file of formatter properties
     #[arg(long, value_name = "config file")]
     formatter_config: Option<PathBuf>,
-    /// The class that reads the keys, such as org.apache.kafka.common.serialization.LongDeserializer
+    /// The key deserializer class, such as org.apache.kafka.common.serialization.LongDeserializer
     #[arg(long, value_name = "deserializer for key")]
     key_deserializer: Option<String>,
-    /// The class that reads the values
+    /// The value deserializer class
     #[arg(long, value_name = "deserializer for values")]
     value_deserializer: Option<String>,
 }

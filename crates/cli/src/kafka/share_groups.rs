@@ -35,10 +35,10 @@ pub struct ShareGroupsOptions {
     /// Describe the offsets of share groups
     #[arg(long, group = "action")]
     describe: bool,
-    /// Delete share groups without members
+    /// Delete share groups with no active members
     #[arg(long, group = "action")]
     delete: bool,
-    /// Reset the start offsets of a share group without members
+    /// Reset the start offsets of a share group with no active members
     #[arg(long, group = "action", requires = "position", requires = "extent")]
     reset_offsets: bool,
     /// Delete the offsets of a share group for whole topics
@@ -49,38 +49,39 @@ pub struct ShareGroupsOptions {
     group: Vec<String>,
     #[arg(long, conflicts_with = "group")]
     all_groups: bool,
-    /// A topic, or some of its partitions like orders:0,1; may be repeated
+    /// A topic, or a topic with partitions such as orders:0,1; may be repeated
     #[arg(long, group = "extent")]
     topic: Vec<PartitionChoice>,
-    /// All partitions that the group reads
+    /// All partitions that the group consumes
     #[arg(long, group = "extent")]
     all_topics: bool,
     #[arg(long, group = "position")]
     to_earliest: bool,
     #[arg(long, group = "position")]
     to_latest: bool,
-    /// The first record from this time on, like 2026-01-31T12:00:00.000. Without an offset the time is UTC
+    /// Reset to the first record at or after this time, such as 2026-01-31T12:00:00.000. Defaults to UTC if no zone
+    /// offset is given
     #[arg(long, group = "position", value_name = "datetime", value_parser = milliseconds)]
     to_datetime: Option<i64>,
-    /// Change the offsets
+    /// Apply the offset reset
     #[arg(long)]
     execute: bool,
     /// Only show the new offsets
     #[arg(long, conflicts_with = "execute")]
     dry_run: bool,
-    /// With --describe, the members
+    /// With --describe, show the members
     #[arg(long, group = "view")]
     members: bool,
-    /// With --describe, the offsets; this is the default
+    /// With --describe, show the offsets (the default)
     #[arg(long, group = "view")]
     offsets: bool,
-    /// With --list, also the state, or only groups in these states; with --describe, only the state
+    /// With --list, show each group's state or filter by these states; with --describe, show only the state
     #[arg(long, num_args = 0..=1, default_missing_value = "", value_name = "states", conflicts_with = "view")]
     state: Option<String>,
-    /// With --describe, more columns
+    /// With --describe, show additional columns
     #[arg(long)]
     verbose: bool,
-    /// Accepted
+    /// Accepted for compatibility; has no effect
     #[arg(long = "timeout", value_name = "timeout (ms)")]
     _timeout: Option<u64>,
 }
@@ -109,7 +110,7 @@ impl ShareGroupsOptions {
             return self.describe(&mut cluster).await;
         }
         let [group] = &*self.group else {
-            return Err(CommandError::Usage("offsets are changed for one --group".into()));
+            return Err(CommandError::Usage("changing offsets requires exactly one --group".into()));
         };
         if self.delete_offsets {
             delete_offsets(&mut cluster, group, &self.topic).await

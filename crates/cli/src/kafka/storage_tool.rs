@@ -50,7 +50,7 @@ enum StorageAction {
         #[arg(short, long, default_value_t = Release::NEWEST)]
         release_version: Release,
     },
-    /// Look up the features that a feature level needs
+    /// Look up the dependencies of a feature level
     FeatureDependencies {
         #[arg(short, long = "feature", value_name = "feature=level", required = true)]
         features: Vec<WantedLevel>,
@@ -68,22 +68,22 @@ struct FormatOptions {
     /// A user, for example 'SCRAM-SHA-256=[name=alice,password=…]'; may be repeated
     #[arg(short = 'S', long)]
     add_scram: Vec<String>,
-    /// Skip directories that are formatted already
+    /// Skip directories that are already formatted
     #[arg(short = 'g', long)]
     ignore_formatted: bool,
-    /// The node is the only controller of a new cluster. The configuration says so too
+    /// The node is the only controller of a new cluster. The configuration must also specify this
     #[arg(short = 's', long = "standalone", group = "controllers")]
     _standalone: bool,
-    /// The node joins controllers that are known to the configuration
+    /// The node joins the controller quorum specified in the configuration
     #[arg(short = 'N', long = "no-initial-controllers", group = "controllers")]
     _no_initial_controllers: bool,
-    /// id@host:port:directory,… for all controllers. The entry of this node chooses its directory id
+    /// id@host:port:directory,… for all controllers. This node's entry sets its directory id
     #[arg(short = 'I', long, group = "controllers")]
     initial_controllers: Option<String>,
-    /// Has no effect: a new cluster gets the levels of this release
+    /// Has no effect: a new cluster starts with this release's feature levels
     #[arg(short, long)]
     release_version: Option<String>,
-    /// Has no effect: a new cluster gets the levels of this release
+    /// Has no effect: a new cluster starts with this release's feature levels
     #[arg(short, long)]
     feature: Vec<String>,
 }
@@ -161,7 +161,7 @@ impl FormatOptions {
         let users = self.add_scram.iter().map(|text| user(text)).collect::<Result<Vec<_>, _>>()?;
         let own_directory = self.own_directory(config.node_id)?;
         if self.release_version.is_some() || !self.feature.is_empty() {
-            writeln!(stderr(), "the new cluster gets the feature levels of this release")?;
+            writeln!(stderr(), "the new cluster starts with this release's feature levels")?;
         }
         let mut unformatted = vec![];
         for dir in directories(&config) {
@@ -244,7 +244,10 @@ fn user(text: &str) -> Result<FormattedUser, CommandError> {
         .ok_or_else(|| usage("expected SCRAM-SHA-256 or SCRAM-SHA-512"))?;
     let fields: Option<BTreeMap<&str, &str>> = fields.split(',').map(user_field).collect();
     let fields = fields.ok_or_else(|| {
-        usage("expected name, password, iterations, salt and saltedpassword alone; none can contain a comma")
+        usage(
+            "expected only name, password, iterations, salt and saltedpassword; values cannot contain a \
+             comma",
+        )
     })?;
     let field = |key: &str| fields.get(key).copied();
     let bytes = |key: &str| {

@@ -37,13 +37,13 @@ pub struct StreamsGroupsOptions {
     /// Describe the offsets of streams groups
     #[arg(long, group = "action")]
     describe: bool,
-    /// Delete streams groups without members
+    /// Delete streams groups with no active members
     #[arg(long, group = "action")]
     delete: bool,
-    /// Reset the offsets of streams groups without members
+    /// Reset the offsets of streams groups with no active members
     #[arg(long, group = "action", requires = "ResetOptions")]
     reset_offsets: bool,
-    /// Delete the offsets of a streams group without members
+    /// Delete the offsets of a streams group with no active members
     #[arg(long, group = "action", requires = "extent")]
     delete_offsets: bool,
     /// The streams group; may be repeated
@@ -51,21 +51,21 @@ pub struct StreamsGroupsOptions {
     group: Vec<String>,
     #[arg(long, conflicts_with = "group")]
     all_groups: bool,
-    /// A topic that the application reads, or some of its partitions like orders:0,1; may be repeated
+    /// An input topic, or an input topic with partitions such as orders:0,1; may be repeated
     #[arg(long, group = "extent")]
     input_topic: Vec<PartitionChoice>,
-    /// All partitions with an offset of the group, without those of its internal topics
+    /// All partitions for which the group has committed offsets, excluding its internal topics
     #[arg(long, group = "extent")]
     all_input_topics: bool,
     #[command(flatten)]
     reset: ResetOptions,
-    /// Also delete this topic of the application when its offsets are reset; may be repeated
+    /// Also delete this internal topic when resetting offsets; may be repeated
     #[arg(long, value_name = "topic", requires = "execute")]
     delete_internal_topic: Vec<String>,
-    /// Also delete the topics that were created for the application
+    /// Also delete all of the application's internal topics
     #[arg(long, conflicts_with = "delete_internal_topic")]
     delete_all_internal_topics: bool,
-    /// Change the offsets; otherwise only the new ones are shown
+    /// Apply the offset reset; otherwise the new offsets are only shown
     #[arg(long)]
     execute: bool,
     #[arg(long, conflicts_with = "execute")]
@@ -73,19 +73,19 @@ pub struct StreamsGroupsOptions {
     /// Show the new offsets in the format of --from-file
     #[arg(long)]
     export: bool,
-    /// With --describe, the members
+    /// With --describe, show the members
     #[arg(long, group = "view")]
     members: bool,
-    /// With --describe, the offsets; this is the default
+    /// With --describe, show the offsets (the default)
     #[arg(long, group = "view")]
     offsets: bool,
-    /// With --list, also the state, or only groups in these states; with --describe, only the state
+    /// With --list, show each group's state or filter by these states; with --describe, show only the state
     #[arg(long, num_args = 0..=1, default_missing_value = "", value_name = "states", conflicts_with = "view")]
     state: Option<String>,
-    /// With --describe, more columns
+    /// With --describe, show additional columns
     #[arg(long)]
     verbose: bool,
-    /// Accepted
+    /// Accepted for compatibility; has no effect
     #[arg(long = "timeout", value_name = "timeout (ms)")]
     _timeout: Option<u64>,
 }
@@ -118,7 +118,7 @@ impl StreamsGroupsOptions {
             self.delete(&mut cluster, groups).await
         } else if self.delete_offsets {
             let [group] = &*groups else {
-                return Err(CommandError::Usage("--delete-offsets takes one --group".into()));
+                return Err(CommandError::Usage("--delete-offsets requires exactly one --group".into()));
             };
             let chosen = if self.all_input_topics {
                 read_by(&mut cluster, group).await?

@@ -37,45 +37,45 @@ pub struct TopicsOptions {
     /// Alter the number of partitions
     #[arg(long, group = "action", requires = "topic", requires = "partitions")]
     alter: bool,
-    /// The topic, or a regular expression unless it is created
+    /// The topic name, or a regular expression (except with --create)
     #[arg(long)]
     topic: Option<String>,
-    /// With --describe, the topic with this id, whatever --topic says
+    /// With --describe, select the topic by id; overrides --topic
     #[arg(long, requires = "describe", value_parser = topic_id)]
     topic_id: Option<Uuid>,
     #[arg(long, value_name = "# of partitions")]
     partitions: Option<i32>,
     #[arg(long, value_name = "replication factor")]
     replication_factor: Option<i16>,
-    /// The brokers of each partition: 1:2,2:3 for two partitions with two replicas. With --alter, those of the existing
-    /// partitions have no effect
+    /// The brokers for each partition: 1:2,2:3 for two partitions with replication factor 2. With --alter, the
+    /// entries for existing partitions are ignored
     #[arg(long, value_name = "replica assignment")]
     replica_assignment: Option<ReplicaAssignment>,
     /// A setting of the new topic; may be repeated
     #[arg(long, value_name = "name=value")]
     config: Vec<String>,
-    /// Only topics with settings of their own
+    /// Show only topics with configuration overrides
     #[arg(long)]
     topics_with_overrides: bool,
-    /// Only partitions with replicas that are not in sync
+    /// Show only under-replicated partitions
     #[arg(long)]
     under_replicated_partitions: bool,
-    /// Only partitions with fewer replicas in sync than min.insync.replicas
+    /// Show only partitions with fewer in-sync replicas than min.insync.replicas
     #[arg(long)]
     under_min_isr_partitions: bool,
-    /// Only partitions with as many replicas in sync as min.insync.replicas
+    /// Show only partitions with exactly min.insync.replicas in-sync replicas
     #[arg(long)]
     at_min_isr_partitions: bool,
-    /// Only partitions without a leader
+    /// Show only offline partitions, which have no leader
     #[arg(long)]
     unavailable_partitions: bool,
-    /// Succeeds if the topic exists already
+    /// Succeed even if the topic already exists
     #[arg(long)]
     if_not_exists: bool,
-    /// Succeeds if the topic does not exist
+    /// Succeed even if the topic does not exist
     #[arg(long)]
     if_exists: bool,
-    /// Not the internal topics
+    /// Omit internal topics
     #[arg(long)]
     exclude_internal: bool,
 }
@@ -88,7 +88,7 @@ impl FromStr for ReplicaAssignment {
     type Err = String;
 
     fn from_str(text: &str) -> Result<ReplicaAssignment, String> {
-        let broker = |id: &str| id.trim().parse().map_err(|_| format!("{id}: expected the id of a broker"));
+        let broker = |id: &str| id.trim().parse().map_err(|_| format!("{id}: expected a broker id"));
         let partition = |ids: &str| ids.split(':').map(broker).collect();
         Ok(ReplicaAssignment(text.split(',').map(partition).collect::<Result<_, _>>()?))
     }
@@ -158,7 +158,8 @@ impl TopicsOptions {
         if self.replica_assignment.is_some()
             && (self.partitions.is_some() || self.replication_factor.is_some())
         {
-            let why = "--replica-assignment says how many partitions and replicas a new topic has: leave out --partitions and --replication-factor";
+            let why = "--replica-assignment determines the partition count and replication factor: omit \
+                 --partitions and --replication-factor";
             return Err(CommandError::Usage(why.into()));
         }
         let name = self.topic.clone().unwrap_or_default();

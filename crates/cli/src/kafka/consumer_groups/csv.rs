@@ -21,7 +21,9 @@ pub fn read(text: &str, group: &str, is_only: bool) -> Result<BTreeMap<Partition
         let is_meant = match fields.next() {
             Some(owner) => owner == group,
             None if is_only => true,
-            None => return Err(format!("line {}: expected the group in front: {line}", number + 1)),
+            None => {
+                return Err(format!("line {}: expected the group in the first column: {line}", number + 1));
+            }
         };
         if is_meant {
             offsets.insert((topic.into_owned(), partition), offset);

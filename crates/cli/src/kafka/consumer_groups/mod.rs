@@ -35,16 +35,16 @@ pub struct GroupsOptions {
     /// Describe the offsets of consumer groups
     #[arg(long, group = "action")]
     describe: bool,
-    /// Delete consumer groups without members
+    /// Delete consumer groups with no active members
     #[arg(long, group = "action")]
     delete: bool,
-    /// Reset the offsets of consumer groups without members
+    /// Reset the offsets of consumer groups with no active members
     #[arg(long, group = "action", requires = "ResetOptions")]
     reset_offsets: bool,
-    /// Delete the offsets of a consumer group for topics that it does not read
+    /// Delete a consumer group's offsets for topics that it is not subscribed to
     #[arg(long, group = "action", requires = "topic")]
     delete_offsets: bool,
-    /// Say whether a regular expression is valid for the subscription of a consumer. Needs no server
+    /// Check whether a regular expression is valid for a consumer subscription. Requires no server
     #[arg(long, group = "action", value_name = "regex")]
     validate_regex: Option<String>,
     /// The consumer group; may be repeated
@@ -52,15 +52,15 @@ pub struct GroupsOptions {
     group: Vec<String>,
     #[arg(long, conflicts_with = "group")]
     all_groups: bool,
-    /// A topic, or some of its partitions like orders:0,1; may be repeated
+    /// A topic, or a topic with partitions such as orders:0,1; may be repeated
     #[arg(long)]
     topic: Vec<PartitionChoice>,
-    /// All partitions with an offset of the group
+    /// All partitions for which the group has committed offsets
     #[arg(long)]
     all_topics: bool,
     #[command(flatten)]
     reset: ResetOptions,
-    /// Change the offsets; otherwise only the new ones are shown
+    /// Apply the offset reset; otherwise the new offsets are only shown
     #[arg(long)]
     execute: bool,
     #[arg(long, conflicts_with = "execute")]
@@ -68,22 +68,22 @@ pub struct GroupsOptions {
     /// Show the new offsets in the format of --from-file
     #[arg(long)]
     export: bool,
-    /// With --describe, the members
+    /// With --describe, show the members
     #[arg(long, group = "view")]
     members: bool,
-    /// With --describe, the offsets; this is the default
+    /// With --describe, show the offsets (the default)
     #[arg(long, group = "view")]
     offsets: bool,
-    /// With --list, also the state, or only groups in these states; with --describe, only the state
+    /// With --list, show each group's state or filter by these states; with --describe, show only the state
     #[arg(long, group = "view", num_args = 0..=1, default_missing_value = "", value_name = "states")]
     state: Option<String>,
-    /// With --list, also the type, or only groups of these types
+    /// With --list, show each group's type or filter by these types
     #[arg(long = "type", num_args = 0..=1, default_missing_value = "", value_name = "types")]
     kind: Option<String>,
-    /// With --describe, more columns
+    /// With --describe, show additional columns
     #[arg(long)]
     verbose: bool,
-    /// Accepted
+    /// Accepted for compatibility; has no effect
     #[arg(long = "timeout", value_name = "timeout (ms)")]
     _timeout: Option<u64>,
 }
@@ -129,7 +129,7 @@ impl GroupsOptions {
         } else if self.delete_offsets {
             match &*groups {
                 [group] => offsets::delete(&mut cluster, group, &self.topic).await,
-                _ => Err(CommandError::Usage("--delete-offsets takes one --group".into())),
+                _ => Err(CommandError::Usage("--delete-offsets requires exactly one --group".into())),
             }
         } else {
             self.reset(&mut cluster, &groups).await

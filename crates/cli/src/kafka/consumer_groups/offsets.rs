@@ -28,21 +28,22 @@ pub struct ResetOptions {
     to_earliest: bool,
     #[arg(long)]
     to_latest: bool,
-    /// The committed offsets, or the end of a partition without one
+    /// Reset to the committed offset, or to the end of the partition if there is none
     #[arg(long)]
     to_current: bool,
     #[arg(long, value_name = "offset", allow_negative_numbers = true)]
     to_offset: Option<i64>,
-    /// The first record from this time on, like 2026-01-31T12:00:00.000. Without an offset the time is UTC
+    /// Reset to the first record at or after this time, such as 2026-01-31T12:00:00.000. Defaults to UTC if no zone
+    /// offset is given
     #[arg(long, value_name = "datetime", value_parser = milliseconds)]
     to_datetime: Option<i64>,
-    /// The first record that is not older, like P1DT12H
+    /// Reset to the first record that is no older than this duration, such as P1DT12H
     #[arg(long, value_name = "duration", value_parser = parse_iso_duration)]
     by_duration: Option<Duration>,
-    /// This number of records after the committed offset, or before it if it is negative
+    /// Shift the committed offset by this many records; a negative number rewinds
     #[arg(long, value_name = "number-of-offsets", allow_negative_numbers = true)]
     shift_by: Option<i64>,
-    /// The offsets in a CSV file
+    /// Reset to the offsets in a CSV file
     #[arg(long, value_name = "path to CSV file")]
     from_file: Option<PathBuf>,
 }
