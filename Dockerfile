@@ -1,13 +1,24 @@
 # docker build -t drave .                                     the default image, which replaces those of Kafka
 # docker build -t drave:latest-static --target static .       a small one: the server alone, without a shell
-FROM rust:1.95-bookworm AS build
+FROM rust:1.95-bookworm AS toolchain
 RUN apt-get update && apt-get install --yes --no-install-recommends bash-static busybox-static
 WORKDIR /src
+
+FROM toolchain AS skeleton
+COPY . .
+RUN packaging/image/skeleton.sh /skeleton
+
+FROM toolchain AS build
+# The dependencies are compiled in a layer of their own, which stays cached when a source file changes.
+COPY --from=skeleton /skeleton .
+RUN cargo build --release --locked
 COPY . .
 # For `drave --version`: docker build --build-arg DRAVE_COMMIT=$(git rev-parse --short=10 HEAD)
 ARG DRAVE_COMMIT
-RUN cargo build --release --locked
-# A directory that is there already would keep its owner.
+# Cargo compares modification times: Drave's crates must be newer than that layer, and raft/histogram older.
+RUN find src crates raft storage -name '*.rs' -exec touch {} + && find raft/histogram -exec touch --date=@0 {} + \
+  && cargo build --release --locked
+# An existing directory would keep its owner.
 RUN packaging/image/root.sh target/release/drave /static && mv /static/var/lib/drave /data \
   && packaging/image/root.sh target/release/drave /default with-shell
 

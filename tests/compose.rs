@@ -50,6 +50,23 @@ fn one_service_builds_the_image() {
     assert_eq!((builds(shared), builds(services)), (0, 1));
 }
 
+/// The Dockerfile compiles the skeleton first. That saves time only if it needs the same crates with the same features.
+#[test]
+fn the_cached_layer_of_the_image_contains_all_dependencies_and_no_source() {
+    let root = env!("CARGO_MANIFEST_DIR");
+    let dir = tempfile::tempdir().unwrap();
+    let skeleton = dir.path().to_str().unwrap();
+    let script = format!("{root}/packaging/image/skeleton.sh");
+    run(Command::new(script).arg(skeleton).current_dir(root), b"", LIMIT).ok();
+    let crates = |workspace: &str| {
+        let manifest = format!("--manifest-path={workspace}/Cargo.toml");
+        ok("cargo", &["tree", "--locked", "--edges=no-dev", "--format={lib} {f}", &manifest])
+    };
+    assert_eq!(crates(skeleton), crates(root));
+    let sources = ok("find", &[skeleton, "-name", "*.rs", "-size", "+20c", "-printf", "%P\n"]);
+    assert_eq!(sources, "raft/histogram/src/lib.rs");
+}
+
 #[test]
 fn clients_lose_duplicate_and_reorder_nothing_while_containers_fail() {
     let _alone = PORTS.lock();
