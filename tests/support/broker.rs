@@ -2,6 +2,7 @@
 
 use super::port::Port;
 use super::process::{poll, wait_until};
+use rustix::fs::statvfs;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use std::fs::OpenOptions;
 use std::io::{Read, Write};
@@ -28,6 +29,14 @@ pub struct Broker {
     child: Option<Child>,
 }
 
+/// A temporary directory for a node. `drave status` reports a volume with less than 10% free space, which must not fail
+/// the tests on a developer's crowded disk: shared memory is used instead.
+pub fn data_dir() -> TempDir {
+    let volume = statvfs(std::env::temp_dir()).unwrap();
+    let is_crowded = volume.f_bavail < volume.f_blocks / 8;
+    if is_crowded { tempfile::tempdir_in("/dev/shm") } else { tempfile::tempdir() }.unwrap()
+}
+
 /// Binary of this build.
 pub fn this_build() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_drave"))
@@ -46,7 +55,7 @@ impl Broker {
 
     /// Creates a broker with these keys without starting it.
     pub fn prepare(port: Port, keys: Vec<String>) -> Broker {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = data_dir();
         let own = [
             format!("log.dirs={}", dir.path().join("data").display()),
             "group.initial.rebalance.delay.ms=0".to_owned(),
@@ -59,7 +68,7 @@ impl Broker {
 
     /// Starts a broker with only this configuration file, in which `{dir}` and `{port}` are filled in.
     pub fn start_with_file(properties: &str) -> Broker {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = data_dir();
         let port = Port::reserve();
         let at = dir.path().display().to_string();
         let text = properties.replace("{dir}", &at).replace("{port}", &port.number().to_string());

@@ -1,5 +1,6 @@
 //! A cluster that a script for local clusters of Apache Kafka runs, of Kafka's nodes or of this build's.
 
+use super::broker::data_dir;
 use super::kafka::{CONTROLLER_PORT_DISTANCE, local_cluster_script};
 use super::port::Port;
 use super::process::{poll, run};
@@ -29,7 +30,7 @@ impl ScriptCluster {
         let distances: Vec<u16> =
             (0..NODES).flat_map(|node| [node, CONTROLLER_PORT_DISTANCE + node]).collect();
         let ports = Port::reserve_at(&distances);
-        let cluster = ScriptCluster { script, program, folder: tempfile::tempdir().unwrap(), ports };
+        let cluster = ScriptCluster { script, program, folder: data_dir(), ports };
         let (count, first) = (NODES.to_string(), cluster.ports[0].number().to_string());
         let up = ["up", count.as_str(), first.as_str()];
         let bootstrap = cluster.control(&[&up[..], settings].concat());
