@@ -143,7 +143,7 @@ fn report_bug(panic: &PanicHookInfo) {
     if std::env::var_os("RUST_BACKTRACE").is_some_and(|value| value != "0") {
         write_error(&format!("{}\n", Backtrace::force_capture()));
     }
-    write_error("drave: ended by a bug, please report it\n");
+    write_error("drave: exiting because of a bug, please report it\n");
     log::finish();
 }
 
@@ -159,7 +159,7 @@ fn report_usage_error(answer: &clap::Error) -> ExitCode {
 fn probe(at: &config::HostPort) -> ExitCode {
     match drave::probe::probe(at) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => failed(&format!("{at} does not serve: {error}")),
+        Err(error) => failed(&format!("{at} is not ready: {error}")),
     }
 }
 
@@ -189,14 +189,14 @@ async fn run(loaded: Loaded) -> Result<(), String> {
             Err(error) => return Err(error.to_string()),
         },
         () = signals.recv() => {
-            tracing::info!("stopped before the start was complete; the next start continues the recovery");
+            tracing::info!("stopped before startup completed; recovery will resume at the next startup");
             return Ok(());
         }
     };
     // First, so that no client reads an empty problem registry.
     monitoring.serving(broker.node());
     broker.admit_clients();
-    service::ready(&format!("serves on {}", listeners.join(", ")));
+    service::ready(&format!("serving on {}", listeners.join(", ")));
     tracing::info!(node = id, "ready on {} after {:.0?}", listeners.join(", "), started_at.elapsed());
     if let Some(message) = ready_message {
         tracing::info!("{message}");

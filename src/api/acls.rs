@@ -28,7 +28,7 @@ const MATCH: i8 = 2;
 /// Fails without an authorizer, or without the right to perform `operation` on the cluster.
 fn check(cx: &Context, operation: Operation) -> Result<(), ApiError> {
     if cx.node.config.security.authorizer.is_none() {
-        let why = "There are no ACLs: no authorizer is configured.";
+        let why = "ACLs are not available because no authorizer is configured.";
         return Err(ApiError::new(ErrorCode::SecurityDisabled, why));
     }
     let authorized = cx.authorize(operation, Resource::Cluster);
@@ -42,7 +42,8 @@ pub(super) fn change_error(code: ErrorCode, subject: &str) -> ApiError {
         ErrorCode::UnsupportedVersion => ApiError::new(
             code,
             format!(
-                "{subject} need metadata.version {level}: raise it with kafka-features.sh once all nodes run this release."
+                "{subject} require metadata.version {level}: upgrade it with kafka-features.sh once all \
+                 nodes run this release."
             ),
         ),
         code => code.into(),

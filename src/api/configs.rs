@@ -87,7 +87,10 @@ pub(super) fn authorize_target<'a, N: ServingNode>(
     for target in targets.filter(|target| !target.is_empty()) {
         for (operation, name) in [(Operation::Read, topic), (Operation::Write, target)] {
             cx.authorize(operation, Resource::Topic(name)).map_err(|code| {
-                (code, format!("{SCHEDULE_TARGET} needs the {operation:?} permission on topic {name:.249}"))
+                (
+                    code,
+                    format!("{SCHEDULE_TARGET} requires the {operation:?} permission on topic {name:.249}"),
+                )
             })?;
         }
     }

@@ -36,7 +36,7 @@ impl Api for ListOffsetsRequest {
         let read = seam::read_file_data((self, cx), |(request, cx)| topic_responses(request, cx)).await;
         Ok(match read {
             Some((_, topics)) => ApiReply::Now(ListOffsetsResponse::default().with_topics(topics)),
-            None => ApiReply::Close("reading the logs failed"),
+            None => ApiReply::Close("failed to read the logs"),
         })
     }
 }

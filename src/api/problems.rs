@@ -32,8 +32,9 @@ fn lines(mut problems: Vec<Problem>) -> String {
     problems.sort();
     let omitted = problems.split_off(problems.len().min(MAX_PROBLEMS));
     if let Some(worst) = omitted.first() {
-        let count = format!("a node reports {} more", omitted.len());
-        let mut summary = Problem::new(count, "they are not listed", "resolve the listed ones first");
+        let count = format!("a node reports more problems: {}", omitted.len());
+        let mut summary =
+            Problem::new(count, "these problems are not listed", "resolve the listed problems first");
         summary.severity = worst.severity;
         problems.push(summary);
     }
@@ -50,6 +51,6 @@ mod tests {
         let report = lines(warnings.chain([Problem::new("full", "", "")]).collect());
         let lines: Vec<&str> = report.lines().collect();
         assert_eq!((lines.len(), lines[0]), (MAX_PROBLEMS + 1, "problem\tfull\t\t\t"));
-        assert!(lines[MAX_PROBLEMS].starts_with("warning\ta node reports 51 more\t"));
+        assert!(lines[MAX_PROBLEMS].starts_with("warning\ta node reports more problems: 51\t"));
     }
 }

@@ -137,7 +137,7 @@ fn filters(
     let mut filters = BTreeMap::new();
     for ComponentData { entity_type, match_type, _match, .. } in components {
         if ![USER, CLIENT_ID, IP].contains(&&**entity_type) {
-            let why = format!("{entity_type:?} is not a type of entity: expected user, client-id or ip.");
+            let why = format!("{entity_type:?} is not a valid entity type: expected user, client-id or ip.");
             return Err(ApiError::new(ErrorCode::UnsupportedVersion, why));
         }
         let filter = match (match_type, _match) {
@@ -147,14 +147,18 @@ fn filters(
             }
             (1, None) => NameFilter::Is(EntityName::Default),
             (2, None) => NameFilter::Any,
-            _ => return Err(invalid(format!("The match type of {entity_type} does not fit its name."))),
+            _ => {
+                return Err(invalid(format!(
+                    "The match type for {entity_type} is inconsistent with the entity name."
+                )));
+            }
         };
         if filters.insert(entity_type.to_string(), filter).is_some() {
-            return Err(invalid(format!("The filter names {entity_type} twice.")));
+            return Err(invalid(format!("The filter specifies {entity_type} twice.")));
         }
     }
     if filters.contains_key(IP) && filters.len() > 1 {
-        return Err(invalid("An ip has no user and no client-id."));
+        return Err(invalid("An ip entity cannot be combined with user or client-id."));
     }
     Ok(filters)
 }
@@ -216,7 +220,7 @@ fn changes(entry: &EntryData, hosts: &HostAddresses) -> Result<Vec<QuotaChange>,
     for operation in &entry.ops {
         let change = change(&entity, operation)?;
         if changes.iter().any(|known| known.kind == change.kind) {
-            return Err(invalid(format!("{} is changed twice.", operation.key)));
+            return Err(invalid(format!("{} is altered more than once.", operation.key)));
         }
         changes.push(change);
     }
@@ -229,19 +233,19 @@ fn entity(parts: &[EntityData], hosts: &HostAddresses) -> Result<QuotaEntity, Ap
         let name = match entity_name {
             None => EntityName::Default,
             Some(name) if name.is_empty() => {
-                return Err(invalid(format!("The name of the {entity_type} is empty.")));
+                return Err(invalid(format!("The {entity_type} name is empty.")));
             }
             Some(name) => EntityName::Named(name.to_string()),
         };
         if named.insert(&**entity_type, name).is_some() {
-            return Err(invalid(format!("The entity has two names of type {entity_type}.")));
+            return Err(invalid(format!("The entity specifies {entity_type} twice.")));
         }
     }
     let user = named.remove(USER);
     let client_id = named.remove(CLIENT_ID);
     let ip = named.remove(IP);
     if let Some((other, _)) = named.first_key_value() {
-        let why = format!("{other:?} is not a type of entity: expected user, client-id or ip.");
+        let why = format!("{other:?} is not a valid entity type: expected user, client-id or ip.");
         return Err(invalid(why));
     }
     match (user, client_id, ip) {
@@ -249,23 +253,23 @@ fn entity(parts: &[EntityData], hosts: &HostAddresses) -> Result<QuotaEntity, Ap
         (None, None, Some(EntityName::Default)) => Ok(QuotaEntity::Ip(EntityName::Default)),
         (None, None, Some(EntityName::Named(host))) => match hosts.find(&host) {
             Some(ip) => Ok(QuotaEntity::Ip(EntityName::Named(ip.to_string()))),
-            None => Err(invalid(format!("{host:?} is neither an IP address nor a known host."))),
+            None => Err(invalid(format!("{host:?} is neither an IP address nor a resolvable host."))),
         },
         (user, client_id, None) => Ok(QuotaEntity::Client { user, client_id }),
-        _ => Err(invalid("An ip has no user and no client-id.")),
+        _ => Err(invalid("An ip entity cannot be combined with user or client-id.")),
     }
 }
 
 fn change(entity: &QuotaEntity, operation: &OpData) -> Result<QuotaChange, ApiError> {
     let OpData { key, value, remove, .. } = operation;
     let kind = QuotaKind::by_name(key).filter(|kind| entity.has(*kind));
-    let kind = kind.ok_or_else(|| invalid(format!("{key:?} is not a quota of this type of entity.")))?;
+    let kind = kind.ok_or_else(|| invalid(format!("{key:?} is not a valid quota for this entity type.")))?;
     let is_valid = value.is_finite() && *value > 0.0;
     if !remove && !is_valid {
-        return Err(invalid(format!("{key} must be above 0, and is {value}.")));
+        return Err(invalid(format!("{key} must be greater than 0, but is {value}.")));
     }
     if !remove && kind.is_whole() && value.fract() != 0.0 {
-        return Err(invalid(format!("{key} must be a whole number, and is {value}.")));
+        return Err(invalid(format!("{key} must be an integer, but is {value}.")));
     }
     Ok(QuotaChange { entity: entity.clone(), kind, rate: (!remove).then_some(*value) })
 }

@@ -112,7 +112,7 @@ pub(super) fn encode<T: Message + Encodable + HeaderVersion>(envelope: Envelope,
 
 /// Sends a frame of [`checked`].
 pub(super) fn now(frame: ResponseFrame) -> Outgoing {
-    if frame.is_empty() { Outgoing::Close("encoding the response failed") } else { Outgoing::Now(frame) }
+    if frame.is_empty() { Outgoing::Close("failed to encode the response") } else { Outgoing::Now(frame) }
 }
 
 fn frame<T: Message + Encodable + HeaderVersion>(envelope: Envelope, response: &T) -> ResponseFrame {
@@ -123,7 +123,7 @@ fn frame<T: Message + Encodable + HeaderVersion>(envelope: Envelope, response: &
 /// connection.
 pub(super) fn checked(encoded: Result<ResponseFrame, EncodeError>) -> ResponseFrame {
     encoded.unwrap_or_else(|error| {
-        tracing::error!(%error, "encoding a response failed; this is a bug, please report it");
+        tracing::error!(%error, "failed to encode a response; this is a bug, please report it");
         ResponseFrame::default()
     })
 }

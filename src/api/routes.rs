@@ -136,7 +136,7 @@ const WRITE_TXN_MARKERS: Route = Route {
 /// Logged when a connection closes because of a version that its API does not have. Kafka closes it too: no response
 /// could be encoded in that version.
 const UNSUPPORTED_VERSION: &str =
-    "unsupported version; upgrade the client, or remove its setting for an old protocol version";
+    "unsupported version; upgrade the client, or remove the setting that pins an old protocol version";
 
 /// One row of the API table.
 pub struct Route {

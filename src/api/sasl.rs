@@ -20,9 +20,9 @@ use transport::wire::{ClientInfo, RequestHeader};
 /// First version of SaslHandshake after which tokens have a request header.
 const HEADERS_SINCE: i16 = 1;
 /// Logged when a connection closes.
-const NOT_LOGGED_IN: &str = "the client has not logged in, or its login has ended";
-const LOGIN_FAILED: &str = "the login failed";
-const KEYS_UNKNOWN: &str = "the key of an OAUTHBEARER token is being looked up";
+const NOT_LOGGED_IN: &str = "the client has not authenticated, or its session has expired";
+const LOGIN_FAILED: &str = "authentication failed";
+const KEYS_UNKNOWN: &str = "the signing key for an OAUTHBEARER token is still being fetched";
 
 static REFUSED_TOKENS: LazyLock<LogThrottle> = LazyLock::new(LogThrottle::default);
 /// Checks one password of a browser at a time. Its hash costs milliseconds, which strangers must not multiply.
@@ -120,12 +120,12 @@ fn step(cx: &Context<Node>, token: &[u8]) -> LoginStep {
     match &step {
         LoginStep::Done { .. } => {
             CONNECTIONS.login(&cx.peer.listener, true);
-            tracing::debug!(client = %cx.peer.remote, "{} has logged in", cx.peer.principal());
+            tracing::debug!(client = %cx.peer.remote, "{} authenticated", cx.peer.principal());
         }
         LoginStep::RefusedToken { why, .. } => {
             let client = cx.peer.remote;
             let listener = &cx.peer.listener;
-            REFUSED_TOKENS.warn(format_args!("the token of {client} ({listener}) is refused: {why}"));
+            REFUSED_TOKENS.warn(format_args!("rejected the token from {client} ({listener}): {why}"));
         }
         LoginStep::Failed(_) => CONNECTIONS.login(&cx.peer.listener, false),
         _ => {}

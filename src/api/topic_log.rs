@@ -14,7 +14,7 @@ impl TopicChange {
     fn text(self) -> &'static str {
         match self {
             TopicChange::Created => "created",
-            TopicChange::CreatedByFirstUse => "created by its first use",
+            TopicChange::CreatedByFirstUse => "auto-created on first use",
             TopicChange::Deleted => "deleted",
             TopicChange::Restored => "restored",
         }

@@ -226,8 +226,8 @@ fn topic_refs(requested: Vec<DeleteTopicState>) -> (Vec<TopicRef>, Vec<DeletedTo
         match (name, id) {
             (Some(name), None) => refs.push(TopicRef::Name(name)),
             (None, Some(id)) => refs.push(TopicRef::Id(id)),
-            (None, None) => refuse(None, None, "Neither a name nor an id is given."),
-            (name, id) => refuse(name, id, "Both a name and an id are given."),
+            (None, None) => refuse(None, None, "Neither a topic name nor a topic id was specified."),
+            (name, id) => refuse(name, id, "Specify either a topic name or a topic id, not both."),
         }
     }
     (refs, refused)

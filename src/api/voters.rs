@@ -37,7 +37,7 @@ async fn add_voter(request: AddRaftVoterRequest, node: &ControllerContext) -> Re
     let is_known =
         |name: &str| names.is_empty() || names.iter().any(|known| known.eq_ignore_ascii_case(name));
     if !request.listeners.iter().any(|listener| is_known(&listener.name)) {
-        let why = format!("name a listener of the controllers: {}", names.join(", "));
+        let why = format!("specify a controller listener: {}", names.join(", "));
         return Err(QuorumError { code: ErrorCode::InvalidRequest, why });
     }
     let limit = millis(request.timeout_ms);
@@ -76,7 +76,7 @@ fn voter(
         return Err(QuorumError { code: ErrorCode::InconsistentClusterId, why });
     }
     if id < 0 || directory.is_nil() {
-        let why = "a voter needs a node id and the id of its metadata directory".into();
+        let why = "a voter requires a node id and a metadata directory id".into();
         return Err(QuorumError { code: ErrorCode::InvalidRequest, why });
     }
     Ok(ReplicaKey { node: id, directory })

@@ -121,7 +121,7 @@ fn raise_descriptor_limit() -> usize {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     if let Err(error) = setrlimit(Resource::Nofile, limit) {
-        tracing::warn!(%error, "failed to raise the limit of open files");
+        tracing::warn!(%error, "failed to raise the open file limit");
     }
     getrlimit(Resource::Nofile).current.map_or(UNLIMITED, |current| current as usize)
 }
@@ -198,7 +198,7 @@ fn per_ip_overrides(overrides: &BTreeMap<String, usize>) -> HashMap<IpAddr, usiz
         match (host.as_str(), 0).to_socket_addrs() {
             Ok(found) => limits.extend(found.map(|address| (address.ip(), *limit))),
             Err(error) => {
-                tracing::warn!(%host, %error, "max.connections.per.ip.overrides: the host has no address")
+                tracing::warn!(%host, %error, "max.connections.per.ip.overrides: cannot resolve the host")
             }
         }
     }

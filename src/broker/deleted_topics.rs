@@ -40,7 +40,7 @@ fn oldest(topics: &TopicsImage, broker: BrokerId, dir: &DirHandle) -> Option<Uui
     let found = first_deleted(topics, replica)?;
     let name = &found.topic.name;
     tracing::warn!(
-        "{}: the disk is nearly full: deleted topic {name} cannot be restored any more",
+        "{}: the disk is nearly full: deleted topic {name} can no longer be restored",
         dir.path().display()
     );
     Some(found.topic.id)

@@ -32,7 +32,7 @@ impl DirectoryLocks<'_> {
                 }
                 if !is_reported {
                     tracing::info!(
-                        "{}: another process is using this {}. Waiting up to {TIMEOUT:?} for it to end",
+                        "{}: another process is using this {}. Waiting up to {TIMEOUT:?} for it to exit",
                         dir.display(),
                         self.kind
                     );

@@ -28,15 +28,15 @@ pub enum BrokerError {
     Metadata(#[from] MetadataRuntimeError),
     #[error("{0}")]
     Io(#[from] io::Error),
-    #[error("the controller refused to register this broker: {0}")]
+    #[error("the controller rejected this broker's registration: {0}")]
     Refused(ErrorCode),
-    #[error("the cluster has feature levels that this release does not support; start a newer one")]
+    #[error("the cluster uses feature levels that this release does not support; upgrade this node")]
     OldRelease,
     #[error("another running broker has node.id {0}; give each node its own node.id")]
     SameId(BrokerId),
     #[error("another process has registered as node {0}; give each node its own node.id")]
     Replaced(BrokerId),
-    #[error("broker {0} was unregistered from the cluster; to register it again, restart it")]
+    #[error("broker {0} was unregistered from the cluster; restart it to register again")]
     Unregistered(BrokerId),
     #[error("all log directories have failed")]
     AllDirsFailed,
@@ -57,8 +57,8 @@ pub enum MetadataRuntimeError {
     #[error("the metadata log has failed: {0}")]
     Failed(String),
     #[error(
-        "CLUSTER_ID is {configured}, but these directories belong to cluster {found}; correct it or choose other \
-         directories"
+        "CLUSTER_ID is {configured}, but these directories belong to cluster {found}; correct CLUSTER_ID or \
+         choose other directories"
     )]
     ClusterId { configured: String, found: String },
     #[error("{}: this metadata directory belongs to node {other}; correct node.id or metadata.log.dir, or delete the directory if it never joined a cluster", dir.display())]

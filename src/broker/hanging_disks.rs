@@ -64,7 +64,8 @@ impl HangingDiskFence {
             } else if self.has_successors() {
                 if self.change(DesiredState::Serving, DesiredState::Fenced) {
                     tracing::error!(
-                        "other brokers lead until the disk responds; stop this node to repair it"
+                        "other brokers take over leadership until the disk responds; stop this node to \
+                         repair it"
                     );
                 }
                 // Without a controller, the next attempt follows.

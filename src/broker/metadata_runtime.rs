@@ -54,7 +54,7 @@ impl MetadataRuntime {
         let bootstrap = setup.bootstrap.clone();
         let (stop, stopped) = oneshot::channel();
         let thread = Thread::spawn("metadata", metadata_thread::run(setup, reply, failed, stopped), locks)?;
-        let ended = |_| MetadataRuntimeError::Failed("its thread ended".into());
+        let ended = |_| MetadataRuntimeError::Failed("its thread exited".into());
         let handles = started.await.map_err(ended)??;
         let bootstrap_failed = Mutex::new(bootstrap_failed);
         Ok(MetadataRuntime {
@@ -185,8 +185,8 @@ impl MetadataRuntime {
 async fn wait_for_end(thread: Thread) {
     match timeout(STOP_TIMEOUT, thread.join()).await {
         Ok(true) => {}
-        Ok(false) => tracing::error!("the metadata thread panicked while it was stopping"),
-        Err(_) => tracing::error!("stopped without closing the metadata log: its disk is not responding"),
+        Ok(false) => tracing::error!("the metadata thread panicked during shutdown"),
+        Err(_) => tracing::error!("shut down without closing the metadata log: its disk is not responding"),
     }
 }
 

@@ -168,7 +168,7 @@ impl RequestHandler for Arc<ControllerService> {
         } else if peer.permits_requests() {
             self.peers.serve(peer, frame)
         } else {
-            Outgoing::Close("the login of a node has ended")
+            Outgoing::Close("a node's authenticated session has expired")
         }
     }
 }
@@ -207,6 +207,6 @@ pub async fn failure(metadata: &Metadata) -> MetadataRuntimeError {
         Ok(reason) = failure.wait_for(|failure| failure.is_some()) => {
             MetadataRuntimeError::Failed(reason.clone().unwrap_or_default())
         }
-        else => MetadataRuntimeError::Failed("its thread ended".into()),
+        else => MetadataRuntimeError::Failed("its thread exited".into()),
     }
 }

@@ -61,7 +61,7 @@ impl RegisteredBroker {
     ) -> Result<(), BrokerError> {
         let heartbeats = metadata.spawn(self.heartbeats(components, metadata).first_accepted());
         let heartbeats =
-            heartbeats.await.map_err(|_| MetadataRuntimeError::Failed("its thread ended".into()))?;
+            heartbeats.await.map_err(|_| MetadataRuntimeError::Failed("its thread exited".into()))?;
         self.unfence(metadata).await?;
         // If the broker is fenced from here on, the sender of its heartbeats unfences it.
         metadata.spawn(heartbeats.run(self.desired.subscribe()));
@@ -181,7 +181,8 @@ impl RegisteredBroker {
         let _ = timeout(FENCE_TIMEOUT, metadata.metadata().submit_committed(FenceBroker { id, epoch })).await;
         if self.tasks.stop().await.is_err() {
             tracing::warn!(
-                "a log directory is not responding; no log was closed, and the next start recovers all of them"
+                "a log directory is not responding; no log was closed, so all logs will be recovered at the \
+                 next startup"
             );
             return;
         }

@@ -16,7 +16,7 @@ use transport::wire::{ClientInfo, Outgoing, RequestFrame};
 /// Longest wait of a client's request for the start of the broker. A client that disconnects meanwhile goes unnoticed.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 
-const NOT_A_NODE: &str = "a private API of a client that is not a node";
+const NOT_A_NODE: &str = "a client requested an API that is reserved for nodes";
 const STARTING: &str = "the broker is still starting";
 
 const LOGIN_KEYS: [i16; 2] = [ApiKey::SaslHandshake as i16, ApiKey::SaslAuthenticate as i16];

@@ -35,8 +35,8 @@ impl RestoreGuard {
             return "a majority of the voters must be up".into();
         }
         format!(
-            "this node was restored from a backup, and another one may have newer metadata: start all controllers. \
-             If one is lost for good, delete {} on the others and restart them",
+            "this node was restored from a backup, and another node may have newer metadata: start all \
+             controllers. If a controller is permanently lost, delete {} on the others and restart them",
             self.path.display()
         )
     }
@@ -46,7 +46,7 @@ impl RestoreGuard {
         if self.stored.as_ref() != Some(&self.identity)
             && let Err(error) = replace_file(disk, &self.path, self.identity.as_bytes())
         {
-            tracing::warn!(%error, "failed to write {}; retrying at the next start", self.path.display());
+            tracing::warn!(%error, "failed to write {}; retrying at the next startup", self.path.display());
         }
     }
 }

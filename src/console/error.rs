@@ -7,17 +7,19 @@ use thiserror::Error;
 
 #[derive(Debug, Error)]
 pub enum ConsoleError {
-    #[error("the console is switched off by drave.console.enable")]
+    #[error("the console is disabled by drave.console.enable")]
     Disabled,
     #[error(
-        "only browsers on the machine of this node can open the console: use a tunnel such as `ssh -L 9404:localhost:9404`, or set drave.console.enable=true"
+        "the console only accepts connections from this node's own machine: use a tunnel such as `ssh -L \
+         9404:localhost:9404`, or set drave.console.enable=true"
     )]
     OtherMachine,
     #[error(
-        "{0:?} is not a name of this node: use its address, localhost, or a name in advertised.listeners"
+        "{0:?} is not a host name of this node: use its address, localhost, or a name in \
+         advertised.listeners"
     )]
     UnknownHost(String),
-    #[error("the request does not come from a page of this console")]
+    #[error("the request did not originate from this console")]
     ForeignPage,
     #[error("log in first")]
     LoggedOut,
@@ -25,21 +27,21 @@ pub enum ConsoleError {
     Login(#[from] HttpLoginError),
     #[error("the node is starting")]
     Starting,
-    #[error("this node is only a controller: open the console of a broker")]
+    #[error("this is a controller-only node: open the console on a broker")]
     NoBroker,
-    #[error("the request takes too long")]
+    #[error("the request timed out")]
     Slow,
-    #[error("there is no such page")]
+    #[error("page not found")]
     NotFound,
     #[error("this method is not supported here")]
     Method,
     #[error("malformed request")]
     Malformed,
-    #[error("a batch cannot be read: {0}")]
+    #[error("cannot read a record batch: {0}")]
     Unreadable(String),
     #[error(transparent)]
     Command(#[from] CommandError),
-    #[error("the request failed by a bug, which the log describes")]
+    #[error("the request failed because of a bug; see the node's log")]
     Bug,
 }
 

@@ -35,7 +35,7 @@ impl UserConnection {
             Outgoing::Later(response) => read(RecordChunks(response.await.0)),
             Outgoing::Close(reason) => Err(aborted(reason)),
             Outgoing::Nothing | Outgoing::Group(_) | Outgoing::Stream(..) => {
-                Err(aborted("the request has no response"))
+                Err(aborted("the request produced no response"))
             }
         }
     }

@@ -18,15 +18,15 @@ static NEXT_ID: AtomicU64 = AtomicU64::new(u64::MAX);
 
 #[derive(Debug, thiserror::Error)]
 pub enum HttpLoginError {
-    #[error("the key is wrong: each start of the node writes a new one to its log")]
+    #[error("invalid key: the node writes a new key to its log at every startup")]
     WrongKey,
-    #[error("the user name or the password is wrong")]
+    #[error("incorrect user name or password")]
     WrongPassword,
-    #[error("passwords are not accepted without encryption from another machine")]
+    #[error("passwords from remote machines are only accepted over an encrypted connection")]
     Unencrypted,
-    #[error("the browser has sent no certificate")]
+    #[error("the browser did not present a client certificate")]
     NoCertificate,
-    #[error("this node expects another kind of login")]
+    #[error("this node requires a different login method")]
     WrongMethod,
 }
 

@@ -48,7 +48,8 @@ impl HttpServer {
                 Ok(listener) => listeners.push(listener),
                 Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
                     tracing::warn!(
-                        "{address} is in use, so that this node does not serve metrics there; set drave.http.listeners to another address"
+                        "{address} is in use, so this node cannot serve metrics there; set \
+                         drave.http.listeners to another address"
                     );
                 }
                 Err(error) => return Err(HttpBindError(address.clone(), error)),

@@ -48,17 +48,17 @@ impl Monitoring {
     pub(super) async fn live(&self) -> Result<(), &'static str> {
         match timeout(LIVE_TIMEOUT, self.0.runtime.spawn(async {})).await {
             Ok(Ok(())) => Ok(()),
-            _ => Err("the threads that serve clients do not respond"),
+            _ => Err("the request handler threads are not responding"),
         }
     }
 
     /// The error says why the node should get no clients now.
     pub(super) fn ready(&self) -> Result<(), &'static str> {
         match (self.state(), self.0.node.get()) {
-            (BrokerState::ShuttingDown, _) => Err("the node is stopping"),
+            (BrokerState::ShuttingDown, _) => Err("the node is shutting down"),
             (_, None) => Err("the node is starting"),
             (_, Some(node)) if !self.0.readiness.is_in_sync(node) => {
-                Err("replicas of this node are catching up")
+                Err("replicas on this node are catching up")
             }
             _ => Ok(()),
         }

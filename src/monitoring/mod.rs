@@ -50,7 +50,7 @@ pub enum MonitoringError {
     SchemaRegistry(HttpError),
     #[error("drave.client.telemetry.receiver: {0}")]
     TelemetryReceiver(HttpError),
-    #[error("cannot start the thread for metrics: {0}")]
+    #[error("cannot start the metrics thread: {0}")]
     Thread(std::io::Error),
 }
 

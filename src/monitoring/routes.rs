@@ -31,7 +31,7 @@ fn metrics(monitoring: &Monitoring, query: &str) -> HttpResponse {
     match wanted.map_or(Some(NamingRules::default()), NamingRules::parse) {
         Some(names) => with_type(METRICS, StatusCode::OK, monitoring.metrics(names)),
         None => {
-            plain_text(StatusCode::BAD_REQUEST, "unknown value of names: use strimzi, confluent or jmx\n")
+            plain_text(StatusCode::BAD_REQUEST, "invalid names parameter: use strimzi, confluent or jmx\n")
         }
     }
 }

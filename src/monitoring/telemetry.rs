@@ -80,11 +80,11 @@ impl Forwarder {
                 None
             }
             Delivery::Busy { why, retry_after } => {
-                self.failed(&why, "they are sent again while there is room for more");
+                self.failed(&why, "retrying while buffer space remains");
                 Some(retry_after)
             }
             Delivery::Refused(why) => {
-                self.failed(&why, "they are lost");
+                self.failed(&why, "the metrics are dropped");
                 None
             }
         }
@@ -92,14 +92,15 @@ impl Forwarder {
 
     fn accepted(&mut self, remark: Option<PartialSuccess>) {
         if std::mem::take(&mut self.has_failed) {
-            tracing::info!("metrics of clients are forwarded to {} again", self.to);
+            tracing::info!("resumed forwarding client metrics to {}", self.to);
         }
         if let Some(PartialSuccess { rejected, reason }) = remark.filter(|_| !self.has_warned) {
             self.has_warned = true;
             let to = &self.to;
             let reason = shortened(&reason);
             tracing::warn!(
-                "{to} has rejected {rejected} data points of clients: {reason}; further ones are not logged"
+                "{to} rejected {rejected} client metric data points: {reason}; further rejections are not \
+                 logged"
             );
         }
     }
@@ -108,7 +109,8 @@ impl Forwarder {
         if !std::mem::replace(&mut self.has_failed, true) {
             let to = &self.to;
             tracing::warn!(
-                "metrics of clients cannot be forwarded to {to}: {why}; {effect}; further failures are not logged"
+                "client metrics cannot be forwarded to {to}: {why}; {effect}; further failures are not \
+                 logged"
             );
         }
     }

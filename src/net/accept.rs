@@ -64,7 +64,7 @@ fn start_connection<S: RequestHandler>(
         Ok(slot) => slot,
         Err(refusal) => {
             return shared.warnings.warn(format_args!(
-                "listener {}: refused a connection from {remote}: {refusal}",
+                "listener {}: rejected a connection from {remote}: {refusal}",
                 listener.name()
             ));
         }
@@ -73,7 +73,8 @@ fn start_connection<S: RequestHandler>(
         && let Err(delay) = shared.settings.client_quotas.admit_connection(remote.ip())
     {
         shared.warnings.warn(format_args!(
-            "listener {}: refused a connection from {remote}: reached connection_creation_rate for this address",
+            "listener {}: rejected a connection from {remote}: reached connection_creation_rate for this \
+             address",
             listener.name()
         ));
         // The client would try again at once.

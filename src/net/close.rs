@@ -22,17 +22,17 @@ pub(super) enum CloseReason {
     Header(#[from] HeaderError),
     #[error("{api} version {version}: {reason}")]
     Service { api: String, version: i16, reason: &'static str },
-    #[error("a request of a replication stream has an invalid length")]
+    #[error("invalid request length on a replication stream")]
     StreamFrameLength,
     #[error(transparent)]
     Handshake(#[from] HandshakeError),
-    #[error("the client did not log in within {} s", LOGIN_TIMEOUT.as_secs())]
+    #[error("the client did not authenticate within {} s", LOGIN_TIMEOUT.as_secs())]
     NoLogin,
     #[error("no complete request within connections.max.idle.ms")]
     Idle,
     #[error("responses not received within connections.max.idle.ms")]
     Stalled,
-    #[error("the server is stopping")]
+    #[error("the server is shutting down")]
     Stopped,
 }
 

@@ -105,8 +105,8 @@ pub(super) enum ReceiveError {
     #[error("a frame of {len} bytes from another node exceeds the limit of {MAX_PEER_FRAME}")]
     TooLargeForPeers { len: usize },
     #[error(
-        "API key {0} is private, and this connection is for clients only; another node needs the operation \
-         ClusterAction on the cluster, and has to use the listener for nodes"
+        "API key {0} is private, and this connection is for clients only; a node requires the ClusterAction \
+         permission on the cluster, and must use the inter-broker or controller listener"
     )]
     ForPeers(i16),
     #[error("the client uses TLS, but this listener does not")]
@@ -116,7 +116,7 @@ pub(super) enum ReceiveError {
         BUDGET_TIMEOUT.as_secs()
     )]
     NoRoom { len: usize },
-    #[error("receiving a frame of {len} bytes takes too long")]
+    #[error("timed out receiving a frame of {len} bytes")]
     Slow { len: usize },
 }
 

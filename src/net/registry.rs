@@ -81,7 +81,7 @@ pub(super) enum ConnectionLimitError {
     All(usize),
     #[error("reached max.connections.per.ip={0} for this address")]
     PerIp(usize),
-    #[error("the server is stopping")]
+    #[error("the server is shutting down")]
     Stopping,
 }
 

@@ -20,7 +20,7 @@ pub async fn for_broker(broker: &LocalBroker, name: &str) {
     let image = broker.metadata.image();
     if image.topics.by_name(name).is_none() {
         let topics = internal_topic(broker, &image, name).into_iter().collect();
-        submit(broker, topics, |topic| tracing::info!("topic {topic} created by its first use")).await;
+        submit(broker, topics, |topic| tracing::info!("topic {topic} auto-created on first use")).await;
     }
 }
 
@@ -29,7 +29,7 @@ pub async fn for_dead_letters(broker: &LocalBroker, name: &str) {
     let configs = vec![("errors.deadletterqueue.group.enable".to_owned(), Some("true".to_owned()))];
     let name = name.to_owned();
     let topic = NewTopic { name, partitions: -1, replication_factor: -1, configs, ..NewTopic::default() };
-    submit(broker, vec![topic], |topic| tracing::info!("topic {topic} created for dead letters")).await;
+    submit(broker, vec![topic], |topic| tracing::info!("dead-letter topic {topic} created")).await;
 }
 
 pub fn internal_topic(broker: &LocalBroker, image: &MetadataImage, name: &str) -> Option<NewTopic> {
@@ -89,14 +89,14 @@ fn warn_once(topic: &str, refusal: &ApiError) {
 /// The controller's error message, with the setting that an operator can change.
 fn reason(topic: &str, ApiError { code, message }: &ApiError) -> String {
     let (setting, affected) = match topic {
-        OFFSETS_TOPIC => ("offsets.topic.replication.factor", "consumer groups do not work until then"),
+        OFFSETS_TOPIC => ("offsets.topic.replication.factor", "consumer groups are unavailable until then"),
         TRANSACTIONS_TOPIC => {
-            ("transaction.state.log.replication.factor", "transactions do not work until then")
+            ("transaction.state.log.replication.factor", "transactions are unavailable until then")
         }
         SHARE_STATE_TOPIC => {
-            ("share.coordinator.state.topic.replication.factor", "share groups do not work until then")
+            ("share.coordinator.state.topic.replication.factor", "share groups are unavailable until then")
         }
-        _ => ("default.replication.factor", "it applies to all auto-created topics"),
+        _ => ("default.replication.factor", "this setting applies to all auto-created topics"),
     };
     match code {
         ErrorCode::InvalidReplicationFactor => {

@@ -30,7 +30,7 @@ impl CopyDenied {
     pub fn remedy(&self) -> String {
         let CopyDenied { principal, host, key, .. } = self;
         format!(
-            "grant the permission to {principal} from host {host}, or set {key} again as a user who has it"
+            "grant the permission to {principal} from host {host}, or set {key} again as an authorized user"
         )
     }
 }

@@ -84,7 +84,7 @@ impl DeadLetterTopics for DeadLetterProducer {
             let CopiedRecords { at, epoch, offsets } = copies;
             let image = self.producer.broker.metadata.image();
             let Some(topic) = image.topics.by_id(at.topic) else {
-                let waits = "the dead-letter topic is deleted, and can still be restored";
+                let waits = "the dead-letter topic was deleted, but can still be restored";
                 return if self.exists(at) { Err(waits.to_owned()) } else { Ok(vec![]) };
             };
             let first = offsets[0].1;
@@ -126,14 +126,14 @@ impl DeadLetterProducer {
         let broker = &self.producer.broker;
         let mut image = broker.metadata.image();
         let GroupDeadLetters { topic, copies_records } =
-            image.configs.dead_letters(&key.group).ok_or("the group has no topic for them any more")?;
+            image.configs.dead_letters(&key.group).ok_or("the group no longer has a dead-letter topic")?;
         let config = configs::effective(&broker.config, &image);
         let prefix = config.dead_letter_topics.name_prefix.as_deref().unwrap_or_default();
         if !topic.starts_with(prefix) {
             return Err(format!("topic {topic}: its name does not begin with {prefix}"));
         }
         let source =
-            image.topics.by_id(key.partition.topic).ok_or("their topic does not exist any more")?.clone();
+            image.topics.by_id(key.partition.topic).ok_or("the source topic no longer exists")?.clone();
         broker
             .authorize_copy(&image, CopySetting::DeadLetters { group: &key.group }, &source.name, &topic)
             .map_err(|denied| format!("{denied}; {}", denied.remedy()))?;

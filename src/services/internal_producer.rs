@@ -95,7 +95,7 @@ fn request(at: TopicPartition, records: Bytes) -> ProduceRequest {
 /// The outcome in a response for one partition.
 fn outcome(response: &ProduceResponse) -> Result<ProducedBatch, AppendFailure> {
     let mut partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
-    let missing = || AppendFailure::unanswered("the response lacks the partition");
+    let missing = || AppendFailure::unanswered("the partition is missing from the response");
     let partition = partitions.next().ok_or_else(missing)?;
     match ErrorCode::from_code(partition.error_code) {
         Some(code) => Err(AppendFailure::refused(code, partition.error_message.as_deref())),

@@ -142,7 +142,8 @@ impl MarkerWriter {
                 tracing::error!(
                     id,
                     topic,
-                    "a topic was deleted and restored during a commit, and may have aborted its records"
+                    "a topic was deleted and restored during a commit, so the transaction's records in that \
+                     topic may have been aborted"
                 );
             }
         }

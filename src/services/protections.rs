@@ -90,7 +90,7 @@ impl Protections {
                 let own = new[1].as_deref().cloned().unwrap_or_default();
                 if let Err(refusal) = self.reload(&config, &own, &image, false) {
                     self.has_rejected_settings.store(true, Ordering::Relaxed);
-                    tracing::warn!("the dynamic configuration of a listener has no effect: {refusal}");
+                    tracing::warn!("a listener's dynamic configuration was not applied: {refusal}");
                 }
             }
             present = new;

@@ -68,10 +68,10 @@ impl ObservedQueue {
         };
         let problem = Problem::new(
             format!("queue {topic}-{partition} is full: {cause} {unfinished} unfinished records"),
-            "producers wait, and fail after their delivery timeout",
+            "producers are blocked, and fail when their delivery timeout expires",
             format!(
-                "start or repair the consumers (see `drave group show {}`), or raise the limit: \
-                 `drave topic set {topic} {}`",
+                "start or fix the consumers (see `drave group show {}`), or raise the limit: `drave topic \
+                 set {topic} {}`",
                 shell_word(slowest),
                 self.raised_limits.join(" ")
             ),
@@ -83,7 +83,7 @@ impl ObservedQueue {
         let (ObservedQueue { topic, partition, .. }, (offset, group)) = (self, self.retained.as_ref()?);
         let problem = Problem::new(
             format!("queue {topic}-{partition} retains offset {offset} for a redrive of group {group}"),
-            "later records are not deleted either, and use up drave.queue.max.bytes",
+            "later records are not deleted either, and count towards drave.queue.max.bytes",
             format!(
                 "`drave group redrive {0} --all`; then, to drop the rest, `drave group discard {0}`",
                 shell_word(group)

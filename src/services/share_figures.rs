@@ -71,32 +71,40 @@ pub fn problems(services: &Services) -> Vec<Problem> {
         let problem = match problem {
             ShareProblem::UnwrittenDeadLetters(reason) => Problem::new(
                 format!("{subject} cannot write its dead letters: {reason}"),
-                "the group receives no records of this partition",
-                "remove the cause, or change errors.deadletterqueue.topic.name of the group",
+                "the group receives no records from this partition",
+                "fix the cause, or change the group's errors.deadletterqueue.topic.name",
             )
             .topic(&letters),
             ShareProblem::UnreadableDeadLetters(reason) => Problem::new(
                 format!("{subject} cannot read its dead letters: {reason}"),
-                "redriven records wait",
-                "start the replicas of the dead-letter topic, or restore it",
+                "redriven records are not delivered",
+                "start the brokers that host the dead-letter topic, or restore the topic",
             )
             .topic(&letters),
             ShareProblem::DeletedDeadLetters(count) => Problem::new(
-                format!("{subject}: the dead letters of {count} redriven records were deleted before their delivery"),
-                "these records are lost; the log of the partition's leader lists their offsets",
-                "raise retention.ms of the dead-letter topic, and empty it only while the lag is 0",
+                format!(
+                    "{subject}: the dead letters of {count} redriven records were deleted before delivery"
+                ),
+                "these records are lost; the partition leader's server log lists their offsets",
+                "raise retention.ms on the dead-letter topic, and only empty that topic while the lag is 0",
             )
             .warning(),
             ShareProblem::OpenBreaker => Problem::new(
                 format!("{subject}: the circuit breaker is open"),
-                "the group receives single records until one succeeds",
-                format!("repair the workers, or disable it: `drave config set group {} drave.share.breaker.ms=0`", shell_word(&group)),
+                "the group receives one record at a time until one succeeds",
+                format!(
+                    "fix the consumers, or disable the circuit breaker: `drave config set group {} \
+                     drave.share.breaker.ms=0`",
+                    shell_word(&group)
+                ),
             ),
             ShareProblem::StuckMember(member) => Problem::new(
-                format!("{subject}: member {member} acquires records and acknowledges none"),
-                "the member is paused, and its records go to others",
+                format!("{subject}: member {member} acquires records but acknowledges none"),
+                "the member is paused, and its records are delivered to other members",
                 format!(
-                    "restart the worker; kafka-share-groups.sh --describe --members --group {} shows its host", shell_word(&group)
+                    "restart the consumer; kafka-share-groups.sh --describe --members --group {} shows its \
+                     host",
+                    shell_word(&group)
                 ),
             ),
         };
@@ -104,8 +112,8 @@ pub fn problems(services: &Services) -> Vec<Problem> {
     };
     let full = services.share_leader.is_full().then(|| {
         Problem::new(
-            format!("node {} has no room for another share session", services.broker.id),
-            "new share consumers receive no records from it",
+            format!("node {} has no capacity for another share session", services.broker.id),
+            "new share consumers receive no records from this node",
             "raise group.share.max.share.sessions and queued.max.request.bytes",
         )
     });

@@ -34,7 +34,7 @@ async fn finish(services: Arc<Services>, partition: i32, work: ShareStateWork) {
     let failed = initialized.chain(deleted).filter_map(|outcome| ready(outcome.err())).collect().await;
     let group = work.group.clone();
     if let Err(code) = services.groups.share_work_done(partition, ShareStateOutcome { work, failed }).await {
-        tracing::debug!(group, %code, "the states of a share group will be prepared again");
+        tracing::debug!(group, %code, "preparing the share group state will be retried");
     }
 }
 

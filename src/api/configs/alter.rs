@@ -147,7 +147,7 @@ fn authorize_dead_letters<'a>(
     };
     let Some(topic) = topic.map(str::trim).filter(|topic| !topic.is_empty()) else { return Ok(()) };
     let denied =
-        |code| (code, format!("this change needs the Write permission on dead-letter topic {topic:.249}"));
+        |code| (code, format!("this change requires the Write permission on dead-letter topic {topic:.249}"));
     cx.authorize(Operation::Write, Resource::Topic(topic)).map(drop).map_err(denied)
 }
 

@@ -32,7 +32,7 @@ fn malformed_filter(group: &str, values: &Overrides) -> Option<Problem> {
     let mistake = FilterMistake::find(values.get(SHARE_FILTER)?)?;
     let problem = Problem::new(
         format!("the filter of group {group} is malformed: {mistake}"),
-        "it is taken literally, so the group may skip records that it should process",
+        "the filter is interpreted literally, so the group may skip records that it should process",
         format!("correct {SHARE_FILTER}"),
     );
     Some(problem.group(group))
@@ -43,8 +43,8 @@ fn unsuitable_dead_letter_topic(image: &MetadataImage, group: &str, values: &Ove
     let fault = dead_letter_topic_fault(image.configs.of(&ConfigResource::topic(topic))?)?;
     let problem = Problem::new(
         format!("dead-letter topic {topic} of group {group} is {fault}"),
-        "dead letters can be rejected or removed",
-        format!("change the settings of the topic, or name another one in {DEAD_LETTER_TOPIC}"),
+        "dead letters may be rejected or deleted",
+        format!("change the topic's settings, or set {DEAD_LETTER_TOPIC} to another topic"),
     );
     Some(problem.group(group).topic(topic))
 }
@@ -55,7 +55,7 @@ fn missing_principal(image: &MetadataImage, resource: &ConfigResource) -> Option
     let problem = |subject: &str, key: &str| {
         Problem::new(
             format!("{subject} {name} has no principal"),
-            "records are copied without a check of permissions",
+            "records are copied without an authorization check",
             format!("{first}set {key} again"),
         )
     };

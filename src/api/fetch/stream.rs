@@ -11,7 +11,7 @@ use transport::wire::replica_stream::{FrameEncoder, KEY, StreamRequest};
 use transport::wire::response_stream::{FrameOutput, StreamHandler};
 use transport::wire::{ClientInfo, Outgoing, RequestFrame};
 
-const MALFORMED: &str = "a malformed request of a replication stream";
+const MALFORMED: &str = "malformed request on a replication stream";
 
 /// The stream of a connection, from its start on.
 struct ServedStream {
@@ -60,14 +60,16 @@ impl StreamHandler for ServedStream {
             return Err(MALFORMED);
         };
         if !self.follower.is_permitted() {
-            return Err("the follower has lost the right to act as a broker, or its login has ended");
+            return Err(
+                "the follower is no longer authorized to act as a broker, or its session has expired",
+            );
         }
         let mut timer = RequestTimer::begin(replica_fetch::KEY, replica_fetch::VERSION, frame.received);
         timer.kind = RequestKind::FollowerFetch;
         let request = FrameRequest { correlation_id: frame.header.correlation_id, timer: timer.park() };
         let node = &self.follower.node;
         let accepted = self.stream.acknowledge(&ends, request, &node.isr, node.clock.mono_at(frame.received));
-        accepted.map_err(|TooManyRequests| "too many requests of a replication stream at a time")
+        accepted.map_err(|TooManyRequests| "too many in-flight requests on a replication stream")
     }
 
     fn respond(&self, output: Box<dyn FrameOutput>) -> BoxFuture<'_, io::Error> {

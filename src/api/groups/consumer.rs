@@ -92,7 +92,7 @@ fn check(request: &ConsumerGroupHeartbeatRequest, version: i16) -> Result<(), &'
     let topics = request.subscribed_topic_names.as_ref().map_or(0, Vec::len);
     let owned = request.topic_partitions.iter().flatten().map(|topic| topic.partitions.len());
     if topics > LIST_MAX || owned.sum::<usize>() > LIST_MAX {
-        Err("The request names more than a million topics or partitions.")
+        Err("The request contains more than a million topics or partitions.")
     } else if request.member_id.is_empty() && (version >= MEMBER_ID_SINCE || !joins) {
         Err("MemberId must not be empty.")
     } else if request.group_id.is_empty() {
@@ -228,19 +228,20 @@ fn assignment(partitions: PartitionSet) -> Assignment {
 fn explanation(code: ErrorCode) -> Option<&'static str> {
     Some(match code {
         ErrorCode::UnsupportedVersion => {
-            "The consumer protocol is disabled: it needs group.version 1, and consumer in group.coordinator.rebalance.protocols."
+            "The consumer protocol is disabled: it requires group.version 1, and consumer in \
+             group.coordinator.rebalance.protocols."
         }
         ErrorCode::TopicAuthorizationFailed => {
-            "The client may not describe all topics to which it subscribes."
+            "The client is not authorized to describe some of the subscribed topics."
         }
-        ErrorCode::GroupIdNotFound => "The group does not exist, or has members of another protocol.",
-        ErrorCode::FencedMemberEpoch => "The member must give up its partitions and join again.",
-        ErrorCode::UnreleasedInstanceId => "Another process uses the group instance id.",
+        ErrorCode::GroupIdNotFound => "The group does not exist, or its members use another protocol.",
+        ErrorCode::FencedMemberEpoch => "The member must release its partitions and rejoin the group.",
+        ErrorCode::UnreleasedInstanceId => "Another process is using the group instance id.",
         ErrorCode::FencedInstanceId => "Another process has taken over the group instance id.",
-        ErrorCode::GroupMaxSizeReached => "The group has as many members as group.consumer.max.size allows.",
+        ErrorCode::GroupMaxSizeReached => "The group has reached group.consumer.max.size.",
         ErrorCode::UnsupportedAssignor => "The assignor is not in group.consumer.assignors.",
         ErrorCode::InvalidRegularExpression => {
-            "SubscribedTopicRegex is not valid in the syntax of RE2, or is too large."
+            "SubscribedTopicRegex is not a valid RE2 expression, or is too large."
         }
         _ => return None,
     })

@@ -93,10 +93,10 @@ fn permitted<D: Description>(cx: &Context, has_operations: bool, found: Vec<Foun
 fn failed<D: Description>(name: String, code: ErrorCode) -> D::Group {
     let kind = D::KIND;
     let message = match code {
-        ErrorCode::UnsupportedVersion => Some(format!("The protocol of {kind} groups is disabled.")),
+        ErrorCode::UnsupportedVersion => Some(format!("The {kind} group protocol is disabled.")),
         ErrorCode::GroupIdNotFound => Some(format!("Group {name} is not a {kind} group.")),
         ErrorCode::TopicAuthorizationFailed => {
-            Some("The client may not describe all topics of the group.".to_owned())
+            Some("The client is not authorized to describe some of the group's topics.".to_owned())
         }
         _ => None,
     };

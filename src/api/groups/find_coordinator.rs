@@ -88,15 +88,18 @@ fn find(cx: &Context, key_type: i8, key: &StrBytes) -> Result<CoordinatorAddress
         _ => (Operation::Describe, Resource::Group(key)),
     };
     let permitted = cx.authorize(operation, resource);
-    permitted.map_err(|code| LookupError { code, message: "the client may not look it up" })?;
+    permitted.map_err(|code| LookupError {
+        code,
+        message: "the client is not authorized to look up this coordinator",
+    })?;
     if topic == SHARE_STATE_TOPIC && SharePartitionKey::parse(key).is_none() {
-        let message = "the key of a share partition is group:topic id:partition";
+        let message = "a share partition key must have the form group:topic id:partition";
         return Err(LookupError { code: ErrorCode::InvalidRequest, message });
     }
     let message = match topic {
-        TRANSACTIONS_TOPIC => "the transactional id's partition of __transaction_state has no leader",
-        SHARE_STATE_TOPIC => "the share partition's partition of __share_group_state has no leader",
-        _ => "the group's partition of __consumer_offsets has no leader",
+        TRANSACTIONS_TOPIC => "the __transaction_state partition for this transactional id has no leader",
+        SHARE_STATE_TOPIC => "the __share_group_state partition for this share partition has no leader",
+        _ => "the __consumer_offsets partition for this group has no leader",
     };
     let code = ErrorCode::CoordinatorNotAvailable;
     address(cx, topic, key).ok_or(LookupError { code, message })
@@ -115,7 +118,7 @@ fn topic_of(cx: &Context, key_type: i8) -> Result<&'static str, LookupError> {
         TRANSACTION if features::has_transactions(&cx.image()) => Ok(TRANSACTIONS_TOPIC),
         TRANSACTION => error(
             ErrorCode::TransactionalIdAuthorizationFailed,
-            "transactions are disabled until transaction.version is raised",
+            "transactions are disabled until transaction.version is upgraded",
         ),
         SHARE if cx.version() >= SHARE_SINCE && features::has_share_groups(&cx.image()) => {
             Ok(SHARE_STATE_TOPIC)

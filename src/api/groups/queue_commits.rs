@@ -75,8 +75,8 @@ async fn reset_if_invalid(
         }
         tracing::warn!(
             group = key.group,
-            "a commit of offset {offset} for queue {topic}-{partition} is beyond the log end offset {end}, and is \
-             replaced by the log start offset {start}; to skip records, use `drave group seek`"
+            "offset {offset} committed for queue {topic}-{partition} is beyond the log end offset {end}; \
+             using the log start offset {start} instead. To skip records, use `drave group seek`"
         );
         (commit.offset, commit.leader_epoch) = (start, -1);
     }

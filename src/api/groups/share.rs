@@ -60,7 +60,7 @@ fn check(request: &ShareGroupHeartbeatRequest) -> Result<(), &'static str> {
     if request.member_id.is_empty() {
         Err("MemberId must not be empty.")
     } else if request.member_id.chars().count() > MEMBER_ID_MAX {
-        Err("MemberId must not have more than 36 characters.")
+        Err("MemberId must not exceed 36 characters.")
     } else if request.group_id.is_empty() {
         Err("GroupId must not be empty.")
     } else if request.rack_id.as_ref().is_some_and(|rack| rack.is_empty()) {
@@ -115,13 +115,13 @@ fn assignment(partitions: PartitionSet) -> Assignment {
 /// Advice for the user of a client, which logs it.
 pub(super) fn explanation(code: ErrorCode) -> Option<&'static str> {
     Some(match code {
-        ErrorCode::UnsupportedVersion => "Share groups are disabled: they need share.version 1.",
+        ErrorCode::UnsupportedVersion => "Share groups are disabled: they require share.version 1.",
         ErrorCode::TopicAuthorizationFailed => {
-            "The client may not describe all topics to which it subscribes."
+            "The client is not authorized to describe some of the subscribed topics."
         }
         ErrorCode::GroupIdNotFound => "The group does not exist, or is not a share group.",
-        ErrorCode::FencedMemberEpoch => "The member must give up its partitions and join again.",
-        ErrorCode::GroupMaxSizeReached => "The group has as many members as group.share.max.size allows.",
+        ErrorCode::FencedMemberEpoch => "The member must release its partitions and rejoin the group.",
+        ErrorCode::GroupMaxSizeReached => "The group has reached group.share.max.size.",
         _ => return None,
     })
 }

@@ -175,7 +175,7 @@ fn topic_response(
 /// The reason for which the group gets no records of the partition. Clients ignore it, as it comes without an error.
 fn unwritten_dead_letters(summary: &ShareStateSummary) -> Option<StrBytes> {
     let count = summary.archiving;
-    (count > 0).then(|| text(format!("deliveries wait until these dead letters are written: {count}")))
+    (count > 0).then(|| text(format!("delivery is blocked until these dead letters are written: {count}")))
 }
 
 /// Checks that there are share groups, and the right to one of them.

@@ -88,7 +88,8 @@ impl Member {
         let timeout_ms = request.timeout_ms;
         let transactional_id = request.transactional_id.take();
         let only = request.topic_data.pop().and_then(|mut topic| Some((topic.partition_data.pop()?, topic)));
-        let (partition, topic) = only.ok_or(Outgoing::Close("a request without a partition in a group"))?;
+        let (partition, topic) =
+            only.ok_or(Outgoing::Close("a grouped Produce request contains no partition"))?;
         Ok(Member { cx, acks, transactional_id, timeout_ms, topic, partition })
     }
 

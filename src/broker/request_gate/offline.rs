@@ -15,9 +15,9 @@ pub fn warn(context: &BrokerContext) {
         offline_partitions(&context.metadata.image(), context.id, |id| context.dirs.by_id(id).is_some());
     for (directory, partitions) in missing {
         tracing::warn!(
-            "{} of this broker are offline: log.dirs names no working directory with directory.id={} (in its \
-             meta.properties). Add that directory to log.dirs again and restart; if it is lost, delete these topics \
-             and create them again",
+            "{} on this broker are offline: log.dirs contains no working directory with directory.id={} (in \
+             its meta.properties). Add that directory back to log.dirs and restart; if it is lost, delete \
+             and recreate these topics",
             format_partitions(&partitions),
             kafka_uuid::encode(directory)
         );

@@ -34,10 +34,15 @@ function acls() {
     field("User", "user", { required: true, placeholder: "User:alice" }),
     choice("Permission", "permission", { allow: "allow", deny: "deny" }),
     field("Operations", "operation", { required: true, placeholder: "read, write, describe" }),
-    choice("On", "on", { topic: "topic", group: "group", "transactional-id": "transactional id", cluster: "cluster" }),
+    choice("Resource type", "on", {
+      topic: "topic",
+      group: "group",
+      "transactional-id": "transactional id",
+      cluster: "cluster",
+    }),
     field("Name, or * for all", "name"),
-    choice("The name is", "pattern", { literal: "complete", prefix: "the beginning" }),
-    field("From the address", "host", { placeholder: "any" }),
+    choice("Pattern type", "pattern", { literal: "literal", prefix: "prefixed" }),
+    field("Host", "host", { placeholder: "any" }),
   ];
   const add = ({ user, operation, host, ...acl }) => {
     const options = aclOptions({ ...acl, operation: wordsOf(operation).join(","), host: host || "*" });
@@ -48,7 +53,7 @@ function acls() {
 
 function users() {
   const actions = ({ user }) => [changeButton("Delete", command(["user", "delete"], [], user), list.fill)];
-  const build = ({ tables }) => [resultTable("Users with SCRAM passwords", tables[0], {}, actions)];
+  const build = ({ tables }) => [resultTable("SCRAM users", tables[0], {}, actions)];
   const list = refreshed(() => run(["user", "list"]), build);
   const fields = [
     field("Name", "name", { required: true }),
@@ -69,14 +74,14 @@ function quotas() {
   const build = ({ tables }) => [resultTable("Quotas", tables[0], {}, actions)];
   const list = refreshed(() => run(["quota", "list"]), build);
   const kinds = {
-    producer_byte_rate: "bytes written in a second",
-    consumer_byte_rate: "bytes read in a second",
-    request_percentage: "percent of a thread",
-    controller_mutation_rate: "partitions created or deleted in a second",
-    connection_creation_rate: "connections in a second, for an IP address",
+    producer_byte_rate: "bytes produced per second",
+    consumer_byte_rate: "bytes consumed per second",
+    request_percentage: "request time, as a percentage of one thread",
+    controller_mutation_rate: "partitions created or deleted per second",
+    connection_creation_rate: "new connections per second from an IP address",
   };
   const fields = [
-    field("User, or * for all others", "user"),
+    field("User, or * for the default", "user"),
     field("Client id, or *", "client"),
     field("IP address, or *", "ip"),
     choice("Quota", "quota", kinds),

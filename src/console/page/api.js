@@ -9,7 +9,7 @@ export async function request(path, method = "GET", body = undefined) {
   const headers = { "content-type": "application/json" };
   const sent = { method, headers, body: body === undefined ? undefined : JSON.stringify(body) };
   const response = await fetch(`../api/v1/${path}`, sent).catch(() => {
-    throw new Error("The node does not respond.");
+    throw new Error("The node is not responding.");
   });
   if (response.status === 401 && path !== "session") {
     throw new LoggedOut();

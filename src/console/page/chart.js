@@ -31,9 +31,9 @@ export function chart(title, names, rows) {
     image.append(shape("polyline", { class: `line${line}`, points: rows.map(point).join(" ") }));
   });
   const keys = names.map((name, line) => element("span", { className: `key line${line}` }, name));
-  const highestText = element("span", { className: "highest" }, `highest: ${highest.toLocaleString()}`);
+  const highestText = element("span", { className: "highest" }, `peak: ${highest.toLocaleString()}`);
   const { frame, add } = table(title, "Time", ...names.map((name) => `#${name}`));
   rows.forEach(([at, ...numbers]) => add(time(String(at)), ...numbers.map((number) => number.toLocaleString())));
-  const figures = element("details", {}, element("summary", {}, "Figures"), frame);
+  const figures = element("details", {}, element("summary", {}, "Data"), frame);
   return element("figure", {}, element("figcaption", {}, title, " ", ...keys, highestText), image, figures);
 }

@@ -18,13 +18,13 @@ const PAGES = {
 
 /** Explanations for logins, by the method that the node offers. */
 const LOGINS = {
-  password: "Log in as a user of the broker.",
-  key: "Open the link that this node has written to its log, or enter the key at its end. Each start has a new key.",
+  password: "Log in with your Kafka (SASL) user name and password.",
+  key: "Open the link in this node's log, or enter the key at the end of that link. The key changes at every startup.",
   unencrypted:
-    "This connection is not encrypted, so that passwords are not accepted. Use https:// if the broker has a certificate, or a tunnel: ssh -L 9404:localhost:9404 NODE",
-  certificate: "Log in with the certificate of a Kafka client. Use https://, and let the browser send the certificate.",
+    "This connection is not encrypted, so passwords are not accepted. Use https:// if the broker has a certificate, or a tunnel: ssh -L 9404:localhost:9404 NODE",
+  certificate: "Log in with a Kafka client certificate (mTLS). Use https:// and let the browser present it.",
   unsupported:
-    "Clients of this broker log in with tokens. The console supports only users with passwords or certificates.",
+    "This broker authenticates clients with tokens. The console only supports passwords and client certificates.",
 };
 
 const main = document.querySelector("main");

@@ -13,11 +13,11 @@ const INTERVAL = 5000;
 const PROGRESS_INTERVAL = 60_000;
 
 const POSITIONS = {
-  start: "the first records",
-  end: "the next new records",
-  time: "the first records from a time on",
-  offset: "an offset",
-  by: "some records further, or back with -",
+  start: "the earliest offset",
+  end: "the latest offset",
+  time: "a timestamp",
+  offset: "a specific offset",
+  by: "the current offset plus a shift (negative to rewind)",
 };
 
 export function groups(view) {
@@ -35,26 +35,26 @@ export function groups(view) {
   });
 }
 
-/** The samples as records in each interval, and records that wait at its end. */
+/** The samples as records in each interval, and the consumer lag at its end. */
 function charts(samples) {
   if (samples.length < 2) {
-    return [element("p", {}, "The charts need two samples, which the broker takes once a minute.")];
+    return [element("p", {}, "Charts appear after two samples. The broker takes one sample per minute.")];
   }
   const growth = (name, at) => Math.max(0, Number(BigInt(samples[at][name]) - BigInt(samples[at - 1][name])));
   const traffic = samples.slice(1).map((sample, at) => [sample.at, growth("end", at + 1), growth("consumed", at + 1)]);
   const waiting = samples.map(({ at, consumed, end }) => [at, Number(BigInt(end) - BigInt(consumed))]);
   return [
     chart("Records per minute", ["produced", "consumed"], traffic),
-    chart("Records that wait", ["waiting"], waiting),
+    chart("Consumer lag", ["lag"], waiting),
   ];
 }
 
 function reset(group, fill) {
   const fields = [
-    choice("Continue with", "to", POSITIONS),
+    choice("Reset to", "to", POSITIONS),
     field("Time", "time", { type: "datetime-local", step: 1 }),
-    field("Offset or number", "number", { inputMode: "numeric", pattern: "-?[0-9]{1,18}" }),
-    field("Only these topics, or partitions like orders:0,1", "topics"),
+    field("Offset or shift", "number", { inputMode: "numeric", pattern: "-?[0-9]{1,18}" }),
+    field("Limit to topics or partitions, such as orders:0,1", "topics"),
   ];
   const build = ({ to, time, number, topics }) => {
     const position = {
@@ -67,20 +67,20 @@ function reset(group, fill) {
     const chosen = topics.split(/\s+/).filter((topic) => topic !== "");
     return command(["group", "seek"], [position, ...chosen.map((topic) => `--topic=${topic}`)], group);
   };
-  return changeForm("Move the offsets", fields, build, fill);
+  return changeForm("Reset offsets", fields, build, fill);
 }
 
-/** The records that a share group has given up, with a button for each that returns it. */
+/** A share group's dead letters, each with a redrive button. */
 function deadLetters(group) {
   const part = element("details", {}, element("summary", {}, "Dead letters"));
   const load = () => run(command(["group", "dead-letters"], [], group));
   const list = refreshed(load, ({ tables }) => {
     const record = ({ topic, partition, offset }) => `--record=${topic}:${partition}:${offset}`;
-    const actions = (row) => [changeButton("Return", command(["group", "redrive"], [record(row)], group))];
-    return [resultTable("Records that the group has given up", tables[0], {}, actions)];
+    const actions = (row) => [changeButton("Redrive", command(["group", "redrive"], [record(row)], group))];
+    return [resultTable("Dead-lettered records", tables[0], {}, actions)];
   });
   part.append(
-    changeButton("Return all new ones", command(["group", "redrive"], [], group), list.fill),
+    changeButton("Redrive all new records", command(["group", "redrive"], [], group), list.fill),
     changeButton("Discard all", command(["group", "discard"], [], group), list.fill),
     list.part,
   );
@@ -93,7 +93,7 @@ export async function group(view, name) {
   const letters = deadLetters(name);
   const state = refreshed(load, ({ lines, tables }) => {
     const cells = { topic: (topic) => link(topic, "topics", topic) };
-    // Only share groups give up records.
+    // Only share groups have dead letters.
     letters.hidden = !tables[0].columns.includes("shared_by");
     const problems = lines.map((line) => element("p", { className: "failure" }, line));
     return [...problems, ...heading(tables[0]), resultTable("Partitions", tables[0], cells)];

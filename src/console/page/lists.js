@@ -22,7 +22,7 @@ export async function listPage(view, title, columns, load) {
     rows.forEach((cells) => shown.add(...cells));
     list.replaceChildren(shown.frame);
     const number = shown.body.rows.length;
-    state.textContent = next === null ? `${number} found` : `The first ${number}`;
+    state.textContent = next === null ? `${number} found` : `Showing the first ${number}`;
     if (next !== null) {
       list.append(button("Show more", () => attempt(view, () => fill(next, shown))));
     }

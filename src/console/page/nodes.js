@@ -16,12 +16,12 @@ function problems([status, moves]) {
     element("li", {}, element("strong", {}, problem), element("p", {}, consequence), element("p", {}, remedy));
   const none = element("p", { className: "good" }, "✓ No problems");
   const list = rows.length === 0 ? none : element("ul", { className: "problems" }, ...rows.map(item));
-  const moving = moves.tables[0].rows.length === 0 ? [] : [resultTable("Partitions on the move", moves.tables[0])];
+  const moving = moves.tables[0].rows.length === 0 ? [] : [resultTable("Ongoing reassignments", moves.tables[0])];
   return [list, ...moving];
 }
 
 function nodeTable({ nodes, node, controller }) {
-  const { frame, add } = table("Nodes", "#Node", "Address", "Rack", "State", "#Replicas", "#Leading");
+  const { frame, add } = table("Nodes", "#Node", "Address", "Rack", "State", "#Replicas", "#Leaders");
   for (const { id, address, rack, state, replicas, leading } of nodes) {
     const roles = [id === controller && "controller", id === node && "this node"];
     const facts = [state === "running" ? state : `✕ ${state}`, ...roles].filter(Boolean).join(", ");
@@ -44,7 +44,7 @@ function figures(now, last) {
 export async function overview(view) {
   const load = () => Promise.all([run(["status"]), run(["partition", "moving"])]);
   const status = refreshed(load, problems);
-  const traffic = element("dl", { className: "figures", ariaLabel: "Traffic of this node" });
+  const traffic = element("dl", { className: "figures", ariaLabel: "Traffic on this node" });
   let last = null;
   const read = async () => {
     const { traffic: counters, ...cluster } = await call("cluster");
@@ -66,13 +66,13 @@ export async function nodeList(view) {
   const list = refreshed(() => run(["node", "list"]), ({ tables }) => [resultTable("Nodes", tables[0], cells)]);
   const disks = refreshed(
     () => run(["disk"]),
-    ({ tables }) => [...heading(tables[0]), resultTable("The largest topics", tables[0], cells)],
+    ({ tables }) => [...heading(tables[0]), resultTable("Largest topics", tables[0], cells)],
   );
   const changes = element(
     "section",
     {},
-    changeButton("Distribute the partitions evenly", ["partition", "balance"], list.fill),
-    changeButton("Return leadership to the first replicas", ["partition", "elect"], list.fill),
+    changeButton("Balance partitions", ["partition", "balance"], list.fill),
+    changeButton("Elect preferred leaders", ["partition", "elect"], list.fill),
   );
   view.append(element("h1", {}, "Nodes"), list.part, changes, disks.part);
   await Promise.all([attempt(list.part, list.fill), attempt(disks.part, disks.fill)]);
@@ -81,7 +81,7 @@ export async function nodeList(view) {
 export function node(view, id) {
   view.append(
     element("h1", {}, `Node ${id}`),
-    changeButton("Move all partitions to other nodes", command(["node", "drain"], [], id)),
+    changeButton("Reassign all partitions to other nodes", command(["node", "drain"], [], id)),
   );
   return settings(view, "node", id);
 }

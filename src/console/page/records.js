@@ -119,7 +119,7 @@ function whole(title, content, load) {
   const download = button("Save", () => attempt(section, async () => save(title.toLowerCase(), await load())));
   section.append(element("div", { className: "forms" }, ...buttons, copy, download), text);
   if (bytes.length < content.bytes) {
-    section.append(element("p", {}, `The first ${bytes.length} of ${content.bytes} bytes.`));
+    section.append(element("p", {}, `Showing the first ${bytes.length} of ${content.bytes} bytes.`));
   }
   return section;
 }
@@ -142,7 +142,7 @@ function details(topic, record) {
 
 /** A table of records. Each one opens in place. New ones come last, or first. */
 export function recordTable(topic) {
-  const { frame, add, body } = table("Records", "Time", "#Partition", "#Offset", "Key", "Value");
+  const { frame, add, body } = table("Records", "Timestamp", "#Partition", "#Offset", "Key", "Value");
   const records = new Map();
   const addRecord = (record, isFirst) => {
     const { partition, offset } = record;

@@ -9,10 +9,10 @@ const INTERVAL = 2000;
 
 const STARTS = {
   newest: "Newest first",
-  before: "Newest before a time",
+  before: "Newest before a timestamp",
   below: "Newest up to an offset",
-  time: "From a time on",
-  offset: "From an offset on",
+  time: "From a timestamp",
+  offset: "From an offset",
 };
 
 /** The options of `drave consume` for the conditions in the form. */
@@ -46,7 +46,7 @@ function searchForm() {
   const form = element(
     "form",
     { className: "search" },
-    field("Contains text or /expression/", "text", { type: "search" }),
+    field("Contains text or /regex/", "text", { type: "search" }),
     choice("Order", "start", STARTS),
     moment,
     offset,
@@ -89,7 +89,7 @@ export function recordSearch(view, topic) {
     const failures = page.unread.map(({ partition, reason }) =>
       element("p", { className: "failure" }, `Partition ${partition} could not be read: ${reason}`),
     );
-    state.textContent = `${shown.records.size} found${page.hasMore ? ", and maybe more" : ""}`;
+    state.textContent = `${shown.records.size} found${page.hasMore ? ", possibly more" : ""}`;
     if (page.notJson > 0) {
       state.textContent += `; skipped ${page.notJson} records that are not JSON`;
     }
@@ -138,7 +138,7 @@ export function recordSearch(view, topic) {
       newer = page.newer;
       shown.prepend(page.records);
     }
-    state.textContent = `${shown.records.size} shown, new ones come first`;
+    state.textContent = `${shown.records.size} shown, newest first`;
   };
 
   form.addEventListener("submit", (event) => {
@@ -160,7 +160,7 @@ export function recordSearch(view, topic) {
     { className: "tools" },
     element("label", {}, follow, " Follow new records"),
     save,
-    element("details", {}, element("summary", {}, "The same in a terminal"), same),
+    element("details", {}, element("summary", {}, "Equivalent command"), same),
   );
   view.append(form, tools, state, list);
   return search();

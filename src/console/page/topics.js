@@ -7,18 +7,18 @@ import { recordSearch } from "./search.js";
 
 const PROBLEMS = {
   offline: "✕ no leader",
-  refusing: "✕ refuses acks=all",
-  behind: "! replicas not in sync",
+  refusing: "✕ rejects acks=all",
+  behind: "! under-replicated",
 };
 
 /** The pages of a topic, by the last part of their address. */
-const SECTIONS = { "": "Records", partitions: "Partitions", settings: "Settings", change: "Change" };
+const SECTIONS = { "": "Records", partitions: "Partitions", settings: "Settings", change: "Actions" };
 
 function creation() {
   const fields = [
     field("Name", "name", { required: true }),
     field("Partitions", "partitions", { type: "number", min: 1, placeholder: "default" }),
-    field("Replicas", "replicas", { type: "number", min: 1, placeholder: "default" }),
+    field("Replication factor", "replicas", { type: "number", min: 1, placeholder: "default" }),
     field("Settings", "settings", { placeholder: "retention.ms=7d …" }),
   ];
   let created = "";
@@ -53,11 +53,11 @@ function partitions(view, topic) {
   const { part, fill } = refreshed(load, ({ tables }) => [resultTable("Partitions", tables[0])]);
   const fields = [
     field("Partition", "partition", { type: "number", min: 0, required: true }),
-    field("Nodes, the leader first", "nodes", { required: true, placeholder: "1, 2, 3" }),
+    field("Replicas, preferred leader first", "nodes", { required: true, placeholder: "1, 2, 3" }),
   ];
   const build = ({ partition, nodes }) =>
     command(["partition", "move"], [`--to=${wordsOf(nodes).join(",")}`], topic, partition);
-  view.append(part, changeForm("Move a partition", fields, build, fill));
+  view.append(part, changeForm("Reassign a partition", fields, build, fill));
   return fill();
 }
 
@@ -81,7 +81,7 @@ export function settings(view, owner, name) {
 
 function changes(view, topic) {
   const write = [
-    field("Records, one in each line", "lines", { required: true, rows: 5 }, "textarea"),
+    field("Records, one per line", "lines", { required: true, rows: 5 }, "textarea"),
     field("Key", "key"),
     field("Header", "header", { placeholder: "name=value", pattern: ".+=.*" }),
     field("Partition", "partition", { type: "number", min: 0 }),
@@ -94,12 +94,12 @@ function changes(view, topic) {
     ];
     return { words: command(["produce"], options.flat(), topic), records: lines.replaceAll("\r\n", "\n") };
   };
-  const grow = [field("New number of partitions", "partitions", { type: "number", min: 2, required: true })];
+  const grow = [field("New partition count", "partitions", { type: "number", min: 2, required: true })];
   const leave = () => {
     location.hash = "#/topics";
   };
   view.append(
-    changeForm("Write records", write, produce),
+    changeForm("Produce records", write, produce),
     changeForm("Add partitions", grow, (form) =>
       command(["topic", "set"], [`--partitions=${form.partitions}`], topic),
     ),

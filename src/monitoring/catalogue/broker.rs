@@ -35,65 +35,87 @@ pub(super) const METRICS: &[Metric] = &[
     gauge(manager("PartitionCount"), "Partitions with a replica on this broker.", |at, out| {
         out.gauge(&[], at.partitions.len() + at.offline_replicas);
     }),
-    gauge(manager("OfflineReplicaCount"), "Replicas on this broker whose logs cannot be used.", |at, out| {
+    gauge(manager("OfflineReplicaCount"), "Offline replicas on this broker.", |at, out| {
         out.gauge(&[], at.offline_replicas);
     }),
     gauge(
         manager("UnderReplicatedPartitions"),
-        "Partitions that this broker leads and that have replicas which are not in sync.",
+        "Under-replicated partitions led by this broker: at least one replica is not in the ISR.",
         |at, out| out.gauge(&[], at.led().filter(|partition| partition.is_under_replicated()).count()),
     ),
     gauge(
         manager("UnderMinIsrPartitionCount"),
-        "Partitions that this broker leads and that have fewer than min.insync.replicas in sync.",
+        "Partitions led by this broker whose ISR is smaller than min.insync.replicas.",
         |at, out| out.gauge(&[], at.led().filter(|partition| partition.is_under_min_isr()).count()),
     ),
     gauge(
         manager("AtMinIsrPartitionCount"),
-        "Partitions that this broker leads and that have exactly min.insync.replicas in sync.",
+        "Partitions led by this broker whose ISR size equals min.insync.replicas.",
         |at, out| out.gauge(&[], at.led().filter(|partition| partition.is_at_min_isr()).count()),
     ),
-    gauge(manager("ReassigningPartitions"), "Partitions that this broker leads and that are being moved.", |at, out| {
-        out.gauge(&[], at.led().filter(|partition| partition.image.is_reassigning()).count());
-    }),
-    counter(manager("IsrShrinksPerSec"), "Times that replicas left the ISR of a partition.", |at, out| {
-        out.counter(&[], at.traffic(TopicCount::IsrShrinks));
-    }),
-    counter(manager("IsrExpandsPerSec"), "Times that replicas joined the ISR of a partition.", |at, out| {
-        out.counter(&[], at.traffic(TopicCount::IsrExpands));
-    }),
-    counter(manager("FailedIsrUpdatesPerSec"), "Changes of an ISR that the controller refused.", |at, out| {
+    gauge(
+        manager("ReassigningPartitions"),
+        "Partitions led by this broker that are being reassigned.",
+        |at, out| {
+            out.gauge(&[], at.led().filter(|partition| partition.image.is_reassigning()).count());
+        },
+    ),
+    counter(
+        manager("IsrShrinksPerSec"),
+        "ISR shrinks: replicas left a partition's in-sync replica set.",
+        |at, out| {
+            out.counter(&[], at.traffic(TopicCount::IsrShrinks));
+        },
+    ),
+    counter(
+        manager("IsrExpandsPerSec"),
+        "ISR expansions: replicas joined a partition's in-sync replica set.",
+        |at, out| {
+            out.counter(&[], at.traffic(TopicCount::IsrExpands));
+        },
+    ),
+    counter(manager("FailedIsrUpdatesPerSec"), "ISR updates rejected by the controller.", |at, out| {
         out.counter(&[], at.traffic(TopicCount::FailedIsrUpdates));
     }),
     gauge(
         server("ReplicaFetcherManager", "MaxLag"),
-        "The most records by which the committed end of a partition that this broker leads is behind the log end.",
+        "The largest gap, in records, between the high watermark and the log end offset of any partition \
+         led by this broker.",
         |at, out| {
             let lag = at.led().map(|partition| partition.offsets.log_end - partition.offsets.high_watermark);
             out.gauge(&["Replica"], lag.max().unwrap_or(0));
         },
     )
     .by(&["clientId"]),
-    gauge(purgatory("NumDelayedOperations"), "Requests that wait for records or replicas.", delayed)
-        .by(&["delayedOperation"]),
-    gauge(purgatory("PurgatorySize"), "The same number.", delayed).by(&["delayedOperation"]),
-    gauge(partition("ReplicasCount"), "Replicas.", |at, out| {
+    gauge(
+        purgatory("NumDelayedOperations"),
+        "Delayed requests waiting for records or for replication.",
+        delayed,
+    )
+    .by(&["delayedOperation"]),
+    gauge(
+        purgatory("PurgatorySize"),
+        "Purgatory size, which equals the number of delayed requests.",
+        delayed,
+    )
+    .by(&["delayedOperation"]),
+    gauge(partition("ReplicasCount"), "Assigned replicas.", |at, out| {
         at.each_led(|partition, labels| out.gauge(labels, partition.image.replicas.len()));
     })
     .by(PARTITION),
-    gauge(partition("InSyncReplicasCount"), "Replicas in sync.", |at, out| {
+    gauge(partition("InSyncReplicasCount"), "In-sync replicas (ISR).", |at, out| {
         at.each_led(|partition, labels| out.gauge(labels, partition.image.isr.len()));
     })
     .by(PARTITION),
-    gauge(partition("UnderReplicated"), "1 if a replica is not in sync.", |at, out| {
+    gauge(partition("UnderReplicated"), "1 if the partition is under-replicated.", |at, out| {
         at.each_led(|partition, labels| out.gauge(labels, u8::from(partition.is_under_replicated())));
     })
     .by(PARTITION),
-    gauge(partition("UnderMinIsr"), "1 if fewer than min.insync.replicas are in sync.", |at, out| {
+    gauge(partition("UnderMinIsr"), "1 if the ISR is smaller than min.insync.replicas.", |at, out| {
         at.each_led(|partition, labels| out.gauge(labels, u8::from(partition.is_under_min_isr())));
     })
     .by(PARTITION),
-    gauge(partition("AtMinIsr"), "1 if exactly min.insync.replicas are in sync.", |at, out| {
+    gauge(partition("AtMinIsr"), "1 if the ISR size equals min.insync.replicas.", |at, out| {
         at.each_led(|partition, labels| out.gauge(labels, u8::from(partition.is_at_min_isr())));
     })
     .by(PARTITION),
@@ -105,21 +127,25 @@ pub(super) const METRICS: &[Metric] = &[
         at.each_led(|partition, labels| out.gauge(labels, partition.offsets.log_start));
     })
     .by(PARTITION),
-    gauge(MetricName::Plain("kafka_topic_partition_leader"), "The id of the leader.", |at, out| {
+    gauge(MetricName::Plain("kafka_topic_partition_leader"), "The leader's node id.", |at, out| {
         at.each_led(|_, labels| out.gauge(labels, at.node));
     })
     .by(PARTITION),
-    gauge(MetricName::Plain("kafka_topic_partition_replicas"), "Replicas.", |at, out| {
+    gauge(MetricName::Plain("kafka_topic_partition_replicas"), "Assigned replicas.", |at, out| {
         at.each_led(|partition, labels| out.gauge(labels, partition.image.replicas.len()));
     })
     .by(PARTITION),
-    gauge(MetricName::Plain("kafka_topic_partition_in_sync_replica"), "Replicas in sync.", |at, out| {
-        at.each_led(|partition, labels| out.gauge(labels, partition.image.isr.len()));
-    })
+    gauge(
+        MetricName::Plain("kafka_topic_partition_in_sync_replica"),
+        "In-sync replicas (ISR).",
+        |at, out| {
+            at.each_led(|partition, labels| out.gauge(labels, partition.image.isr.len()));
+        },
+    )
     .by(PARTITION),
     gauge(
         MetricName::Plain("kafka_topic_partition_leader_is_preferred"),
-        "1 if the preferred replica leads.",
+        "1 if the preferred replica is the leader.",
         |at, out| {
             let is_preferred = |replicas: &[_]| replicas.first().is_some_and(|first: &_| at.is_me(first));
             at.each_led(|partition, labels| {
@@ -130,7 +156,7 @@ pub(super) const METRICS: &[Metric] = &[
     .by(PARTITION),
     gauge(
         MetricName::Plain("kafka_topic_partition_under_replicated_partition"),
-        "1 if a replica is not in sync.",
+        "1 if the partition is under-replicated.",
         |at, out| {
             at.each_led(|partition, labels| out.gauge(labels, u8::from(partition.is_under_replicated())));
         },
@@ -138,7 +164,8 @@ pub(super) const METRICS: &[Metric] = &[
     .by(PARTITION),
     gauge(
         MetricName::Plain("drave_metrics_partitions_omitted"),
-        "Partitions without metrics of their own, because this broker leads more than drave.metrics.max.partitions.",
+        "Partitions omitted from per-partition metrics because this broker leads more than \
+         drave.metrics.max.partitions.",
         |at, out| out.gauge(&[], if at.shows_partitions { 0 } else { at.led().count() }),
     ),
 ];

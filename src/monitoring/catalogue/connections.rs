@@ -50,29 +50,31 @@ pub(super) const METRICS: &[Metric] = &[
     .by(LISTENER),
     gauge(
         socket_server!("successful_authentication_total"),
-        "Logins with a password or a certificate.",
+        "Successful authentications with SASL or a client certificate.",
         |at, out| total(at, out, |totals| totals.logins),
     )
     .by(LISTENER),
     gauge(
         socket_server!("successful_authentication_rate"),
-        "Logins per second, over the last minute or two.",
+        "Successful authentications per second, over the last minute or two.",
         |at, out| rate(at, out, |totals| totals.logins),
     )
     .by(LISTENER),
-    gauge(socket_server!("failed_authentication_total"), "Failed logins and TLS handshakes.", |at, out| {
-        total(at, out, |totals| totals.failed_logins)
-    })
+    gauge(
+        socket_server!("failed_authentication_total"),
+        "Failed authentications and TLS handshakes.",
+        |at, out| total(at, out, |totals| totals.failed_logins),
+    )
     .by(LISTENER),
     gauge(
         socket_server!("failed_authentication_rate"),
-        "Failed logins and TLS handshakes per second, over the last minute or two.",
+        "Failed authentications and TLS handshakes per second, over the last minute or two.",
         |at, out| rate(at, out, |totals| totals.failed_logins),
     )
     .by(LISTENER),
     gauge(
         socket_server!("connections_software", "connections"),
-        "Open connections by client, for the first hundred kinds of clients.",
+        "Open connections by client software, limited to the first 100 kinds of client.",
         |at, out| {
             for (group, totals) in &at.counters.now.connections {
                 if let ConnectionGroup::Software { name, version, listener } = group {
@@ -84,7 +86,7 @@ pub(super) const METRICS: &[Metric] = &[
     .by(&["clientSoftwareName", "clientSoftwareVersion", "listener", "networkProcessor"]),
     gauge(
         MetricName::Plain("drave_client_wait_seconds"),
-        "How long clients have to wait now because they exceed a quota, for the hundred longest waits.",
+        "The current throttle time of clients that exceed a quota, for the 100 most throttled.",
         |at, out| {
             for clients in at.waiting_clients.iter().take(MAX_WAITING_CLIENTS) {
                 let labels = [clients.quota.name(), &clients.user, &clients.client_id];

@@ -44,25 +44,33 @@ pub(super) const METRICS: &[Metric] = &[
     gauge(manager("NumGroups"), "Groups that this broker coordinates.", |at, out| {
         out.gauge(&[], at.groups.len());
     }),
-    gauge(manager("NumGroupsStable"), "Groups whose members have their assignments.", |at, out| {
-        in_state(at, out, "Stable");
-    }),
+    gauge(
+        manager("NumGroupsStable"),
+        "Stable groups, whose members have received their assignments.",
+        |at, out| {
+            in_state(at, out, "Stable");
+        },
+    ),
     gauge(manager("NumGroupsEmpty"), "Groups without members.", |at, out| in_state(at, out, "Empty")),
     gauge(
         manager("NumGroupsPreparingRebalance"),
-        "Groups that wait for their members to join.",
+        "Rebalancing groups waiting for members to join.",
         |at, out| {
             in_state(at, out, "PreparingRebalance");
         },
     ),
-    gauge(manager("NumGroupsCompletingRebalance"), "Groups that wait for an assignment.", |at, out| {
-        in_state(at, out, "CompletingRebalance");
-    }),
+    gauge(
+        manager("NumGroupsCompletingRebalance"),
+        "Rebalancing groups waiting for an assignment.",
+        |at, out| {
+            in_state(at, out, "CompletingRebalance");
+        },
+    ),
     zero(
         manager("NumGroupsDead"),
         Kind::Gauge,
         "Groups that are being deleted.",
-        "groups are deleted at once.",
+        "groups are deleted immediately.",
     ),
     gauge(manager("NumOffsets"), "Committed offsets.", |at, out| {
         out.gauge(&[], at.groups.iter().map(|group| group.partitions.len()).sum::<usize>());
@@ -77,19 +85,19 @@ pub(super) const METRICS: &[Metric] = &[
     .by(PARTITION),
     gauge(
         MetricName::Plain("kafka_consumergroup_current_offset_sum"),
-        "The sum of the committed offsets of a topic.",
+        "The sum of the committed offsets over a topic's partitions.",
         |at, out| each_topic(at, out, |lag| Some(lag.committed as f64)),
     )
     .by(TOPIC),
     gauge(
         MetricName::Plain("kafka_consumergroup_lag"),
-        "Records between the committed offset and the high watermark.",
+        "Consumer lag: records between the committed offset and the high watermark.",
         |at, out| each_partition(at, out, |lag| lag.records.map(|records| records as f64)),
     )
     .by(PARTITION),
     gauge(
         MetricName::Plain("kafka_consumergroup_lag_sum"),
-        "The same for all partitions of a topic.",
+        "Consumer lag summed over a topic's partitions.",
         |at, out| {
             each_topic(at, out, |lag| lag.records.map(|records| records as f64));
         },

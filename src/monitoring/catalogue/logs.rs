@@ -27,15 +27,15 @@ pub(super) const METRICS: &[Metric] = &[
         at.each_replica(|replica, labels| out.gauge(labels, replica.size));
     })
     .by(PARTITION),
-    gauge(log("NumLogSegments"), "The segments of a log.", |at, out| {
+    gauge(log("NumLogSegments"), "The number of segments in a log.", |at, out| {
         at.each_replica(|replica, labels| out.gauge(labels, replica.segments));
     })
     .by(PARTITION),
-    gauge(log("LogStartOffset"), "The first offset of a log.", |at, out| {
+    gauge(log("LogStartOffset"), "The log start offset.", |at, out| {
         at.each_replica(|replica, labels| out.gauge(labels, replica.offsets.log_start));
     })
     .by(PARTITION),
-    gauge(log("LogEndOffset"), "The offset of the next record.", |at, out| {
+    gauge(log("LogEndOffset"), "The log end offset, which the next record will be assigned.", |at, out| {
         at.each_replica(|replica, labels| out.gauge(labels, replica.offsets.log_end));
     })
     .by(PARTITION),
@@ -56,23 +56,25 @@ pub(super) const METRICS: &[Metric] = &[
     .by(DIRECTORY),
     gauge(
         MetricName::Plain("drave_log_directory_size_bytes"),
-        "The size of the file system of a log directory.",
+        "The capacity of the log directory's file system.",
         |at, out| each_space(at, out, |space| space.volume.total),
     )
     .by(DIRECTORY),
-    gauge(MetricName::Plain("drave_log_directory_free_bytes"), "The free space there.", |at, out| {
-        each_space(at, out, |space| space.volume.free)
-    })
+    gauge(
+        MetricName::Plain("drave_log_directory_free_bytes"),
+        "Free space on the log directory's file system.",
+        |at, out| each_space(at, out, |space| space.volume.free),
+    )
     .by(DIRECTORY),
     gauge(
         MetricName::Plain("drave_log_directory_min_free_bytes"),
-        "The free space below which records of clients are refused.",
+        "The free space threshold below which Produce requests are rejected.",
         |at, out| each_space(at, out, |space| space.min_free),
     )
     .by(DIRECTORY),
     gauge(
         MetricName::Plain("drave_log_directory_unresponsive_seconds"),
-        "For how long no write or sync has ended there, although some are under way.",
+        "How long I/O has been pending in the log directory without any write or fsync completing.",
         |at, out| {
             for dir in &at.log_dirs {
                 let time = dir.space().unresponsive().as_secs();
@@ -84,7 +86,7 @@ pub(super) const METRICS: &[Metric] = &[
     row(
         MetricName::Bean("log", "LogFlushStats", "LogFlushRateAndTimeMs"),
         Kind::Durations,
-        "The time of a sync to disk.",
+        "Log flush (fsync) latency.",
         |at, out| out.durations(&[], &at.counters.measured(|state| Some(&state.log_flushes))),
     ),
 ];

@@ -5,7 +5,8 @@ use crate::monitoring::names::MetricName;
 
 pub(super) const METRICS: &[Metric] = &[gauge(
     MetricName::Plain("drave_problems"),
-    "Problems that this node reports, with the severity `error` or `warning`. `drave status` has the remedies.",
+    "Problems reported by this node, with severity `error` or `warning`. `drave status` shows how to fix \
+     them.",
     |at, out| {
         for ((kind, severity), count) in &at.problems {
             out.gauge(&[kind, severity.name()], *count);

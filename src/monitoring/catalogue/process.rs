@@ -8,29 +8,24 @@ pub(super) const METRICS: &[Metric] = &[
     row(MetricName::Plain("process_cpu_seconds_total"), Kind::Counter, "CPU time in seconds.", |at, out| {
         out.gauge(&[], at.process.cpu_seconds);
     }),
-    gauge(MetricName::Plain("process_resident_memory_bytes"), "Memory in use.", |at, out| {
+    gauge(MetricName::Plain("process_resident_memory_bytes"), "Resident memory (RSS).", |at, out| {
         out.gauge(&[], at.process.resident_bytes);
     }),
     gauge(MetricName::Plain("process_open_fds"), "Open file descriptors.", |at, out| {
         out.gauge(&[], at.process.open_files);
     }),
-    gauge(MetricName::Plain("process_max_fds"), "The limit of open file descriptors.", |at, out| {
+    gauge(MetricName::Plain("process_max_fds"), "The limit on open file descriptors.", |at, out| {
         out.gauge(&[], at.process.max_files);
     }),
     gauge(
         MetricName::Plain("process_start_time_seconds"),
-        "The start of the process, in seconds since the epoch.",
+        "The process start time, in seconds since the epoch.",
         |at, out| out.gauge(&[], at.process.started),
     ),
-    row(server("KafkaServer", "linux-disk-read-bytes"), Kind::Gauge, "Bytes read from disks.", |at, out| {
+    row(server("KafkaServer", "linux-disk-read-bytes"), Kind::Gauge, "Bytes read from disk.", |at, out| {
         out.counter(&[], Counted { total: at.process.read_bytes, per_second: 0.0 });
     }),
-    row(
-        server("KafkaServer", "linux-disk-write-bytes"),
-        Kind::Gauge,
-        "Bytes written to disks.",
-        |at, out| {
-            out.counter(&[], Counted { total: at.process.written_bytes, per_second: 0.0 });
-        },
-    ),
+    row(server("KafkaServer", "linux-disk-write-bytes"), Kind::Gauge, "Bytes written to disk.", |at, out| {
+        out.counter(&[], Counted { total: at.process.written_bytes, per_second: 0.0 });
+    }),
 ];

@@ -17,13 +17,13 @@ fn each(at: &Observation, mut write: impl FnMut(&ObservedQueue, &[&str])) {
 pub(super) const METRICS: &[Metric] = &[
     gauge(
         MetricName::Plain("drave_queue_unfinished_records"),
-        "Records that the slowest group in `drave.queue.groups` has not finished.",
+        "Records that the slowest group in `drave.queue.groups` has not finished processing.",
         |at, out| each(at, |queue, labels| out.gauge(labels, queue.unfinished)),
     )
     .by(QUEUE),
     gauge(
         MetricName::Plain("drave_queue_full"),
-        "1 while producers have to wait for the slowest group in `drave.queue.groups`.",
+        "1 while the queue is full and producers are blocked by the slowest group in `drave.queue.groups`.",
         |at, out| each(at, |queue, labels| out.gauge(labels, u8::from(queue.is_full))),
     )
     .by(QUEUE),

@@ -34,7 +34,7 @@ const fn absent_stage(name: &'static str, help: &'static str, reason: &'static s
 }
 
 pub(super) const METRICS: &[Metric] = &[
-    counter(request("RequestsPerSec"), "Requests that were answered.", |at, out| {
+    counter(request("RequestsPerSec"), "Completed requests.", |at, out| {
         for (name, api) in &at.counters.now.apis {
             for version in api.versions.keys() {
                 let of = |state: &CounterState| Some(*state.apis.get(name)?.versions.get(version)?);
@@ -44,7 +44,7 @@ pub(super) const METRICS: &[Metric] = &[
         }
     })
     .by(&["request", "version"]),
-    counter(request("ErrorsPerSec"), "Errors in responses. Success is not counted.", |at, out| {
+    counter(request("ErrorsPerSec"), "Error codes in responses, excluding NONE.", |at, out| {
         for (name, api) in &at.counters.now.apis {
             for (code, total) in &api.errors {
                 let error = ErrorCode::from_code(*code).map_or_else(String::new, |code| code.to_string());
@@ -53,14 +53,19 @@ pub(super) const METRICS: &[Metric] = &[
         }
     })
     .by(&["request", "error"]),
-    row(request("TotalTimeMs"), Kind::Durations, "The time until the response was ready.", |at, out| {
-        stage(at, out, |times| &times.total);
-    })
+    row(
+        request("TotalTimeMs"),
+        Kind::Durations,
+        "Total request latency, until the response was ready.",
+        |at, out| {
+            stage(at, out, |times| &times.total);
+        },
+    )
     .by(REQUEST),
     row(
         request("LocalTimeMs"),
         Kind::Durations,
-        "The part in which this node handled the request.",
+        "Time spent processing the request on this node.",
         |at, out| {
             stage(at, out, |times| &times.local);
         },
@@ -69,32 +74,32 @@ pub(super) const METRICS: &[Metric] = &[
     row(
         request("RemoteTimeMs"),
         Kind::Durations,
-        "The part in which the response waited for records, replicas or group members.",
+        "Time spent waiting for records, replicas or group members.",
         |at, out| stage(at, out, |times| &times.remote),
     )
     .by(REQUEST),
     absent_stage(
         "RequestQueueTimeMs",
-        "The wait for a thread.",
-        "connections handle their requests themselves.",
+        "Time spent in the request queue.",
+        "each connection handles its own requests.",
     ),
     absent_stage(
         "ResponseQueueTimeMs",
-        "The wait of a response for a thread.",
-        "connections send their responses themselves.",
+        "Time spent in the response queue.",
+        "each connection sends its own responses.",
     ),
-    absent_stage("ResponseSendTimeMs", "The time to send a response.", "it is not measured."),
+    absent_stage("ResponseSendTimeMs", "Time spent sending the response.", "it is not measured."),
     row(
         request("ThrottleTimeMs"),
         Kind::Durations,
-        "How long clients were told to wait because of their quotas.",
+        "Throttle time imposed on clients by quotas.",
         |at, out| stage(at, out, |times| &times.throttle),
     )
     .by(REQUEST),
     row(
         MetricName::Plain("drave_request_seconds"),
         Kind::Histogram,
-        "The same times as histograms, which can be added up over nodes.",
+        "Request latency by stage, as histograms that can be aggregated across nodes.",
         |at, out| {
             for (name, ApiCounters { times, .. }) in
                 at.counters.now.apis.iter().filter(|(name, _)| !is_part(name))
@@ -107,7 +112,7 @@ pub(super) const METRICS: &[Metric] = &[
     .by(&["request", "stage"]),
     gauge(
         MetricName::Bean("network", "SocketServer", "NetworkProcessorAvgIdlePercent"),
-        "The share of the last minute or two in which a thread was idle, from 0 to 1.",
+        "The fraction of the last minute or two in which a thread was idle, from 0 to 1.",
         |at, out| {
             for (thread, idle) in at.counters.idle_threads().iter().enumerate() {
                 out.gauge(&[&thread.to_string()], idle);
@@ -117,7 +122,7 @@ pub(super) const METRICS: &[Metric] = &[
     .by(PROCESSOR),
     gauge(
         server("KafkaRequestHandlerPool", "RequestHandlerAvgIdlePercent"),
-        "The mean over all threads.",
+        "The mean idle fraction of all threads, from 0 to 1.",
         |at, out| {
             let idle = at.counters.idle_threads();
             out.gauge(&[], idle.iter().sum::<f64>() / idle.len().max(1) as f64);
@@ -126,14 +131,14 @@ pub(super) const METRICS: &[Metric] = &[
     zero(
         MetricName::Bean("network", "RequestChannel", "RequestQueueSize"),
         Kind::Gauge,
-        "Requests that wait for a thread.",
-        "connections handle their requests themselves.",
+        "Requests waiting for a thread.",
+        "each connection handles its own requests.",
     ),
     zero(
         MetricName::Bean("network", "RequestChannel", "ResponseQueueSize"),
         Kind::Gauge,
-        "Responses that wait for a thread.",
-        "connections send their responses themselves.",
+        "Responses waiting for a thread.",
+        "each connection sends its own responses.",
     ),
     gauge(
         server("FetchSessionCache", "NumIncrementalFetchSessions"),

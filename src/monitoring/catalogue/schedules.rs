@@ -18,13 +18,13 @@ fn each(at: &Observation, mut write: impl FnMut(&ObservedSchedule, &[&str])) {
 pub(super) const METRICS: &[Metric] = &[
     gauge(
         MetricName::Plain("drave_schedule_records_waiting"),
-        "Records that wait for their delivery.",
+        "Pending records awaiting delivery.",
         |at, out| each(at, |schedule, labels| out.gauge(labels, schedule.figures.waiting)),
     )
     .by(PARTITION),
     gauge(
         MetricName::Plain("drave_schedule_late_seconds"),
-        "The time since the next record was due, or 0 if it is not due yet.",
+        "How long the next record is overdue, or 0 if it is not due yet.",
         |at, out| {
             let late = |due: i64| at.now_ms.saturating_sub(due).max(0) as f64 / 1e3;
             each(at, |schedule, labels| out.gauge(labels, schedule.figures.next_due.map_or(0.0, late)));
@@ -33,7 +33,7 @@ pub(super) const METRICS: &[Metric] = &[
     .by(PARTITION),
     counter(
         MetricName::Plain("drave_schedule_delivered_total"),
-        "Records that were copied to the target.",
+        "Records delivered to the target topic.",
         |at, out| {
             each(at, |schedule, labels| {
                 out.counter(labels, Counted { total: schedule.figures.delivered, per_second: 0.0 });
@@ -43,19 +43,19 @@ pub(super) const METRICS: &[Metric] = &[
     .by(PARTITION),
     gauge(
         MetricName::Plain("drave_schedule_stopped"),
-        "1 while due records cannot be delivered. `drave status` has the reason.",
+        "1 while due records cannot be delivered. `drave status` shows the reason.",
         |at, out| each(at, |schedule, labels| out.gauge(labels, u8::from(schedule.is_stopped))),
     )
     .by(PARTITION),
     gauge(
         MetricName::Plain("drave_schedule_records_set_aside"),
-        "Records that the target has rejected, until they are resent or discarded.",
+        "Records rejected by the target topic and not yet resent or discarded.",
         |at, out| each(at, |schedule, labels| out.gauge(labels, schedule.figures.set_aside)),
     )
     .by(PARTITION),
     gauge(
         MetricName::Plain("drave_schedule_full"),
-        "1 while producers wait because of drave.schedule.max.records.",
+        "1 while producers are blocked by drave.schedule.max.records.",
         |at, out| each(at, |schedule, labels| out.gauge(labels, u8::from(schedule.is_full))),
     )
     .by(PARTITION),

@@ -24,34 +24,32 @@ fn count_each(at: &Observation, out: &mut Samples<'_>, total: impl Fn(&SharedPar
 pub(super) const METRICS: &[Metric] = &[
     gauge(
         MetricName::Plain("drave_sharegroup_records_in_flight"),
-        "Records from the first one that is not acknowledged to the last one that was delivered.",
+        "In-flight records, from the first unacknowledged record to the last delivered record.",
         |at, out| each(at, |shared, labels| out.gauge(labels, shared.figures.in_flight)),
     )
     .by(PARTITION),
     gauge(
         MetricName::Plain("drave_sharegroup_unacknowledged_seconds"),
-        "The age of the first record that was delivered and is not acknowledged, or 0 if there is none.",
+        "The age of the first delivered but unacknowledged record, or 0 if there is none.",
         |at, out| {
             let age = |since: i64| (at.now_ms - since).max(0) as f64 / 1e3;
             each(at, |shared, labels| out.gauge(labels, shared.unacknowledged_since.map_or(0.0, age)));
         },
     )
     .by(PARTITION),
-    counter(
-        MetricName::Plain("drave_sharegroup_redelivered_total"),
-        "Deliveries of records that were delivered before.",
-        |at, out| count_each(at, out, |shared| shared.figures.redelivered),
-    )
+    counter(MetricName::Plain("drave_sharegroup_redelivered_total"), "Record redeliveries.", |at, out| {
+        count_each(at, out, |shared| shared.figures.redelivered)
+    })
     .by(PARTITION),
     counter(
         MetricName::Plain("drave_sharegroup_dead_letters_total"),
-        "Records that the group has given up, and that were written to its topic for dead letters.",
+        "Records written to the group's dead-letter topic (DLQ).",
         |at, out| count_each(at, out, |shared| shared.figures.dead_letters),
     )
     .by(PARTITION),
     gauge(
         MetricName::Plain("drave_sharegroup_stopped"),
-        "1 while the group gets no records of the partition, because its dead letters cannot be written.",
+        "1 while delivery from the partition is stopped because the group's dead letters cannot be written.",
         |at, out| {
             each(at, |shared, labels| out.gauge(labels, u8::from(shared.figures.waits_for_dead_letters)))
         },
@@ -59,13 +57,14 @@ pub(super) const METRICS: &[Metric] = &[
     .by(PARTITION),
     gauge(
         MetricName::Plain("drave_sharegroup_breaker_open"),
-        "1 while the group gets only single records of the partition, because nearly all have failed.",
+        "1 while the circuit breaker is open: nearly all deliveries failed, so the group receives one \
+         record at a time from the partition.",
         |at, out| each(at, |shared, labels| out.gauge(labels, u8::from(shared.figures.is_breaker_open))),
     )
     .by(PARTITION),
     gauge(
         MetricName::Plain("drave_sharegroup_stuck_members"),
-        "Members that are paused because they acquire records of the partition and acknowledge none.",
+        "Members paused because they acquire records from the partition without acknowledging any.",
         |at, out| each(at, |shared, labels| out.gauge(labels, shared.figures.stuck_members as i64)),
     )
     .by(PARTITION),

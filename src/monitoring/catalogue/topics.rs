@@ -23,9 +23,13 @@ pub(super) const METRICS: &[Metric] = &[
         each(at, out, TopicCount::RecordsIn);
     })
     .by(TOPIC),
-    counter(traffic("BytesInPerSec"), "The bytes of these records.", |at, out| {
-        each(at, out, TopicCount::BytesIn);
-    })
+    counter(
+        traffic("BytesInPerSec"),
+        "Bytes of records that this broker appended as the leader.",
+        |at, out| {
+            each(at, out, TopicCount::BytesIn);
+        },
+    )
     .by(TOPIC),
     counter(traffic("BytesOutPerSec"), "Bytes of records sent to consumers.", |at, out| {
         each(at, out, TopicCount::BytesOut);
@@ -37,59 +41,79 @@ pub(super) const METRICS: &[Metric] = &[
     counter(traffic("ReplicationBytesOutPerSec"), "Bytes of records sent to followers.", |at, out| {
         out.counter(&[], at.traffic(TopicCount::ReplicationBytesOut));
     }),
-    counter(traffic("TotalProduceRequestsPerSec"), "Partitions in produce requests.", |at, out| {
-        each(at, out, TopicCount::ProduceRequests);
-    })
+    counter(
+        traffic("TotalProduceRequestsPerSec"),
+        "Produce requests, counted once per partition.",
+        |at, out| {
+            each(at, out, TopicCount::ProduceRequests);
+        },
+    )
     .by(TOPIC),
-    counter(traffic("FailedProduceRequestsPerSec"), "Partitions whose records were refused.", |at, out| {
-        each(at, out, TopicCount::FailedProduceRequests);
-    })
+    counter(
+        traffic("FailedProduceRequestsPerSec"),
+        "Failed Produce requests, counted once per partition.",
+        |at, out| {
+            each(at, out, TopicCount::FailedProduceRequests);
+        },
+    )
     .by(TOPIC),
-    counter(traffic("BytesRejectedPerSec"), "Bytes of batches above max.message.bytes.", |at, out| {
-        each(at, out, TopicCount::BytesRejected);
-    })
+    counter(
+        traffic("BytesRejectedPerSec"),
+        "Bytes in batches rejected for exceeding max.message.bytes.",
+        |at, out| {
+            each(at, out, TopicCount::BytesRejected);
+        },
+    )
     .by(TOPIC),
     counter(
         traffic("NoKeyCompactedTopicRecordsPerSec"),
-        "Refused records without a key, which a compacted topic needs.",
+        "Records rejected because a compacted topic requires a key.",
         |at, out| out.counter(&[], at.traffic(TopicCount::RecordsWithoutKey)),
     ),
-    counter(traffic("InvalidMagicNumberRecordsPerSec"), "Refused batches in an old format.", |at, out| {
-        out.counter(&[], at.traffic(TopicCount::OldFormatBatches));
-    }),
+    counter(
+        traffic("InvalidMagicNumberRecordsPerSec"),
+        "Batches rejected for using an old message format.",
+        |at, out| {
+            out.counter(&[], at.traffic(TopicCount::OldFormatBatches));
+        },
+    ),
     counter(
         traffic("InvalidMessageCrcRecordsPerSec"),
-        "Refused batches with a wrong length or checksum.",
+        "Batches rejected for an invalid length or checksum (CRC).",
         |at, out| out.counter(&[], at.traffic(TopicCount::CorruptBatches)),
     ),
     counter(
         traffic("InvalidOffsetOrSequenceRecordsPerSec"),
-        "Refused batches whose records do not fit their header.",
+        "Batches rejected because the records do not match the batch header.",
         |at, out| out.counter(&[], at.traffic(TopicCount::InvalidBatches)),
     ),
-    counter(traffic("TotalFetchRequestsPerSec"), "Partitions in fetch requests.", |at, out| {
+    counter(traffic("TotalFetchRequestsPerSec"), "Fetch requests, counted once per partition.", |at, out| {
         each(at, out, TopicCount::FetchRequests);
     })
     .by(TOPIC),
-    counter(traffic("FailedFetchRequestsPerSec"), "Partitions that could not be read.", |at, out| {
-        each(at, out, TopicCount::FailedFetchRequests);
-    })
+    counter(
+        traffic("FailedFetchRequestsPerSec"),
+        "Failed Fetch requests, counted once per partition.",
+        |at, out| {
+            each(at, out, TopicCount::FailedFetchRequests);
+        },
+    )
     .by(TOPIC),
     zero(
         traffic("ProduceMessageConversionsPerSec"),
         Kind::Counter,
-        "Records converted to another format for the log.",
-        "Drave stores only the current format, and refuses others.",
+        "Records converted to another message format on produce.",
+        "Drave stores only the current format and rejects others.",
     ),
     zero(
         traffic("FetchMessageConversionsPerSec"),
         Kind::Counter,
-        "Records converted to another format for a consumer.",
+        "Records converted to another message format on fetch.",
         "Drave sends only the current format.",
     ),
     gauge(
         MetricName::Plain("kafka_topic_partitions"),
-        "Partitions of a topic. The leader of partition 0 reports it.",
+        "The topic's partition count, reported by the leader of partition 0.",
         |at, out| {
             for partition in at.led().filter(|partition| partition.image.index == 0) {
                 let partitions =

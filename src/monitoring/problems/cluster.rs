@@ -25,11 +25,15 @@ pub(super) fn availability(node: &ControllerContext) -> Vec<Problem> {
         }
     }
     let counts = [
-        (offline, "partitions without a leader", "they cannot be read or written"),
-        (under_replicated, "under-replicated partitions", "new records have fewer copies, or are rejected"),
+        (offline, "offline partitions", "clients cannot produce to them or consume from them"),
+        (
+            under_replicated,
+            "under-replicated partitions",
+            "new records are stored on fewer replicas, or are rejected",
+        ),
     ];
     for (count, subject, consequence) in counts.into_iter().filter(|(count, ..)| *count > 0) {
-        let remedy = "start the missing nodes; `drave status` names the partitions";
+        let remedy = "start the missing nodes; `drave status` lists the partitions";
         found.push(Problem::new(format!("{subject}: {count}"), consequence, remedy));
     }
     found
@@ -51,10 +55,10 @@ pub(super) fn waiting_restores(node: &ControllerContext) -> Vec<Problem> {
         let nodes = id_list(&Vec::from_iter(missing));
         let problem = Problem::new(
             format!(
-                "topic {} was restored from backups, and waits for its replicas on nodes {nodes}",
+                "topic {} was restored from backups and is waiting for its replicas on nodes {nodes}",
                 topic.name
             ),
-            "partitions have no leader, because a missing replica may have the newest records",
+            "partitions are offline because a missing replica may hold the newest records",
             format!("start these nodes with their data or backups; if those are lost, continue with the available \
                  records: `drave partition elect --unclean --topic {} --yes`", topic.name),
         );
@@ -83,7 +87,7 @@ pub(super) fn no_controller(node: &ControllerContext) -> Vec<Problem> {
         return vec![];
     }
     vec![Problem::new(
-        format!("node {} knows no active controller", node.config.node_id),
+        format!("node {} cannot find an active controller", node.config.node_id),
         "no leader can be elected, and topics and settings cannot be changed",
         "start a majority of the controllers, and check the network between them",
     )]
@@ -109,11 +113,12 @@ fn voter_mismatch(
     let alone = |key: &str| {
         Problem::new(
             format!("node {me} ignores {key}: its data belongs to a cluster in which it is the only voter"),
-            "the other nodes may form a separate cluster, and this one stops with this node",
+            "the other nodes may form a separate cluster, and this cluster is unavailable whenever this \
+             node is down",
             format!(
-                "to join the others, restart it with empty directories in log.dirs and metadata.log.dir (drave \
-                 import copies its records); to keep this cluster, start the others empty with \
-                 controller.quorum.auto.join.enable=true, or remove them from {key}"
+                "to join the others, restart this node with empty directories in log.dirs and \
+                 metadata.log.dir (drave import copies its records); to keep this cluster, start the others \
+                 empty with controller.quorum.auto.join.enable=true, or remove them from {key}"
             ),
         )
     };
@@ -129,9 +134,12 @@ fn voter_mismatch(
         return Some(alone("controller.quorum.voters"));
     }
     let problem = Problem::new(
-        format!("controller.quorum.voters of node {me} lists nodes without a vote: {}", id_list(&missing)),
+        format!(
+            "controller.quorum.voters on node {me} lists nodes that are not voters: {}",
+            id_list(&missing)
+        ),
         "the quorum tolerates fewer failures than the setting suggests",
-        "start them with controller.quorum.auto.join.enable=true, or remove them from the setting",
+        "start those nodes with controller.quorum.auto.join.enable=true, or remove them from the setting",
     );
     Some(problem.warning())
 }
@@ -160,10 +168,10 @@ pub(super) fn impossible_internal_topics(node: &BrokerContext) -> Vec<Problem> {
         if factor.explicit && factor.wanted as usize > brokers && image.topics.by_name(topic).is_none() {
             let problem = Problem::new(
                 format!(
-                    "{topic} cannot be created: it needs {} brokers, and there are {brokers}",
+                    "{topic} cannot be created: it requires {} brokers, but the cluster has {brokers}",
                     factor.wanted
                 ),
-                format!("{feature} do not work"),
+                format!("{feature} are unavailable"),
                 format!("add brokers, or lower {prefix}.replication.factor and restart the nodes"),
             );
             found.push(problem.warning());

@@ -15,9 +15,9 @@ fn disk(dir: &DirHandle) -> Option<Problem> {
     let (state, consequence, remedy) = if !dir.is_online() {
         ("has failed", "its replicas are offline", "repair the disk, and restart the node")
     } else if dir.space().unresponsive() >= MAX_DISK_SILENCE {
-        ("hangs", "clients wait for its partitions", "stop the node, and repair the disk")
+        ("is not responding", "requests for its partitions are blocked", "stop the node, and repair the disk")
     } else if dir.space().is_low() {
-        ("is full", "producers are rejected", "free up space; `drave disk` shows the largest topics")
+        ("is full", "Produce requests are rejected", "free up space; `drave disk` shows the largest topics")
     } else {
         return None;
     };
@@ -32,8 +32,8 @@ pub(super) fn contradictory_settings(node: &ControllerContext) -> Vec<Problem> {
     let problems = node.config.contradictions_with([&default, &own]).into_iter().map(|why| {
         let problem = Problem::new(
             format!("node {id} has contradictory settings: {why}"),
-            "they may not take effect, and a new node or a dynamic change would reject them",
-            "correct one of them; restart the node if it is in its configuration file",
+            "these settings may not take effect, and would be rejected on a new node or in a dynamic update",
+            "correct one of the settings; restart the node if you change its configuration file",
         );
         problem.warning().key(why.to_string())
     });
@@ -48,7 +48,7 @@ pub(super) fn certificates(node: &ControllerContext) -> Vec<Problem> {
             ("has expired".to_owned(), "new connections to this listener fail")
         } else if left < CERTIFICATE_NOTICE {
             let days = left.as_secs().div_ceil(24 * 3600);
-            (format!("expires in {days}d"), "clients and nodes will not connect to it")
+            (format!("expires in {days}d"), "clients and nodes will be unable to connect to this listener")
         } else {
             return None;
         };
@@ -57,7 +57,7 @@ pub(super) fn certificates(node: &ControllerContext) -> Vec<Problem> {
         let problem = Problem::new(
             format!("the certificate of node {id} {state} (listener {listener})"),
             consequence,
-            format!("replace its key store; then set {key} of the node again, or restart the node"),
+            format!("replace the keystore; then set {key} on the node again, or restart the node"),
         );
         Some(problem.key(listener))
     };
@@ -68,9 +68,9 @@ pub(super) fn certificates(node: &ControllerContext) -> Vec<Problem> {
 pub(super) fn rejected_listener_settings(node: &ControllerContext) -> Vec<Problem> {
     Vec::from_iter(node.protections.has_rejected_settings().then(|| {
         Problem::new(
-            format!("node {} cannot apply the dynamic settings of a listener", node.config.node_id),
+            format!("node {} cannot apply a listener's dynamic settings", node.config.node_id),
             "its listeners keep their previous certificates and users",
-            "the node's log has the reason; correct the settings, and set them again",
+            "see the node's log for the cause; correct the settings and apply them again",
         )
     }))
 }
@@ -86,8 +86,8 @@ pub(super) fn failed_coordinators(node: &BrokerContext) -> Vec<Problem> {
         found.extend(partitions.iter().map(|partition| {
             Problem::new(
                 format!("the coordinator on node {} cannot load {topic}-{partition}", node.id),
-                format!("the {subject} in this partition do not work"),
-                "the node's log has the reason; stop the node, so that another replica leads",
+                format!("the {subject} in this partition are unavailable"),
+                "see the node's log for the cause; stop the node so that another replica becomes the leader",
             )
         }));
     }

@@ -31,10 +31,10 @@ pub(super) fn data_loss(node: &BrokerContext) -> Vec<Problem> {
         let name = format!("{topic}-{}", partition.partition);
         let problem = Problem::new(
             format!("{name} lost acknowledged records: offsets {} to {}", offsets.start, offsets.end - 1),
-            "the new leader did not have them, and other records reuse their offsets",
+            "the new leader did not have these records, and their offsets are reused for other records",
             format!(
-                "produce them again or import them from a backup, and check the offsets of the groups; to \
-                 acknowledge the loss: {first}`drave topic set {topic} {LOSS_ACKNOWLEDGED}={now}`"
+                "produce the records again or import them from a backup, and check consumer group offsets; \
+                 to acknowledge the loss: {first}`drave topic set {topic} {LOSS_ACKNOWLEDGED}={now}`"
             ),
         );
         Some(problem.topic(topic).key(name))
@@ -74,8 +74,8 @@ fn below_minimum(image: &MetadataImage, topic: &TopicImage, minimum: usize) -> O
     };
     let fewest = topic.partitions().map(|partition| partition.replicas.len()).min()?;
     let problem = Problem::new(
-        format!("fewer replicas than min.insync.replicas={minimum}: {name}-{}{others}", first.index),
-        "records with acks=all are acknowledged with fewer copies than configured",
+        format!("replication factor is below min.insync.replicas={minimum}: {name}-{}{others}", first.index),
+        "records with acks=all are acknowledged by fewer replicas than configured",
         format!("{add}; or accept the risk: `drave topic set {name} min.insync.replicas={fewest}`"),
     );
     Some(if is_too_small { problem.warning() } else { problem }.topic(name))
@@ -93,8 +93,8 @@ pub(super) fn blocked_reassignments(node: &BrokerContext) -> Vec<Problem> {
             partition.replica_brokers().filter(|id| !partition.adding.contains(id)).collect();
         let undo = move_command(&topic.name, partition.index, &original);
         let problem = Problem::new(
-            format!("the reassignment of {}-{} waits for node {missing}", topic.name, partition.index),
-            "it cannot complete",
+            format!("the reassignment of {}-{} is waiting for node {missing}", topic.name, partition.index),
+            "the reassignment cannot complete",
             format!("start node {missing}, or cancel the reassignment: {undo}"),
         );
         Some(problem.topic(&topic.name))
@@ -107,8 +107,8 @@ pub(super) fn offline_replicas(node: &BrokerContext) -> Vec<Problem> {
     let offline = node.replicas.offline().into_iter().filter_map(|(_, replica)| {
         let remedy = match node.dirs.all().iter().find(|dir| dir.id() == replica.dir) {
             Some(dir) if !dir.is_online() => return None,
-            Some(_) => "the node's log has the reason; remove the cause, and restart the node",
-            None => "add its log directory to log.dirs again, and restart the node",
+            Some(_) => "see the node's log for the cause; fix it and restart the node",
+            None => "add the replica's log directory back to log.dirs and restart the node",
         };
         let (topic, partition) = (&replica.name.topic, replica.name.partition);
         let summary = format!("node {} cannot open its replica of {topic}-{partition}", node.id);
@@ -122,15 +122,18 @@ pub(super) fn log_faults(node: &BrokerContext) -> Vec<Problem> {
     let replicas = node.replicas.all();
     for replica in &replicas {
         for (fault, error) in replica.faults() {
-            let restart = "remove the cause, and restart the node";
+            let restart = "fix the cause and restart the node";
             let (action, consequence, remedy) = match fault {
                 LogFault::CorruptBatch => (
                     "read",
                     "consumers and followers stop at the corrupt batch",
-                    "check the disk, and move the partition to its other in-sync replicas with drave partition move",
+                    "check the disk, and reassign the partition to its other in-sync replicas with drave \
+                     partition move",
                 ),
-                LogFault::Compaction => ("compact", "the log grows, and deleted keys remain", restart),
-                LogFault::Retention => ("apply retention to", "the log grows", restart),
+                LogFault::Compaction => {
+                    ("compact", "the log keeps growing, and deleted keys remain", restart)
+                }
+                LogFault::Retention => ("apply retention to", "the log keeps growing", restart),
             };
             let summary = format!("node {} cannot {action} {}: {error}", node.id, replica.name());
             found.push(Problem::new(summary, consequence, remedy).topic(replica.topic()));
@@ -138,8 +141,8 @@ pub(super) fn log_faults(node: &BrokerContext) -> Vec<Problem> {
     }
     if !node.config.cleaner.enabled && replicas.iter().any(|replica| replica.is_compacted()) {
         let problem = Problem::new(
-            format!("the log cleaner of node {} is disabled", node.id),
-            "its compacted topics grow without limit",
+            format!("the log cleaner on node {} is disabled", node.id),
+            "compacted topics on this node grow without limit",
             "set log.cleaner.enable=true, and restart the node",
         );
         found.push(problem.warning());

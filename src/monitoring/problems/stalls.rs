@@ -50,12 +50,14 @@ fn hanging_transactions(node: &BrokerContext, stalls: &mut Stalls) -> Vec<Proble
         let topic = &image.topics.by_id(topic)?.name;
         let problem = Problem::new(
             format!(
-                "a transaction in {topic}-{partition} is open for longer than transaction.max.timeout.ms"
+                "a transaction in {topic}-{partition} has been open for longer than \
+                 transaction.max.timeout.ms"
             ),
-            "consumers with read_committed receive no later records",
+            "read_committed consumers cannot advance past the last stable offset",
             format!(
-                "start the missing nodes; if Apache Kafka's kafka-transactions.sh find-hanging then lists it, run \
-                 that tool with: abort --topic {topic} --partition {partition} --start-offset {offset}"
+                "start the missing nodes; if Apache Kafka's kafka-transactions.sh find-hanging then lists \
+                 the transaction, run that tool with: abort --topic {topic} --partition {partition} \
+                 --start-offset {offset}"
             ),
         );
         Some(problem.topic(topic))
@@ -75,7 +77,7 @@ fn stalled_followers(node: &BrokerContext, stalls: &mut Stalls) -> Vec<Problem> 
         let topic = &image.topics.by_id(topic)?.name;
         let problem = Problem::new(
             format!("the replica of {topic}-{partition} on node {} is stuck at offset {offset}", node.id),
-            "it does not become in sync, and a reassignment to this node does not complete",
+            "the replica cannot join the ISR, and a reassignment to this node cannot complete",
             "check the node's disk space, its connection to the leader, and the replication throttles",
         );
         Some(problem.topic(topic))

@@ -179,10 +179,10 @@ impl LedSchedule {
         let image = self.context.producer.broker.metadata.image();
         if target_of(&image, self.replica.topic()) != Some(&self.target) {
             // The stored principal belongs to the new setting.
-            return Err(TargetError::Deferred("the target has changed".into()));
+            return Err(TargetError::Deferred("the target topic has changed".into()));
         }
         let deleted = || match image.topics.by_name(&self.target) {
-            Some(_) => TargetError::Final("the target was deleted".into()),
+            Some(_) => TargetError::Final("the target topic was deleted".into()),
             // It may be restored, with this batch in it.
             None => TargetError::Deferred(format!("topic {} does not exist", self.target)),
         };
@@ -312,7 +312,7 @@ impl ScheduleHost for LedSchedule {
         let now = self.now().mono;
         let failing = now.since(*self.status.lock().failing_since.get_or_insert(now));
         if failing >= STOPPED_AFTER && self.status.lock().stopped_by.replace(reason.to_owned()).is_none() {
-            tracing::warn!("records of {} wait longer than they should: {reason}", self.replica.name());
+            tracing::warn!("delivery of records from {} is overdue: {reason}", self.replica.name());
         }
         sleep(if failing < LONG_BACKOFF_AFTER { SHORT_BACKOFF } else { LONG_BACKOFF }).await;
         self.check_leader()
@@ -322,7 +322,8 @@ impl ScheduleHost for LedSchedule {
         let (count, first) = (offsets.len(), offsets.first().copied().unwrap_or_default());
         let name = self.replica.name();
         tracing::warn!(
-            "{count} records of {name} from offset {first} on have no valid time: they are due at once"
+            "{count} records in {name}, starting at offset {first}, have no valid delivery time and are due \
+             immediately"
         );
     }
 

@@ -77,7 +77,7 @@ fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), &'static str> {
     let owned = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
     let tasks = owned.into_iter().flatten().flatten().map(|tasks| 1 + tasks.partitions.len());
     if tasks.sum::<usize>() > TASKS_MAX {
-        Err("The request names more than a million tasks.")
+        Err("The request contains more than a million tasks.")
     } else if request.member_id.is_empty() {
         Err("MemberId must not be empty.")
     } else if request.group_id.is_empty() {
@@ -97,7 +97,7 @@ fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), &'static str> {
     } else if joins && !owned.iter().all(|tasks| matches!(tasks, Some(tasks) if tasks.is_empty())) {
         Err("ActiveTasks, StandbyTasks and WarmupTasks must be empty to join a group.")
     } else if owned.iter().any(|tasks| tasks.is_some()) && owned.iter().any(|tasks| tasks.is_none()) {
-        Err("ActiveTasks, StandbyTasks and WarmupTasks must come together.")
+        Err("ActiveTasks, StandbyTasks and WarmupTasks must all be set or all be null.")
     } else {
         Ok(())
     }
@@ -202,17 +202,20 @@ fn endpoint(at: EndpointPartitions) -> EndpointToPartitions {
 fn explanation(code: ErrorCode) -> Option<&'static str> {
     Some(match code {
         ErrorCode::UnsupportedVersion => {
-            "Streams groups are disabled: they need streams.version 1, and streams in group.coordinator.rebalance.protocols."
+            "Streams groups are disabled: they require streams.version 1, and streams in \
+             group.coordinator.rebalance.protocols."
         }
-        ErrorCode::TopicAuthorizationFailed => "The client may not describe all topics of the topology.",
+        ErrorCode::TopicAuthorizationFailed => {
+            "The client is not authorized to describe some of the topology's topics."
+        }
         ErrorCode::GroupIdNotFound => "The group does not exist, or is not a streams group.",
-        ErrorCode::FencedMemberEpoch => "The member must give up its tasks and join again.",
-        ErrorCode::GroupMaxSizeReached => "The group has as many members as group.streams.max.size allows.",
+        ErrorCode::FencedMemberEpoch => "The member must release its tasks and rejoin the group.",
+        ErrorCode::GroupMaxSizeReached => "The group has reached group.streams.max.size.",
         ErrorCode::InvalidRequest => {
             "The topology or the tasks differ from the group's. Delete the group to change its topology."
         }
         ErrorCode::StreamsInvalidTopology => {
-            "The topology does not determine the numbers of partitions of its repartition topics."
+            "The partition counts of the repartition topics cannot be derived from the topology."
         }
         _ => return None,
     })

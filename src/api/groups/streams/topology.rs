@@ -44,7 +44,7 @@ pub(super) fn command(topology: &Topology) -> Result<StreamsTopology, Refused> {
     for subtopology in &topology.subtopologies {
         let id = subtopology.subtopology_id.as_str();
         if !subtopology.source_topic_regex.is_empty() {
-            let why = "Streams groups do not support regular expressions of topics.".to_owned();
+            let why = "Streams groups do not support regular expressions for source topics.".to_owned();
             return Err((ErrorCode::InvalidRequest, why));
         }
         // Otherwise a short request could ask for many more tasks than its topics have partitions.
@@ -81,11 +81,11 @@ fn problem(subtopology: &Subtopology) -> Option<String> {
             && group.source_topic_regex.is_empty()
     };
     if source_topics.is_empty() && repartition_source_topics.is_empty() {
-        Some("it reads no topic".to_owned())
+        Some("it has no source topic".to_owned())
     } else if let Some(topic) = state_changelog_topics.iter().find(|topic| topic.partitions != 0) {
-        Some(format!("the changelog {} must not have a number of partitions", topic.name.as_str()))
+        Some(format!("changelog topic {} must not specify a partition count", topic.name.as_str()))
     } else if !subtopology.copartition_groups.iter().all(has_topics) {
-        Some("a copartition group has a topic that does not exist".to_owned())
+        Some("a copartition group refers to a topic that does not exist".to_owned())
     } else {
         topics_of(subtopology).find_map(name_problem)
     }
