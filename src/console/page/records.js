@@ -205,7 +205,7 @@ async function complete(topic, { partition, offset }, content, isKey) {
 async function exported(topic, record) {
   const { partition, offset, timestamp, headers } = record;
   if (!headers.every(({ name, value }) => isWhole(name) && isWhole(value))) {
-    throw new Error(`Record ${topic}:${partition}:${offset} has too large headers: use drave consume -o json.`);
+    throw new Error(`The headers of ${topic}:${partition}:${offset} are too large: use drave consume -o json.`);
   }
   const text = (content) => {
     if (content === null) {
