@@ -156,7 +156,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
         let meta = self.meta.clone();
         match self.executor.run(move || snapshots.write(meta, frozen)).await {
             Err(e) if matches!(classify_error(&e), DiskErrorKind::Process | DiskErrorKind::Full) => {
-                tracing::warn!(error = %e, "failed to write a snapshot of the metadata; a later attempt follows");
+                tracing::warn!(error = %e, "failed to write a metadata snapshot; retrying later");
                 Ok(self.snapshots.newest().map_or_else(no_snapshot, to_raft))
             }
             stored => stored.map(to_raft),

@@ -26,7 +26,7 @@ const MAX_NUMBER: u64 = 1 << 62;
 fn get_number(from: &mut Bytes) -> io::Result<u64> {
     match u64::get(from)? {
         number if number <= MAX_NUMBER => Ok(number),
-        other => Err(malformed(format!("{other} is no valid term or index"))),
+        other => Err(malformed(format!("{other} is not a valid term or index"))),
     }
 }
 
@@ -53,7 +53,7 @@ impl Coded for bool {
         match from.try_get_u8()? {
             0 => Ok(false),
             1 => Ok(true),
-            other => Err(malformed(format!("{other} is no valid flag"))),
+            other => Err(malformed(format!("{other} is not a valid flag"))),
         }
     }
 }

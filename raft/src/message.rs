@@ -181,7 +181,7 @@ impl Response {
 fn open(mut bytes: Bytes) -> io::Result<(u8, Bytes)> {
     match bytes.try_get_u8()? {
         VERSION => Ok((bytes.try_get_u8()?, bytes)),
-        other => Err(malformed(format!("unknown version of a message: {other}"))),
+        other => Err(malformed(format!("unknown message version: {other}"))),
     }
 }
 

@@ -379,7 +379,7 @@ impl Quorum {
             tracing::error!(error = %e, "the quorum did not stop cleanly");
         }
         if let Err(e) = self.store.close().await {
-            tracing::error!(error = %e, "failed to write the end of the quorum's log");
+            tracing::error!(error = %e, "failed to write the last entries of the metadata log");
         }
     }
 }

@@ -51,7 +51,7 @@ pub(crate) async fn handle(raft: &Raft, incoming: &Incoming, request: Bytes) -> 
     let request = match Request::decode(request) {
         Ok(request) => request,
         Err(e) => {
-            tracing::warn!(error = %e, "rejected a malformed message of a peer");
+            tracing::warn!(error = %e, "rejected a malformed message from a peer");
             return None;
         }
     };
@@ -60,12 +60,12 @@ pub(crate) async fn handle(raft: &Raft, incoming: &Incoming, request: Bytes) -> 
         tracing::warn!(
             term,
             claimed = request.vote().leader_id.term,
-            "rejected a message of a peer: its term is implausible"
+            "rejected a message from a peer: its term is implausible"
         );
         return None;
     }
     if request.has_gap() {
-        tracing::warn!("rejected log entries of a peer: some are missing");
+        tracing::warn!("rejected log entries from a peer: some are missing");
         return None;
     }
     match &request {

@@ -196,13 +196,13 @@ fn load_meta(file: &dyn File) -> io::Result<(SnapshotMeta, u64)> {
     }
     let end = HEADER as u64 + u64::from(rest.get_u32());
     if end + 4 > total {
-        return Err(malformed("the snapshot is cut short"));
+        return Err(malformed("the snapshot is truncated"));
     }
     let mut bytes = vec![0; end as usize + 4];
     file.read_exact_at(&mut bytes, 0)?;
     let crc = bytes.split_off(end as usize);
     if crc != crc32c::crc32c(&bytes).to_be_bytes() {
-        return Err(malformed("the snapshot's header is damaged"));
+        return Err(malformed("the snapshot header is corrupt"));
     }
     Ok((decode(Bytes::from(bytes).slice(HEADER..))?, end + 4))
 }
@@ -210,7 +210,7 @@ fn load_meta(file: &dyn File) -> io::Result<(SnapshotMeta, u64)> {
 /// Checks the data from `start` to the trailer, and returns its length.
 fn check_data(file: &dyn File, start: u64) -> io::Result<u64> {
     let end = file.len()?.checked_sub(TRAILER).filter(|end| *end >= start);
-    let end = end.ok_or_else(|| malformed("the snapshot is cut short"))?;
+    let end = end.ok_or_else(|| malformed("the snapshot is truncated"))?;
     let mut crc = 0;
     let mut at = start;
     let mut chunk = vec![0; CHUNK];
@@ -224,7 +224,7 @@ fn check_data(file: &dyn File, start: u64) -> io::Result<u64> {
     file.read_exact_at(&mut trailer, end)?;
     let mut rest = &trailer[..];
     if (rest.get_u32(), rest.get_u64()) != (crc, end - start) {
-        return Err(malformed("the snapshot's data is damaged"));
+        return Err(malformed("the snapshot data is corrupt"));
     }
     Ok(end - start)
 }

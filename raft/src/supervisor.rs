@@ -158,7 +158,7 @@ impl Supervisor {
     fn core_ended(&self) {
         self.status.send_modify(|status| {
             if status.state == QuorumState::Running {
-                status.state = QuorumState::Failed("the quorum ended unexpectedly".into());
+                status.state = QuorumState::Failed("the quorum stopped unexpectedly".into());
             }
             status.leader_ready = false;
         });

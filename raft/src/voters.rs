@@ -59,12 +59,12 @@ pub enum VotersError {
     NotCaughtUp,
     #[error("it is the only voter")]
     OnlyVoter,
-    #[error("only a minority of the new voters responds")]
+    #[error("a majority of the new voter set is not reachable")]
     NoMajority,
-    #[error("another change of the members is in progress")]
+    #[error("another membership change is in progress")]
     Busy,
     /// The first step is committed, so the change will be completed.
-    #[error("the leader lost its leadership during the change, and the next leader completes it")]
+    #[error("leadership was lost during the change; the next leader will complete it")]
     Interrupted,
     #[error(transparent)]
     Refused(#[from] ProposeError),
@@ -223,7 +223,7 @@ impl Quorum {
         let newest = metrics.last_log_index;
         let follows =
             |now: &Metrics| now.replication.is_none() || last(now, id) >= newest && is_responding(now, id);
-        let waited = self.raft.wait(Some(limit)).metrics(follows, "a learner has caught up").await;
+        let waited = self.raft.wait(Some(limit)).metrics(follows, "an observer has caught up").await;
         let metrics = waited.map_err(|_| VotersError::NotCaughtUp)?;
         check_majority(&metrics, &new_voters)?;
         self.change_voters(ChangeMembers::AddVoterIds(BTreeSet::from([id])), true).await

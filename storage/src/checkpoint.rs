@@ -83,7 +83,7 @@ impl Lines {
         if version.trim() != "0" {
             return Err(self.malformed(line, format!("unknown version {version:?}")));
         }
-        let (line, count) = lines.next().ok_or_else(|| self.malformed(2, "count of entries is missing"))?;
+        let (line, count) = lines.next().ok_or_else(|| self.malformed(2, "entry count is missing"))?;
         let count: usize = self.number(line, "count", count)?;
         let rows: Vec<_> = lines.collect();
         if rows.len() != count {

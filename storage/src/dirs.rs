@@ -30,7 +30,8 @@ pub enum DirsError {
     InUse(PathBuf),
     #[error("{}: log directory is configured twice", .0.display())]
     Twice(PathBuf),
-    #[error("{}: log directory contains an Apache Kafka node ({}), which cannot be migrated yet; nothing was changed", .0.display(), kafka::METADATA_LOG)]
+    #[error("{}: log directory contains Apache Kafka data ({}), which cannot be migrated yet; nothing was \
+     changed", .0.display(), kafka::METADATA_LOG)]
     KafkaNode(PathBuf),
     #[error("{}: log directory was formatted for Apache Kafka with {found}, which cannot be migrated yet; format it without this metadata or choose another log directory; nothing was changed", path.display())]
     KafkaMetadata { path: PathBuf, found: String },

@@ -62,7 +62,7 @@ const MAX_REBUILT_BYTES: usize = 32 << 20;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum InvalidRecords {
     /// INVALID_RECORD
-    #[error("records of a partition must be exactly one batch")]
+    #[error("exactly one record batch is required per partition")]
     BatchCount,
     /// INVALID_RECORD: an old format, which no supported version of Produce allows.
     #[error("records have unsupported magic {0}: only 2 is supported")]

@@ -84,7 +84,7 @@ fn refused_starts_leave_directories_unchanged() {
     open(&disk, &["/ours"], 1).unwrap().set_cluster_id("c1").unwrap();
     copy_meta(&disk, "/mine", "/copy");
     let cases: [(&[&str], &str); 5] = [
-        (&["/new", "/kafka"], "/kafka: log directory contains an Apache Kafka node"),
+        (&["/new", "/kafka"], "/kafka: log directory contains Apache Kafka data"),
         (&["/mine", "/used"], "/used: log directory has partitions but no meta.properties"),
         (&["/mine", "/other"], "/other: log directory belongs to node.id 2, but node.id 1 is configured"),
         (&["/ours", "/theirs"], "/theirs: log directory belongs to cluster c2, not to cluster c1"),
@@ -329,7 +329,7 @@ fn kafka_metadata_that_would_be_lost_is_refused() {
     let cases: [(&[File<'_>], &str); 3] = [
         (
             &[(SNAPSHOT, VOTERS), ("__cluster_metadata-0/00000000000000000000.log", b"")],
-            "/a: log directory contains an Apache Kafka node (__cluster_metadata-0)",
+            "/a: log directory contains Apache Kafka data (__cluster_metadata-0)",
         ),
         (
             &[("bootstrap.checkpoint", &corrupt)],

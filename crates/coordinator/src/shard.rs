@@ -224,7 +224,10 @@ impl<M: CoordinatorMachine> Shard<M> {
             // The fault of a producer, which gets the error.
             Err(error) if batch != BatchKind::Ordinary && is_producer_error(error) => return Err(error),
             Err(error) => {
-                tracing::warn!(partition = self.partition, %error, "coordinator partition refused an append");
+                tracing::warn!(
+                    partition = self.partition, %error,
+                    "coordinator partition rejected an append"
+                );
                 active.must_reload =
                     matches!(error, ErrorCode::KafkaStorageError | ErrorCode::UnknownServerError);
                 return Err(coordinator_error(error));

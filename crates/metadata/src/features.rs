@@ -62,10 +62,10 @@ const QUOTAS_SINCE: i16 = 3;
 /// Settings of topics and groups that not every release knows: the beginning of their keys, their subject, and the
 /// first level of `drave.version` with them.
 const SETTINGS_SINCE: &[(&str, &str, i16)] = &[
-    ("errors.deadletterqueue.", "Dead letters", 4),
-    ("drave.data.loss.", "Acknowledgements of data loss", FORMAT_4_SINCE),
-    ("drave.schedule.max.", "Limits of schedule topics", FORMAT_4_SINCE),
-    ("drave.schedule.paused", "Pauses of schedule topics", FORMAT_4_SINCE),
+    ("errors.deadletterqueue.", "Dead-letter topics", 4),
+    ("drave.data.loss.", "Data loss acknowledgements", FORMAT_4_SINCE),
+    ("drave.schedule.max.", "Schedule topic limits", FORMAT_4_SINCE),
+    ("drave.schedule.paused", "Paused schedule topics", FORMAT_4_SINCE),
     ("drave.", "Settings that begin with 'drave.'", QUEUES_SINCE),
 ];
 /// First level of `drave.version` with schedule topics, and with back-off, expiry and redrive in share groups.
@@ -145,7 +145,7 @@ pub fn format_4_needs(subject: &str) -> String {
 
 /// The error message for a cluster without [`has_console_users`].
 pub fn console_users_need() -> String {
-    needs("Consoles that show the data of other nodes", CONSOLES_SINCE)
+    needs("Console views of data on other nodes", CONSOLES_SINCE)
 }
 
 /// The error message for a cluster without [`has_quotas`].
@@ -161,7 +161,8 @@ pub fn setting_needs(image: &MetadataImage, key: &str) -> Option<String> {
 
 fn needs(subject: &str, level: i16) -> String {
     format!(
-        "{subject} need {DRAVE_VERSION} {level}: raise it with kafka-features.sh upgrade --feature {DRAVE_VERSION}={level} once all nodes run this release."
+        "{subject} require {DRAVE_VERSION} {level}: once all nodes run this release, run kafka-features.sh \
+         upgrade --feature {DRAVE_VERSION}={level}"
     )
 }
 

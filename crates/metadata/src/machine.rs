@@ -54,7 +54,7 @@ impl MetadataMachine {
     fn check_levels(&self, image: &MetadataImage) -> Result<(), String> {
         match self.supported.as_ref().and_then(|supported| unsupported_level(image, supported)) {
             Some((name, level)) => Err(format!(
-                "the cluster has {name} {level}, which this release does not support; start a newer one"
+                "the cluster uses {name} {level}, which this release does not support; upgrade this node"
             )),
             None => Ok(()),
         }
@@ -185,7 +185,7 @@ mod tests {
         let mut machine = machine.supporting(features::release_0_1());
         assert_eq!(machine.apply(at(1, 1), &raised.encode()), REFUSED);
         let expected =
-            "the cluster has drave.version 2, which this release does not support; start a newer one";
+            "the cluster uses drave.version 2, which this release does not support; upgrade this node";
         let failure = images.failure.borrow().clone().expect("a reason");
         assert_eq!(failure, format!("metadata log, index 1 of term 1: {expected}"));
 
@@ -209,7 +209,7 @@ mod tests {
         assert_eq!(state(&images), (10, 1, 1));
         let line = images.failure.borrow().clone();
         let expected = "metadata log, index 2 of term 1: change kind 99 version 1 is not known to this release; \
-                        start a newer one";
+                        upgrade this node";
         assert_eq!(line.as_deref(), Some(expected));
         assert!(machine.freeze()(&mut Vec::new()).is_err());
     }

@@ -34,9 +34,11 @@ pub async fn keep_vote(me: MemberAddress, quorum: Quorum, admin: QuorumAdmin) {
         };
         let (outcome, done, voter) = match change {
             Some(VoterChange::Add(voter)) => {
-                (admin.add_voter(voter, CHANGE_TIMEOUT).await, "has a vote now", voter)
+                (admin.add_voter(voter, CHANGE_TIMEOUT).await, "was added to the voters", voter)
             }
-            Some(VoterChange::Remove(voter)) => (admin.remove_voter(voter).await, "lost its vote", voter),
+            Some(VoterChange::Remove(voter)) => {
+                (admin.remove_voter(voter).await, "was removed from the voters", voter)
+            }
             None => return,
         };
         let directory = storage::kafka_uuid::encode(voter.directory);
@@ -44,7 +46,7 @@ pub async fn keep_vote(me: MemberAddress, quorum: Quorum, admin: QuorumAdmin) {
             Ok(()) => tracing::info!("metadata directory {directory} of this controller {done}"),
             // The same refusal can return for as long as an old node leads.
             Err(error) if error.why != last_failure => {
-                tracing::warn!("cannot change the vote of directory {directory} yet: {}", error.why);
+                tracing::warn!("cannot add or remove directory {directory} as a voter yet: {}", error.why);
                 last_failure = error.why;
             }
             Err(_) => {}

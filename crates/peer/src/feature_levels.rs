@@ -34,7 +34,7 @@ impl QuorumAdmin {
                     metadata.status().borrow().leader_address().and_then(|at| MemberAddress::parse(at));
                 let node = leader.map_or(-1, |leader| leader.node);
                 let why =
-                    format!("Controller {node} cannot change feature levels. Start it with this release.");
+                    format!("Controller {node} cannot change feature levels. Upgrade it to this release.");
                 Err(ApiError::new(ErrorCode::InvalidUpdateVersion, why))
             }
             Err(code) => Err(code.into()),
@@ -68,7 +68,8 @@ pub async fn report_higher_levels(admin: QuorumAdmin, metadata: Metadata) {
         if leads && admin.update_features(&metadata, upgrades, true).await.is_ok() {
             let command = features::command(&metadata.image(), "upgrade", &levels);
             tracing::info!(
-                "every node supports higher feature levels; once you need no earlier release any more, run: {command}"
+                "every node supports higher feature levels; once you no longer need to roll back to an \
+                 earlier release, run: {command}"
             );
             return;
         }

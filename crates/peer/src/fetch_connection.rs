@@ -204,7 +204,7 @@ impl IdleStream {
 
 /// Fails if `work` takes longer than `timeout`.
 async fn limit<T>(timeout: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "no response within the timeout");
+    let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "the request timed out");
     tokio::time::timeout(timeout, work).await.map_err(timed_out)?
 }
 

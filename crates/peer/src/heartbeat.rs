@@ -149,7 +149,7 @@ impl HeartbeatSender {
         if !self.is_fenced() {
             return;
         }
-        tracing::warn!("the controller has fenced this broker, which is alive; unfencing it");
+        tracing::warn!("the controller fenced this broker although it is running; requesting to be unfenced");
         let command = UnfenceBroker { id: self.broker, epoch: self.epoch };
         // The next heartbeat must not wait for this, or the broker would be fenced again.
         match timeout(self.interval, self.metadata.submit(command)).await {
@@ -180,7 +180,9 @@ impl MetadataFeed {
         }
         let is_cut = silence.min(self.since.elapsed()) >= MAX_SILENCE;
         if is_cut && !self.was_cut {
-            tracing::warn!("no active controller reaches this node; sending no heartbeats until one does");
+            tracing::warn!(
+                "no contact from an active controller; heartbeats are suspended until contact resumes"
+            );
         }
         self.was_cut = is_cut;
         is_cut

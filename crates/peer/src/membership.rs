@@ -279,7 +279,7 @@ impl MembershipTask {
         let joined = me.join(&self.client, leader, self.cluster_id()).await;
         match &joined {
             Some(JoinQuorumResponse::Yes) => {
-                tracing::info!(leader, %at, "joined the quorum again")
+                tracing::info!(leader, %at, "rejoined the quorum")
             }
             other => tracing::debug!(leader, %at, ?other, "failed to join the quorum"),
         }
@@ -375,7 +375,7 @@ impl MembershipTask {
                 tracing::debug!(%error, "failed to remove an observer");
                 return;
             }
-            tracing::info!(address = observer.address, "removed an observer that is gone");
+            tracing::info!(address = observer.address, "removed an inactive observer");
         }
     }
 }

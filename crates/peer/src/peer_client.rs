@@ -98,7 +98,7 @@ impl PeerClient {
         match timeout_at(deadline, self.connection_or_open()).await {
             Ok(Ok(connection)) => Ok(connection),
             Ok(Err(error)) => Err(self.unreachable(error.to_string(), true)),
-            Err(_) => Err(self.unreachable("no connection within the timeout".into(), true)),
+            Err(_) => Err(self.unreachable("the connection attempt timed out".into(), true)),
         }
     }
 
@@ -107,7 +107,7 @@ impl PeerClient {
         match response {
             Some(Some(response)) => Ok(response),
             Some(None) => Err(self.unreachable("the connection was closed".into(), false)),
-            None => Err(self.unreachable("no response within the timeout".into(), false)),
+            None => Err(self.unreachable("the request timed out".into(), false)),
         }
     }
 

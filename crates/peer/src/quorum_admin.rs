@@ -332,7 +332,7 @@ fn member_to_add(
         let Some(address) = known(member).filter(|address| address.node == voter.node) else { continue };
         let node = address.node;
         let directory = kafka_uuid::encode(address.directory);
-        let why = format!("controller {node} is a voter already, with directory {directory}");
+        let why = format!("controller {node} is already a voter, with directory {directory}");
         let refusal = QuorumError::new(ErrorCode::DuplicateVoter, why);
         if address.directory == voter.directory {
             return Err(refusal);
@@ -348,7 +348,7 @@ fn member_to_add(
         .find_map(|member| Some((member, known(member).filter(|address| matches(address, voter))?)));
     match found {
         Some((_, address)) if !address.is_controller => {
-            let why = format!("node {} cannot vote: its process.roles is broker", voter.node);
+            let why = format!("node {} cannot be a voter: its process.roles is broker", voter.node);
             Err(QuorumError::new(ErrorCode::InvalidRequest, why))
         }
         Some((member, _)) => Ok(Ok(member.id)),

@@ -47,7 +47,7 @@ impl PeerService {
     pub fn serve(&self, peer: Arc<ClientInfo>, frame: RequestFrame) -> Outgoing {
         let RequestFrame { header, body, hold, .. } = frame;
         if header.version != VERSION {
-            return Outgoing::Close("unknown version of a private API");
+            return Outgoing::Close("unknown private API version");
         }
         let id = header.correlation_id;
         match header.api_key {
@@ -81,7 +81,7 @@ impl PeerService {
                 Some(join) => self.join(id, join),
                 None => reply(id, None),
             },
-            _ => Outgoing::Close("unknown key of a private API"),
+            _ => Outgoing::Close("unknown private API key"),
         }
     }
 
@@ -261,7 +261,7 @@ impl PeerService {
 pub(super) fn reply(id: i32, body: Option<Bytes>) -> Outgoing {
     match body {
         Some(body) => Outgoing::Now(response_frame(id, &body)),
-        None => Outgoing::Close("malformed body of a private API"),
+        None => Outgoing::Close("malformed private API request"),
     }
 }
 

@@ -356,7 +356,7 @@ fn is_temporary(code: ErrorCode) -> bool {
 pub fn serve_share_state(handler: Arc<dyn ShareStateHandler>, frame: RequestFrame) -> Outgoing {
     let RequestFrame { header, body, .. } = frame;
     if header.version != VERSION {
-        return Outgoing::Close("unknown version of a private API");
+        return Outgoing::Close("unknown private API version");
     }
     let id = header.correlation_id;
     match decode(&body) {

@@ -52,7 +52,7 @@ impl ShareTurnsClient {
 /// Serves a request of another broker. `turns` takes the group and the member.
 pub fn serve_share_turns(frame: &RequestFrame, turns: impl FnOnce(&str, &str) -> SessionTurns) -> Outgoing {
     if frame.header.version != VERSION {
-        return Outgoing::Close("unknown version of a private API");
+        return Outgoing::Close("unknown private API version");
     }
     let request: Option<(String, String)> = decode(&frame.body);
     reply(frame.header.correlation_id, request.map(|(group, member)| encode(&turns(&group, &member))))

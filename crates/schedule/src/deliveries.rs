@@ -227,7 +227,10 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
                 Ok(malformed) => self.host.note_malformed(&malformed),
                 Err(error) => {
                     let offset = batch.header.base_offset;
-                    tracing::error!(offset, %error, "a batch of a schedule topic cannot be read, nor delivered");
+                    tracing::error!(
+                        offset, %error,
+                        "a batch in a schedule topic is unreadable and cannot be delivered"
+                    );
                 }
             }
         }

@@ -125,7 +125,7 @@ fn check_torn(wal: &Wal, file: &Path, scanned: &Scanned, is_last: bool) -> io::R
     let number = scanned.frames.last().map_or(wal.frames, |frame| frame.number);
     let rest = read(wal, file)?.slice(scanned.end as usize..);
     if !is_last || contains_later_frame(&rest, number) {
-        return Err(malformed(format!("synced bytes are damaged at position {}", scanned.end)));
+        return Err(malformed(format!("flushed data is corrupt at position {}", scanned.end)));
     }
     let at = scanned.end;
     let bytes = rest.len();

@@ -213,7 +213,7 @@ async fn damage_before_the_last_frame_is_an_error_with_the_file_name() {
             file(&disk, number).write_at(&[std::io::IoSlice::new(&[byte[0] ^ 1])], at).unwrap();
             let e = reopen(&disk).unwrap_err();
             assert!(
-                e.contains(&format!("{number:020}.wal")) && e.contains("damaged"),
+                e.contains(&format!("{number:020}.wal")) && e.contains("corrupt"),
                 "{number} at {at}: {e}"
             );
         }

@@ -34,7 +34,7 @@ impl WalJob {
     fn reject(self) {
         match self {
             WalJob::Write(_, done) | WalJob::Close(done) => {
-                done(Err(io::Error::other("the writer of the log has ended")));
+                done(Err(io::Error::other("the log writer has stopped")));
             }
             WalJob::Committed(_) => {}
         }
@@ -125,7 +125,7 @@ impl Journal {
             return;
         }
         if let Err(e) = self.wal.write(records) {
-            tracing::error!(error = %e, "failed to write the quorum's log");
+            tracing::error!(error = %e, "failed to write the metadata log");
             self.failed = Some((e.kind(), e.to_string()));
         }
     }

@@ -14,9 +14,7 @@ pub enum BatchError {
     Length(i32),
     #[error("batch has unsupported magic {0}: only 2 is supported")]
     Magic(i8),
-    #[error(
-        "batch at offset {base_offset} is corrupt: its CRC is {computed:08x}, but its header has {stored:08x}"
-    )]
+    #[error("batch at offset {base_offset} is corrupt: computed CRC {computed:08x}, stored CRC {stored:08x}")]
     Crc { base_offset: i64, stored: u32, computed: u32 },
 }
 

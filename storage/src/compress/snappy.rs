@@ -72,7 +72,7 @@ impl<'a> SnappyReader<'a> {
 
 fn decompress_block(block: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
     if block.is_empty() {
-        return Err(invalid("block lacks its length"));
+        return Err(invalid("block length is missing"));
     }
     let len = snap::raw::decompress_len(block)?;
     // The claimed size is allocated, so it must be plausible for this input.

@@ -127,7 +127,7 @@ impl Reserve {
         let volume = match self.disk.volume(&self.dir) {
             Ok(volume) => volume,
             // A write to a failed disk takes the directory offline.
-            Err(error) => return tracing::debug!(%error, "the free space is unknown"),
+            Err(error) => return tracing::debug!(%error, "cannot determine free disk space"),
         };
         if volume.free < SIZE {
             self.set_full();
@@ -137,20 +137,21 @@ impl Reserve {
         let was_low = self.space.measure(now).is_some_and(|previous| previous.is_low());
         if now.is_low() && !was_low {
             tracing::error!(
-                "{}: the disk is nearly full. Records of clients are refused until {} MiB are free; \
-                 `drave disk` shows what to delete",
+                "{}: the disk is nearly full. Produce requests are rejected until {} MiB are free; `drave \
+                 disk` shows what to delete",
                 self.dir.display(),
                 min_free.div_ceil(1 << 20)
             );
         } else if was_low && !now.is_low() {
-            tracing::info!("{}: accepts records of clients again", self.dir.display());
+            tracing::info!("{}: accepting Produce requests again", self.dir.display());
         }
     }
 
     fn set_full(&self) {
         if !self.space.is_full.swap(true, Ordering::Relaxed) {
             tracing::error!(
-                "{}: no space left. Records are refused until {} MiB are free; delete topics or shorten their retention",
+                "{}: no space left. Records are rejected until {} MiB are free; delete topics or shorten \
+                 their retention",
                 self.dir.display(),
                 (2 * SIZE) >> 20
             );
@@ -176,7 +177,10 @@ impl Reserve {
 
     fn refill(&self) {
         if let Err(error) = self.try_refill() {
-            tracing::debug!(dir = %self.dir.display(), %error, "no space for the reserve yet");
+            tracing::debug!(
+                dir = %self.dir.display(), %error,
+                "not enough free space to allocate the reserve yet"
+            );
         }
     }
 
@@ -206,7 +210,7 @@ impl Reserve {
         // The superuser can write on while no space is left for others.
         let has_space = self.space.measured().is_none_or(|measured| measured.volume.free >= SIZE);
         if has_space && self.space.is_full.swap(false, Ordering::Relaxed) {
-            tracing::info!("{}: has space for records again", self.dir.display());
+            tracing::info!("{}: disk space is available again; accepting records", self.dir.display());
         }
         Ok(())
     }

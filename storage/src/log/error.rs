@@ -27,7 +27,7 @@ pub enum LogError {
         "segment {segment} is corrupt at byte {at}, below the recovery point; nothing was truncated: {source}"
     )]
     Damaged { segment: Offset, at: u64, source: BatchError },
-    #[error("offset {offset} is out of range: the log has {start} to {end}")]
+    #[error("offset {offset} is out of range: the log spans offsets {start} to {end}")]
     OutOfRange { offset: Offset, start: Offset, end: Offset },
 }
 
@@ -37,7 +37,7 @@ pub enum AppendError {
     #[error("batch of {bytes} bytes exceeds the segment size of {limit}")]
     TooLarge { bytes: u64, limit: u64 },
     /// The batches do not continue the follower's log.
-    #[error("batch begins at offset {offset}, but the log ends at {end}")]
+    #[error("batch begins at offset {offset}, but the log end offset is {end}")]
     NotNext { offset: Offset, end: Offset },
     #[error(transparent)]
     Malformed(#[from] BatchError),
@@ -74,7 +74,7 @@ pub enum ReadError {
     #[error("reading would block on the device")]
     WouldWait,
     /// The offset is below the log start offset or above the log end offset.
-    #[error("offset {offset} is out of range: the log has {start} to {end}")]
+    #[error("offset {offset} is out of range: the log spans offsets {start} to {end}")]
     OutOfRange { offset: Offset, start: Offset, end: Offset },
     #[error(transparent)]
     Malformed(#[from] BatchError),

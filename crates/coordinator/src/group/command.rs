@@ -367,8 +367,8 @@ impl JoinGroup {
     /// For the log and administrators.
     pub(super) fn reason_to_join(&self) -> String {
         match self.reason.as_deref() {
-            Some(reason) if !reason.is_empty() => format!("{} joins: {reason}", self.client_id),
-            _ => format!("{} joins", self.client_id),
+            Some(reason) if !reason.is_empty() => format!("{} joined: {reason}", self.client_id),
+            _ => format!("{} joined", self.client_id),
         }
     }
 

@@ -15,15 +15,15 @@ const ENTRY_VERSION: u8 = 1;
 /// Bytes that this release cannot read. A node stops if its log contains them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    #[error("cut short")]
+    #[error("data is truncated")]
     Truncated,
-    #[error("longer than what it holds")]
+    #[error("unexpected trailing bytes")]
     Excess,
     #[error("entry version {0} is not known to this release")]
     EntryVersion(u8),
-    #[error("change kind {kind} version {version} is not known to this release; start a newer one")]
+    #[error("change kind {kind} version {version} is not known to this release; upgrade this node")]
     UnknownKind { kind: u16, version: u8 },
-    #[error("change kind {kind} version {version} does not hold what it must")]
+    #[error("change kind {kind} version {version} is malformed")]
     Payload { kind: u16, version: u8 },
 }
 
@@ -223,7 +223,7 @@ mod tests {
         bytes[2] = 9;
         let unknown = DecodeError::UnknownKind { kind: 9, version: 9 };
         assert_eq!(Change::decode(&mut bytes.as_slice()), Err(unknown.clone()));
-        let text = "change kind 9 version 9 is not known to this release; start a newer one";
+        let text = "change kind 9 version 9 is not known to this release; upgrade this node";
         assert_eq!(unknown.to_string(), text);
         bytes[..2].copy_from_slice(&[0x12, 0x34]);
         let unknown = DecodeError::UnknownKind { kind: 0x1234, version: 9 };

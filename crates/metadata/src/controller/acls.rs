@@ -150,7 +150,7 @@ fn check(acl: &AclBinding) -> Result<(), String> {
     let AclBinding { pattern, rule } = acl;
     let longest = [&pattern.name, &rule.principal, &rule.host].map(|text| text.len()).into_iter().max();
     if pattern.name.is_empty() {
-        Err("The name of the resource is empty.".into())
+        Err("The resource name is empty.".into())
     } else if longest > Some(MAX_TEXT_BYTES) {
         Err(format!("A name is longer than {MAX_TEXT_BYTES} bytes."))
     } else if pattern.resource == AclResourceType::Cluster && pattern.name != CLUSTER_NAME {

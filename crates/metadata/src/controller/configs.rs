@@ -146,7 +146,7 @@ fn decide_each<T: ResourceUpdate>(
     let mut answers = Vec::new();
     for (resource, item) in distinct(items, T::resource) {
         let outcome =
-            item.ok_or_else(|| invalid_request("The request names this resource twice.")).and_then(|item| {
+            item.ok_or_else(|| invalid_request("The request lists this resource twice.")).and_then(|item| {
                 check_resource(&resource, image, &inputs.policy.config)?;
                 let stored = values_of(image, &resource);
                 let present = without_principals(&stored);
@@ -210,10 +210,10 @@ fn check_resource(resource: &ConfigResource, image: &MetadataImage, config: &Bro
         ResourceKind::Broker => match name.parse() {
             Ok(id) if image.brokers.get(id).is_some() || may_be_controller(id, config) => Ok(()),
             Ok(id) => Err(invalid_request(format!("Broker {id} is not registered."))),
-            Err(_) => Err(invalid_request(format!("'{name}' is not the number of a broker."))),
+            Err(_) => Err(invalid_request(format!("'{name}' is not a valid broker id."))),
         },
         _ if name.is_empty() => {
-            Err(invalid_request("Only brokers have a default resource: a name is needed."))
+            Err(invalid_request("A resource name is required: only brokers have a default resource."))
         }
         ResourceKind::Topic => check_topic(name, image),
         ResourceKind::Group | ResourceKind::ClientMetrics => Ok(()),
@@ -227,7 +227,7 @@ fn check_topic(name: &str, image: &MetadataImage) -> ItemResult<()> {
     match image.topics.by_name(name) {
         Some(_) => Ok(()),
         None => {
-            Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, format!("There is no topic '{name}'.")))
+            Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, format!("Topic '{name}' does not exist.")))
         }
     }
 }
@@ -239,7 +239,8 @@ pub(super) fn check_lengths(values: &Overrides) -> ItemResult<()> {
         if longest > MAX_TEXT_BYTES {
             let name: String = key.chars().take(100).collect();
             let message = format!(
-                "'{name}' and its value can have {MAX_TEXT_BYTES} bytes each, but one has {longest}."
+                "'{name}' and its value are limited to {MAX_TEXT_BYTES} bytes each, but one is {longest} \
+                 bytes long."
             );
             return Err(invalid_request(message));
         }
@@ -323,7 +324,7 @@ fn check_min_insync(resource: &ConfigResource, present: &Overrides, values: &Ove
         _ if old == new => return Ok(()),
         false => "min.insync.replicas cannot be set for a single broker.",
         true if new.is_none() => {
-            "The default min.insync.replicas of all brokers can be changed, but not removed."
+            "The cluster-wide default of min.insync.replicas can be changed, but not removed."
         }
         true => return Ok(()),
     };
@@ -368,7 +369,7 @@ fn check_repeats<'a>(keys: impl Iterator<Item = &'a String>) -> ItemResult<()> {
     keys.sort();
     match keys.windows(2).find(|pair| pair[0] == pair[1]) {
         Some(pair) => {
-            Err(invalid_request(format!("The request names '{}' twice for this resource.", pair[0])))
+            Err(invalid_request(format!("The request lists '{}' twice for this resource.", pair[0])))
         }
         None => Ok(()),
     }
@@ -444,7 +445,7 @@ fn invalid_client_metrics(invalid: InvalidSetting) -> ApiError {
 }
 
 fn no_value(key: &str) -> ApiError {
-    invalid_request(format!("A value is needed for '{key}'."))
+    invalid_request(format!("A value is required for '{key}'."))
 }
 
 #[cfg(test)]

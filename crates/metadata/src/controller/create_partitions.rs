@@ -37,7 +37,7 @@ impl Command for CreatePartitions {
             .map(|(name, topic)| {
                 let outcome = topic
                     .ok_or_else(|| {
-                        ApiError::new(ErrorCode::InvalidRequest, "The request names this topic twice.")
+                        ApiError::new(ErrorCode::InvalidRequest, "The request lists this topic twice.")
                     })
                     .and_then(|topic| grow(topic, &mut context));
                 (name, outcome)
@@ -51,7 +51,7 @@ impl Command for CreatePartitions {
 fn grow(request: &NewPartitions, context: &mut PlacementContext) -> ItemResult<()> {
     let image = context.draft.image();
     let topic = image.topics.by_name(&request.topic).ok_or_else(|| {
-        let message = format!("There is no topic '{}'.", request.topic);
+        let message = format!("Topic '{}' does not exist.", request.topic);
         ApiError::new(ErrorCode::UnknownTopicOrPartition, message)
     })?;
     let present = topic.partition_count();

@@ -69,7 +69,7 @@ impl Command for CreateTopics {
             .map(|(name, topic)| {
                 let outcome = topic
                     .ok_or_else(|| {
-                        ApiError::new(ErrorCode::InvalidRequest, "The request names this topic twice.")
+                        ApiError::new(ErrorCode::InvalidRequest, "The request lists this topic twice.")
                     })
                     .and_then(|topic| create(topic, self.requester.as_ref(), &mut context, inputs));
                 (name, outcome)
@@ -239,7 +239,8 @@ fn manual(
     partitions_left: usize,
 ) -> ItemResult<Vec<AssignedReplicas>> {
     if topic.partitions != -1 || topic.replication_factor != -1 {
-        let message = "With assignments given, partition count and replication factor must both be -1.";
+        let message =
+            "With a manual replica assignment, partition count and replication factor must both be -1.";
         return Err(ApiError::new(ErrorCode::InvalidRequest, message));
     }
     check_partition_limit(topic.assignments.len(), partitions_left)?;
@@ -249,7 +250,8 @@ fn manual(
     for (expected, (index, brokers)) in (0..).zip(&sorted) {
         if *index != expected {
             return refuse(format!(
-                "Assigned partitions must be numbered from 0 without gaps or repeats: found {index} instead of {expected}."
+                "Assigned partitions must be numbered from 0 without gaps or duplicates: found {index} \
+                 instead of {expected}."
             ));
         }
         check_brokers(*index, brokers, sorted[0].1.len(), &image.brokers)?;
@@ -265,7 +267,8 @@ pub(super) fn check_partition_limit(requested: usize, partitions_left: usize) ->
         Err(ApiError::new(
             ErrorCode::PolicyViolation,
             format!(
-                "{requested} partitions exceed the limit of one request: it can add {partitions_left} more."
+                "{requested} partitions exceed the per-request limit: this request can add only \
+                 {partitions_left} more."
             ),
         ))
     }

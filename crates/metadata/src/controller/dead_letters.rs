@@ -23,13 +23,13 @@ pub(super) fn check_group(
         return refuse(fault);
     }
     if is_internal(&topic) {
-        return refuse(format!("Topic '{topic}' is internal and cannot have dead letters."));
+        return refuse(format!("Topic '{topic}' is internal and cannot be a dead-letter topic."));
     }
     if let Some(fault) =
         image.configs.of(&ConfigResource::topic(&topic)).and_then(|own| dead_letter_topic_fault(own))
     {
         return refuse(format!(
-            "Topic '{topic}' is {fault} and would lose dead letters. Choose another one."
+            "Topic '{topic}' is {fault} and would lose dead letters. Choose another dead-letter topic."
         ));
     }
     let key = "errors.deadletterqueue.topic.name.prefix";

@@ -44,7 +44,7 @@ impl Command for DeleteTopics {
                 let outcome = match unique {
                     Some(_) => delete(&requested, image, &mut draft, inputs, self.is_final),
                     None => {
-                        Err(ApiError::new(ErrorCode::InvalidRequest, "The request names this topic twice."))
+                        Err(ApiError::new(ErrorCode::InvalidRequest, "The request lists this topic twice."))
                     }
                 };
                 answer(requested, image, outcome)
@@ -136,10 +136,10 @@ pub(super) fn delete_topic(
 fn unknown(requested: &TopicRef) -> ApiError {
     match requested {
         TopicRef::Name(name) => {
-            ApiError::new(ErrorCode::UnknownTopicOrPartition, format!("There is no topic '{name}'."))
+            ApiError::new(ErrorCode::UnknownTopicOrPartition, format!("Topic '{name}' does not exist."))
         }
         TopicRef::Id(id) => {
-            ApiError::new(ErrorCode::UnknownTopicId, format!("There is no topic with id {id}."))
+            ApiError::new(ErrorCode::UnknownTopicId, format!("No topic with id {id} exists."))
         }
     }
 }

@@ -66,7 +66,7 @@ pub(super) fn check_configs(topic: &str, present: &Overrides, requested: &Overri
     };
     match settings.iter().find(is_unsafe) {
         Some((key, needed)) => {
-            let message = format!("'{topic}' needs {key}={needed}: {loss}.");
+            let message = format!("'{topic}' requires {key}={needed}, otherwise {loss}.");
             Err(ApiError::new(ErrorCode::InvalidConfig, message))
         }
         None => Ok(()),

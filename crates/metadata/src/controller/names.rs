@@ -36,7 +36,7 @@ pub fn topic_name_error(name: &str) -> Option<String> {
         "" => Some("A topic name cannot be empty.".into()),
         "." | ".." => Some(format!("Topic name '{name}' is invalid.")),
         _ if name.len() > MAX_LENGTH => Some(format!(
-            "A topic name has at most {MAX_LENGTH} characters, but this one has {}.",
+            "A topic name is limited to {MAX_LENGTH} characters, but this one has {}.",
             name.chars().count()
         )),
         _ if !name.chars().all(legal) => Some(format!(

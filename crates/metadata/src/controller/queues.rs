@@ -18,14 +18,14 @@ pub(super) fn check(topic: &str, config: &BrokerConfig, requested: &Overrides) -
     let limits = [settings.queue_max_bytes, settings.queue_max_records];
     let refuse = |message: &str| Err(ApiError::new(ErrorCode::InvalidConfig, message));
     if limits.contains(&0) {
-        return refuse("A queue with a limit of 0 would take no records.");
+        return refuse("A queue with a limit of 0 would reject all records.");
     }
     if settings.queue_groups.is_empty() {
         let has_limit = limits.iter().any(|limit| *limit > 0);
-        return if has_limit { refuse("The limit of a queue needs drave.queue.groups.") } else { Ok(()) };
+        return if has_limit { refuse("A queue limit requires drave.queue.groups.") } else { Ok(()) };
     }
     if settings.queue_groups.iter().any(String::is_empty) {
-        return refuse("A group in drave.queue.groups has no name.");
+        return refuse("drave.queue.groups contains an empty group name.");
     }
     if is_internal(topic) {
         return refuse("Internal topics cannot be queues.");
@@ -34,7 +34,7 @@ pub(super) fn check(topic: &str, config: &BrokerConfig, requested: &Overrides) -
         return refuse("A topic with drave.schedule.target cannot be a queue, but its target can.");
     }
     if settings.cleanup != (CleanupPolicy { delete: true, compact: false }) {
-        return refuse("A queue needs cleanup.policy=delete.");
+        return refuse("A queue requires cleanup.policy=delete.");
     }
     Ok(())
 }
@@ -57,7 +57,8 @@ pub(super) fn check_default_cleanup(
     if defaults.any(|policy| policy.contains("compact"))
         || TopicConfig::resolve(config, &Overrides::new()).cleanup.compact
     {
-        let message = "Topics are compacted by default, which loses records. Set cleanup.policy=delete too.";
+        let message = "This cluster compacts topics by default, so the queue would lose records. Also set \
+         cleanup.policy=delete.";
         return Err(ApiError::new(ErrorCode::InvalidConfig, message));
     }
     Ok(())

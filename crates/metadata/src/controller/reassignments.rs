@@ -76,7 +76,7 @@ impl ReassignmentContext {
 }
 
 fn unknown_topic(name: &str) -> ApiError {
-    ApiError::new(ErrorCode::UnknownTopicOrPartition, format!("There is no topic '{name}'."))
+    ApiError::new(ErrorCode::UnknownTopicOrPartition, format!("Topic '{name}' does not exist."))
 }
 
 fn unknown_partition(request: &Reassignment) -> ApiError {
@@ -139,7 +139,7 @@ fn cancel(topic: &TopicImage, before: &PartitionImage, policy: &IsrPolicy<'_>) -
     let mut holders = in_sync.chain(last).peekable();
     if !policy.unclean_election && holders.peek().is_some() && holders.all(is_added) {
         let message = format!(
-            "The reassignment of {}-{} cannot be cancelled: the original replicas lack records.",
+            "The reassignment of {}-{} cannot be cancelled: the original replicas are missing records.",
             topic.name, before.index
         );
         return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));

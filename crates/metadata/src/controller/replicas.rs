@@ -16,11 +16,12 @@ pub(super) fn check_brokers(
 ) -> ItemResult<()> {
     let refuse = |message| Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
     if chosen.is_empty() {
-        return refuse(format!("Partition {index} is assigned to no broker."));
+        return refuse(format!("Partition {index} is not assigned to any broker."));
     }
     if chosen.len() != factor {
         return refuse(format!(
-            "Partition {index} has {} replica(s), but others have {factor}: the number must be the same.",
+            "Partition {index} has {} replica(s), but others have {factor}: all partitions must have the \
+             same replication factor.",
             chosen.len()
         ));
     }

@@ -107,7 +107,8 @@ fn delete_newer(name: &str, draft: &mut Draft, inputs: &Inputs<'_>) -> ItemResul
 fn check_free(name: &str, image: &MetadataImage) -> ItemResult<()> {
     if image.topics.by_name(name).is_some() {
         let message = format!(
-            "Topic '{name}' was created again. Use --replace to delete the new one, which can then be restored too."
+            "Topic '{name}' has been recreated. Use --replace to delete the new topic, which can then be \
+             restored too."
         );
         return Err(ApiError::new(ErrorCode::TopicAlreadyExists, message));
     }

@@ -21,7 +21,7 @@ pub(super) fn check(
         return refuse(fault);
     }
     if [topic, target].iter().any(|name| is_internal(name)) {
-        return refuse("Internal topics have no scheduled records.".to_owned());
+        return refuse("An internal topic cannot be a schedule topic or a schedule target.".to_owned());
     }
     if TopicConfig::resolve(config, requested).cleanup.compact {
         return refuse(format!("Topic '{topic}' is compacted, and could lose records before they are due."));
@@ -29,13 +29,16 @@ pub(super) fn check(
     let target_of =
         |name: &str| image.configs.of(&ConfigResource::topic(name)).and_then(|own| schedule_target(own));
     if target == topic || target_of(target).is_some() {
-        return refuse(format!("Topic '{target}' has a target itself."));
+        return refuse(format!("Topic '{target}' is itself a schedule topic and cannot be a target."));
     }
     let is_source = |(resource, own): &(&ConfigResource, &Arc<Overrides>)| {
         resource.kind == ResourceKind::Topic && schedule_target(own) == Some(topic)
     };
     match image.configs.iter().find(is_source) {
-        Some((source, _)) => refuse(format!("Topic '{topic}' is the target of '{}'.", source.name)),
+        Some((source, _)) => refuse(format!(
+            "Topic '{topic}' is the target of '{}' and cannot be a schedule topic.",
+            source.name
+        )),
         None => Ok(()),
     }
 }

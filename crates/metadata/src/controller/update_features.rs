@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// request raises those that this release has too.
 const KRAFT_VERSION: &str = "kraft.version";
 /// Advice about a controller that stands in the way.
-const START: &str = "Start it with this release.";
+const START: &str = "Upgrade it to this release.";
 
 /// Sets the levels of features, all or none. A higher level of `metadata.version` includes one of `drave.version`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -125,7 +125,7 @@ impl Request<'_> {
             (UpdateDirection::Upgrade, _) | (_, Ordering::Equal) => return Ok(()),
             (_, Ordering::Greater) => return invalid("Can't downgrade to a newer version."),
             (_, Ordering::Less) if name == TRANSACTION_VERSION && *level == 0 => {
-                "Open transactions would never end."
+                "Open transactions would never complete."
             }
             (_, Ordering::Less) if self.keeps_metadata(update) => return Ok(()),
             (UpdateDirection::UnsafeDowngrade, _) => {

@@ -18,7 +18,7 @@ pub struct StaleEntry {
 
 /// A change that contradicts the image. The log or this release is faulty, so the node stops before the fault spreads.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
-#[error("the metadata log contradicts itself at {0:?}")]
+#[error("the metadata log is inconsistent at {0:?}")]
 pub struct Inconsistent(pub Box<Change>);
 
 impl MetadataImage {

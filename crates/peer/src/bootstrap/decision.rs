@@ -95,7 +95,7 @@ impl Bootstrap {
                 Step::Wait(reason::not_contacted(leader))
             }
             Some((_, leader)) => Step::Join(leader.clone()),
-            None => Step::Wait("it has no leader".into()),
+            None => Step::Wait("the controller quorum has no leader".into()),
         }
     }
 
@@ -168,15 +168,15 @@ impl Bootstrap {
         let is_voter = controllers.is_empty() || controllers.iter().any(|(_, answer)| is_me(answer));
         let first = controllers.iter().min_by_key(|(_, answer)| answer.node);
         if let Some((at, first)) = first.filter(|(_, answer)| !is_voter || !is_me(answer)) {
-            return Step::Wait(format!("node {}, at {at}, has to form it", first.node));
+            return Step::Wait(format!("node {} at {at} must form the cluster", first.node));
         }
         if !self.me.address.is_controller {
-            return Step::Wait("its first controller has to form it".into());
+            return Step::Wait("the first controller must form the cluster".into());
         }
         let mut voters: BTreeMap<u64, String> =
             controllers.iter().map(|(at, answer)| (answer.member, address(at, answer))).collect();
         if voters.len() < controllers.len() {
-            return Step::Wait("one node answers at the addresses of several controllers".into());
+            return Step::Wait("several controller addresses point to the same node".into());
         }
         voters.insert(self.me.member, self.me.address.to_string());
         Step::Form(voters)

@@ -64,7 +64,7 @@ pub enum BootstrapError {
     )]
     OtherCluster { node: BrokerId, at: HostPort, theirs: String, ours: String },
     #[error(
-        "controller.quorum.voters names node {expected} at {at}, but node {found} answers there; set \
+        "controller.quorum.voters lists node {expected} at {at}, but node {found} responds there; set \
          node.id={expected} on that machine, or correct controller.quorum.voters"
     )]
     OtherNode { expected: BrokerId, found: BrokerId, at: HostPort },
@@ -74,8 +74,9 @@ pub enum BootstrapError {
     )]
     NotAController { node: BrokerId, at: HostPort },
     #[error(
-        "{}: holds no metadata, but {} is a partition of cluster {cluster}; restore that cluster's metadata.log.dir, \
-         or move its partitions away to form a new cluster; no partition was touched",
+        "{}: contains no metadata, but {} is a partition of cluster {cluster}; restore that cluster's \
+         metadata.log.dir, or move its partition directories elsewhere to form a new cluster; no partition \
+         was modified",
         metadata.display(),
         partition.display()
     )]
@@ -228,8 +229,8 @@ impl Bootstrap {
         let is_added = answer == Some(JoinQuorumResponse::Yes) && self.me.address.is_controller;
         if is_added && !std::mem::replace(is_observer, true) {
             tracing::warn!(
-                "this controller is an observer without a vote, because the cluster is older than its metadata \
-                 directory; to give it a vote, run kafka-metadata-quorum.sh add-controller"
+                "this controller joined as an observer, because its metadata directory is newer than the \
+                 cluster; to make it a voter, run kafka-metadata-quorum.sh add-controller"
             );
         }
         sleep(FIRST_REQUEST_TIMEOUT).await;

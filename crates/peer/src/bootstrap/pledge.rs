@@ -69,7 +69,7 @@ impl Pledge {
         }
         let line = format!("{} {}", request.from, request.address);
         if let Err(error) = replace_file(&*self.0.disk, &self.0.path, line.as_bytes()) {
-            tracing::warn!(%error, "refused to join a new cluster: the pledge cannot be written to disk");
+            tracing::warn!(%error, "cannot join a new cluster: failed to write drave-metadata/promised");
             return PledgeResponse::No;
         }
         state.founder = Some((request.from, request.address));
@@ -104,7 +104,7 @@ fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<(u64, String)>> {
     file.read_exact_at(&mut text, 0)?;
     let text = String::from_utf8_lossy(&text);
     let founder = text.split_once(' ').and_then(|(member, at)| Some((member.parse().ok()?, at.to_owned())));
-    let malformed = || io::Error::other(format!("{}: {text:?} names no node", path.display()));
+    let malformed = || io::Error::other(format!("{}: {text:?} does not identify a node", path.display()));
     founder.map(Some).ok_or_else(malformed)
 }
 

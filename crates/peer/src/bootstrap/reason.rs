@@ -6,7 +6,7 @@ use common::types::BrokerId;
 use std::fmt::Display;
 
 pub(super) fn no_answer(at: &str) -> String {
-    format!("no answer from {at}")
+    format!("no response from {at}")
 }
 
 pub(super) fn same_id(node: BrokerId, at: impl Display) -> String {
@@ -15,26 +15,27 @@ pub(super) fn same_id(node: BrokerId, at: impl Display) -> String {
 
 pub(super) fn name_of_several(name: &HostPort) -> String {
     format!(
-        "{name} is the name of several nodes, and others may be missing; to form a cluster, name each controller in \
-         controller.quorum.voters or controller.quorum.bootstrap.servers"
+        "{name} resolves to several nodes, and others may be missing; to form a cluster, list each \
+         controller in controller.quorum.voters or controller.quorum.bootstrap.servers"
     )
 }
 
 pub(super) fn name_of_only_me(name: &HostPort) -> String {
     format!(
-        "{name} leads only to this node, and may lead each other node to itself; to form a cluster, name each \
-         controller in controller.quorum.voters or controller.quorum.bootstrap.servers"
+        "{name} resolves only to this node, and every other node may also resolve it to itself; to form a \
+         cluster, list each controller in controller.quorum.voters or controller.quorum.bootstrap.servers"
     )
 }
 
 pub(super) fn in_another_cluster(at: &str) -> String {
-    format!("{at} has a cluster or is joining one; if that cluster is lost, restart {at}")
+    format!("{at} already belongs to a cluster or is joining one; if that cluster is lost, restart {at}")
 }
 
 pub(super) fn pledged(node: &str, founder: &str) -> String {
     format!(
-        "{node} is pledged to the cluster that {founder} forms; if the metadata directory of {founder} is lost, delete \
-         drave-metadata/promised from the metadata.log.dir of {node} and restart it"
+        "{node} has promised to join the cluster that {founder} is forming; if the metadata directory of \
+         {founder} is lost, delete drave-metadata/promised from the metadata.log.dir of {node} and restart \
+         it"
     )
 }
 
@@ -44,27 +45,27 @@ pub(super) fn never_formed(answers: &[Option<NodeDescription>]) -> Option<String
     let nodes: Vec<String> = with_log().map(|answer| answer.node.to_string()).collect();
     (!nodes.is_empty() && with_log().all(|answer| answer.voters.is_empty())).then(|| {
         format!(
-            "nodes {} have voted for a controller that has not formed it; if the metadata directory of that controller \
-             is lost, delete drave-metadata, which holds nothing yet, from the metadata.log.dir of these nodes and \
-             restart them",
+            "nodes {} have voted for a controller that has not formed the cluster; if that controller's \
+             metadata directory is lost, delete drave-metadata, which contains no cluster metadata yet, \
+             from the metadata.log.dir of these nodes and restart them",
             nodes.join(", ")
         )
     })
 }
 
 pub(super) fn not_contacted(leader: &str) -> String {
-    format!("its leader, {leader}, has not contacted this node yet")
+    format!("the quorum leader, {leader}, has not contacted this node yet")
 }
 
 pub(super) fn not_joined(leader: &str, answer: Option<&JoinQuorumResponse>) -> String {
     match answer {
         Some(JoinQuorumResponse::Yes | JoinQuorumResponse::IsElsewhere) => not_contacted(leader),
         Some(JoinQuorumResponse::NotNow) => {
-            format!("{leader} is no longer the leader, or is busy with another change of the members")
+            format!("{leader} is no longer the leader, or another membership change is in progress")
         }
         Some(JoinQuorumResponse::OtherCluster(theirs)) => {
             format!("{leader} leads another cluster, {theirs}")
         }
-        None => format!("no answer from its leader, {leader}"),
+        None => format!("no response from the quorum leader, {leader}"),
     }
 }

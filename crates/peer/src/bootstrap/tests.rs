@@ -80,7 +80,10 @@ async fn a_cluster_is_not_formed_without_all_pledges() {
 fn voters_whose_founder_is_lost_are_reported() {
     let voted = |node| Some(NodeDescription { has_log: true, ..empty(node).unwrap() });
     let reason = reason::never_formed(&[empty(1), voted(2), voted(3)]).unwrap();
-    assert!(reason.starts_with("nodes 2, 3 have voted for a controller that has not formed it;"), "{reason}");
+    assert!(
+        reason.starts_with("nodes 2, 3 have voted for a controller that has not formed the cluster;"),
+        "{reason}"
+    );
     assert_eq!(reason::never_formed(&[empty(1), voted(2), leading(3, &[101, 102, 103])]), None);
     assert_eq!(reason::never_formed(&[empty(1), empty(2), None]), None);
 }
@@ -91,7 +94,7 @@ fn a_pledged_node_joins_no_other_cluster() {
     let request = PledgeRequest { to: 102, from: 101, address: "1@h:1".into() };
     assert_eq!(second.pledge.grant(request, || true), PledgeResponse::Yes);
     let reason = second.reserve_pledge(&[None, None, leading(3, &[103])]).unwrap_err();
-    assert!(reason.starts_with("2@h:2 is pledged to the cluster that 1@h:1 forms;"), "{reason}");
+    assert!(reason.starts_with("2@h:2 has promised to join the cluster that 1@h:1 is forming;"), "{reason}");
     assert_eq!(second.reserve_pledge(&[None, None, leading(3, &[101, 103])]), Ok(()));
 }
 
@@ -143,8 +146,8 @@ fn the_first_controller_forms_a_cluster_if_all_are_empty() {
     let all = BTreeMap::from([(101, "1@h:1".into()), (102, "2@h:2".into()), (103, "3@h:3".into())]);
     assert_eq!(node(1).step(&[empty(1), empty(2), empty(3)]), Ok(Step::Form(all)));
     let step = node(2).step(&[empty(1), empty(2), empty(3)]);
-    assert_eq!(step, Ok(Step::Wait("node 1, at h:1, has to form it".into())));
-    assert_eq!(node(1).step(&[empty(1), empty(2), None]), Ok(Step::Wait("no answer from h:3".into())));
+    assert_eq!(step, Ok(Step::Wait("node 1 at h:1 must form the cluster".into())));
+    assert_eq!(node(1).step(&[empty(1), empty(2), None]), Ok(Step::Wait("no response from h:3".into())));
     assert!(matches!(node(4).step(&[empty(1), empty(2), empty(3)]), Ok(Step::Wait(_))));
 }
 
@@ -180,7 +183,7 @@ fn an_existing_cluster_is_joined() {
     assert_eq!(step, Ok(Step::Wait("its leader, 2@h:2, has not contacted this node yet".into())));
     let leaderless = Some(NodeDescription { leader: None, ..leading(2, &[101, 102, 103]).unwrap() });
     let step = node(1).step(&[empty(1), leaderless, empty(3)]);
-    assert_eq!(step, Ok(Step::Wait("it has no leader".into())));
+    assert_eq!(step, Ok(Step::Wait("the controller quorum has no leader".into())));
     let wiped = node(1).step(&[empty(1), leading(2, &[199, 102, 103]), None]);
     assert_eq!(wiped, Ok(Step::Join("2@h:2".into())));
     let moved = Bootstrap {
@@ -220,7 +223,7 @@ fn a_name_of_several_nodes_finds_a_cluster_but_forms_none() {
     for third in [empty(1), None] {
         let step = node(1).decide(&[endpoint(1), endpoint(2), endpoint(3)], &[empty(1), empty(2), third]);
         let Ok(Step::Wait(reason)) = step else { panic!("no wait") };
-        assert!(reason.starts_with("h:9093 is the name of several nodes"), "{reason}");
+        assert!(reason.starts_with("h:9093 resolves to several nodes"), "{reason}");
     }
     let step = node(1).decide(&endpoints, &[empty(1), leading(2, &[102])]);
     assert_eq!(step, Ok(Step::Join("2@h:2".into())));
@@ -234,21 +237,21 @@ fn a_node_with_several_addresses_under_its_name_is_one_voter() {
     let formed = BTreeMap::from([(101, "1@h:1".into()), (102, "2@h:2".into())]);
     assert_eq!(node(1).decide(&endpoints, &[empty(1), empty(1), empty(2)]), Ok(Step::Form(formed)));
     let silent = node(1).decide(&endpoints, &[empty(1), None, empty(2)]);
-    assert_eq!(silent, Ok(Step::Wait("no answer from h:7 (h:9093)".into())));
+    assert_eq!(silent, Ok(Step::Wait("no response from h:7 (h:9093)".into())));
     let step = node(1).decide(&endpoints[..2], &[empty(1), empty(1)]);
     let Ok(Step::Wait(reason)) = step else { panic!("no wait") };
-    assert!(reason.starts_with("h:9093 leads only to this node"), "{reason}");
+    assert!(reason.starts_with("h:9093 resolves only to this node"), "{reason}");
     let mut third = node(3);
     third.controllers = vec![];
     let endpoints = [endpoint(1), endpoint(7), ControllerEndpoint { node: None, at: at(3), shared: None }];
     let step = third.decide(&endpoints, &[empty(1), empty(1), empty(3)]);
-    assert_eq!(step, Ok(Step::Wait("node 1, at h:9093, has to form it".into())));
+    assert_eq!(step, Ok(Step::Wait("node 1 at h:9093 must form the cluster".into())));
 }
 
 #[test]
 fn a_leader_that_does_not_answer_is_reported() {
     let silent = reason::not_joined("2@h:2", None);
-    assert_eq!(silent, "no answer from its leader, 2@h:2");
+    assert_eq!(silent, "no response from the quorum leader, 2@h:2");
     assert_eq!(
         reason::not_joined("2@h:2", Some(&JoinQuorumResponse::Yes)),
         "its leader, 2@h:2, has not contacted this node yet"
@@ -284,5 +287,5 @@ fn a_node_of_another_cluster_is_an_error() {
         "{refused}"
     );
     let refused = node(1).step(&[empty(1), empty(3), None]).unwrap_err().to_string();
-    assert!(refused.starts_with("controller.quorum.voters names node 2 at h:2, but node 3"), "{refused}");
+    assert!(refused.starts_with("controller.quorum.voters lists node 2 at h:2, but node 3"), "{refused}");
 }

@@ -221,7 +221,7 @@ async fn a_blocking_read_from_a_silent_leader_times_out() {
     let _open = tokio::spawn(echo(listener, 1));
     with_blocking_reads(connection, async |mut connection| {
         let error = connection.call(1, 0, b"", SHORT).await.unwrap_err();
-        assert_eq!(error.reason, "no response within the timeout");
+        assert_eq!(error.reason, "the request timed out");
     })
     .await;
 }

@@ -133,7 +133,7 @@ impl LogCleaner {
 
     fn round_ended(&mut self, ended: Result<(TopicPartition, RoundEnd), JoinError>, backoff: Duration) {
         let Ok((id, end)) = ended.inspect_err(
-            |error| tracing::error!(%error, "compaction of a log has panicked: this is a bug, please report it"),
+            |error| tracing::error!(%error, "log compaction panicked: this is a bug, please report it"),
         ) else {
             return;
         };
@@ -164,12 +164,15 @@ impl Round {
         let end = match outcome {
             Ok(()) | Err(CompactionError::Stopped | CompactionError::Outdated) => RoundEnd::Finished,
             Err(CompactionError::Io(error)) => {
-                tracing::warn!(%partition, %error, "log could not be compacted; compaction will be repeated");
+                tracing::warn!(%partition, %error, "log could not be compacted; compaction will be retried");
                 self.replica.dir().handle_error(&error);
                 RoundEnd::Failed
             }
             Err(error) => {
-                tracing::error!(%partition, %error, "log cannot be compacted; it is skipped until the next start");
+                tracing::error!(
+                    %partition, %error,
+                    "log cannot be compacted; skipping it until the node restarts"
+                );
                 RoundEnd::Unreadable
             }
         };

@@ -78,7 +78,7 @@ fn submit<C: Command<Answer = ()>>(metadata: Metadata, command: C) {
         if let Err(code) = metadata.submit(command).await {
             tracing::debug!(
                 ?code,
-                "controller did not accept a report on log directories; repeating it after the next image"
+                "controller did not accept a log directory report; retrying after the next metadata update"
             );
         }
     });

@@ -272,7 +272,7 @@ impl DirMaintenance {
                 );
             } else if self.started_empty {
                 tracing::info!(
-                    "the first records are {ahead_hours} hours old; retention by their age begins in an hour"
+                    "the first records are {ahead_hours} hours old; time-based retention starts in an hour"
                 );
             } else {
                 tracing::warn!(
@@ -355,7 +355,7 @@ pub async fn close_all(table: &Arc<PartitionTable>, dirs: &LogDirs, broker_epoch
     let closing: Vec<_> = dirs.all().iter().map(close).collect();
     for closed in closing {
         if let Err(error) = closed.await {
-            tracing::error!(%error, "logs were not closed; the next start recovers them");
+            tracing::error!(%error, "logs were not closed; they will be recovered at the next startup");
         }
     }
 }
@@ -366,7 +366,10 @@ pub(super) fn close(table: &PartitionTable, dir: &DirHandle, broker_epoch: i64) 
     let closed = parallel::map(&replicas, SYNCING_THREADS, |replica| {
         let closed = replica.close();
         if let Err(error) = &closed {
-            tracing::error!(partition = %replica.name(), %error, "log could not be closed; the next start recovers it");
+            tracing::error!(
+                partition = %replica.name(), %error,
+                "log could not be closed; it will be recovered at the next startup"
+            );
         }
         closed.is_ok()
     });

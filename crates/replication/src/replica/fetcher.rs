@@ -471,7 +471,7 @@ impl<L: LeaderConnections> FetcherContext<L> {
         if log_start < 0 || !(is_empty || fetched_at.offset <= log_start) {
             return Err(ErrorCode::OffsetOutOfRange);
         }
-        tracing::info!(partition = %replica.name(), log_start, "the log restarts at the leader's log start");
+        tracing::info!(partition = %replica.name(), log_start, "log reset to the leader's log start offset");
         let restart =
             move |table: &_, replica: &_| truncation::restart_at(table, replica, fetched_at, log_start, now);
         self.blocking(replica, restart).await

@@ -65,7 +65,9 @@ impl LeaderConnection for peer::FetchConnection {
 
     async fn receive(&mut self, timeout: Duration) -> Option<Bytes> {
         let response = peer::FetchConnection::receive(self, timeout).await;
-        response.inspect_err(|error| tracing::debug!(%error, "a stream from a leader failed")).ok()
+        response
+            .inspect_err(|error| tracing::debug!(%error, "a replication stream from a leader failed"))
+            .ok()
     }
 
     fn has_response(&self) -> bool {

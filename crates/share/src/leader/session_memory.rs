@@ -13,7 +13,7 @@ impl SessionCharge {
         let permit =
             u32::try_from(bytes).ok().and_then(|bytes| budget.clone().try_acquire_many_owned(bytes).ok());
         permit.map(SessionCharge).ok_or_else(|| {
-            tracing::warn!("share sessions have used up their memory: raise queued.max.request.bytes");
+            tracing::warn!("share session memory is exhausted: increase queued.max.request.bytes");
             ErrorCode::ShareSessionLimitReached
         })
     }

@@ -48,7 +48,7 @@ pub enum CompactionError {
     #[error("compaction was stopped")]
     Stopped,
     /// Segments were truncated or removed while the round read them.
-    #[error("the log has changed during its compaction")]
+    #[error("the log changed during compaction")]
     Outdated,
     #[error("a batch cannot be compacted: {0}")]
     Batch(#[from] BatchError),

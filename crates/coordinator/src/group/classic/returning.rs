@@ -49,6 +49,6 @@ impl ClassicGroup {
     /// Asks the members to join. They keep their partitions until then, and may commit offsets.
     pub fn begin_after_return(&mut self, step: &mut GroupStep<'_>) {
         self.start_sessions(step);
-        self.rebalance(step, "the last member of the consumer protocol has left");
+        self.rebalance(step, "the last member using the consumer protocol left");
     }
 }

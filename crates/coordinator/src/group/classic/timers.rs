@@ -39,7 +39,7 @@ impl ClassicGroup {
         }
         tracing::info!(group = step.group, members = ?expired, "sessions expired: removing members");
         expired.iter().for_each(|id| self.remove_member(id, ErrorCode::UnknownMemberId, step));
-        let reason = format!("no heartbeat in time from {}", expired.join(", "));
+        let reason = format!("heartbeat timed out for {}", expired.join(", "));
         match self.state {
             ClassicGroupState::PreparingRebalance if self.all_joined() => self.complete_join(step),
             ClassicGroupState::PreparingRebalance | ClassicGroupState::Empty => {}
@@ -68,10 +68,10 @@ impl ClassicGroup {
         if expired.is_empty() {
             return;
         }
-        tracing::info!(group = step.group, members = ?expired, "members did not sync in time: removing them");
+        tracing::info!(group = step.group, members = ?expired, "SyncGroup timed out: removing members");
         expired.iter().for_each(|id| self.remove_member(id, ErrorCode::UnknownMemberId, step));
         let members = expired.into_iter().collect::<Vec<_>>().join(", ");
-        self.prepare_rebalance(step, &format!("no SyncGroup in time from {members}"));
+        self.prepare_rebalance(step, &format!("SyncGroup timed out for {members}"));
     }
 }
 

@@ -248,7 +248,7 @@ impl GroupMachine {
             }
         }
         draft.start_epoch(has_changed);
-        let reason = || "other topics match the regular expression of a member".to_owned();
+        let reason = || "the topics matching a member's subscription pattern have changed".to_owned();
         StepOutput { events: self.finished(&resolved.group, draft, now, reason), ..done }
     }
 
@@ -305,7 +305,7 @@ impl GroupMachine {
         let config = self.config.clone();
         let mut draft = GroupDraft::new(found, &image, &config.assignors, now.mono);
         draft.remove(&[member.to_owned()]);
-        let reason = || format!("no response in time from {member}");
+        let reason = || format!("{member} timed out");
         StepOutput { events: self.finished(group, draft, now, reason), ..StepOutput::default() }
     }
 }
@@ -325,8 +325,8 @@ impl ConsumerHeartbeat {
     /// The reason for a new epoch of the group, for administrators.
     fn reason(&self) -> String {
         match self.epoch {
-            JOIN_EPOCH => format!("{} joins", self.client_id),
-            LEAVE_EPOCH => format!("{} leaves", self.client_id),
+            JOIN_EPOCH => format!("{} joined", self.client_id),
+            LEAVE_EPOCH => format!("{} left", self.client_id),
             _ => "the subscribed topics have changed".into(),
         }
     }

@@ -229,14 +229,14 @@ impl StreamsDraft<'_> {
         let newest = self.group.topology.as_ref().map_or(0, |topology| topology.epoch);
         let stale = (own < newest).then(|| StreamsStatus {
             code: StreamsStatusCode::StaleTopology,
-            detail: format!("The member has epoch {own} of the topology, and the group has epoch {newest}."),
+            detail: format!("The member's topology epoch is {own}, but the group's is {newest}."),
         });
         // The client pauses while it has this status, so members that have a target are spared.
         let is_new = !self.group.target.contains_key(id);
         let reason = if self.is_delayed {
-            "The first assignment waits for more members."
+            "The initial assignment is delayed to let more members join."
         } else {
-            "The next assignment waits for the assignment interval."
+            "The next assignment is delayed until the assignment interval has elapsed."
         };
         let is_waiting = (self.is_delayed || is_new) && self.group.epoch.epoch > self.group.target_epoch;
         let delayed = is_waiting

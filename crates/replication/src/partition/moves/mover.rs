@@ -125,7 +125,10 @@ impl MoverContext {
                 true
             }
             Err(code) => {
-                tracing::debug!(partition = %replica_move.name(), ?code, "controller did not answer where to place a replica; retrying");
+                tracing::debug!(
+                    partition = %replica_move.name(), ?code,
+                    "controller did not respond to a log directory assignment; retrying"
+                );
                 sleep(RETRY_INTERVAL).await;
                 false
             }
@@ -137,7 +140,7 @@ impl MoveTask {
     async fn run(mut self) {
         let partition = self.replica_move.name();
         let to = self.replica_move.to.path().display().to_string();
-        tracing::info!(%partition, to, "replica started to move to another log directory");
+        tracing::info!(%partition, to, "started moving a replica to another log directory");
         while self.step().await {
             if is_stopping(&self.stop) {
                 return;
@@ -287,7 +290,7 @@ impl MoveTask {
             return self.wait(RETRY_INTERVAL).await;
         }
         tracing::error!(partition = %self.replica_move.name(), to = %self.replica_move.to.path().display(), %error,
-            "replica could not move to another log directory");
+            "replica could not be moved to another log directory");
         dir.handle_error(cause);
         self.progress.fail();
     }

@@ -112,7 +112,7 @@ fn check_space(dir: &DirHandle, needed: u64) -> io::Result<()> {
         return Ok(());
     }
     let message = format!(
-        "not enough space in {}: {needed} bytes needed, {left} free besides drave.log.dirs.min.free.bytes",
+        "not enough space in {}: {needed} bytes needed, {left} free above drave.log.dirs.min.free.bytes",
         dir.path().display()
     );
     Err(io::Error::new(io::ErrorKind::StorageFull, message))

@@ -125,7 +125,10 @@ fn effective(fixed: &BrokerConfig, all: &Overrides, own: &Overrides) -> Option<B
         match fixed.with_dynamic(all, own) {
             Ok(effective) => return Some(effective),
             Err(error) => {
-                tracing::warn!(%error, "some dynamic broker settings are ignored: they contradict the configuration file");
+                tracing::warn!(
+                    %error,
+                    "some dynamic broker settings are ignored: they conflict with the configuration file"
+                );
             }
         }
     }

@@ -55,7 +55,11 @@ impl Reconciler {
                 }
                 Ok(true) => {
                     if !std::mem::replace(&mut self.awaited.entry(log.id()).or_default().is_missing, true) {
-                        tracing::error!(partition = %name, %dir, "log of a restored partition is missing; this replica cannot lead until it has copied the records from another one");
+                        tracing::error!(
+                            partition = %name, %dir,
+                            "log of a restored partition is missing; this replica cannot become leader \
+                             until it has fetched the records from another replica"
+                        );
                     }
                 }
                 Err(error) => {

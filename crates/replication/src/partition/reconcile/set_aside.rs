@@ -78,7 +78,10 @@ impl Reconciler {
         let logs: Vec<&Arc<Replica>> = logs.filter_map(|removed| removed.open_log()).collect();
         parallel::map(&logs, SYNCING_THREADS, |replica| {
             if let Err(error) = replica.close() {
-                tracing::warn!(partition = %replica.name(), %error, "log of a deleted topic could not be synced");
+                tracing::warn!(
+                    partition = %replica.name(), %error,
+                    "log of a deleted topic could not be flushed"
+                );
             }
             self.keep_offsets(&replica.dir(), &replica.path(), replica.marked());
         });
@@ -107,7 +110,10 @@ impl Reconciler {
             let slots = returning.iter().map(|log| (log.at, PartitionSlot::Offline(log.offline.clone())));
             self.parts.table.put(slots);
             if let Err(error) = self.return_to(dir, &returning) {
-                tracing::error!(dir = %dir.path().display(), %error, "restored partitions could not return; retrying");
+                tracing::error!(
+                    dir = %dir.path().display(), %error,
+                    "directories of restored partitions could not be moved back; retrying"
+                );
                 wanted.retain(|log| returning.iter().all(|failed| failed.at != log.id()));
             }
         }

@@ -193,7 +193,10 @@ impl Replica {
         }
         let log_end = inner.log.log_end_offset();
         if log_end < high_watermark {
-            tracing::warn!(partition = %self.name(), log_end, high_watermark, "the log was truncated below its high watermark: the leader lacks committed records");
+            tracing::warn!(
+                partition = %self.name(), log_end, high_watermark,
+                "the log was truncated below its high watermark: the leader is missing committed records"
+            );
         }
         Ok(log_end)
     }

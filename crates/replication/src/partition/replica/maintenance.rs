@@ -60,18 +60,21 @@ impl Replica {
     pub(super) fn sync_failed(&self, error: &LogError) {
         let mut inner = self.inner.lock();
         if inner.is_retired {
-            tracing::debug!(partition = %self.name(), %error, "a retired log could not be synced");
+            tracing::debug!(partition = %self.name(), %error, "a retired log could not be flushed");
             return;
         }
         if !inner.log.has_failed() {
-            tracing::warn!(partition = %self.name(), %error, "a log could not be synced; the sync will be repeated");
+            tracing::warn!(partition = %self.name(), %error, "log flush failed; retrying");
             inner.unsynced = Some(UnsyncedTail { since: Now::default(), bytes: MAX_UNSYNCED_BYTES });
             self.marker.mark_dirty(BackgroundTask::LogMaintenance);
             return;
         }
         self.resign(&mut inner);
         drop(inner);
-        tracing::error!(partition = %self.name(), %error, "a log could not be synced; its directory goes offline");
+        tracing::error!(
+            partition = %self.name(), %error,
+            "log flush failed; taking the log directory offline"
+        );
         if let LogError::Io(error) = error {
             self.dir.load().fail(error);
         }

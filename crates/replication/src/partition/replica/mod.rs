@@ -311,7 +311,7 @@ impl Replica {
             return Ok(());
         }
         let message =
-            Some("the disk of this partition is nearly full, and takes no records of clients".to_owned());
+            Some("this partition's disk is nearly full, so Produce requests are rejected".to_owned());
         Err(AppendRejected { message, ..ErrorCode::KafkaStorageError.into() })
     }
 

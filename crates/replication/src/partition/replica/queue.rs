@@ -70,7 +70,8 @@ impl Replica {
             return Ok(());
         };
         let groups = queue.groups.join(", ");
-        let message = format!("the queue is full until each of these groups has finished records: {groups}");
+        let message =
+            format!("the queue is full until each of these groups has processed more records: {groups}");
         Err(AppendRejected { message: Some(message), ..ErrorCode::NotEnoughReplicas.into() })
     }
 

@@ -33,8 +33,8 @@ impl Replica {
         let checked = timing.apply(batch, &settings.rules);
         let adds_records = checked.inspect_err(|_| self.topic.add(TopicCount::InvalidBatches, 1))?;
         if self.is_full_schedule() && (adds_records || self.may_overtake(&batch.header)) {
-            let message =
-                "the schedule is full (drave.schedule.max.records) until records are delivered or cancelled";
+            let message = "the schedule topic is full (drave.schedule.max.records) until pending records \
+             are delivered or cancelled";
             // Clients retry after this error.
             return Err(AppendRejected {
                 message: Some(message.into()),

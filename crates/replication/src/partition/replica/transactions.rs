@@ -141,7 +141,10 @@ impl Replica {
                 Ok(appended) => inner.note_unsynced(appended.bytes, now),
                 Err(error) => {
                     let AppendRejected { code, .. } = self.rejection(inner, error);
-                    tracing::error!(partition = %self.name(), producer = id, %code, "failed to end a transaction after the restore of the topic");
+                    tracing::error!(
+                        partition = %self.name(), producer = id, %code,
+                        "failed to complete a transaction after the topic was restored"
+                    );
                 }
             }
         }

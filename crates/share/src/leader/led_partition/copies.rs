@@ -28,7 +28,7 @@ impl LedPartition {
                     group,
                     partition,
                     offset,
-                    "a redriven record is skipped: its dead letter is deleted"
+                    "skipping a redriven record: it was deleted from the dead-letter topic"
                 );
                 state.copy_deleted(offset);
                 inner.lost_copies += 1;

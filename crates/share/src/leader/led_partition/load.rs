@@ -66,7 +66,7 @@ impl LedPartition {
                 group,
                 partition,
                 end,
-                "the log was truncated; a share group continues at its new end"
+                "the log was truncated; a share group resumes at the new end of the log"
             );
             truncate(&mut state, end);
         }

@@ -179,7 +179,7 @@ impl LedPartition {
                 group,
                 partition,
                 member,
-                "a share group member acknowledges nothing, and is paused"
+                "paused a share group member that is not acknowledging records"
             );
         }
         inner.logged_members = stuck().map(str::to_owned).collect();
@@ -211,7 +211,8 @@ impl LedPartition {
                 if failures == LOGGED_FAILURE {
                     let (group, partition) = (&self.key.group, self.log.name());
                     tracing::warn!(
-                        "share group {group} gets no records of {partition}: dead letters cannot be written: {reason}"
+                        "delivery from {partition} to share group {group} is blocked: cannot write to the \
+                         dead-letter topic: {reason}"
                     );
                 }
             }
@@ -231,7 +232,7 @@ impl LedPartition {
                 return inner.drop_outdated_state();
             }
             Err(code) => {
-                tracing::debug!(share_partition = %self.key, %code, "failed to write a share partition");
+                tracing::debug!(share_partition = %self.key, %code, "failed to write share partition state");
                 state.write_failed(number, now);
             }
         }
