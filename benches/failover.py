@@ -1,15 +1,15 @@
-"""Compares how clients notice the failure of nodes: three of Drave, then three of Apache Kafka, with the same faults.
+"""Compares how node failures affect clients, injecting the same faults into three-node Drave and Apache Kafka clusters.
 
 DRAVE is the binary, KAFKA_HOME an unpacked Apache Kafka. Needs confluent-kafka (librdkafka). As root, with iptables, each
-node has a network of its own and can be disconnected; otherwise these faults are left out.
+node runs in its own network and can be disconnected; otherwise the network faults are skipped.
 
-During each fault one idempotent producer sends a record per millisecond to PARTITIONS partitions in turn (three replicas,
-acks=all). A gap is the time between two acknowledgements of one partition. At the end all records are read back and compared
-with the acknowledgements. With --clients the producers of other clients go through some of the faults too, one after the
-other (tests/clients/requirements.txt). The first fault is none: it shows the gaps of the clients and the machine themselves.
-With --earlier the nodes of another cluster, started with an earlier build, are replaced by DRAVE in turn.
+During each fault one idempotent producer sends a record per millisecond to PARTITIONS partitions in turn (replication
+factor 3, acks=all). A gap is the time between two acknowledgements for one partition. At the end all records are consumed
+and compared with the acknowledgements. --clients repeats some of the faults with other client libraries, one at a time
+(tests/clients/requirements.txt). The first run injects no fault: it shows the gaps that the clients and the machine cause.
+--earlier starts another cluster with an earlier build and performs a rolling upgrade to DRAVE.
 Exits with 1 if Drave lost, duplicated or reordered a record, or if its run was cut short; missed targets are only printed.
-FILE gets the number of acknowledgements over time around a leader's failure, which `drave-bench report` draws.
+--trace writes the acknowledgements over time around a leader failure to FILE, which `drave-bench report` plots.
 """
 
 import argparse
@@ -188,9 +188,9 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("drave", metavar="DRAVE")
     parser.add_argument("kafka", metavar="KAFKA_HOME", nargs="?", type=pathlib.Path)
     parser.add_argument("--trace", metavar="FILE", type=pathlib.Path)
-    parser.add_argument("--only", metavar="NAME", action="append", help="start of a fault's name; may be repeated")
+    parser.add_argument("--only", metavar="NAME", action="append", help="prefix of a fault name; may be repeated")
     parser.add_argument(
-        "--clients", nargs="*", choices=clients.OTHERS, default=[], help="other clients whose producers take part"
+        "--clients", nargs="*", choices=clients.OTHERS, default=[], help="additional client libraries to produce with"
     )
     parser.add_argument(
         "--socket-timeout",
@@ -204,11 +204,11 @@ def arguments() -> argparse.Namespace:
         metavar="SECONDS",
         type=int,
         default=failover_faults.harmless_time,
-        help="duration of the faults that should change no leader",
+        help="duration of the faults that should not cause a leader change",
     )
-    parser.add_argument("--earlier", metavar="PATH", help="an earlier build of Drave, from which a cluster is upgraded")
+    parser.add_argument("--earlier", metavar="PATH", help="earlier Drave binary to start a rolling upgrade from")
     parser.add_argument(
-        "--keep", metavar="FOLDER", type=pathlib.Path, help="keep the nodes' logs and data in this folder"
+        "--keep", metavar="DIRECTORY", type=pathlib.Path, help="keep the nodes' logs and data in this directory"
     )
     given = parser.parse_args()
     given.faults = [one for one in FAULTS if one is BASELINE or is_chosen(one, given.only)]

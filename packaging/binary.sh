@@ -1,6 +1,6 @@
 #!/bin/bash
-# Builds the server and prints its path. $DRAVE_BINARY names another one instead. The program needs the C library of the building system
-# or a newer one. It is not linked statically: glibc loads the system's modules for host names, which crashes static programs.
+# Builds the server and prints its path. $DRAVE_BINARY selects an existing binary instead. The binary requires the build system's glibc version
+# or later. It is not linked statically: glibc loads the system's name resolution modules, which crashes static binaries.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 if [ -z "${DRAVE_BINARY:-}" ]; then

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Writes target/drave_VERSION_ARCHITECTURE.deb, a package for Debian and its descendants. Prints its path. Needs dpkg-deb.
+# Writes target/drave_VERSION_ARCHITECTURE.deb, a package for Debian and its derivatives. Prints its path. Needs dpkg-deb.
 set -euo pipefail
 umask 022
 cd "$(dirname "$0")/.."
@@ -28,7 +28,7 @@ Depends: adduser, libc6 (>= 2.34), libgcc-s1
 Recommends: ca-certificates
 Installed-Size: $(du -sk "$work" | cut -f1)
 Description: Kafka-compatible log server
- Serves the clients, tools and files of Apache Kafka from one program.
+ A single binary that works with Apache Kafka clients, tools and file formats.
 CONTROL
 mkdir -p target
 package=target/drave_${version}_$architecture.deb

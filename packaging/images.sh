@@ -1,6 +1,6 @@
 #!/bin/bash
-# images.sh BINARY NAME [TAG]   makes the images NAME:TAG and NAME:TAG-static from a binary of this machine. TAG is latest by default.
-# Their contents and settings are those of the Dockerfile, from which the settings are read, but no base image has to be pulled.
+# images.sh BINARY NAME [TAG]   builds the images NAME:TAG and NAME:TAG-static from a local binary. TAG is latest by default.
+# Their contents and settings match the Dockerfile, from which the settings are read, but no base image has to be pulled.
 set -euo pipefail
 umask 022
 name=${2:?}:${3:-latest}
@@ -8,11 +8,11 @@ here=$(dirname "$0")/image
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-# The symbols of a debug build have hundreds of megabytes.
+# Debug symbols occupy hundreds of megabytes.
 binary=$work/drave
 strip -o "$binary" "${1:?}"
 
-# import_stage PATTERN FOLDER IMAGE USER   PATTERN is for the first line of the stage. USER owns the records.
+# import_stage PATTERN DIR IMAGE USER   PATTERN matches the first line of the stage. USER owns the data directory.
 import_stage() {
   local settings=()
   mapfile -t settings < <(awk -v first="$1" '/^FROM/{found = $0 ~ first} found && /^(USER|WORKDIR|ENV|VOLUME|EXPOSE|CMD|ENTRYPOINT) /{print "--change"; print}' "$here/../../Dockerfile")

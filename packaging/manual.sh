@@ -1,5 +1,5 @@
 #!/bin/bash
-# manual.sh FOLDER   copies the README and the documents to FOLDER, for users who have no source code.
+# manual.sh DIR   copies the README and the manual to DIR, for users without a source checkout.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 grep -v CONTRIBUTING.md README.md >"${1:?}/README.md"

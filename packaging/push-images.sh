@@ -1,6 +1,6 @@
 #!/bin/bash
-# push-images.sh FOLDER VERSION NAME   pushes the images of a release to a registry, as NAME:VERSION and NAME:latest, and with the suffix -static.
-# FOLDER has the files of all architectures. Needs Docker with Buildx, and a login at the registry.
+# push-images.sh DIR VERSION NAME   pushes the images of a release to a registry, as NAME:VERSION and NAME:latest, and with the suffix -static.
+# DIR contains the release files for all architectures. Needs Docker with Buildx, and a login to the registry.
 set -euo pipefail
 folder=${1:?} version=${2:?} name=${3:?}
 

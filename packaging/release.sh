@@ -1,9 +1,9 @@
 #!/bin/bash
-# release.sh VERSION [FOLDER]   writes the files of a release to FOLDER, by default target/release-VERSION: the archive, the Debian package, both images for `docker load`,
-# their checksums, and the text of the release. They are for the architecture of this machine. Needs Docker, dpkg-deb, bash-static and busybox-static.
+# release.sh VERSION [DIR]   writes the release files to DIR, by default target/release-VERSION: the archive, the Debian package, both images for `docker load`,
+# their checksums, and the release notes. Builds for this machine's architecture. Needs Docker, dpkg-deb, bash-static and busybox-static.
 set -euo pipefail
 umask 022
-version=${1:?usage: release.sh VERSION [FOLDER]}
+version=${1:?usage: release.sh VERSION [DIR]}
 files=${2:+$(realpath -m "$2")}
 cd "$(dirname "$0")/.."
 
@@ -12,7 +12,7 @@ fail() {
   exit 1
 }
 
-grep -q "^version = \"$version\"$" Cargo.toml || fail "Cargo.toml has another version than $version"
+grep -q "^version = \"$version\"$" Cargo.toml || fail "the version in Cargo.toml is not $version"
 for tool in /bin/bash-static /bin/busybox dpkg-deb docker strip; do
   command -v "$tool" >/dev/null || fail "$tool is missing: run apt-get install bash-static busybox-static dpkg docker.io binutils"
 done

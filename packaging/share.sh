@@ -1,5 +1,5 @@
 #!/bin/bash
-# share.sh BINARY FOLDER   writes the manual pages of the program, and the completions for shells, to FOLDER in the layout of /usr/share.
+# share.sh BINARY DIR   writes the man pages and shell completions to DIR in the layout of /usr/share.
 set -euo pipefail
 binary=${1:?} share=${2:?}
 

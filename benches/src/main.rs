@@ -1,4 +1,4 @@
-//! Runs Drave, Apache Kafka and the floor through the same work. See `docs/performance.md`.
+//! Runs Drave, Apache Kafka and the floor through the same workloads. See `docs/performance.md`.
 
 mod checks;
 mod floor;
@@ -29,53 +29,53 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run as the floor. The harness starts it itself.
+    /// Run the floor, a minimal baseline server. The harness starts it automatically.
     #[command(hide = true)]
     Floor(floor::Options),
-    /// Measure ACL checks and SCRAM logins without a network.
+    /// Measure ACL checks and SCRAM authentication without a network.
     Checks,
-    /// Write tables and plots from the raw figures of a run.
+    /// Write tables and plots from the raw results of a run.
     Report(report::Options),
 }
 
 #[derive(clap::Args, Clone, Debug)]
 pub struct Options {
-    /// Do a short run to check that everything works. Its figures mean little.
+    /// Do a short run to check that everything works. The results are not representative.
     #[arg(long)]
     quick: bool,
-    /// Run only work whose name begins with one of these, separated by commas. An unknown name lists all
-    /// names.
+    /// Run only the workloads whose names start with one of these comma-separated prefixes. An unknown
+    /// prefix lists all workloads.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Keep the raw figures of other work, if they come from this machine and these versions.
+    /// Keep the raw results of other workloads, if they come from this machine and these versions.
     #[arg(long, requires = "only")]
     keep: bool,
-    /// Binary of Drave. It is built if this is missing.
+    /// Path to the Drave binary. Default: build it from source.
     #[arg(long)]
     drave: Option<PathBuf>,
-    /// Binary of an earlier build of Drave, which takes turns with the others. May be repeated.
+    /// Path to an earlier Drave binary, measured in turn with the other systems. May be repeated.
     #[arg(long)]
     earlier: Vec<PathBuf>,
-    /// Directory of Apache Kafka. Default: DRAVE_KAFKA_HOME. Without either, Kafka is left out.
+    /// Apache Kafka installation directory. Default: DRAVE_KAFKA_HOME. Without either, Kafka is skipped.
     #[arg(long)]
     kafka: Option<PathBuf>,
-    /// A running broker, as NAME=HOST:PORT. Its CPU and memory are not measured.
+    /// Also measure a running broker, given as NAME=HOST:PORT. Its CPU and memory are not measured.
     #[arg(long, value_parser = other)]
     also: Vec<(String, String)>,
-    /// Number of rounds for each work.
+    /// Number of rounds per workload.
     #[arg(long)]
     rounds: Option<usize>,
     /// Directory for the data of the measured systems.
     #[arg(long, default_value = "target")]
     scratch: PathBuf,
-    /// File for the raw figures. Default: target/benchmark.json, or target/benchmark-quick.json after a quick
+    /// File for the raw results. Default: target/benchmark.json, or target/benchmark-quick.json after a quick
     /// run.
     #[arg(long)]
     out: Option<PathBuf>,
 }
 
 impl Options {
-    /// A quick run must not replace the figures of a full one.
+    /// A quick run must not replace the results of a full one.
     fn out(&self) -> PathBuf {
         let own = if self.quick { "target/benchmark-quick.json" } else { "target/benchmark.json" };
         self.out.clone().unwrap_or_else(|| own.into())
@@ -83,7 +83,7 @@ impl Options {
 }
 
 fn other(text: &str) -> Result<(String, String), String> {
-    let (name, address) = text.split_once('=').ok_or("not NAME=HOST:PORT")?;
+    let (name, address) = text.split_once('=').ok_or("expected NAME=HOST:PORT")?;
     Ok((name.into(), address.into()))
 }
 

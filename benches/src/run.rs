@@ -14,7 +14,7 @@ pub fn run(options: &Options) -> Result<()> {
     let known: Vec<&str> = BEDS.iter().flat_map(|bed| bed.works).map(|work| work.id).collect();
     let strange = options.only.iter().find(|start| !known.iter().any(|id| id.starts_with(start.as_str())));
     if let Some(strange) = strange {
-        bail!("no work is named like {strange}: there are {}", known.join(", "));
+        bail!("no workload name starts with {strange}; available workloads: {}", known.join(", "));
     }
     let programs = programs(options)?;
     let mut scale = if options.quick { Scale::QUICK } else { Scale::FULL };
@@ -33,7 +33,7 @@ pub fn run(options: &Options) -> Result<()> {
         }
     }
     let out = &session.out;
-    eprintln!("done after {:.0?}; raw figures: {}", begun.elapsed(), out.display());
+    eprintln!("done after {:.0?}; raw results: {}", begun.elapsed(), out.display());
     report::of(out)?;
     let failed = session.record.rounds.iter().filter(|round| round.failed.is_some()).count();
     ensure!(failed == 0, "{failed} of {} rounds failed", session.record.rounds.len());
@@ -53,7 +53,7 @@ fn others(out: &Path, now: &Record, only: &[String]) -> Result<Vec<Round>> {
     let before = Record::read(out)?;
     ensure!(
         before.quick == now.quick && before.machine.is_like(&now.machine),
-        "{} is of another machine, other versions or another scale: run without --keep",
+        "{} was recorded with a different machine, version or scale: run without --keep",
         out.display()
     );
     Ok(before.rounds.into_iter().filter(|round| !is_named(&round.work, only)).collect())

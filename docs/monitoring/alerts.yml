@@ -5,69 +5,69 @@ groups:
         expr: up{job="drave"} == 0
         for: 1m
         annotations:
-          summary: "{{ $labels.instance }} does not respond"
+          summary: "{{ $labels.instance }} is not responding"
       - alert: NoActiveController
         expr: sum(kafka_controller_kafkacontroller_activecontrollercount) != 1
         for: 1m
         annotations:
-          summary: "The cluster has no active controller: start nodes until a majority of the voters runs"
+          summary: "The cluster has no active controller: start nodes until a majority of the voters is running"
       - alert: PartitionsOffline
         expr: sum(kafka_controller_kafkacontroller_offlinepartitionscount) > 0
         for: 1m
         annotations:
-          summary: "{{ $value }} partitions have no leader: start the nodes that have their replicas"
+          summary: "{{ $value }} partitions are offline (no leader): start the nodes that host their replicas"
       - alert: WritesRefused
         expr: sum(kafka_server_replicamanager_underminisrpartitioncount) > 0
         for: 1m
         annotations:
-          summary: "{{ $value }} partitions have fewer than min.insync.replicas in sync, and refuse records with acks=all"
+          summary: "{{ $value }} partitions have fewer in-sync replicas than min.insync.replicas and reject writes with acks=all"
       - alert: PartitionsUnderReplicated
         expr: sum(kafka_server_replicamanager_underreplicatedpartitions) > 0
         for: 10m
         annotations:
-          summary: "{{ $value }} partitions have replicas that are not in sync"
+          summary: "{{ $value }} partitions are under-replicated"
       - alert: UncleanElection
         expr: sum(increase(kafka_controller_controllerstats_uncleanleaderelections_total[10m])) > 0
         annotations:
-          summary: "A leader was elected that may lack acknowledged records"
+          summary: "Unclean leader election: the new leader may be missing acknowledged records"
       - alert: LogDirectoryOffline
         expr: kafka_log_logmanager_offlinelogdirectorycount > 0
         annotations:
-          summary: "{{ $value }} log directories of {{ $labels.instance }} have failed"
+          summary: "{{ $value }} log directories on {{ $labels.instance }} have failed and are offline"
       - alert: DiskFillsUp
         expr: drave_log_directory_free_bytes - drave_log_directory_min_free_bytes < 0.1 * drave_log_directory_size_bytes
         for: 5m
         annotations:
-          summary: "{{ $labels.logDirectory }} of {{ $labels.instance }} is nearly full: `drave disk` shows what to delete"
+          summary: "{{ $labels.logDirectory }} on {{ $labels.instance }} is nearly full: `drave disk` shows what to delete"
       - alert: DiskFull
         expr: drave_log_directory_free_bytes < drave_log_directory_min_free_bytes
         annotations:
-          summary: "{{ $labels.instance }} refuses records, because {{ $labels.logDirectory }} is full: `drave disk` shows what to delete"
+          summary: "{{ $labels.instance }} is rejecting Produce requests because {{ $labels.logDirectory }} is full: `drave disk` shows what to delete"
       - alert: DiskHangs
         expr: drave_log_directory_unresponsive_seconds > 10
         annotations:
-          summary: "The disk of {{ $labels.logDirectory }} of {{ $labels.instance }} does not respond"
+          summary: "The disk holding {{ $labels.logDirectory }} on {{ $labels.instance }} is not responding"
       - alert: GroupFallsBehind
         expr: max by (consumergroup, topic) (drave_consumergroup_lag_seconds) > 600
         for: 10m
         annotations:
-          summary: "{{ $labels.consumergroup }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}"
+          summary: "Consumer lag of {{ $labels.consumergroup }} on {{ $labels.topic }} is {{ $value | humanizeDuration }}"
       - alert: QueueFull
         expr: drave_queue_full > 0
         for: 5m
         annotations:
-          summary: "{{ $labels.topic }} refuses records until {{ $labels.group }} has finished some"
+          summary: "Queue {{ $labels.topic }} is full and rejects writes until {{ $labels.group }} has processed more records"
       - alert: FileDescriptorsLow
         expr: process_open_fds{job="drave"} / process_max_fds{job="drave"} > 0.8
         for: 5m
         annotations:
-          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors: raise its limit"
+          summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of its file descriptors: raise the open file limit"
       - alert: ProblemReported
         expr: max by (kind) (drave_problems{severity="error"}) > 0
         for: 10m
         annotations:
-          summary: "Records do not flow or are at risk ({{ $labels.kind }}): `drave status` has the cause and the remedy"
+          summary: "Record delivery is blocked or data is at risk ({{ $labels.kind }}): `drave status` shows the cause and the remedy"
       - alert: RecordsLost
         expr: drave_problems{kind="data_loss"} > 0
         annotations:
-          summary: "{{ $labels.instance }} has truncated acknowledged records: `drave status` has their offsets"
+          summary: "{{ $labels.instance }} has truncated acknowledged records: `drave status` shows their offsets"

@@ -1,4 +1,4 @@
-# Names that kminion and Redpanda have for the same metrics, for dashboards made for them.
+# Recording rules that expose Drave's metrics under the names that kminion and Redpanda dashboards expect.
 groups:
   - name: kminion
     rules:

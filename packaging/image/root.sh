@@ -1,6 +1,6 @@
 #!/bin/bash
-# root.sh BINARY FOLDER            makes FOLDER the root of the small image: the server, its libraries, and the files for name resolution
-# root.sh BINARY FOLDER with-shell  the same with a shell, Kafka's tools, and the paths of Kafka's images
+# root.sh BINARY DIR            makes DIR the root of the small image: the server, its libraries, and the files for name resolution
+# root.sh BINARY DIR with-shell  the same with a shell, Kafka's tools, and the paths of Kafka's images
 # The second form needs bash-static and busybox-static.
 set -euo pipefail
 binary=${1:?} root=${2:?} kind=${3:-}
@@ -16,7 +16,7 @@ server() {
   for library in /lib/*-linux-gnu/libnss_files.so.2 /lib/*-linux-gnu/libnss_dns.so.2 /lib/*-linux-gnu/libresolv.so.2; do
     [ ! -e "$library" ] || copy "$library"
   done
-  # For the keys of an identity provider.
+  # CA certificates, for fetching an identity provider's signing keys.
   [ ! -e /etc/ssl/certs/ca-certificates.crt ] || copy /etc/ssl/certs/ca-certificates.crt
   echo "hosts: files dns" >"$root/etc/nsswitch.conf"
   printf '%s\n' root:x:0:0::/root:/bin/sh appuser:x:1000:1000::/home/appuser:/bin/sh >"$root/etc/passwd"
@@ -60,6 +60,6 @@ server
 if [ "$kind" = with-shell ]; then
   shell
   kafka
-  # The server and test libraries write into these directories, as any user: the images that this one replaces have different ones.
+  # The server and test libraries write into these directories, as any user: the images that this one replaces run as different users.
   chmod -R a+rwX "$root"/{home/appuser,opt,bitnami,etc/kafka,etc/confluent,var/lib,tmp/kraft-combined-logs,tmp/kafka-logs}
 fi

@@ -13,11 +13,11 @@ spec:
     metadata:
       labels: {app: drave}
     spec:
-      # A service with the name kafka would add variables that look like settings.
+      # A service named kafka would inject environment variables that look like settings.
       enableServiceLinks: false
-      # A stop first moves the leaderships to other nodes.
+      # A controlled shutdown first transfers partition leadership to other nodes.
       terminationGracePeriodSeconds: 60
-      # With OnRootMismatch, a start does not change the owner of each file again.
+      # OnRootMismatch avoids changing the ownership of every file on each start.
       securityContext:
         {runAsNonRoot: true, runAsUser: 1000, runAsGroup: 1000, fsGroup: 1000, fsGroupChangePolicy: OnRootMismatch, seccompProfile: {type: RuntimeDefault}}
       topologySpreadConstraints:
@@ -28,7 +28,7 @@ spec:
           image: drave:latest-static
           envFrom: [{configMapRef: {name: drave}}]
           env:
-            # The number at the end of the pod's name. Needs Kubernetes 1.28.
+            # The pod's ordinal index. Requires Kubernetes 1.28 or later.
             - {name: KAFKA_NODE_ID, valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
@@ -46,7 +46,7 @@ spec:
         accessModes: [ReadWriteOnce]
         resources: {requests: {storage: 10Gi}}
 ---
-# Upgrades of the machines stop one node at a time.
+# Draining Kubernetes nodes evicts only one Drave pod at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

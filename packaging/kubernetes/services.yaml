@@ -1,4 +1,4 @@
-# Clients connect to drave:9092 and learn the address of each node from there.
+# Clients bootstrap from drave:9092 and then discover each node's address.
 apiVersion: v1
 kind: Service
 metadata:
@@ -7,7 +7,7 @@ spec:
   selector: {app: drave}
   ports: [{name: kafka, port: 9092}]
 ---
-# Gives each node a name. Without the names of nodes that are not ready, the nodes would not find each other after all have stopped.
+# Headless service: publishes a DNS name for each pod, ready or not, so that the nodes find each other after a full shutdown.
 apiVersion: v1
 kind: Service
 metadata:

@@ -19,16 +19,16 @@ use tokio::net::TcpListener;
 
 #[derive(clap::Args, Debug)]
 pub struct Options {
-    /// Address of the listener.
+    /// Address to listen on.
     #[arg(long)]
     pub listen: String,
-    /// Directory of the files.
+    /// Directory for the data files.
     #[arg(long)]
     pub dir: PathBuf,
     /// Addresses of floors that replicate the files.
     #[arg(long)]
     pub follower: Vec<String>,
-    /// Respond once the data is synced; one sync covers many requests.
+    /// Respond only after fsync; one fsync covers many requests.
     #[arg(long)]
     pub sync: bool,
 }

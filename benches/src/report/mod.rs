@@ -22,7 +22,7 @@ const END: &str = "<!-- /figures -->\n";
 
 #[derive(clap::Args, Debug)]
 pub struct Options {
-    /// Raw figures of a run.
+    /// File containing the raw results of a run.
     file: PathBuf,
     /// Directory for benchmarks.md and its plots. Default: a directory named after FILE.
     #[arg(long)]
