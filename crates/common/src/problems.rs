@@ -107,10 +107,10 @@ pub fn id_list(ids: &[BrokerId]) -> String {
 
 pub fn missing_node(id: BrokerId) -> Problem {
     let remedy = format!(
-        "read its log and restart it; if the machine or its disk is lost, replace it: start an empty node with the \
-         same configuration and node.id={id}"
+        "check the node's log and restart the node; if its machine or disk is lost, start an empty \
+         replacement node with the same configuration and node.id={id}"
     );
-    Problem::new(format!("node {id} does not serve clients"), "its partitions have a replica less", remedy)
+    Problem::new(format!("node {id} is not serving clients"), "its partitions are under-replicated", remedy)
         .key(id.to_string())
 }
 
@@ -124,8 +124,9 @@ pub fn duplicate_addresses(listeners: Vec<(BrokerId, HostPort)>) -> Vec<Problem>
     let duplicates = brokers.into_iter().filter(|(_, ids)| ids.len() > 1).map(|(address, ids)| {
         let problem = Problem::new(
             format!("nodes {} have the same address in advertised.listeners: {address}", id_list(&ids)),
-            "clients and followers reach only one of them there",
-            "give each node its own address in advertised.listeners, and restart the changed nodes",
+            "clients and followers can reach only one of these nodes",
+            "give each node a unique address in advertised.listeners, and restart the nodes that you \
+             changed",
         );
         problem.key(address)
     });

@@ -8,22 +8,22 @@ use super::HostPort;
 
 /// Follows the options of the server.
 pub const AFTER_HELP: &str = "\
-A setting is taken from --override, else from the environment, else from the file, else it has its default.
-In the environment, log.retention.ms is KAFKA_LOG_RETENTION_MS: a dot is written _, an underscore __, a hyphen ___.
-KAFKA_CFG_LOG_RETENTION_MS, as in the bitnami/kafka image, is the same.
-With nothing configured this is one node on localhost:9092 that keeps its data in ./drave-data (log.dirs).";
+Settings take precedence in this order: --override, environment variables, the configuration file, defaults.
+The environment variable for log.retention.ms is KAFKA_LOG_RETENTION_MS: write a dot as _, an underscore as __
+and a hyphen as ___. The bitnami/kafka form, KAFKA_CFG_LOG_RETENTION_MS, is also accepted.
+By default, Drave runs a single node on localhost:9092 and stores its data in ./drave-data (log.dirs).";
 
 /// A Kafka-compatible log server.
 #[derive(Clone, Debug, Default, Parser)]
 #[command(name = "drave", version, about, after_help = AFTER_HELP)]
 pub struct Args {
-    /// Configuration with Kafka's keys, as a Java properties file
+    /// A Java properties file with Kafka broker settings
     #[arg(value_name = "server.properties")]
     pub file: Option<PathBuf>,
-    /// Checks whether a running node serves clients, then exits with 0 or 1. For health checks
+    /// Runs a health check: exits with 0 if the node is serving clients, and with 1 otherwise
     #[arg(long, value_name = "host:port", conflicts_with_all = ["file", "overrides"], value_parser = address)]
     pub probe: Option<HostPort>,
-    /// Sets one key; may be repeated
+    /// Overrides one setting; can be repeated
     #[arg(long = "override", value_name = "key=value", value_parser = assignment)]
     pub overrides: Vec<(String, String)>,
 }

@@ -32,13 +32,15 @@ pub enum InvalidSetting {
     #[error("{name}: {why}")]
     Security { name: String, why: String },
     /// A security setting that has no effect yet.
-    #[error("{name} is not supported yet and would have no effect: remove it to run without this protection")]
+    #[error(
+        "{name} is not supported yet and would not be enforced: remove it to run without this protection"
+    )]
     Unsupported { name: String },
-    #[error("{name} can only be changed by a restart")]
+    #[error("{name} cannot be updated dynamically: changing it requires a restart")]
     ReadOnly { name: String },
-    #[error("{name} can only be changed for one broker, not as the default of all")]
+    #[error("{name} can only be updated per broker, not as a cluster-wide default")]
     PerBroker { name: String },
-    #[error("{name} can only be changed for one listener, as listener.name.<listener>.{name}")]
+    #[error("{name} can only be updated per listener, as listener.name.<listener>.{name}")]
     PerListener { name: String },
     #[error("{name} is not a list: it does not support append and subtract")]
     NotAList { name: String },
@@ -158,7 +160,7 @@ pub fn expected(key: &Key) -> String {
     match (key.kind, key.rule) {
         (ValueType::Bool, _) => "true or false".into(),
         (ValueType::Int | ValueType::Short | ValueType::Long, Validator::GzipLevel) => {
-            "-1 or a whole number from 1 to 9".into()
+            "-1 or an integer from 1 to 9".into()
         }
         (ValueType::Int | ValueType::Short | ValueType::Long, _) => expected_number(key),
         (ValueType::Double, Validator::Ratio(most)) => format!("a number from 0 to {most}"),
@@ -166,8 +168,10 @@ pub fn expected(key: &Key) -> String {
         (ValueType::List, Validator::OneOf(words)) => format!("a list of {}", words.join(", ")),
         (_, Validator::OneOf(words) | Validator::AnyCase(words)) => format!("one of {}", words.join(", ")),
         (_, Validator::ThrottledReplicas) => "* or a list of partition:broker".into(),
-        (_, Validator::OffsetReset) => "earliest, latest or by_duration: and a duration like PT1H".into(),
-        (_, Validator::TopicPriorities) => "a list of topic:weight, from 1 to 100".into(),
+        (_, Validator::OffsetReset) => {
+            "earliest, latest or by_duration:DURATION, such as by_duration:PT1H".into()
+        }
+        (_, Validator::TopicPriorities) => "a list of topic:weight, with weights from 1 to 100".into(),
         (_, Validator::ShareFilter) => "a list of conditions like header.type=mail or key!=a*".into(),
         (ValueType::List, _) => "a list".into(),
         _ => "text".into(),
@@ -177,8 +181,8 @@ pub fn expected(key: &Key) -> String {
 fn expected_number(key: &Key) -> String {
     let bounds = bounds(key);
     match (*bounds.start(), *bounds.end()) {
-        (i64::MIN, i64::MAX) => "a whole number".into(),
-        (least, i64::MAX) => format!("a whole number of at least {least}"),
-        (least, most) => format!("a whole number from {least} to {most}"),
+        (i64::MIN, i64::MAX) => "an integer".into(),
+        (least, i64::MAX) => format!("an integer of at least {least}"),
+        (least, most) => format!("an integer from {least} to {most}"),
     }
 }

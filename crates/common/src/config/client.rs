@@ -69,7 +69,7 @@ impl ClientConfig {
             properties.iter().find_map(|(key, value)| Some((key, relative_path(value)?)))
         {
             return Err(format!(
-                "{key}: {path} needs an absolute path, because a context is used in every folder"
+                "{key}: {path} must be an absolute path, because a context can be used from any directory"
             ));
         }
         if let Some(addresses) = addresses {
@@ -87,7 +87,7 @@ impl ClientConfig {
             .ok_or("security.protocol: expected PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")?;
         if value(OTHER_TRUST_STORE).is_some() && value(TRUST_STORE).is_none() {
             return Err(format!(
-                "{OTHER_TRUST_STORE} is a key of librdkafka: set {TRUST_STORE}, as for Java clients"
+                "{OTHER_TRUST_STORE} is a librdkafka setting: use the Java client setting {TRUST_STORE}"
             ));
         }
         let mechanism = value("sasl.mechanism").unwrap_or("GSSAPI");
@@ -107,7 +107,7 @@ impl ClientConfig {
         let security = PeerSecurity::of_client(&layers, LISTENER, protocol, MECHANISM).map_err(|error| {
             let is_misnamed = |(other, own): &&(&str, &str)| value(other).is_some() && value(own).is_none();
             if let Some((other, own)) = OF_LIBRDKAFKA.iter().find(is_misnamed) {
-                return format!("{other} is a key of librdkafka: set {own}, as for Java clients");
+                return format!("{other} is a librdkafka setting: use the Java client setting {own}");
             }
             let own = format!("{PREFIX}{}.", mechanism.to_lowercase());
             error.to_string().replace(&own, "").replace(PREFIX, "").replace(MECHANISM, "sasl.mechanism")

@@ -80,7 +80,7 @@ fn local_retention(
     if (is_dynamic(local) || is_dynamic(total)) && (value == -1 || value > limit) {
         return Err(conflict(
             local,
-            format!("{local} is {value}, which keeps more than {total}, which is {limit}"),
+            format!("{local} is {value}, which retains more than {total}, which is {limit}"),
         ));
     }
     Ok(())

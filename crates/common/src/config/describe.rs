@@ -45,7 +45,7 @@ pub struct ConfigEntry {
     pub documentation: &'static str,
 }
 
-const NOT_ACTED_ON: &str = "Known from Kafka; has no effect here.";
+const NOT_ACTED_ON: &str = "Accepted for compatibility with Kafka; has no effect in Drave.";
 
 impl ConfigEntry {
     /// `is_default` in version 0.

@@ -22,7 +22,7 @@ pub enum FilterMistake {
     Quotes,
     #[error("the only wildcard is a * at the end of a value")]
     Wildcard,
-    #[error("no key meets all conditions; alternatives are written as key=a|b")]
+    #[error("no key can match all conditions; write alternatives as key=a|b")]
     Contradiction,
 }
 

@@ -150,7 +150,7 @@ fn parse_one(key: &'static str, item: &str, map: &ProtocolMap) -> Result<Listene
         parts.filter(|(name, _)| !name.is_empty()).ok_or_else(|| InvalidSetting::Value {
             name: key.into(),
             value: item.into(),
-            expected: "NAME://host:port, with commas between several".into(),
+            expected: "a comma-separated list of NAME://host:port".into(),
         })?;
     let name = name.to_uppercase();
     Ok(Listener { protocol: map.protocol(key, &name)?, name, address })

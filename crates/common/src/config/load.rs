@@ -79,7 +79,7 @@ fn read_file(path: &Path) -> Result<Vec<Setting>, String> {
     let file = File::open(path).map_err(unreadable)?;
     let len = file.take(MAX_FILE_LEN + 1).read_to_end(&mut content).map_err(unreadable)?;
     if len as u64 > MAX_FILE_LEN {
-        return Err(format!("cannot read {}: it is longer than {MAX_FILE_LEN} bytes", path.display()));
+        return Err(format!("cannot read {}: the file is larger than {MAX_FILE_LEN} bytes", path.display()));
     }
     from_file(path, &content)
 }
@@ -120,7 +120,7 @@ fn temporary_dirs(settings: &BTreeMap<String, Setting>) -> Option<String> {
         |dir: &String| ["/tmp", "/var/tmp"].iter().any(|temporary| Path::new(dir).starts_with(temporary));
     let found: BTreeSet<String> = dirs.filter(is_temporary).collect();
     let names = found.into_iter().collect::<Vec<_>>().join(", ");
-    let text = "records may be lost: systems delete files in temporary directories, as in";
+    let text = "records may be lost, because the operating system can delete files in temporary directories:";
     (!names.is_empty()).then(|| format!("{text} {names}"))
 }
 
@@ -201,7 +201,7 @@ fn warnings(settings: &BTreeMap<String, Setting>) -> Vec<String> {
     let unknown = settings.values().filter(is_unknown);
     let unknown = unknown.map(|s| format!("unknown setting, ignored: {} ({})", s.key, s.origin));
     let without_effect = (!without_effect.is_empty())
-        .then(|| format!("settings without effect yet: {}", without_effect.join(", ")));
+        .then(|| format!("settings that have no effect in Drave: {}", without_effect.join(", ")));
     unknown.chain(without_effect).collect()
 }
 

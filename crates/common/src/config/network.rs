@@ -147,13 +147,14 @@ fn check_controller(
         (true, Some(unbound), _) => format!("{name}: {unbound} is not in listeners"),
         (true, None, Some(Listener { name, .. })) if !roles.broker => {
             let why = format!(
-                "listeners: {name} is a listener for clients, but this node does not have the broker role"
+                "listeners: {name} is a client listener, but this node does not have the broker role"
             );
             return Err(conflict("listeners", why));
         }
         (false, ..) if names.iter().any(|name| is_bound(name)) => {
             format!(
-                "{name}: listeners has a controller listener, but this node does not have the controller role"
+                "{name}: listeners includes a controller listener, but this node does not have the \
+                 controller role"
             )
         }
         _ => return Ok(()),
@@ -168,7 +169,9 @@ fn check_named(read: &ConfigReader<'_>, names: &[String]) -> Result<(), InvalidS
     if names.is_empty() && read.roles()?.controller && is_reached {
         Err(conflict(
             "controller.listener.names",
-            "controller.listener.names is not set: name the listener by which other nodes reach this controller".into(),
+            "controller.listener.names is not set: set it to the listener that other nodes use to reach \
+             this controller"
+                .into(),
         ))
     } else {
         Ok(())
@@ -190,7 +193,10 @@ fn check_bound(
         }
         None if advertised.is_empty() => {
             let key = if read.is_set("advertised.listeners") { "advertised.listeners" } else { "listeners" };
-            Err(conflict(key, format!("{key}: there is no listener for clients, only for the controller")))
+            Err(conflict(
+                key,
+                format!("{key}: only controller listeners are configured; add a client listener"),
+            ))
         }
         None => Ok(()),
     }
@@ -228,7 +234,7 @@ fn inter_broker_name(
             Err(conflict(key, format!("{key}: {name} is not in advertised.listeners")))
         }
         (Some(name), _) if controller_names.contains(&name) => {
-            Err(conflict(key, format!("{key}: {name} belongs to the controller")))
+            Err(conflict(key, format!("{key}: {name} is a controller listener")))
         }
         (Some(name), _) => Ok(name),
         (None, _) if is_advertised(&protocol) => Ok(protocol),

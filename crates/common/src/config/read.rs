@@ -149,7 +149,7 @@ impl ConfigReader<'_> {
         let twice = dirs.iter().enumerate().find(|(at, dir)| dirs[..*at].contains(dir));
         match (self.list(name).iter().any(String::is_empty) || dirs.is_empty(), twice) {
             (true, _) => Err(conflict(name, format!("{name}: a directory name is empty"))),
-            (_, Some((_, dir))) => Err(conflict(name, format!("{name} names {} twice", dir.display()))),
+            (_, Some((_, dir))) => Err(conflict(name, format!("{name} lists {} twice", dir.display()))),
             _ => Ok(dirs),
         }
     }

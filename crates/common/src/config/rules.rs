@@ -110,7 +110,9 @@ pub(super) fn cordoned(read: &ConfigReader<'_>) -> Result<(), InvalidSetting> {
     let why = match cordoned.iter().find(|dir| !dirs.contains(dir)) {
         None => return Ok(()),
         Some(all) if all == "*" && cordoned.len() == 1 => return Ok(()),
-        Some(all) if all == "*" => format!("{name}: * stands for all directories, and allows no other value"),
+        Some(all) if all == "*" => {
+            format!("{name}: * means all directories and cannot be combined with other values")
+        }
         Some(other) => format!("{name}: {other} is not in log.dirs"),
     };
     Err(conflict(name, why))
@@ -188,7 +190,7 @@ pub(super) fn retention(read: &ConfigReader<'_>) -> Result<(), InvalidSetting> {
     let set = ["log.retention.ms", "log.retention.minutes", "log.retention.hours"];
     match set.into_iter().find(|name| zero && read.is_set(name)) {
         Some(name) => {
-            Err(conflict(name, format!("{name} is 0: expected -1 for no limit, or a positive time")))
+            Err(conflict(name, format!("{name} is 0: expected -1 for no limit, or a positive duration")))
         }
         None => Ok(()),
     }

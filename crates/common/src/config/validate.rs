@@ -121,7 +121,7 @@ fn validate_topic(overrides: &Overrides, broker: &BrokerConfig) -> Result<(), In
     match remote.and_then(|key| effective(&broker.layers, key, overrides)) {
         Some(Value::Bool(true)) => Err(InvalidSetting::Conflict {
             name: "remote.storage.enable",
-            why: "remote.storage.enable: this broker has no remote storage".into(),
+            why: "remote.storage.enable: tiered storage is not supported".into(),
         }),
         _ => Ok(()),
     }
@@ -191,7 +191,7 @@ fn validate_match(overrides: &Overrides) -> Result<(), InvalidSetting> {
         Err(InvalidSetting::Value { name: "match".into(), value: pattern.clone(), expected })
     };
     if let Some(pattern) = patterns.iter().find(|pattern| !is_known(pattern)) {
-        let expected = format!("name=pattern, the name being one of {}", CLIENT_PROPERTIES.join(", "));
+        let expected = format!("name=pattern, where name is one of {}", CLIENT_PROPERTIES.join(", "));
         return invalid(pattern, expected);
     }
     let is_malformed = |pattern: &&String| {

@@ -29,7 +29,7 @@ impl LogThrottle {
             return;
         };
         if suppressed > 0 {
-            warn!("suppressed {suppressed} warnings about connections");
+            warn!("suppressed {suppressed} connection warnings");
         }
         warn!("{line}");
     }

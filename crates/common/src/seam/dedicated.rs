@@ -42,7 +42,10 @@ async fn run_dedicated<F: Future<Output = ()> + Send + 'static>(name: &'static s
             thread.join().await;
         }
         Err(error) => {
-            tracing::warn!(%error, "cannot start a thread for a {name}, which shares the threads of requests instead");
+            tracing::warn!(
+                %error,
+                "cannot start a dedicated thread for a {name}; running it on the request threads instead"
+            );
             work.await;
         }
     }

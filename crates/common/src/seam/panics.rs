@@ -22,7 +22,7 @@ pub fn end_process_on_panic(report: fn(&PanicHookInfo)) {
             return tracing::error!(
                 place = place.map(tracing::field::display),
                 text,
-                "a bug, please report it: a request was dropped"
+                "a request was dropped because of a bug; please report it"
             );
         }
         report(info);

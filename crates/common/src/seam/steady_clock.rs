@@ -30,8 +30,8 @@ impl SteadyClock {
             let ahead_hours = now.wall.since(wall).as_secs() / 3600;
             tracing::warn!(
                 ahead_hours,
-                "system clock has jumped ahead; queues ignore the difference for an hour. If the clock is wrong, \
-                 correct it before then"
+                "system clock has jumped ahead; queues ignore the jump for one hour. If the clock is wrong, \
+                 correct it within that hour"
             );
         }
         Now { wall, ..now }

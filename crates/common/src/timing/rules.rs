@@ -45,17 +45,18 @@ pub enum RecordFault {
     #[error("header {0} is not a duration: use milliseconds as text, or a unit as in 90s, 1h or 7d")]
     Duration(String),
     #[error(
-        "header {0} is not a time: use milliseconds since 1970 as text, or RFC 3339 as in 2030-01-31T08:00:00Z"
+        "header {0} is not a timestamp: use Unix epoch milliseconds as text, or RFC 3339 as in \
+         2030-01-31T08:00:00Z"
     )]
     Instant(String),
     #[error(
-        "header {0} needs drave.version 6: until `drave feature upgrade`, give the time in a single header, in whole \
-         milliseconds"
+        "header {0} requires drave.version 6: run `drave feature upgrade`, or specify the time in a single \
+         header, in whole milliseconds"
     )]
     NeedsUpgrade(String),
-    #[error("the record has no key, but the target of the schedule is compacted")]
+    #[error("the record has no key, but the schedule's target topic is compacted")]
     NoKey,
-    #[error("the record takes {size} bytes, but the target of the schedule has max.message.bytes={limit}")]
+    #[error("the record is {size} bytes, but the schedule's target topic has max.message.bytes={limit}")]
     TooLarge { size: usize, limit: usize },
 }
 
@@ -64,7 +65,7 @@ pub enum TimingError {
     /// The first invalid records, at least one, with their indexes in the batch.
     #[error("{}", .0[0].1)]
     Records(Vec<(i32, RecordFault)>),
-    #[error("the headers cannot be checked: {0}; send smaller batches")]
+    #[error("cannot validate the record headers: {0}; send smaller batches")]
     Unreadable(#[from] RecordError),
     #[error(transparent)]
     Unwritable(#[from] BuildError),

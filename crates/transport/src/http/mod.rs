@@ -46,7 +46,7 @@ pub enum HttpError {
     Body { head: Box<response::Parts>, why: String },
     #[error("more than {MAX_REDIRECTS} redirects")]
     TooManyRedirects,
-    #[error("refused a redirect to {0}, which has another URL scheme")]
+    #[error("refused to follow a redirect to {0}, which uses a different URL scheme")]
     Redirect(String),
 }
 

@@ -164,7 +164,7 @@ pub trait SchemaMessage: FieldValue + Message + HeaderVersion {
 
     fn version(number: i16) -> Result<MessageVersion> {
         let VersionRange { min, max } = Self::VERSIONS;
-        ensure!((min..=max).contains(&number), "version {number} is not one of {min} to {max}");
+        ensure!((min..=max).contains(&number), "version {number} is outside the range {min} to {max}");
         Ok(MessageVersion { number, is_flexible: number >= Self::FLEXIBLE_SINCE })
     }
 }

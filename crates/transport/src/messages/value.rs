@@ -17,7 +17,7 @@ const MAX_STRING_LEN: usize = i16::MAX as usize;
 /// Memory is reserved for this many elements of an array, whatever length it claims. A longer one grows as it is read.
 const MAX_RESERVED: usize = 1024;
 
-const NULL: &str = "null in a field that cannot be null";
+const NULL: &str = "null in a non-nullable field";
 
 /// The version of a message that is read or written.
 #[derive(Clone, Copy, Debug)]

@@ -69,7 +69,7 @@ impl ClientLogin<'_> {
                 scram.second(received, salted).map(Some).ok_or("the node sent a malformed SCRAM message")
             }
             (Some(scram), _) if scram.is_authentic(received) => Ok(None),
-            (Some(_), _) => Err("the node does not know the credentials of this user"),
+            (Some(_), _) => Err("the node could not prove that it knows this user's SCRAM credentials"),
         }
     }
 }

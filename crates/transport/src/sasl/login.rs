@@ -27,13 +27,13 @@ pub enum LoginFailure {
     #[error("Authentication failed: Client requested an authorization id that is different from username")]
     OtherAuthorizationId,
     /// The text of this failure does not say whether the user, the password or the message is wrong.
-    #[error("malformed message or wrong credentials")]
+    #[error("malformed message or invalid credentials")]
     Malformed,
     /// The text is the answer of OAUTHBEARER to an invalid token.
     #[error("{{\"status\":\"invalid_token\"}}")]
     InvalidToken(#[from] TokenError),
     /// The connection must close without a response, so that the client connects again.
-    #[error("the public keys of the issuer have not been read yet")]
+    #[error("the issuer's public keys (JWKS) have not been loaded yet")]
     Unavailable,
     #[error("Cannot change principals during re-authentication from {from}: {to}")]
     OtherPrincipal { from: String, to: String },

@@ -43,36 +43,39 @@ pub enum KeySetError {
     Json(#[from] serde_json::Error),
     #[error("{0}")]
     Text(&'static str),
-    #[error("it has no public key that can verify tokens")]
+    #[error("the JWKS contains no public key that can verify tokens")]
     Empty,
-    #[error("the algorithm of its keys is not supported: {}", .0.join(", "))]
+    #[error("the algorithms of these JWKS keys are not supported: {}", .0.join(", "))]
     Unsupported(Vec<String>),
 }
 
 /// The reason why a token is refused. It contains no part of the token: whoever reads the log could use it elsewhere.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
-    #[error("it is no JSON Web Token")]
+    #[error("the token is not a JSON Web Token")]
     Malformed,
-    #[error("it is not signed")]
+    #[error("the token is not signed")]
     Unsigned,
-    #[error("it is signed, but this listener accepts only unsigned tokens")]
+    #[error("the token is signed, but this listener accepts only unsigned tokens")]
     Signed,
-    #[error("its algorithm is not supported: use RS, PS or ES with 256 or 384 bits, RS512, PS512 or EdDSA")]
+    #[error(
+        "the token's algorithm is not supported: use RS, PS or ES with 256 or 384 bits, RS512, PS512 or \
+         EdDSA"
+    )]
     Algorithm,
-    #[error("the provider has no key with its key id")]
+    #[error("the token's key id is not in the issuer's JWKS")]
     UnknownKey,
-    #[error("its signature does not belong to a key of the provider")]
+    #[error("the token's signature does not match any of the issuer's keys")]
     Signature,
-    #[error("its claim {0} is missing or has the wrong type")]
+    #[error("the token's {0} claim is missing or has the wrong type")]
     Claim(String),
-    #[error("its claim aud names no audience of sasl.oauthbearer.expected.audience")]
+    #[error("the token's aud claim does not match sasl.oauthbearer.expected.audience")]
     Audience,
-    #[error("its claim iss differs from sasl.oauthbearer.expected.issuer")]
+    #[error("the token's iss claim does not match sasl.oauthbearer.expected.issuer")]
     Issuer,
-    #[error("it expired {0} s ago by the clock of this node (claim exp)")]
+    #[error("the token expired {0} s ago according to this node's clock (exp claim)")]
     Expired(u64),
-    #[error("it becomes valid in {0} s by the clock of this node (claim {1})")]
+    #[error("the token is not valid for another {0} s according to this node's clock ({1} claim)")]
     TooEarly(u64, &'static str),
 }
 

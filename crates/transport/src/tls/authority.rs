@@ -12,9 +12,9 @@ use x509_parser::prelude::*;
 /// Why a certificate may not sign others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoAuthority {
-    #[error("its basicConstraints do not say CA:TRUE")]
+    #[error("its basicConstraints extension does not specify CA:TRUE")]
     NotCa,
-    #[error("its key usages lack keyCertSign")]
+    #[error("its keyUsage extension does not include keyCertSign")]
     NoCertSign,
     #[error("it is malformed")]
     Malformed,
@@ -57,7 +57,8 @@ pub fn report_own_certificates(security: &SecurityConfig) {
                 let name = distinguished_name(&certificate).unwrap_or_default();
                 let store = name_of(store);
                 tracing::info!(
-                    "{name} in {store} is trusted only for itself, not for certificates that it has signed: {why}"
+                    "{name} in {store} is trusted as an individual certificate, but not as a certificate \
+                     authority (CA): {why}"
                 );
             }
         }

@@ -27,14 +27,17 @@ use x509_parser::prelude::*;
 pub enum TlsError {
     #[error(transparent)]
     Store(#[from] StoreError),
-    #[error("ssl.cipher.suites names no supported cipher suite; supported: {0}")]
+    #[error("ssl.cipher.suites contains no supported cipher suite; supported: {0}")]
     CipherSuites(String),
     #[error(
-        "{0}: the private key does not belong to the first certificate; the certificate of the node comes first, then \
-         those of its authorities"
+        "{0}: the private key does not match the first certificate; put the node's certificate first, \
+         followed by its CA certificates"
     )]
     OtherKey(String),
-    #[error("the system has no trusted certificates{0}; install ca-certificates, or set SSL_CERT_FILE")]
+    #[error(
+        "no trusted CA certificates were found on this system{0}; install ca-certificates, or set \
+         SSL_CERT_FILE"
+    )]
     NoAuthorities(String),
     #[error("{0}")]
     Invalid(String),
@@ -58,10 +61,14 @@ pub struct ClientTls(Arc<ClientConfig>);
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityChange {
     #[error(
-        "the new certificate has the distinguished name {new}, not {old}; set ssl.allow.dn.changes to allow that"
+        "the new certificate has the distinguished name {new}, not {old}; set ssl.allow.dn.changes=true to \
+         allow this change"
     )]
     Name { old: String, new: String },
-    #[error("the new certificate lacks the names {0}; set ssl.allow.san.changes to allow that")]
+    #[error(
+        "the new certificate omits the subject alternative names {0}; set ssl.allow.san.changes=true to \
+         allow this change"
+    )]
     AlternativeNames(String),
 }
 
@@ -123,7 +130,7 @@ impl ServerTls {
     pub fn new(settings: &TlsSettings) -> Result<ServerTls, TlsError> {
         let provider = provider(settings)?;
         let store = settings.key_store.as_ref();
-        let store = store.ok_or_else(|| TlsError::Invalid("a listener with TLS needs a key store".into()))?;
+        let store = store.ok_or_else(|| TlsError::Invalid("a TLS listener requires a key store".into()))?;
         let key = certified_key(store, &provider)?;
         let certificate = key.cert[0].clone();
         let builder = ServerConfig::builder_with_provider(provider.clone())
@@ -152,7 +159,7 @@ impl ServerTls {
                 let name = distinguished_name(&certificate).unwrap_or_default();
                 let principal = self.rules.apply(&name);
                 let why = || {
-                    rustls::Error::General(format!("no rule of ssl.principal.mapping.rules matches {name}"))
+                    rustls::Error::General(format!("no rule in ssl.principal.mapping.rules matches {name}"))
                 };
                 Some(principal.ok_or_else(|| HandshakeError::Tls(why()))?)
             }
@@ -201,8 +208,7 @@ impl ClientTls {
     pub fn new(settings: &TlsSettings) -> Result<ClientTls, TlsError> {
         let provider = provider(settings)?;
         let store = settings.trust_store.as_ref();
-        let store =
-            store.ok_or_else(|| TlsError::Invalid("connections with TLS need a trust store".into()))?;
+        let store = store.ok_or_else(|| TlsError::Invalid("TLS connections require a trust store".into()))?;
         let verifier = CertificateVerifier::new(provider.clone(), read_trusted(store)?);
         let mut verifier = verifier.map_err(TlsError::Invalid)?;
         verifier.checks_host_names = settings.checks_host_names;

@@ -71,7 +71,8 @@ fn store(keys: &TokenKeys, text: &[u8], at: String) -> Result<(), KeySourceError
         Ok(unsupported) => {
             for id in unsupported {
                 tracing::warn!(
-                    "{at}: the key {id:?} is ignored, and its tokens are refused: its algorithm is not supported"
+                    "{at}: ignoring key {id:?} because its algorithm is not supported; tokens signed with \
+                     it are rejected"
                 );
             }
             Ok(())
@@ -121,7 +122,7 @@ async fn keep_fresh(
             }
             Err(error) => {
                 tracing::warn!(
-                    "the keys for OAUTHBEARER cannot be read: {error}. The next attempt is in {retry:?}"
+                    "cannot load the OAUTHBEARER public keys (JWKS): {error}. Retrying in {retry:?}"
                 );
                 sleep(retry).await;
                 retry = (2 * retry).min(longest_retry.max(first_retry));

@@ -23,25 +23,28 @@ pub enum StoreError {
     #[error("cannot read {}: {source}", path.display())]
     Unreadable { path: PathBuf, source: io::Error },
     #[error(
-        "{0} has the old format JKS; convert it with: keytool -importkeystore -srckeystore {0} -destkeystore {0}.p12 -deststoretype PKCS12"
+        "{0} is in the legacy JKS format; convert it with: keytool -importkeystore -srckeystore {0} \
+         -destkeystore {0}.p12 -deststoretype PKCS12"
     )]
     Jks(String),
-    #[error("cannot open {0}: the password is wrong, or the file is damaged")]
+    #[error("cannot open {0}: the password is wrong, or the file is corrupt")]
     Locked(String),
     #[error("{0} is neither PKCS#12 nor PEM")]
     UnknownFormat(String),
-    #[error("{0} has no private key with a certificate; a PEM file needs both")]
+    #[error("{0} contains no private key with a certificate; a PEM file must contain both")]
     NoKey(String),
-    #[error("{0} has no certificates to trust")]
+    #[error("{0} contains no trusted certificates")]
     NoCertificates(String),
     #[error("the private key in {0} cannot be decrypted: ssl.key.password is wrong or missing")]
     LockedKey(String),
     #[error(
-        "the private key in {0} has a kind that is not supported; use RSA, Ed25519, or EC with the name of the curve P-256, P-384 or P-521"
+        "the private key in {0} is of an unsupported type; use RSA, Ed25519, or EC with the named curve \
+         P-256, P-384 or P-521"
     )]
     KeyKind(String),
     #[error(
-        "the private key in {name} has the encryption {kind}, which is not supported; encrypt it again with: openssl pkcs8 -topk8 -v2 aes-256-cbc"
+        "the private key in {name} is encrypted with {kind}, which is not supported; re-encrypt it with: \
+         openssl pkcs8 -topk8 -v2 aes-256-cbc"
     )]
     KeyEncryption { name: String, kind: String },
 }

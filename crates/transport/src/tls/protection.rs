@@ -26,7 +26,7 @@ struct ProviderKeys {
 pub enum InvalidProtection {
     #[error(transparent)]
     Tls(#[from] TlsError),
-    #[error("the keys for OAUTHBEARER: {0}")]
+    #[error("cannot load the OAUTHBEARER public keys (JWKS): {0}")]
     Keys(#[from] KeySourceError),
 }
 

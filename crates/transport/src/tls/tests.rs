@@ -204,7 +204,7 @@ fn a_new_certificate_keeps_its_names_unless_they_may_change() {
     reload(listener("node", &["a", "b", "c"]), (false, false)).unwrap();
     let refused = reload(listener("node", &["a", "c"]), (true, false));
     assert!(
-        matches!(refused, Err(ReloadError::Identity(why)) if why.to_string().contains("lacks the names"))
+        matches!(refused, Err(ReloadError::Identity(why)) if why.to_string().contains("omits the subject"))
     );
     let refused = reload(listener("other", &["a", "b", "c"]), (false, true));
     assert!(

@@ -36,7 +36,7 @@ pub enum HandshakeError {
     #[error("the client does not use TLS")]
     NotTls,
     /// The health check begins without TLS.
-    #[error("it was a health check without TLS")]
+    #[error("the connection was a plaintext health check")]
     HealthCheck,
     #[error("TLS handshake failed: {0}")]
     Tls(rustls::Error),

@@ -46,7 +46,7 @@ pub(super) struct CertificateVerifier {
 
 /// A certificate whose issuer is trusted, but may not sign others.
 #[derive(thiserror::Error)]
-#[error("it is signed by {issuer}, which is trusted only for itself: {why}")]
+#[error("the certificate is signed by {issuer}, which is not trusted as a certificate authority (CA): {why}")]
 struct UnentitledIssuer {
     issuer: String,
     why: NoAuthority,
@@ -74,7 +74,7 @@ impl CertificateVerifier {
         let all = store_of(trusted.iter());
         let roots = store_of(trusted.iter().filter(|certificate| is_authority(certificate)));
         if all.is_empty() {
-            return Err("the trust store has no valid certificate".into());
+            return Err("the trust store contains no valid certificate".into());
         }
         let unlimited = roots.roots.iter().filter(|root| root.name_constraints.is_none());
         let unlimited_roots = unlimited.cloned().collect();

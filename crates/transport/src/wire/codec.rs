@@ -33,7 +33,7 @@ pub struct BadRequest {
 /// The largest response, in bytes. Metadata needs far less.
 const MAX_RESPONSE_LEN: usize = 256 << 20;
 
-const TOO_MANY_NUMBERS: &str = "too many numbers and lengths for its size";
+const TOO_MANY_NUMBERS: &str = "too many numeric and length fields for the message size";
 
 /// A response that is too large, or has a field that its version lacks. The handler is at fault, not the client.
 #[derive(Debug, Error)]

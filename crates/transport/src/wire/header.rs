@@ -55,7 +55,7 @@ pub enum HeaderError {
     UnknownKey(i16),
     #[error("negative API version {0}")]
     NegativeVersion(i16),
-    #[error("negative length of the client id")]
+    #[error("negative client id length")]
     BadClientId,
     #[error(transparent)]
     Varint(#[from] VarintError),

@@ -36,7 +36,10 @@ pub fn read_handshake(response: Bytes) -> Result<(), String> {
         0 => Ok(()),
         code => {
             let enabled: Vec<&str> = answer.mechanisms.iter().map(|mechanism| mechanism.as_str()).collect();
-            Err(format!("the node refused the SASL mechanism (error {code}); it has {}", enabled.join(", ")))
+            Err(format!(
+                "the node rejected the SASL mechanism (error {code}); enabled mechanisms: {}",
+                enabled.join(", ")
+            ))
         }
     }
 }
@@ -47,7 +50,7 @@ pub fn read_authenticate(response: Bytes) -> Result<LoginAnswer, String> {
     if answer.error_code != 0 {
         return Err(answer
             .error_message
-            .map_or_else(|| "the login failed".to_owned(), |text| text.to_string()));
+            .map_or_else(|| "authentication failed".to_owned(), |text| text.to_string()));
     }
     let lifetime = u64::try_from(answer.session_lifetime_ms).ok().filter(|ms| *ms > 0);
     Ok(LoginAnswer { token: answer.auth_bytes, lifetime: lifetime.map(Duration::from_millis) })
@@ -70,7 +73,7 @@ fn frame<R: Request>(version: i16, request: &R) -> Bytes {
 }
 
 fn read<R: Decodable + HeaderVersion>(mut response: Bytes, version: i16) -> Result<R, String> {
-    let malformed = |_| "the node sent a malformed response to the login".to_owned();
+    let malformed = |_| "the node sent a malformed authentication response".to_owned();
     response.try_get_i32().map_err(|error| malformed(error.into()))?;
     R::decode(&mut response, version).map_err(malformed)
 }

@@ -12,105 +12,107 @@ pub(super) const KEYS: &[Key] = &[
         .default("86400000")
         .at_least(0)
         .cluster_wide()
-        .doc("The time for which a compacted topic keeps tombstones."),
-    long("log.cleaner.max.compaction.lag.ms")
-        .default("9223372036854775807")
-        .at_least(1)
-        .cluster_wide()
-        .doc("The age of a record at which its log is compacted even if min.cleanable.dirty.ratio is not reached."),
+        .doc("How long a compacted topic retains tombstones."),
+    long("log.cleaner.max.compaction.lag.ms").default("9223372036854775807").at_least(1).cluster_wide().doc(
+        "The record age that triggers log compaction even if min.cleanable.dirty.ratio has not been \
+             reached.",
+    ),
     double("log.cleaner.min.cleanable.ratio")
         .default("0.5")
         .ratio(1.0)
         .cluster_wide()
-        .doc("The share of uncompacted bytes that a log must exceed to be compacted."),
+        .doc("The fraction of uncompacted (dirty) bytes above which a log is eligible for compaction."),
     long("log.cleaner.min.compaction.lag.ms")
         .default("0")
         .at_least(0)
         .cluster_wide()
-        .doc("The age that a record must reach to be compacted."),
-    list("log.cleanup.policy")
-        .default("delete")
-        .one_of(&["compact", "delete"])
-        .cluster_wide()
-        .doc("Whether old records are deleted, compacted (only the last record of each key stays), or both."),
-    long("log.flush.interval.messages")
-        .default("9223372036854775807")
-        .at_least(1)
-        .cluster_wide()
-        .doc("The number of records after which a partition is synced to disk; 1 means before each acknowledgement."),
+        .doc("The minimum age of a record before it can be compacted."),
+    list("log.cleanup.policy").default("delete").one_of(&["compact", "delete"]).cluster_wide().doc(
+        "Whether old records are deleted, compacted (only the latest record per key is retained), or \
+             both.",
+    ),
+    long("log.flush.interval.messages").default("9223372036854775807").at_least(1).cluster_wide().doc(
+        "The number of records after which a partition is flushed to disk (fsync); 1 flushes before \
+             every acknowledgement.",
+    ),
     long("log.flush.interval.ms")
         .cluster_wide()
         .family(FLUSH)
-        .doc("The longest time before a record is synced to disk."),
+        .doc("The maximum time before a record is flushed to disk (fsync)."),
     long("log.flush.scheduler.interval.ms")
         .default("9223372036854775807")
-        .doc("The value of log.flush.interval.ms if that is not set."),
+        .doc("The flush interval used if log.flush.interval.ms is not set."),
     int("log.index.interval.bytes")
         .default("4096")
         .at_least(0)
         .cluster_wide()
-        .doc("The bytes of a log between two index entries."),
+        .doc("The number of log bytes between index entries."),
     int("log.index.size.max.bytes")
         .default("10485760")
         .at_least(4)
         .cluster_wide()
-        .doc("The largest index file; a full one starts a new segment."),
+        .doc("The maximum size of an index file. A new segment is rolled when the index is full."),
     text("log.message.timestamp.type")
         .default("CreateTime")
         .one_of(&["CreateTime", "LogAppendTime"])
         .cluster_wide()
-        .doc("Whether the timestamp of a record is set by the producer (CreateTime) or at the append (LogAppendTime)."),
+        .doc(
+            "Whether record timestamps are set by the producer (CreateTime) or by the broker \
+             (LogAppendTime).",
+        ),
     long("log.message.timestamp.before.max.ms")
         .default("9223372036854775807")
         .at_least(0)
         .cluster_wide()
-        .doc("How far the timestamp of a record may lie in the past."),
+        .doc("How far in the past a record timestamp can be."),
     long("log.message.timestamp.after.max.ms")
         .default("3600000")
         .at_least(0)
         .cluster_wide()
-        .doc("How far the timestamp of a record may lie in the future."),
+        .doc("How far in the future a record timestamp can be."),
     long("log.retention.bytes")
         .default("-1")
         .cluster_wide()
-        .doc("The size above which a partition deletes its oldest segments; -1 means no limit."),
+        .doc("The partition size above which the oldest segments are deleted; -1 means no limit."),
     long("log.retention.ms")
         .cluster_wide()
         .family(RETENTION)
-        .doc("The age at which records are deleted; -1 means never."),
-    int("log.retention.minutes").family(RETENTION).doc("The value of log.retention.ms in minutes, if that is not set."),
-    int("log.retention.hours")
-        .default("168")
+        .doc("How long records are retained before they are deleted; -1 means no time limit."),
+    int("log.retention.minutes")
         .family(RETENTION)
-        .doc("The value of log.retention.ms in hours, if neither that nor log.retention.minutes is set."),
+        .doc("The retention time in minutes, used if log.retention.ms is not set."),
+    int("log.retention.hours").default("168").family(RETENTION).doc(
+        "The retention time in hours, used if neither log.retention.ms nor log.retention.minutes is \
+             set.",
+    ),
     long("log.roll.ms")
         .at_least(1)
         .cluster_wide()
         .family(ROLL)
-        .doc("The age at which a new segment is started even if the old one is not full."),
+        .doc("The age at which the active segment is rolled even if it is not full."),
     int("log.roll.hours")
         .default("168")
         .at_least(1)
         .family(ROLL)
-        .doc("The value of log.roll.ms in hours, if that is not set."),
+        .doc("The segment roll time in hours, used if log.roll.ms is not set."),
     long("log.roll.jitter.ms")
         .at_least(0)
         .cluster_wide()
         .family(JITTER)
-        .doc("The largest random time that is subtracted from log.roll.ms."),
+        .doc("The maximum random jitter subtracted from log.roll.ms."),
     int("log.roll.jitter.hours")
         .default("0")
         .at_least(0)
         .family(JITTER)
-        .doc("The value of log.roll.jitter.ms in hours, if that is not set."),
+        .doc("The maximum roll jitter in hours, used if log.roll.jitter.ms is not set."),
     int("log.segment.bytes")
         .default("1073741824")
         .at_least(1_048_576)
         .cluster_wide()
-        .doc("The size at which a new segment is started."),
+        .doc("The size at which the active segment is rolled."),
     long("log.segment.delete.delay.ms")
         .default("60000")
         .at_least(0)
         .cluster_wide()
-        .doc("The time for which the files of a deleted segment stay on disk."),
+        .doc("How long the files of a deleted segment remain on disk."),
 ];

@@ -26,7 +26,8 @@ impl AuthorizerSettings {
             STANDARD => {}
             "" if !value(SUPER_USERS).is_empty() => {
                 let why = format!(
-                    "it has no effect without an authorizer, and every client may do everything: set {CLASS}={STANDARD}, or remove it"
+                    "this setting has no effect without an authorizer, so every client would have all \
+                     permissions: set {CLASS}={STANDARD}, or remove the setting"
                 );
                 return Err(refused(SUPER_USERS, why));
             }
@@ -38,7 +39,7 @@ impl AuthorizerSettings {
         if let Some(user) = super_users.iter().find(|user| !user.contains(':')) {
             return Err(refused(
                 SUPER_USERS,
-                format!("{user:?} has no type: expected User:name, with semicolons between several"),
+                format!("{user:?} has no principal type: expected a semicolon-separated list of User:name"),
             ));
         }
         let allows_without_acl = match value(ALLOW_EVERYONE).to_lowercase().as_str() {

@@ -22,11 +22,11 @@ const CONTROL_FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "option
 /// Malformed text. Never quotes it: it contains passwords.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum JaasError {
-    #[error("expected the class of a login module")]
+    #[error("expected a login module class")]
     ModuleClass,
-    #[error("expected required, requisite, sufficient or optional after the class of the login module")]
+    #[error("expected required, requisite, sufficient or optional after the login module class")]
     ControlFlag,
-    #[error("expected key=\"value\"; numbers need quotes")]
+    #[error("expected key=\"value\"; numbers must be quoted")]
     Option,
     #[error("a semicolon is missing at the end of a login module")]
     Unterminated,

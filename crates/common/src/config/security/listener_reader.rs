@@ -69,7 +69,7 @@ impl<'a> ListenerReader<'a> {
     pub fn number_for(&self, mechanism: &str, key: &'static str) -> Result<i64, InvalidSetting> {
         let (name, value) = self.text_for(mechanism, key);
         let value = value.unwrap_or_default();
-        value.parse().map_err(|_| refused(name, "expected a whole number"))
+        value.parse().map_err(|_| refused(name, "expected an integer"))
     }
 
     /// Refuses the first of these keys that is set: it would have no effect.
@@ -77,7 +77,7 @@ impl<'a> ListenerReader<'a> {
         match unsupported.iter().find(|key| self.is_changed(key)) {
             Some(key) => Err(refused(
                 self.setting(key).0,
-                "not supported on a listener with TLS or SASL: remove it, or this listener",
+                "not supported on a listener with TLS or SASL: remove the setting or the listener",
             )),
             None => Ok(()),
         }

@@ -219,7 +219,7 @@ fn check_own_login(
     }
     let mechanism = login.mechanism.name();
     let name = &to_brokers.listener;
-    let why = format!("{mechanism} is not one of the sasl.enabled.mechanisms of the listener {name}");
+    let why = format!("{mechanism} is not in sasl.enabled.mechanisms for listener {name}");
     Err(refused("sasl.mechanism.inter.broker.protocol", why))
 }
 

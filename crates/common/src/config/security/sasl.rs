@@ -80,7 +80,7 @@ pub(super) fn mechanisms(reader: &ListenerReader<'_>) -> Result<Vec<MechanismSet
     let name = if reader.own(ENABLED).is_some() { reader.own_name(ENABLED) } else { ENABLED.into() };
     let enabled = reader.list(ENABLED);
     if enabled.is_empty() {
-        return Err(refused(name, "a listener with SASL needs at least one mechanism"));
+        return Err(refused(name, "a SASL listener requires at least one mechanism"));
     }
     enabled
         .iter()
@@ -93,7 +93,10 @@ fn settings(reader: &ListenerReader<'_>, mechanism: Mechanism) -> Result<Mechani
     let handler = format!("{lower}.sasl.server.callback.handler.class");
     let is_set = reader.own(&handler).is_some_and(|class| !class.is_empty());
     if is_set && mechanism != Mechanism::OauthBearer {
-        return Err(refused(reader.own_name(&handler), "classes are not loaded: remove it"));
+        return Err(refused(
+            reader.own_name(&handler),
+            "custom Java classes are not supported: remove this setting",
+        ));
     }
     let module = reader.login_module(mechanism.name(), mechanism.login_module())?;
     let tokens = (mechanism == Mechanism::OauthBearer)
@@ -103,7 +106,7 @@ fn settings(reader: &ListenerReader<'_>, mechanism: Mechanism) -> Result<Mechani
         (Mechanism::Plain, Some(module)) => users(module),
         (Mechanism::Plain, None) => {
             let name = reader.own_name(&format!("{lower}.sasl.jaas.config"));
-            return Err(refused(name, "PLAIN is enabled, but this key does not define its users"));
+            return Err(refused(name, "PLAIN is enabled, but this setting defines no users"));
         }
         _ => BTreeMap::new(),
     };
@@ -125,7 +128,10 @@ impl NodeLogin {
         let mechanism = reader.text(key).unwrap_or_default();
         let mechanism = supported(&mechanism).map_err(|why| refused(key, why))?;
         if mechanism == Mechanism::OauthBearer {
-            return Err(refused(key, "nodes log in by PLAIN, SCRAM or a certificate, not by OAUTHBEARER"));
+            return Err(refused(
+                key,
+                "nodes cannot authenticate to each other with OAUTHBEARER: use PLAIN, SCRAM or mutual TLS",
+            ));
         }
         let module = reader.login_module(mechanism.name(), mechanism.login_module())?;
         let mut options = module.map(|module| module.options).unwrap_or_default();
@@ -135,7 +141,7 @@ impl NodeLogin {
             }
             _ => {
                 let text = format!("{}.sasl.jaas.config", mechanism.name().to_lowercase());
-                let why = "it needs a username and a password to log in with";
+                let why = "a username and a password are required for authentication";
                 Err(refused(reader.own_name(&text), why))
             }
         }

@@ -72,11 +72,13 @@ impl TlsSettings {
         };
         let settings = TlsSettings { client_auth, ..TlsSettings::read(reader)? };
         if settings.key_store.is_none() {
-            let why = "a listener with TLS needs a key: set it, or ssl.keystore.key and ssl.keystore.certificate.chain";
+            let why = "a TLS listener requires a private key: configure this setting, or ssl.keystore.key and \
+                 ssl.keystore.certificate.chain";
             return Err(refused(reader.own_name("ssl.keystore.location"), why));
         }
         if settings.trust_store.is_none() && client_auth != ClientAuth::None {
-            let why = "ssl.client.auth needs the certificates of the authorities that clients may have";
+            let why = "ssl.client.auth requires a trust store with the CA certificates that sign client \
+                 certificates";
             return Err(refused(reader.own_name("ssl.truststore.location"), why));
         }
         Ok(settings)
@@ -88,7 +90,7 @@ impl TlsSettings {
             Some(_) => Ok(settings),
             None => Err(refused(
                 reader.own_name("ssl.truststore.location"),
-                "this node cannot verify other nodes without the certificate of their authority",
+                "this node cannot verify other nodes without their CA certificate",
             )),
         }
     }

@@ -109,7 +109,9 @@ impl TokenSettings {
             (UNSIGNED, Some(_)) => {
                 return Err(refused(
                     name,
-                    format!("{UNSIGNED} does not verify signatures: remove one of them"),
+                    format!(
+                        "{UNSIGNED} does not verify signatures: remove either that handler or this setting"
+                    ),
                 ));
             }
             (class, Some(location)) if class.is_empty() || SIGNED.contains(&class) => {
@@ -118,7 +120,8 @@ impl TokenSettings {
             }
             (class, None) if class.is_empty() || SIGNED.contains(&class) => {
                 let why = format!(
-                    "OAUTHBEARER needs the public keys of the issuer, as an https URL or a file URL. To accept unsigned tokens in a test, set {handler_name}={UNSIGNED}"
+                    "OAUTHBEARER requires the issuer's public keys (JWKS), as an https URL or a file URL. \
+                     To accept unsigned tokens for testing, set {handler_name}={UNSIGNED}"
                 );
                 return Err(refused(name, why));
             }
@@ -131,7 +134,10 @@ impl TokenSettings {
         };
         let (validator_name, validator) = text(VALIDATOR);
         if validator.is_some_and(|class| !STANDARD_VALIDATORS.contains(&&*class)) {
-            return Err(refused(validator_name, "classes are not loaded: remove it"));
+            return Err(refused(
+                validator_name,
+                "custom Java classes are not supported: remove this setting",
+            ));
         }
         let skew = reader.number_for(mechanism, "sasl.oauthbearer.clock.skew.seconds")?;
         Ok(TokenSettings {
@@ -152,7 +158,9 @@ impl SignedTokens {
         // Without it, a token that the issuer made for another service would log in here.
         let required = |key| {
             let (name, value) = reader.text_for(mechanism, key);
-            value.ok_or_else(|| refused(name, "set it, or tokens for other services would be accepted here"))
+            let why =
+                "this setting is required; without it, tokens issued for other services would be accepted";
+            value.ok_or_else(|| refused(name, why))
         };
         let time = |key| {
             let ms = reader.number_for(mechanism, key)?;
@@ -186,14 +194,14 @@ impl KeyLocation {
             return if path.starts_with('/') {
                 Ok(KeyLocation::File(path.into()))
             } else {
-                Err("the path of a file URL is absolute: file:///path".into())
+                Err("a file URL must have an absolute path: file:///path".into())
             };
         }
         let uri: Uri = url.parse().map_err(|error| format!("malformed URL: {error}"))?;
         match (uri.scheme_str(), uri.host()) {
             (Some("https"), Some(_)) => Ok(KeyLocation::Https(uri)),
             _ => Err(format!(
-                "{}: expected an https URL or a file URL; anyone could change keys sent without TLS",
+                "{}: expected an https URL or a file URL; keys fetched without TLS could be tampered with",
                 without_secrets(&uri)
             )),
         }

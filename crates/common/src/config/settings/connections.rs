@@ -12,24 +12,24 @@ use std::time::Duration;
 settings! {
     /// Connections with clients, and the memory for their requests.
     pub struct SocketSettings {
-        /// The largest request that is accepted; a larger one closes its connection.
+        /// The maximum request size. A connection that sends a larger request is closed.
         request_max_bytes: usize = int("socket.request.max.bytes").default("104857600").at_least(1),
-        /// The send buffer of a client connection; with -1 the kernel adapts it.
+        /// The socket send buffer size for client connections; -1 lets the kernel tune it.
         send_buffer_bytes: i32 = int("socket.send.buffer.bytes").default("-1"),
-        /// The receive buffer of a client connection; with -1 the kernel adapts it.
+        /// The socket receive buffer size for client connections; -1 lets the kernel tune it.
         receive_buffer_bytes: i32 = int("socket.receive.buffer.bytes").default("-1"),
-        /// The number of connections that may wait to be accepted.
+        /// The maximum number of connections waiting to be accepted.
         listen_backlog: i32 = int("socket.listen.backlog.size").default("1024").at_least(1),
-        /// The time after which a connection without requests is closed; a negative value means never.
+        /// How long a connection can be idle before it is closed; a negative value disables the timeout.
         max_idle: Option<Duration> = long("connections.max.idle.ms").default("600000"),
-        /// The number of open connections; the listener of brokers is exempt if there are others.
+        /// The maximum number of open connections. The inter-broker listener is exempt if there are other listeners.
         max_connections: usize = int("max.connections").default("2147483647").at_least(0),
-        /// The number of open connections from one IP address.
+        /// The maximum number of open connections per IP address.
         max_connections_per_ip: usize = int("max.connections.per.ip").default("2147483647").at_least(0),
-        /// Other limits for single hosts, as host:count.
+        /// Per-host overrides of max.connections.per.ip, as a list of host:count.
         max_connections_per_ip_overrides: BTreeMap<String, usize> = text("max.connections.per.ip.overrides")
             .default(""),
-        /// The bytes of requests that are held in memory at a time; -1 derives a limit from the available memory.
+        /// The maximum total size of requests held in memory; -1 derives the limit from the available memory.
         queued_max_request_bytes: i64 = long("queued.max.request.bytes").default("-1"),
     }
 }
@@ -37,11 +37,12 @@ settings! {
 settings! {
     /// Fetch requests of consumers.
     pub struct FetchSettings {
-        /// The largest fetch response; only its first batch may exceed it.
+        /// The maximum size of a fetch response. The first batch is returned even if it is larger.
         max_bytes: i32 = int("fetch.max.bytes").default("57671680").at_least(1_024),
-        /// The number of incremental fetch sessions that are kept.
+        /// The maximum number of cached incremental fetch sessions.
         max_sessions: usize = int("max.incremental.fetch.session.cache.slots").default("1000").at_least(0),
-        /// The class that chooses the replica from which a consumer reads: LeaderSelector or RackAwareReplicaSelector.
+        /// The class that selects the replica that a consumer fetches from: LeaderSelector, or RackAwareReplicaSelector
+        /// for follower fetching.
         replica_selector: ReplicaSelector = text("replica.selector.class"),
     }
 }

@@ -9,16 +9,16 @@ use std::time::Duration;
 settings! {
     /// The controllers of the cluster, and the balance of leaders.
     pub struct ControllerSettings {
-        /// The controllers of the cluster, as id@host:port; if not set, this node is the only one.
+        /// The voters of the controller quorum, as id@host:port. By default, this node is the only controller.
         voters: Vec<QuorumVoter> = list("controller.quorum.voters").default(""),
-        /// The addresses of controllers, for a cluster without controller.quorum.voters.
+        /// The controller addresses used to discover the quorum if controller.quorum.voters is not set.
         bootstrap_servers: Vec<HostPort> = list("controller.quorum.bootstrap.servers").default(""),
-        /// Whether a controller without a vote gets one by itself, and replaces the vote of a directory that it has
-        /// lost.
+        /// Whether a controller automatically joins the quorum as a voter. If it has lost its metadata directory, it
+        /// also replaces its old voter entry.
         auto_join: bool = flag("controller.quorum.auto.join.enable").default("false"),
-        /// Whether preferred leaders get their partitions back once they are in sync.
+        /// Whether leadership automatically returns to the preferred replica once that replica is in sync.
         auto_leader_rebalance: bool = flag("auto.leader.rebalance.enable").default("true"),
-        /// The time between two checks for partitions that a preferred leader can get back.
+        /// How often the controller checks for partitions that need a preferred leader election.
         leader_imbalance_check_interval: Duration = long("leader.imbalance.check.interval.seconds")
             .default("300")
             .at_least(1),

@@ -17,21 +17,21 @@ const ASSIGNORS: &[&str] = &[
 settings! {
     /// Committed offsets.
     pub struct OffsetSettings {
-        /// The number of partitions of __consumer_offsets, which is fixed once the topic exists.
+        /// The partition count of __consumer_offsets. It cannot be changed once the topic exists.
         topic_partitions: i32 = int("offsets.topic.num.partitions").default("50").at_least(1),
-        /// The replication factor of __consumer_offsets; if not set, it does not exceed the number of brokers.
+        /// The replication factor of __consumer_offsets. The default is capped at the number of brokers.
         topic_replication_factor: ReplicationFactor = short("offsets.topic.replication.factor")
             .default("3")
             .at_least(1),
         /// The segment size of __consumer_offsets.
         topic_segment_bytes: i32 = int("offsets.topic.segment.bytes").default("104857600").at_least(1),
-        /// The longest metadata text that a client can commit with an offset.
+        /// The maximum size of the metadata that a client can commit with an offset.
         metadata_max_bytes: usize = int("offset.metadata.max.bytes").default("4096"),
-        /// The longest time that an offset commit waits for replication.
+        /// How long an offset commit waits for replication before it times out.
         commit_timeout: Duration = int("offsets.commit.timeout.ms").default("5000").at_least(1),
-        /// The time for which the offsets of a group are kept after the group has become empty.
+        /// How long committed offsets are retained after a group becomes empty.
         retention: Duration = int("offsets.retention.minutes").default("10080").at_least(1),
-        /// The time between two checks for expired offsets.
+        /// How often the group coordinator checks for expired offsets.
         retention_check_interval: Duration = long("offsets.retention.check.interval.ms").default("600000").at_least(1),
     }
 }
@@ -39,13 +39,13 @@ settings! {
 settings! {
     /// Groups of the classic protocol.
     pub struct ClassicGroupSettings {
-        /// The time for which the first rebalance of an empty group waits for more members.
+        /// How long an empty group waits for more members to join before its first rebalance.
         initial_rebalance_delay: Duration = int("group.initial.rebalance.delay.ms").default("3000"),
-        /// The shortest session timeout that a group member can request.
+        /// The minimum session timeout that a group member can request.
         min_session_timeout: Duration = int("group.min.session.timeout.ms").default("6000"),
-        /// The longest session timeout that a group member can request.
+        /// The maximum session timeout that a group member can request.
         max_session_timeout: Duration = int("group.max.session.timeout.ms").default("1800000"),
-        /// The largest number of members in a group.
+        /// The maximum number of members in a group that uses the classic protocol.
         max_size: usize = int("group.max.size").default("2147483647").at_least(1),
     }
 }
@@ -53,32 +53,33 @@ settings! {
 settings! {
     /// Groups of the consumer protocol (KIP-848).
     pub struct ConsumerGroupSettings {
-        /// The enabled group protocols, which must contain classic; share has no effect.
+        /// The enabled rebalance protocols. The list must include classic; listing share has no effect.
         protocols: Vec<String> = list("group.coordinator.rebalance.protocols")
             .default("classic,consumer,streams")
             .one_of(&["consumer", "classic", "share", "streams"]),
-        /// The assignors of the consumer protocol. The first one is used if the members name none.
+        /// The server-side assignors for the consumer protocol. The first is used unless members request another.
         assignors: Vec<String> = list("group.consumer.assignors").default("uniform,range").one_of(ASSIGNORS),
-        /// The largest number of members in a group of the consumer protocol.
+        /// The maximum number of members in a group using the consumer protocol.
         max_size: usize = int("group.consumer.max.size").default("2147483647").at_least(1),
-        /// The time without heartbeats after which a member of the consumer protocol is removed.
+        /// How long a member using the consumer protocol can go without a heartbeat before it is removed.
         session_timeout_ms: i32 = int("group.consumer.session.timeout.ms").default("45000").at_least(1),
-        /// The shortest session timeout that a group of the consumer protocol can set.
+        /// The minimum session timeout that a group using the consumer protocol can set.
         min_session_timeout_ms: i32 = int("group.consumer.min.session.timeout.ms").default("45000").at_least(1),
-        /// The longest session timeout that a group of the consumer protocol can set.
+        /// The maximum session timeout that a group using the consumer protocol can set.
         max_session_timeout_ms: i32 = int("group.consumer.max.session.timeout.ms").default("60000").at_least(1),
-        /// The time between two heartbeats of a member of the consumer protocol.
+        /// The heartbeat interval for members using the consumer protocol.
         heartbeat_interval_ms: i32 = int("group.consumer.heartbeat.interval.ms").default("5000").at_least(1),
-        /// The shortest heartbeat interval that a group can set.
+        /// The minimum heartbeat interval that a group can set.
         min_heartbeat_interval_ms: i32 = int("group.consumer.min.heartbeat.interval.ms").default("5000").at_least(1),
-        /// The longest heartbeat interval that a group can set.
+        /// The maximum heartbeat interval that a group can set.
         max_heartbeat_interval_ms: i32 = int("group.consumer.max.heartbeat.interval.ms").default("15000").at_least(1),
-        /// The longest time until a regular expression of a group is resolved again, with the client's current rights.
+        /// The maximum time before a regex subscription is re-evaluated against the client's current permissions.
         regex_refresh_interval: Duration = int("group.consumer.regex.refresh.interval.ms")
             .default("600000")
             .at_least(10_000)
             .internal(),
-        /// Whether groups with members change between the classic and the consumer protocol when their members do.
+        /// Whether a non-empty group can migrate online from the classic to the consumer protocol (upgrade) and back
+        /// (downgrade) as its members switch protocols.
         migration: GroupMigration = text("group.consumer.migration.policy")
             .default("bidirectional")
             .any_case(&["DISABLED", "DOWNGRADE", "UPGRADE", "BIDIRECTIONAL"]),

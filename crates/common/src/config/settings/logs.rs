@@ -7,22 +7,22 @@ use std::time::Duration;
 settings! {
     /// Recovery, retention and checkpoints.
     pub struct LogMaintenanceSettings {
-        /// The number of threads per data directory that open and recover logs at the start.
+        /// The number of threads per log directory that load and recover logs at startup.
         recovery_threads: usize = int("num.recovery.threads.per.data.dir").default("2").at_least(1),
-        /// The time between two checks for segments to delete.
+        /// How often the broker checks for segments to delete.
         retention_check_interval: Duration = long("log.retention.check.interval.ms").default("300000").at_least(1),
-        /// The time between two writes of the recovery points to disk.
+        /// How often recovery points are checkpointed to disk.
         recovery_point_interval: Duration = int("log.flush.offset.checkpoint.interval.ms").default("60000").at_least(0),
-        /// The time between two writes of the log start offsets to disk.
+        /// How often log start offsets are checkpointed to disk.
         log_start_interval: Duration = int("log.flush.start.offset.checkpoint.interval.ms")
             .default("60000")
             .at_least(0),
-        /// The time between two writes of the high watermarks to disk.
+        /// How often high watermarks are checkpointed to disk.
         high_watermark_interval: Duration = long("replica.high.watermark.checkpoint.interval.ms").default("5000"),
-        /// The bytes of each log directory that records of clients leave free, for replication, consumer groups and
-        /// metadata; -1 means 1 GiB or 5 % of the disk, whichever is less.
+        /// The free space reserved in each log directory for replication, consumer groups and metadata. Produce
+        /// requests are rejected below this reserve; -1 means 1 GiB or 5% of the disk, whichever is less.
         min_free_bytes: i64 = long("drave.log.dirs.min.free.bytes").default("-1").at_least(-1),
-        /// The time without a write after which a partition forgets a producer id.
+        /// How long after a producer's last write to a partition its producer id expires there.
         producer_id_expiration: Duration = int("producer.id.expiration.ms")
             .default("86400000")
             .at_least(1)
@@ -33,20 +33,20 @@ settings! {
 settings! {
     /// The cleaner, which compacts logs.
     pub struct CleanerSettings {
-        /// Whether compacted topics are compacted.
+        /// Whether log compaction is enabled.
         enabled: bool = flag("log.cleaner.enable").default("true"),
-        /// The number of logs that are compacted at the same time.
+        /// The number of log cleaner threads. Each thread compacts one log at a time.
         threads: usize = int("log.cleaner.threads").default("1").at_least(1).cluster_wide(),
-        /// The memory for the keys of the logs in compaction, for all cleaner threads together.
+        /// The memory for deduplicating keys during compaction, divided among the cleaner threads.
         dedupe_buffer_bytes: usize = long("log.cleaner.dedupe.buffer.size")
             .default("134217728")
             .at_least(1_048_577)
             .cluster_wide(),
-        /// The limit for reads and writes of all cleaner threads together.
+        /// Throttles the combined read and write rate of all cleaner threads.
         max_bytes_per_second: f64 = double("log.cleaner.io.max.bytes.per.second")
             .default("1.7976931348623157E308")
             .cluster_wide(),
-        /// The pause of the cleaner when no log needs compaction.
+        /// How long the log cleaner waits when no log needs compaction.
         backoff: Duration = long("log.cleaner.backoff.ms").default("15000").at_least(0).cluster_wide(),
     }
 }

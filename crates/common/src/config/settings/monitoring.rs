@@ -8,15 +8,15 @@ use crate::config::{HostPort, HttpAddress, InvalidSetting};
 settings! {
     /// Metrics, health checks and the console of this node.
     pub struct MonitoringSettings {
-        /// The addresses of metrics, health checks and the console, as host:port; an empty host means all interfaces,
-        /// an empty list none.
+        /// The HTTP listeners for metrics, health checks and the console, as host:port. An empty host means all
+        /// interfaces; an empty list disables HTTP.
         listeners: HttpListeners = list("drave.http.listeners").default("127.0.0.1:9404"),
-        /// Whether browsers can open the console: only from this machine (local), also from others (true), or not at
-        /// all (false).
+        /// Whether the web console is accessible from this machine only (local), from any machine (true), or not at all
+        /// (false).
         console: ConsoleAccess = text("drave.console.enable").default("local").any_case(&["local", "true", "false"]),
-        /// The number of led partitions up to which a node has metrics for each partition; beyond it, for each topic.
+        /// A node that leads more than this number of partitions exports per-topic instead of per-partition metrics.
         max_partitions: usize = int("drave.metrics.max.partitions").default("2000").at_least(0),
-        /// A line for the log once the node serves clients, for programs that wait for the line of another server.
+        /// An extra line to log when the node is ready, for tools that wait for another server's startup message.
         ready_message: Option<String> = text("drave.ready.message"),
     }
     with {
@@ -27,14 +27,14 @@ settings! {
 settings! {
     /// Metrics that clients send (KIP-714).
     pub struct TelemetrySettings {
-        /// The http or https URL of the OTLP receiver for the metrics that clients send; if not set, clients are not
-        /// asked for any.
+        /// The http or https URL of the OTLP receiver to which client metrics are forwarded. If not set, no metrics are
+        /// requested from clients.
         receiver: Option<HttpAddress> = text("drave.client.telemetry.receiver"),
-        /// Whether clients send the growth of their counters or their whole values; Prometheus needs cumulative.
+        /// Whether clients report counters as deltas or as cumulative totals. Prometheus requires cumulative.
         temporality: Temporality = text("drave.client.telemetry.temporality")
             .default("delta")
             .one_of(&["cumulative", "delta"]),
-        /// The largest compressed metrics that a client can send.
+        /// The maximum size of a client's metrics payload, after compression.
         max_bytes: usize = int("telemetry.max.bytes").default("1048576").at_least(1),
     }
 }

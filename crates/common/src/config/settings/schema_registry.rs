@@ -13,11 +13,11 @@ settings! {
     pub struct SchemaRegistrySettings {
         /// The http or https URL of the schema registry that the console uses to show Avro records as JSON.
         url: Option<RegistryAddress> = text("drave.schema.registry.url"),
-        /// The credentials for basic authentication at the schema registry, as user:password.
+        /// The basic authentication credentials for the schema registry, as user:password.
         user_info: Option<BasicUserInfo> = password("drave.schema.registry.basic.auth.user.info"),
         /// The bearer token for the schema registry, instead of basic authentication.
         bearer_token: Option<Secret> = password(BEARER_TOKEN),
-        /// The PEM, PKCS12 or JKS trust store for the schema registry; if not set, that of the system.
+        /// The PEM or PKCS#12 trust store for the schema registry. Defaults to the system trust store.
         trust_store_location: Option<String> = text("drave.schema.registry.ssl.truststore.location"),
         /// The password of the trust store for the schema registry.
         trust_store_password: Option<Secret> = password("drave.schema.registry.ssl.truststore.password"),
@@ -50,7 +50,7 @@ impl SettingType for Option<BasicUserInfo> {
         match read.optional_text(name) {
             Some(text) if !text.contains(':') => refused("expected user:password".into()),
             Some(_) if read.optional_text(BEARER_TOKEN).is_some() => {
-                refused(format!("{BEARER_TOKEN} is set too; remove one of them"))
+                refused(format!("{BEARER_TOKEN} is also set; remove one of the two settings"))
             }
             text => Ok(text.map(|text| BasicUserInfo(Secret::new(&text)))),
         }

@@ -8,34 +8,34 @@ use crate::config::{AutoOffsetReset, Overrides, ReplicationFactor, ShareFilter, 
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The group key that names the topic for dead letters.
+/// The group key that names the dead-letter topic.
 const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 
 settings! {
     /// The share coordinator, and the topic in which it keeps the progress of share groups.
     pub struct ShareStateSettings {
-        /// The number of partitions of __share_group_state, which is fixed once the topic exists.
+        /// The partition count of __share_group_state. It cannot be changed once the topic exists.
         topic_partitions: i32 = int("share.coordinator.state.topic.num.partitions").default("50").at_least(1),
-        /// The replication factor of __share_group_state; if not set, it does not exceed the number of brokers.
+        /// The replication factor of __share_group_state. The default is capped at the number of brokers.
         topic_replication_factor: ReplicationFactor = short("share.coordinator.state.topic.replication.factor")
             .default("3")
             .at_least(1),
-        /// min.insync.replicas of __share_group_state, at most its replication factor.
+        /// The min.insync.replicas value for __share_group_state, capped at its replication factor.
         topic_min_isr: i32 = short("share.coordinator.state.topic.min.isr").default("2").at_least(1),
         /// The segment size of __share_group_state.
         topic_segment_bytes: i32 = int("share.coordinator.state.topic.segment.bytes")
             .default("104857600")
             .at_least(1),
-        /// The time between two deletions of outdated records in __share_group_state.
+        /// How often obsolete records are pruned from __share_group_state.
         prune_interval: Duration = int("share.coordinator.state.topic.prune.interval.ms")
             .default("300000")
             .at_least(1)
             .internal(),
-        /// The number of changes of a share group in a partition after which its whole state is written again.
+        /// The number of updates to a share partition after which a full snapshot of its state is written.
         updates_per_snapshot: usize = int("share.coordinator.snapshot.update.records.per.snapshot")
             .default("500")
             .between(0, 500),
-        /// The longest time that a change in __share_group_state waits for replication.
+        /// How long a write to __share_group_state waits for replication before it times out.
         write_timeout: Duration = int("share.coordinator.write.timeout.ms").default("5000").at_least(1),
     }
 }
@@ -43,61 +43,61 @@ settings! {
 settings! {
     /// The defaults of share groups, and the limits for their own settings.
     pub struct ShareGroupDefaults {
-        /// The largest number of members in a share group.
+        /// The maximum number of members in a share group.
         max_size: usize = int("group.share.max.size").default("200").between(1, 1_000),
-        /// The largest number of members of share groups that can fetch from this broker at the same time.
+        /// The maximum number of share sessions on this broker. Each share consumer that fetches from it uses one.
         max_sessions: usize = int("group.share.max.share.sessions").default("2000").at_least(1),
-        /// The time without heartbeats after which a member of a share group is removed.
+        /// How long a share group member can go without a heartbeat before it is removed.
         session_timeout_ms: i32 = int("group.share.session.timeout.ms").default("45000").at_least(1),
-        /// The shortest session timeout that a share group can set.
+        /// The minimum session timeout that a share group can set.
         min_session_timeout_ms: i32 = int("group.share.min.session.timeout.ms").default("45000").at_least(1),
-        /// The longest session timeout that a share group can set.
+        /// The maximum session timeout that a share group can set.
         max_session_timeout_ms: i32 = int("group.share.max.session.timeout.ms").default("60000").at_least(1),
-        /// The time between two heartbeats of a member of a share group.
+        /// The heartbeat interval for share group members.
         heartbeat_interval_ms: i32 = int("group.share.heartbeat.interval.ms").default("5000").at_least(1),
-        /// The shortest heartbeat interval that a share group can set.
+        /// The minimum heartbeat interval that a share group can set.
         min_heartbeat_interval_ms: i32 = int("group.share.min.heartbeat.interval.ms").default("5000").at_least(1),
-        /// The longest heartbeat interval that a share group can set.
+        /// The maximum heartbeat interval that a share group can set.
         max_heartbeat_interval_ms: i32 = int("group.share.max.heartbeat.interval.ms").default("15000").at_least(1),
-        /// The shortest time between two assignments of partitions in a share group.
+        /// The minimum interval between partition assignments in a share group.
         assignment_interval_ms: i32 = int("group.share.assignment.interval.ms")
             .default("1000")
             .at_least(0)
             .cluster_wide(),
-        /// The shortest assignment interval that a share group can set.
+        /// The minimum assignment interval that a share group can set.
         min_assignment_interval_ms: i32 = int("group.share.min.assignment.interval.ms").default("0").at_least(0),
-        /// The longest assignment interval that a share group can set.
+        /// The maximum assignment interval that a share group can set.
         max_assignment_interval_ms: i32 = int("group.share.max.assignment.interval.ms").default("15000").at_least(0),
-        /// The time after which the share coordinators are asked again for the state of new partitions.
+        /// The retry interval for initialising the state of new partitions on the share coordinators.
         initialize_retry_interval: Duration = int("group.share.initialize.retry.interval.ms")
             .default("30000")
             .at_least(1)
             .internal(),
-        /// The time for which a record is locked for the consumer that received it.
+        /// How long a record stays locked by the consumer that acquired it.
         record_lock_duration_ms: i32 = int("group.share.record.lock.duration.ms")
             .default("30000")
             .between(1_000, 3_600_000),
-        /// The shortest lock duration that a share group can set.
+        /// The minimum lock duration that a share group can set.
         min_record_lock_duration_ms: i32 = int("group.share.min.record.lock.duration.ms")
             .default("15000")
             .between(1_000, 30_000),
-        /// The longest lock duration that a share group can set.
+        /// The maximum lock duration that a share group can set.
         max_record_lock_duration_ms: i32 = int("group.share.max.record.lock.duration.ms")
             .default("60000")
             .between(30_000, 3_600_000),
-        /// The number of deliveries after which a record is not delivered again.
+        /// The maximum number of delivery attempts per record.
         delivery_count_limit: i32 = int("group.share.delivery.count.limit").default("5").between(2, 10),
-        /// The lowest delivery limit that a share group can set.
+        /// The minimum delivery limit that a share group can set.
         min_delivery_count_limit: i32 = int("group.share.min.delivery.count.limit").default("2").between(2, 5),
-        /// The highest delivery limit that a share group can set.
+        /// The maximum delivery limit that a share group can set.
         max_delivery_count_limit: i32 = int("group.share.max.delivery.count.limit").default("10").between(5, 25),
-        /// The largest number of records in a partition that a share group can have in flight.
+        /// The maximum number of in-flight records per partition for a share group.
         record_lock_limit: i32 = int("group.share.partition.max.record.locks").default("2000").between(100, 10_000),
-        /// The lowest limit of records in flight that a share group can set.
+        /// The minimum in-flight record limit that a share group can set.
         min_record_lock_limit: i32 = int("group.share.min.partition.max.record.locks")
             .default("100")
             .between(100, 2_000),
-        /// The highest limit of records in flight that a share group can set.
+        /// The maximum in-flight record limit that a share group can set.
         max_record_lock_limit: i32 = int("group.share.max.partition.max.record.locks")
             .default("4000")
             .between(2_000, 10_000),
@@ -105,11 +105,11 @@ settings! {
 }
 
 settings! {
-    /// The topics for the dead letters of share groups (KIP-1191).
+    /// The dead-letter topics of share groups (KIP-1191).
     pub struct DeadLetterTopicSettings {
-        /// The beginning of the names that topics for dead letters must have.
+        /// The required prefix for dead-letter topic (DLQ) names.
         name_prefix: Option<String> = text("errors.deadletterqueue.topic.name.prefix").default("dlq.").cluster_wide(),
-        /// Whether the topic that a share group names for its dead letters is created if it does not exist.
+        /// Whether a share group's dead-letter topic is created automatically if it does not exist.
         auto_create: bool = flag("errors.deadletterqueue.auto.create.topics.enable").default("false").cluster_wide(),
     }
 }
@@ -143,7 +143,7 @@ pub struct ShareGroupSettings {
     pub reads_committed: bool,
     /// Whether consumers may renew their locks (KIP-1222).
     pub can_renew_locks: bool,
-    /// Whether rejected records, and those at the delivery limit, go to a topic for dead letters (KIP-1191).
+    /// Whether rejected records, and those at the delivery limit, go to a dead-letter topic (KIP-1191).
     pub has_dead_letter_topic: bool,
 }
 
@@ -156,7 +156,7 @@ pub struct GroupDeadLetters {
 }
 
 impl GroupDeadLetters {
-    /// `None` if a group with its own values `group` has no topic for dead letters.
+    /// `None` if a group with its own values `group` has no dead-letter topic.
     pub fn of(group: Option<&Overrides>) -> Option<GroupDeadLetters> {
         let topic = Some(text_of(group, DEAD_LETTER_TOPIC)).filter(|topic| !topic.is_empty())?;
         let key = "errors.deadletterqueue.copy.record.enable";

@@ -9,34 +9,34 @@ use std::time::Duration;
 settings! {
     /// The defaults of streams groups, and the limits for their own settings.
     pub struct StreamsGroupDefaults {
-        /// The largest number of members in a streams group.
+        /// The maximum number of members in a streams group.
         max_size: usize = int("group.streams.max.size").default("2147483647").at_least(1),
-        /// The time without heartbeats after which a member of a streams group is removed.
+        /// How long a streams group member can go without a heartbeat before it is removed.
         session_timeout_ms: i32 = int("group.streams.session.timeout.ms").default("45000").at_least(1),
-        /// The shortest session timeout that a streams group can set.
+        /// The minimum session timeout that a streams group can set.
         min_session_timeout_ms: i32 = int("group.streams.min.session.timeout.ms").default("45000").at_least(1),
-        /// The longest session timeout that a streams group can set.
+        /// The maximum session timeout that a streams group can set.
         max_session_timeout_ms: i32 = int("group.streams.max.session.timeout.ms").default("60000").at_least(1),
-        /// The time between two heartbeats of a member of a streams group.
+        /// The heartbeat interval for streams group members.
         heartbeat_interval_ms: i32 = int("group.streams.heartbeat.interval.ms").default("5000").at_least(1),
-        /// The shortest heartbeat interval that a streams group can set.
+        /// The minimum heartbeat interval that a streams group can set.
         min_heartbeat_interval_ms: i32 = int("group.streams.min.heartbeat.interval.ms").default("5000").at_least(1),
-        /// The longest heartbeat interval that a streams group can set.
+        /// The maximum heartbeat interval that a streams group can set.
         max_heartbeat_interval_ms: i32 = int("group.streams.max.heartbeat.interval.ms").default("15000").at_least(1),
-        /// The shortest time between two assignments of tasks in a streams group.
+        /// The minimum interval between task assignments in a streams group.
         assignment_interval_ms: i32 = int("group.streams.assignment.interval.ms")
             .default("1000")
             .at_least(0)
             .cluster_wide(),
-        /// The shortest assignment interval that a streams group can set.
+        /// The minimum assignment interval that a streams group can set.
         min_assignment_interval_ms: i32 = int("group.streams.min.assignment.interval.ms").default("0").at_least(0),
-        /// The longest assignment interval that a streams group can set.
+        /// The maximum assignment interval that a streams group can set.
         max_assignment_interval_ms: i32 = int("group.streams.max.assignment.interval.ms").default("15000").at_least(0),
-        /// The time for which the first assignment of an empty streams group waits for more members.
+        /// How long an empty streams group waits for more members to join before its first assignment.
         initial_rebalance_delay_ms: i32 = int("group.streams.initial.rebalance.delay.ms").default("3000").at_least(0),
-        /// The number of standby tasks for each task with state.
+        /// The number of standby replicas per stateful task.
         standby_replicas: i32 = int("group.streams.num.standby.replicas").default("0").at_least(0),
-        /// The largest number of standby tasks that a streams group can set.
+        /// The maximum number of standby replicas that a streams group can set.
         max_standby_replicas: i32 = int("group.streams.max.standby.replicas").default("2").at_least(0),
     }
 }

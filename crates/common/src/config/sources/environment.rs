@@ -49,9 +49,10 @@ const WITHOUT_CONTROL_CHARACTERS: [&str; 5] =
 /// Variables for the cluster's id in the images.
 const CLUSTER_ID: [&str; 3] = ["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
 
-const NO_USERS: &str =
-    "not supported; set KAFKA_CFG_SASL_ENABLED_MECHANISMS, and the users in a JAAS file named by KAFKA_OPTS";
-const NO_TLS: &str = "not supported; set KAFKA_CFG_SSL_KEYSTORE_LOCATION and the other keys with this prefix";
+const NO_USERS: &str = "not supported; set KAFKA_CFG_SASL_ENABLED_MECHANISMS, and define the users \
+                        in a JAAS file specified in KAFKA_OPTS";
+const NO_TLS: &str =
+    "not supported; set KAFKA_CFG_SSL_KEYSTORE_LOCATION and the other KAFKA_CFG_SSL_* variables";
 
 /// Returns the settings, sorted by key, or one error message for each invalid variable.
 pub(in crate::config) fn from_environment(
@@ -92,7 +93,7 @@ pub(in crate::config) fn cluster_id(variables: &[(String, String)]) -> Result<Op
     let set: Vec<_> = set.map(|(name, id)| (name, id.trim())).collect();
     match set.iter().find(|(_, id)| *id != set[0].1) {
         Some((name, _)) => {
-            Err(format!("{} and {name} have different cluster ids: remove one of them", set[0].0))
+            Err(format!("{} and {name} specify different cluster ids: remove one of them", set[0].0))
         }
         None => Ok(set.first().map(|(_, id)| (*id).to_owned())),
     }
@@ -151,9 +152,9 @@ fn refusal(name: &str, value: &str) -> Option<&'static str> {
     match name.strip_suffix("_FILE").unwrap_or(name) {
         _ if value.is_empty() => None,
         "ALLOW_PLAINTEXT_LISTENER" if !is_yes => {
-            Some("not supported; give no listener the protocol PLAINTEXT, and remove it")
+            Some("not supported; make sure that no listener uses PLAINTEXT, and remove this variable")
         }
-        "KAFKA_ENABLE_KRAFT" if !is_yes => Some("ZooKeeper is not supported; remove it"),
+        "KAFKA_ENABLE_KRAFT" if !is_yes => Some("ZooKeeper is not supported; remove this variable"),
         "KAFKA_KRAFT_BOOTSTRAP_SCRAM_USERS" if is_yes => Some(NO_USERS),
         "KAFKA_CLIENT_USERS" | "KAFKA_CLIENT_PASSWORDS" => Some(NO_USERS),
         "KAFKA_INTER_BROKER_USER" | "KAFKA_INTER_BROKER_PASSWORD" => Some(NO_USERS),
@@ -163,10 +164,10 @@ fn refusal(name: &str, value: &str) -> Option<&'static str> {
             Some(NO_TLS)
         }
         "KAFKA_NODE_ID_COMMAND" | "KAFKA_BROKER_ID_COMMAND" | "BROKER_ID_COMMAND" => {
-            Some("commands are not run; set KAFKA_NODE_ID")
+            Some("running a command is not supported; set KAFKA_NODE_ID")
         }
         "KAFKA_CONTROLLER_QUORUM_VOTERS_COMMAND" => {
-            Some("commands are not run; set KAFKA_CONTROLLER_QUORUM_VOTERS")
+            Some("running a command is not supported; set KAFKA_CONTROLLER_QUORUM_VOTERS")
         }
         _ => None,
     }

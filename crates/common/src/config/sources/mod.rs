@@ -36,7 +36,7 @@ impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Origin::File { path, line } => write!(f, "{}, line {line}", path.display()),
-            Origin::Environment(name) => write!(f, "environment {name}"),
+            Origin::Environment(name) => write!(f, "environment variable {name}"),
             Origin::CommandLine => write!(f, "--override"),
         }
     }

@@ -125,7 +125,8 @@ fn utf8_or_latin1(bytes: &[u8]) -> (String, Encoding) {
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, Malformed> {
     crate::types::utf16(bytes, unit).ok_or_else(|| Malformed {
         line: 1,
-        why: "the file starts with the byte order mark of UTF-16, but is malformed: save it as UTF-8".into(),
+        why: "the file starts with a UTF-16 byte order mark, but is not valid UTF-16: save it as UTF-8"
+            .into(),
     })
 }
 

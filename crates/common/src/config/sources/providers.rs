@@ -109,13 +109,11 @@ impl<'a> Providers<'a> {
     fn get(&self, provider: &Provider, place: &str) -> Result<String, String> {
         match (provider.kind, place.split_once(':')) {
             (Kind::Environment, None) => self.variable(provider, place),
-            (Kind::Environment, Some(_)) => Err("expected the name of an environment variable alone".into()),
+            (Kind::Environment, Some(_)) => Err("expected only an environment variable name".into()),
             (Kind::File, Some((path, key))) => provider.property(Path::new(path), key),
             (Kind::Directory, Some((path, file))) => provider.file(Path::new(path), file),
-            (Kind::File, None) => Err("expected a file and a key, with a colon between them".into()),
-            (Kind::Directory, None) => {
-                Err("expected a directory and a file, with a colon between them".into())
-            }
+            (Kind::File, None) => Err("expected a file and a key, separated by a colon".into()),
+            (Kind::Directory, None) => Err("expected a directory and a file, separated by a colon".into()),
         }
     }
 
@@ -134,7 +132,7 @@ impl Provider {
         let known = CLASSES.map(|(known, _)| known).join(", ");
         let kind = kind.ok_or_else(|| invalid(class, &format!("one of {known}")))?;
         let pattern = |names: &Setting| {
-            let expected = "names of environment variables with .* for any text and | between several";
+            let expected = "environment variable names separated by |, with .* as a wildcard";
             Pattern::new(names.value.trim()).ok_or_else(|| invalid(names, expected))
         };
         let absolute = |paths: &Setting| {
@@ -151,7 +149,7 @@ impl Provider {
         let found = properties::parse(&self.read(path)?).map_err(malformed)?;
         // The last line of a key takes effect.
         let found = found.into_iter().rfind(|property| property.key == key);
-        found.map(|property| property.value).ok_or_else(|| "the file does not have this key".into())
+        found.map(|property| property.value).ok_or_else(|| "the file does not contain this key".into())
     }
 
     fn file(&self, directory: &Path, name: &str) -> Result<String, String> {
@@ -172,7 +170,7 @@ impl Provider {
         let mut bytes = Vec::new();
         let read = File::open(&path).and_then(|file| file.take(MAX_LEN + 1).read_to_end(&mut bytes));
         match read {
-            Ok(len) if len as u64 > MAX_LEN => Err(format!("the file is longer than {MAX_LEN} bytes")),
+            Ok(len) if len as u64 > MAX_LEN => Err(format!("the file is larger than {MAX_LEN} bytes")),
             Ok(_) => Ok(bytes),
             Err(why) => Err(format!("cannot read the file: {why}")),
         }

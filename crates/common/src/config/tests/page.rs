@@ -12,8 +12,9 @@ const END: &str = "<!-- keys: end -->";
 fn tables() -> String {
     let mut page = String::new();
     broker_table(&mut page);
-    inherited_table(&mut page, "Topic keys", Scope::Topic);
-    inherited_table(&mut page, "Group keys", Scope::Group);
+    inherited_table(&mut page, "Topic settings", Scope::Topic);
+    inherited_table(&mut page, "Group settings", Scope::Group);
+    inherited_table(&mut page, "Client metrics settings", Scope::ClientMetrics);
     page
 }
 
@@ -21,14 +22,13 @@ fn keys_without_effect() -> String {
     let mut page = String::new();
     names(
         &mut page,
-        "Broker keys that are refused",
+        "Broker settings that prevent startup",
         keys::of(Scope::Broker).filter(|key| keys::is_protective(key)),
     );
     for (title, scope) in [
-        ("Broker keys without effect yet", Scope::Broker),
-        ("Topic keys without effect yet", Scope::Topic),
-        ("Group keys without effect yet", Scope::Group),
-        ("Client metrics keys without effect yet", Scope::ClientMetrics),
+        ("Broker settings with no effect", Scope::Broker),
+        ("Topic settings with no effect", Scope::Topic),
+        ("Group settings with no effect", Scope::Group),
     ] {
         names(&mut page, title, keys::of(scope).filter(|key| !key.has_effect() && !keys::is_protective(key)));
     }
@@ -36,12 +36,13 @@ fn keys_without_effect() -> String {
 }
 
 fn broker_table(page: &mut String) {
-    *page += "\n## Broker keys\n\n| key | default | value | changes at run time | |\n|---|---|---|---|---|\n";
+    *page += "\n## Broker settings\n\n| setting | default | valid values | dynamic update | description |\n\
+              |---|---|---|---|---|\n";
     for key in keys::of(Scope::Broker).filter(|key| key.has_effect() && !key.internal) {
         let mode = match key.mode {
             UpdateMode::ReadOnly => "",
             UpdateMode::PerBroker => "per broker",
-            UpdateMode::ClusterWide => "yes",
+            UpdateMode::ClusterWide => "cluster-wide",
         };
         let default = default(key);
         let value = value(key);
@@ -50,8 +51,12 @@ fn broker_table(page: &mut String) {
 }
 
 fn inherited_table(page: &mut String, title: &str, scope: Scope) {
-    write!(page, "\n## {title}\n\n| key | default | value | broker key | |\n|---|---|---|---|---|\n")
-        .unwrap();
+    write!(
+        page,
+        "\n## {title}\n\n| setting | default | valid values | broker default | description |\n\
+         |---|---|---|---|---|\n"
+    )
+    .unwrap();
     for key in keys::of(scope).filter(|key| key.has_effect() && !key.internal) {
         let broker = key.broker.map_or(String::new(), |name| format!("`{name}`"));
         let default = default(key);
@@ -78,7 +83,7 @@ fn default(key: &Key) -> String {
 /// The valid values, without the limits of the type itself.
 fn value(key: &Key) -> String {
     match (key.kind, key.rule) {
-        (ValueType::Int | ValueType::Short | ValueType::Long, Validator::Any) => "a whole number".into(),
+        (ValueType::Int | ValueType::Short | ValueType::Long, Validator::Any) => "an integer".into(),
         (ValueType::Int | ValueType::Short | ValueType::Long, Validator::AtLeast(least)) => {
             format!("at least {least}")
         }

@@ -38,7 +38,7 @@ fn start(settings: &[(&str, &str)]) -> Result<BrokerConfig, String> {
 }
 
 fn refusal(name: &str) -> String {
-    format!("{name} is not supported yet and would have no effect: remove it to run without this protection")
+    format!("{name} is not supported yet and would not be enforced: remove it to run without this protection")
 }
 
 #[test]

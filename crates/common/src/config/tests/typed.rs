@@ -258,7 +258,7 @@ fn command_line_and_file_are_combined() {
     let why = load(&args, [("KAFKA_NODE_ID".into(), no_text)]).unwrap_err().to_string();
     assert!(
         why.ends_with(
-            "for node.id: expected a whole number from 0 to 2147483647 (environment KAFKA_NODE_ID)"
+            "for node.id: expected an integer from 0 to 2147483647 (environment variable KAFKA_NODE_ID)"
         ),
         "{why}"
     );

@@ -11,14 +11,14 @@ const TOPIC: &[(&str, &str)] = &[
     ("leader.replication.throttled.replicas=*", "ok"),
     ("leader.replication.throttled.replicas=0:1,1:2", "ok"),
     ("local.retention.ms=9999999999", "ok"),
-    ("retention.ms=-5", "invalid value \"-5\" for retention.ms: expected a whole number of at least -1"),
-    ("retention.ms=", "invalid value \"\" for retention.ms: expected a whole number of at least -1"),
+    ("retention.ms=-5", "invalid value \"-5\" for retention.ms: expected an integer of at least -1"),
+    ("retention.ms=", "invalid value \"\" for retention.ms: expected an integer of at least -1"),
     ("no.such=1", "unknown topic configuration: no.such"),
     ("log.retention.ms=1", "unknown topic configuration: log.retention.ms"),
     ("cleanup.policy=none", "invalid value \"none\" for cleanup.policy: expected a list of compact, delete"),
     (
         "segment.bytes=99999999999",
-        "invalid value \"99999999999\" for segment.bytes: expected a whole number from 1048576 to 2147483647",
+        "invalid value \"99999999999\" for segment.bytes: expected an integer from 1048576 to 2147483647",
     ),
     ("preallocate=yes", "invalid value \"yes\" for preallocate: expected true or false"),
     (
@@ -29,7 +29,7 @@ const TOPIC: &[(&str, &str)] = &[
         "min.compaction.lag.ms=5;max.compaction.lag.ms=1",
         "min.compaction.lag.ms is 5, more than max.compaction.lag.ms, which is 1",
     ),
-    ("remote.storage.enable=true", "remote.storage.enable: this broker has no remote storage"),
+    ("remote.storage.enable=true", "remote.storage.enable: tiered storage is not supported"),
 ];
 
 const GROUP: &[(&str, &str)] = &[
@@ -39,26 +39,28 @@ const GROUP: &[(&str, &str)] = &[
     (
         "share.auto.offset.reset=by_duration:1h",
         "invalid value \"by_duration:1h\" for share.auto.offset.reset: \
-         expected earliest, latest or by_duration: and a duration like PT1H",
+         expected earliest, latest or by_duration:DURATION, such as by_duration:PT1H",
     ),
     (
         "share.auto.offset.reset=by_duration:PT-1H",
         "invalid value \"by_duration:PT-1H\" for share.auto.offset.reset: \
-         expected earliest, latest or by_duration: and a duration like PT1H",
+         expected earliest, latest or by_duration:DURATION, such as by_duration:PT1H",
     ),
     (
         "share.auto.offset.reset=by_duration:p1€",
         "invalid value \"by_duration:p1€\" for share.auto.offset.reset: \
-         expected earliest, latest or by_duration: and a duration like PT1H",
+         expected earliest, latest or by_duration:DURATION, such as by_duration:PT1H",
     ),
     ("drave.share.priority=urgent: 2,normal:1", "ok"),
     (
         "drave.share.priority=urgent:2,urgent:1",
-        "invalid value \"urgent:2,urgent:1\" for drave.share.priority: expected a list of topic:weight, from 1 to 100",
+        "invalid value \"urgent:2,urgent:1\" for drave.share.priority: \
+         expected a list of topic:weight, with weights from 1 to 100",
     ),
     (
         "drave.share.priority=urgent:0",
-        "invalid value \"urgent:0\" for drave.share.priority: expected a list of topic:weight, from 1 to 100",
+        "invalid value \"urgent:0\" for drave.share.priority: \
+         expected a list of topic:weight, with weights from 1 to 100",
     ),
     ("drave.share.filter=header.type=mail|sms,key!=a*", "ok"),
     (
@@ -83,10 +85,10 @@ const GROUP: &[(&str, &str)] = &[
 
 const CLIENT_METRICS: &[(&str, &str)] = &[
     ("interval.ms=1000;metrics=org.apache;match=client_id=a.*,client_source_port=1", "ok"),
-    ("interval.ms=5", "invalid value \"5\" for interval.ms: expected a whole number from 100 to 3600000"),
+    ("interval.ms=5", "invalid value \"5\" for interval.ms: expected an integer from 100 to 3600000"),
     (
         "match=x=y",
-        "invalid value \"x=y\" for match: expected name=pattern, the name being one of client_instance_id, client_id, \
+        "invalid value \"x=y\" for match: expected name=pattern, where name is one of client_instance_id, client_id, \
          client_software_name, client_software_version, client_source_address, client_source_port",
     ),
     (
@@ -100,7 +102,7 @@ const BROKER: &[(&str, &str)] = &[
     ("log.retention.ms=5000", "ok"),
     (
         "background.threads=0",
-        "invalid value \"0\" for background.threads: expected a whole number from 1 to 2147483647",
+        "invalid value \"0\" for background.threads: expected an integer from 1 to 2147483647",
     ),
 ];
 
@@ -134,14 +136,18 @@ fn only_dynamic_keys_change_at_run_time() {
         (
             "principal.builder.class",
             false,
-            "principal.builder.class can only be changed for one broker, not as the default of all",
+            "principal.builder.class can only be updated per broker, not as a cluster-wide default",
         ),
-        ("log.retention.hours", true, "log.retention.hours can only be changed by a restart"),
+        (
+            "log.retention.hours",
+            true,
+            "log.retention.hours cannot be updated dynamically: changing it requires a restart",
+        ),
         ("no.such.key", false, "ok"),
         (
             "ssl.keystore.password",
             true,
-            "ssl.keystore.password can only be changed for one listener, as listener.name.<listener>.ssl.keystore.password",
+            "ssl.keystore.password can only be updated per listener, as listener.name.<listener>.ssl.keystore.password",
         ),
     ];
     for (name, per_broker, expected) in cases {

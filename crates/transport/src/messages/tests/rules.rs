@@ -75,7 +75,7 @@ fn malformed_fields_are_refused() {
         (&[0, 5, b'h'], 0, "Not enough bytes"),
         (&[0xff; 6], 1, "a varint exceeds its type"),
         (&[0xff, 0xff, 0x03], 1, "a string is longer than 32767 bytes"),
-        (&[0, 0xff, 0xff, 0xff, 0, 1, 0, 1, 0], 2, "null in a field that cannot be null"),
+        (&[0, 0xff, 0xff, 0xff, 0, 1, 0, 1, 0], 2, "null in a non-nullable field"),
     ];
     for (bytes, version, reason) in cases {
         let error = decoded(bytes, version).unwrap_err().to_string();

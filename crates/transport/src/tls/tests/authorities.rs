@@ -121,7 +121,7 @@ async fn only_authorities_may_sign_certificates() {
         assert_eq!((name.is_ok(), is_connected), (is_accepted, is_accepted), "{case}: {name:?}");
     }
     let (refused, _) = are_accepted(&[&alice], &[&of_alice]).await;
-    assert!(refused.unwrap_err().contains("signed by CN=localhost, which is trusted only for itself"));
+    assert!(refused.unwrap_err().contains("signed by CN=localhost, which is not trusted as a"));
 }
 
 #[tokio::test]

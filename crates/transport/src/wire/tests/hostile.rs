@@ -100,7 +100,7 @@ fn large_requests_are_limited_in_numbers_but_not_in_text() {
         Bytes::from([&before_topics[..], &topic.repeat(TOPICS), &[0]].concat())
     };
     let refused = decode::<ListOffsetsRequest>(body(&[1, 1, 0]), 6).unwrap_err();
-    assert!(refused.reason.contains("numbers"), "{refused}");
+    assert!(refused.reason.contains("numeric"), "{refused}");
     let named = [&[41][..], &[b'n'; 40], &[1, 0]].concat();
     assert_eq!(decode::<ListOffsetsRequest>(body(&named), 6).unwrap().topics.len(), TOPICS);
 }

@@ -68,7 +68,7 @@ fn errors_name_the_line() {
         (b"a=1\nb\0=\x002\0", "2: the text contains a NUL character: save the file as UTF-8"),
         (
             b"\xff\xfea",
-            "1: the file starts with the byte order mark of UTF-16, but is malformed: save it as UTF-8",
+            "1: the file starts with a UTF-16 byte order mark, but is not valid UTF-16: save it as UTF-8",
         ),
     ];
     for (bytes, expected) in cases {

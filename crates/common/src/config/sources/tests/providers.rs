@@ -36,7 +36,7 @@ fn providers_read_only_allowed_paths() {
     assert_eq!(read("p${a:b}w ${env:HOME}"), Ok("p${a:b}w ${env:HOME}".into()), "no such provider");
     let refused = [
         ("${file:AT/open/../closed:rack}", "allowed.paths does not allow this path"),
-        ("${file:AT/open/shop.properties:zone}", "the file does not have this key"),
+        ("${file:AT/open/shop.properties:zone}", "the file does not contain this key"),
         ("${file:AT/open/missing:zone}", "cannot read the file: No such file or directory"),
         ("${file:rack}", "expected a file and a key"),
         ("${vault:rack}", "config.providers.vault.class is missing"),
