@@ -87,7 +87,7 @@ impl ClientConfig {
             .ok_or("security.protocol: expected PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")?;
         if value(OTHER_TRUST_STORE).is_some() && value(TRUST_STORE).is_none() {
             return Err(format!(
-                "{OTHER_TRUST_STORE} is a librdkafka setting: use the Java client setting {TRUST_STORE}"
+                "{OTHER_TRUST_STORE} is a librdkafka setting: set {TRUST_STORE}, its Java client equivalent"
             ));
         }
         let mechanism = value("sasl.mechanism").unwrap_or("GSSAPI");
@@ -107,7 +107,7 @@ impl ClientConfig {
         let security = PeerSecurity::of_client(&layers, LISTENER, protocol, MECHANISM).map_err(|error| {
             let is_misnamed = |(other, own): &&(&str, &str)| value(other).is_some() && value(own).is_none();
             if let Some((other, own)) = OF_LIBRDKAFKA.iter().find(is_misnamed) {
-                return format!("{other} is a librdkafka setting: use the Java client setting {own}");
+                return format!("{other} is a librdkafka setting: set {own}, its Java client equivalent");
             }
             let own = format!("{PREFIX}{}.", mechanism.to_lowercase());
             error.to_string().replace(&own, "").replace(PREFIX, "").replace(MECHANISM, "sasl.mechanism")
