@@ -55,10 +55,9 @@ struct DirMaintenance {
     upkeep_due: HashMap<TopicPartition, Mono>,
     /// Names of checkpoints that may differ from their logs.
     outdated: HashSet<&'static str>,
-    /// The time used for retention, which distrusts clock steps. Set by the first retention.
+    /// The time used for retention, which distrusts clock steps. Set at startup in an empty directory, otherwise by
+    /// the first retention.
     calendar: Option<ExpiryClock>,
-    /// There were no records at startup, so old timestamps say nothing about the clock.
-    started_empty: bool,
     /// Bytes synced since the recovery points were last written ahead of schedule.
     synced_bytes: u64,
 }
@@ -81,9 +80,7 @@ impl LogMaintenance {
     /// until then the checkpoints on disk have rows that the table lacks.
     pub async fn run(mut self, mut stop: watch::Receiver<bool>) {
         self.table.caught_up(1).await;
-        for dir in &mut self.idle {
-            dir.started_empty = dir.replicas().iter().all(|replica| replica.published_offsets().log_end == 0);
-        }
+        self.trust_clock_in_empty_dirs(self.clock.now());
         let mut rounds = JoinSet::new();
         while timeout_at(self.clock.next_tick(ROUND_INTERVAL), stop.wait_for(|stop| *stop)).await.is_err() {
             while let Some(ended) = rounds.try_join_next() {
@@ -101,6 +98,16 @@ impl LogMaintenance {
         let finished = async { while rounds.join_next().await.is_some() {} };
         if timeout(STOP_TIMEOUT, finished).await.is_err() {
             tracing::warn!("log directory is not responding; skipped its final maintenance");
+        }
+    }
+
+    /// Only records from before the start can reveal a clock jump. Old timestamps of new records must not delay
+    /// retention.
+    pub(super) fn trust_clock_in_empty_dirs(&mut self, now: Now) {
+        for dir in &mut self.idle {
+            if dir.replicas().iter().all(|replica| replica.published_offsets().log_end == 0) {
+                dir.calendar = Some(ExpiryClock::begin(None, now));
+            }
         }
     }
 
@@ -151,7 +158,6 @@ impl DirMaintenance {
             upkeep_due: HashMap::new(),
             outdated: HashSet::new(),
             calendar: None,
-            started_empty: false,
             synced_bytes: 0,
         }
     }
@@ -269,10 +275,6 @@ impl DirMaintenance {
                 tracing::warn!(
                     ahead_hours,
                     "system clock jumped ahead; retention ignores the jump for an hour. If the clock is wrong, correct it before then"
-                );
-            } else if self.started_empty {
-                tracing::info!(
-                    "the first records are {ahead_hours} hours old; time-based retention starts in an hour"
                 );
             } else {
                 tracing::warn!(

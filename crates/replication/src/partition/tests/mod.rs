@@ -578,6 +578,25 @@ fn maintenance_visits_only_changed_and_due_partitions() {
 }
 
 #[test]
+fn only_records_from_before_the_start_delay_retention() {
+    let next_year = Now { wall: Wall::from_unix_ms(NOW.wall.unix_ms() + 365 * 86_400_000), ..NOW };
+    for (records_at_start, log_start) in [(0, 1), (1, 0)] {
+        let disk = Arc::new(FaultDisk::new(16));
+        let mut life = BrokerProcess::begin(&disk);
+        life.reconciler.reconcile(image(1, &created(TOPIC, 0)), NOW);
+        let replica = life.replica(TOPIC);
+        for _ in 0..records_at_start {
+            append(&replica, "stored").unwrap();
+        }
+        let mut maintenance = maintenance_of(&life);
+        maintenance.trust_clock_in_empty_dirs(next_year);
+        append(&replica, "backdated").unwrap();
+        maintenance.round(next_year);
+        assert_eq!(replica.published_offsets().log_start, log_start);
+    }
+}
+
+#[test]
 fn recovery_points_are_written_early_after_large_syncs() {
     let disk = Arc::new(FaultDisk::new(16));
     let mut life = BrokerProcess::begin(&disk);
