@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 #[derive(Clone, Debug, Parser)]
-#[command(name = "kafka-acls.sh", about = "This tool helps to manage acls on kafka.")]
+#[command(name = "kafka-acls.sh", about = "Adds, removes and lists ACLs")]
 #[command(group(ArgGroup::new("action").required(true)))]
 pub struct AclsOptions {
     #[command(flatten)]

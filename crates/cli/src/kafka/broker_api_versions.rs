@@ -26,10 +26,7 @@ const BETWEEN_NODES: &[ApiKey] = &[
 ];
 
 #[derive(Clone, Debug, Parser)]
-#[command(
-    name = "kafka-broker-api-versions.sh",
-    about = "This tool helps to retrieve broker version information."
-)]
+#[command(name = "kafka-broker-api-versions.sh", about = "Lists the API versions that each broker supports")]
 pub struct VersionsOptions {
     #[command(flatten)]
     connection: ConnectionOptions,

@@ -9,7 +9,7 @@ use std::ffi::OsString;
 use std::io::Write;
 
 #[derive(Clone, Debug, Parser)]
-#[command(name = "kafka-cluster.sh", about = "The Kafka cluster tool.")]
+#[command(name = "kafka-cluster.sh", about = "Shows the cluster id and unregisters brokers")]
 pub struct ClusterOptions {
     #[command(subcommand)]
     action: ClusterAction,

@@ -25,7 +25,7 @@ const BROKER_LOGGERS: &str = "set log levels with the server's RUST_LOG environm
 #[derive(Clone, Debug, Parser)]
 #[command(
     name = "kafka-configs.sh",
-    about = "This tool helps to manipulate and describe entity config for a topic, broker, user, group or client metrics."
+    about = "Shows and alters the settings of topics, brokers, users, groups and client metrics"
 )]
 #[command(group(ArgGroup::new("action").required(true)))]
 pub struct ConfigsOptions {

@@ -13,10 +13,7 @@ use std::io::Write;
 use std::time::Duration;
 
 #[derive(Clone, Debug, Parser)]
-#[command(
-    name = "kafka-console-consumer.sh",
-    about = "This tool helps to read data from Kafka topics and outputs it to standard output."
-)]
+#[command(name = "kafka-console-consumer.sh", about = "Consumes records and prints them")]
 pub struct ConsumerOptions {
     #[command(flatten)]
     console: ConsoleOptions,

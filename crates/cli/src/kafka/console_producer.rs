@@ -23,10 +23,7 @@ const LINE_PROPERTIES: &[&str] = &[
 ];
 
 #[derive(Clone, Debug, Parser)]
-#[command(
-    name = "kafka-console-producer.sh",
-    about = "This tool helps to read data from standard input and publish it to Kafka."
-)]
+#[command(name = "kafka-console-producer.sh", about = "Produces one record for each line of standard input")]
 pub struct ProducerOptions {
     #[command(flatten)]
     console: ConsoleOptions,

@@ -16,7 +16,7 @@ const DEFAULT_GROUP: &str = "console-share-consumer";
 #[derive(Clone, Debug, Parser)]
 #[command(
     name = "kafka-console-share-consumer.sh",
-    about = "This tool helps to read data from Kafka topics using share groups and outputs it to standard output."
+    about = "Consumes records in a share group and prints them"
 )]
 pub struct ShareConsumerOptions {
     #[command(flatten)]

@@ -11,10 +11,7 @@ use clap::{ArgGroup, Parser};
 use std::io::{self, Write};
 
 #[derive(Clone, Debug, Parser)]
-#[command(
-    name = "kafka-delegation-tokens.sh",
-    about = "This tool helps to create, renew, expire, or describe delegation tokens."
-)]
+#[command(name = "kafka-delegation-tokens.sh", about = "Manages delegation tokens")]
 #[command(group(ArgGroup::new("action").required(true)))]
 pub struct TokensOptions {
     #[command(flatten)]

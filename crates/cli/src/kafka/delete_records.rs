@@ -10,10 +10,7 @@ use std::io::Write;
 use std::path::PathBuf;
 
 #[derive(Clone, Debug, Parser)]
-#[command(
-    name = "kafka-delete-records.sh",
-    about = "This tool helps to delete records of the given partitions down to the specified offset."
-)]
+#[command(name = "kafka-delete-records.sh", about = "Advances the log start offset of partitions")]
 pub struct DeleteOptions {
     #[command(flatten)]
     connection: ConnectionOptions,

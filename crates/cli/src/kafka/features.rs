@@ -12,7 +12,7 @@ use std::path::PathBuf;
 const METADATA_VERSION: &str = "metadata.version";
 
 #[derive(Clone, Debug, Parser)]
-#[command(name = "kafka-features.sh", about = "This tool manages feature flags in Kafka.")]
+#[command(name = "kafka-features.sh", about = "Shows and changes feature levels")]
 pub struct FeaturesOptions {
     /// The servers to connect to
     #[arg(long)]

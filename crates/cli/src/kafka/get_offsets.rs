@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::str::FromStr;
 
 #[derive(Clone, Debug, Parser)]
-#[command(name = "kafka-get-offsets.sh", about = "An interactive shell for getting topic-partition offsets.")]
+#[command(name = "kafka-get-offsets.sh", about = "Prints the offsets of partitions")]
 pub struct OffsetsOptions {
     #[command(flatten)]
     connection: ConnectionOptions,

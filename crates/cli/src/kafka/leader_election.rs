@@ -11,10 +11,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 #[derive(Clone, Debug, Parser)]
-#[command(
-    name = "kafka-leader-election.sh",
-    about = "This tool attempts to elect a new leader for a set of topic partitions."
-)]
+#[command(name = "kafka-leader-election.sh", about = "Starts preferred or unclean leader elections")]
 #[command(group(ArgGroup::new("partitions").required(true)))]
 pub struct ElectionOptions {
     #[command(flatten)]

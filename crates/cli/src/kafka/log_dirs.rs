@@ -9,10 +9,7 @@ use serde_json::Value;
 use std::io::Write;
 
 #[derive(Clone, Debug, Parser)]
-#[command(
-    name = "kafka-log-dirs.sh",
-    about = "This tool helps to query log directory usage on the specified brokers."
-)]
+#[command(name = "kafka-log-dirs.sh", about = "Shows the replicas and their sizes in each log directory")]
 pub struct LogDirsOptions {
     #[command(flatten)]
     connection: ConnectionOptions,

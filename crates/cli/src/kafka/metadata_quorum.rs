@@ -18,7 +18,7 @@ const HEADER: [&str; 7] =
     ["NodeId", "DirectoryId", "LogEndOffset", "Lag", "LastFetchTimestamp", "LastCaughtUpTimestamp", "Status"];
 
 #[derive(Clone, Debug, Parser)]
-#[command(name = "kafka-metadata-quorum.sh", about = "This tool describes kraft metadata quorum status.")]
+#[command(name = "kafka-metadata-quorum.sh", about = "Shows and changes the controller quorum")]
 pub struct QuorumOptions {
     /// The servers to connect to
     #[arg(long)]

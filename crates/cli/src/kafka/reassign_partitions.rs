@@ -25,7 +25,7 @@ const THROTTLED_REPLICAS: [&str; 2] =
 #[derive(Clone, Debug, Parser)]
 #[command(
     name = "kafka-reassign-partitions.sh",
-    about = "This tool helps to move topic partitions between replicas."
+    about = "Plans, starts and verifies partition reassignments"
 )]
 #[command(group(ArgGroup::new("action").required(true)))]
 pub struct ReassignOptions {

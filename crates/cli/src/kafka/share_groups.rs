@@ -16,10 +16,7 @@ use std::io::Write;
 const STATES: &[&str] = &["Dead", "Empty", "Stable"];
 
 #[derive(Clone, Debug, Parser)]
-#[command(
-    name = "kafka-share-groups.sh",
-    about = "This tool helps to list, describe, reset and delete share groups."
-)]
+#[command(name = "kafka-share-groups.sh", about = "Manages share groups and their offsets")]
 #[command(
     group(ArgGroup::new("action").required(true)),
     group(ArgGroup::new("view").requires("describe")),

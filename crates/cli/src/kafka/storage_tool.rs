@@ -28,7 +28,7 @@ const RELEASE: &str = "4.3-IV0";
 const DEFAULT_ITERATIONS: i32 = 4096;
 
 #[derive(Clone, Debug, Parser)]
-#[command(name = "kafka-storage.sh", about = "The Kafka storage tool.")]
+#[command(name = "kafka-storage.sh", about = "Formats and inspects log directories")]
 pub struct StorageOptions {
     #[command(subcommand)]
     action: StorageAction,

@@ -19,10 +19,7 @@ const RESET_NAME_WIDTH: usize = 30;
 const STATES: &[&str] = &["Empty", "NotReady", "Stable", "Assigning", "Reconciling", "Dead"];
 
 #[derive(Clone, Debug, Parser)]
-#[command(
-    name = "kafka-streams-groups.sh",
-    about = "This tool helps to list, describe, reset and delete streams groups."
-)]
+#[command(name = "kafka-streams-groups.sh", about = "Manages streams groups and their offsets")]
 #[command(
     group(ArgGroup::new("action").required(true)),
     group(ArgGroup::new("view").requires("describe")),

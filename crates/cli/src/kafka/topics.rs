@@ -17,7 +17,7 @@ use std::str::FromStr;
 use storage::kafka_uuid;
 
 #[derive(Clone, Debug, Parser)]
-#[command(name = "kafka-topics.sh", about = "Create, delete, describe, or change a topic.")]
+#[command(name = "kafka-topics.sh", about = "Manages topics")]
 #[command(group(clap::ArgGroup::new("action").required(true)))]
 pub struct TopicsOptions {
     #[command(flatten)]

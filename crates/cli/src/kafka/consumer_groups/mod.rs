@@ -21,10 +21,7 @@ use std::ffi::OsString;
 use std::io::Write;
 
 #[derive(Clone, Debug, Parser)]
-#[command(
-    name = "kafka-consumer-groups.sh",
-    about = "This tool helps to list all consumer groups, describe a consumer group, delete consumer group info, or reset consumer group offsets."
-)]
+#[command(name = "kafka-consumer-groups.sh", about = "Manages consumer groups and their committed offsets")]
 #[command(group(ArgGroup::new("action").required(true)), group(ArgGroup::new("view")))]
 pub struct GroupsOptions {
     #[command(flatten)]
