@@ -3,10 +3,10 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use storage::dirs::LOCK;
 use storage::disk::{Disk, Open};
 use tokio::time::{Instant, sleep};
 
-const LOCK: &str = ".lock";
 /// Longest wait for the other process to end.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Between two attempts.

@@ -8,14 +8,13 @@ use metadata::change::ScramUser;
 use std::io;
 use std::path::{Path, PathBuf};
 use storage::checkpoint::MetaProperties;
-use storage::dirs::{FormattedUser, read_text};
+use storage::dirs::{FormattedUser, LOCK, read_text};
 use storage::disk::{Disk, Open, create_dir_durably, replace_file};
 use storage::kafka_uuid;
 use transport::sasl::{ScramCredential, ScramHash};
 
 /// The id of this node in the quorum. It belongs to the directory: a new directory gets a new id.
 const MEMBER_ID: &str = "raft-node.id";
-pub const LOCK: &str = ".lock";
 /// Marks a node that was created by a release that rejects all contradictory settings.
 const STRICT_SETTINGS: &str = "strict-settings";
 /// The directory of the metadata log, in `metadata.log.dir`.

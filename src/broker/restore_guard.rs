@@ -3,10 +3,9 @@
 //! The guard file has the identity of the directory's lock file, which a copy does not preserve. An administrator
 //! deletes the guard file to let a restored controller lead without the missing voters.
 
-use super::metadata_dir::LOCK;
 use std::io;
 use std::path::{Path, PathBuf};
-use storage::dirs::read_text;
+use storage::dirs::{LOCK, read_text};
 use storage::disk::{Disk, replace_file};
 
 const FILE: &str = "restore.guard";

@@ -21,7 +21,8 @@ pub use handle::{DirHandle, OnFailure, PartitionDir, read_text};
 pub use kafka::{FormattedUser, formatted_users, write_bootstrap};
 pub use name::{DirKind, PartitionName};
 
-const LOCK: &str = ".lock";
+/// The file that a running node locks in each of its directories.
+pub const LOCK: &str = ".lock";
 
 /// The log directories cannot be used.
 #[derive(Debug, Error)]

@@ -25,7 +25,7 @@ pub(super) const METADATA_LOG: &str = "__cluster_metadata-0";
 const FIRST_SNAPSHOT: &str = "00000000000000000000-0000000000.checkpoint";
 const BOOTSTRAP: &str = "bootstrap.checkpoint";
 /// The files of a formatted directory before its first start. A refused start leaves `.lock`.
-const FORMATTED: [&str; 5] = ["meta.properties", BOOTSTRAP, METADATA_LOG, ".lock", "lost+found"];
+const FORMATTED: [&str; 5] = ["meta.properties", BOOTSTRAP, METADATA_LOG, super::LOCK, "lost+found"];
 
 /// The directory to which [`replace_metadata_log`] moves the metadata log.
 const MOVED_METADATA: &str = "kafka-metadata";

@@ -8,11 +8,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use storage::checkpoint::{OffsetFile, read_deletion_offsets, read_topic_id};
-use storage::dirs::{DirKind, PartitionName};
+use storage::dirs::{DirKind, LOCK, PartitionName};
 use storage::disk::{Disk, RealDisk, at_path};
 use uuid::Uuid;
 
-const LOCK: &str = ".lock";
 /// Topics of the cluster itself. Their records have no meaning in another one.
 const INTERNAL: &[&str] =
     &["__cluster_metadata", "__consumer_offsets", "__transaction_state", "__share_group_state"];
