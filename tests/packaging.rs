@@ -569,7 +569,7 @@ fn an_upgrade_keeps_records_in_the_private_tmp_of_the_old_service() {
         let said = machine.install(&new);
         assert_eq!(machine.records(), 20, "{said}");
         if is_taken {
-            assert!(said.contains("not restarted, because /tmp/records exists already"), "{said}");
+            assert!(said.contains("not restarted, because /tmp/records already exists"), "{said}");
             // As the package says.
             let lines = said.lines().filter_map(|line| line.strip_prefix("  "));
             let commands = lines.map(|line| match line.strip_prefix("in /etc/drave/server.properties") {

@@ -20,8 +20,8 @@ TABLES = {
         [],
         ["problem", "consequence", "remedy"],
         [
-            ["node 3 does not serve", "its partitions have a copy less", "start it, or replace it: drave node drain 3"],
-            ["3 partitions have no leader: shipments-0, shipments-1, shipments-2", "clients wait", "start node 3"],
+            ["node 3 is not serving clients", "its partitions are under-replicated", "restart the node"],
+            ["offline partitions: shipments-0, shipments-1, shipments-2", "requests fail", "start node 3"],
         ],
     ),
     "partition moving": (
@@ -35,7 +35,7 @@ TABLES = {
         [["billing", "Stable", "1", "consumer"], ["mails", "Stable", "2", "share"], ["reports", "Empty", "1", ""]],
     ),
     "group show": (
-        ["Stable, 2 members", "in flight: 12 records of orders-0"],
+        ["Stable, 2 members", "in flight: 12 records from orders-0"],
         ["topic", "partition", "start", "end", "lag", "shared_by", "hosts"],
         [["orders", str(i), "120034", "120934", "900", ["mailer-1", "mailer-2"], ["10.0.0.7"]] for i in range(3)],
     ),
@@ -50,7 +50,7 @@ TABLES = {
         [[str(i), f"node{i}:9092", "abc"[i - 1], "412", "206", "active"] for i in (1, 2, 3)],
     ),
     "disk": (
-        [f"node {i}, /var/lib/drave: 310 GB of 500 GB are free" for i in (1, 2, 3)],
+        [f"node {i}, /var/lib/drave: 310 GB of 500 GB free" for i in (1, 2, 3)],
         ["topic", "size_bytes", "oldest_record_ms", "retention_ms"],
         [["orders", "84934656000", "604000000", "604800000"], ["payments", "1934656000", "86400000", None]],
     ),

@@ -101,8 +101,12 @@ fn exit_codes_tell_the_kind_of_a_failure() {
         ("consume orders --partition 7", 3, "partition 7 does not exist"),
         ("group show nobody", 3, "drave: group nobody: does not exist\n"),
         ("topic list --context none", 3, "drave context list"),
-        ("ready --bootstrap 127.0.0.1:1", 4, "drave: cannot reach 127.0.0.1:1: nothing listens there\n"),
-        ("ready --nodes 2", 1, "1 of 2 nodes serve clients"),
+        (
+            "ready --bootstrap 127.0.0.1:1",
+            4,
+            "drave: cannot reach 127.0.0.1:1: nothing is listening on that port\n",
+        ),
+        ("ready --nodes 2", 1, "1 of 2 nodes are serving clients"),
         ("topic list", 0, ""),
     ] {
         let output = user.drave(words);
@@ -138,11 +142,11 @@ fn partitions_move_to_a_new_node_and_away_from_an_old_one() {
     wait_until("the cluster knows that the node has stopped", TIMEOUT, || nodes().contains("fenced"));
     assert_eq!(replicas(&user), [4, 4, 4], "a stopped node stays in the list");
     let refused = user.drave("partition balance --yes").failed();
-    assert!(refused.contains("node 3 has replicas"), "a node that restarts keeps its replicas: {refused}");
+    assert!(refused.contains("node 3 hosts replicas"), "a node that restarts keeps its replicas: {refused}");
     let refused = user.drave("node remove 3").failed();
-    assert!(refused.contains("replicas of 4 partitions"), "{refused}");
+    assert!(refused.contains("still hosts 4 replicas"), "{refused}");
     let waits = user.drave("ready --in-sync").failed();
-    assert!(waits.contains("node 3 does not serve"), "{waits}");
+    assert!(waits.contains("node 3 is not serving"), "{waits}");
     cluster.node(new).restart();
     user.drave("ready --in-sync --wait 50s").ok();
     user.drave(&format!("node drain {new} --yes")).ok();
@@ -509,7 +513,7 @@ fn members_of_a_group_share_the_partitions() {
     });
     let shown = user.drave("group show readers -o table").ok();
     assert!(shown.starts_with("Stable, 2 members\nlag: 0 records\n"), "{shown}");
-    assert!(shown.contains(" ago: drave joins\n"), "{shown}");
+    assert!(shown.contains(" ago: drave joined\n"), "{shown}");
     produce("0", "e\n");
     produce("1", "f\n");
     wait_until("each member prints its record", TIMEOUT, || {

@@ -83,7 +83,7 @@ fn records_are_found_followed_and_exact() {
         ("Contains text", "", "2 found", "absent"),
         ("JSON field", "id=9223372036854775807", "1 found", "second"),
         ("JSON field", "", "2 found", "absent"),
-        ("Order", "From an offset on", "2 found", "absent"),
+        ("Order", "From an offset", "2 found", "absent"),
         ("Offset", "1", "1 found", RECORD),
         ("Order", "Newest first", "2 found", "absent"),
     ] {
@@ -105,7 +105,7 @@ fn records_are_found_followed_and_exact() {
 fn records_are_written_sent_again_and_exported() {
     let Some(site) = Site::open() else { return };
     site.go("topics/orders/change");
-    site.change("Write records", &[("Records", "a\nb"), ("Key", "k")]);
+    site.change("Produce records", &[("Records", "a\nb"), ("Key", "k")]);
     site.browser.wait_for("Done");
     site.go("topics/orders");
     site.browser.wait_for("2 found");
@@ -154,7 +154,7 @@ fn a_topic_is_changed_and_deleted() {
     site.change("Change a setting", &[("Setting", "retention.ms"), ("Value", "3h")]);
     site.browser.wait_for("10800000");
     site.go("topics/orders/change");
-    site.change("Add partitions", &[("New number", "4")]);
+    site.change("Add partitions", &[("New partition count", "4")]);
     site.browser.wait_for("Done");
     site.browser.choose("Delete the topic");
     site.browser.wait_for("drave topic delete orders");
@@ -170,8 +170,8 @@ fn the_lag_of_a_group_is_shown_and_its_offsets_move() {
     super::metrics::commit(&mut site.cluster, "readers", 0);
     site.go("groups");
     site.browser.choose("readers");
-    site.browser.wait_for("Move the offsets");
-    site.change("Move the offsets", &[("Continue with", "the next new records")]);
+    site.browser.wait_for("Reset offsets");
+    site.change("Reset offsets", &[("Reset to", "the latest offset")]);
     site.browser.wait_for("Done");
     let user = site.page.with_link(site.cluster.node(1));
     let moved = user.drave("group show readers", "", false);
@@ -204,11 +204,11 @@ fn pages_fit_on_a_phone_and_into_the_night() {
         ("", "No problems"),
         ("topics", "orders"),
         ("topics/orders", "onerror"),
-        ("topics/orders/partitions", "Move a partition"),
+        ("topics/orders/partitions", "Reassign a partition"),
         ("topics/orders/settings", "retention.ms"),
         ("groups", "readers"),
-        ("groups/readers", "Move the offsets"),
-        ("nodes", "The largest topics"),
+        ("groups/readers", "Reset offsets"),
+        ("nodes", "Largest topics"),
         ("access", "Set a quota"),
     ] {
         site.go(page);

@@ -107,7 +107,7 @@ fn the_topic_that_was_deleted_first_makes_room_on_a_nearly_full_disk() {
         user.drave(&format!("topic delete {topic} --yes")).ok();
     }
     disk.fill_except(RESERVE - (4 << 20));
-    let given_up = "deleted topic first cannot be restored any more";
+    let given_up = "deleted topic first can no longer be restored";
     node.await_log(given_up);
     wait_until("records are accepted again", TIMEOUT, || produce(&mut wire, "kept") == 0);
     assert_eq!(user.drave("topic restore first").status.code(), Some(3));

@@ -69,7 +69,7 @@ fn the_directory_of_a_stopped_node_is_imported_once() {
     let (mut old, expected) = stopped_node();
     let new = Broker::start(&[]);
     old.restart();
-    assert!(import(&old.data(), &new.address()).failed().contains("stop it first"));
+    assert!(import(&old.data(), &new.address()).failed().contains("stop the node first"));
     old.terminate();
     assert_eq!(import(&old.data(), &new.address()).ok().matches("\tcopy").count(), 2);
     assert_eq!(contents(&new.address(), "orders"), expected);
@@ -148,7 +148,7 @@ fn records_that_cannot_be_copied_are_named_and_do_not_stop_the_others() {
     produce(&address, "busy", &[], "of its owner\n");
     let said = import(&old.data(), &address).failed();
     let last = said.lines().last().unwrap();
-    assert!(last.contains("busy-0 (the cluster has other records there"), "{last}");
+    assert!(last.contains("busy-0 (the target partition contains different records"), "{last}");
     assert!(last.contains("drave topic set expiring retention.ms=-1"), "{last}");
     assert!(last.contains("drave topic set large max.message.bytes=20000"), "{last}");
     let counts = |topic| contents(&address, topic).len();
@@ -178,10 +178,10 @@ fn a_wrong_folder_is_explained() {
     let (old, _) = stopped_node();
     let data = old.data();
     for (folder, answer) in [
-        (data.parent().unwrap().to_owned(), "data is: import that"),
-        (data.join("orders-1"), "is a single partition: import the folder above it, with --topic orders"),
+        (data.parent().unwrap().to_owned(), "data instead"),
+        (data.join("orders-1"), "is a single partition: import its parent directory with --topic orders"),
         (data.join("orders-1").join("missing"), "No such file"),
-        (data.join("drave-metadata"), "has no partitions: import a log directory"),
+        (data.join("drave-metadata"), "contains no partitions: import a log directory"),
     ] {
         let said = import(&folder, "127.0.0.1:9").failed();
         assert!(said.contains(answer), "{}: {said}", folder.display());

@@ -227,7 +227,7 @@ fn a_schedule_is_not_copied_while_a_delivery_is_unconfirmed() {
         waiting(&user).len() > 3
     });
     wait_until("a batch waits", TIMEOUT, || user.drave("status").out.contains("cannot deliver"));
-    assert!(user.drave(&format!("topic copy {TOPIC} moved")).failed().contains("has not confirmed"));
+    assert!(user.drave(&format!("topic copy {TOPIC} moved")).failed().contains("has not acknowledged"));
 }
 
 #[test]

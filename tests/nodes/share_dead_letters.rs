@@ -70,13 +70,13 @@ fn a_group_gets_no_records_until_its_dead_letter_is_written() {
     let has_metric = |line: &str| get(port, "/metrics").is_some_and(|(_, page)| page.contains(line));
     let partition = format!("{{sharegroup=\"{GROUP}\",topic=\"{TOPIC}\",partition=\"0\"}}");
     let stopped = format!("drave_sharegroup_stopped{partition} 1");
-    let reason = format!("dead letters cannot be written: topic {DEAD_LETTERS} does not exist");
+    let reason = format!("cannot write to the dead-letter topic: topic {DEAD_LETTERS} does not exist");
     wait_until("the leader says why deliveries stop", TIMEOUT, || {
         cluster.node(leads).log().contains(&reason) && has_metric(&stopped)
     });
     assert!(member.fetch(1).is_empty());
     let shown = user.drave("group show workers");
-    let problem = "drave: jobs-0: deliveries wait until these dead letters are written: 1\n";
+    let problem = "drave: jobs-0: delivery is blocked until these dead letters are written: 1\n";
     assert_eq!(shown.err, problem);
 
     // The other node leads the topic.
@@ -122,7 +122,7 @@ fn a_member_that_acknowledges_nothing_is_reported_and_gives_up_no_record() {
     begin_at_start(&broker.address());
     let mut stuck = Member::connect(&broker.address(), "stuck", topic);
     (0..3).for_each(|_| assert_eq!(next(&mut stuck), [0]));
-    assert!(user.drave("status").out.contains("member stuck acquires records and acknowledges none"));
+    assert!(user.drave("status").out.contains("member stuck acquires records but acknowledges none"));
     let line = format!(
         "drave_sharegroup_stuck_members{{sharegroup=\"{GROUP}\",topic=\"{TOPIC}\",partition=\"0\"}} 1"
     );

@@ -50,7 +50,7 @@ fn a_failed_start_logs_one_clear_line() {
         (&["--override", &port], &[&broker.address(), "is in use"]),
         (&["--override", &locked], &[&folder, "another process"]),
         (&["--override", &metadata], &[&folder, "another process", "metadata log"]),
-        (&["--override", "num.partitions=many"], &["num.partitions", "\"many\"", "whole number"]),
+        (&["--override", "num.partitions=many"], &["num.partitions", "\"many\"", "an integer"]),
         (&["--override", "listeners=nonsense"], &["listeners", "NAME://host:port"]),
         (&["--override", "log.dirs=/proc/nowhere"], &["/proc/nowhere", "No such file"]),
         (
@@ -88,7 +88,8 @@ fn partitions_without_metadata_are_not_touched() {
     let dirs = format!("log.dirs={}", broker.data().display());
     for _ in 0..2 {
         let line = start_error(&["--override", &dirs]);
-        let expected = ["drave-metadata: holds no metadata", "load-0", "restore", "no partition was touched"];
+        let expected =
+            ["drave-metadata: contains no metadata", "load-0", "restore", "no partition was modified"];
         assert!(expected.iter().all(|part| line.contains(part)), "{line}");
     }
     assert!(broker.data().join("load-0").is_dir());

@@ -18,12 +18,12 @@ fn a_missing_node_is_a_problem_until_it_is_back() {
     user.drave("topic create orders").ok();
     user.drave("status --wait 50s").ok();
     cluster.node(3).kill9();
-    for problem in ["node 3 does not serve clients", "replicas are not in sync: orders-0"] {
+    for problem in ["node 3 is not serving clients", "under-replicated partitions: orders-0"] {
         wait_until(problem, TIMEOUT, || user.drave("status").out.contains(problem));
     }
     assert_eq!(user.drave("status -o json").status.code(), Some(1));
     let listed = user.drave("status").out;
-    assert!(listed.contains("replace it") && !listed.contains("drain"), "{listed}");
+    assert!(listed.contains("replacement node") && !listed.contains("drain"), "{listed}");
     cluster.node(3).restart();
     user.drave("status --wait 50s").ok();
 }
@@ -47,7 +47,7 @@ fn a_bundle_has_settings_metrics_and_logs_without_secrets() {
     user.drave("topic create orders --config retention.ms=7d").ok();
     let archive = user.home.path().join("bundle.tar.gz").display().to_string();
     user.drave(&format!("debug bundle {archive}")).ok();
-    assert!(user.drave(&format!("debug bundle {archive}")).failed().contains("exists already"));
+    assert!(user.drave(&format!("debug bundle {archive}")).failed().contains("already exists"));
     let texts = user.run("tar", &["-xzOf", &archive], "").ok();
     for text in
         ["retention.ms", "kafka_brokers", " ready on ", "write records", "delegation.token.secret.key"]

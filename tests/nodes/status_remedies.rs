@@ -56,7 +56,7 @@ fn status_metrics_and_log_show_a_problem_until_its_remedy_is_run() {
 
     resolve(&user, "schedule later is paused", "topic set");
     resolve(&user, "schedule later-0 cannot deliver", "topic create");
-    resolve(&user, "fewer replicas than min.insync.replicas", "topic set");
+    resolve(&user, "replication factor is below min.insync.replicas", "topic set");
     user.drave("status --wait 50s").ok();
 }
 
@@ -66,7 +66,7 @@ fn lost_records_are_reported_after_a_restart_until_the_loss_is_acknowledged() {
     let mut cluster = Cluster::of(&[BOTH, BROKER, BROKER], &[]);
     let user = User::of(&cluster.node(1).address());
     user.drave("topic create orders --replicas 1").ok();
-    resolve(&user, "fewer replicas than min.insync.replicas=2: orders-0", "partition move");
+    resolve(&user, "replication factor is below min.insync.replicas=2: orders-0", "partition move");
     user.drave("topic set orders min.insync.replicas=1 unclean.leader.election.enable=true").ok();
     user.drave("partition move orders 0 --to 2,3").ok();
     assert_eq!(user.drave("status --wait 50s").ok(), "");

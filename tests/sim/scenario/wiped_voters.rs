@@ -43,7 +43,7 @@ pub fn run(seed: u64) -> Outcome {
     lose(world, &roles, if are_apart { MAX_START_DELAY } else { 1 });
     expect_no_decisions(world, &roles);
     if are_apart {
-        let missing = format!("no answer from 10.0.0.{}:9093", world.places[roles.third].hardware.id);
+        let missing = format!("no response from 10.0.0.{}:9093", world.places[roles.third].hardware.id);
         assert!(
             [roles.wiped, roles.restored].iter().all(|at| logged(world, *at, &missing)),
             "the log does not name the third node"
