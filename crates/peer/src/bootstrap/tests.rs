@@ -180,7 +180,7 @@ fn bootstrap_servers_are_identified_by_their_answers() {
 #[test]
 fn an_existing_cluster_is_joined() {
     let step = node(1).step(&[empty(1), leading(2, &[101, 102, 103]), empty(3)]);
-    assert_eq!(step, Ok(Step::Wait("its leader, 2@h:2, has not contacted this node yet".into())));
+    assert_eq!(step, Ok(Step::Wait("the quorum leader, 2@h:2, has not contacted this node yet".into())));
     let leaderless = Some(NodeDescription { leader: None, ..leading(2, &[101, 102, 103]).unwrap() });
     let step = node(1).step(&[empty(1), leaderless, empty(3)]);
     assert_eq!(step, Ok(Step::Wait("the controller quorum has no leader".into())));
@@ -254,7 +254,7 @@ fn a_leader_that_does_not_answer_is_reported() {
     assert_eq!(silent, "no response from the quorum leader, 2@h:2");
     assert_eq!(
         reason::not_joined("2@h:2", Some(&JoinQuorumResponse::Yes)),
-        "its leader, 2@h:2, has not contacted this node yet"
+        "the quorum leader, 2@h:2, has not contacted this node yet"
     );
 }
 
