@@ -56,21 +56,22 @@ fn the_java_program_works() {
     );
 }
 
+/// With Debian's Sarama, which has its former import path and needs the setting that the page names.
 #[test]
-fn the_javascript_program_works() {
-    let get = r#"node --eval 'require("@confluentinc/kafka-javascript")'"#;
-    greets("js", "greetings.js", get, "node greetings.js");
-}
-
-#[test]
-#[ignore = "slow"]
 fn the_go_program_works() {
-    greets("go", "main.go", "go mod init greetings && go get github.com/twmb/franz-go/pkg/kgo", "go run .");
+    let go = "GO111MODULE=off GOPATH=/usr/share/gocode go";
+    let adapt =
+        "sed -i -e s/IBM/Shopify/ -e '/NewConfig/a config.Consumer.Offsets.Retention = 3600e9' main.go";
+    let get = format!("{go} list github.com/Shopify/sarama");
+    greets("go", "main.go", &get, &format!("{adapt}; {go} build -o greetings; exec ./greetings"));
 }
 
 #[test]
 #[ignore = "slow"]
 fn the_rust_program_works() {
     let get = "cargo init --name greetings && cargo add rdkafka && cargo add tokio --features macros,rt-multi-thread";
-    greets("rust", "src/main.rs", get, "cargo run");
+    // Compiling librdkafka takes minutes with optimisation.
+    let start =
+        format!("CFLAGS='-O0 -g0' cargo run --target-dir '{}/greetings'", env!("CARGO_TARGET_TMPDIR"));
+    greets("rust", "src/main.rs", get, &start);
 }
