@@ -5,6 +5,7 @@
 mod production;
 mod support;
 
+use parking_lot::Mutex;
 use std::env::consts::ARCH;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -22,6 +23,10 @@ use support::wire::{Wire, batch};
 /// Long enough for a busy machine.
 const TIMEOUT: Duration = Duration::from_millis(120_000);
 const IMAGE: &str = "drave-packaging-test";
+/// The packages of a small server with systemd.
+const SERVER_PACKAGES: &str = "adduser,ca-certificates,dbus,openssl,sudo,systemd,systemd-sysv";
+/// xz takes a minute for a debug build.
+const UNCOMPRESSED: [(&str, &str); 1] = [("DPKG_DEB_COMPRESSOR_TYPE", "none")];
 
 /// Makes the images once for all tests.
 fn images() {
@@ -448,20 +453,32 @@ fn package(version: &str, folder: &Path) -> String {
     ok("strip", &["-o", program.to_str().unwrap(), env!("CARGO_BIN_EXE_drave")]);
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/deb.sh");
     let mut command = Command::new(script);
-    command.env("DRAVE_BINARY", &program).env("DRAVE_VERSION", version);
+    command.env("DRAVE_BINARY", &program).envs(UNCOMPRESSED).env("DRAVE_VERSION", version);
     run(&mut command, b"", TIMEOUT).ok().trim().to_owned()
 }
 
-/// A Debian system with these packages in `folder`. `None` if it cannot be made here.
+/// A Debian system with these packages in `folder`. `None` if it cannot be made here. It is a copy of a cached system,
+/// because debootstrap takes minutes.
 fn debian_system(folder: &Path, packages: &str) -> Option<PathBuf> {
+    static CACHE: Mutex<()> = Mutex::new(());
     let has = |tool: &str| Command::new(tool).arg("--version").output().is_ok();
     if compose_command().is_none() || !has("debootstrap") || !has("dpkg-deb") {
         skipped("it needs debootstrap, dpkg-deb and root");
         return None;
     }
     let root = folder.join("system");
-    let include = format!("--include={packages}");
-    ok("debootstrap", &["--variant=minbase", &include, "bookworm", root.to_str().unwrap()]);
+    let dir = root.to_str().unwrap();
+    let archive = format!("{}/bookworm-{packages}.tar", env!("CARGO_TARGET_TMPDIR"));
+    let _alone = CACHE.lock();
+    fs::create_dir(&root).unwrap();
+    if Path::new(&archive).exists() {
+        ok("tar", &["--numeric-owner", "-C", dir, "-xf", &archive]);
+    } else {
+        ok("debootstrap", &["--variant=minbase", &format!("--include={packages}"), "bookworm", dir]);
+        let partial = format!("{archive}.tmp");
+        ok("tar", &["--numeric-owner", "--exclude=*.deb", "-C", dir, "-cf", &partial, "."]);
+        fs::rename(partial, archive).unwrap();
+    }
     Some(root)
 }
 
@@ -546,14 +563,14 @@ fn package_with_private_tmp(folder: &Path) -> String {
     let text = fs::read_to_string(&unit).unwrap();
     assert!(!text.contains("PrivateTmp"));
     fs::write(&unit, text.replace("[Service]", "[Service]\nPrivateTmp=true")).unwrap();
-    ok("dpkg-deb", &["--root-owner-group", "--build", files.to_str().unwrap(), &old]);
+    ok("dpkg-deb", &["--root-owner-group", "-Znone", "--build", files.to_str().unwrap(), &old]);
     old
 }
 
 #[test]
 fn an_upgrade_keeps_records_in_the_private_tmp_of_the_old_service() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(root) = debian_system(folder.path(), "adduser,systemd,systemd-sysv,dbus") else { return };
+    let Some(root) = debian_system(folder.path(), SERVER_PACKAGES) else { return };
     let image = format!("{IMAGE}-systemd");
     make_system_image(&root, &image);
     let old = package_with_private_tmp(folder.path());
@@ -602,15 +619,18 @@ fn release(folder: &Path) -> PathBuf {
     let program = folder.join("drave");
     ok("strip", &["-o", program.to_str().unwrap(), env!("CARGO_BIN_EXE_drave")]);
     let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/release.sh"));
-    script.arg(env!("CARGO_PKG_VERSION")).arg(folder.join("release")).env("DRAVE_BINARY", &program);
+    script
+        .arg(env!("CARGO_PKG_VERSION"))
+        .arg(folder.join("release"))
+        .env("DRAVE_BINARY", &program)
+        .envs(UNCOMPRESSED);
     PathBuf::from(run(&mut script, b"", 5 * TIMEOUT).ok().trim())
 }
 
 #[test]
 fn three_commands_lead_from_each_file_of_a_release_to_a_first_record() {
     let folder = tempfile::tempdir().unwrap();
-    let packages = "adduser,ca-certificates,dbus,sudo,systemd,systemd-sysv";
-    let Some(root) = debian_system(folder.path(), packages) else { return };
+    let Some(root) = debian_system(folder.path(), SERVER_PACKAGES) else { return };
     let files = release(folder.path());
     let image = format!("{IMAGE}-debian");
     let files = files.to_str().unwrap();

@@ -95,7 +95,7 @@ def java(bootstrap, login):
         text=True,
         timeout=TIMEOUT,
         check=False,
-        env=os.environ | {"KAFKA_OPTS": options},
+        env=os.environ | {"KAFKA_OPTS": f"-XX:TieredStopAtLevel=1 {options}"},
     )
     if done.returncode != 0:
         check("SaslAuthenticationException" in done.stdout + done.stderr, done.stderr)

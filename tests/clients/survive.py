@@ -174,7 +174,7 @@ def java(bootstrap, topic, progress):
     command = [tool, "--bootstrap-server", bootstrap, "--topic", topic, "--acks", "-1", "--throughput", "500"]
     # Without keys the client prefers fast partitions. These keys cover all partitions.
     command += ["--repeating-keys", "6"]
-    environment = {**os.environ, "KAFKA_HEAP_OPTS": "-Xmx128m"}
+    environment = {**os.environ, "KAFKA_HEAP_OPTS": "-Xmx128m", "KAFKA_OPTS": "-XX:TieredStopAtLevel=1"}
     with subprocess.Popen(
         [*command, "--command-config", config], stdout=subprocess.PIPE, text=True, env=environment
     ) as producer:

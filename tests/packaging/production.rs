@@ -1,6 +1,6 @@
 //! Machines with systemd follow docs/production.md, without and with TLS.
 
-use super::{IMAGE, Network, SystemdMachine, debian_system, make_system_image, package};
+use super::{IMAGE, Network, SERVER_PACKAGES, SystemdMachine, debian_system, make_system_image, package};
 use crate::support::docker::ok;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -136,8 +136,7 @@ impl Site {
 #[test]
 fn machines_form_a_cluster_and_survive_its_operation() {
     let folder = tempfile::tempdir().unwrap();
-    let packages = "adduser,ca-certificates,dbus,openssl,sudo,systemd,systemd-sysv";
-    let Some(root) = debian_system(folder.path(), packages) else { return };
+    let Some(root) = debian_system(folder.path(), SERVER_PACKAGES) else { return };
     let mut site = Site::new(&root, folder.path());
     start_a_cluster(&mut site);
     add_and_remove_a_node(&mut site);

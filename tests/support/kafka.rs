@@ -12,6 +12,9 @@ use tempfile::TempDir;
 /// Long enough for a JVM on a busy machine.
 pub const TOOL_TIMEOUT: Duration = Duration::from_millis(180_000);
 
+/// The optimising compiler costs a short-lived broker more CPU time than it saves.
+pub(super) const BROKER_JVM: &str = "-Xmx512m -XX:TieredStopAtLevel=1";
+
 /// From the client port to the controller port of the script for local clusters.
 pub(super) const CONTROLLER_PORT_DISTANCE: u16 = 100;
 
@@ -39,7 +42,7 @@ pub fn tool(name: &str, args: &[&str], stdin: &str) -> Output {
 /// One of Kafka's scripts, in a JVM that starts quickly and stays small.
 pub fn script(home: &Path, name: &str) -> Command {
     let mut command = Command::new(home.join("bin").join(format!("{name}.sh")));
-    command.env("KAFKA_HEAP_OPTS", "-Xmx256m -XX:TieredStopAtLevel=1");
+    command.env("KAFKA_HEAP_OPTS", "-Xmx256m").env("KAFKA_OPTS", "-XX:TieredStopAtLevel=1");
     command
 }
 
@@ -109,7 +112,7 @@ impl LocalKafka {
 
     fn control(&self, action: &str) -> Command {
         let mut command = Command::new(&self.script);
-        command.arg(action).arg(self.folder.path()).env("KAFKA_HEAP_OPTS", "-Xmx512m");
+        command.arg(action).arg(self.folder.path()).env("KAFKA_HEAP_OPTS", BROKER_JVM);
         command
     }
 }

@@ -1,7 +1,7 @@
 //! A cluster that a script for local clusters of Apache Kafka runs, of Kafka's nodes or of this build's.
 
 use super::broker::data_dir;
-use super::kafka::{CONTROLLER_PORT_DISTANCE, local_cluster_script};
+use super::kafka::{BROKER_JVM, CONTROLLER_PORT_DISTANCE, local_cluster_script};
 use super::port::Port;
 use super::process::{poll, run};
 use super::wire::Wire;
@@ -42,7 +42,7 @@ impl ScriptCluster {
     #[track_caller]
     pub fn control(&self, args: &[&str]) -> String {
         let mut command = Command::new(&self.script);
-        command.arg(args[0]).arg(self.folder.path()).args(&args[1..]).env("KAFKA_HEAP_OPTS", "-Xmx512m");
+        command.arg(args[0]).arg(self.folder.path()).args(&args[1..]).env("KAFKA_HEAP_OPTS", BROKER_JVM);
         if let Some(program) = self.program {
             command.env("BROKER_BIN", program);
         }
