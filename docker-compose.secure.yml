@@ -1,15 +1,15 @@
-# TLS and users for the nodes of docker-compose.yml:
+# Adds TLS, authentication and ACLs to the cluster in docker-compose.yml:
 #
 #   docs/certificates.sh certificates node1 node2 node3
 #   export ADMIN_PASSWORD=…
 #   docker compose --file docker-compose.yml --file docker-compose.secure.yml up
 #
-# Nodes identify themselves to each other with certificates. Clients on this machine use SASL_SSL with the mechanism PLAIN or
-# SCRAM-SHA-512, and trust certificates/ca.pem. The user `admin` may do everything; docs/security.md adds users and ACLs.
-# Containers of the same network use node1:19092 with a certificate of their own.
+# Nodes authenticate to each other with mutual TLS (mTLS). Clients on this machine use SASL_SSL with the mechanism PLAIN or
+# SCRAM-SHA-512, and trust certificates/ca.pem. The user `admin` is a super user; see docs/security.md to add users and ACLs.
+# Containers on the same network connect to node1:19092 with their own client certificate.
 
 x-healthcheck: &healthcheck
-  # The listener for nodes responds only to clients with a certificate.
+  # Probe the client listener, because the inter-broker listener requires a client certificate.
   test: ["CMD", "/drave", "--probe", "localhost:9092"]
 
 x-settings: &settings
@@ -18,7 +18,7 @@ x-settings: &settings
   KAFKA_SSL_KEYSTORE_LOCATION: /certificates/node.pem
   KAFKA_SSL_TRUSTSTORE_TYPE: PEM
   KAFKA_SSL_TRUSTSTORE_LOCATION: /certificates/ca.pem
-  # Listeners with SASL do not ask for certificates.
+  # SASL listeners do not request client certificates.
   KAFKA_SSL_CLIENT_AUTH: required
   KAFKA_SASL_ENABLED_MECHANISMS: PLAIN,SCRAM-SHA-512
   KAFKA_LISTENER_NAME_HOST_PLAIN_SASL_JAAS_CONFIG: >-

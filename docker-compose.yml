@@ -1,10 +1,11 @@
 # Three nodes on one machine. `docker compose up` starts them; clients on this machine use
-# localhost:9092,localhost:9093,localhost:9094, containers of the same network node1:19092,node2:19092,node3:19092.
+# localhost:9092,localhost:9093,localhost:9094, and containers on the same network use node1:19092,node2:19092,node3:19092.
 #
-# Every node is broker and controller. The cluster serves on while any one of them is down, and keeps its data in the
+# Every node is both a broker and a controller. The cluster stays available while any one node is down, and keeps its data in the
 # named volumes until `docker compose down --volumes`.
 #
-# A node that has lost its volume comes back empty (`docker compose up --detach node2`), and gets its partitions and its vote again.
+# A node that has lost its volume restarts empty (`docker compose up --detach node2`), replicates its partitions
+# and rejoins the controller quorum.
 
 x-node: &node
   image: drave
@@ -12,7 +13,7 @@ x-node: &node
   stop_grace_period: 30s
   networks: [drave]
   healthcheck:
-    # Asks the node itself whether it serves.
+    # Checks that this node is serving requests.
     test: ["CMD", "/drave", "--probe", "localhost:19092"]
     interval: 2s
     timeout: 2s
@@ -20,7 +21,7 @@ x-node: &node
 
 x-settings: &settings
   KAFKA_PROCESS_ROLES: broker,controller
-  # The controllers, which order the metadata: all three nodes, each by its node id.
+  # All three nodes are voters in the controller quorum, listed as id@host:port.
   KAFKA_CONTROLLER_QUORUM_VOTERS: 1@node1:9093,2@node2:9093,3@node3:9093
   KAFKA_CONTROLLER_QUORUM_AUTO_JOIN_ENABLE: "true"
   KAFKA_CONTROLLER_LISTENER_NAMES: CONTROLLER
@@ -28,7 +29,7 @@ x-settings: &settings
   KAFKA_LISTENERS: BROKER://:19092,HOST://:9092,CONTROLLER://:9093
   KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: BROKER:PLAINTEXT,HOST:PLAINTEXT,CONTROLLER:PLAINTEXT
   KAFKA_INTER_BROKER_LISTENER_NAME: BROKER
-  # Three copies of everything, of which two must have a record before it is acknowledged (acks=all).
+  # The replication factor is 3, and writes with acks=all require at least two in-sync replicas.
   KAFKA_DEFAULT_REPLICATION_FACTOR: 3
   KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR: 3
   KAFKA_MIN_INSYNC_REPLICAS: 2
@@ -40,7 +41,7 @@ services:
     # Builds the image for all nodes.
     build: .
     hostname: node1
-    # Clients, and the console for browsers on this machine: the log of node1 has the link.
+    # The client port, and the console for browsers on this machine. node1 logs the console link.
     ports: ["9092:9092", "127.0.0.1:9404:9404"]
     volumes: ["node1:/var/lib/drave"]
     environment:

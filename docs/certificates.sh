@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # certificates.sh DIRECTORY HOST…
-# Creates a certificate authority in DIRECTORY, unless it has one, and a certificate for each host:
-#   ca.pem     the certificate of the authority, which nodes and clients trust
-#   ca.key     its private key: keep it in a safe place
+# Creates a certificate authority (CA) in DIRECTORY, unless one exists, and a certificate for each host:
+#   ca.pem     the CA certificate, which nodes and clients trust
+#   ca.key     the CA's private key; keep it in a safe place
 #   HOST.pem   the private key and the certificate of HOST, valid for two years
 set -euo pipefail
 if [ $# -lt 2 ]; then
@@ -12,7 +12,7 @@ fi
 mkdir -p "$1"
 cd "$1"
 shift
-# Nodes in containers run as another user, who may read single files that are mounted.
+# Nodes in containers run as a different user and must read the mounted files, so restrict the directory instead.
 chmod 700 .
 
 new_key=(-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes)

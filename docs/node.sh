@@ -1,10 +1,10 @@
 #!/bin/sh
-# node.sh NODE [ROLES]   runs one node of the cluster that three-nodes.sh starts, until Ctrl-C or SIGTERM, and says when it
-#                        serves. ROLES are broker,controller unless said otherwise. It needs the program beside this folder, on the PATH, or
+# node.sh NODE [ROLES]   runs one node of the cluster that three-nodes.sh starts, until Ctrl-C or SIGTERM, and reports when it
+#                        is ready. ROLES defaults to broker,controller. The drave binary must be next to docs/, on the PATH, or
 #                        built by `cargo build --release`.
-# node.sh NODE stop      stops it (SIGTERM), and returns once it has ended.
-# Clients of node 1 use localhost:PORT (9092), of node 2 the next port, and so on; controllers have those that are 10,000 higher.
-# FOLDER keeps configuration, data and log: three-nodes in the current directory, unless set otherwise.
+# node.sh NODE stop      stops the node with SIGTERM and waits for it to exit.
+# Node 1 listens for clients on localhost:PORT (default 9092), node 2 on the next port, and so on. Controller ports are 10,000 higher.
+# FOLDER is the directory for configuration, data and log files (default ./three-nodes).
 set -eu
 node=$1 roles=${2:-broker,controller}
 folder=${FOLDER:-$PWD/three-nodes} first=${PORT:-9092}
@@ -14,34 +14,34 @@ top=$(cd "$(dirname "$0")/.." && pwd)
 for program in "$top/target/release/drave" "$top/drave" "$(command -v drave || true)"; do
   [ ! -x "$program" ] || break
 done
-[ -x "$program" ] || { echo "there is no program drave: put it on the PATH"; exit 1; }
+[ -x "$program" ] || { echo "cannot find the drave binary; put it on the PATH"; exit 1; }
 command="$program $name.properties"
 
-# Its process, if it runs.
+# Prints the node's process ID if it is running.
 process() {
   ps -ww -A -o pid= -o args= | awk -v of="$command" '{ pid = $1; sub(/^ *[0-9]+ +/, "") } $0 == of { print pid }'
 }
 
 stop() {
   pid=$(process)
-  [ -n "$pid" ] || { echo "node $node does not run"; exit 1; }
+  [ -n "$pid" ] || { echo "node $node is not running"; exit 1; }
   kill "$pid"
   while [ -n "$(process)" ]; do sleep 0.1; done
 }
 
-# Says what becomes of the process that this one turns into.
+# Reports when the node, which replaces this shell through exec, becomes ready or exits.
 watch() {
   while sleep 0.2 && kill -0 $$ 2>/dev/null; do
     if "$program" --probe "localhost:$1" 2>/dev/null; then
-      echo "node $node serves on localhost:$1"
+      echo "node $node serves requests on localhost:$1"
       return
     fi
   done
-  echo "node $node has ended: $name.log says why"
+  echo "node $node has exited; see $name.log"
 }
 
 [ "$roles" != stop ] || { stop; exit; }
-[ -z "$(process)" ] || { echo "node $node runs already"; exit 1; }
+[ -z "$(process)" ] || { echo "node $node is already running"; exit 1; }
 listeners="" serves=$controller
 case $roles in *controller*) listeners=CONTROLLER://localhost:$controller ;; esac
 case $roles in *broker*) listeners=PLAINTEXT://localhost:$client${listeners:+,$listeners} serves=$client ;; esac
@@ -58,6 +58,6 @@ default.replication.factor=3
 min.insync.replicas=2
 END
 echo "node $node: process $$, log in $name.log"
-# A process of nobody's, as the node would not wait for its end.
+# Detach the watcher, because the node would not reap a child process.
 (watch "$serves" &)
 exec "$program" "$name.properties" >>"$name.log" 2>&1
