@@ -2,6 +2,7 @@
 
 use super::error::CommandError;
 use super::output::Table;
+use super::screen::Screen;
 use super::target::ClusterArgs;
 use clap::{Args, Subcommand};
 use std::cmp::Reverse;
@@ -29,8 +30,14 @@ impl ClientArgs {
         let ClientAction::List { count } = self.action;
         let mut cluster = self.cluster.connect().await?;
         let mut clients = vec![];
+        let mut silent = vec![];
         for node in cluster.brokers.keys().copied().collect::<Vec<_>>() {
-            let Some(found) = cluster.busiest_clients(node, count).await? else {
+            let found = cluster.busiest_clients(node, count).await;
+            if found.as_ref().is_err_and(|error| error.is_outage()) {
+                silent.push(node);
+                continue;
+            }
+            let Some(found) = found? else {
                 return Err(CommandError::Refused(format!("node {node} does not report client traffic")));
             };
             clients.extend(found.into_iter().map(|client| (node, client)));
@@ -53,6 +60,6 @@ impl ClientArgs {
                 client.sent.into(),
             ]);
         }
-        Ok(table.print(self.cluster.output)?)
+        Screen::Terminal(self.cluster.output).show_without(table, &silent)
     }
 }

@@ -1,9 +1,11 @@
 //! `drave config`
 
+mod likely_mistakes;
 mod record_loss;
 
 use super::error::CommandError;
 use super::output::Table;
+use super::partition::check_nodes;
 use super::screen::Screen;
 use super::setting::setting;
 use super::target::ClusterArgs;
@@ -59,15 +61,19 @@ impl ConfigArgs {
     }
 
     pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+        let (ConfigAction::Show { owner, name, .. } | ConfigAction::Set { owner, name, .. }) = &self.action;
+        if let (ConfigOwner::Node, Ok(node)) = (*owner, name.parse::<i32>()) {
+            check_nodes(cluster, &[node]).await?;
+        }
         match self.action {
             ConfigAction::Show { owner, name, all } => {
                 screen.show(show(cluster, owner, resource(owner, name), all).await?)?;
             }
             ConfigAction::Set { owner, name, values, reset, yes } => {
                 let name = resource(owner, name);
-                SettingChanges { owner, name: &name, values: &values, reset: &reset }
-                    .review(cluster, screen, yes)
-                    .await?;
+                let changes = SettingChanges { owner, name: &name, values: &values, reset: &reset };
+                changes.warn_of_mistakes(cluster, screen).await?;
+                changes.review(cluster, screen, yes).await?;
                 screen.announce("Change these settings?")?;
                 cluster.set_configs(owner, &name, &values, &reset).await?;
             }

@@ -90,7 +90,11 @@ impl Bundle {
             Err(error) => return self.add("topics.txt", Err(error)),
         };
         let names: Vec<String> = topics.into_iter().map(|topic| topic.name).collect();
-        self.add_table("topics.txt", topic::show(cluster, &names).await)?;
+        let described = topic::show(cluster, &names).await;
+        if let Ok((_, Some(problem))) = &described {
+            self.missing.push(format!("topics.txt: {problem}"));
+        }
+        self.add_table("topics.txt", described.map(|(table, _)| table))?;
         for name in names {
             let settings = config::show(cluster, ConfigOwner::Topic, name.clone(), false).await;
             self.add_table(&format!("topics/{name}.txt"), settings)?;

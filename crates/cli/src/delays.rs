@@ -2,15 +2,22 @@
 
 use super::error::CommandError;
 use super::output::Table;
+use super::screen::Screen;
 use crate::client::ClusterClient;
 use serde_json::Value;
 use transport::wire::tagged;
 
-/// The delays of each node, by cause.
-pub async fn delays(cluster: &mut ClusterClient) -> Result<Table, CommandError> {
+/// Shows the delays of each node, by cause.
+pub async fn delays(cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
     let mut table = Table::new(&["node", "time_to", "now_ms", "last_hour_ms", "most_affected"]);
+    let mut silent = vec![];
     for node in cluster.brokers.keys().copied().collect::<Vec<_>>() {
-        let Some(report) = cluster.report(node, tagged::DELAYS).await? else {
+        let report = cluster.report(node, tagged::DELAYS).await;
+        if report.as_ref().is_err_and(|error| error.is_outage()) {
+            silent.push(node);
+            continue;
+        }
+        let Some(report) = report? else {
             return Err(CommandError::Refused(format!("node {node} does not report its delays")));
         };
         for line in report.lines() {
@@ -21,5 +28,24 @@ pub async fn delays(cluster: &mut ClusterClient) -> Result<Table, CommandError> 
             table.push([node.into(), cause.into(), ms(now), ms(hour), affected.into()]);
         }
     }
-    Ok(table)
+    screen.show_without(table, &silent)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::ClusterBroker;
+    use crate::client::scripted_broker::client_of;
+    use common::config::HostPort;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unreachable_node_makes_the_output_incomplete() {
+        let mut cluster = client_of(|_| None).await;
+        let address = HostPort { host: "stopped".into(), port: 0 };
+        cluster.brokers.insert(2, ClusterBroker { id: 2, address, rack: None });
+        let mut screen = Screen::Page(Default::default());
+        delays(&mut cluster, &mut screen).await.unwrap();
+        let Screen::Page(page) = screen else { unreachable!() };
+        assert!(page.tables.len() == 1 && page.lines[0].ends_with("not responding: 2"), "{page:?}");
+    }
 }

@@ -1,11 +1,12 @@
 //! `drave group`
 
+pub(super) mod overshoot;
 mod seek;
 
 use super::completion::{group_names, topic_names};
 use super::dead_letters::{ShownLetters, dead_letters};
 use super::error::CommandError;
-use super::group_progress::{idle_members, state_text, summary};
+use super::group_progress::{name_idle_members, state_text, summary};
 use super::output::{Table, clear_terminal, is_stdout_closed};
 use super::position::{POSITIONS, Position};
 use super::redrive::{RecordPlace, discard, redrive};
@@ -260,15 +261,19 @@ async fn show(
         Some(shared) if lists_members => Ok(member_table(&shared.members)),
         Some(shared) => show_shared(cluster, screen, group, &shared).await,
         None if lists_members => Ok(member_table(&cluster.group(group).await?.members)),
-        None => show_consumers(cluster, group).await,
+        None => show_consumers(cluster, screen, group).await,
     }
 }
 
-async fn show_consumers(cluster: &mut ClusterClient, group: &str) -> Result<Table, CommandError> {
+async fn show_consumers(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    group: &str,
+) -> Result<Table, CommandError> {
     let (group, rows) = lag(cluster, group).await?;
     let mut table = Table::new(&["topic", "partition", "offset", "end", "lag", "client", "host"]);
     summary(cluster, &group, &rows).await?.into_iter().for_each(|line| table.add_heading(line));
-    idle_members(&group.members).for_each(|line| table.add_heading(line));
+    name_idle_members(screen, &mut table, &group.members)?;
     for row in rows {
         let owner = row.owner.as_ref();
         table.push([
@@ -302,7 +307,7 @@ async fn show_shared(
     let in_flight = cluster.records_in_flight(&leaders, name).await?;
     let mut table = Table::new(&["topic", "partition", "start", "end", "lag", "shared_by", "hosts"]);
     table.add_heading(state_text(&group.state, group.members.len()));
-    idle_members(&group.members).for_each(|line| table.add_heading(line));
+    name_idle_members(screen, &mut table, &group.members)?;
     for ((topic, partition), records) in in_flight.iter().filter(|(_, records)| **records > 0) {
         table.add_heading(format!("in flight: {records} records from {topic}-{partition}"));
     }

@@ -2,9 +2,12 @@
 
 use super::duration::duration_text;
 use super::group::GroupLagRow;
+use super::output::{OutputFormat, Table};
+use super::screen::Screen;
 use crate::client::{ClientError, ClusterClient, ConsumerGroup, GroupConsumer, OffsetAt, PartitionPlace};
 use common::seam::Clock;
 use std::collections::BTreeMap;
+use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 /// The time over which new records are counted.
@@ -44,17 +47,45 @@ pub async fn summary(
     let rebalances = group.rebalances.iter();
     let rebalances = rebalances
         .map(|rebalance| format!("rebalance {} ago: {}", duration_text(rebalance.age_ms), rebalance.reason));
-    Ok([state, progress.lag_text(), progress.rate_text()].into_iter().chain(rebalances).collect())
+    Ok([state, lag_line(&progress, rows), progress.rate_text()].into_iter().chain(rebalances).collect())
 }
 
 pub(super) fn state_text(state: &str, members: usize) -> String {
     format!("{state}, {members} member{}", if members == 1 { "" } else { "s" })
 }
 
-/// A line for each member that no row of the table names.
-pub(super) fn idle_members(members: &[GroupConsumer]) -> impl Iterator<Item = String> {
-    let idle = members.iter().filter(|member| member.partitions.is_empty());
-    idle.map(|member| format!("member with no assigned partitions: {} on {}", member.client_id, member.host))
+/// Names the members that appear in no row. Formats without a heading get these lines on standard error.
+pub(super) fn name_idle_members(
+    screen: &mut Screen,
+    table: &mut Table,
+    members: &[GroupConsumer],
+) -> io::Result<()> {
+    let has_heading = match screen {
+        Screen::Terminal(None) => io::stdout().is_terminal(),
+        Screen::Terminal(Some(format)) => *format == OutputFormat::Table,
+        Screen::Page(_) => true,
+    };
+    for member in members.iter().filter(|member| member.partitions.is_empty()) {
+        let client = member.client_id.escape_debug();
+        let line = format!("member with no assigned partitions: {client} on {}", member.host);
+        if has_heading {
+            table.add_heading(line);
+        } else {
+            screen.tell(line)?;
+        }
+    }
+    Ok(())
+}
+
+/// The lag of a partition is unknown if it is offline, or has records but no committed offset.
+fn lag_line(progress: &GroupProgress, rows: &[GroupLagRow]) -> String {
+    if rows.iter().all(|row| row.lag().is_none()) {
+        return "lag: unknown".into();
+    }
+    match rows.iter().filter(|row| row.lag().is_none() && row.end != Some(0)).count() {
+        0 => progress.lag_text(),
+        unknown => format!("{}; partitions with unknown lag: {unknown}", progress.lag_text()),
+    }
 }
 
 /// The records that were written since these offsets.
@@ -100,6 +131,20 @@ impl GroupProgress {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_lag_is_unknown_without_a_committed_offset() {
+        let row = |committed| GroupLagRow {
+            place: ("t".into(), 0),
+            leader: Some(1),
+            committed,
+            end: Some(5),
+            owner: None,
+        };
+        let line = |rows: &[GroupLagRow]| lag_line(&GroupProgress::default(), rows);
+        assert_eq!(line(&[row(None)]), "lag: unknown");
+        assert_eq!(line(&[row(None), row(Some(5))]), "lag: 0 records; partitions with unknown lag: 1");
+    }
 
     #[test]
     fn the_time_to_catch_up_follows_from_the_rates() {

@@ -2,6 +2,8 @@
 
 mod checks;
 
+pub(super) use checks::check_nodes;
+
 use super::balance::{Racks, plan};
 use super::error::CommandError;
 use super::output::Table;
@@ -9,7 +11,7 @@ use super::progress::{Progress, bytes};
 use super::screen::Screen;
 use super::target::ClusterArgs;
 use crate::client::{ClientError, ClusterClient, ElectionKind, PartitionMove, PartitionPlace};
-use checks::{assignments, check_nodes, losses, present_replicas, verify};
+use checks::{assignments, check_distinct, losses, present_replicas, verify};
 use clap::{Args, Subcommand};
 use common::types::ErrorCode;
 use std::collections::BTreeMap;
@@ -79,6 +81,7 @@ impl PartitionArgs {
         match self.action {
             PartitionAction::Balance { without, yes } => rebalance(cluster, screen, &without, yes).await,
             PartitionAction::Move { topic, partition, to, yes } => {
+                check_distinct(&to)?;
                 check_nodes(cluster, &to).await?;
                 let planned = PartitionMove { place: (topic, partition), replicas: to };
                 if screen.wants_plan() {
@@ -142,7 +145,8 @@ async fn elect_unclean(
     }
     let total = offline.len();
     if failed > 0 {
-        let advice = "start a node that hosts one of their replicas, and retry";
+        let advice = "start any stopped node that hosts one of their replicas, or restore its \
+                      log directory, and retry. If the data is lost, delete and recreate the topics";
         return screen.incomplete(format!("{failed} of {total} partitions are still offline: {advice}"));
     }
     Ok(screen.tell(format!("leaders elected: {total}"))?)

@@ -88,6 +88,16 @@ impl Screen {
         }
     }
 
+    /// Shows results from all nodes, which are incomplete if any nodes were `silent`.
+    pub fn show_without(&mut self, table: Table, silent: &[i32]) -> Result<(), CommandError> {
+        self.show(table)?;
+        if silent.is_empty() {
+            return Ok(());
+        }
+        let nodes: Vec<String> = silent.iter().map(i32::to_string).collect();
+        self.incomplete(format!("the output excludes nodes that are not responding: {}", nodes.join(", ")))
+    }
+
     /// Whether the user of a page has seen the plan already.
     pub fn is_confirmed(&self) -> bool {
         matches!(self, Screen::Page(page) if page.is_confirmed)

@@ -88,7 +88,8 @@ struct NodeReport {
 impl StatusArgs {
     pub async fn run(self) -> Result<(), CommandError> {
         if self.delays {
-            return Ok(delays(&mut self.cluster.connect().await?).await?.print(self.cluster.output)?);
+            let mut screen = Screen::Terminal(self.cluster.output);
+            return delays(&mut self.cluster.connect().await?, &mut screen).await;
         }
         let end = Instant::now() + self.wait;
         loop {
@@ -115,8 +116,10 @@ impl StatusArgs {
 
     /// The problems, or the delays, without a wait.
     pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
-        let found = if self.delays { delays(cluster).await? } else { table(&problems(cluster).await?) };
-        Ok(screen.show(found)?)
+        if self.delays {
+            return delays(cluster, screen).await;
+        }
+        Ok(screen.show(table(&problems(cluster).await?))?)
     }
 
     async fn find_problems(&self) -> Result<Vec<StatusRow>, CommandError> {

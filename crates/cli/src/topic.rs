@@ -1,5 +1,9 @@
 //! `drave topic`
 
+mod description;
+
+pub(super) use description::show;
+
 use super::completion::topic_names;
 use super::config::SettingChanges;
 use super::error::CommandError;
@@ -167,7 +171,7 @@ impl TopicArgs {
                 }
                 screen.show(table)?;
             }
-            TopicAction::Show { topics } => screen.show(show(cluster, &topics).await?)?,
+            TopicAction::Show { topics } => describe(cluster, screen, &topics).await?,
             TopicAction::Waiting { topic } => {
                 // It reads the whole topic.
                 screen.need_terminal()?;
@@ -175,6 +179,7 @@ impl TopicArgs {
             }
             TopicAction::SetAside(args) => args.perform(cluster, screen).await?,
             TopicAction::Create { topics, partitions, replicas, configs, if_missing } => {
+                warn_of_mistakes(cluster, screen, &configs).await?;
                 let topics = topics.iter().map(|topic| creatable(topic, partitions, replicas, &configs));
                 let topics = topics.collect();
                 if screen.wants_plan() {
@@ -189,6 +194,7 @@ impl TopicArgs {
                     values: &configs,
                     reset: &reset,
                 };
+                changes.warn_of_mistakes(cluster, screen).await?;
                 changes.review(cluster, screen, yes).await?;
                 if screen.wants_plan() {
                     return plan_partitions(cluster, screen, topic, partitions).await;
@@ -225,27 +231,24 @@ impl TopicArgs {
     }
 }
 
-pub(super) async fn show(cluster: &mut ClusterClient, topics: &[String]) -> Result<Table, ClientError> {
-    let topics = cluster.topics(topics).await?;
-    let with_leader: Vec<_> = topics.iter().flat_map(ClusterTopic::known_leaders).collect();
-    let starts = cluster.offsets(&with_leader, OffsetAt::Start).await?;
-    let ends = cluster.offsets(&with_leader, OffsetAt::End).await?;
-    let mut table = Table::new(&["topic", "partition", "leader", "replicas", "in_sync", "start", "end"]);
-    for topic in &topics {
-        for partition in &topic.partitions {
-            let place = (topic.name.clone(), partition.index);
-            table.push([
-                topic.name.as_str().into(),
-                partition.index.into(),
-                partition.leader.into(),
-                partition.replicas.clone().into(),
-                partition.isr.clone().into(),
-                starts.get(&place).copied().into(),
-                ends.get(&place).copied().into(),
-            ]);
-        }
-    }
-    Ok(table)
+async fn describe(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    topics: &[String],
+) -> Result<(), CommandError> {
+    let (table, problem) = show(cluster, topics).await?;
+    screen.show(table)?;
+    problem.map_or(Ok(()), |why| screen.incomplete(why))
+}
+
+/// Checks the settings of topics that do not exist yet.
+async fn warn_of_mistakes(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    values: &[(String, String)],
+) -> Result<(), CommandError> {
+    let settings = SettingChanges { owner: ConfigOwner::Topic, name: "", values, reset: &[] };
+    Ok(settings.warn_of_mistakes(cluster, screen).await?)
 }
 
 /// A topic to create, with the broker's defaults for the values that are not given.
@@ -376,22 +379,20 @@ async fn plan(
     topics: &[ClusterTopic],
 ) -> Result<(), CommandError> {
     for topic in topics {
-        screen.tell(contents(cluster, topic).await?)?;
+        screen.tell(contents(cluster, topic).await)?;
     }
     Ok(())
 }
 
 /// `orders: 2 partitions, 3 records`
-pub(super) async fn contents(
-    cluster: &mut ClusterClient,
-    topic: &ClusterTopic,
-) -> Result<String, ClientError> {
-    // A topic can be deleted while a partition is offline.
-    let records = match topic.leaders() {
-        Ok(leaders) => records_before(cluster, &leaders, OffsetAt::End).await?.to_string(),
-        Err(_) => "an unknown number of".into(),
+pub(super) async fn contents(cluster: &mut ClusterClient, topic: &ClusterTopic) -> String {
+    // A topic can be deleted while a partition is offline or corrupt.
+    let count = match topic.leaders() {
+        Ok(leaders) => records_before(cluster, &leaders, OffsetAt::End).await.ok(),
+        Err(_) => None,
     };
-    Ok(format!("{}: {} partitions, {records} records", topic.name, topic.partitions.len()))
+    let records = count.map_or("an unknown number of".to_owned(), |count| count.to_string());
+    format!("{}: {} partitions, {records} records", topic.name, topic.partitions.len())
 }
 
 /// Counts offsets, so that transaction markers and records removed by compaction are included.

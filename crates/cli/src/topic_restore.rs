@@ -28,7 +28,7 @@ pub(super) async fn restore(
     screen.need_terminal()?;
     if replaces && let Some(newer) = cluster.all_topics().await?.into_iter().find(|found| found.name == topic)
     {
-        let loss = format!("--replace deletes the current topic {}", contents(cluster, &newer).await?);
+        let loss = format!("--replace deletes the current topic {}", contents(cluster, &newer).await);
         screen.confirm_losses(&[loss], "Replace this topic?", yes)?;
     }
     // Repeating --replace would delete the restored topic.

@@ -16,7 +16,8 @@ use tokio::time::{Instant, timeout_at};
 
 const RETENTION_MS: &str = "retention.ms";
 const RETENTION_BYTES: &str = "retention.bytes";
-const QUEUE_GROUPS: &str = "drave.queue.groups";
+const TAKES_DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
+pub const QUEUE_GROUPS: &str = "drave.queue.groups";
 const TOPIC_KEYS: [&str; 5] = [RETENTION_MS, RETENTION_BYTES, CLEANUP_POLICY, QUEUE_GROUPS, SCHEDULE_TARGET];
 /// With these settings, a share group finishes records without delivering them.
 const GROUP_KEYS: [&str; 2] = [SHARE_FILTER, "drave.share.ttl.ms"];
@@ -44,6 +45,10 @@ enum LossCause {
     Queue(String),
     Schedule(String),
     Skipped(String),
+    /// A schedule becomes an ordinary topic.
+    Unscheduled,
+    /// A queue becomes an ordinary topic.
+    Unqueued,
 }
 
 /// A line for each topic and cause.
@@ -102,7 +107,13 @@ impl SettingChanges<'_> {
         if self.skips_records() && before.queue_groups.contains(self.name) {
             return vec![LossCause::Skipped(self.name.to_owned())];
         }
-        DeletionRules::of(&|key| self.new_value(find(key)?)).stricter_than(&before)
+        let mut after = DeletionRules::of(&|key| self.new_value(find(key)?));
+        let takes_dead_letters =
+            find(TAKES_DEAD_LETTERS).is_some_and(|config| config.value.as_deref() == Some("true"));
+        let keeps_pending = !after.target.is_empty() || !after.queue_groups.is_empty();
+        // These topics never inherit compaction, and brokers reject it as their own setting.
+        after.is_compacted &= !(takes_dead_letters || keeps_pending);
+        after.stricter_than(&before)
     }
 
     fn skips_records(&self) -> bool {
@@ -170,6 +181,14 @@ impl DeletionRules {
     }
 
     fn stricter_than(self, before: &DeletionRules) -> Vec<LossCause> {
+        // Even pending records that are within the limits now will expire undelivered.
+        let deletes = self.max_age_ms.is_some() || self.max_bytes.is_some() || self.is_compacted;
+        if deletes && !before.target.is_empty() {
+            return vec![LossCause::Unscheduled];
+        }
+        if deletes && !before.queue_groups.is_empty() {
+            return vec![LossCause::Unqueued];
+        }
         let lowered = |new: Option<u64>, old: Option<u64>| new.filter(|new| old.is_none_or(|old| *new < old));
         let awaits_fewer_groups = !self.queue_groups.is_empty()
             && (before.queue_groups.is_empty() || !before.queue_groups.is_subset(&self.queue_groups));
@@ -217,6 +236,14 @@ impl fmt::Display for LossCause {
                 "the schedule delivers them to {target} and deletes them, immediately if they have no due \
                  time"
             ),
+            LossCause::Unscheduled => write!(
+                f,
+                "without a target, pending records are not delivered and the cleanup policy deletes them; \
+                 list them with drave topic waiting, or keep them with drave.schedule.paused=true instead"
+            ),
+            LossCause::Unqueued => {
+                write!(f, "without queue groups, the cleanup policy also deletes unprocessed records")
+            }
             LossCause::Skipped(group) => write!(f, "the queue deletes records that group {group} skips"),
         }
     }
@@ -247,7 +274,9 @@ mod tests {
             ("drave.queue.groups=a", "drave.queue.groups=a,b", None),
             ("drave.queue.groups=a,b", "drave.queue.groups=b", Some(LossCause::Queue("b".into()))),
             ("", "drave.schedule.target=t", Some(LossCause::Schedule("t".into()))),
-            ("drave.schedule.target=t", "", Some(LossCause::Age(100))),
+            ("drave.schedule.target=t", "", Some(LossCause::Unscheduled)),
+            ("drave.schedule.target=t", "retention.ms=-1", None),
+            ("drave.queue.groups=a", "", Some(LossCause::Unqueued)),
         ] {
             assert_eq!(
                 rules(after).stricter_than(&rules(before)),

@@ -163,6 +163,9 @@ pub async fn seek(
         table.push([place.0.as_str().into(), place.1.into(), old.into(), (*offset).into()]);
     }
     screen.show(table)?;
+    if let Some(warning) = plan.to.overshoot(&plan.group.committed, &plan.offsets) {
+        screen.warn(warning)?;
+    }
     screen.confirm(&format!("Reset the offsets of group {name}?"), yes)?;
     screen.on_interrupt(&format!(
         "the offsets may already have been reset: check with drave group show {name}"

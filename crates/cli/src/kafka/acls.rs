@@ -51,13 +51,13 @@ pub struct AclsOptions {
     /// resource)
     #[arg(long, default_value = "literal", ignore_case = true)]
     resource_pattern_type: PatternType,
-    /// With --list, show only this principal's ACLs; may be repeated
+    /// With --list, shows only this principal's ACLs; may be repeated
     #[arg(long, requires = "list")]
     principal: Vec<String>,
     /// The ACLs that a producer requires
     #[arg(long)]
     producer: bool,
-    /// With --producer, include the IdempotentWrite permission, which brokers before 2.8 require
+    /// With --producer, includes the IdempotentWrite permission, which brokers before 2.8 require
     #[arg(long, requires = "producer")]
     idempotent: bool,
     /// The ACLs that a consumer requires

@@ -17,21 +17,21 @@ pub struct ClusterOptions {
 
 #[derive(Clone, Debug, Subcommand)]
 enum ClusterAction {
-    /// Get information about the ID of a cluster
+    /// Prints the cluster id
     ClusterId(ConnectionOptions),
-    /// Unregister a broker that was removed from the cluster
+    /// Removes a decommissioned broker from the cluster metadata
     Unregister {
         #[command(flatten)]
         connection: ConnectionOptions,
-        /// The ID of the broker to unregister
+        /// The decommissioned broker's node id
         #[arg(short, long)]
         id: i32,
     },
-    /// List the endpoints of the brokers
+    /// Shows each broker's host, port and rack
     ListEndpoints {
         #[command(flatten)]
         connection: ConnectionOptions,
-        /// Include fenced brokers, which do not serve clients
+        /// Includes fenced brokers, which do not serve clients
         #[arg(long)]
         include_fenced_brokers: bool,
     },

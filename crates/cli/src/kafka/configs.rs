@@ -31,10 +31,10 @@ const BROKER_LOGGERS: &str = "set log levels with the server's RUST_LOG environm
 pub struct ConfigsOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
-    /// Alter the configuration of an entity
+    /// Sets or resets an entity's settings
     #[arg(long, group = "action", requires = "entity_type")]
     alter: bool,
-    /// List the configuration of entities
+    /// Shows each entity's dynamic settings
     #[arg(long, group = "action")]
     describe: bool,
     /// topics, brokers, users, clients, ips, groups or client-metrics; combine users and clients for quotas on a user
@@ -44,7 +44,7 @@ pub struct ConfigsOptions {
     /// One name per entity type. --entity-default applies to all entities without overrides
     #[arg(long)]
     entity_name: Vec<String>,
-    /// Include settings that are not dynamic
+    /// Includes settings that are not dynamic
     #[arg(long)]
     all: bool,
     /// k1=v1,k2=[v1,v2]
@@ -122,6 +122,7 @@ impl ToolOptions for ConfigsOptions {
                 let name = self.name()?;
                 let changes =
                     SettingChanges { owner, name: &name, values: &added, reset: &self.delete_config };
+                changes.warn_of_mistakes(&mut cluster, &mut Screen::Terminal(None)).await?;
                 // Like Kafka's tool, this one never asks.
                 changes.review(&mut cluster, &mut Screen::Terminal(None), true).await?;
                 cluster.set_configs(owner, &name, &added, &self.delete_config).await?;

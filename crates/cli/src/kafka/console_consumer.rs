@@ -24,13 +24,13 @@ pub struct ConsumerOptions {
     /// earliest, latest or an offset
     #[arg(long, requires = "partition")]
     offset: Option<String>,
-    /// Start with the earliest record instead of the latest
+    /// Consumes from the log start offset, unless the group has a committed offset
     #[arg(long)]
     from_beginning: bool,
     /// The number of records after which the tool exits
     #[arg(long, value_name = "num_messages")]
     max_messages: Option<u64>,
-    /// Exit if no record arrives within this many milliseconds
+    /// Exits if no record arrives within this many milliseconds
     #[arg(long, value_name = "timeout_ms")]
     timeout_ms: Option<u64>,
     /// The consumer group
@@ -39,7 +39,7 @@ pub struct ConsumerOptions {
     /// read_committed omits records from open and aborted transactions
     #[arg(long, value_parser = ["read_committed", "read_uncommitted"], default_value = "read_uncommitted")]
     isolation_level: String,
-    /// Skip records that cannot be deserialized
+    /// Skips records that cannot be deserialized
     #[arg(long)]
     skip_message_on_error: bool,
     #[command(flatten)]

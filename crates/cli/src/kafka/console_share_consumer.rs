@@ -29,16 +29,16 @@ pub struct ShareConsumerOptions {
     /// The number of records after which the tool exits
     #[arg(long, value_name = "num_messages")]
     max_messages: Option<u64>,
-    /// Exit if no record arrives within this many milliseconds
+    /// Exits if no record arrives within this many milliseconds
     #[arg(long, value_name = "timeout_ms")]
     timeout_ms: Option<u64>,
-    /// Reject the records instead of accepting them
+    /// Rejects the records instead of accepting them
     #[arg(long, conflicts_with = "release")]
     reject: bool,
-    /// Release the records, so that they are delivered again
+    /// Releases the records, so that they are delivered again
     #[arg(long)]
     release: bool,
-    /// Reject records that cannot be deserialized, and continue
+    /// Rejects records that cannot be deserialized, and continues
     #[arg(long)]
     reject_message_on_error: bool,
     #[command(flatten)]

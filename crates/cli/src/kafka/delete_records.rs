@@ -14,7 +14,7 @@ use std::path::PathBuf;
 pub struct DeleteOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
-    /// {"partitions": [{"topic": "foo", "partition": 1, "offset": 1}], "version": 1}
+    /// {"partitions": [{"topic": "orders", "partition": 1, "offset": 1}], "version": 1}
     #[arg(long, value_name = "Offset json file path")]
     offset_json_file: PathBuf,
 }

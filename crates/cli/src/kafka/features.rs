@@ -14,7 +14,7 @@ const METADATA_VERSION: &str = "metadata.version";
 #[derive(Clone, Debug, Parser)]
 #[command(name = "kafka-features.sh", about = "Shows and changes feature levels")]
 pub struct FeaturesOptions {
-    /// The servers to connect to
+    /// Bootstrap addresses as host:port, separated by commas
     #[arg(long)]
     bootstrap_server: Option<String>,
     /// A properties file with the client configuration
@@ -26,39 +26,39 @@ pub struct FeaturesOptions {
 
 #[derive(Clone, Debug, Subcommand)]
 enum FeaturesAction {
-    /// Describes the current active feature flags
+    /// Shows each feature's finalized level and supported range
     Describe {
         /// The broker to query
         #[arg(long)]
         node_id: Option<i32>,
     },
-    /// Upgrade one or more feature flags
+    /// Raises finalized feature levels
     Upgrade(LevelOptions),
-    /// Downgrade one or more feature flags
+    /// Lowers finalized feature levels
     Downgrade {
         #[command(flatten)]
         levels: LevelOptions,
-        /// Perform this downgrade even if it may irreversibly destroy metadata
+        /// Requests an unsafe downgrade, which can lose metadata permanently
         #[arg(long = "unsafe")]
         is_unsafe: bool,
     },
-    /// Disable one or more feature flags, which sets their levels to 0
+    /// Turns features off by lowering them to level 0
     Disable {
         #[arg(long = "feature", required = true)]
         features: Vec<String>,
-        /// Disable these features even if it may irreversibly destroy metadata
+        /// Requests an unsafe downgrade, which can lose metadata permanently
         #[arg(long = "unsafe")]
         is_unsafe: bool,
-        /// Validate the request, but do not perform it
+        /// Only checks whether the controller would accept the change
         #[arg(long)]
         dry_run: bool,
     },
-    /// Look up the feature levels of a release
+    /// Shows which feature levels belong to a Kafka release
     VersionMapping {
         #[arg(long, default_value_t = Release::NEWEST)]
         release_version: Release,
     },
-    /// Look up the dependencies of a feature level
+    /// Shows which other levels a feature level requires
     FeatureDependencies {
         #[arg(long = "feature", value_name = "feature=level", required = true)]
         features: Vec<WantedLevel>,
@@ -70,13 +70,13 @@ struct LevelOptions {
     /// Deprecated: the level of metadata.version, such as 4.3-IV0
     #[arg(long)]
     metadata: Option<Release>,
-    /// Set every feature that the cluster supports to its level in this release
+    /// Sets every feature that the cluster supports to its level in this release
     #[arg(long, conflicts_with_all = ["metadata", "features"])]
     release_version: Option<Release>,
     /// A feature and its level; may be repeated
     #[arg(long = "feature", value_name = "feature=level")]
     features: Vec<WantedLevel>,
-    /// Validate the request, but do not perform it
+    /// Only checks whether the controller would accept the change
     #[arg(long)]
     dry_run: bool,
 }

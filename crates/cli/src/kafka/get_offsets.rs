@@ -29,7 +29,7 @@ pub struct OffsetsOptions {
     /// milliseconds. Partitions with no matching record are omitted
     #[arg(long, default_value = "latest", value_parser = time, allow_hyphen_values = true)]
     time: OffsetAt,
-    /// Omit internal topics
+    /// Omits internal topics
     #[arg(long)]
     exclude_internal_topics: bool,
 }

@@ -24,7 +24,7 @@ pub struct ElectionOptions {
     partition: Option<i32>,
     #[arg(long, group = "partitions")]
     all_topic_partitions: bool,
-    /// {"partitions": [{"topic": "foo", "partition": 1}]}
+    /// {"partitions": [{"topic": "orders", "partition": 1}]}
     #[arg(long, group = "partitions", value_name = "Path to JSON file")]
     path_to_json_file: Option<PathBuf>,
 }

@@ -180,7 +180,7 @@ fn arg_without_effect(name: &'static str) -> Arg {
 /// The options that most tools have.
 #[derive(Clone, Debug, Args)]
 struct ConnectionOptions {
-    /// The servers to connect to
+    /// Bootstrap addresses as host:port, separated by commas
     #[arg(long, value_name = "server to connect to")]
     bootstrap_server: String,
     /// A properties file with the client configuration

@@ -31,36 +31,36 @@ const THROTTLED_REPLICAS: [&str; 2] =
 pub struct ReassignOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
-    /// Propose an assignment of the topics in --topics-to-move-json-file to the brokers in --broker-list
+    /// Proposes an assignment of the topics in --topics-to-move-json-file to the brokers in --broker-list
     #[arg(long, group = "action", requires_all = ["topics_to_move_json_file", "broker_list"])]
     generate: bool,
-    /// Start the reassignments in --reassignment-json-file
+    /// Starts the reassignments in --reassignment-json-file
     #[arg(long, group = "action", requires = "reassignment_json_file")]
     execute: bool,
-    /// Check whether the reassignments are complete, and if so remove the throttles
+    /// Reports each reassignment's state, and removes the throttles once all have finished
     #[arg(long, group = "action", requires = "reassignment_json_file")]
     verify: bool,
-    /// Cancel the reassignments
+    /// Cancels the reassignments
     #[arg(long, group = "action", requires = "reassignment_json_file")]
     cancel: bool,
-    /// List the reassignments in progress
+    /// Lists the reassignments in progress
     #[arg(long, group = "action")]
     list: bool,
-    /// {"partitions": [{"topic": "foo", "partition": 1, "replicas": [1, 2]}], "version": 1}
+    /// {"partitions": [{"topic": "orders", "partition": 1, "replicas": [1, 2]}], "version": 1}
     #[arg(long)]
     reassignment_json_file: Option<PathBuf>,
-    /// {"topics": [{"topic": "foo"}], "version": 1}
+    /// {"topics": [{"topic": "orders"}], "version": 1}
     #[arg(long)]
     topics_to_move_json_file: Option<PathBuf>,
     #[arg(long, value_delimiter = ',')]
     broker_list: Vec<i32>,
-    /// Ignore the racks of the brokers
+    /// Ignores the racks of the brokers
     #[arg(long)]
     disable_rack_aware: bool,
-    /// Start these reassignments even if others are in progress
+    /// Starts these reassignments even if others are in progress
     #[arg(long)]
     additional: bool,
-    /// Reject reassignments that change a partition's replication factor
+    /// Rejects reassignments that change a partition's replication factor
     #[arg(long)]
     disallow_replication_factor_change: bool,
     /// The throttle for replication between brokers, in bytes/s
@@ -69,7 +69,7 @@ pub struct ReassignOptions {
     /// The throttle for moves between log directories, in bytes/s
     #[arg(long)]
     replica_alter_log_dirs_throttle: Option<u64>,
-    /// Do not change the throttles
+    /// Leaves the current throttles in place
     #[arg(long)]
     preserve_throttles: bool,
     /// How long to wait for moves between log directories to start, in ms

@@ -5,8 +5,8 @@ use super::consumer_groups::{NAME_WIDTH, delete, list_by_state, milliseconds, ta
 use super::{ConnectionOptions, ToolOptions, print_failure, succeed_if};
 use crate::client::{ClientError, ClusterClient, DescribedShareGroup, PartitionPlace, SharedOffsets};
 use crate::error::CommandError;
-use crate::group::{PartitionChoice, leaders};
-use crate::output::{stderr, stdout};
+use crate::group::{PartitionChoice, SeekTarget, leaders};
+use crate::output::{stderr, stdout, warn};
 use crate::position::Position;
 use clap::{ArgGroup, Parser};
 use common::types::ErrorCode;
@@ -26,19 +26,19 @@ const STATES: &[&str] = &["Dead", "Empty", "Stable"];
 pub struct ShareGroupsOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
-    /// List all share groups
+    /// Prints the name of each share group
     #[arg(long, group = "action")]
     list: bool,
-    /// Describe the offsets of share groups
+    /// Describes the offsets of share groups
     #[arg(long, group = "action")]
     describe: bool,
-    /// Delete share groups with no active members
+    /// Deletes share groups with no active members
     #[arg(long, group = "action")]
     delete: bool,
-    /// Reset the start offsets of a share group with no active members
+    /// Resets the start offsets of a share group with no active members
     #[arg(long, group = "action", requires = "position", requires = "extent")]
     reset_offsets: bool,
-    /// Delete the offsets of a share group for whole topics
+    /// Deletes the offsets of a share group for whole topics
     #[arg(long, group = "action", requires = "topic")]
     delete_offsets: bool,
     /// The share group; may be repeated
@@ -56,26 +56,26 @@ pub struct ShareGroupsOptions {
     to_earliest: bool,
     #[arg(long, group = "position")]
     to_latest: bool,
-    /// Reset to the first record at or after this time, such as 2026-01-31T12:00:00.000. Defaults to UTC if no zone
+    /// Resets to the first record at or after this time, such as 2026-01-31T12:00:00.000. Defaults to UTC if no zone
     /// offset is given
     #[arg(long, group = "position", value_name = "datetime", value_parser = milliseconds)]
     to_datetime: Option<i64>,
-    /// Apply the offset reset
+    /// Applies the offset reset
     #[arg(long)]
     execute: bool,
-    /// Only show the new offsets
+    /// Only shows the new offsets
     #[arg(long, conflicts_with = "execute")]
     dry_run: bool,
-    /// With --describe, show the members
+    /// With --describe, shows the members
     #[arg(long, group = "view")]
     members: bool,
-    /// With --describe, show the offsets (the default)
+    /// With --describe, shows the offsets (the default)
     #[arg(long, group = "view")]
     offsets: bool,
-    /// With --list, show each group's state or filter by these states; with --describe, show only the state
+    /// With --list, shows each group's state or filters by these states; with --describe, shows only the state
     #[arg(long, num_args = 0..=1, default_missing_value = "", value_name = "states", conflicts_with = "view")]
     state: Option<String>,
-    /// With --describe, show additional columns
+    /// With --describe, shows additional columns
     #[arg(long)]
     verbose: bool,
     /// Accepted for compatibility; has no effect
@@ -194,6 +194,9 @@ impl ShareGroupsOptions {
             None => Position::End,
         };
         let offsets = position.resolve(cluster, &partitions).await?;
+        if let Some(warning) = SeekTarget::To(position).overshoot(&BTreeMap::new(), &offsets) {
+            warn(&warning);
+        }
         if self.execute {
             cluster.set_shared_offsets(group, &offsets).await?;
         }

@@ -28,19 +28,19 @@ const STATES: &[&str] = &["Empty", "NotReady", "Stable", "Assigning", "Reconcili
 pub struct StreamsGroupsOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
-    /// List all streams groups
+    /// Prints the name of each streams group
     #[arg(long, group = "action")]
     list: bool,
-    /// Describe the offsets of streams groups
+    /// Describes the offsets of streams groups
     #[arg(long, group = "action")]
     describe: bool,
-    /// Delete streams groups with no active members
+    /// Deletes streams groups with no active members
     #[arg(long, group = "action")]
     delete: bool,
-    /// Reset the offsets of streams groups with no active members
+    /// Resets the offsets of streams groups with no active members
     #[arg(long, group = "action", requires = "ResetOptions")]
     reset_offsets: bool,
-    /// Delete the offsets of a streams group with no active members
+    /// Deletes the offsets of a streams group with no active members
     #[arg(long, group = "action", requires = "extent")]
     delete_offsets: bool,
     /// The streams group; may be repeated
@@ -56,30 +56,30 @@ pub struct StreamsGroupsOptions {
     all_input_topics: bool,
     #[command(flatten)]
     reset: ResetOptions,
-    /// Also delete this internal topic when resetting offsets; may be repeated
+    /// Also deletes this internal topic when resetting offsets; may be repeated
     #[arg(long, value_name = "topic", requires = "execute")]
     delete_internal_topic: Vec<String>,
-    /// Also delete all of the application's internal topics
+    /// Also deletes all of the application's internal topics
     #[arg(long, conflicts_with = "delete_internal_topic")]
     delete_all_internal_topics: bool,
-    /// Apply the offset reset; otherwise the new offsets are only shown
+    /// Applies the offset reset; otherwise the new offsets are only shown
     #[arg(long)]
     execute: bool,
     #[arg(long, conflicts_with = "execute")]
     dry_run: bool,
-    /// Show the new offsets in the format of --from-file
+    /// Shows the new offsets in the format of --from-file
     #[arg(long)]
     export: bool,
-    /// With --describe, show the members
+    /// With --describe, shows the members
     #[arg(long, group = "view")]
     members: bool,
-    /// With --describe, show the offsets (the default)
+    /// With --describe, shows the offsets (the default)
     #[arg(long, group = "view")]
     offsets: bool,
-    /// With --list, show each group's state or filter by these states; with --describe, show only the state
+    /// With --list, shows each group's state or filters by these states; with --describe, shows only the state
     #[arg(long, num_args = 0..=1, default_missing_value = "", value_name = "states", conflicts_with = "view")]
     state: Option<String>,
-    /// With --describe, show additional columns
+    /// With --describe, shows additional columns
     #[arg(long)]
     verbose: bool,
     /// Accepted for compatibility; has no effect

@@ -22,25 +22,25 @@ use storage::kafka_uuid;
 pub struct TopicsOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
-    /// List all available topics
+    /// Prints the name of each topic
     #[arg(long, group = "action")]
     list: bool,
-    /// Create a new topic
+    /// Creates the topic named by --topic
     #[arg(long, group = "action", requires = "topic")]
     create: bool,
-    /// Delete a topic
+    /// Deletes the matching topics and their records
     #[arg(long, group = "action", requires = "topic")]
     delete: bool,
-    /// List details for the given topics
+    /// Shows each topic's settings, partition leaders and replicas
     #[arg(long, group = "action")]
     describe: bool,
-    /// Alter the number of partitions
+    /// Adds partitions to the matching topics
     #[arg(long, group = "action", requires = "topic", requires = "partitions")]
     alter: bool,
     /// The topic name, or a regular expression (except with --create)
     #[arg(long)]
     topic: Option<String>,
-    /// With --describe, select the topic by id; overrides --topic
+    /// With --describe, selects the topic by id; overrides --topic
     #[arg(long, requires = "describe", value_parser = topic_id)]
     topic_id: Option<Uuid>,
     #[arg(long, value_name = "# of partitions")]
@@ -54,28 +54,28 @@ pub struct TopicsOptions {
     /// A setting of the new topic; may be repeated
     #[arg(long, value_name = "name=value")]
     config: Vec<String>,
-    /// Show only topics with configuration overrides
+    /// Shows only topics with configuration overrides
     #[arg(long)]
     topics_with_overrides: bool,
-    /// Show only under-replicated partitions
+    /// Shows only partitions with a replica outside the ISR
     #[arg(long)]
     under_replicated_partitions: bool,
-    /// Show only partitions with fewer in-sync replicas than min.insync.replicas
+    /// Shows only partitions with fewer in-sync replicas than min.insync.replicas
     #[arg(long)]
     under_min_isr_partitions: bool,
-    /// Show only partitions with exactly min.insync.replicas in-sync replicas
+    /// Shows only partitions with exactly min.insync.replicas in-sync replicas
     #[arg(long)]
     at_min_isr_partitions: bool,
-    /// Show only offline partitions, which have no leader
+    /// Shows only offline partitions, which have no leader
     #[arg(long)]
     unavailable_partitions: bool,
-    /// Succeed even if the topic already exists
+    /// Succeeds even if the topic already exists
     #[arg(long)]
     if_not_exists: bool,
-    /// Succeed even if the topic does not exist
+    /// Succeeds even if the topic does not exist
     #[arg(long)]
     if_exists: bool,
-    /// Omit internal topics
+    /// Omits internal topics
     #[arg(long)]
     exclude_internal: bool,
 }

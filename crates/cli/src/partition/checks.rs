@@ -41,6 +41,13 @@ pub async fn check_nodes(cluster: &mut ClusterClient, nodes: &[i32]) -> Result<(
     Ok(())
 }
 
+pub fn check_distinct(nodes: &[i32]) -> Result<(), CommandError> {
+    match nodes.iter().enumerate().find(|&(at, node)| nodes[..at].contains(node)) {
+        Some((_, node)) => Err(CommandError::Refused(format!("--to lists node {node} more than once"))),
+        None => Ok(()),
+    }
+}
+
 pub async fn present_replicas(
     cluster: &mut ClusterClient,
     place: &PartitionPlace,

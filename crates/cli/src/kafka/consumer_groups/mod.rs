@@ -26,22 +26,22 @@ use std::io::Write;
 pub struct GroupsOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
-    /// List all consumer groups
+    /// Prints the name of each consumer group
     #[arg(long, group = "action")]
     list: bool,
-    /// Describe the offsets of consumer groups
+    /// Describes the offsets of consumer groups
     #[arg(long, group = "action")]
     describe: bool,
-    /// Delete consumer groups with no active members
+    /// Deletes consumer groups with no active members
     #[arg(long, group = "action")]
     delete: bool,
-    /// Reset the offsets of consumer groups with no active members
+    /// Resets the offsets of consumer groups with no active members
     #[arg(long, group = "action", requires = "ResetOptions")]
     reset_offsets: bool,
-    /// Delete a consumer group's offsets for topics that it is not subscribed to
+    /// Deletes a consumer group's offsets for topics that it is not subscribed to
     #[arg(long, group = "action", requires = "topic")]
     delete_offsets: bool,
-    /// Check whether a regular expression is valid for a consumer subscription. Requires no server
+    /// Checks whether a regular expression is valid for a consumer subscription. Requires no server
     #[arg(long, group = "action", value_name = "regex")]
     validate_regex: Option<String>,
     /// The consumer group; may be repeated
@@ -57,27 +57,27 @@ pub struct GroupsOptions {
     all_topics: bool,
     #[command(flatten)]
     reset: ResetOptions,
-    /// Apply the offset reset; otherwise the new offsets are only shown
+    /// Applies the offset reset; otherwise the new offsets are only shown
     #[arg(long)]
     execute: bool,
     #[arg(long, conflicts_with = "execute")]
     dry_run: bool,
-    /// Show the new offsets in the format of --from-file
+    /// Shows the new offsets in the format of --from-file
     #[arg(long)]
     export: bool,
-    /// With --describe, show the members
+    /// With --describe, shows the members
     #[arg(long, group = "view")]
     members: bool,
-    /// With --describe, show the offsets (the default)
+    /// With --describe, shows the offsets (the default)
     #[arg(long, group = "view")]
     offsets: bool,
-    /// With --list, show each group's state or filter by these states; with --describe, show only the state
+    /// With --list, shows each group's state or filters by these states; with --describe, shows only the state
     #[arg(long, group = "view", num_args = 0..=1, default_missing_value = "", value_name = "states")]
     state: Option<String>,
-    /// With --list, show each group's type or filter by these types
+    /// With --list, shows each group's type or filters by these types
     #[arg(long = "type", num_args = 0..=1, default_missing_value = "", value_name = "types")]
     kind: Option<String>,
-    /// With --describe, show additional columns
+    /// With --describe, shows additional columns
     #[arg(long)]
     verbose: bool,
     /// Accepted for compatibility; has no effect

@@ -6,8 +6,9 @@ use super::csv::{self, GroupReset};
 use crate::client::{ClusterClient, PartitionPlace};
 use crate::duration::parse_iso_duration;
 use crate::error::CommandError;
+use crate::group::overshoot::beyond_end;
 use crate::group::{PartitionChoice, SeekTarget, inactive_group, leaders};
-use crate::output::stdout;
+use crate::output::{stdout, warn};
 use crate::position::Position;
 use chrono::DateTime;
 use clap::Args;
@@ -28,22 +29,22 @@ pub struct ResetOptions {
     to_earliest: bool,
     #[arg(long)]
     to_latest: bool,
-    /// Reset to the committed offset, or to the end of the partition if there is none
+    /// Resets to the committed offset, or to the end of the partition if there is none
     #[arg(long)]
     to_current: bool,
     #[arg(long, value_name = "offset", allow_negative_numbers = true)]
     to_offset: Option<i64>,
-    /// Reset to the first record at or after this time, such as 2026-01-31T12:00:00.000. Defaults to UTC if no zone
+    /// Resets to the first record at or after this time, such as 2026-01-31T12:00:00.000. Defaults to UTC if no zone
     /// offset is given
     #[arg(long, value_name = "datetime", value_parser = milliseconds)]
     to_datetime: Option<i64>,
-    /// Reset to the first record that is no older than this duration, such as P1DT12H
+    /// Resets to the first record that is no older than this duration, such as P1DT12H
     #[arg(long, value_name = "duration", value_parser = parse_iso_duration)]
     by_duration: Option<Duration>,
-    /// Shift the committed offset by this many records; a negative number rewinds
+    /// Shifts the committed offset by this many records; a negative number rewinds
     #[arg(long, value_name = "number-of-offsets", allow_negative_numbers = true)]
     shift_by: Option<i64>,
-    /// Reset to the offsets in a CSV file
+    /// Resets to the offsets in a CSV file
     #[arg(long, value_name = "path to CSV file")]
     from_file: Option<PathBuf>,
 }
@@ -118,7 +119,11 @@ impl ResetOptions {
             let named: Vec<_> = wanted.keys().map(PartitionChoice::single).collect();
             let partitions = leaders(cluster, &named).await?;
             let offset = |place: &PartitionPlace, end| wanted.get(place).copied().unwrap_or(end);
-            return Ok(Some(Position::clamp(cluster, &partitions, offset).await?));
+            let offsets = Position::clamp(cluster, &partitions, offset).await?;
+            if let Some(warning) = beyond_end(&offsets, |place| wanted.get(place).copied()) {
+                warn(&warning);
+            }
+            return Ok(Some(offsets));
         }
         if chosen.is_empty() && group.state.is_empty() {
             writeln!(stdout(), "\nError: Group '{name}' does not exist.")?;
@@ -130,7 +135,11 @@ impl ResetOptions {
             chosen.to_vec()
         };
         let partitions = leaders(cluster, &chosen).await?;
-        self.target().resolve(cluster, &group.committed, &partitions).await.map(Some)
+        let offsets = self.target().resolve(cluster, &group.committed, &partitions).await?;
+        if let Some(warning) = self.target().overshoot(&group.committed, &offsets) {
+            warn(&warning);
+        }
+        Ok(Some(offsets))
     }
 }
 

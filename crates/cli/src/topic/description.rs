@@ -1,0 +1,92 @@
+//! `drave topic show`
+
+use crate::client::{ClientError, ClusterClient, ClusterTopic, OffsetAt, PartitionPlace};
+use crate::output::Table;
+use common::types::ErrorCode;
+use std::collections::BTreeMap;
+use std::slice;
+
+/// A row for each partition, and a message if a storage error hides some of the offsets.
+pub async fn show(
+    cluster: &mut ClusterClient,
+    topics: &[String],
+) -> Result<(Table, Option<String>), ClientError> {
+    let topics = cluster.topics(topics).await?;
+    let with_leader: Vec<_> = topics.iter().flat_map(ClusterTopic::known_leaders).collect();
+    let starts = readable_offsets(cluster, &with_leader, OffsetAt::Start).await?;
+    let ends = readable_offsets(cluster, &with_leader, OffsetAt::End).await?;
+    let mut table = Table::new(&["topic", "partition", "leader", "replicas", "in_sync", "start", "end"]);
+    for topic in &topics {
+        for partition in &topic.partitions {
+            let place = (topic.name.clone(), partition.index);
+            table.push([
+                topic.name.as_str().into(),
+                partition.index.into(),
+                partition.leader.into(),
+                partition.replicas.clone().into(),
+                partition.isr.clone().into(),
+                starts.get(&place).copied().into(),
+                ends.get(&place).copied().into(),
+            ]);
+        }
+    }
+    let failed = with_leader.iter().filter(|(place, _)| !ends.contains_key(place));
+    let failed: Vec<String> = failed.map(|((topic, index), _)| format!("{topic}-{index}")).collect();
+    let problem = (!failed.is_empty()).then(|| {
+        format!(
+            "cannot read the offsets of {} because of a storage error: see drave status",
+            failed.join(", ")
+        )
+    });
+    Ok((table, problem))
+}
+
+/// Omits the partitions with a storage error.
+async fn readable_offsets(
+    cluster: &mut ClusterClient,
+    partitions: &[(PartitionPlace, i32)],
+    at: OffsetAt,
+) -> Result<BTreeMap<PartitionPlace, i64>, ClientError> {
+    let is_storage_error = |error: &ClientError| error.code() == Some(ErrorCode::KafkaStorageError);
+    let all = cluster.offsets(partitions, at).await;
+    if !all.as_ref().is_err_and(is_storage_error) {
+        return all;
+    }
+    let mut offsets = BTreeMap::new();
+    for partition in partitions {
+        match cluster.offsets(slice::from_ref(partition), at).await {
+            Err(error) if is_storage_error(&error) => {}
+            found => offsets.extend(found?),
+        }
+    }
+    Ok(offsets)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::scripted_broker::{ScriptedRequest, client_of};
+    use crate::topic::{contents, name};
+    use bytes::Bytes;
+    use transport::messages::ListOffsetsResponse;
+    use transport::messages::list_offsets_response::{
+        ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
+    };
+
+    fn corrupt_log(request: &ScriptedRequest) -> Option<Bytes> {
+        let partition =
+            ListOffsetsPartitionResponse::default().with_error_code(ErrorCode::KafkaStorageError.code());
+        let topic = ListOffsetsTopicResponse::default().with_name(name("t")).with_partitions(vec![partition]);
+        request.respond(&ListOffsetsResponse::default().with_topics(vec![topic]))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_corrupt_topic_is_described_without_offsets() {
+        let mut cluster = client_of(corrupt_log).await;
+        let (table, problem) = show(&mut cluster, &["t".to_owned()]).await.unwrap();
+        assert_eq!(table.into_json()["rows"][0][0], "t");
+        assert!(problem.unwrap().contains("t-0"));
+        let topics = cluster.all_topics().await.unwrap();
+        assert!(contents(&mut cluster, &topics[0]).await.contains("unknown number"));
+    }
+}
