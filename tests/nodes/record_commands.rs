@@ -89,6 +89,55 @@ fn partial_work_is_reported() {
 }
 
 #[test]
+fn records_that_vanish_during_a_transfer_are_reported() {
+    let broker = Broker::start(&[]);
+    let user = User::of(&broker.address());
+    let recreate = "drave topic delete big --yes; drave topic create big";
+    for (change, text) in [(recreate, "recreated"), ("drave topic empty big --yes", "were deleted")] {
+        shell(&user, "seq -f %0500g 5000 | drave produce big").ok();
+        let export = format!("drave consume big --from start --exit | (read; {change}; wc -l)");
+        assert_fails(shell(&user, &export), text);
+    }
+    assert_fails(user.drave("consume big --from 5 --exit"), "below the log start offset");
+    user.drave("consume big --from 0 --exit").ok();
+    let input = format!("echo a; (drave consume big --from start -n 1; {recreate}) >&2");
+    assert_fails(shell(&user, &format!("({input}) | drave produce big")), "recreated");
+}
+
+#[test]
+fn selections_that_omit_records_are_explained() {
+    let broker = Broker::start(&[]);
+    let user = User::of(&broker.address());
+    user.drave("topic create jobs -c drave.queue.groups=a,b").ok();
+    shell(&user, "seq 9 | drave produce jobs; seq 9 | drave produce keyless").ok();
+    for range in ["--from 1h --until 2h", "--from 4 --until 2", "--from -2 --until -4"] {
+        assert_fails(user.drave(&format!("topic copy jobs unborn {range}")), "later than --until");
+    }
+    assert_fails(user.drave("topic copy jobs unborn --partition 7"), "does not exist");
+    assert!(!user.drave("topic list").ok().contains("unborn"));
+    for (command, warning) in [
+        ("topic copy jobs first --group a --grep 7", "delete them uncopied"),
+        ("topic copy jobs second --group a", "skipping up to 9 records"),
+        ("consume jobs --from start --exit --field a>=5", "field 'a>' equal to '5'"),
+    ] {
+        let output = user.drave(command);
+        assert!(output.status.success() && output.err.contains(warning), "{output}");
+    }
+    user.drave("topic set keyless cleanup.policy=compact --yes").ok();
+    assert_fails(user.drave("topic copy keyless keyed"), "topic set keyed cleanup.policy=delete");
+}
+
+#[test]
+fn a_copy_resumes_after_its_last_acknowledged_record() {
+    let broker = Broker::start(&[]);
+    let user = User::of(&broker.address());
+    // Each record needs its own batch, and the third has no key.
+    user.drave("topic create keyed -c cleanup.policy=compact -c max.message.bytes=400").ok();
+    shell(&user, "seq -f %0150g 2 | drave produce mixed -k a; seq -f %0150g 1 | drave produce mixed").ok();
+    assert_fails(user.drave("topic copy mixed keyed --force"), "records copied: 2; continue with --from 2");
+}
+
+#[test]
 #[ignore = "slow"]
 fn transactions_neither_hide_records_nor_count_as_records() {
     let broker = Broker::start(&[("transaction.state.log.replication.factor", "1")]);
@@ -107,6 +156,7 @@ fn transactions_neither_hide_records_nor_count_as_records() {
     assert_eq!(user.drave("consume copy --from start --exit").ok(), "1\n2\n3\n");
     assert_eq!(user.drave("consume orders --from -2 --exit").ok(), "value\n3\n");
     assert_eq!(user.drave("consume orders --from -2 --exit --committed").ok(), "2\n3\n");
+    assert!(user.drave("consume orders --from start --exit -o json").err.contains("add --committed"));
 
     // Offset 4 is the marker.
     shell(&user, "seq 4 6 | drave produce orders").ok();

@@ -86,7 +86,7 @@ pub(super) struct RecordSelection<'a> {
 }
 
 impl RecordSelection<'_> {
-    /// Refuses offsets that are probably times.
+    /// Refuses a reversed range, and offsets that are probably times.
     pub async fn check_positions(&self, cluster: &mut ClusterClient) -> Result<(), CommandError> {
         // A generous upper bound is harmless unless it looks like a time.
         let until = self.until.filter(|until| matches!(until, Position::Offset(SMALLEST_DATE..)));
@@ -94,13 +94,31 @@ impl RecordSelection<'_> {
             let partitions = reader::partitions(cluster, self).await?;
             position.check(cluster, &partitions).await?;
         }
+        if self.until.is_some_and(|until| is_reversed(self.from, until)) {
+            return Err(CommandError::Usage(
+                "--from is later than --until, so no records are selected: swap the two positions".into(),
+            ));
+        }
         Ok(())
+    }
+}
+
+fn is_reversed(from: Position, until: Position) -> bool {
+    match (from, until) {
+        (Position::Offset(from), Position::Offset(until)) => from > until,
+        (Position::Last(from), Position::Last(until)) => from < until,
+        _ => from.time().zip(until.time()).is_some_and(|(from, until)| from > until),
     }
 }
 
 /// The destination of the records that were read.
 pub(super) trait RecordSink {
     async fn write(&mut self, records: &[&ConsumedRecord]) -> Result<(), CommandError>;
+
+    /// Whether a record is known to have arrived although its write did not complete.
+    fn has_written(&self, _record: &ConsumedRecord) -> bool {
+        false
+    }
 }
 
 impl ConsumeArgs {
@@ -143,7 +161,10 @@ impl ConsumeArgs {
                  records",
             );
         }
-        print_records(&mut cluster, &reading, Printer::start(format, false)?).await.map(drop)
+        let is_export = matches!(format, RecordFormat::Json) && reading.until.is_some();
+        let mut printer = Printer::start(format, false)?;
+        printer.warns_of_transactions = is_export && !self.committed;
+        print_records(&mut cluster, &reading, printer).await.map(drop)
     }
 }
 
@@ -155,7 +176,7 @@ pub(super) async fn print_records(
     mut printer: Printer,
 ) -> Result<u64, CommandError> {
     let read = consume(cluster, selection, &mut printer, &mut Interruption::listen()?).await;
-    selection.filter.warn_of_unreadable();
+    selection.filter.warn_of_misses();
     let is_endless = selection.until.is_none() && selection.count.is_none();
     match read.outcome {
         Ok(()) => Ok(read.count),

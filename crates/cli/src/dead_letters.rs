@@ -240,6 +240,7 @@ mod tests {
             value: None,
             headers: headers.map(header).into(),
             deliveries: None,
+            is_transactional: false,
         };
         let expected = DeadLetter {
             place: ("jobs".into(), 3),

@@ -229,6 +229,7 @@ mod tests {
             value: Some(Bytes::from_static(b"\xff")),
             headers: vec![("a".into(), Some(Bytes::from_static(b"b")))],
             deliveries: None,
+            is_transactional: false,
         };
         let written_of = |record: &ConsumedRecord, format: RecordFormat| {
             let mut out = vec![];

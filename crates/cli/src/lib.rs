@@ -46,6 +46,7 @@ mod stop_signals;
 mod target;
 mod topic;
 mod topic_copy;
+mod topic_identity;
 mod topic_limits;
 mod topic_restore;
 mod unknown_word;

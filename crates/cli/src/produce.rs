@@ -1,6 +1,7 @@
 //! `drave produce`
 
 mod exported;
+mod import_warnings;
 mod input;
 mod sender;
 

@@ -74,6 +74,7 @@ pub(super) async fn redrive(
     screen.announce(&format!("Redrive dead-lettered records to share group {group}?"))?;
     screen.on_interrupt("some records may have been redriven: run the command again for the rest");
     let mut counts = CountsByPartition::new();
+    let mut left: i64 = 0;
     match &single {
         Some(RecordPlace { place, offset }) => {
             let outcome = match topic_id(cluster, place).await? {
@@ -85,15 +86,10 @@ pub(super) async fn redrive(
         None => {
             let mut remaining = list_given_up(cluster, group, all).await?;
             return_new(cluster, group, &mut counts, &mut remaining).await?;
-            let left: i64 = remaining.values().map(|(_, index)| record_count(index)).sum();
             if all {
                 return_remaining(cluster, group, &mut counts, remaining).await?;
-            } else if left > 0 {
-                let advice = "redrive them with --all, or drop them with drave group discard";
-                screen.warn(format!(
-                    "{left} dead-lettered records were not redriven because the dead-letter topic contains \
-                     no new entry for them: {advice}"
-                ))?;
+            } else {
+                left = remaining.values().map(|(_, index)| record_count(index)).sum();
             }
         }
     }
@@ -117,6 +113,12 @@ pub(super) async fn redrive(
         if count > 0 {
             screen.warn(format!("{count} records were not redriven: {why}"))?;
         }
+    }
+    if left > 0 {
+        return screen.incomplete(format!(
+            "{left} dead-lettered records were not redriven because the dead-letter topic contains no new \
+             entry for them: redrive them with --all, or drop them with drave group discard"
+        ));
     }
     Ok(())
 }

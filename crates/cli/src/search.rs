@@ -9,7 +9,7 @@ use crate::client::ConsumedRecord;
 use clap::{Args, Parser};
 use regex::bytes::Regex;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 // The part of a topic to read, besides its beginning. A doc comment would replace the description of the command.
 #[derive(Clone, Debug, Default, Args)]
@@ -44,6 +44,8 @@ pub struct RecordFilter {
     fields: Vec<(String, String)>,
     #[arg(skip)]
     not_json: Arc<AtomicU64>,
+    #[arg(skip)]
+    has_found_fields: Arc<AtomicBool>,
 }
 
 /// The options of a [`RecordFilter`] alone.
@@ -59,6 +61,10 @@ impl RecordFilter {
     pub fn parse(options: &[String]) -> Result<RecordFilter, CommandError> {
         let parsed = FilterOptions::try_parse_from(options);
         parsed.map(|options| options.filter).map_err(|error| CommandError::Usage(error.to_string()))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.key.is_none() && self.grep.is_none() && self.headers.is_empty() && self.fields.is_empty()
     }
 
     pub fn finds(&self, record: &ConsumedRecord) -> bool {
@@ -88,12 +94,14 @@ impl RecordFilter {
     }
 
     fn has_fields(&self, value: &[u8]) -> bool {
-        self.fields.iter().all(|(path, wanted)| {
+        let is_found = self.fields.iter().all(|(path, wanted)| {
             json::has_field(value, path, wanted).unwrap_or_else(|| {
                 self.not_json.fetch_add(1, Ordering::Relaxed);
                 false
             })
-        })
+        });
+        self.has_found_fields.fetch_or(is_found, Ordering::Relaxed);
+        is_found
     }
 
     /// The number of values that a field search could not read since the last call.
@@ -101,7 +109,16 @@ impl RecordFilter {
         self.not_json.swap(0, Ordering::Relaxed)
     }
 
-    pub(super) fn warn_of_unreadable(&self) {
+    pub(super) fn warn_of_misses(&self) {
+        // Operators, quotes and JSONPath are not rejected, because names and values can contain any character.
+        if !self.fields.is_empty() && !self.has_found_fields.load(Ordering::Relaxed) {
+            let fields = self.fields.iter().map(|(path, value)| format!("field '{path}' equal to '{value}'"));
+            crate::output::warn(&format!(
+                "no selected record has {}. --field tests only equality, is case-sensitive, and reads quotes \
+                 and spaces literally; examples: items.0.id=5, name=Ann, paid=true",
+                fields.collect::<Vec<_>>().join(" and ")
+            ));
+        }
         if let count @ 1.. = self.take_unreadable() {
             crate::output::warn(&format!(
                 "--field skipped {count} records that are not JSON; --grep searches any format"
@@ -136,6 +153,7 @@ mod tests {
             )),
             headers: vec![("source".into(), Some(Bytes::from_static(b"shop"))), ("empty".into(), None)],
             deliveries: None,
+            is_transactional: false,
         };
         let finds = |record: &ConsumedRecord, line: &str| {
             let words = ["search"].into_iter().chain(line.split_whitespace());

@@ -11,8 +11,10 @@ use super::output::{stderr, warn};
 use super::position::{POSITIONS, Position};
 use super::produce::codec;
 use super::progress::Progress;
+use super::screen::Screen;
 use super::search::SearchArgs;
 use super::target::ClusterArgs;
+use super::topic_identity::TopicIdentity;
 use super::topic_limits::{RecordExtent, TopicLimits, set_command};
 use super::waiting::{ScheduleRole, schedule_role};
 use crate::client::{ClientError, ClusterClient, ClusterTopic, ConsumedRecord, PartitionPlace, partition_of};
@@ -75,6 +77,9 @@ impl CopyArgs {
         let topics = [self.topic.clone()];
         let found = cluster.topics(&topics).await?;
         let partitions: usize = found.iter().map(|topic| topic.partitions.len()).sum();
+        if let Some(index) = self.search.partition.filter(|index| !(0..partitions as i32).contains(index)) {
+            return Err(CommandError::NotFound(format!("partition {index} does not exist")));
+        }
         let mut sources: Vec<_> = found.iter().flat_map(ClusterTopic::known_leaders).collect();
         sources.retain(|((_, index), _)| self.search.partition.is_none_or(|wanted| wanted == *index));
         if !self.raw && sources.len() < self.search.partition.map_or(partitions, |_| 1) {
@@ -86,6 +91,7 @@ impl CopyArgs {
         let configs = if is_schedule { self.prepare_schedule(cluster, &target).await? } else { vec![] };
         self.selection().check_positions(cluster).await?;
         let settings = SourceSettings::of(cluster, &self.topic).await?;
+        self.confirm_skipped_jobs(&settings.limits())?;
         for source in &found {
             settings.create_target(&mut target, source, &self.to, is_same_cluster, &configs).await?;
         }
@@ -104,7 +110,7 @@ impl CopyArgs {
             self.copy_log(cluster, &mut writer, &mut stop).await
         };
         writer.progress.end()?;
-        self.search.filter.warn_of_unreadable();
+        self.search.filter.warn_of_misses();
         outcome?;
         let needed = writer.limits.needed(&writer.extent);
         if needed.contains_key("retention.ms") {
@@ -114,6 +120,22 @@ impl CopyArgs {
             ));
         }
         Ok(writeln!(stderr(), "records copied: {}", writer.written)?)
+    }
+
+    /// The group also commits the records that the filter skips, and a queue deletes committed records.
+    fn confirm_skipped_jobs(&self, source: &TopicLimits) -> Result<(), CommandError> {
+        let (Some(group), Some(groups)) = (&self.group, source.0.get("drave.queue.groups")) else {
+            return Ok(());
+        };
+        if self.search.filter.is_empty() || !groups.split(',').any(|name| name.trim() == group.as_str()) {
+            return Ok(());
+        }
+        let loss = format!(
+            "group {group} also commits the records that do not match, so queue {} will delete them uncopied; \
+             to keep them, omit --group",
+            self.topic
+        );
+        Screen::Terminal(None).confirm_losses(&[loss], "Copy anyway?", self.force)
     }
 
     /// Refuses a target that would lose records, before any is written.
@@ -144,6 +166,12 @@ impl CopyArgs {
         stop: &mut Interruption,
     ) -> Result<(), CommandError> {
         let read = consume(cluster, &self.selection(), writer, stop).await;
+        if writer.identity.is_recreated {
+            return read.outcome.map_err(|error| match self.group {
+                Some(_) => error.with_advice("use a new --group".into()),
+                None => error,
+            });
+        }
         let mut advice = format!("the copy is incomplete; records copied: {}", writer.written);
         if let Some(how) = read.continuation {
             advice += &format!("; {how}");
@@ -182,6 +210,9 @@ struct TopicWriter {
     written: usize,
     /// A write has begun and not completed.
     is_writing: bool,
+    /// The source offset of the last acknowledged record, by source partition and target partition.
+    acknowledged: BTreeMap<(i32, usize), i64>,
+    identity: TopicIdentity,
     limits: TopicLimits,
     extent: RecordExtent,
 }
@@ -210,6 +241,7 @@ impl TopicWriter {
         let partition = |(place, leader)| TargetPartition { place, leader, producer };
         Ok(TopicWriter {
             limits: TopicLimits::of(&mut cluster, &names[0]).await?,
+            identity: TopicIdentity::of(&mut cluster, &names).await?,
             cluster,
             keeps_partitions: leaders.len() == partitions,
             partitions: leaders.into_iter().map(partition).collect(),
@@ -217,6 +249,7 @@ impl TopicWriter {
             progress: Progress::without_hint(),
             written: 0,
             is_writing: false,
+            acknowledged: BTreeMap::new(),
             extent: RecordExtent::default(),
         })
     }
@@ -235,11 +268,19 @@ impl TopicWriter {
         self.cluster.append_once(place, leader, batch.to_bytes()).await?;
         producer.base_sequence = next_sequence(batch.header.last_sequence());
         self.written += records.len();
+        self.acknowledged.extend(records.iter().map(|record| ((record.partition, at), record.offset)));
         Ok(())
     }
 
     /// Writes each record to the partition with this index.
     async fn write_to(&mut self, records: &[(usize, &ConsumedRecord)]) -> Result<(), CommandError> {
+        let outcome = self.send_batches(records).await;
+        // A recreated topic can also be the cause of a failure.
+        self.identity.verify(&mut self.cluster).await?;
+        outcome
+    }
+
+    async fn send_batches(&mut self, records: &[(usize, &ConsumedRecord)]) -> Result<(), CommandError> {
         self.is_writing = true;
         let max_bytes = self.limits.batch_budget(BATCH_BYTES);
         let mut open: BTreeMap<usize, (Vec<&ConsumedRecord>, usize)> = BTreeMap::new();
@@ -278,5 +319,10 @@ impl RecordSink for TopicWriter {
     async fn write(&mut self, records: &[&ConsumedRecord]) -> Result<(), CommandError> {
         let placed: Vec<_> = records.iter().map(|record| (self.target_of(record), *record)).collect();
         self.write_to(&placed).await
+    }
+
+    fn has_written(&self, record: &ConsumedRecord) -> bool {
+        let last = self.acknowledged.get(&(record.partition, self.target_of(record)));
+        !self.identity.is_recreated && last.is_some_and(|last| record.offset <= *last)
     }
 }

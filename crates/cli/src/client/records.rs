@@ -36,6 +36,7 @@ pub struct ConsumedRecord {
     pub headers: Vec<(String, Option<Bytes>)>,
     /// How often its share group has delivered it. `None` for readers that belong to no share group.
     pub deliveries: Option<i16>,
+    pub is_transactional: bool,
 }
 
 impl ConsumedRecord {
@@ -264,6 +265,7 @@ fn read_limited(
                 value: copy(record.value),
                 headers: headers.collect(),
                 deliveries: None,
+                is_transactional: batch.header.attributes.is_transactional(),
             });
         }
     }

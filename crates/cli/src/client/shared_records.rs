@@ -148,6 +148,7 @@ mod tests {
             value: None,
             headers: vec![],
             deliveries: Some(1),
+            is_transactional: false,
         };
         SharedRecord { record, acknowledgement }
     }

@@ -13,6 +13,8 @@ pub struct Printer {
     /// Continues after a record that does not have the expected type.
     skips_unreadable: bool,
     is_terminal: bool,
+    /// For an uncommitted export: its import would commit aborted records.
+    pub warns_of_transactions: bool,
     buffer: Vec<u8>,
     writer: mpsc::Sender<(Vec<u8>, oneshot::Sender<io::Result<()>>)>,
 }
@@ -26,7 +28,14 @@ impl Printer {
                 let _ = reply.send(stdout().write_all(&bytes).and_then(|()| stdout().flush()));
             }
         })?;
-        Ok(Printer { format, skips_unreadable, is_terminal: stdout().is_terminal(), buffer: vec![], writer })
+        Ok(Printer {
+            format,
+            skips_unreadable,
+            is_terminal: stdout().is_terminal(),
+            warns_of_transactions: false,
+            buffer: vec![],
+            writer,
+        })
     }
 
     /// Buffers a record. Returns false if it is skipped.
@@ -53,6 +62,12 @@ impl Printer {
 
 impl RecordSink for Printer {
     async fn write(&mut self, records: &[&ConsumedRecord]) -> Result<(), CommandError> {
+        if self.warns_of_transactions && records.iter().any(|record| record.is_transactional) {
+            self.warns_of_transactions = false;
+            crate::output::warn(
+                "the output may include records of aborted and open transactions: add --committed to omit them",
+            );
+        }
         let formatted = records.iter().try_for_each(|record| self.push(record).map(drop));
         self.flush().await?;
         Ok(formatted?)

@@ -7,6 +7,7 @@ use crate::error::CommandError;
 use crate::interruption::Interruption;
 use crate::output::warn;
 use crate::position::{Position, shift};
+use crate::topic_identity::TopicIdentity;
 use common::types::ErrorCode;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -48,6 +49,8 @@ pub async fn consume(
         since: time(selection.from),
         before: selection.until.and_then(time),
         shortfall: None,
+        identity: TopicIdentity::default(),
+        has_fetched: false,
         count: 0,
         last_read: Instant::now(),
         last_commit: Instant::now(),
@@ -80,6 +83,8 @@ struct Consumption<'a> {
     before: Option<i64>,
     /// The reason why records of the selection are missed.
     shortfall: Option<String>,
+    identity: TopicIdentity,
+    has_fetched: bool,
     count: u64,
     last_read: Instant,
     last_commit: Instant,
@@ -89,10 +94,20 @@ impl Consumption<'_> {
     /// The sink gets time to finish after a signal, so that a group commits exactly the records that it has.
     async fn run(&mut self, sink: &mut impl RecordSink, stop: &mut Interruption) -> Result<(), CommandError> {
         stop.cancel(self.begin()).await.ok_or(CommandError::Interrupted)??;
+        if self.selection.until.is_some() {
+            let identity = stop.cancel(TopicIdentity::of(self.cluster, self.selection.topics)).await;
+            self.identity = identity.ok_or(CommandError::Interrupted)??;
+        }
         while !self.is_complete() {
             let records = stop.cancel(self.next()).await.ok_or(CommandError::Interrupted)??;
+            let verified = stop.cancel(self.identity.verify(self.cluster)).await;
+            if self.identity.is_recreated {
+                // A group must not commit these offsets for the new topic.
+                self.written.clear();
+            }
+            verified.ok_or(CommandError::Interrupted)??;
             if !records.is_empty() {
-                stop.finish(self.pass_on(&records, sink)).await.ok_or(CommandError::Interrupted)??;
+                self.pass_on(&records, sink, stop).await?;
                 self.last_read = Instant::now();
             }
         }
@@ -113,9 +128,9 @@ impl Consumption<'_> {
         })
     }
 
-    /// Reports records that will not be read.
-    fn miss(&mut self, why: String) {
-        if self.selection.is_strict {
+    /// Reports records that will not be read. A gap in the requested range fails every selection with an end.
+    fn miss(&mut self, why: String, is_gap: bool) {
+        if self.selection.is_strict || (is_gap && self.selection.until.is_some()) {
             self.shortfall = Some(why);
         } else {
             warn(&why);
@@ -149,6 +164,7 @@ impl Consumption<'_> {
         }
         match self.read().await {
             Ok(records) => {
+                self.has_fetched = true;
                 if records.is_empty() {
                     self.written.clone_from(&self.positions);
                 }
@@ -178,14 +194,13 @@ impl Consumption<'_> {
             partitions.retain(|(place, _)| member.partitions.contains(place));
             committed = self.cluster.committed_by(member).await?;
             if partitions.len() < all && self.selection.until.is_some() {
-                self.miss(format!(
-                    "{} of {all} partitions are assigned to other group members",
-                    all - partitions.len()
-                ));
+                let others = all - partitions.len();
+                self.miss(format!("{others} of {all} partitions are assigned to other group members"), false);
             }
         }
         self.positions =
             self.resolve(self.since.map_or(self.selection.from, Position::Time), &partitions).await?;
+        self.report_late_start(&committed);
         if !committed.is_empty() {
             self.positions.extend(committed);
             self.enter_range(&partitions).await?;
@@ -212,6 +227,33 @@ impl Consumption<'_> {
         Ok(())
     }
 
+    /// Reports the records after `--from` that are deleted, or that the group has committed.
+    fn report_late_start(&mut self, committed: &BTreeMap<PartitionPlace, i64>) {
+        let (mut skipped, mut deleted) = (0, 0);
+        for (place, position) in &self.positions {
+            match (committed.get(place), self.selection.from) {
+                (Some(next), _) => skipped += (next - position).max(0),
+                (None, Position::Offset(wanted @ 0..)) => deleted += (position - wanted).max(0),
+                _ => {}
+            }
+        }
+        if skipped > 0 && self.selection.is_strict {
+            warn(&format!(
+                "skipping up to {skipped} records that the group has already committed; to include them, \
+                 use a new --group"
+            ));
+        }
+        if deleted > 0 {
+            let why = format!("--from is below the log start offset: up to {deleted} records were deleted");
+            // Scripts commonly write 0 for the start.
+            if self.selection.from == Position::Offset(0) {
+                warn(&why);
+            } else {
+                self.miss(why, true);
+            }
+        }
+    }
+
     /// Corrects positions outside of their partitions: retention may have deleted the next records.
     async fn enter_range(&mut self, partitions: &[(PartitionPlace, i32)]) -> Result<(), ClientError> {
         let starts = self.cluster.offsets(partitions, OffsetAt::Start).await?;
@@ -225,7 +267,9 @@ impl Consumption<'_> {
             }
         }
         if deleted > 0 {
-            self.miss(format!("up to {deleted} records were deleted before they could be consumed"));
+            // A deletion before the first fetch only moves the start.
+            let why = format!("up to {deleted} records were deleted before they could be consumed");
+            self.miss(why, self.has_fetched);
         }
         Ok(())
     }
@@ -265,6 +309,7 @@ impl Consumption<'_> {
         &mut self,
         records: &[ConsumedRecord],
         sink: &mut impl RecordSink,
+        stop: &mut Interruption,
     ) -> Result<(), CommandError> {
         let mut next = BTreeMap::new();
         let mut found = vec![];
@@ -285,10 +330,17 @@ impl Consumption<'_> {
             }
             next.insert(place, record.offset + 1);
         }
-        sink.write(&found).await?;
-        self.count += found.len() as u64;
+        let outcome = stop.finish(sink.write(&found)).await.unwrap_or(Err(CommandError::Interrupted));
+        if outcome.is_ok() {
+            self.count += found.len() as u64;
+        } else {
+            // Each partition resumes at its first unwritten record.
+            for record in found.iter().rev().filter(|record| !sink.has_written(record)) {
+                next.insert((record.topic.clone(), record.partition), record.offset);
+            }
+        }
         self.written.extend(next);
-        Ok(())
+        outcome
     }
 
     async fn commit(&mut self) -> Result<(), CommandError> {

@@ -119,6 +119,7 @@ mod tests {
             value: Some(7_i64.to_be_bytes().to_vec().into()),
             headers: vec![("a".into(), Some("b".into())), ("c".into(), None)],
             deliveries: None,
+            is_transactional: false,
         };
         let options: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let format = format(&properties(None, &options).unwrap()).unwrap();

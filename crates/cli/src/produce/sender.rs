@@ -1,5 +1,6 @@
 //! Distributes records over the partitions of a topic, and tracks which lines are written.
 
+use super::import_warnings::ImportWarning;
 use super::input::{CHUNK_BYTES, InputFormat, InputReader, MAX_LINE_BYTES, NumberedRecords};
 use super::{BATCH_RECORDS, targets};
 use crate::client::{ClientError, ClusterClient, PartitionPlace, partition_of};
@@ -7,6 +8,7 @@ use crate::error::CommandError;
 use crate::interruption::Interruption;
 use crate::output::warn;
 use crate::record_lines::{InputRecord, LineFormat};
+use crate::topic_identity::TopicIdentity;
 use crate::topic_limits::{RecordExtent, TopicLimits, set_command};
 use crate::waiting::{ScheduleRole, schedule_role};
 use bytes::Bytes;
@@ -39,6 +41,7 @@ pub struct LineProducer<'a> {
     has_waited: bool,
     /// Uncompressed bytes of imported records, by partition.
     imported: BTreeMap<usize, u64>,
+    import_warning: ImportWarning,
     written: WrittenLines,
 }
 
@@ -112,6 +115,7 @@ impl<'a> LineProducer<'a> {
             is_schedule: None,
             has_waited: false,
             imported: BTreeMap::new(),
+            import_warning: ImportWarning::None,
             written: WrittenLines::default(),
         })
     }
@@ -126,15 +130,21 @@ impl<'a> LineProducer<'a> {
             Codec::None => self.limits.max_batch_bytes().unwrap_or(MAX_REQUEST_BYTES),
             _ => MAX_LINE_BYTES,
         };
+        let mut identity = TopicIdentity::of(self.cluster, &[self.topic.to_owned()]).await?;
         let mut chunks = InputReader { lines, format, max_line_bytes }.start(input)?;
         let outcome = async {
             while let Some(chunk) = self.stop.cancel(chunks.recv()).await.ok_or(CommandError::Interrupted)? {
                 self.send(&chunk?).await?;
             }
+            self.stop.cancel(identity.verify(self.cluster)).await.ok_or(CommandError::Interrupted)??;
             // Ctrl-C also ends the writer of the pipe, and the end of the input can arrive before the signal.
             self.stop.cancel(tokio::task::yield_now()).await.ok_or(CommandError::Interrupted)
         };
-        outcome.await.map_err(|error| error.with_advice(self.written.advice()))
+        let outcome = outcome.await;
+        if identity.is_recreated {
+            return outcome;
+        }
+        outcome.map_err(|error| error.with_advice(self.written.advice()))
     }
 
     /// Records without a key of one call go to the same partition.
@@ -163,10 +173,14 @@ impl<'a> LineProducer<'a> {
     /// Refuses exported records that the topic would delete or reject because of their age or volume.
     fn check_import(&mut self, records: &NumberedRecords) -> Result<(), CommandError> {
         let mut extent = RecordExtent::default();
-        for (_, record) in records {
+        for (line, record) in records {
             let Some(timestamp) = record.timestamp else { continue };
             if self.imported.is_empty() {
                 self.limits.warn_of_append_time(self.topic);
+                self.import_warning = ImportWarning::of(&self.limits);
+            }
+            if let Some(message) = self.import_warning.check(record) {
+                warn(&format!("line {line}: {message}"));
             }
             extent.add_time(timestamp);
             let bytes = self.imported.entry(self.partition_for(record)).or_default();

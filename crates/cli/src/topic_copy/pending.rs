@@ -7,6 +7,7 @@ use crate::client::{ClusterClient, ConsumedRecord, OffsetAt, PartitionPlace};
 use crate::error::CommandError;
 use crate::output::warn;
 use crate::position::Position;
+use crate::topic_identity::TopicIdentity;
 use crate::waiting::{DescribedSettings, PendingRecords, ScheduleRole, may_have_records, schedule_role};
 use bytes::Bytes;
 use common::config::SCHEDULE_TARGET;
@@ -63,6 +64,7 @@ impl CopyArgs {
     ) -> Result<(), CommandError> {
         let mut next_offsets = self.prepare_destination(writer).await?;
         self.check_roles(role, writer).await?;
+        let mut identity = TopicIdentity::of(cluster, std::slice::from_ref(&self.topic)).await?;
         let mut found = vec![];
         for partition @ (place, _) in partitions {
             let pending = PendingRecords::find(cluster, partition).await?;
@@ -95,7 +97,7 @@ impl CopyArgs {
                 writer.write_to(&chosen).await.map_err(Self::with_remedy)?;
             }
         }
-        Ok(())
+        identity.verify(cluster).await
     }
 
     /// Refuses a destination with records. Returns the end offset of each partition.
@@ -189,5 +191,6 @@ fn consumed((topic, partition): &PartitionPlace, at: DueRecord, record: PendingR
         key: record.key.map(Bytes::from),
         value: record.value.map(Bytes::from),
         deliveries: None,
+        is_transactional: false,
     }
 }

@@ -147,7 +147,8 @@ impl TargetCheck<'_> {
         if target.has("cleanup.policy", "compact") && !source.has("cleanup.policy", "compact") {
             stricter.push("cleanup.policy");
         }
-        (!stricter.is_empty()).then(|| TargetCheck {
+        // Even a compacted source can have records without a key, from before it became compacted.
+        (!stricter.is_empty() || target.has("cleanup.policy", "compact")).then(|| TargetCheck {
             writer,
             stricter,
             extent: RecordExtent::default(),
@@ -193,6 +194,7 @@ impl RecordSink for TargetCheck<'_> {
                 let size = batch.map_err(ClientError::unwritable)?.to_bytes().len();
                 self.extent.largest_batch = self.extent.largest_batch.max(size);
             }
+            self.conflicts_with_compaction |= record.key.is_none() && limits.has("cleanup.policy", "compact");
             if !self.conflicts_with_compaction && self.stricter.contains(&"cleanup.policy") {
                 self.conflicts_with_compaction =
                     record.value.is_none() || !record.key.as_ref().is_some_and(|key| self.is_new_key(key));
