@@ -16,6 +16,7 @@ const NODE_CHECKS: &[Check<ControllerContext>] = &[
     (problems::AVAILABILITY, cluster::availability),
     ("address", cluster::duplicate_addresses),
     ("certificate", node::certificates),
+    ("jwks", node::token_keys),
     ("quorum", cluster::no_controller),
     ("quorum", cluster::ignored_voters),
     ("restore", cluster::waiting_restores),

@@ -64,6 +64,24 @@ pub(super) fn certificates(node: &ControllerContext) -> Vec<Problem> {
     node.config.security.listeners.keys().filter_map(expiring).collect()
 }
 
+/// Only a warning while earlier keys are still in use. The cause is left to the log, because it contains the URL.
+pub(super) fn token_keys(node: &ControllerContext) -> Vec<Problem> {
+    let failed = |listener: &String| {
+        let keys = node.protections.of(listener).token_keys().filter(|keys| keys.last_read_failed())?;
+        let id = node.config.node_id;
+        let summary =
+            format!("node {id} cannot load the OAUTHBEARER public keys (JWKS) of listener {listener}");
+        let remedy = "see the node's log for the cause; check sasl.oauthbearer.jwks.endpoint.url";
+        let problem = if keys.is_empty() {
+            Problem::new(summary, "clients cannot authenticate with OAUTHBEARER", remedy)
+        } else {
+            Problem::new(summary, "tokens signed with a new key are not accepted", remedy).warning()
+        };
+        Some(problem.key(listener))
+    };
+    node.config.security.listeners.keys().filter_map(failed).collect()
+}
+
 /// The reason can contain setting values, which need the DescribeConfigs permission.
 pub(super) fn rejected_listener_settings(node: &ControllerContext) -> Vec<Problem> {
     Vec::from_iter(node.protections.has_rejected_settings().then(|| {

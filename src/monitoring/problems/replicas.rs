@@ -104,13 +104,23 @@ pub(super) fn blocked_reassignments(node: &BrokerContext) -> Vec<Problem> {
 
 /// Replicas in a failed directory are part of that directory's problem.
 pub(super) fn offline_replicas(node: &BrokerContext) -> Vec<Problem> {
-    let offline = node.replicas.offline().into_iter().filter_map(|(_, replica)| {
-        let remedy = match node.dirs.all().iter().find(|dir| dir.id() == replica.dir) {
+    let image = node.metadata.image();
+    let offline = node.replicas.offline().into_iter().filter_map(|(id, replica)| {
+        let repair = match node.dirs.all().iter().find(|dir| dir.id() == replica.dir) {
             Some(dir) if !dir.is_online() => return None,
             Some(_) => "see the node's log for the cause; fix it and restart the node",
             None => "add the replica's log directory back to log.dirs and restart the node",
         };
         let (topic, partition) = (&replica.name.topic, replica.name.partition);
+        let fallback = if image.topics.partition(id)?.replicas.len() > 1 {
+            "reassign the partition to its other replicas with drave partition move".to_owned()
+        } else {
+            format!(
+                "restore the node from a backup, or delete the topic with all its records (`drave topic \
+                 delete {topic}`) and recreate it"
+            )
+        };
+        let remedy = format!("{repair}; if the replica's data is lost or corrupt, {fallback}");
         let summary = format!("node {} cannot open its replica of {topic}-{partition}", node.id);
         Some(Problem::new(summary, "the replica is offline", remedy).topic(topic))
     });

@@ -12,6 +12,7 @@ use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, PublicKeyUse};
 use jsonwebtoken::{DecodingKey, Validation, decode, decode_header};
 use serde_json::{Map, Value};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -25,6 +26,7 @@ type Claims = Map<String, Value>;
 #[derive(Debug, Default)]
 pub struct TokenKeys {
     known: ArcSwap<KnownKeys>,
+    last_read_failed: AtomicBool,
     /// Notified when a token names an unknown key.
     pub wanted: Arc<Notify>,
 }
@@ -97,7 +99,20 @@ pub struct TokenUser {
 impl TokenKeys {
     /// Keys that are known until the first read.
     pub fn starting_with(known: &TokenKeys) -> TokenKeys {
-        TokenKeys { known: ArcSwap::new(known.known.load_full()), wanted: Arc::default() }
+        let known = ArcSwap::new(known.known.load_full());
+        TokenKeys { known, last_read_failed: AtomicBool::new(false), wanted: Arc::default() }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.known.load().keys.is_empty()
+    }
+
+    pub fn last_read_failed(&self) -> bool {
+        self.last_read_failed.load(Ordering::Relaxed)
+    }
+
+    pub fn set_last_read_failed(&self, failed: bool) {
+        self.last_read_failed.store(failed, Ordering::Relaxed);
     }
 
     /// Replaces the keys by those of a JWKS text. Keys for other purposes are ignored. Returns the ids of keys whose

@@ -110,6 +110,7 @@ async fn keep_fresh(
         let wanted = present.wanted.clone();
         let begun = Instant::now();
         let outcome = source.read_into(&present).await;
+        present.set_last_read_failed(outcome.is_err());
         drop(present);
         match outcome {
             Ok(()) => {
@@ -128,5 +129,18 @@ async fn keep_fresh(
                 retry = (2 * retry).min(longest_retry.max(first_retry));
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_failed_read_is_recorded() {
+        let (keys, wait) = (Arc::new(TokenKeys::default()), MIN_REFRESH);
+        let reading = keep_fresh(Arc::downgrade(&keys), KeySource::File(PathBuf::new()), wait, wait, wait);
+        assert!(tokio::time::timeout(Duration::ZERO, reading).await.is_err());
+        assert!(keys.last_read_failed() && keys.is_empty());
     }
 }

@@ -85,6 +85,11 @@ impl ListenerProtection {
         self.sasl.load_full()
     }
 
+    /// `None` unless the listener verifies signed OAUTHBEARER tokens.
+    pub fn token_keys(&self) -> Option<Arc<TokenKeys>> {
+        self.keys.load_full().map(|provider| provider.keys.clone())
+    }
+
     /// Reads key stores again. The result takes effect with [`ListenerProtection::replace`].
     pub fn read_again(
         &self,
