@@ -20,7 +20,7 @@ const HEADER: [&str; 7] =
 #[derive(Clone, Debug, Parser)]
 #[command(name = "kafka-metadata-quorum.sh", about = "Shows and changes the controller quorum")]
 pub struct QuorumOptions {
-    /// The servers to connect to
+    /// Bootstrap addresses as host:port, separated by commas
     #[arg(long)]
     bootstrap_server: String,
     /// The client configuration; for add-controller, the new controller's configuration
@@ -32,32 +32,32 @@ pub struct QuorumOptions {
 
 #[derive(Clone, Debug, Subcommand)]
 enum QuorumAction {
-    /// Describe the metadata quorum info
+    /// Shows the quorum's leader, voters and observers
     #[command(group(ArgGroup::new("part").required(true)))]
     Describe {
-        /// A short summary of the quorum
+        /// Shows the leader, its epoch, the high watermark and the members
         #[arg(long, group = "part")]
         status: bool,
         /// The replication progress of each controller
         #[arg(long, group = "part")]
         replication: bool,
-        /// Print ages instead of timestamps
+        /// Prints ages instead of timestamps
         #[arg(long, requires = "replication")]
         human_readable: bool,
     },
-    /// Add a controller to the KRaft controller cluster
+    /// Makes a controller a voter in the quorum
     AddController {
-        /// Only print the changes
+        /// Only prints the changes
         #[arg(long)]
         dry_run: bool,
     },
-    /// Remove a controller from the KRaft controller cluster
+    /// Takes a voter out of the quorum
     RemoveController {
         #[arg(short = 'i', long)]
         controller_id: i32,
         #[arg(short = 'd', long, value_parser = directory_id)]
         controller_directory_id: Uuid,
-        /// Only print the changes
+        /// Only prints the changes
         #[arg(long)]
         dry_run: bool,
     },
