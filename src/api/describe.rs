@@ -46,6 +46,10 @@ impl Api<Node> for DescribeClusterRequest {
             Node::Broker(_) => describe_brokers(&self, &cx),
             Node::Controller(node) => describe_controllers(&self, node, cx.version()),
         };
+        if self.unknown_tagged_fields.contains_key(&tagged::NODE_ID) {
+            let id = tagged::encode_numbers([i64::from(cx.node.config.node_id)]);
+            described.unknown_tagged_fields.insert(tagged::NODE_ID, id);
+        }
         if let Some(count) = self.unknown_tagged_fields.get(&tagged::CLIENTS) {
             cx.authorize(Operation::Describe, Resource::Cluster)?;
             // Boxed, because other requests need no memory for it.

@@ -71,7 +71,7 @@ impl ObservedQueue {
             "producers are blocked, and fail when their delivery timeout expires",
             format!(
                 "start or fix the consumers (see `drave group show {}`), or raise the limit: `drave topic \
-                 set {topic} {}`",
+                 set {topic} {}`; if the group does not exist, check its name in drave.queue.groups",
                 shell_word(slowest),
                 self.raised_limits.join(" ")
             ),

@@ -29,6 +29,15 @@ fn a_missing_node_is_a_problem_until_it_is_back() {
 }
 
 #[test]
+fn an_address_in_another_cluster_is_a_problem() {
+    let other = Broker::start(&[]);
+    let broker = Broker::start(&[("advertised.listeners", &format!("PLAINTEXT://{}", other.address()))]);
+    let user = User::of(&broker.address());
+    assert!(user.drave("status").out.contains("belongs to a node of another cluster"));
+    assert!(user.drave("ready --in-sync").failed().contains("another cluster"));
+}
+
+#[test]
 fn delays_are_shown_for_each_cause() {
     let broker = Broker::start(&[]);
     let user = User::of(&broker.address());

@@ -3,7 +3,7 @@
 use super::duration::parse_duration;
 use super::error::CommandError;
 use super::progress::Progress;
-use super::status::{duplicate_addresses, missing_replicas};
+use super::status::{first_wrong_address, lost_quorum, missing_replicas};
 use super::target::{ClusterArgs, SILENT_TIME};
 use crate::client::ClusterClient;
 use clap::Args;
@@ -63,14 +63,16 @@ impl ReadyArgs {
         }
         // A health check of one node may use a listener that every node advertises as localhost.
         if (self.nodes > 1 || self.in_sync)
-            && let Some(duplicate) = duplicate_addresses(&cluster).pop()
+            && let Some(wrong) = first_wrong_address(&mut cluster).await
         {
-            return Err(CommandError::Refused(duplicate.problem));
+            return Err(CommandError::Refused(wrong.problem));
         }
-        if !self.in_sync {
-            return Ok(());
-        }
-        match missing_replicas(&mut cluster).await?.into_iter().next() {
+        let missing = if self.in_sync {
+            missing_replicas(&mut cluster).await?.into_iter().next()
+        } else {
+            lost_quorum(&cluster.quorum().await)
+        };
+        match missing {
             Some(missing) => Err(CommandError::Refused(missing.problem)),
             None => Ok(()),
         }

@@ -9,10 +9,10 @@ use super::screen::Screen;
 use super::target::ClusterArgs;
 use crate::client::{
     ClientError, ClusterBroker, ClusterClient, ClusterPartition, ClusterTopic, ConfigOwner, DescribedConfig,
-    DescribedLogDir, Destination,
+    DescribedLogDir, DescribedQuorum, Destination,
 };
 use clap::Args;
-use common::problems::{self, CERTIFICATE_NOTICE, MAX_DISK_SILENCE, Problem};
+use common::problems::{self, CERTIFICATE_NOTICE, MAX_DISK_SILENCE, MAX_VOTER_SILENCE, Problem};
 use common::seam::Clock;
 use common::types::{ErrorCode, Wall};
 use std::collections::BTreeSet;
@@ -30,8 +30,6 @@ const NEARLY_FULL: u64 = 10;
 const MIN_CLUSTER_SIZE: usize = 3;
 /// A node that has not responded after this time has a problem.
 const MAX_RESPONSE_TIME: Duration = Duration::from_secs(5);
-/// The time without a request after which a controller counts as missing, in milliseconds.
-const SILENCE_MS: i64 = 10_000;
 const MAX_CLOCK_DIFFERENCE_MS: u64 = 1_000;
 /// The features whose levels follow the release. Those of others are a choice.
 const RELEASE_FEATURES: &[&str] = &["drave.version", "metadata.version"];
@@ -149,9 +147,32 @@ pub(super) async fn problems(cluster: &mut ClusterClient) -> Result<Vec<StatusRo
     Ok(merged(problems))
 }
 
-pub(super) fn duplicate_addresses(cluster: &ClusterClient) -> Vec<StatusRow> {
+fn duplicate_addresses(cluster: &ClusterClient) -> Vec<StatusRow> {
     let listeners = cluster.brokers.values().map(|broker| (broker.id, broker.address.clone()));
     problems::duplicate_addresses(listeners.collect()).into_iter().map(StatusRow::from).collect()
+}
+
+/// Finds an address that leads to another node, however it is spelt.
+async fn wrong_address(cluster: &mut ClusterClient, node: i32) -> Result<Option<StatusRow>, ClientError> {
+    let other = cluster.other_node_at(node).await?;
+    Ok(other.map(|other| StatusRow {
+        problem: format!("the address that node {node} advertises belongs to {other}"),
+        consequence: format!("requests for node {node} reach the wrong node"),
+        remedy: format!("correct advertised.listeners on node {node}, and restart the node"),
+    }))
+}
+
+/// Skips the nodes that cannot be reached from here.
+pub(super) async fn first_wrong_address(cluster: &mut ClusterClient) -> Option<StatusRow> {
+    if let Some(duplicate) = duplicate_addresses(cluster).pop() {
+        return Some(duplicate);
+    }
+    for node in cluster.brokers.keys().copied().collect::<Vec<_>>() {
+        if let Ok(Ok(Some(wrong))) = timeout(MAX_RESPONSE_TIME, wrong_address(cluster, node)).await {
+            return Some(wrong);
+        }
+    }
+    None
 }
 
 /// Each problem once, although several brokers report it, and the warnings last.
@@ -179,6 +200,9 @@ async fn check_node(cluster: &mut ClusterClient, node: i32) -> Result<NodeReport
 }
 
 async fn ask_node(cluster: &mut ClusterClient, node: i32) -> Result<NodeReport, ClientError> {
+    if let Some(wrong) = wrong_address(cluster, node).await? {
+        return Ok(NodeReport { problems: vec![wrong], clock_ahead_ms: None });
+    }
     let mut problems: Vec<StatusRow> =
         cluster.log_dirs(node).await?.iter().filter_map(|dir| disk_problem(node, dir)).collect();
     match cluster.report(node, tagged::PROBLEMS).await {
@@ -199,9 +223,8 @@ pub(super) async fn missing_replicas(cluster: &mut ClusterClient) -> Result<Vec<
     let mut serving: BTreeSet<i32> = cluster.brokers.keys().copied().collect();
     serving.retain(|id| fenced.iter().all(|broker| broker.id != *id));
     let is_spare = serving.len() >= needed;
-    let mut problems: Vec<StatusRow> =
-        fenced.iter().map(|broker| missing_node(broker.id, is_spare)).collect();
-    problems.extend(missing_controllers(cluster, &fenced).await?);
+    let mut problems = missing_controllers(cluster, &fenced).await?;
+    problems.extend(fenced.iter().map(|broker| missing_node(broker.id, is_spare)));
     problems.extend(offline_partitions(&serving, &topics));
     problems.extend(partitions_out_of_sync(cluster, &topics).await?);
     Ok(problems)
@@ -249,28 +272,50 @@ fn silent_node(node: i32) -> StatusRow {
     }
 }
 
-/// Controllers that are no brokers, and do not follow the metadata log.
+/// Voters that do not follow the metadata log.
+fn silent_voters(quorum: &DescribedQuorum) -> Vec<i32> {
+    let newest = quorum.voters.iter().map(|voter| voter.last_fetch).max().unwrap_or(-1);
+    let limit = MAX_VOTER_SILENCE.as_millis() as i64;
+    let silent = quorum.voters.iter().filter(|voter| newest - voter.last_fetch > limit);
+    silent.map(|voter| voter.node).filter(|node| *node != quorum.leader).collect()
+}
+
+/// `None` also if the quorum cannot be described for another reason, such as a missing permission.
+pub(super) fn lost_quorum(described: &Result<DescribedQuorum, ClientError>) -> Option<StatusRow> {
+    let is_lost = match described {
+        Ok(quorum) => !quorum.voters.is_empty() && 2 * silent_voters(quorum).len() >= quorum.voters.len(),
+        Err(error) => {
+            matches!(error.code(), Some(ErrorCode::NotLeaderOrFollower | ErrorCode::RequestTimedOut))
+        }
+    };
+    is_lost.then(|| problems::lost_quorum().into())
+}
+
+/// A lost quorum, and the silent controllers that are not reported as fenced brokers.
 async fn missing_controllers(
     cluster: &mut ClusterClient,
     fenced: &[ClusterBroker],
 ) -> Result<Vec<StatusRow>, ClientError> {
-    let quorum = match cluster.quorum().await {
+    let described = cluster.quorum().await;
+    let lost = lost_quorum(&described);
+    let mut missing = match described {
         // A cluster with ZooKeeper.
         Err(ClientError::Unsupported { .. }) => return Ok(vec![]),
-        quorum => quorum?,
+        Err(_) if lost.is_some() => vec![],
+        quorum => silent_voters(&quorum?),
     };
-    let newest = quorum.voters.iter().map(|voter| voter.last_fetch).max().unwrap_or(-1);
-    let is_silent = |last_fetch: i64| newest - last_fetch > SILENCE_MS;
-    let missing = quorum.voters.iter().filter(|voter| {
-        let is_known = fenced.iter().any(|broker| broker.id == voter.node);
-        voter.node != quorum.leader && !is_known && is_silent(voter.last_fetch)
-    });
+    missing.retain(|node| fenced.iter().all(|broker| broker.id != *node));
+    let consequence = if lost.is_some() {
+        "the metadata quorum has too few voters"
+    } else {
+        "the metadata quorum tolerates fewer additional failures"
+    };
     let problem = |node: i32| StatusRow {
         problem: format!("controller {node} is not responding"),
-        consequence: "the metadata quorum tolerates fewer additional failures".into(),
+        consequence: consequence.into(),
         remedy: "start the controller".into(),
     };
-    Ok(missing.map(|voter| problem(voter.node)).collect())
+    Ok(lost.into_iter().chain(missing.into_iter().map(problem)).collect())
 }
 
 fn offline_partitions(serving: &BTreeSet<i32>, topics: &[ClusterTopic]) -> Option<StatusRow> {

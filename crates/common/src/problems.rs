@@ -14,6 +14,8 @@ pub const AVAILABILITY: &str = "availability";
 pub const DISK: &str = "disk";
 /// A busy disk can take seconds for a sync.
 pub const MAX_DISK_SILENCE: Duration = Duration::from_secs(10);
+/// A controller that has not responded for longer counts as missing.
+pub const MAX_VOTER_SILENCE: Duration = Duration::from_secs(10);
 /// A certificate with less time left is a problem.
 pub const CERTIFICATE_NOTICE: Duration = Duration::from_secs(30 * 24 * 3600);
 /// Group names and setting values can have 32 KiB.
@@ -107,11 +109,20 @@ pub fn id_list(ids: &[BrokerId]) -> String {
 
 pub fn missing_node(id: BrokerId) -> Problem {
     let remedy = format!(
-        "check the node's log and restart the node; if its machine or disk is lost, start an empty \
-         replacement node with the same configuration and node.id={id}"
+        "check the node's log and restart the node; if its machine or disk is lost and a majority of the \
+         controllers is running, start an empty replacement node with the same configuration and node.id={id}"
     );
     Problem::new(format!("node {id} is not serving clients"), "its partitions are under-replicated", remedy)
         .key(id.to_string())
+}
+
+pub fn lost_quorum() -> Problem {
+    Problem::new(
+        "the metadata quorum is unavailable: no active controller reaches a majority of the voters",
+        "leaders, ISRs and topics cannot change, so writes stop on partitions with a failed in-sync replica",
+        "start the stopped controllers with their data or backups, and check the network between them; empty \
+         nodes cannot restore the quorum",
+    )
 }
 
 /// One problem for each address that several brokers advertise. The listeners must be sorted by broker.

@@ -184,6 +184,14 @@ impl QuorumAdmin {
         self.ask(&AdminRequest::Describe, REQUEST_TIMEOUT).await
     }
 
+    /// Whether this node leads although no majority has responded within `limit`. openraft does not step down then.
+    pub fn leads_without_majority(&self, limit: Duration) -> bool {
+        let Some(progress) = self.quorum.progress() else { return false };
+        let voters = progress.members.iter().filter(|member| member.is_voter);
+        let responding = voters.clone().filter(|voter| voter.since_response.is_some_and(|ago| ago <= limit));
+        2 * responding.count() <= voters.count()
+    }
+
     /// Makes an observer a voter, once it has caught up. After REQUEST_TIMED_OUT the change may still happen.
     pub async fn add_voter(&self, voter: ReplicaKey, limit: Duration) -> Result<(), QuorumError> {
         let limit = limit.min(MAX_ADD_VOTER_TIMEOUT);

@@ -83,6 +83,9 @@ pub(super) fn duplicate_addresses(node: &ControllerContext) -> Vec<Problem> {
 }
 
 pub(super) fn no_controller(node: &ControllerContext) -> Vec<Problem> {
+    if node.quorum.leads_without_majority(problems::MAX_VOTER_SILENCE) {
+        return vec![problems::lost_quorum()];
+    }
     if node.metadata.status().borrow().leader.is_some() {
         return vec![];
     }

@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 use transport::dialer::Dialer;
+use transport::wire::tagged;
 
 /// The newest version of Metadata that names topics in every case.
 const METADATA: i16 = 12;
@@ -161,6 +162,29 @@ impl ClusterClient {
             rack: broker.rack.map(|rack| rack.to_string()),
         };
         Ok(fenced.map(broker).collect())
+    }
+
+    /// Describes the node at a broker's address, if it is not that broker. Kafka and earlier releases report only
+    /// their cluster id.
+    pub async fn other_node_at(&mut self, broker: i32) -> Result<Option<String>, ClientError> {
+        let request =
+            DescribeClusterRequest::default().with_unknown_tagged_field(tagged::NODE_ID, Default::default());
+        let response = match self.call(Destination::Broker(broker), i16::MAX, &request).await {
+            Err(ClientError::Unsupported { .. }) => return Ok(None),
+            response => response?,
+        };
+        let other = if response.error_code == 0 && response.cluster_id.as_str() != self.cluster_id {
+            Some("a node of another cluster".to_owned())
+        } else {
+            let id = response.unknown_tagged_fields.get(&tagged::NODE_ID);
+            let id = id.and_then(|id| tagged::decode_numbers(id).next());
+            id.filter(|id| *id != i64::from(broker)).map(|id| format!("node {id}"))
+        };
+        if other.is_some() {
+            // Requests for any broker must not use this connection.
+            self.open.remove(&broker);
+        }
+        Ok(other)
     }
 
     /// Forgets a broker that was stopped. If it runs, it ends.

@@ -1,6 +1,7 @@
 //! The problems that `drave status` derives from responses.
 
 use super::*;
+use crate::client::QuorumMember;
 use crate::client::scripted_broker::client_of;
 use kafka_protocol::messages::DescribeLogDirsResponse;
 use storage::disk::Volume;
@@ -80,4 +81,29 @@ fn a_disk_may_be_busy_for_seconds_but_not_longer() {
     assert_eq!(problem(5_000), None);
     let hanging = problem(30_000).map(|problem| problem.problem);
     assert_eq!(hanging.as_deref(), Some("/data on node 2 has not responded for 30s"));
+}
+
+#[test]
+fn the_quorum_is_lost_if_half_of_the_voters_are_silent() {
+    let is_lost = |last_fetches: &[i64]| {
+        let voters = (1..).zip(last_fetches).map(|(node, &last_fetch)| QuorumMember {
+            node,
+            directory: Default::default(),
+            log_end: 0,
+            last_fetch,
+            last_caught_up: -1,
+            endpoints: vec![],
+        });
+        let quorum = DescribedQuorum {
+            leader: 1,
+            epoch: 1,
+            high_watermark: 0,
+            voters: voters.collect(),
+            observers: vec![],
+        };
+        lost_quorum(&Ok(quorum)).is_some()
+    };
+    assert!(is_lost(&[60_000, 30_000, -1]) && is_lost(&[60_000, 30_000]));
+    assert!(!is_lost(&[60_000]) && !is_lost(&[60_000, 59_000, -1]));
+    assert!(!is_lost(&[-1, -1, -1]), "older Kafka releases report no timestamps");
 }

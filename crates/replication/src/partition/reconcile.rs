@@ -20,6 +20,7 @@ mod config;
 mod confirm;
 mod creation;
 mod disk_inventory;
+mod lost_logs;
 mod missing;
 mod moves;
 mod removal;
@@ -297,9 +298,8 @@ impl Reconciler {
             self.publish(RoleChange::of(replica, Role::Gone));
             let dir = replica.dir().id();
             let checkpointed = replica.marked();
-            let is_retryable = true;
             let offline =
-                OfflinePartition { dir, name: replica.partition_name(), checkpointed, is_retryable };
+                OfflinePartition { dir, name: replica.partition_name(), checkpointed, is_retryable: true };
             self.parts.table.put([(replica.id(), PartitionSlot::Offline(offline))]);
         }
     }
@@ -437,10 +437,9 @@ impl Reconciler {
             self.with_free_descriptors(|| write_topic_id(disk, &path, wanted.topic.id))?;
         }
         let topic = self.parts.table.traffic().of(&wanted.topic.name);
-        let me = self.parts.me;
         let dir = wanted.dir.clone();
         let marker = DirtyMarker::new(wanted.id(), self.parts.table.dirty().clone());
-        Ok(Replica::new(marker, topic, me, dir, log, settings, marked.high_watermark))
+        Ok(Replica::new(marker, topic, self.parts.me, dir, log, settings, marked.high_watermark))
     }
 
     /// Whether the directory has the id of the topic. A directory with the id of another topic is an error.
@@ -502,6 +501,7 @@ impl Reconciler {
     fn assign_role(&self, topic: &TopicImage, partition: &PartitionImage, brokers: &Brokers, now: Now) {
         let id = TopicPartition { topic: topic.id, partition: partition.index };
         let Ok(replica) = self.parts.table.get(id) else { return };
+        self.report_lost_log(&replica, partition, now);
         let fences = !metadata::features::has_format_4(&self.last_image);
         let assignment = assignment(topic, partition, brokers, fences);
         let role = match replica.apply_assignment(assignment, now) {

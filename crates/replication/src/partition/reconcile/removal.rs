@@ -170,6 +170,7 @@ impl Reconciler {
         let found = self.inventory.take_found();
         let interrupted = InterruptedMoves::of(&found);
         for (dir, name) in self.inventory.rows_without_log(&found) {
+            self.note_lost_log(image, &found, dir, &name);
             self.mark_rows_stale(dir, name);
         }
         let mut renamed = vec![];

@@ -341,12 +341,23 @@ fn recreate_topic(mut life: BrokerProcess, disk: &Arc<FaultDisk>) {
     life.reconciler.reconcile(image(2, &changes), NOW);
     assert_eq!(append(&life.replica(again), "new"), Ok(0));
     let before = read_all(&life.replica(again));
+    assert!(life.table.data_losses().all().is_empty());
     drop(life);
     let mut life = BrokerProcess::begin(disk);
     life.reconciler.reconcile(image(2, &changes), NOW);
     let replica = life.replica(again);
     assert_eq!((replica.published_offsets().log_start, replica.published_offsets().log_end), (0, 1));
     assert_eq!(read_all(&replica), before);
+}
+
+#[test]
+fn a_leader_without_its_partition_directory_reports_data_loss() {
+    let disk = Arc::new(FaultDisk::new(5));
+    drop(half_deleted(&disk));
+    disk.remove("/data/orders-0".as_ref()).unwrap();
+    let mut life = BrokerProcess::begin(&disk);
+    life.reconciler.reconcile(image(2, &created(TOPIC, 1)), NOW);
+    assert_eq!(life.table.data_losses().all().pop().map(|loss| loss.offsets), Some(4..8));
 }
 
 #[test]
