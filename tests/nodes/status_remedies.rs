@@ -56,6 +56,8 @@ fn status_metrics_and_log_show_a_problem_until_its_remedy_is_run() {
 
     resolve(&user, "schedule later is paused", "topic set");
     resolve(&user, "schedule later-0 cannot deliver", "topic create");
+    user.drave("topic set due --partitions 2").ok();
+    resolve(&user, "schedule later delivers to only 1 of the 2 partitions of due", "topic set");
     resolve(&user, "replication factor is below min.insync.replicas", "topic set");
     user.drave("status --wait 50s").ok();
 }

@@ -35,6 +35,8 @@ pub struct ObservedSchedule {
     pub topic: Arc<str>,
     pub partition: i32,
     pub target: String,
+    /// The partition counts of the schedule and its target, if both exist.
+    pub partition_counts: Option<(i32, i32)>,
     pub figures: ScheduleFigures,
     /// Several attempts in a row have failed.
     pub is_stopped: bool,
@@ -140,10 +142,12 @@ impl LedSchedule {
         let foreseen = self.check_target(&image, &self.target).err().filter(|_| figures.waiting > 0);
         let remedy =
             || format!("check the replicas and the limits of {} and {}", self.replica.topic(), self.target);
+        let partition_count = |name: &str| image.topics.by_name(name).map(|topic| topic.partition_count());
         ObservedSchedule {
             topic: self.replica.topic().clone(),
             partition: self.replica.id().partition,
             target: self.target.clone(),
+            partition_counts: partition_count(self.replica.topic()).zip(partition_count(&self.target)),
             figures,
             is_stopped: stopped_by.is_some(),
             is_paused: self.mode() == ScheduleMode::Paused,

@@ -33,6 +33,19 @@ impl ObservedSchedule {
                 "cancel pending records, or raise drave.schedule.max.records",
             ));
         }
+        problems.extend(self.unused_target_partitions());
         problems.into_iter().map(|problem| problem.topic(topic)).collect()
+    }
+
+    /// The broker cannot repartition by key, because it does not know the producers' partitioner.
+    fn unused_target_partitions(&self) -> Option<Problem> {
+        let ObservedSchedule { topic, target, .. } = self;
+        let (used, all) = self.partition_counts.filter(|(used, all)| used < all)?;
+        let problem = Problem::new(
+            format!("schedule {topic} delivers to only {used} of the {all} partitions of {target}"),
+            "the load is skewed, and scheduled records are not partitioned by key like other records",
+            format!("drave topic set {topic} --partitions {all}"),
+        );
+        Some(problem.topic(target).warning())
     }
 }
