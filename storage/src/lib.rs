@@ -16,6 +16,7 @@ pub mod files;
 pub mod index;
 pub mod kafka_uuid;
 pub mod log;
+mod newtype;
 pub mod producers;
 mod segment;
 pub mod sync;

@@ -19,6 +19,7 @@ pub use share::{
     DISCARD, LIST_GIVEN_UP, QueueProgress, REOPEN, SharePartitionKey, ShareState, ShareStateBatch,
     ShareStateSummary, StoredDeliveryState,
 };
+pub use storage::epochs::LeaderEpoch;
 pub use storage::log::Offset;
 pub use storage::time::{ExpiryClock, Mono, Now, Wall};
 pub use text::{UTF8_MARK, UTF16_MARKS, decode_text, utf16};
@@ -27,12 +28,26 @@ pub use uuid::Uuid;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// The id of a broker or controller: `node.id`.
-pub type BrokerId = i32;
-/// Counts the leaders of a partition. A delayed response is valid only in the epoch in which its request began.
-pub type LeaderEpoch = i32;
-/// Counts the changes of a partition's leader, ISR and replicas (KIP-497).
-pub type PartitionEpoch = i32;
+storage::integer_newtype! {
+    /// The id of a broker or controller: `node.id`.
+    BrokerId(i32)
+}
+
+storage::integer_newtype! {
+    /// The index of the metadata entry that registered a broker's process (KIP-380).
+    BrokerEpoch(i64)
+}
+
+storage::integer_newtype! {
+    /// Increases with each change of a partition's leader, ISR or replicas (KIP-497).
+    PartitionEpoch(i32)
+}
+
+impl PartitionEpoch {
+    pub const fn next(self) -> Self {
+        Self(self.0 + 1)
+    }
+}
 
 /// A duration of a request, a record or a setting. A negative one counts as zero.
 pub fn millis(ms: impl Into<i64>) -> Duration {
