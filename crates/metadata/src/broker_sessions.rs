@@ -8,7 +8,7 @@
 //! ```
 
 use super::MetadataImage;
-use common::types::{BrokerId, Mono};
+use common::types::{BrokerEpoch, BrokerId, Mono};
 use raft::MessageGaps;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -30,14 +30,14 @@ pub struct BrokerSessions {
     session: Duration,
     brokers: BTreeMap<BrokerId, BrokerSession>,
     /// Broker epochs of the last heartbeats whose connections are still open. Includes fenced brokers.
-    connected: BTreeMap<BrokerId, i64>,
+    connected: BTreeMap<BrokerId, BrokerEpoch>,
     /// When sessions expired, for brokers that have sent no heartbeat since.
     expired: BTreeMap<BrokerId, Mono>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct BrokerSession {
-    epoch: i64,
+    epoch: BrokerEpoch,
     expires: Mono,
     /// The next heartbeat is late from then on.
     late_at: Mono,
@@ -88,7 +88,13 @@ impl BrokerSessions {
 
     /// A heartbeat has arrived. One from an older broker epoch does not extend the session. The next heartbeat follows
     /// the response to this one, so `round_trip` comes on top of the timeout.
-    pub fn record_heartbeat(&mut self, broker: BrokerId, epoch: i64, round_trip: Duration, now: Mono) {
+    pub fn record_heartbeat(
+        &mut self,
+        broker: BrokerId,
+        epoch: BrokerEpoch,
+        round_trip: Duration,
+        now: Mono,
+    ) {
         self.connected.insert(broker, epoch);
         let timeout = self.session + round_trip * 2;
         let time = now.since(Mono::MIN);
@@ -113,7 +119,7 @@ impl BrokerSessions {
     }
 
     /// The broker's heartbeat connection has closed. It may have another one, which its next heartbeat will show.
-    pub fn lost(&mut self, broker: BrokerId, epoch: i64, now: Mono) {
+    pub fn lost(&mut self, broker: BrokerId, epoch: BrokerEpoch, now: Mono) {
         if self.connected.get(&broker) == Some(&epoch) {
             self.connected.remove(&broker);
         }
@@ -145,7 +151,7 @@ impl BrokerSessions {
     }
 
     /// Removes the sessions that have expired without a heartbeat since, and returns their brokers and broker epochs.
-    pub fn due(&mut self, now: Mono) -> Vec<(BrokerId, i64)> {
+    pub fn due(&mut self, now: Mono) -> Vec<(BrokerId, BrokerEpoch)> {
         let mut due = vec![];
         self.brokers.retain(|broker, session| {
             let is_over = session.expires <= now && session.is_suspected;
@@ -161,7 +167,7 @@ impl BrokerSessions {
     }
 
     /// The brokers to dial now, with their broker epochs: they have no heartbeat connection.
-    pub fn to_dial(&mut self, now: Mono) -> Vec<(BrokerId, i64)> {
+    pub fn to_dial(&mut self, now: Mono) -> Vec<(BrokerId, BrokerEpoch)> {
         let connected = &self.connected;
         let is_disconnected = |(broker, session): &(&BrokerId, &mut BrokerSession)| {
             session.next_dial <= now && connected.get(broker) != Some(&session.epoch)
@@ -196,8 +202,20 @@ mod tests {
         BrokerSessions::take_over(&MetadataImage::default(), time(0), SESSION)
     }
 
-    fn heartbeat(sessions: &mut BrokerSessions, broker: BrokerId, epoch: i64, now: u64) {
-        sessions.record_heartbeat(broker, epoch, Duration::ZERO, time(now));
+    fn heartbeat(sessions: &mut BrokerSessions, broker: i32, epoch: i64, now: u64) {
+        sessions.record_heartbeat(BrokerId(broker), BrokerEpoch(epoch), Duration::ZERO, time(now));
+    }
+
+    fn late(sessions: &mut BrokerSessions, now: u64) -> Vec<i32> {
+        sessions.late(time(now)).into_iter().map(|broker| broker.0).collect()
+    }
+
+    fn due(sessions: &mut BrokerSessions, now: u64) -> Vec<(i32, i64)> {
+        sessions.due(time(now)).into_iter().map(|(broker, epoch)| (broker.0, epoch.0)).collect()
+    }
+
+    fn to_dial(sessions: &mut BrokerSessions, now: u64) -> Vec<(i32, i64)> {
+        sessions.to_dial(time(now)).into_iter().map(|(broker, epoch)| (broker.0, epoch.0)).collect()
     }
 
     #[test]
@@ -206,13 +224,13 @@ mod tests {
         heartbeat(&mut sessions, 1, 5, 0);
         heartbeat(&mut sessions, 2, 6, 50);
         assert_eq!(sessions.next_deadline(), Some(time(100)));
-        assert_eq!((sessions.due(time(99)), sessions.due(time(100))), (vec![], vec![]));
+        assert_eq!((due(&mut sessions, 99), due(&mut sessions, 100)), (vec![], vec![]));
         assert_eq!(sessions.next_deadline(), Some(time(100 + GRACE_MS)));
-        assert_eq!(sessions.due(time(100 + GRACE_MS)), [(1, 5)]);
-        assert_eq!(sessions.due(time(100 + GRACE_MS)), []);
-        assert_eq!(sessions.due(time(150)), []);
+        assert_eq!(due(&mut sessions, 100 + GRACE_MS), [(1, 5)]);
+        assert_eq!(due(&mut sessions, 100 + GRACE_MS), []);
+        assert_eq!(due(&mut sessions, 150), []);
         heartbeat(&mut sessions, 2, 6, 151);
-        assert_eq!(sessions.due(time(200)), [], "it was suspected, and is alive");
+        assert_eq!(due(&mut sessions, 200), [], "it was suspected, and is alive");
     }
 
     #[test]
@@ -220,12 +238,12 @@ mod tests {
         let mut sessions = empty();
         heartbeat(&mut sessions, 1, 5, 0);
         heartbeat(&mut sessions, 2, 5, 20);
-        assert_eq!((sessions.next_late(), sessions.late(time(49))), (Some(time(50)), vec![]));
-        assert_eq!((sessions.late(time(50)), sessions.next_late()), (vec![1], Some(time(70))));
+        assert_eq!((sessions.next_late(), late(&mut sessions, 49)), (Some(time(50)), vec![]));
+        assert_eq!((late(&mut sessions, 50), sessions.next_late()), (vec![1], Some(time(70))));
         heartbeat(&mut sessions, 1, 5, 60);
-        assert_eq!(sessions.late(time(70)), [2]);
-        sessions.was_silent(1, Duration::ZERO, time(70));
-        assert_eq!(sessions.late(time(70)), [1, 2], "it led the quorum, and was silent");
+        assert_eq!(late(&mut sessions, 70), [2]);
+        sessions.was_silent(BrokerId(1), Duration::ZERO, time(70));
+        assert_eq!(late(&mut sessions, 70), [1, 2], "it led the quorum, and was silent");
     }
 
     /// Otherwise waiting clients would get the old leaders just before the new ones are elected.
@@ -235,21 +253,21 @@ mod tests {
         let expired_at = 100 + GRACE_MS;
         let fenced_by = expired_at + FENCING_TIME.as_millis() as u64;
         [1, 2].into_iter().for_each(|broker| heartbeat(&mut sessions, broker, 5, 0));
-        assert_eq!((sessions.due(time(100)), sessions.due(time(expired_at))), (vec![], vec![(1, 5), (2, 5)]));
-        assert_eq!(sessions.late(time(expired_at)), [1, 2]);
+        assert_eq!((due(&mut sessions, 100), due(&mut sessions, expired_at)), (vec![], vec![(1, 5), (2, 5)]));
+        assert_eq!(late(&mut sessions, expired_at), [1, 2]);
         heartbeat(&mut sessions, 2, 5, fenced_by - 1);
-        assert_eq!(sessions.late(time(fenced_by - 1)), [1], "broker 2 is back");
-        assert!(sessions.late(time(fenced_by)).is_empty());
+        assert_eq!(late(&mut sessions, fenced_by - 1), [1], "broker 2 is back");
+        assert!(late(&mut sessions, fenced_by).is_empty());
     }
 
     #[test]
     fn a_controller_that_was_suspended_waits_for_heartbeats() {
         let mut sessions = empty();
         heartbeat(&mut sessions, 1, 5, 0);
-        assert_eq!(sessions.due(time(10_000)), []);
-        assert_eq!(sessions.due(time(10_000 + SESSION.as_millis() as u64 - 1)), []);
+        assert_eq!(due(&mut sessions, 10_000), []);
+        assert_eq!(due(&mut sessions, 10_000 + SESSION.as_millis() as u64 - 1), []);
         heartbeat(&mut sessions, 1, 5, 10_099);
-        assert_eq!(sessions.due(time(10_100)), []);
+        assert_eq!(due(&mut sessions, 10_100), []);
     }
 
     #[test]
@@ -258,7 +276,7 @@ mod tests {
         heartbeat(&mut sessions, 1, 5, 0);
         heartbeat(&mut sessions, 1, 5, 90);
         assert_eq!(sessions.next_deadline(), Some(time(90 + 180)));
-        sessions.record_heartbeat(2, 5, Duration::from_millis(10), time(100));
+        sessions.record_heartbeat(BrokerId(2), BrokerEpoch(5), Duration::from_millis(10), time(100));
         assert_eq!(sessions.next_deadline(), Some(time(100 + 120)));
     }
 
@@ -266,13 +284,13 @@ mod tests {
     fn earlier_silence_shortens_a_session() {
         let mut sessions = empty();
         [1, 2, 3].into_iter().for_each(|broker| heartbeat(&mut sessions, broker, 5, 1000));
-        sessions.was_silent(1, Duration::from_millis(60), time(1000));
-        sessions.was_silent(2, Duration::from_millis(160), time(1000));
-        sessions.was_silent(9, SESSION, time(1000));
-        assert_eq!(sessions.due(time(1000)), []);
-        assert_eq!(sessions.due(time(1000 + GRACE_MS)), [(2, 5)]);
-        assert_eq!(sessions.due(time(1040)), []);
-        assert_eq!(sessions.due(time(1040 + GRACE_MS)), [(1, 5)]);
+        sessions.was_silent(BrokerId(1), Duration::from_millis(60), time(1000));
+        sessions.was_silent(BrokerId(2), Duration::from_millis(160), time(1000));
+        sessions.was_silent(BrokerId(9), SESSION, time(1000));
+        assert_eq!(due(&mut sessions, 1000), []);
+        assert_eq!(due(&mut sessions, 1000 + GRACE_MS), [(2, 5)]);
+        assert_eq!(due(&mut sessions, 1040), []);
+        assert_eq!(due(&mut sessions, 1040 + GRACE_MS), [(1, 5)]);
         assert_eq!(sessions.next_deadline(), Some(time(1100)));
     }
 
@@ -282,20 +300,20 @@ mod tests {
         let interval = DIAL_INTERVAL.as_millis() as u64;
         sessions.session = DIAL_INTERVAL * 10;
         heartbeat(&mut sessions, 1, 5, 0);
-        sessions.lost(1, 5, time(0));
+        sessions.lost(BrokerId(1), BrokerEpoch(5), time(0));
         assert_eq!(sessions.next_deadline(), Some(time(0)));
-        assert_eq!(sessions.to_dial(time(0)), [(1, 5)]);
-        assert_eq!(sessions.to_dial(time(interval - 1)), []);
-        assert_eq!(sessions.to_dial(time(interval)), [(1, 5)]);
+        assert_eq!(to_dial(&mut sessions, 0), [(1, 5)]);
+        assert_eq!(to_dial(&mut sessions, interval - 1), []);
+        assert_eq!(to_dial(&mut sessions, interval), [(1, 5)]);
         heartbeat(&mut sessions, 1, 4, interval);
-        assert_eq!(sessions.to_dial(time(2 * interval)), [(1, 5)], "a heartbeat of the previous process");
+        assert_eq!(to_dial(&mut sessions, 2 * interval), [(1, 5)], "a heartbeat of the previous process");
         heartbeat(&mut sessions, 1, 5, 2 * interval);
-        assert_eq!(sessions.to_dial(time(3 * interval)), []);
+        assert_eq!(to_dial(&mut sessions, 3 * interval), []);
         assert_eq!(sessions.next_deadline(), Some(time(12 * interval)), "its session");
-        sessions.lost(1, 4, time(4 * interval));
-        assert_eq!(sessions.to_dial(time(4 * interval)), []);
-        sessions.lost(1, 5, time(4 * interval));
-        assert_eq!(sessions.to_dial(time(4 * interval)), [(1, 5)]);
+        sessions.lost(BrokerId(1), BrokerEpoch(4), time(4 * interval));
+        assert_eq!(to_dial(&mut sessions, 4 * interval), []);
+        sessions.lost(BrokerId(1), BrokerEpoch(5), time(4 * interval));
+        assert_eq!(to_dial(&mut sessions, 4 * interval), [(1, 5)]);
     }
 
     #[test]
@@ -303,6 +321,6 @@ mod tests {
         let mut sessions = empty();
         heartbeat(&mut sessions, 1, 7, 0);
         heartbeat(&mut sessions, 1, 5, 90);
-        assert_eq!((sessions.due(time(100)), sessions.due(time(100 + GRACE_MS))), (vec![], vec![(1, 7)]));
+        assert_eq!((due(&mut sessions, 100), due(&mut sessions, 100 + GRACE_MS)), (vec![], vec![(1, 7)]));
     }
 }

@@ -116,11 +116,11 @@ mod tests {
     use crate::image::MetadataPosition;
     use common::config::BrokerConfig;
     use common::seam::Clock;
-    use common::types::Uuid;
+    use common::types::{BrokerEpoch, Uuid};
 
     fn env() -> ControllerEnv {
         let policy = Policy { config: BrokerConfig::default(), max_partitions_per_request: 10_000 };
-        ControllerEnv { node: 1, policy, clock: Clock::start(), fresh_id: Box::new(Uuid::new_v4) }
+        ControllerEnv { node: BrokerId(1), policy, clock: Clock::start(), fresh_id: Box::new(Uuid::new_v4) }
     }
 
     fn decide<C: Command>(batch: &mut DecisionBatch, command: C) {
@@ -136,7 +136,7 @@ mod tests {
 
     fn register() -> RegisterBroker {
         RegisterBroker {
-            id: 1,
+            id: BrokerId(1),
             incarnation: Uuid::from_u128(1),
             listeners: Vec::new(),
             rack: None,
@@ -156,14 +156,17 @@ mod tests {
     #[test]
     fn a_decision_is_based_on_earlier_ones_in_the_batch() {
         let mut batch = DecisionBatch::new(Arc::default(), 3);
-        batch.announce(1);
+        batch.announce(BrokerId(1));
         decide(&mut batch, register());
-        decide(&mut batch, UnfenceBroker { id: 1, epoch: 1 });
+        decide(&mut batch, UnfenceBroker { id: BrokerId(1), epoch: BrokerEpoch(1) });
         decide(&mut batch, topic("t", 2));
         decide(&mut batch, topic("t", 2));
         let mut image = MetadataImage::default();
         assert!(apply(&mut image, 9, batch.into_entry().expect("changes")));
-        assert_eq!((image.controller, image.topics.partition_count(), image.last_entry), (Some(1), 2, 9));
+        assert_eq!(
+            (image.controller, image.topics.partition_count(), image.last_entry),
+            (Some(BrokerId(1)), 2, 9)
+        );
     }
 
     #[test]
@@ -171,7 +174,7 @@ mod tests {
         let mut image = MetadataImage::default();
         let mut batch = DecisionBatch::new(Arc::default(), 1);
         decide(&mut batch, register());
-        decide(&mut batch, UnfenceBroker { id: 1, epoch: 1 });
+        decide(&mut batch, UnfenceBroker { id: BrokerId(1), epoch: BrokerEpoch(1) });
         assert!(apply(&mut image, 1, batch.into_entry().expect("changes")));
         let [mut lost, mut next] = [(); 2].map(|()| DecisionBatch::new(Arc::new(image.clone()), 1));
         decide(&mut lost, topic("lost", 1));
@@ -186,7 +189,7 @@ mod tests {
     fn the_size_of_a_batch_is_bounded() {
         let mut batch = DecisionBatch::new(Arc::default(), 1);
         decide(&mut batch, register());
-        decide(&mut batch, UnfenceBroker { id: 1, epoch: 1 });
+        decide(&mut batch, UnfenceBroker { id: BrokerId(1), epoch: BrokerEpoch(1) });
         let mut topics = 0;
         while !batch.is_full() {
             decide(&mut batch, topic(&format!("t{topics}"), 1000));
@@ -198,7 +201,7 @@ mod tests {
     #[test]
     fn a_decision_that_contradicts_the_image_is_refused() {
         let mut batch = DecisionBatch::new(Arc::default(), 1);
-        let unregistered = crate::change::BrokerUnregistered { broker: 5 };
+        let unregistered = crate::change::BrokerUnregistered { broker: BrokerId(5) };
         let dropped = batch.decide(&mut env(), |_, _| vec![Change::BrokerUnregistered(unregistered)]);
         assert!(matches!(dropped, Err(RejectedDecision::Inconsistent(_))));
         assert_eq!(batch.into_entry(), None);

@@ -171,7 +171,7 @@ mod golden;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::types::Uuid;
+    use common::types::{BrokerId, Uuid};
 
     #[test]
     fn an_unreadable_request_is_refused() {
@@ -194,7 +194,7 @@ mod tests {
             let before = (7, incarnation, listeners, rack, directories, features, "boot", is_clean);
             let body = postcard::to_stdvec(&before).unwrap();
             let read: RegisterBroker = read(&body).unwrap();
-            assert_eq!((read.id, read.start), (7, start));
+            assert_eq!((read.id, read.start), (BrokerId(7), start));
         }
     }
 

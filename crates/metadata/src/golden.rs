@@ -10,7 +10,7 @@ use super::image::*;
 use super::release_0_1::assert_readable;
 use common::quota::{EntityName, QuotaEntity, QuotaKind};
 use common::testing::bytes;
-use common::types::{BrokerId, Uuid};
+use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, Uuid};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
@@ -32,11 +32,11 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn broker(id: BrokerId) -> BrokerRegistration {
+fn broker(id: i32) -> BrokerRegistration {
     BrokerRegistration {
-        id,
+        id: BrokerId(id),
         incarnation: Uuid::from_u128(0x1c),
-        epoch: 2,
+        epoch: BrokerEpoch(2),
         listeners: vec![BrokerEndpoint {
             name: "CLIENTS".into(),
             host: "one.example".into(),
@@ -57,16 +57,16 @@ fn partition(index: i32) -> PartitionImage {
     PartitionImage {
         index,
         replicas: vec![
-            ReplicaPlacement { broker: 1, directory: Uuid::from_u128(0xd1) },
-            ReplicaPlacement { broker: 300, directory: Uuid::nil() },
+            ReplicaPlacement { broker: BrokerId(1), directory: Uuid::from_u128(0xd1) },
+            ReplicaPlacement { broker: BrokerId(300), directory: Uuid::nil() },
         ],
-        isr: vec![1],
-        elr: vec![300],
-        leader: (index == 0).then_some(1),
-        last_known_leader: (index == 1).then_some(300),
+        isr: vec![BrokerId(1)],
+        elr: vec![BrokerId(300)],
+        leader: (index == 0).then_some(BrokerId(1)),
+        last_known_leader: (index == 1).then_some(BrokerId(300)),
         recovery: Default::default(),
-        leader_epoch: 5,
-        partition_epoch: 70_000,
+        leader_epoch: LeaderEpoch(5),
+        partition_epoch: PartitionEpoch(70_000),
         adding: vec![],
         removing: vec![],
         released: vec![],
@@ -78,8 +78,8 @@ fn partition(index: i32) -> PartitionImage {
 fn moves() -> Vec<Vec<Change>> {
     let topic = Uuid::from_u128(0xa1);
     let created = Change::TopicCreated(TopicCreated { id: topic, name: "orders".into() });
-    let moving = PartitionImage { adding: vec![300], removing: vec![1], ..partition(0) };
-    let old = ReplicaPlacement { broker: 7, directory: Uuid::from_u128(0xd7) };
+    let moving = PartitionImage { adding: vec![BrokerId(300)], removing: vec![BrokerId(1)], ..partition(0) };
+    let old = ReplicaPlacement { broker: BrokerId(7), directory: Uuid::from_u128(0xd7) };
     let moved = PartitionImage { released: vec![old], ..partition(1) };
     let changed = |partition| Change::PartitionChanged(PartitionChanged { topic, partition });
     vec![vec![created, changed(moving)], vec![changed(moved)]]
@@ -89,7 +89,7 @@ fn moves() -> Vec<Vec<Change>> {
 fn blanks() -> Vec<Vec<Change>> {
     let topic = Uuid::from_u128(0xa1);
     let created = Change::TopicCreated(TopicCreated { id: topic, name: "orders".into() });
-    let partition = PartitionImage { elr: vec![], blank: vec![300], ..partition(0) };
+    let partition = PartitionImage { elr: vec![], blank: vec![BrokerId(300)], ..partition(0) };
     vec![vec![created, Change::PartitionChanged(PartitionChanged { topic, partition })]]
 }
 
@@ -172,7 +172,7 @@ fn restores() -> Vec<Vec<Change>> {
     vec![
         created_and_deleted(first, "retention.ms"),
         created_and_deleted(second, "segment.ms"),
-        vec![Change::TopicRestored(TopicRestored { id: first, leader_epochs: vec![6] })],
+        vec![Change::TopicRestored(TopicRestored { id: first, leader_epochs: vec![LeaderEpoch(6)] })],
     ]
 }
 
@@ -202,12 +202,12 @@ fn changes() -> Vec<Vec<Change>> {
     vec![
         vec![
             Change::ClusterFormed(ClusterFormed { cluster_id: "4L6g3nShT-eMCtK--X86sw".into() }),
-            Change::ControllerElected(ControllerElected { node: 1 }),
+            Change::ControllerElected(ControllerElected { node: BrokerId(1) }),
             Change::FeatureLevel(FeatureLevel { name: "metadata.version".into(), level: 29 }),
         ],
         vec![Change::BrokerRegistered(broker(1)), Change::BrokerRegistered(broker(300))],
         vec![Change::BrokerFencingChanged(BrokerFencingChanged {
-            broker: 1,
+            broker: BrokerId(1),
             fenced: false,
             shutting_down: true,
         })],
@@ -217,8 +217,8 @@ fn changes() -> Vec<Vec<Change>> {
             Change::PartitionChanged(PartitionChanged { topic: orders, partition: partition(1) }),
             Change::TopicCreated(TopicCreated { id: gone, name: "gone".into() }),
         ],
-        vec![Change::TopicDeleted(TopicDeleted { id: gone, held_by: vec![1, 300] })],
-        vec![Change::DeletionConfirmed(DeletionConfirmed { id: gone, broker: 300 })],
+        vec![Change::TopicDeleted(TopicDeleted { id: gone, held_by: vec![BrokerId(1), BrokerId(300)] })],
+        vec![Change::DeletionConfirmed(DeletionConfirmed { id: gone, broker: BrokerId(300) })],
         vec![
             set(ResourceKind::Topic, "orders", "retention.ms"),
             set(ResourceKind::Topic, "orders", "segment.ms"),
@@ -228,7 +228,7 @@ fn changes() -> Vec<Vec<Change>> {
         ],
         vec![Change::ConfigRemoved(ConfigRemoved { resource, key: "segment.ms".into() })],
         vec![Change::ProducerIdsAllocated(ProducerIdsAllocated { next: 3_000_000_000 })],
-        vec![Change::BrokerUnregistered(BrokerUnregistered { broker: 300 })],
+        vec![Change::BrokerUnregistered(BrokerUnregistered { broker: BrokerId(300) })],
     ]
 }
 
@@ -303,10 +303,16 @@ fn a_missed_commit_keeps_its_bytes() {
 }
 
 fn recovering_partition() -> Change {
-    let report = LogEndReport { broker: 2, broker_epoch: 3, end: LogEnd { last_epoch: Some(4), offset: 5 } };
+    let report = LogEndReport {
+        broker: BrokerId(2),
+        broker_epoch: BrokerEpoch(3),
+        end: LogEnd { last_epoch: Some(LeaderEpoch(4)), offset: 5 },
+    };
     let empty: PartitionImage = postcard::from_bytes(&[0; 14]).unwrap();
-    let partition =
-        PartitionImage { recovery: BackupRecovery { restored: vec![1], reports: vec![report] }, ..empty };
+    let partition = PartitionImage {
+        recovery: BackupRecovery { restored: vec![BrokerId(1)], reports: vec![report] },
+        ..empty
+    };
     Change::PartitionChanged(PartitionChanged { topic: Uuid::from_bytes([9; 16]), partition })
 }
 

@@ -212,6 +212,7 @@ mod tests {
     use super::*;
     use crate::MetadataMachine;
     use crate::controller::UnregisterBroker;
+    use common::types::BrokerId;
     use futures_util::FutureExt;
     use futures_util::future::BoxFuture;
 
@@ -222,7 +223,7 @@ mod tests {
         let (_tell, status) = watch::channel(QuorumStatus { leader: Some(0), ..QuorumStatus::default() });
         let metadata = Metadata { images, commands, status, channel: Arc::new(forward::SingleController) };
         for _ in 0..3 {
-            let refused = metadata.submit(UnregisterBroker { id: 1 }).await;
+            let refused = metadata.submit(UnregisterBroker { id: BrokerId(1) }).await;
             assert_eq!(refused, Err(ErrorCode::RequestTimedOut));
         }
     }
@@ -264,7 +265,7 @@ mod tests {
         let (status_sender, status) =
             watch::channel(QuorumStatus { leader: Some(1), ..QuorumStatus::default() });
         let metadata = Metadata { images, commands, status, channel: Arc::new(Silent) };
-        let sent = tokio::spawn(async move { metadata.submit(UnregisterBroker { id: 1 }).await });
+        let sent = tokio::spawn(async move { metadata.submit(UnregisterBroker { id: BrokerId(1) }).await });
         tokio::task::yield_now().await;
         let replaced = Instant::now();
         status_sender.send_modify(|status| status.leader = Some(2));

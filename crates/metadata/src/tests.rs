@@ -7,7 +7,7 @@ use super::{ControllerEnv, Metadata, MetadataMachine, features};
 use bytes::Bytes;
 use common::config::BrokerConfig;
 use common::seam::Clock;
-use common::types::{ErrorCode, Uuid};
+use common::types::{BrokerEpoch, BrokerId, ErrorCode, Uuid};
 use futures_util::future::{BoxFuture, FutureExt};
 use raft::{DiskExecutor, NoPeers, PeerMember, Quorum, QuorumSettings, Transport, Unreachable};
 use serde::{Deserialize, Serialize};
@@ -39,7 +39,12 @@ impl Node {
         let started = Quorum::start(settings, disk, Box::new(machine), transport).await;
         let quorum = started.expect("a working disk");
         let policy = Policy { config: BrokerConfig::default(), max_partitions_per_request: 10_000 };
-        let env = ControllerEnv { node: 1, policy, clock: Clock::start(), fresh_id: Box::new(Uuid::new_v4) };
+        let env = ControllerEnv {
+            node: BrokerId(1),
+            policy,
+            clock: Clock::start(),
+            fresh_id: Box::new(Uuid::new_v4),
+        };
         let metadata = Metadata::start(quorum.clone(), images, env, Arc::new(super::SingleController));
         Node { quorum, metadata }
     }
@@ -55,9 +60,9 @@ impl Node {
     }
 
     /// Registers and unfences broker 1.
-    async fn join(&self, incarnation: u128) -> i64 {
+    async fn join(&self, incarnation: u128) -> BrokerEpoch {
         let register = RegisterBroker {
-            id: 1,
+            id: BrokerId(1),
             incarnation: Uuid::from_u128(incarnation),
             listeners: Vec::new(),
             rack: None,
@@ -69,7 +74,7 @@ impl Node {
             copied_directories: vec![],
         };
         let epoch = self.metadata.submit(register).await.expect("a controller");
-        self.metadata.submit(UnfenceBroker { id: 1, epoch }).await.expect("the newest epoch");
+        self.metadata.submit(UnfenceBroker { id: BrokerId(1), epoch }).await.expect("the newest epoch");
         epoch
     }
 
@@ -135,7 +140,7 @@ fn names(image: &MetadataImage) -> Vec<String> {
 async fn answered_commands_survive_power_loss() {
     let disk = FaultDisk::new(11);
     let mut expected = Vec::new();
-    let mut last_epoch = 0;
+    let mut last_epoch = BrokerEpoch(0);
     for life in 1..5 {
         let node = Node::lead(Arc::new(disk.clone())).await;
         let formed = node
@@ -216,7 +221,7 @@ async fn commands_without_changes_write_no_entry() {
     let node = Node::lead(Arc::new(FaultDisk::new(1))).await;
     let epoch = node.join(1).await;
     let before = node.metadata.image();
-    node.metadata.submit(UnfenceBroker { id: 1, epoch }).await.expect("no change");
+    node.metadata.submit(UnfenceBroker { id: BrokerId(1), epoch }).await.expect("no change");
     let resource = ConfigResource::topic("missing");
     let resources = vec![ResourceValues { resource, values: Vec::new() }];
     let answers =

@@ -1,6 +1,6 @@
 //! A broker's registration, as the metadata log stores it.
 
-use common::types::{BrokerId, Uuid};
+use common::types::{BrokerEpoch, BrokerId, Uuid};
 use serde::{Deserialize, Serialize};
 
 /// One broker's registration.
@@ -10,7 +10,7 @@ pub struct BrokerRegistration {
     /// Chosen at each start of the process.
     pub incarnation: Uuid,
     /// Grows with each registration in the cluster.
-    pub epoch: i64,
+    pub epoch: BrokerEpoch,
     pub listeners: Vec<BrokerEndpoint>,
     pub rack: Option<String>,
     /// Ids of its usable log directories (KIP-858).
@@ -48,11 +48,11 @@ pub struct SupportedFeature {
 impl BrokerRegistration {
     /// An active broker without listeners or log directories.
     #[cfg(any(test, feature = "testing"))]
-    pub fn example(id: BrokerId) -> BrokerRegistration {
+    pub fn example(id: i32) -> BrokerRegistration {
         BrokerRegistration {
-            id,
+            id: BrokerId(id),
             incarnation: Uuid::nil(),
-            epoch: 1,
+            epoch: BrokerEpoch(1),
             listeners: vec![],
             rack: None,
             directories: vec![],

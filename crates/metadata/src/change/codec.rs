@@ -208,7 +208,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn confirmed() -> Change {
-        Change::DeletionConfirmed(DeletionConfirmed { id: Uuid::from_u128(9), broker: 4 })
+        Change::DeletionConfirmed(DeletionConfirmed { id: Uuid::from_u128(9), broker: BrokerId(4) })
     }
 
     fn encoded(change: &Change) -> Vec<u8> {

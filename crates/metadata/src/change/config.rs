@@ -1,5 +1,6 @@
 //! Resources of dynamic configuration.
 
+use common::types::BrokerId;
 use serde::{Deserialize, Serialize};
 
 /// The target of a dynamic value. For brokers and groups, an empty name means the cluster-wide default.
@@ -24,7 +25,7 @@ impl ConfigResource {
     }
 
     /// The values of broker `id` alone.
-    pub fn broker(id: i32) -> Self {
+    pub fn broker(id: BrokerId) -> Self {
         ConfigResource { kind: ResourceKind::Broker, name: id.to_string() }
     }
 

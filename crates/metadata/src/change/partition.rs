@@ -1,6 +1,6 @@
 //! The state of a partition, as the metadata log stores it.
 
-use common::types::{BrokerId, LeaderEpoch, Offset, PartitionEpoch, Uuid};
+use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch, Uuid};
 use serde::{Deserialize, Serialize};
 
 /// Replicas, ISR and leader of one partition.
@@ -43,7 +43,7 @@ pub struct BackupRecovery {
 pub struct LogEndReport {
     pub broker: BrokerId,
     /// The report expires with this registration: the next process may have another log.
-    pub broker_epoch: i64,
+    pub broker_epoch: BrokerEpoch,
     pub end: LogEnd,
 }
 

@@ -7,7 +7,7 @@ use super::replicas::Directories;
 use super::{Command, Decision, Inputs, check_epoch};
 use crate::MetadataImage;
 use crate::image::{BrokerRegistration, PartitionImage};
-use common::types::{BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, Uuid};
+use common::types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, Uuid};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AlterPartition {
     pub broker: BrokerId,
-    pub epoch: i64,
+    pub epoch: BrokerEpoch,
     pub partitions: Vec<IsrProposal>,
 }
 
@@ -27,7 +27,7 @@ pub struct IsrProposal {
     pub leader_epoch: LeaderEpoch,
     pub partition_epoch: PartitionEpoch,
     /// Each member with the broker epoch of its last fetch. A member that has restarted since may lack records.
-    pub isr: Vec<(BrokerId, i64)>,
+    pub isr: Vec<(BrokerId, BrokerEpoch)>,
 }
 
 impl Command for AlterPartition {
@@ -66,7 +66,7 @@ impl AlterPartition {
         // Also a proposal without changes raises the partition epoch, so that earlier proposals still in flight are
         // refused.
         let after = settled.unwrap_or_else(|| PartitionImage {
-            partition_epoch: before.partition_epoch + 1,
+            partition_epoch: before.partition_epoch.next(),
             ..PartitionImage::clone(before)
         });
         let answer = match (after.leader == Some(self.broker), after.isr == isr) {
@@ -114,7 +114,7 @@ impl AlterPartition {
         // A leader in controlled shutdown may still add replicas to the ISR, so that one can take over.
         let may_join =
             |broker: &BrokerRegistration| broker.is_active() || (broker.id == self.broker && !broker.fenced);
-        let fits = |(id, epoch): &(BrokerId, i64)| {
+        let fits = |(id, epoch): &(BrokerId, BrokerEpoch)| {
             image.brokers.get(*id).is_some_and(|broker| broker.epoch == *epoch && may_join(broker))
         };
         if proposal.isr.iter().all(fits) { Ok(()) } else { Err(ErrorCode::IneligibleReplica) }

@@ -6,7 +6,7 @@ use super::replicas::Directories;
 use super::{Command, Decision, Inputs, check_epoch};
 use crate::MetadataImage;
 use crate::image::{Brokers, PartitionImage, ReplicaPlacement};
-use common::types::{BrokerId, ErrorCode, PartitionEpoch, Uuid};
+use common::types::{BrokerEpoch, BrokerId, ErrorCode, PartitionEpoch, Uuid};
 use serde::{Deserialize, Serialize};
 
 /// Moves the replica of a partition on `broker` to another of its log directories (KIP-858), which already has every
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AssignDirectory {
     pub broker: BrokerId,
-    pub broker_epoch: i64,
+    pub broker_epoch: BrokerEpoch,
     pub topic: Uuid,
     pub partition: i32,
     /// A successful command raises the partition epoch, even if the replica is already in `directory`. So it cancels
@@ -35,7 +35,7 @@ impl Command for AssignDirectory {
             // If the old directory had failed, the replica may now be elected.
             let policy = DefaultIsrPolicy::new(image, inputs.policy).for_topic(image, &topic.name);
             let settled = settle(&moved, moved.clone(), &policy, &mut Directories::new(image));
-            Ok(settled.unwrap_or(PartitionImage { partition_epoch: moved.partition_epoch + 1, ..moved }))
+            Ok(settled.unwrap_or(PartitionImage { partition_epoch: moved.partition_epoch.next(), ..moved }))
         });
         Ok(match moved_replica {
             Ok(after) => (vec![changed(self.topic, after)], Ok(())),

@@ -16,7 +16,7 @@ use super::replicas::Directories;
 use super::{Command, Decision, Inputs, check_epoch};
 use crate::change::{Change, LogEnd, LogEndReport, ProducerIdsAllocated};
 use crate::image::{Brokers, MetadataImage, PartitionImage};
-use common::types::{BrokerId, LeaderEpoch, Uuid};
+use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, Uuid};
 use serde::{Deserialize, Serialize};
 
 /// Skipped if a replica is missing at the election. It may have records in epochs that restored metadata does not know.
@@ -30,7 +30,7 @@ const PRODUCER_ID_GAP: i64 = 10_000_000;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ReportLogEnds {
     pub broker: BrokerId,
-    pub broker_epoch: i64,
+    pub broker_epoch: BrokerEpoch,
     pub logs: Vec<ReportedLog>,
 }
 
@@ -113,7 +113,7 @@ pub(super) fn most_recent(partition: &PartitionImage, policy: &IsrPolicy<'_>) ->
 pub(super) fn highest_epoch(partition: &PartitionImage) -> LeaderEpoch {
     let reported = partition.recovery.reports.iter().filter_map(|report| report.end.last_epoch);
     let known = reported.fold(partition.leader_epoch, Ord::max);
-    if have_all_reported(partition) { known } else { known + LEADER_EPOCH_GAP }
+    if have_all_reported(partition) { known } else { LeaderEpoch(known.0 + LEADER_EPOCH_GAP) }
 }
 
 fn have_all_reported(partition: &PartitionImage) -> bool {

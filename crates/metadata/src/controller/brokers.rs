@@ -8,7 +8,7 @@ use crate::MetadataImage;
 use crate::change::*;
 use crate::features;
 use crate::image::{BrokerEndpoint, BrokerRegistration, SupportedFeature};
-use common::types::{BrokerId, ErrorCode, Uuid};
+use common::types::{BrokerEpoch, BrokerId, ErrorCode, Uuid};
 use serde::{Deserialize, Serialize};
 
 /// Sets the cluster's id and first feature levels, unless it already has an id. The levels are the highest of the
@@ -34,7 +34,7 @@ pub struct RegisterBroker {
     pub boot_id: String,
     pub start: PreviousShutdown,
     /// The directory epochs stored in the other directories. Earlier releases do not send them.
-    pub directory_epochs: Vec<(Uuid, i64)>,
+    pub directory_epochs: Vec<(Uuid, BrokerEpoch)>,
     /// Directories that were copied since their last use. Earlier releases do not send them.
     pub copied_directories: Vec<Uuid>,
 }
@@ -60,14 +60,14 @@ impl From<Vec<Uuid>> for PreviousShutdown {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct UnfenceBroker {
     pub id: BrokerId,
-    pub epoch: i64,
+    pub epoch: BrokerEpoch,
 }
 
 /// The broker has stopped or failed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct FenceBroker {
     pub id: BrokerId,
-    pub epoch: i64,
+    pub epoch: BrokerEpoch,
 }
 
 /// Begins a controlled shutdown: other brokers take over leadership while this one still serves. [`FenceBroker`] ends
@@ -75,14 +75,14 @@ pub struct FenceBroker {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct BeginShutdown {
     pub id: BrokerId,
-    pub epoch: i64,
+    pub epoch: BrokerEpoch,
 }
 
 /// Log directories have failed. The broker cannot use them until it restarts.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DirectoriesFailed {
     pub id: BrokerId,
-    pub epoch: i64,
+    pub epoch: BrokerEpoch,
     pub directories: Vec<Uuid>,
 }
 
@@ -112,14 +112,14 @@ impl Command for FormCluster {
 
 impl Command for RegisterBroker {
     /// The broker's epoch.
-    type Answer = i64;
+    type Answer = BrokerEpoch;
 
-    fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<i64> {
+    fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<BrokerEpoch> {
         if features::unsupported_level(image, &self.features).is_some() {
             return Err(ErrorCode::UnsupportedVersion);
         }
         let previous = image.brokers.get(self.id);
-        let mut epoch = inputs.index as i64;
+        let mut epoch = BrokerEpoch(inputs.index as i64);
         if let Some(previous) = previous {
             if previous.incarnation == self.incarnation {
                 return Ok((Vec::new(), previous.epoch));
@@ -127,7 +127,7 @@ impl Command for RegisterBroker {
             if !previous.fenced && !self.shares_a_directory(previous) {
                 return Err(ErrorCode::DuplicateBrokerRegistration);
             }
-            epoch = epoch.max(previous.epoch + 1);
+            epoch = epoch.max(BrokerEpoch(previous.epoch.0 + 1));
         }
         let mut draft = Draft::new(image);
         draft.add(vec![Change::BrokerRegistered(self.registration(epoch))]);
@@ -148,7 +148,7 @@ impl RegisterBroker {
     /// Directories that may lack acknowledged records, after a crash or after a restore from a backup. The latter have
     /// another directory epoch than `registered`, the epoch of the last registration. The broker itself cannot detect
     /// every restore, as its metadata may come from the same backup (KIP-966).
-    fn unclean(&self, registered: Option<i64>) -> Vec<Uuid> {
+    fn unclean(&self, registered: Option<BrokerEpoch>) -> Vec<Uuid> {
         let mut unclean = match &self.start {
             PreviousShutdown::Clean => Vec::new(),
             PreviousShutdown::Unclean(directories) if directories.is_empty() => self.directories.clone(),
@@ -158,13 +158,13 @@ impl RegisterBroker {
         unclean
     }
 
-    fn outdated(&self, registered: Option<i64>) -> impl Iterator<Item = Uuid> {
+    fn outdated(&self, registered: Option<BrokerEpoch>) -> impl Iterator<Item = Uuid> {
         let outdated = self.directory_epochs.iter().filter(move |(_, epoch)| Some(*epoch) != registered);
         outdated.map(|(directory, _)| *directory)
     }
 
     /// Directories from a backup. A copy counts even with the registered epoch: the metadata may be a backup too.
-    fn restored(&self, registered: Option<i64>) -> Vec<Uuid> {
+    fn restored(&self, registered: Option<BrokerEpoch>) -> Vec<Uuid> {
         let outdated = self.outdated(registered).filter(|_| registered.is_some());
         outdated.chain(self.copied_directories.iter().copied()).collect()
     }
@@ -174,7 +174,7 @@ impl RegisterBroker {
         self.directories.iter().any(|id| previous.directories.contains(id))
     }
 
-    fn registration(&self, epoch: i64) -> BrokerRegistration {
+    fn registration(&self, epoch: BrokerEpoch) -> BrokerRegistration {
         let RegisterBroker { id, incarnation, listeners, rack, directories, features, boot_id, .. } =
             self.clone();
         let fenced = true;
@@ -271,7 +271,7 @@ fn set_fenced(
     image: &MetadataImage,
     inputs: &Inputs<'_>,
     id: BrokerId,
-    epoch: i64,
+    epoch: BrokerEpoch,
     fenced: bool,
 ) -> Decision<()> {
     check_epoch(image, id, epoch)?;

@@ -6,7 +6,7 @@ use super::{ApiError, Command, Decision, Inputs, ItemResult, Policy, check_epoch
 use crate::change::{Change, ConfigRemoved, DeletionBegun, DeletionConfirmed, TopicDeleted};
 use crate::features;
 use crate::image::{ConfigResource, MetadataImage, TopicImage};
-use common::types::{BrokerId, ErrorCode, Uuid};
+use common::types::{BrokerEpoch, BrokerId, ErrorCode, Uuid};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -166,7 +166,7 @@ pub(super) fn final_deletion(topic: &TopicImage, image: &MetadataImage) -> Chang
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ConfirmDeletions {
     pub broker: BrokerId,
-    pub broker_epoch: i64,
+    pub broker_epoch: BrokerEpoch,
     pub topics: Vec<Uuid>,
 }
 

@@ -6,7 +6,7 @@ use super::leadership::{changed, fail_over};
 use super::replicas::Directories;
 use super::{Command, Decision, Inputs, check_epoch};
 use crate::MetadataImage;
-use common::types::{BrokerId, LeaderEpoch, TopicPartition, Uuid};
+use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, TopicPartition, Uuid};
 use serde::{Deserialize, Serialize};
 
 /// `broker` leads these partitions, but cannot use their logs. It remains the leader if no other replica may be
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LogsFailed {
     pub broker: BrokerId,
-    pub broker_epoch: i64,
+    pub broker_epoch: BrokerEpoch,
     pub logs: Vec<FailedLog>,
 }
 

@@ -144,9 +144,9 @@ fn settle_after(
     if after == *before {
         return None;
     }
-    after.partition_epoch = before.partition_epoch + 1;
+    after.partition_epoch = before.partition_epoch.next();
     let is_new_epoch = after.leader != before.leader || loses_replica(before, &after);
-    after.leader_epoch = last_epoch + i32::from(is_new_epoch);
+    after.leader_epoch = if is_new_epoch { last_epoch.next() } else { last_epoch };
     Some(after)
 }
 

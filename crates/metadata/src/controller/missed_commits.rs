@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RecordMissedCommit {
     pub topic: Uuid,
-    /// The leader epoch of partition 0 after the last restore before the transaction, or -1.
+    /// The leader epoch of partition 0 after the last restore before the transaction, or `LeaderEpoch::NONE`.
     pub restored_in: LeaderEpoch,
     pub producer_id: i64,
 }
@@ -24,7 +24,7 @@ impl Command for RecordMissedCommit {
         let deleted = image.topics.restorable_by_id(topic).map(|deleted| &deleted.topic);
         let Some(found) = deleted.or(image.topics.by_id(topic)) else { return Ok((vec![], true)) };
         let is_known = found.missed_commits.contains(&producer_id);
-        let is_in_time = found.restored_in(0).unwrap_or(-1) <= restored_in;
+        let is_in_time = found.restored_in(0).unwrap_or(LeaderEpoch::NONE) <= restored_in;
         let is_new = deleted.is_some() && is_in_time && !is_known && features::has_format_4(image);
         let change = is_new.then_some(Change::CommitMissed(CommitMissed { topic, producer_id }));
         Ok((change.into_iter().collect(), is_in_time || is_known))
@@ -44,7 +44,7 @@ mod tests {
             (Change::TopicCreated(TopicCreated { id, name: "t".into() }), vec![]),
             (deletion.clone(), vec![]),
             (Change::CommitMissed(CommitMissed { topic: id, producer_id: 7 }), vec![7]),
-            (Change::TopicRestored(TopicRestored { id, leader_epochs: vec![1] }), vec![7]),
+            (Change::TopicRestored(TopicRestored { id, leader_epochs: vec![LeaderEpoch(1)] }), vec![7]),
             (deletion, vec![]),
         ];
         let mut image = MetadataImage::default();

@@ -7,14 +7,14 @@ use super::leadership::{changed, settle};
 use super::replicas::Directories;
 use super::{Command, Decision, Inputs, check_epoch};
 use crate::image::{MetadataImage, PartitionImage};
-use common::types::{BrokerId, PartitionEpoch, Uuid};
+use common::types::{BrokerEpoch, BrokerId, PartitionEpoch, Uuid};
 use serde::{Deserialize, Serialize};
 
 /// `broker` has lost these logs. Its replicas become blank, even if that leaves a partition without a leader.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LogsMissing {
     pub broker: BrokerId,
-    pub broker_epoch: i64,
+    pub broker_epoch: BrokerEpoch,
     pub logs: Vec<MissingLog>,
 }
 
@@ -25,7 +25,7 @@ pub struct MissingLog {
     /// Fences a delayed report: the replica may have caught up since.
     pub partition_epoch: PartitionEpoch,
     /// ISR and ELR before the restore, with their broker epochs. Empty if the broker was not running then.
-    pub complete: Vec<(BrokerId, i64)>,
+    pub complete: Vec<(BrokerId, BrokerEpoch)>,
 }
 
 impl Command for LogsMissing {
@@ -73,6 +73,6 @@ impl LogsMissing {
                 before.replica_brokers().filter(|id| before.elr.contains(id) || is_complete(id)).collect();
         }
         let settled = settle(&after, after.clone(), policy, directories);
-        PartitionImage { partition_epoch: before.partition_epoch + 1, ..settled.unwrap_or(after) }
+        PartitionImage { partition_epoch: before.partition_epoch.next(), ..settled.unwrap_or(after) }
     }
 }

@@ -72,7 +72,7 @@ pub use update_features::{ControllerFeatures, FeatureUpdate, UpdateDirection, Up
 
 use super::{Change, MetadataImage};
 use common::config::BrokerConfig;
-use common::types::{BrokerId, ErrorCode, Now, Uuid};
+use common::types::{BrokerEpoch, BrokerId, ErrorCode, Now, Uuid};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -137,7 +137,7 @@ impl From<ErrorCode> for ApiError {
 }
 
 /// Only the newest process of a registered broker may send commands in its name.
-fn check_epoch(image: &MetadataImage, id: BrokerId, epoch: i64) -> Result<(), ErrorCode> {
+fn check_epoch(image: &MetadataImage, id: BrokerId, epoch: BrokerEpoch) -> Result<(), ErrorCode> {
     match image.brokers.get(id) {
         Some(broker) if broker.epoch == epoch => Ok(()),
         _ => Err(ErrorCode::StaleBrokerEpoch),

@@ -7,7 +7,7 @@
 use super::{Command, Decision, Inputs, check_epoch};
 use crate::MetadataImage;
 use crate::change::{Change, ProducerIdsAllocated};
-use common::types::{BrokerId, ErrorCode, Wall};
+use common::types::{BrokerEpoch, BrokerId, ErrorCode, Wall};
 use serde::{Deserialize, Serialize};
 
 /// The number of ids in a block. Small enough that ids stay below 2^53 until the year 2255: tools that read JSON round
@@ -18,7 +18,7 @@ const BLOCK_SIZE: i32 = 1000;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AllocateProducerIds {
     pub broker: BrokerId,
-    pub broker_epoch: i64,
+    pub broker_epoch: BrokerEpoch,
 }
 
 /// The ids `first .. first + count`.
@@ -64,9 +64,9 @@ mod tests {
             fresh_id: &mut common::types::Uuid::nil,
             policy: &policy,
         };
-        let broker_epoch = image.brokers.get(1).expect("a broker").epoch;
+        let broker_epoch = image.brokers.get(BrokerId(1)).expect("a broker").epoch;
         let (changes, ids) =
-            AllocateProducerIds { broker: 1, broker_epoch }.decide(image, &mut inputs).unwrap();
+            AllocateProducerIds { broker: BrokerId(1), broker_epoch }.decide(image, &mut inputs).unwrap();
         image.apply_all(&changes).unwrap();
         ids.first
     }

@@ -5,7 +5,7 @@ use crate::change::{DRAVE_VERSION, MetadataEntry};
 use crate::features;
 use crate::image::{ConfigResource, MetadataPosition, PartitionImage, ReplicaPlacement};
 use crate::release_0_1::assert_readable;
-use common::types::BrokerId;
+use common::types::{BrokerEpoch, BrokerId};
 use proptest::prelude::*;
 use std::ops::Range;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ enum Step {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let id = 1..5i32;
+    let id = (1..5i32).prop_map(BrokerId);
     let name = 0..3u8;
     prop_oneof![
         2 => (id.clone(), any::<bool>(), 0..3u8, 1..4u8)
@@ -60,7 +60,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 fn target() -> impl Strategy<Value = Vec<BrokerId>> {
-    prop::sample::subsequence(vec![1, 2, 3, 4], 1..4).prop_shuffle()
+    prop::sample::subsequence([1, 2, 3, 4].map(BrokerId).to_vec(), 1..4).prop_shuffle()
 }
 
 struct Cluster {
@@ -95,7 +95,7 @@ impl Cluster {
     }
 
     fn run(&mut self, step: Step) {
-        let epoch = |id| self.image.brokers.get(id).map_or(-1, |broker| broker.epoch);
+        let epoch = |id| self.image.brokers.get(id).map_or(BrokerEpoch::NONE, |broker| broker.epoch);
         let topic = |name: u8| format!("t{name}");
         match step {
             Step::Register { id, crashed, dirs } => self.submit(RegisterBroker {
@@ -105,7 +105,7 @@ impl Cluster {
                 id,
                 incarnation: Uuid::from_u128(u128::from(self.image.last_entry)),
                 listeners: Vec::new(),
-                rack: (id > 2).then(|| "far".into()),
+                rack: (id.0 > 2).then(|| "far".into()),
                 directories: dirs.map(|dir| directory(id, dir)).collect(),
                 features: features::supported(&self.policy.config),
                 boot_id: "boot".into(),
@@ -165,7 +165,7 @@ impl Cluster {
 }
 
 fn directory(broker: BrokerId, number: u8) -> Uuid {
-    Uuid::from_u128(1000 * broker as u128 + u128::from(number))
+    Uuid::from_u128(1000 * broker.0 as u128 + u128::from(number))
 }
 
 fn unclean_elections(topic: String, on: bool) -> AlterConfigs {
@@ -198,7 +198,7 @@ fn logs_led(image: &MetadataImage, leader: BrokerId) -> Vec<FailedLog> {
     let log = |(topic, led): (Uuid, &Arc<PartitionImage>)| {
         let partition = led.index;
         let leader_epoch = led.leader_epoch;
-        FailedLog { topic, partition, leader_epoch, waits: leader_epoch % 2 == 0 }
+        FailedLog { topic, partition, leader_epoch, waits: leader_epoch.0 % 2 == 0 }
     };
     led.map(log).collect()
 }
@@ -208,8 +208,8 @@ fn proposals(image: &MetadataImage, leader: BrokerId, members: u8) -> Vec<IsrPro
     let led = partitions(image).filter(|(_, partition)| partition.leader == Some(leader));
     let proposals = led.map(|(topic, partition)| {
         let found =
-            |id: &BrokerId| *id == leader || (members & (1 << id) > 0 && image.brokers.is_active(*id));
-        let epoch = |id| image.brokers.get(id).map_or(-1, |broker| broker.epoch);
+            |id: &BrokerId| *id == leader || (members & (1 << id.0) > 0 && image.brokers.is_active(*id));
+        let epoch = |id| image.brokers.get(id).map_or(BrokerEpoch::NONE, |broker| broker.epoch);
         IsrProposal {
             topic,
             partition: partition.index,
@@ -312,10 +312,10 @@ fn check_epochs(before: &MetadataImage, after: &MetadataImage) {
         let Some(old) = before.topics.by_id(topic).and_then(|topic| topic.partition(new.index)) else {
             continue;
         };
-        assert_eq!(new.partition_epoch, old.partition_epoch + i32::from(new != old), "{old:?} {new:?}");
+        assert_eq!(new.partition_epoch.0, old.partition_epoch.0 + i32::from(new != old), "{old:?} {new:?}");
         let loses_replica = old.replicas.iter().any(|replica| !new.replicas.contains(replica));
         let is_new_epoch = new.leader != old.leader || loses_replica;
-        assert_eq!(new.leader_epoch, old.leader_epoch + i32::from(is_new_epoch), "{old:?} {new:?}");
+        assert_eq!(new.leader_epoch.0, old.leader_epoch.0 + i32::from(is_new_epoch), "{old:?} {new:?}");
     }
 }
 
@@ -355,7 +355,8 @@ proptest! {
         let mut cluster = Cluster { image: MetadataImage::default(), policy, ids_generated: 0 };
         let raised = level.map(|level| Change::feature_level(DRAVE_VERSION, level));
         cluster.image.apply_all(&Vec::from_iter(raised)).expect("a level");
-        let joining = (1..4).flat_map(|id| [Step::Register { id, crashed: false, dirs: 0..1 }, Step::Unfence { id }]);
+        let brokers = (1..4).map(BrokerId);
+        let joining = brokers.flat_map(|id| [Step::Register { id, crashed: false, dirs: 0..1 }, Step::Unfence { id }]);
         for step in joining.chain(steps) {
             let before = cluster.image.clone();
             cluster.run(step);

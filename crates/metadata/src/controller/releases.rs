@@ -6,14 +6,14 @@ use super::{Command, Decision, Inputs, check_epoch};
 use crate::MetadataImage;
 use crate::change::Change;
 use crate::image::{PartitionImage, ReplicaPlacement};
-use common::types::{BrokerId, TopicPartition, Uuid};
+use common::types::{BrokerEpoch, BrokerId, TopicPartition, Uuid};
 use serde::{Deserialize, Serialize};
 
 /// Confirms that `broker` has renamed the directories of these released replicas for deletion.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ConfirmReleases {
     pub broker: BrokerId,
-    pub broker_epoch: i64,
+    pub broker_epoch: BrokerEpoch,
     pub replicas: Vec<Released>,
 }
 
@@ -61,6 +61,6 @@ fn remove_released(
     let mut after = PartitionImage::clone(drafted.topics.partition(at)?);
     let known = after.released.len();
     after.released.retain(|released| !is_gone(released));
-    after.partition_epoch = image.topics.partition(at)?.partition_epoch + 1;
+    after.partition_epoch = image.topics.partition(at)?.partition_epoch.next();
     (after.released.len() < known).then(|| changed(at.topic, after))
 }

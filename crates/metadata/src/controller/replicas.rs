@@ -3,7 +3,7 @@
 use super::{ApiError, ItemResult};
 use crate::MetadataImage;
 use crate::image::{BrokerRegistration, Brokers, PartitionImage, ReplicaPlacement, TopicsImage};
-use common::types::{BrokerId, ErrorCode, Uuid};
+use common::types::{BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -121,8 +121,8 @@ pub(super) fn new_partition(
         leader: Some(leader),
         last_known_leader: None,
         recovery: Default::default(),
-        leader_epoch: 0,
-        partition_epoch: 0,
+        leader_epoch: LeaderEpoch(0),
+        partition_epoch: PartitionEpoch(0),
         adding: Vec::new(),
         removing: Vec::new(),
         released: Vec::new(),

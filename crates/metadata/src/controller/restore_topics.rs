@@ -55,7 +55,7 @@ fn restore(requested: &TopicToRestore, draft: &mut Draft, inputs: &Inputs<'_>) -
     }
     check_free(&topic.name, restoring.image())?;
     schedules::check(&topic.name, restoring.image(), &inputs.policy.config, &deleted.configs)?;
-    let leader_epochs = topic.partitions().map(|partition| partition.leader_epoch + 1).collect();
+    let leader_epochs = topic.partitions().map(|partition| partition.leader_epoch.next()).collect();
     restoring.add(vec![Change::TopicRestored(TopicRestored { id: topic.id, leader_epochs })]);
     let partitions = restored_partitions(&deleted, restoring.image(), inputs);
     restoring.add(partitions);
@@ -134,8 +134,8 @@ fn restored_partition(
     // A broker that was unregistered meanwhile does not confirm its released replicas any more.
     requested.released.retain(|replica| policy.brokers.get(replica.broker).is_some());
     let settled = settle(before, requested.clone(), policy, directories).unwrap_or(requested);
-    let leader_epoch = before.leader_epoch + 1;
-    let partition_epoch = before.partition_epoch + 1;
+    let leader_epoch = before.leader_epoch.next();
+    let partition_epoch = before.partition_epoch.next();
     PartitionImage { leader_epoch, partition_epoch, ..settled }
 }
 
@@ -167,7 +167,7 @@ fn without_trust(before: &PartitionImage, broker: BrokerId) -> PartitionImage {
     if after.leader == Some(broker) {
         after.last_known_leader = after.leader.take();
     }
-    after.partition_epoch += 1;
+    after.partition_epoch = before.partition_epoch.next();
     after
 }
 

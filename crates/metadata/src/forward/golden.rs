@@ -9,7 +9,7 @@ use crate::image::{BrokerEndpoint, ConfigResource, ResourceKind, SupportedFeatur
 use crate::principals::ConfigRequester;
 use common::quota::{EntityName, QuotaEntity, QuotaKind};
 use common::testing::{private_message, private_messages};
-use common::types::Uuid;
+use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, Uuid};
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 use transport::sasl::{ScramCredential, ScramHash};
@@ -50,7 +50,7 @@ fn refused() -> ApiError {
 
 fn register(rack: Option<String>, start: PreviousShutdown) -> RegisterBroker {
     RegisterBroker {
-        id: 300,
+        id: BrokerId(300),
         incarnation: Uuid::from_u128(0x1c),
         listeners: vec![BrokerEndpoint {
             name: "CLIENTS".into(),
@@ -72,17 +72,17 @@ fn register(rack: Option<String>, start: PreviousShutdown) -> RegisterBroker {
 fn broker_commands_keep_their_bytes() {
     let unclean = register(Some("a".into()), PreviousShutdown::Unclean(vec![DIRECTORY]));
     pin_command("register_broker", &unclean, &[0, 0]);
-    pin_answer::<RegisterBroker>("register_broker", 70_000);
+    pin_answer::<RegisterBroker>("register_broker", BrokerEpoch(70_000));
     pin_command("register_broker.clean", &register(None, PreviousShutdown::Clean), &[0, 0]);
-    pin_answer::<RegisterBroker>("register_broker.clean", 5);
-    let directory_epochs = vec![(DIRECTORY, 70_000)];
+    pin_answer::<RegisterBroker>("register_broker.clean", BrokerEpoch(5));
+    let directory_epochs = vec![(DIRECTORY, BrokerEpoch(70_000))];
     pin_command("register_broker.directory_epochs", &RegisterBroker { directory_epochs, ..unclean }, &[0]);
     let copied =
         RegisterBroker { copied_directories: vec![DIRECTORY], ..register(None, PreviousShutdown::Clean) };
     pin_command("register_broker.copied_directories", &copied, &[]);
 
-    let id = 300;
-    let epoch = 70_000;
+    let id = BrokerId(300);
+    let epoch = BrokerEpoch(70_000);
     pin("unfence_broker", UnfenceBroker { id, epoch }, ());
     pin("fence_broker", FenceBroker { id, epoch }, ());
     pin("begin_shutdown", BeginShutdown { id, epoch }, ());
@@ -98,7 +98,7 @@ fn topic_commands_keep_their_bytes() {
         name: "orders".into(),
         partitions: 300,
         replication_factor: 3,
-        assignments: vec![(0, vec![1, 300])],
+        assignments: vec![(0, vec![BrokerId(1), BrokerId(300)])],
         configs: vec![("retention.ms".into(), Some("1000".into())), ("segment.ms".into(), None)],
     };
     let created = CreatedTopic { id: TOPIC, partitions: 300, replication_factor: 3 };
@@ -113,7 +113,11 @@ fn topic_commands_keep_their_bytes() {
     );
     let topics = vec![
         NewPartitions { topic: "a".into(), count: 300, assignments: None },
-        NewPartitions { topic: "b".into(), count: 2, assignments: Some(vec![vec![1, 300]]) },
+        NewPartitions {
+            topic: "b".into(),
+            count: 2,
+            assignments: Some(vec![vec![BrokerId(1), BrokerId(300)]]),
+        },
     ];
     pin(
         "create_partitions",
@@ -129,7 +133,8 @@ fn topic_commands_keep_their_bytes() {
         DeletedTopic { name: None, id: Some(TOPIC), outcome: Ok(()) },
     ];
     pin_answer::<DeleteTopics>("delete_topics", answers);
-    let confirmed = ConfirmDeletions { broker: 300, broker_epoch: 70_000, topics: vec![TOPIC] };
+    let confirmed =
+        ConfirmDeletions { broker: BrokerId(300), broker_epoch: BrokerEpoch(70_000), topics: vec![TOPIC] };
     pin("confirm_deletions", confirmed, ());
 }
 
@@ -171,8 +176,10 @@ fn config_commands_keep_their_bytes() {
     let update =
         FeatureUpdate { name: "metadata.version".into(), level: 30, direction: UpdateDirection::Upgrade };
     let supported = Some(vec![SupportedFeature { name: "group.version".into(), min: 0, max: 1 }]);
-    let controllers =
-        vec![ControllerFeatures { node: 300, supported }, ControllerFeatures { node: 4, supported: None }];
+    let controllers = vec![
+        ControllerFeatures { node: BrokerId(300), supported },
+        ControllerFeatures { node: BrokerId(4), supported: None },
+    ];
     let update_features = UpdateFeatures { updates: vec![update], validate_only: true, controllers };
     pin("update_features", update_features, Ok(()));
     pin_answer::<UpdateFeatures>("update_features.refused", Err(refused()));
@@ -182,16 +189,22 @@ fn config_commands_keep_their_bytes() {
 
 #[test]
 fn partition_commands_keep_their_bytes() {
-    let broker = 300;
-    let broker_epoch = 70_000;
+    let broker = BrokerId(300);
+    let broker_epoch = BrokerEpoch(70_000);
     let topic = TOPIC;
     let partition = 2;
-    let isr = vec![(1, 4), (broker, broker_epoch)];
-    let proposal = IsrProposal { topic, partition, leader_epoch: 5, partition_epoch: 80_000, isr };
+    let isr = vec![(BrokerId(1), BrokerEpoch(4)), (broker, broker_epoch)];
+    let proposal = IsrProposal {
+        topic,
+        partition,
+        leader_epoch: LeaderEpoch(5),
+        partition_epoch: PartitionEpoch(80_000),
+        isr,
+    };
     pin(
         "alter_partition",
         AlterPartition { broker, epoch: broker_epoch, partitions: vec![proposal] },
-        vec![Ok(80_001), Err(ErrorCode::NewLeaderElected)],
+        vec![Ok(PartitionEpoch(80_001)), Err(ErrorCode::NewLeaderElected)],
     );
     let elected = ("orders".into(), 300, Ok(()));
     pin(
@@ -202,7 +215,7 @@ fn partition_commands_keep_their_bytes() {
     pin("elect_leaders.all", ElectLeaders { unclean: false, partitions: None }, vec![]);
     pin("rebalance_leaders", RebalanceLeaders, true);
     let partitions = vec![
-        Reassignment { topic: "orders".into(), partition, target: Some(vec![1, 300]) },
+        Reassignment { topic: "orders".into(), partition, target: Some(vec![BrokerId(1), BrokerId(300)]) },
         Reassignment { topic: "a".into(), partition: 300, target: None },
     ];
     pin(
@@ -212,15 +225,24 @@ fn partition_commands_keep_their_bytes() {
     );
     let replicas = vec![Released { topic, partition, directory: DIRECTORY }];
     pin("confirm_releases", ConfirmReleases { broker, broker_epoch, replicas }, ());
-    let logs = vec![FailedLog { topic, partition, leader_epoch: 5, waits: true }];
+    let logs = vec![FailedLog { topic, partition, leader_epoch: LeaderEpoch(5), waits: true }];
     pin("logs_failed", LogsFailed { broker, broker_epoch, logs }, ());
-    let logs = vec![MissingLog { topic, partition, partition_epoch: 5, complete: vec![(1, 7)] }];
+    let logs = vec![MissingLog {
+        topic,
+        partition,
+        partition_epoch: PartitionEpoch(5),
+        complete: vec![(BrokerId(1), BrokerEpoch(7))],
+    }];
     pin("logs_missing", LogsMissing { broker, broker_epoch, logs }, ());
-    let end = LogEnd { last_epoch: Some(4), offset: 6 };
-    let logs = vec![ReportedLog { topic, partition: 3, leader_epoch: 5, end }];
-    pin("report_log_ends", ReportLogEnds { broker: 1, broker_epoch: 2, logs }, ());
-    pin("record_missed_commit", RecordMissedCommit { topic, restored_in: -1, producer_id: 7 }, true);
-    let partition_epoch = 80_000;
+    let end = LogEnd { last_epoch: Some(LeaderEpoch(4)), offset: 6 };
+    let logs = vec![ReportedLog { topic, partition: 3, leader_epoch: LeaderEpoch(5), end }];
+    pin("report_log_ends", ReportLogEnds { broker: BrokerId(1), broker_epoch: BrokerEpoch(2), logs }, ());
+    pin(
+        "record_missed_commit",
+        RecordMissedCommit { topic, restored_in: LeaderEpoch::NONE, producer_id: 7 },
+        true,
+    );
+    let partition_epoch = PartitionEpoch(80_000);
     let directory = DIRECTORY;
     let assign = AssignDirectory { broker, broker_epoch, topic, partition, partition_epoch, directory };
     pin("assign_directory", assign.clone(), Ok(()));

@@ -280,18 +280,19 @@ impl TopicsImage {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use common::types::PartitionEpoch;
 
-    fn led_by(leader: BrokerId, index: i32) -> PartitionImage {
+    fn led_by(leader: i32, index: i32) -> PartitionImage {
         PartitionImage {
             index,
             replicas: vec![],
             isr: vec![],
             elr: vec![],
-            leader: Some(leader),
+            leader: Some(BrokerId(leader)),
             last_known_leader: None,
             recovery: Default::default(),
-            leader_epoch: 1,
-            partition_epoch: 1,
+            leader_epoch: LeaderEpoch(1),
+            partition_epoch: PartitionEpoch(1),
             adding: vec![],
             removing: vec![],
             released: vec![],
@@ -307,6 +308,6 @@ mod tests {
         assert!(topics.create(topic, "__consumer_offsets"));
         assert!((0..3).all(|index| topics.put_partition(topic, led_by(10 + index, index))));
         // The hash of "g" is 103.
-        assert_eq!(topics.coordinator_of("__consumer_offsets", "g"), Some(11));
+        assert_eq!(topics.coordinator_of("__consumer_offsets", "g"), Some(BrokerId(11)));
     }
 }

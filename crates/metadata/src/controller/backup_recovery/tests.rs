@@ -11,7 +11,7 @@ fn cluster() -> World {
 }
 
 /// The brokers register before any of them is unfenced.
-fn start(world: &mut World, brokers: &[BrokerId], options: &str) {
+fn start(world: &mut World, brokers: &[i32], options: &str) {
     brokers.iter().for_each(|id| _ = world.run(&format!("register {id} {options}")));
     brokers.iter().for_each(|id| _ = world.run(&format!("unfence {id}")));
 }
@@ -21,8 +21,9 @@ fn partition(world: &World) -> &PartitionImage {
 }
 
 /// Returns the leader afterwards.
-fn report(world: &mut World, broker: BrokerId, last_epoch: LeaderEpoch, offset: i64) -> Option<BrokerId> {
-    let end = LogEnd { last_epoch: Some(last_epoch), offset };
+fn report(world: &mut World, broker: i32, last_epoch: i32, offset: i64) -> Option<i32> {
+    let broker = BrokerId(broker);
+    let end = LogEnd { last_epoch: Some(LeaderEpoch(last_epoch)), offset };
     let log = ReportedLog {
         topic: world.topic("t").id,
         partition: 0,
@@ -31,7 +32,7 @@ fn report(world: &mut World, broker: BrokerId, last_epoch: LeaderEpoch, offset: 
     };
     let broker_epoch = world.image.brokers.get(broker).unwrap().epoch;
     world.decide(ReportLogEnds { broker, broker_epoch, logs: vec![log] }).unwrap();
-    partition(world).leader
+    partition(world).leader.map(|leader| leader.0)
 }
 
 #[test]
@@ -43,7 +44,7 @@ fn the_highest_epoch_and_then_the_highest_offset_leads() {
         assert_eq!(report(&mut world, 1, 50, 100), None);
         assert_eq!(report(&mut world, 2, 50, 200), None);
         assert_eq!(report(&mut world, 3, 49, 900), Some(2));
-        assert_eq!(partition(&world).leader_epoch, 51, "the logs are newer than the metadata");
+        assert_eq!(partition(&world).leader_epoch, LeaderEpoch(51), "the logs are newer than the metadata");
         assert!(world.image.next_producer_id >= PRODUCER_ID_GAP);
         world.run("alter-partition 2\n t/0 isr=1,2,3");
         assert!(partition(&world).recovery.is_empty());
@@ -57,8 +58,8 @@ fn only_an_administrator_elects_while_a_replica_is_missing() {
     start(&mut world, &[2, 1], "copied");
     assert_eq!([report(&mut world, 1, 0, 100), report(&mut world, 2, 0, 200)], [None; 2]);
     world.run("elect-leaders unclean all");
-    assert_eq!(partition(&world).leader, Some(2));
-    assert!(partition(&world).leader_epoch > LEADER_EPOCH_GAP);
+    assert_eq!(partition(&world).leader, Some(BrokerId(2)));
+    assert!(partition(&world).leader_epoch > LeaderEpoch(LEADER_EPOCH_GAP));
 }
 
 #[test]
@@ -77,7 +78,7 @@ fn an_eligible_replica_that_was_not_restored_leads_without_reports() {
     let mut world = cluster();
     start(&mut world, &[1, 2], "copied");
     start(&mut world, &[3], "");
-    assert_eq!(partition(&world).leader, Some(3));
+    assert_eq!(partition(&world).leader, Some(BrokerId(3)));
 }
 
 #[test]
@@ -86,7 +87,7 @@ fn the_last_leader_returns_after_a_power_loss_and_below_level_6() {
         let mut world = cluster();
         world.run(&format!("stored-feature drave.version={level}"));
         start(&mut world, &[1, 2, 3], options);
-        assert_eq!(partition(&world).leader, Some(3));
+        assert_eq!(partition(&world).leader, Some(BrokerId(3)));
         assert!(partition(&world).recovery.is_empty());
     }
 }

@@ -8,7 +8,7 @@ use crate::image::{BrokerEndpoint, ConfigResource, ResourceKind, SupportedFeatur
 use crate::principals::ConfigRequester;
 use common::quota::{EntityName, QuotaEntity, QuotaKind};
 use common::testing::Words;
-use common::types::{BrokerId, TopicPartition, Uuid};
+use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, TopicPartition, Uuid};
 use transport::sasl::ScramHash;
 
 pub(super) fn submit(world: &mut World, verb: &str, rest: &str, items: &str) -> String {
@@ -200,8 +200,8 @@ fn broker(words: &Words<'_>) -> BrokerId {
     words.0[0].parse().expect("a broker's number")
 }
 
-fn epoch(words: &Words<'_>, world: &World) -> i64 {
-    let newest = || world.image.brokers.get(broker(words)).map_or(-1, |broker| broker.epoch);
+fn epoch(words: &Words<'_>, world: &World) -> BrokerEpoch {
+    let newest = || world.image.brokers.get(broker(words)).map_or(BrokerEpoch::NONE, |broker| broker.epoch);
     words.number("epoch").unwrap_or_else(newest)
 }
 
@@ -220,7 +220,8 @@ fn isr_proposal(item: &Words<'_>, world: &World) -> IsrProposal {
     let (name, partition) = topic_partition(item.0[0]);
     let topic = if name.starts_with('#') { generated_id(&name) } else { world.topic(&name).id };
     let known = world.image.topics.partition(TopicPartition { topic, partition });
-    let newest = known.map_or((0, 0), |known| (known.leader_epoch, known.partition_epoch));
+    let newest = known
+        .map_or((LeaderEpoch(0), PartitionEpoch(0)), |known| (known.leader_epoch, known.partition_epoch));
     let (leader_epoch, partition_epoch) = item.value("epoch").map_or(newest, epochs);
     let members = item.value("isr").expect("isr").split(',').filter(|member| !member.is_empty());
     let isr = members.map(|member| member_with_epoch(member, world)).collect();
@@ -259,18 +260,17 @@ fn topic_partition(text: &str) -> (String, i32) {
     (name.to_owned(), index.parse().expect("a number"))
 }
 
-fn epochs(text: &str) -> (i32, i32) {
+fn epochs(text: &str) -> (LeaderEpoch, PartitionEpoch) {
     let (leader, partition) = text.split_once('.').expect("leader.partition");
     (leader.parse().expect("a number"), partition.parse().expect("a number"))
 }
 
-fn member_with_epoch(member: &str, world: &World) -> (BrokerId, i64) {
-    let number = |text: &str| text.parse().expect("a number");
+fn member_with_epoch(member: &str, world: &World) -> (BrokerId, BrokerEpoch) {
     match member.split_once('@') {
-        Some((id, epoch)) => (number(id) as BrokerId, number(epoch)),
+        Some((id, epoch)) => (id.parse().expect("a number"), epoch.parse().expect("a number")),
         None => {
-            let id = number(member) as BrokerId;
-            (id, world.image.brokers.get(id).map_or(-1, |broker| broker.epoch))
+            let id = member.parse().expect("a number");
+            (id, world.image.brokers.get(id).map_or(BrokerEpoch::NONE, |broker| broker.epoch))
         }
     }
 }
@@ -336,7 +336,7 @@ fn register(words: &Words<'_>, world: &World) -> RegisterBroker {
 }
 
 fn directories(text: &str) -> Vec<Uuid> {
-    numbers(text).into_iter().map(|number| output::directory_id(number as u128)).collect()
+    numbers(text).into_iter().map(output::directory_id).collect()
 }
 
 fn directories_failed(words: &Words<'_>, world: &World) -> DirectoriesFailed {
@@ -354,7 +354,7 @@ fn failed_log(item: &Words<'_>, world: &World) -> FailedLog {
     let (name, partition) = topic_partition(item.0[0]);
     let topic = world.topic(&name).id;
     let known = world.image.topics.partition(TopicPartition { topic, partition });
-    let newest = known.map_or(0, |known| known.leader_epoch);
+    let newest = known.map_or(LeaderEpoch(0), |known| known.leader_epoch);
     let leader_epoch = item.number("epoch").unwrap_or(newest);
     FailedLog { topic, partition, leader_epoch, waits: item.has("waits") }
 }
@@ -364,9 +364,9 @@ fn logs_missing(words: &Words<'_>, items: &[Words<'_>], world: &World) -> LogsMi
     let logs = items.iter().map(|item| {
         let (name, partition) = topic_partition(item.0[0]);
         let topic = world.topic(&name);
-        let newest = topic.partition(partition).map_or(0, |known| known.partition_epoch);
+        let newest = topic.partition(partition).map_or(PartitionEpoch(0), |known| known.partition_epoch);
         let partition_epoch = item.number("epoch").unwrap_or(newest);
-        let ids = item.value("complete").map_or(vec![], numbers);
+        let ids: Vec<BrokerId> = item.value("complete").map_or(vec![], numbers);
         let brokers = ids.into_iter().filter_map(|id| world.image.brokers.get(id));
         let complete = brokers.map(|known| (known.id, item.number("broker-epoch").unwrap_or(known.epoch)));
         MissingLog { topic: topic.id, partition, partition_epoch, complete: complete.collect() }
@@ -395,7 +395,7 @@ fn numbered_assignments(text: &str) -> Vec<(i32, Vec<BrokerId>)> {
     pairs.map(|(index, brokers)| (index.parse().expect("a number"), numbers(brokers))).collect()
 }
 
-fn numbers(text: &str) -> Vec<i32> {
+fn numbers<T: std::str::FromStr<Err = std::num::ParseIntError>>(text: &str) -> Vec<T> {
     text.split(',')
         .filter(|number| !number.is_empty())
         .map(|number| number.parse().expect("a number"))
