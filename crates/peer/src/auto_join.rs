@@ -76,12 +76,12 @@ fn next_change(me: &MemberAddress, status: &QuorumStatus) -> Option<VoterChange>
 mod tests {
     use super::*;
     use common::config::HostPort;
-    use common::types::Uuid;
+    use common::types::{BrokerId, Uuid};
 
     fn address(node: i32, directory: u128) -> MemberAddress {
         let at = HostPort { host: "h".into(), port: 1 };
         let directory = Uuid::from_u128(directory);
-        MemberAddress { node, at, directory, is_controller: true, listeners: vec![] }
+        MemberAddress { node: BrokerId(node), at, directory, is_controller: true, listeners: vec![] }
     }
 
     /// `voters` are nodes with their directories, which are also their member ids.
@@ -94,7 +94,7 @@ mod tests {
     #[test]
     fn a_new_directory_replaces_a_lost_one() {
         let me = address(3, 32);
-        let key = |directory| ReplicaKey { node: 3, directory: Uuid::from_u128(directory) };
+        let key = |directory| ReplicaKey { node: BrokerId(3), directory: Uuid::from_u128(directory) };
         let after = |voters: &[(i32, u128)], leader| next_change(&me, &status(voters, leader));
         let others = [(1, 11), (2, 21)];
         assert_eq!(after(&others, Some(11)), Some(VoterChange::Add(key(32))));

@@ -9,7 +9,7 @@ use std::fmt;
 use std::net::IpAddr;
 
 /// Node id in the address of a controller whose id is not known yet.
-const UNKNOWN_NODE: BrokerId = -1;
+const UNKNOWN_NODE: BrokerId = BrokerId::NONE;
 
 /// An address at which a controller should answer.
 #[derive(Clone, Debug, PartialEq, Eq)]

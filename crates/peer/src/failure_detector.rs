@@ -16,7 +16,7 @@ use super::member_address::MemberAddress;
 use super::quorum_client::QuorumClient;
 use common::config::HostPort;
 use common::seam::Clock;
-use common::types::{BrokerId, Mono};
+use common::types::{BrokerEpoch, BrokerId, Mono};
 use metadata::Metadata;
 use metadata::broker_sessions::BrokerSessions;
 use metadata::controller::FenceBroker;
@@ -48,7 +48,7 @@ const MAX_SLEEP: Duration = Duration::from_secs(3600);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerEvent {
     /// A heartbeat of a broker reached this node, which leads the quorum.
-    Heartbeat { broker: BrokerId, epoch: i64 },
+    Heartbeat { broker: BrokerId, epoch: BrokerEpoch },
     /// The last connection of this peer was closed.
     Disconnected(PeerIdentity),
 }
@@ -56,7 +56,7 @@ pub enum PeerEvent {
 /// The identity that a peer has shown on its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerIdentity {
-    Broker { broker: BrokerId, epoch: i64 },
+    Broker { broker: BrokerId, epoch: BrokerEpoch },
     Member(u64),
 }
 
@@ -202,7 +202,7 @@ impl FailureDetector {
         }
     }
 
-    fn verify_broker(&self, (broker, epoch): (BrokerId, i64)) {
+    fn verify_broker(&self, (broker, epoch): (BrokerId, BrokerEpoch)) {
         let image = self.metadata.image();
         // A broker that is shutting down fences itself.
         let serves = |known: &&Arc<BrokerRegistration>| {
@@ -216,7 +216,7 @@ impl FailureDetector {
         tokio::spawn(async move {
             if !super::peer_client::PeerClient::new(at, Dialer::default()).dial(limit).await {
                 tracing::warn!(
-                    broker,
+                    %broker,
                     "fencing a broker: it has no connection to this node and refuses a new one"
                 );
                 fence(metadata, broker, epoch).await;
@@ -233,8 +233,8 @@ impl FailureDetector {
         self.quorum.round_trip(found.map_or(status.node_id, |(member, _)| *member))
     }
 
-    fn fence(&self, broker: BrokerId, epoch: i64) {
-        tracing::warn!(broker, "fencing a broker: its session has expired without a heartbeat");
+    fn fence(&self, broker: BrokerId, epoch: BrokerEpoch) {
+        tracing::warn!(%broker, "fencing a broker: its session has expired without a heartbeat");
         tokio::spawn(fence(self.metadata.clone(), broker, epoch));
     }
 
@@ -254,7 +254,7 @@ impl FailureDetector {
         tokio::spawn(async move {
             if !client.dial(&address, CONNECT_TIMEOUT + round_trip).await {
                 sleep(election_delay(&status, round_trip)).await;
-                let node = MemberAddress::node_of(&address);
+                let node = MemberAddress::node_of(&address).map(|node| node.0);
                 tracing::warn!(node, "the active controller has failed; starting an election");
                 quorum.replace_leader(status.term).await;
             }
@@ -301,9 +301,9 @@ fn election_delay(status: &QuorumStatus, round_trip: Duration) -> Duration {
 }
 
 /// Only as the active controller: a newer one has sessions of its own.
-async fn fence(metadata: Metadata, id: BrokerId, epoch: i64) {
+async fn fence(metadata: Metadata, id: BrokerId, epoch: BrokerEpoch) {
     if let Err(code) = metadata.submit_here(FenceBroker { id, epoch }).await {
-        tracing::debug!(broker = id, %code, "failed to fence a broker");
+        tracing::debug!(broker = %id, %code, "failed to fence a broker");
     }
 }
 
@@ -334,14 +334,14 @@ mod tests {
         let quorum = started.await.unwrap();
         let clock = Clock::start();
         let policy = Policy { config: BrokerConfig::default(), max_partitions_per_request: 1 };
-        let controller = ControllerEnv { node: 1, policy, clock, fresh_id: Box::new(Uuid::new_v4) };
+        let controller = ControllerEnv { node: BrokerId(1), policy, clock, fresh_id: Box::new(Uuid::new_v4) };
         let metadata = Metadata::start(quorum.clone(), images, controller, Arc::new(SingleController));
         quorum.initialize(BTreeMap::from([(1, "1@127.0.0.1:1".into())])).await.unwrap();
         quorum.status().wait_for(|status| status.leader_ready).await.unwrap();
         let client = QuorumClient::new(1, Dialers::default());
         let listener = LISTENER.to_owned();
         let detector = FailureDetector {
-            node: 1,
+            node: BrokerId(1),
             quorum,
             metadata: metadata.clone(),
             client,
@@ -355,11 +355,11 @@ mod tests {
     }
 
     /// Registers and unfences broker 2, at `port` of this machine.
-    async fn serve(metadata: &Metadata, port: u16) -> i64 {
+    async fn serve(metadata: &Metadata, port: u16) -> BrokerEpoch {
         let name = LISTENER.to_owned();
         let host = "127.0.0.1".to_owned();
         let register = RegisterBroker {
-            id: 2,
+            id: BrokerId(2),
             incarnation: Uuid::new_v4(),
             listeners: vec![BrokerEndpoint { name, host, port, protocol: 0 }],
             rack: None,
@@ -371,13 +371,13 @@ mod tests {
             copied_directories: vec![],
         };
         let epoch = metadata.submit(register).await.unwrap();
-        metadata.submit(UnfenceBroker { id: 2, epoch }).await.unwrap();
+        metadata.submit(UnfenceBroker { id: BrokerId(2), epoch }).await.unwrap();
         epoch
     }
 
     async fn wait_until_fenced(metadata: &Metadata) {
         let mut images = metadata.watch();
-        let fenced = images.wait_for(|image| !image.brokers.is_alive(2));
+        let fenced = images.wait_for(|image| !image.brokers.is_alive(BrokerId(2)));
         timeout(TIMEOUT, fenced).await.expect("it is fenced").unwrap();
     }
 

@@ -2,7 +2,7 @@
 
 use super::member_address::MemberAddress;
 use super::quorum_admin::QuorumAdmin;
-use common::types::ErrorCode;
+use common::types::{BrokerId, ErrorCode};
 use metadata::change::{DRAVE_VERSION, SupportedFeature};
 use metadata::controller::{ApiError, FeatureUpdate, ItemResult, UpdateDirection, UpdateFeatures};
 use metadata::features::{
@@ -32,7 +32,7 @@ impl QuorumAdmin {
             Err(ErrorCode::UnsupportedVersion) => {
                 let leader =
                     metadata.status().borrow().leader_address().and_then(|at| MemberAddress::parse(at));
-                let node = leader.map_or(-1, |leader| leader.node);
+                let node = leader.map_or(BrokerId::NONE, |leader| leader.node);
                 let why =
                     format!("Controller {node} cannot change feature levels. Upgrade it to this release.");
                 Err(ApiError::new(ErrorCode::InvalidUpdateVersion, why))

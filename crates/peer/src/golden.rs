@@ -10,8 +10,8 @@ use common::config::{BrokerConfig, HostPort};
 use common::seam::Clock;
 use common::testing::private_message;
 use common::types::{
-    BrokerId, ErrorCode, SharePartitionKey, ShareState, ShareStateBatch, ShareStateSummary,
-    StoredDeliveryState, TopicPartition, Uuid,
+    BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, SharePartitionKey, ShareState, ShareStateBatch,
+    ShareStateSummary, StoredDeliveryState, TopicPartition, Uuid,
 };
 use metadata::controller::Policy;
 use metadata::image::SupportedFeature;
@@ -46,7 +46,7 @@ const LIMIT: Duration = Duration::from_secs(10);
 
 fn member(is_controller: bool) -> MemberAddress {
     let at = HostPort { host: "one.example".into(), port: 9093 };
-    MemberAddress { node: 300, at, directory: DIRECTORY, is_controller, listeners: vec![] }
+    MemberAddress { node: BrokerId(300), at, directory: DIRECTORY, is_controller, listeners: vec![] }
 }
 
 fn feature() -> SupportedFeature {
@@ -97,7 +97,7 @@ fn addresses_keep_their_text() {
 fn requests_and_responses_keep_their_bytes() {
     let voter = member(true).to_string();
     let observer = member(false).to_string();
-    let node = 300;
+    let node = BrokerId(300);
     let member = 70_000;
     let cluster_id = Some("one".to_owned());
     let address = voter.clone();
@@ -118,7 +118,11 @@ fn requests_and_responses_keep_their_bytes() {
         voters: vec![(5, observer.clone())],
     };
     pin_response("describe_node", description);
-    pin_request("heartbeat", HEARTBEAT, HeartbeatRequest { broker: 300, epoch: 70_000 });
+    pin_request(
+        "heartbeat",
+        HEARTBEAT,
+        HeartbeatRequest { broker: BrokerId(300), epoch: BrokerEpoch(70_000) },
+    );
     pin_response("heartbeat.yes", HeartbeatResponse::Yes);
     pin_response("heartbeat.not_leader", HeartbeatResponse::NotLeader);
     pin_request("join_quorum", JOIN_QUORUM, JoinQuorumRequest { member, address: observer, cluster_id });
@@ -139,7 +143,7 @@ fn requests_and_responses_keep_their_bytes() {
 #[test]
 fn quorum_descriptions_keep_their_bytes() {
     let description = QuorumDescription {
-        leader: 300,
+        leader: BrokerId(300),
         epoch: 9,
         high_watermark: 70_000,
         voters: vec![replica(300, 1_700_000_000_001)],
@@ -157,7 +161,7 @@ fn requests_to_the_share_coordinator_keep_their_bytes() {
     let partition = TopicPartition { topic: Uuid::from_u128(0xa1), partition: 300 };
     let key = SharePartitionKey { group: "a:b".into(), partition };
     let batch = |first, last, state, delivery_count| ShareStateBatch { first, last, state, delivery_count };
-    let (state_epoch, leader_epoch, start_offset) = (7, 9, Some(70_000));
+    let (state_epoch, leader_epoch, start_offset) = (7, LeaderEpoch(9), Some(70_000));
     let state = ShareState {
         state_epoch,
         leader_epoch,
@@ -209,27 +213,31 @@ fn share_history_and_queues() {
     let key = || SharePartitionKey { group: "g".into(), partition: at };
     let state = ShareState {
         state_epoch: 1,
-        leader_epoch: 2,
+        leader_epoch: LeaderEpoch(2),
         start_offset: Some(9),
         delivery_complete_count: 0,
         batches: vec![],
     };
-    let sources =
-        [None, Some(RedriveSource::Retained), Some(RedriveSource::Copy { at, shift: -4, epoch: 1 })];
+    let sources = [
+        None,
+        Some(RedriveSource::Retained),
+        Some(RedriveSource::Copy { at, shift: -4, epoch: LeaderEpoch(1) }),
+    ];
     let given_up = sources.map(|source| GivenUpRange { first: 5, last: 6, source }).into();
     let change = ShareStateChange { state: state.clone(), replaces: true, given_up };
     for (name, request) in [
-        ("load", ShareStateRequest::Load { key: key(), leader_epoch: 2 }),
+        ("load", ShareStateRequest::Load { key: key(), leader_epoch: LeaderEpoch(2) }),
         ("save", ShareStateRequest::Save { key: key(), change }),
         ("share_progress", ShareStateRequest::ShareProgress { key: key(), log_start: 4 }),
         ("consumer_progress", ShareStateRequest::ConsumerProgress { key: key() }),
-        ("bounds", ShareStateRequest::Bounds { key: key(), epoch: Some(2) }),
+        ("bounds", ShareStateRequest::Bounds { key: key(), epoch: Some(LeaderEpoch(2)) }),
         ("dead_letters", ShareStateRequest::DeadLetters { key: key(), first: 1, last: 2 }),
     ] {
         pin_request(&format!("share_state.{name}"), SHARE_STATE, request);
     }
-    let history = Some(ShareHistory { seek_epoch: Some(2), given_up: GivenUpIndex::unknown_below(9) });
-    let progress = QueueProgress { finished: 9, epoch: Some(2), retained: Some(5) };
+    let history =
+        Some(ShareHistory { seek_epoch: Some(LeaderEpoch(2)), given_up: GivenUpIndex::unknown_below(9) });
+    let progress = QueueProgress { finished: 9, epoch: Some(LeaderEpoch(2)), retained: Some(5) };
     for (name, response) in [
         ("loaded", ShareStateResponse::Loaded(LoadedShareState { state, history })),
         ("queue_progress", ShareStateResponse::QueueProgress(Some(progress))),
@@ -247,9 +255,9 @@ fn the_turns_of_share_sessions_keep_their_bytes() {
     pin_response("share_turns", SessionTurns { clock: 7, ready });
 }
 
-fn replica(node: BrokerId, last_fetch: i64) -> QuorumReplica {
+fn replica(node: i32, last_fetch: i64) -> QuorumReplica {
     QuorumReplica {
-        node,
+        node: BrokerId(node),
         directory: DIRECTORY,
         host: "one.example".into(),
         port: 9093,
@@ -308,12 +316,12 @@ async fn messages_between_members_keep_their_bytes() {
 
 #[tokio::test]
 async fn piggybacked_heartbeats_keep_their_bytes() {
-    let heartbeat = HeartbeatRequest { broker: 300, epoch: 70_000 };
+    let heartbeat = HeartbeatRequest { broker: BrokerId(300), epoch: BrokerEpoch(70_000) };
     pin_request("heartbeat.with_member", HEARTBEAT, (heartbeat, 7_u64));
     let (sender, mut events) = mpsc::channel(1);
     let call = |client, address| async move {
         let late = LateBrokers::default();
-        late.set(vec![3, 300]);
+        late.set(vec![BrokerId(3), BrokerId(300)]);
         let transport = QuorumTransport::new(client, late, sender);
         let connection = Arc::new(ClientInfo::new(1, (Ipv4Addr::LOCALHOST, 1).into(), "CONTROLLER".into()));
         transport.subscribe(7, heartbeat, &connection);
@@ -321,12 +329,15 @@ async fn piggybacked_heartbeats_keep_their_bytes() {
     };
     let answer = exchange("raft_and_heartbeat", "raft_and_heartbeat", call).await;
     assert_eq!(answer, Ok(Bytes::from_static(b"answer")));
-    assert_eq!(events.try_recv(), Ok(PeerEvent::Heartbeat { broker: 300, epoch: 70_000 }));
+    assert_eq!(
+        events.try_recv(),
+        Ok(PeerEvent::Heartbeat { broker: BrokerId(300), epoch: BrokerEpoch(70_000) })
+    );
 }
 
 /// Node 5 with the member id 7, the only voter of its quorum.
 async fn service() -> (PeerService, mpsc::Receiver<PeerEvent>) {
-    let address = MemberAddress { node: 5, directory: Uuid::from_u128(0xd5), ..member(true) };
+    let address = MemberAddress { node: BrokerId(5), directory: Uuid::from_u128(0xd5), ..member(true) };
     let disk: Arc<dyn Disk> = Arc::new(FaultDisk::new(1));
     let settings = QuorumSettings { executor: DiskExecutor::Inline, ..QuorumSettings::new(7, "/meta") };
     let (machine, images) = MetadataMachine::new();
@@ -336,7 +347,7 @@ async fn service() -> (PeerService, mpsc::Receiver<PeerEvent>) {
     let clock = Clock::start();
     let fresh_id = Box::new(Uuid::new_v4);
     let policy = Policy { config: BrokerConfig::default(), max_partitions_per_request: 1 };
-    let env = ControllerEnv { node: 5, policy, clock, fresh_id };
+    let env = ControllerEnv { node: BrokerId(5), policy, clock, fresh_id };
     let metadata = Metadata::start(quorum.clone(), images, env, Arc::new(SingleController));
     let (sender, events) = mpsc::channel(8);
     let service = PeerService {
@@ -392,7 +403,7 @@ async fn pinned_requests_are_served() {
     assert_eq!((described.member, described.leader), (7, Some(7)));
 
     let described: Result<QuorumDescription, QuorumError> = admin(&service, "describe").await;
-    assert_eq!(described.unwrap().leader, 5);
+    assert_eq!(described.unwrap().leader, BrokerId(5));
     let features: Result<Vec<SupportedFeature>, QuorumError> = admin(&service, "features").await;
     assert_eq!(features, Ok(vec![feature()]));
     // The errors have the fields of the requests: node 300, its directory, and a limit of 3.5 seconds.

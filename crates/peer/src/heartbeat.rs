@@ -6,7 +6,7 @@ use super::late_brokers::LateBrokers;
 use super::member_address::MemberAddress;
 use super::message::{HeartbeatRequest, HeartbeatResponse, decode_heartbeat_response, encode_heartbeat};
 use super::quorum_client::QuorumClient;
-use common::types::{BrokerId, ErrorCode, Uuid};
+use common::types::{BrokerEpoch, BrokerId, ErrorCode, Uuid};
 use metadata::Metadata;
 use metadata::controller::UnfenceBroker;
 use raft::Quorum;
@@ -42,7 +42,7 @@ pub enum DesiredState {
 /// Sends heartbeats, and unfences the broker if it was fenced by mistake.
 pub struct HeartbeatSender {
     pub broker: BrokerId,
-    pub epoch: i64,
+    pub epoch: BrokerEpoch,
     pub incarnation: Uuid,
     pub metadata: Metadata,
     pub quorum: Quorum,

@@ -50,14 +50,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn brokers_are_late_for_a_second_at_most() {
         let late = LateBrokers::default();
-        late.set(vec![1]);
+        late.set(vec![BrokerId(1)]);
         tokio::time::advance(MAX_AGE / 2).await;
-        late.set(vec![1]);
-        assert_eq!(late.get(), [1]);
+        late.set(vec![BrokerId(1)]);
+        assert_eq!(late.get(), [BrokerId(1)]);
         tokio::time::advance(MAX_AGE / 2).await;
         assert!(late.get().is_empty());
         late.set(vec![]);
-        late.set(vec![1]);
-        assert_eq!(late.get(), [1], "it is late again");
+        late.set(vec![BrokerId(1)]);
+        assert_eq!(late.get(), [BrokerId(1)], "it is late again");
     }
 }

@@ -43,9 +43,9 @@ mod tests {
 
     const VOTERS: [(u64, &str); 3] = [(101, "1@h:1"), (102, "2@h:2"), (103, "3@h:3")];
 
-    fn answer(node: BrokerId, member: u64, voters: &[(u64, &str)]) -> NodeDescription {
+    fn answer(node: i32, member: u64, voters: &[(u64, &str)]) -> NodeDescription {
         NodeDescription {
-            node,
+            node: BrokerId(node),
             member,
             directory: Uuid::nil(),
             is_controller: true,

@@ -96,12 +96,12 @@ mod tests {
             for (is_controller, listeners) in [(true, vec![]), (false, vec![]), (true, listeners.clone())] {
                 let at = HostPort { host: host.into(), port: 9093 };
                 let directory = Uuid::from_u128(directory);
-                let address = MemberAddress { node: 4, at, directory, is_controller, listeners };
+                let address = MemberAddress { node: BrokerId(4), at, directory, is_controller, listeners };
                 assert_eq!(MemberAddress::parse(&address.to_string()), Some(address));
             }
         }
         let old = MemberAddress::parse("4@node1:9093").unwrap();
-        assert_eq!((old.node, old.directory, old.is_controller), (4, Uuid::nil(), true));
+        assert_eq!((old.node, old.directory, old.is_controller), (BrokerId(4), Uuid::nil(), true));
         for wrong in ["node1:9093", "x@node1:9093", "4@node1:9093/x", "4@node1:9093/;broker", "4@h:1;x"] {
             assert_eq!(MemberAddress::parse(wrong), None);
         }

@@ -406,7 +406,7 @@ mod tests {
         LocalMember {
             member: 1,
             address: MemberAddress {
-                node: 1,
+                node: BrokerId(1),
                 at,
                 directory: Uuid::nil(),
                 is_controller: true,

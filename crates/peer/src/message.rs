@@ -1,7 +1,7 @@
 //! The bodies of the private APIs, in postcard. [`super`] lists them.
 
 use bytes::Bytes;
-use common::types::{BrokerId, Uuid};
+use common::types::{BrokerEpoch, BrokerId, Uuid};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -36,7 +36,7 @@ pub struct NodeDescription {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeartbeatRequest {
     pub broker: BrokerId,
-    pub epoch: i64,
+    pub epoch: BrokerEpoch,
 }
 
 /// A node asks to be a member of the quorum at this address.
@@ -123,7 +123,7 @@ mod tests {
 
     #[test]
     fn nodes_of_earlier_releases_understand_heartbeats() {
-        let heartbeat = HeartbeatRequest { broker: 3, epoch: 300 };
+        let heartbeat = HeartbeatRequest { broker: BrokerId(3), epoch: BrokerEpoch(300) };
         let request = encode_heartbeat(heartbeat, 70_000);
         assert_eq!(decode(&request), Some(heartbeat));
         assert_eq!(decode_heartbeat(&request), Some((heartbeat, Some(70_000))));
@@ -133,9 +133,12 @@ mod tests {
     #[test]
     fn nodes_of_0_1_0_understand_heartbeat_responses() {
         for outcome in [HeartbeatResponse::Yes, HeartbeatResponse::NotLeader] {
-            let response = encode_heartbeat_response(outcome, &[3, 300]);
+            let response = encode_heartbeat_response(outcome, &[BrokerId(3), BrokerId(300)]);
             assert_eq!(decode(&response), Some(outcome));
-            assert_eq!(decode_heartbeat_response(&response), Some((outcome, vec![3, 300])));
+            assert_eq!(
+                decode_heartbeat_response(&response),
+                Some((outcome, vec![BrokerId(3), BrokerId(300)]))
+            );
             assert_eq!(decode_heartbeat_response(&encode(&outcome)), Some((outcome, vec![])));
         }
     }

@@ -162,12 +162,13 @@ mod tests {
     use super::super::peer_client::tests::{keyed_request, respond};
     use super::super::quorum_client::wrap_response;
     use super::*;
+    use common::types::BrokerEpoch;
     use std::net::Ipv4Addr;
     use tokio::net::{TcpListener, TcpStream};
     use transport::dialer::Dialers;
 
     const MEMBER: u64 = 7;
-    const HEARTBEAT: HeartbeatRequest = HeartbeatRequest { broker: 2, epoch: 9 };
+    const HEARTBEAT: HeartbeatRequest = HeartbeatRequest { broker: BrokerId(2), epoch: BrokerEpoch(9) };
     const ANSWER: Bytes = Bytes::from_static(b"answer");
 
     /// The transport of a leader, and the other end of its connection to a member.
@@ -230,7 +231,7 @@ mod tests {
         }
 
         fn has_heartbeat(&mut self) -> bool {
-            self.events.try_recv() == Ok(PeerEvent::Heartbeat { broker: 2, epoch: 9 })
+            self.events.try_recv() == Ok(PeerEvent::Heartbeat { broker: BrokerId(2), epoch: BrokerEpoch(9) })
         }
     }
 

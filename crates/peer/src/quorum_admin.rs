@@ -301,7 +301,7 @@ impl QuorumAdmin {
             |members: Vec<&MemberProgress>| members.into_iter().map(|member| replica(member, now)).collect();
         let leader_member = progress.members.iter().find(|member| member.id == leader);
         Ok(QuorumDescription {
-            leader: leader_member.map_or(-1, |leader_member| replica(leader_member, now).node),
+            leader: leader_member.map_or(BrokerId::NONE, |leader_member| replica(leader_member, now).node),
             epoch: progress.term as i32,
             high_watermark: end(progress.committed),
             voters: replicas(voters),
@@ -417,7 +417,8 @@ async fn wait(refusal: QuorumError, deadline: Instant) -> Result<(), QuorumError
 fn replica(member: &MemberProgress, now: i64) -> QuorumReplica {
     let at = |ago: Option<Duration>| ago.map_or(-1, |ago| now - ago.as_millis() as i64);
     let address = MemberAddress::parse(&member.address);
-    let (node, directory) = address.as_ref().map_or((-1, Uuid::nil()), |known| (known.node, known.directory));
+    let (node, directory) =
+        address.as_ref().map_or((BrokerId::NONE, Uuid::nil()), |known| (known.node, known.directory));
     let (host, port) = address.map_or_else(Default::default, |known| (known.at.host, known.at.port));
     QuorumReplica {
         node,
@@ -462,13 +463,13 @@ mod tests {
         assert_eq!(answer.unwrap().unwrap_err().code, ErrorCode::RequestTimedOut);
     }
 
-    fn voter(node: BrokerId, directory: u128) -> ReplicaKey {
-        ReplicaKey { node, directory: Uuid::from_u128(directory) }
+    fn voter(node: i32, directory: u128) -> ReplicaKey {
+        ReplicaKey { node: BrokerId(node), directory: Uuid::from_u128(directory) }
     }
 
     fn member(
         id: u64,
-        node: BrokerId,
+        node: i32,
         directory: u128,
         is_voter: bool,
         since_response: Option<u64>,
@@ -476,7 +477,8 @@ mod tests {
         let at = HostPort { host: "h".into(), port: 1 };
         let directory = Uuid::from_u128(directory);
         let listeners = vec![];
-        let address = MemberAddress { node, at, directory, is_controller: node < 9, listeners };
+        let address =
+            MemberAddress { node: BrokerId(node), at, directory, is_controller: node < 9, listeners };
         let since_response = since_response.map(Duration::from_secs);
         MemberProgress {
             id,

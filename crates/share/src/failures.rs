@@ -130,7 +130,7 @@ impl Failures {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::types::Uuid;
+    use common::types::{LeaderEpoch, Uuid};
 
     const LETTERS: TopicPartition = TopicPartition { topic: Uuid::nil(), partition: 0 };
 
@@ -138,7 +138,7 @@ mod tests {
     fn copied(count: i64) -> Failures {
         let mut failures = Failures::default();
         for nth in 0..count {
-            let source = Some(RedriveSource::Copy { at: LETTERS, shift: -9 * nth, epoch: 0 });
+            let source = Some(RedriveSource::Copy { at: LETTERS, shift: -9 * nth, epoch: LeaderEpoch(0) });
             failures.set(GivenUpRange { first: 10 * nth, last: 10 * nth, source });
         }
         failures

@@ -1,7 +1,7 @@
 //! The memory of a partition at its limit of locks, counted by the allocator.
 
 use common::testing::time;
-use common::types::{Offset, ShareState};
+use common::types::{LeaderEpoch, Offset, ShareState};
 use share::{
     Acknowledgement, AcquireMode, Acquisition, OffsetRange, ShareLimits, SharePartition, ShareWrite,
 };
@@ -19,7 +19,7 @@ static ALLOCATOR: MeasuringAllocator = MeasuringAllocator;
 fn new_partition() -> SharePartition {
     let state = ShareState {
         state_epoch: 1,
-        leader_epoch: 1,
+        leader_epoch: LeaderEpoch(1),
         start_offset: Some(0),
         delivery_complete_count: 0,
         batches: vec![],

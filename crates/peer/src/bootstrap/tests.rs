@@ -17,11 +17,17 @@ fn at(port: u16) -> HostPort {
     HostPort { host: "h".into(), port }
 }
 
-fn node(node: BrokerId) -> Bootstrap {
-    let controllers = (1..=3).map(|id| (Some(id), at(id as u16))).collect();
+fn node(node: i32) -> Bootstrap {
+    let controllers = (1..=3).map(|id| (Some(BrokerId(id)), at(id as u16))).collect();
     let directory = Uuid::nil();
     let listeners = vec![];
-    let address = MemberAddress { node, at: at(node as u16), directory, is_controller: true, listeners };
+    let address = MemberAddress {
+        node: BrokerId(node),
+        at: at(node as u16),
+        directory,
+        is_controller: true,
+        listeners,
+    };
     let me = LocalMember { member: 100 + node as u64, address, listeners: vec![] };
     let disk = FaultDisk::new(1);
     disk.create_dir(Path::new("/meta")).unwrap();
@@ -37,7 +43,7 @@ async fn a_cluster_is_not_formed_without_all_pledges() {
     for controller in &mut first.controllers[..2] {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         controller.1 = HostPort { host: "127.0.0.1".into(), port: listener.local_addr().unwrap().port() };
-        let description = encode(&empty(controller.0.unwrap()).unwrap());
+        let description = encode(&empty(controller.0.unwrap().0).unwrap());
         let requested = requested.clone();
         tokio::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
@@ -109,9 +115,9 @@ impl Bootstrap {
     }
 }
 
-fn empty(node: BrokerId) -> Option<NodeDescription> {
+fn empty(node: i32) -> Option<NodeDescription> {
     Some(NodeDescription {
-        node,
+        node: BrokerId(node),
         member: 100 + node as u64,
         directory: Uuid::nil(),
         is_controller: true,
@@ -122,7 +128,7 @@ fn empty(node: BrokerId) -> Option<NodeDescription> {
     })
 }
 
-fn leading(node: BrokerId, voters: &[u64]) -> Option<NodeDescription> {
+fn leading(node: i32, voters: &[u64]) -> Option<NodeDescription> {
     let voters = voters.iter().map(|member| (*member, format!("{0}@h:{0}", member % 100))).collect();
     let cluster_id = Some("c".into());
     let member = 100 + node as u64;
@@ -130,7 +136,7 @@ fn leading(node: BrokerId, voters: &[u64]) -> Option<NodeDescription> {
     let is_controller = true;
     let leader = Some(member);
     Some(NodeDescription {
-        node,
+        node: BrokerId(node),
         member,
         directory,
         is_controller,
@@ -164,7 +170,7 @@ fn a_duplicate_node_id_prevents_a_new_cluster() {
 
 #[test]
 fn bootstrap_servers_are_identified_by_their_answers() {
-    let unnamed = |id: BrokerId| {
+    let unnamed = |id: i32| {
         let controllers = (1..=3).map(|id| (None, at(id as u16))).collect();
         Bootstrap { controllers, ..node(id) }
     };

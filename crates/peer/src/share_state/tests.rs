@@ -34,7 +34,7 @@ async fn controller() -> (Metadata, BrokerConfig) {
     let config = BrokerConfig::new(Layers::default(), HostEnvironment::default()).unwrap();
     let policy = Policy { config: config.clone(), max_partitions_per_request: 1 };
     let fresh_id = Box::new(|| Uuid::from_u128(9));
-    let env = ControllerEnv { node: 1, policy, clock: Clock::start(), fresh_id };
+    let env = ControllerEnv { node: BrokerId(1), policy, clock: Clock::start(), fresh_id };
     let metadata = Metadata::start(quorum, images, env, Arc::new(SingleController));
     let form = FormCluster { cluster_id: "one".into(), features: vec![], users: vec![] };
     metadata.submit(form).await.unwrap();
@@ -44,14 +44,14 @@ async fn controller() -> (Metadata, BrokerConfig) {
 /// Brokers 1 and 2. The second one has this port.
 async fn cluster(port: u16) -> Metadata {
     let (metadata, config) = controller().await;
-    for (id, port) in [(1, 1), (2, port)] {
+    for (id, port) in [(BrokerId(1), 1), (BrokerId(2), port)] {
         let host = "127.0.0.1".to_owned();
         let register = RegisterBroker {
             id,
-            incarnation: Uuid::from_u128(id as u128),
+            incarnation: Uuid::from_u128(id.0 as u128),
             listeners: vec![BrokerEndpoint { name: LISTENER.into(), host, port, protocol: 0 }],
             rack: None,
-            directories: vec![Uuid::from_u128(10 + id as u128)],
+            directories: vec![Uuid::from_u128(10 + id.0 as u128)],
             features: features::supported(&config),
             boot_id: String::new(),
             start: PreviousShutdown::Clean,
@@ -68,7 +68,7 @@ async fn cluster(port: u16) -> Metadata {
 /// NOT_COORDINATOR.
 struct Coordinator {
     metadata: Metadata,
-    leader: BrokerId,
+    leader: i32,
     results: Mutex<VecDeque<ShareStateResult>>,
 }
 
@@ -85,7 +85,7 @@ impl ShareStateHandler for Coordinator {
                 name: SHARE_STATE_TOPIC.into(),
                 partitions: -1,
                 replication_factor: -1,
-                assignments: vec![(0, vec![self.leader])],
+                assignments: vec![(0, vec![BrokerId(self.leader)])],
                 configs: vec![],
             };
             let create = CreateTopics { topics: vec![topic], validate_only: false, requester: None };
@@ -96,11 +96,11 @@ impl ShareStateHandler for Coordinator {
     }
 }
 
-fn client(metadata: &Metadata, leader: BrokerId, results: &[ShareStateResult]) -> ShareStateClient {
+fn client(metadata: &Metadata, leader: i32, results: &[ShareStateResult]) -> ShareStateClient {
     let results = Mutex::new(results.iter().cloned().collect());
     let local = Arc::new(Coordinator { metadata: metadata.clone(), leader, results });
     let brokers = BrokerConnector::new(metadata.clone(), LISTENER.into(), Dialer::default());
-    ShareStateClient::new(1, metadata.clone(), Arc::new(brokers), local)
+    ShareStateClient::new(BrokerId(1), metadata.clone(), Arc::new(brokers), local)
 }
 
 fn key() -> SharePartitionKey {
@@ -111,7 +111,7 @@ fn key() -> SharePartitionKey {
 fn state() -> ShareState {
     ShareState {
         state_epoch: 2,
-        leader_epoch: 5,
+        leader_epoch: LeaderEpoch(5),
         start_offset: Some(70),
         delivery_complete_count: 0,
         batches: vec![],
@@ -134,7 +134,10 @@ async fn a_request_is_repeated_until_the_coordinator_is_ready() {
         Ok(ShareStateResponse::Done),
     ];
     let client = client(&metadata, 1, &results);
-    assert_eq!(client.read(key(), 5).await, Ok(LoadedShareState { state: state(), history: None }));
+    assert_eq!(
+        client.read(key(), LeaderEpoch(5)).await,
+        Ok(LoadedShareState { state: state(), history: None })
+    );
     assert_eq!(
         client.write(key(), change()).await,
         Err(ErrorCode::FencedLeaderEpoch),
@@ -193,11 +196,11 @@ async fn a_call_to_a_frozen_leader_ends_when_it_is_replaced() {
     let freeze = async {
         let (mut connection, _) = listener.accept().await.unwrap();
         keyed_request(&mut connection).await;
-        let epoch = metadata.image().brokers.get(2).unwrap().epoch;
-        metadata.submit(FenceBroker { id: 2, epoch }).await.unwrap();
+        let epoch = metadata.image().brokers.get(BrokerId(2)).unwrap().epoch;
+        metadata.submit(FenceBroker { id: BrokerId(2), epoch }).await.unwrap();
         connection
     };
     let (response, _open) =
         tokio::join!(leader.call(SHARE_STATE, VERSION, &[], Duration::from_secs(60)), freeze);
-    assert_eq!(response, Err(LeaderCallError::Replaced(2)));
+    assert_eq!(response, Err(LeaderCallError::Replaced(BrokerId(2))));
 }

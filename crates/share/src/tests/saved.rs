@@ -1,7 +1,7 @@
 //! The share coordinator as a partition's leader sees it.
 
 use common::types::{
-    GivenUpIndex, Offset, ShareState, ShareStateBatch, ShareStateChange, StoredDeliveryState,
+    GivenUpIndex, LeaderEpoch, Offset, ShareState, ShareStateBatch, ShareStateChange, StoredDeliveryState,
 };
 use std::collections::BTreeMap;
 
@@ -38,7 +38,7 @@ impl SavedState {
         };
         ShareState {
             state_epoch: 1,
-            leader_epoch: 1,
+            leader_epoch: LeaderEpoch(1),
             start_offset: self.start,
             delivery_complete_count: -1,
             batches: self.records.iter().map(batch).collect(),

@@ -107,12 +107,12 @@ impl LedPartition {
         clock: Arc<SteadyClock>,
     ) -> Result<LedPartition, ErrorCode> {
         let offsets = log.published().current();
-        offsets.check_leader(-1)?;
+        offsets.check_leader(LeaderEpoch::NONE)?;
         Ok(LedPartition {
             key: SharePartitionKey { group: group.to_owned(), partition: log.partition() },
             log,
             letters,
-            epoch: AtomicI32::new(offsets.leader_epoch),
+            epoch: AtomicI32::new(offsets.leader_epoch.0),
             clock,
             work: Notify::new(),
             inner: Mutex::new(Inner {
@@ -258,15 +258,15 @@ impl LedPartition {
     }
 
     fn epoch(&self) -> LeaderEpoch {
-        self.epoch.load(Ordering::Relaxed)
+        LeaderEpoch(self.epoch.load(Ordering::Relaxed))
     }
 
     /// Ends the share partition if another broker leads the partition, or may have led it. A reassignment that keeps
     /// the leader begins the very next epoch, in which the members keep their records.
     pub fn check_leader(&self) -> Result<(), ErrorCode> {
         let offsets = self.log.published().current();
-        if offsets.leads && offsets.leader_epoch <= self.epoch() + 1 {
-            self.epoch.fetch_max(offsets.leader_epoch, Ordering::Relaxed);
+        if offsets.leads && offsets.leader_epoch <= self.epoch().next() {
+            self.epoch.fetch_max(offsets.leader_epoch.0, Ordering::Relaxed);
             return Ok(());
         }
         self.end(ErrorCode::NotLeaderOrFollower);

@@ -191,7 +191,9 @@ impl LedPartition {
         inner.awaits_seek_check &= inner.needs_seek_check;
         let own = inner.state.as_ref().map(SharePartition::state_epoch);
         // No leader has read the state of a group that was deleted and created again.
-        let is_same = |stored: ShareStateSummary| Some(stored.state_epoch) == own && stored.leader_epoch >= 0;
+        let is_same = |stored: ShareStateSummary| {
+            Some(stored.state_epoch) == own && stored.leader_epoch.known().is_some()
+        };
         if summary.is_ok_and(|stored| !stored.is_some_and(is_same)) {
             inner.drop_outdated_state();
         }

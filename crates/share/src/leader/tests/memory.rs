@@ -6,8 +6,8 @@ use crate::{CopiedRecords, DeadLetters, WrittenLetters};
 use bytes::Bytes;
 use common::config::AutoOffsetReset;
 use common::types::{
-    ErrorCode, LeaderEpoch, LoadedShareState, Offset, RedriveSource, ShareHistory, SharePartitionKey,
-    ShareState, ShareStateChange, ShareStateSummary, TopicPartition, Uuid, Wall,
+    ErrorCode, LeaderEpoch, LoadedShareState, Offset, PartitionEpoch, RedriveSource, ShareHistory,
+    SharePartitionKey, ShareState, ShareStateChange, ShareStateSummary, TopicPartition, Uuid, Wall,
 };
 use futures_util::future::{BoxFuture, FutureExt};
 use replication::partition::changes::{PartitionOffsets, PublishedOffsets, WakeUps};
@@ -42,8 +42,8 @@ impl MemoryLog {
         let offsets = PartitionOffsets {
             leads: true,
             follows: false,
-            leader_epoch: 1,
-            partition_epoch: 0,
+            leader_epoch: LeaderEpoch(1),
+            partition_epoch: PartitionEpoch(0),
             log_start: 0,
             log_end: 0,
             acknowledged_end: 0,
@@ -69,7 +69,8 @@ impl MemoryLog {
     }
 
     /// Begins a leader epoch, in which the log lacks the batches from `end` on.
-    pub fn elect(&self, epoch: LeaderEpoch, end: Option<Offset>) {
+    pub fn elect(&self, epoch: i32, end: Option<Offset>) {
+        let epoch = LeaderEpoch(epoch);
         if let Some(end) = end {
             self.batches.lock().retain(|batch| batch.last < end);
             self.commit(None);
@@ -139,7 +140,7 @@ impl ShareLog for MemoryLog {
     }
 
     fn epoch_end(&self, epoch: LeaderEpoch) -> Option<Offset> {
-        self.epochs.lock().range(epoch + 1..).map(|(_, start)| *start).min()
+        self.epochs.lock().range(epoch.next()..).map(|(_, start)| *start).min()
     }
 
     fn has_record_ttl(&self) -> bool {
@@ -184,7 +185,7 @@ impl MemoryStore {
         *self.writes.lock() += 1;
         let outcome = *self.outcome.subscribe().wait_for(Option::is_some).await.unwrap();
         outcome.unwrap()?;
-        assert_eq!(change.state.leader_epoch, self.leader_epoch.load(Ordering::Relaxed));
+        assert_eq!(change.state.leader_epoch.0, self.leader_epoch.load(Ordering::Relaxed));
         if change.state.state_epoch != self.state_epoch.load(Ordering::Relaxed) {
             return Err(ErrorCode::FencedStateEpoch);
         }
@@ -216,7 +217,7 @@ impl ShareStateStore for MemoryStore {
             if let Some(code) = *self.read_error.lock() {
                 return Err(code);
             }
-            self.leader_epoch.store(leader_epoch, Ordering::Relaxed);
+            self.leader_epoch.store(leader_epoch.0, Ordering::Relaxed);
             let saved = self.saved.lock().entry(key.partition).or_default().clone();
             let state = ShareState {
                 leader_epoch,
@@ -245,7 +246,7 @@ impl ShareStateStore for MemoryStore {
             [&self.state_epoch, &self.leader_epoch].map(|epoch| epoch.load(Ordering::Relaxed));
         let summary = ShareStateSummary {
             state_epoch,
-            leader_epoch,
+            leader_epoch: LeaderEpoch(leader_epoch),
             start_offset: None,
             delivery_complete_count: -1,
             archiving: 0,
@@ -279,7 +280,7 @@ impl DeadLetterTopics for MemoryLetters {
             }
             let written = given_up.letters[..1].to_vec();
             self.written.lock().extend(&written);
-            let copy = RedriveSource::Copy { at: PARTITION, shift: 0, epoch: 0 };
+            let copy = RedriveSource::Copy { at: PARTITION, shift: 0, epoch: LeaderEpoch(0) };
             let source = if self.copies.load(Ordering::Relaxed) { copy } else { RedriveSource::Retained };
             let sources = vec![written[0].offsets.with_source(Some(source))];
             Ok(WrittenLetters { letters: written, sources, log_start: None })
