@@ -3,7 +3,7 @@
 use super::authorizer::Resource;
 use super::context::{Context, Node};
 use super::{Api, ApiReply, Handled};
-use common::types::ErrorCode;
+use common::types::{BrokerId, ErrorCode};
 use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;
@@ -12,7 +12,7 @@ use metadata::controller::UnregisterBroker;
 impl Api<Node> for UnregisterBrokerRequest {
     async fn handle(self, cx: Context<Node>) -> Handled<UnregisterBrokerResponse> {
         cx.authorize(Operation::Alter, Resource::Cluster)?;
-        let id = self.broker_id.0;
+        let id = BrokerId(self.broker_id.0);
         Ok(ApiReply::Now(match cx.node.metadata.submit(UnregisterBroker { id }).await {
             Ok(()) => UnregisterBrokerResponse::default(),
             Err(code @ ErrorCode::BrokerIdNotRegistered) => {

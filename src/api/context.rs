@@ -170,8 +170,8 @@ impl ControllerContext {
             || self.metadata.image().brokers.alive().any(|broker| is_first(broker))
     }
 
-    /// All controllers in the quorum by node id, and the node id of the active one, or -1.
-    pub(super) fn controllers(&self) -> (BTreeMap<i32, MemberAddress>, i32) {
+    /// All controllers in the quorum by node id, and the node id of the active one, or [`BrokerId::NONE`].
+    pub(super) fn controllers(&self) -> (BTreeMap<BrokerId, MemberAddress>, BrokerId) {
         let status = self.metadata.status().borrow().clone();
         let address = |member: &u64| {
             let known = MemberAddress::parse(status.address(*member)?)?;
@@ -180,7 +180,7 @@ impl ControllerContext {
         // If a node has two directories, the learner is the newer one and replaces the voter.
         let members = status.voters.keys().chain(status.learners.keys());
         let controllers = members.filter_map(address).filter(|address| address.is_controller);
-        let leader = status.leader.as_ref().and_then(address).map_or(-1, |leader| leader.node);
+        let leader = status.leader.as_ref().and_then(address).map_or(BrokerId::NONE, |leader| leader.node);
         (controllers.map(|address| (address.node, address)).collect(), leader)
     }
 }

@@ -47,7 +47,7 @@ impl Api<Node> for DescribeClusterRequest {
             Node::Controller(node) => describe_controllers(&self, node, cx.version()),
         };
         if self.unknown_tagged_fields.contains_key(&tagged::NODE_ID) {
-            let id = tagged::encode_numbers([i64::from(cx.node.config.node_id)]);
+            let id = tagged::encode_numbers([i64::from(cx.node.config.node_id.0)]);
             described.unknown_tagged_fields.insert(tagged::NODE_ID, id);
         }
         if let Some(count) = self.unknown_tagged_fields.get(&tagged::CLIENTS) {
@@ -92,7 +92,7 @@ fn describe_brokers(request: &DescribeClusterRequest, cx: &Context<Node>) -> Des
     let brokers = image.brokers.iter().filter(is_shown).filter_map(|broker| cluster_broker(cx, broker));
     DescribeClusterResponse::default()
         .with_cluster_id(cluster_id(&image))
-        .with_controller_id(BrokerId(controller(&image)))
+        .with_controller_id(BrokerId(controller(&image).0))
         .with_brokers(brokers.collect())
 }
 
@@ -113,14 +113,14 @@ fn describe_controllers(
     let (controllers, leader) = node.controllers();
     let controllers = controllers.into_values().map(|address| {
         DescribeClusterBroker::default()
-            .with_broker_id(BrokerId(address.node))
+            .with_broker_id(BrokerId(address.node.0))
             .with_host(StrBytes::from_string(address.at.host))
             .with_port(address.at.port.into())
     });
     DescribeClusterResponse::default()
         .with_endpoint_type(CONTROLLERS)
         .with_cluster_id(cluster_id(&node.metadata.image()))
-        .with_controller_id(BrokerId(leader))
+        .with_controller_id(BrokerId(leader.0))
         .with_brokers(controllers.collect())
 }
 
@@ -142,7 +142,7 @@ fn cluster_broker(cx: &Context<Node>, broker: &BrokerRegistration) -> Option<Des
     let listener = broker.listener(&cx.peer.listener)?;
     Some(
         DescribeClusterBroker::default()
-            .with_broker_id(BrokerId(broker.id))
+            .with_broker_id(BrokerId(broker.id.0))
             .with_host(StrBytes::from_string(listener.host.clone()))
             .with_port(listener.port.into())
             .with_rack(broker.rack.clone().map(StrBytes::from_string))
@@ -281,7 +281,7 @@ fn partition_response(
         .with_error_code(error)
         .with_partition_index(partition.index)
         .with_leader_id(leader)
-        .with_leader_epoch(partition.leader_epoch)
+        .with_leader_epoch(partition.leader_epoch.0)
         .with_replica_nodes(broker_ids(partition.replica_brokers()))
         .with_isr_nodes(broker_ids(partition.isr.iter().copied()))
         .with_eligible_leader_replicas(Some(broker_ids(partition.elr.iter().copied())))

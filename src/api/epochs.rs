@@ -40,7 +40,7 @@ fn partition_result(
 ) -> EpochEndOffset {
     let response = EpochEndOffset::default().with_partition(requested.partition);
     match epoch_end(cx, topic, requested) {
-        Ok((epoch, end)) => response.with_leader_epoch(epoch).with_end_offset(end),
+        Ok((epoch, end)) => response.with_leader_epoch(epoch.0).with_end_offset(end),
         Err(code) => response.with_error_code(code.code()),
     }
 }
@@ -52,6 +52,6 @@ fn epoch_end(
     requested: &OffsetForLeaderPartition,
 ) -> Result<(LeaderEpoch, Offset), ErrorCode> {
     let replica = cx.replica((*topic)?, requested.partition)?;
-    replica.check_leader(requested.current_leader_epoch)?;
-    Ok(replica.epoch_end(requested.leader_epoch).unwrap_or((-1, -1)))
+    replica.check_leader(LeaderEpoch(requested.current_leader_epoch))?;
+    Ok(replica.epoch_end(LeaderEpoch(requested.leader_epoch)).unwrap_or((LeaderEpoch::NONE, -1)))
 }

@@ -26,9 +26,9 @@ impl CurrentLeaders {
         let partition = cx.visible_topic(image, key)?.partition(partition)?;
         let leader = image.brokers.get(partition.leader?)?;
         let listener = leader.listener(&cx.peer.listener)?;
-        if self.endpoints.iter().all(|known| known.node != leader.id) {
+        if self.endpoints.iter().all(|known| known.node != leader.id.0) {
             self.endpoints.push(Endpoint {
-                node: leader.id,
+                node: leader.id.0,
                 host: StrBytes::from_string(listener.host.clone()),
                 port: listener.port.into(),
                 rack: leader.rack.clone().map(StrBytes::from_string),

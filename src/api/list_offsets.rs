@@ -8,7 +8,7 @@ use crate::services::partition_ends::LATEST;
 use crate::services::schedules::target_of;
 use bytes::Bytes;
 use common::seam;
-use common::types::{ErrorCode, TopicPartition};
+use common::types::{ErrorCode, LeaderEpoch, TopicPartition};
 use metadata::change::Operation;
 use replication::partition::replica::Isolation;
 use std::collections::{HashMap, HashSet};
@@ -108,7 +108,7 @@ fn partition_response(
                 response.unknown_tagged_fields.insert(tagged::IS_SCHEDULE, Bytes::new());
             }
             if cx.version() >= EPOCH_SINCE {
-                response.with_leader_epoch(offset.leader_epoch)
+                response.with_leader_epoch(offset.leader_epoch.0)
             } else {
                 response
             }
@@ -123,7 +123,7 @@ fn offset(
     isolation: Isolation,
 ) -> Result<Option<TimestampedOffset>, ErrorCode> {
     let replica = cx.replica((*topic)?, requested.partition_index)?;
-    replica.check_leader(requested.current_leader_epoch)?;
+    replica.check_leader(LeaderEpoch(requested.current_leader_epoch))?;
     let has = |(_, since): (i64, i16)| cx.version() >= since;
     match requested.timestamp {
         LATEST => replica.latest(isolation).map(Some),
@@ -157,7 +157,8 @@ fn records_in_flight(cx: &Context, topic: &TopicLookup<'_>, partition: i32, grou
 }
 
 /// There is no tiered storage.
-const NOTHING_TIERED: TimestampedOffset = TimestampedOffset { offset: -1, timestamp: -1, leader_epoch: -1 };
+const NOTHING_TIERED: TimestampedOffset =
+    TimestampedOffset { offset: -1, timestamp: -1, leader_epoch: LeaderEpoch::NONE };
 
 fn error_in(version: i16, code: ErrorCode) -> ErrorCode {
     match code {

@@ -63,7 +63,7 @@ impl Api for MetadataRequest {
         let response = MetadataResponse::default()
             .with_brokers(brokers(&cx, &image))
             .with_cluster_id(image.cluster_id.clone().map(StrBytes::from_string))
-            .with_controller_id(messages::BrokerId(controller(&image)))
+            .with_controller_id(messages::BrokerId(controller(&image).0))
             .with_topics(topics.collect());
         Ok(ApiReply::Now(match cx.version() {
             8..=10 => response.with_cluster_authorized_operations(cluster),
@@ -218,7 +218,7 @@ fn partition_response(
         .with_error_code(error)
         .with_partition_index(partition.index)
         .with_leader_id(leader)
-        .with_leader_epoch(partition.leader_epoch)
+        .with_leader_epoch(partition.leader_epoch.0)
         .with_replica_nodes(broker_ids(partition.replica_brokers()))
         .with_isr_nodes(broker_ids(partition.isr.iter().copied()))
         .with_offline_replicas(broker_ids(offline_replicas(image, partition)))
@@ -229,7 +229,7 @@ const NO_LEADER: (messages::BrokerId, i16) = (messages::BrokerId(-1), ErrorCode:
 /// The leader, or LEADER_NOT_AVAILABLE if there is none or its broker is not alive.
 pub(super) fn leader_of(image: &MetadataImage, partition: &PartitionImage) -> (messages::BrokerId, i16) {
     match partition.leader.filter(|leader| image.brokers.is_alive(*leader)) {
-        Some(leader) => (messages::BrokerId(leader), 0),
+        Some(leader) => (messages::BrokerId(leader.0), 0),
         None => NO_LEADER,
     }
 }
@@ -247,7 +247,11 @@ pub(super) fn offline_replicas(
 }
 
 pub(super) fn broker_ids(ids: impl Iterator<Item = BrokerId>) -> Vec<messages::BrokerId> {
-    ids.map(messages::BrokerId).collect()
+    ids.map(|id| messages::BrokerId(id.0)).collect()
+}
+
+pub(super) fn requested_brokers(ids: &[messages::BrokerId]) -> Vec<BrokerId> {
+    ids.iter().map(|id| BrokerId(id.0)).collect()
 }
 
 pub(super) fn topic_name(name: &str) -> TopicName {
@@ -266,7 +270,7 @@ pub(super) fn controller(image: &MetadataImage) -> BrokerId {
         .controller
         .filter(alive)
         .or_else(|| image.brokers.alive().next().map(|broker| broker.id))
-        .unwrap_or(-1)
+        .unwrap_or(BrokerId::NONE)
 }
 
 /// Brokers that are alive or were until a moment ago. librdkafka removes a broker that is missing in the response, and
@@ -280,7 +284,7 @@ fn brokers(cx: &Context, image: &MetadataImage) -> Vec<MetadataResponseBroker> {
 fn metadata_broker(cx: &Context, broker: &BrokerRegistration) -> Option<MetadataResponseBroker> {
     let listener = broker.listener(&cx.peer.listener)?;
     let address = MetadataResponseBroker::default()
-        .with_node_id(messages::BrokerId(broker.id))
+        .with_node_id(messages::BrokerId(broker.id.0))
         .with_host(StrBytes::from_string(listener.host.clone()))
         .with_port(listener.port.into());
     Some(match cx.version() {
@@ -292,11 +296,12 @@ fn metadata_broker(cx: &Context, broker: &BrokerRegistration) -> Option<Metadata
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::types::Uuid;
+    use common::types::{LeaderEpoch, PartitionEpoch, Uuid};
     use metadata::change::{Change, PartitionChanged, TopicCreated};
     use metadata::image::BrokerRegistration;
 
-    fn led_by(leader: BrokerId) -> PartitionImage {
+    fn led_by(leader: i32) -> PartitionImage {
+        let leader = BrokerId(leader);
         PartitionImage {
             index: 0,
             replicas: vec![],
@@ -305,8 +310,8 @@ mod tests {
             leader: Some(leader),
             last_known_leader: None,
             recovery: Default::default(),
-            leader_epoch: 3,
-            partition_epoch: 3,
+            leader_epoch: LeaderEpoch(3),
+            partition_epoch: PartitionEpoch(3),
             adding: vec![],
             removing: vec![],
             released: vec![],
@@ -324,8 +329,8 @@ mod tests {
             image.apply_all(&[created, partition]).unwrap();
         }
         let waits = |name, lost: &[BrokerId]| is_led_by(image.topics.by_name(name).unwrap(), lost);
-        assert!(waits("a", &[1]) && waits("b", &[1, 2]));
-        assert!(!waits("b", &[1, 3]));
+        assert!(waits("a", &[BrokerId(1)]) && waits("b", &[1, 2].map(BrokerId)));
+        assert!(!waits("b", &[1, 3].map(BrokerId)));
     }
 
     #[test]
@@ -346,11 +351,11 @@ mod tests {
             let mut image = MetadataImage::default();
             image.apply_all(&[Change::BrokerRegistered(broker)]).unwrap();
             let replicas = vec![
-                ReplicaPlacement { broker: 1, directory },
-                ReplicaPlacement { broker: 2, directory: online },
+                ReplicaPlacement { broker: BrokerId(1), directory },
+                ReplicaPlacement { broker: BrokerId(2), directory: online },
             ];
             let partition = PartitionImage { replicas, ..led_by(1) };
-            assert_eq!(offline_replicas(&image, &partition).collect::<Vec<_>>(), expected);
+            assert_eq!(offline_replicas(&image, &partition).map(|id| id.0).collect::<Vec<_>>(), expected);
         }
     }
 
@@ -362,7 +367,7 @@ mod tests {
             let partition = partition_response(&image, &led_by(1), lost);
             (partition.leader_id.0, partition.error_code, partition.leader_epoch)
         };
-        assert_eq!(leader(&[2]), (1, 0, 3));
-        assert_eq!(leader(&[2, 1]), (-1, ErrorCode::LeaderNotAvailable.code(), 3));
+        assert_eq!(leader(&[BrokerId(2)]), (1, 0, 3));
+        assert_eq!(leader(&[2, 1].map(BrokerId)), (-1, ErrorCode::LeaderNotAvailable.code(), 3));
     }
 }

@@ -14,11 +14,11 @@ use super::metadata::is_internal;
 use super::transactions::{Verification, verify};
 use super::{Api, ApiReply, Handled, metadata_lag};
 use common::seam;
-use common::types::{ErrorCode, LeaderEpoch, Now, ProducerIdAndEpoch, Uuid, Wall, millis};
+use common::types::{BrokerId, ErrorCode, LeaderEpoch, Now, ProducerIdAndEpoch, Uuid, Wall, millis};
 use futures_util::future::BoxFuture;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::produce_response::*;
-use kafka_protocol::messages::{BrokerId, ProduceRequest, ProduceResponse, TopicName, TransactionalId};
+use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName, TransactionalId};
 use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;
 use metadata::image::TopicImage;
@@ -394,7 +394,7 @@ fn needs_leader(version: i16, outcome: &Result<AppendOutcome, AppendRejected>) -
 
 fn endpoint(leader: Endpoint) -> NodeEndpoint {
     NodeEndpoint::default()
-        .with_node_id(BrokerId(leader.node))
+        .with_node_id(leader.node.into())
         .with_host(leader.host)
         .with_port(leader.port)
         .with_rack(leader.rack)
@@ -403,7 +403,7 @@ fn endpoint(leader: Endpoint) -> NodeEndpoint {
 fn partition_response(
     index: i32,
     outcome: Result<AppendOutcome, AppendRejected>,
-    leader: Option<(i32, LeaderEpoch)>,
+    leader: Option<(BrokerId, LeaderEpoch)>,
 ) -> PartitionProduceResponse {
     let response = PartitionProduceResponse::default().with_index(index);
     let response = match outcome {
@@ -415,7 +415,7 @@ fn partition_response(
     };
     match leader {
         Some((id, epoch)) => response.with_current_leader(
-            LeaderIdAndEpoch::default().with_leader_id(BrokerId(id)).with_leader_epoch(epoch),
+            LeaderIdAndEpoch::default().with_leader_id(id.0.into()).with_leader_epoch(epoch.0),
         ),
         None => response,
     }

@@ -51,6 +51,6 @@ fn producer_state((id, producer): &(i64, storage::producers::ProducerState)) -> 
         .with_producer_epoch(producer.epoch.into())
         .with_last_sequence(producer.last_sequence())
         .with_last_timestamp(producer.last_timestamp)
-        .with_coordinator_epoch(producer.coordinator_epoch)
+        .with_coordinator_epoch(producer.coordinator_epoch.0)
         .with_current_txn_start_offset(producer.txn_first_offset.unwrap_or(-1))
 }

@@ -63,7 +63,7 @@ fn quorum_response(
     let states =
         |replicas: &[QuorumReplica]| replicas.iter().map(|replica| replica_state(version, replica)).collect();
     let partition = PartitionData::default()
-        .with_leader_id(BrokerId(quorum.leader))
+        .with_leader_id(BrokerId(quorum.leader.0))
         .with_leader_epoch(quorum.epoch)
         .with_high_watermark(quorum.high_watermark)
         .with_current_voters(states(&quorum.voters))
@@ -79,7 +79,7 @@ fn quorum_response(
 
 fn replica_state(version: i16, replica: &QuorumReplica) -> ReplicaState {
     let state = ReplicaState::default()
-        .with_replica_id(BrokerId(replica.node))
+        .with_replica_id(BrokerId(replica.node.0))
         .with_log_end_offset(replica.log_end)
         .with_last_fetch_timestamp(replica.last_fetch)
         .with_last_caught_up_timestamp(replica.last_caught_up);
@@ -95,8 +95,8 @@ fn voter_nodes(node: &ControllerContext, voters: &[QuorumReplica]) -> Vec<descri
             .with_name(StrBytes::from_string(name.to_owned()))
             .with_host(StrBytes::from_string(voter.host.clone()))
             .with_port(voter.port);
-        if nodes.iter().all(|node| node.node_id.0 != voter.node) {
-            let node = describe_quorum_response::Node::default().with_node_id(BrokerId(voter.node));
+        if nodes.iter().all(|node| node.node_id.0 != voter.node.0) {
+            let node = describe_quorum_response::Node::default().with_node_id(BrokerId(voter.node.0));
             nodes.push(node.with_listeners(vec![listener]));
         }
     }

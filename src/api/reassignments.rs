@@ -2,7 +2,7 @@
 
 use super::authorizer::Resource;
 use super::context::Context;
-use super::metadata::{broker_ids, topic_name};
+use super::metadata::{broker_ids, requested_brokers, topic_name};
 use super::{Api, ApiReply, Handled};
 use common::types::ErrorCode;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
@@ -54,7 +54,7 @@ fn requested(topic: &ReassignableTopic) -> impl Iterator<Item = Reassignment> {
     topic.partitions.iter().map(|partition| Reassignment {
         topic: topic.name.to_string(),
         partition: partition.partition_index,
-        target: partition.replicas.as_ref().map(|brokers| brokers.iter().map(|broker| broker.0).collect()),
+        target: partition.replicas.as_deref().map(requested_brokers),
     })
 }
 

@@ -5,7 +5,7 @@ use super::authorizer::Resource;
 use super::context::Context;
 use super::fetch::session::TopicKey;
 use super::limits::MutationQuota;
-use super::metadata::topic_name;
+use super::metadata::{requested_brokers, topic_name};
 use super::reply::message;
 use super::restored_topics::{asks_for_restore, restore_topics};
 use super::topic_log::{TopicChange, log_topic_change};
@@ -115,9 +115,9 @@ fn creation_refusal(cx: &Context, topic: &CreatableTopic) -> Option<CreatableTop
 }
 
 fn new_topic(topic: CreatableTopic) -> NewTopic {
-    let brokers = |ids: Vec<BrokerId>| ids.into_iter().map(|id| id.0).collect();
     let assignments = topic.assignments.into_iter();
-    let assignments = assignments.map(|replicas| (replicas.partition_index, brokers(replicas.broker_ids)));
+    let assignments =
+        assignments.map(|replicas| (replicas.partition_index, requested_brokers(&replicas.broker_ids)));
     let text = |value: StrBytes| value.to_string();
     NewTopic {
         name: topic.name.to_string(),
@@ -342,9 +342,8 @@ fn partitions_result(name: &str, refusal: Option<ApiError>) -> CreatePartitionsT
 }
 
 fn new_partitions(topic: CreatePartitionsTopic) -> NewPartitions {
-    let brokers = |ids: Vec<BrokerId>| ids.into_iter().map(|id| id.0).collect();
     let assigned = |all: Vec<create_partitions_request::CreatePartitionsAssignment>| {
-        all.into_iter().map(|replicas| brokers(replicas.broker_ids)).collect()
+        all.into_iter().map(|replicas| requested_brokers(&replicas.broker_ids)).collect()
     };
     NewPartitions {
         topic: topic.name.to_string(),

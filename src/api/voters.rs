@@ -4,7 +4,7 @@ use super::authorizer::Resource;
 use super::context::{Context, ControllerContext, Node};
 use super::reply::message;
 use super::{Api, ApiReply, Handled};
-use common::types::{ErrorCode, Uuid, millis};
+use common::types::{BrokerId, ErrorCode, Uuid, millis};
 use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;
 use peer::{QuorumError, ReplicaKey};
@@ -32,7 +32,7 @@ impl Api<Node> for AddRaftVoterRequest {
 /// the name of a controller listener of this cluster. Returns once the new voters are committed, also if the client
 /// would be content with less.
 async fn add_voter(request: AddRaftVoterRequest, node: &ControllerContext) -> Result<(), QuorumError> {
-    let voter = voter(node, &request.cluster_id, request.voter_id, request.voter_directory_id)?;
+    let voter = voter(node, &request.cluster_id, BrokerId(request.voter_id), request.voter_directory_id)?;
     let names = &node.config.controller_listener_names;
     let is_known =
         |name: &str| names.is_empty() || names.iter().any(|known| known.eq_ignore_ascii_case(name));
@@ -49,7 +49,7 @@ impl Api<Node> for RemoveRaftVoterRequest {
     async fn handle(self, cx: Context<Node>) -> Handled<RemoveRaftVoterResponse> {
         cx.authorize(Operation::Alter, Resource::Cluster)?;
         let removed = async {
-            let voter = voter(&cx.node, &self.cluster_id, self.voter_id, self.voter_directory_id)?;
+            let voter = voter(&cx.node, &self.cluster_id, BrokerId(self.voter_id), self.voter_directory_id)?;
             cx.node.quorum.remove_voter(voter).await
         };
         Ok(ApiReply::Now(match removed.await {
@@ -67,7 +67,7 @@ impl Api<Node> for RemoveRaftVoterRequest {
 fn voter(
     node: &ControllerContext,
     requested_cluster: &Option<StrBytes>,
-    id: i32,
+    id: BrokerId,
     directory: Uuid,
 ) -> Result<ReplicaKey, QuorumError> {
     let cluster = node.metadata.image().cluster_id.clone().unwrap_or_default();
@@ -75,7 +75,7 @@ fn voter(
         let why = format!("this is cluster {cluster}, not {}", other.as_str());
         return Err(QuorumError { code: ErrorCode::InconsistentClusterId, why });
     }
-    if id < 0 || directory.is_nil() {
+    if id.known().is_none() || directory.is_nil() {
         let why = "a voter requires a node id and a metadata directory id".into();
         return Err(QuorumError { code: ErrorCode::InvalidRequest, why });
     }

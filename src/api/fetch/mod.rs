@@ -12,7 +12,7 @@ use super::{Api, ApiReply, Handled, reply};
 use common::metrics::{REQUESTS, RequestKind, RequestTimer};
 use common::quota::QuotaBucket;
 use common::seam;
-use common::types::{ErrorCode, Uuid};
+use common::types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Uuid};
 use futures_util::FutureExt;
 use indexmap::IndexMap;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -378,12 +378,12 @@ fn numbered((number, (key, request)): (usize, (PartitionKey, PartitionRequest)))
 fn reader(request: &FetchRequest, cx: &Context) -> Reader {
     let version = cx.version();
     let (id, broker_epoch) = match &request.replica_state {
-        state if version >= REPLICA_STATE_VERSION => (state.replica_id.0, state.replica_epoch),
-        _ => (request.replica_id.0, -1),
+        state if version >= REPLICA_STATE_VERSION => (state.replica_id, BrokerEpoch(state.replica_epoch)),
+        _ => (request.replica_id, BrokerEpoch::NONE),
     };
-    match id {
-        id if id >= 0 => Reader::Follower { id, broker_epoch, is_broker: cx.node.is_broker(&cx.peer) },
-        _ => Reader::Consumer {
+    match BrokerId(id.0).known() {
+        Some(id) => Reader::Follower { id, broker_epoch, is_broker: cx.node.is_broker(&cx.peer) },
+        None => Reader::Consumer {
             isolation: Isolation::from_wire(request.isolation_level),
             may_follow: version >= RACK_VERSION,
         },
@@ -398,8 +398,8 @@ fn session_request(request: &FetchRequest, version: i16) -> SessionRequest {
             let request = PartitionRequest {
                 fetch_offset: partition.fetch_offset,
                 max_bytes: partition.partition_max_bytes,
-                current_leader_epoch: partition.current_leader_epoch,
-                last_fetched_epoch: partition.last_fetched_epoch,
+                current_leader_epoch: LeaderEpoch(partition.current_leader_epoch),
+                last_fetched_epoch: LeaderEpoch(partition.last_fetched_epoch),
                 log_start: partition.log_start_offset,
             };
             ((key.clone(), partition.partition), request)

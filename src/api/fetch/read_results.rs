@@ -4,7 +4,7 @@ use super::session::{PartitionKey, PartitionRequest, SentOffsets, TopicKey};
 use crate::api::context::Context;
 use crate::api::leaders::CurrentLeaders;
 use common::metrics::TopicCount;
-use common::types::{BrokerId, ErrorCode, Offset};
+use common::types::{BrokerEpoch, BrokerId, ErrorCode, Offset};
 use metadata::MetadataImage;
 use metadata::change::Operation;
 use metadata::image::TopicImage;
@@ -31,7 +31,7 @@ pub(super) enum Reader {
     },
     Follower {
         id: BrokerId,
-        broker_epoch: i64,
+        broker_epoch: BrokerEpoch,
         /// The client is a broker. Other clients may not read as followers.
         is_broker: bool,
     },
@@ -233,7 +233,7 @@ impl ReadResults {
             Ok(found) => {
                 let mut result = result_of(key, replica, found, max_bytes);
                 result.is_urgent |= preferred.is_some();
-                result.reply.preferred_read_replica = preferred.unwrap_or(-1);
+                result.reply.preferred_read_replica = preferred.unwrap_or(BrokerId::NONE).0;
                 result
             }
             Err(code) => {
@@ -258,7 +258,7 @@ impl ReadResults {
             index: key.1,
             error: code.code(),
             log_start_offset: log_start.unwrap_or(-1),
-            current_leader,
+            current_leader: current_leader.map(|(id, epoch)| (id.0, epoch.0)),
             ..PartitionReply::default()
         };
         ReadResult { key: key.clone(), reply, bytes: 0, readable: 0, is_urgent: true, source: None }
@@ -309,7 +309,7 @@ fn result_of(key: &PartitionKey, replica: Arc<Replica>, found: ReadRecords, max_
         high_watermark: found.high_watermark,
         last_stable_offset: found.last_stable,
         log_start_offset: found.log_start,
-        diverging_epoch: found.diverging_epoch,
+        diverging_epoch: found.diverging_epoch.map(|(epoch, end)| (epoch.0, end)),
         aborted: found.aborted,
         records: found.slices.into_iter().map(ResponseChunk::File).collect(),
         ..PartitionReply::default()

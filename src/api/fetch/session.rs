@@ -386,6 +386,11 @@ fn partition(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use common::types::{BrokerEpoch, BrokerId};
+
+    fn process(id: i32, broker_epoch: i64) -> FollowerProcess {
+        FollowerProcess { id: BrokerId(id), broker_epoch: BrokerEpoch(broker_epoch) }
+    }
 
     fn key(partition: i32) -> PartitionKey {
         (TopicKey::Id(Uuid::from_u128(7)), partition)
@@ -395,8 +400,8 @@ mod tests {
         PartitionRequest {
             fetch_offset,
             max_bytes: 1,
-            current_leader_epoch: -1,
-            last_fetched_epoch: -1,
+            current_leader_epoch: LeaderEpoch::NONE,
+            last_fetched_epoch: LeaderEpoch::NONE,
             log_start: -1,
         }
     }
@@ -502,7 +507,7 @@ mod tests {
 
     #[test]
     fn a_follower_session_belongs_to_one_process() {
-        let of = |broker_epoch| Some(FollowerProcess { id: 2, broker_epoch });
+        let of = |broker_epoch| Some(process(2, broker_epoch));
         let sessions = FetchSessionCache::new(10);
         let first = SessionRequest { follower: of(7), ..request(0, 0, &[0, 1]) };
         assert!(matches!(sessions.resolve(&first, || 9, at(0)), Ok(SessionMode::Full(_))));
@@ -520,7 +525,7 @@ mod tests {
     fn abandoned_follower_sessions_end() {
         let sessions = FetchSessionCache::new(10);
         let open = |id, follower, broker_epoch, now| {
-            let follower = Some(FollowerProcess { id: follower, broker_epoch });
+            let follower = Some(process(follower, broker_epoch));
             match sessions.resolve(&SessionRequest { follower, ..request(0, 0, &[0]) }, || id, now) {
                 Ok(SessionMode::Full(session)) => session,
                 _ => panic!("a session"),
@@ -534,10 +539,7 @@ mod tests {
         let last = open(4, 2, 8, at(11));
         assert_eq!([&other, &given_up, &last].map(is_active), [true, false, true]);
         assert_eq!(sessions.inner.lock().len(), 2);
-        let begin_anew = SessionRequest {
-            follower: Some(FollowerProcess { id: 2, broker_epoch: 8 }),
-            ..request(4, 0, &[0])
-        };
+        let begin_anew = SessionRequest { follower: Some(process(2, 8)), ..request(4, 0, &[0]) };
         assert!(sessions.resolve(&begin_anew, || 5, at(12)).is_ok());
         assert!(!is_active(&last));
     }

@@ -134,7 +134,7 @@ fn address(cx: &Context, topic: &str, key: &str) -> Option<CoordinatorAddress> {
     let listener = leader.listener(&cx.peer.listener)?;
     let host = text(listener.host.clone());
     let port = listener.port.into();
-    Some(CoordinatorAddress { node: BrokerId(leader.id), host, port })
+    Some(CoordinatorAddress { node: BrokerId(leader.id.0), host, port })
 }
 
 /// If this broker coordinates the group, waits until it has loaded it. The client may know the new coordinator from

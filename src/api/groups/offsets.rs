@@ -14,7 +14,7 @@ use crate::api::request_merge::{MergedTopics, first_of_each, merged};
 use crate::api::topics::by_name;
 use crate::api::{Api, ApiReply, Handled};
 use crate::services::metadata_wait::catch_up;
-use common::types::{ErrorCode, Uuid};
+use common::types::{ErrorCode, LeaderEpoch, Uuid};
 use coordinator::group::command::*;
 use coordinator::group::groups::GroupCoordinator;
 use indexmap::IndexMap;
@@ -151,7 +151,7 @@ fn commit_partition(requested: &OffsetCommitRequestPartition) -> CommitPartition
     CommitPartition {
         partition: requested.partition_index,
         offset: requested.committed_offset,
-        leader_epoch: requested.committed_leader_epoch,
+        leader_epoch: LeaderEpoch(requested.committed_leader_epoch),
         metadata: requested.committed_metadata.as_ref().map(string),
     }
 }
@@ -294,7 +294,15 @@ fn visible_offsets(
 fn no_offset(partition: i32, error: Option<ErrorCode>) -> FetchedOffset {
     let metadata = String::new();
     let topic_id = Uuid::nil();
-    FetchedOffset { partition, offset: -1, leader_epoch: -1, log_epoch: None, metadata, topic_id, error }
+    FetchedOffset {
+        partition,
+        offset: -1,
+        leader_epoch: LeaderEpoch::NONE,
+        log_epoch: None,
+        metadata,
+        topic_id,
+        error,
+    }
 }
 
 async fn fetch_one(node: Arc<BrokerContext>, fetch: FetchOffsets) -> (FetchOffsets, FetchOffsetsReply) {
@@ -319,7 +327,7 @@ async fn without_recreated(
     let known = image();
     for FetchedTopic { name, partitions } in reply.iter_mut().flatten() {
         for offset in partitions.iter_mut().filter(|offset| is_for_other_topic(&known, name, offset)) {
-            (offset.offset, offset.leader_epoch) = (-1, -1);
+            (offset.offset, offset.leader_epoch) = (-1, LeaderEpoch::NONE);
             offset.metadata.clear();
         }
     }
@@ -393,7 +401,7 @@ fn batch_partition(fetched: FetchedOffset) -> OffsetFetchResponsePartitions {
     OffsetFetchResponsePartitions::default()
         .with_partition_index(fetched.partition)
         .with_committed_offset(fetched.offset)
-        .with_committed_leader_epoch(fetched.leader_epoch)
+        .with_committed_leader_epoch(fetched.leader_epoch.0)
         .with_metadata(Some(text(fetched.metadata)))
         .with_error_code(code_of(fetched.error))
 }
@@ -430,7 +438,7 @@ fn group_partition(fetched: FetchedOffset) -> OffsetFetchResponsePartition {
     OffsetFetchResponsePartition::default()
         .with_partition_index(fetched.partition)
         .with_committed_offset(fetched.offset)
-        .with_committed_leader_epoch(fetched.leader_epoch)
+        .with_committed_leader_epoch(fetched.leader_epoch.0)
         .with_metadata(Some(text(fetched.metadata)))
         .with_error_code(code_of(fetched.error))
 }
@@ -503,8 +511,8 @@ mod tests {
         let partitions = topics.iter().map(|topic| FetchedOffset {
             partition: 0,
             offset: 7,
-            leader_epoch: 3,
-            log_epoch: Some(3),
+            leader_epoch: LeaderEpoch(3),
+            log_epoch: Some(LeaderEpoch(3)),
             metadata: "m".into(),
             topic_id: Uuid::from_u128(*topic),
             error: None,
@@ -514,7 +522,7 @@ mod tests {
 
     fn offsets(reply: FetchOffsetsReply) -> Vec<(i64, i32, String)> {
         let partitions = reply.unwrap().into_iter().flat_map(|topic| topic.partitions);
-        partitions.map(|fetched| (fetched.offset, fetched.leader_epoch, fetched.metadata)).collect()
+        partitions.map(|fetched| (fetched.offset, fetched.leader_epoch.0, fetched.metadata)).collect()
     }
 
     #[test]

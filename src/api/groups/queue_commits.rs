@@ -35,7 +35,7 @@ pub(super) async fn reset_invalid_offsets(
             let epoch = partition.leader_epoch;
             epochs.push((at, epoch));
             // A commit counts only up to the end of its leader epoch, so it is harmless if that gets no more records.
-            let has_ended = (0..epoch).contains(&offset.leader_epoch)
+            let has_ended = (LeaderEpoch(0)..epoch).contains(&offset.leader_epoch)
                 || (partition.leader.is_none() && offset.leader_epoch <= epoch);
             if !has_ended {
                 let key = SharePartitionKey { group: commit.group.clone(), partition: at };
@@ -78,7 +78,7 @@ async fn reset_if_invalid(
             "offset {offset} committed for queue {topic}-{partition} is beyond the log end offset {end}; \
              using the log start offset {start} instead. To skip records, use `drave group seek`"
         );
-        (commit.offset, commit.leader_epoch) = (start, -1);
+        (commit.offset, commit.leader_epoch) = (start, LeaderEpoch::NONE);
     }
     Ok(())
 }

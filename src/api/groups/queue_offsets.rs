@@ -5,7 +5,7 @@
 
 use crate::api::context::BrokerContext;
 use crate::services::metadata_wait::catch_up;
-use common::types::{ErrorCode, Offset, SharePartitionKey, TopicPartition};
+use common::types::{ErrorCode, LeaderEpoch, Offset, SharePartitionKey, TopicPartition};
 use coordinator::group::command::{FetchOffsets, FetchOffsetsReply, FetchedOffset, FetchedTopic};
 use futures_util::future::join_all;
 
@@ -63,11 +63,13 @@ async fn check(
         // A leader of release 0.3.0. Its log begins at 0 unless the group was added later.
         Err(ErrorCode::UnsupportedVersion) => found.offset.max(0),
         // The consumer validates an offset with an epoch itself (KIP-320), and only tools ask for all offsets.
-        Err(_) if (found.offset >= 0 && found.leader_epoch >= 0) || fetch.topics.is_none() => found.offset,
+        Err(_) if (found.offset >= 0 && found.leader_epoch.known().is_some()) || fetch.topics.is_none() => {
+            found.offset
+        }
         Err(_) => return Err(ErrorCode::CoordinatorLoadInProgress),
     };
     if valid != found.offset {
-        (found.offset, found.leader_epoch) = (valid, -1);
+        (found.offset, found.leader_epoch) = (valid, LeaderEpoch::NONE);
     }
     Ok(())
 }

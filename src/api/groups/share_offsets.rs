@@ -160,7 +160,7 @@ fn topic_response(
             Some(Err(code)) => response.with_error_code(code.code()),
             Some(Ok(summary)) => response
                 .with_start_offset(summary.start_offset.unwrap_or(UNKNOWN))
-                .with_leader_epoch(summary.leader_epoch.max(0))
+                .with_leader_epoch(summary.leader_epoch.0.max(0))
                 .with_lag(lag(&summary, ends.get(&at).copied()))
                 .with_error_message(unwritten_dead_letters(&summary)),
         }

@@ -105,7 +105,7 @@ fn response(
         };
         let hint = leader_hint(cx, &image, &mut leaders, at, code);
         let leader = hint.map_or_else(LeaderIdAndEpoch::default, |(id, epoch)| {
-            LeaderIdAndEpoch::default().with_leader_id(id).with_leader_epoch(epoch)
+            LeaderIdAndEpoch::default().with_leader_id(id.0).with_leader_epoch(epoch.0)
         });
         data.with_error_code(code.code()).with_current_leader(leader)
     };

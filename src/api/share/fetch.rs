@@ -209,7 +209,7 @@ fn response(
     let mut hint = |at, code| {
         let hint = leader_hint(cx, &image, &mut leaders, at, code);
         hint.map_or_else(LeaderIdAndEpoch::default, |(id, epoch)| {
-            LeaderIdAndEpoch::default().with_leader_id(id).with_leader_epoch(epoch)
+            LeaderIdAndEpoch::default().with_leader_id(id.0).with_leader_epoch(epoch.0)
         })
     };
     let mut partitions = BTreeMap::<TopicPartition, PartitionData>::new();

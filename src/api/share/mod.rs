@@ -44,7 +44,7 @@ fn authorize_member<'a>(
 fn led_replica(cx: &Context, image: &MetadataImage, at: TopicPartition) -> Result<Arc<Replica>, ErrorCode> {
     let topic = cx.topic(image, &TopicKey::Id(at.topic), Operation::Read)?;
     let replica = cx.replica(topic, at.partition)?;
-    replica.check_leader(-1)?;
+    replica.check_leader(LeaderEpoch::NONE)?;
     Ok(replica)
 }
 
@@ -56,7 +56,8 @@ fn leader_hint(
     at: TopicPartition,
     code: ErrorCode,
 ) -> Option<(BrokerId, LeaderEpoch)> {
-    let hint = || leaders.hint(cx, image, &TopicKey::Id(at.topic), at.partition).unwrap_or((-1, -1));
+    let unknown = (BrokerId::NONE, LeaderEpoch::NONE);
+    let hint = || leaders.hint(cx, image, &TopicKey::Id(at.topic), at.partition).unwrap_or(unknown);
     (code == ErrorCode::NotLeaderOrFollower).then(hint)
 }
 

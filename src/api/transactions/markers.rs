@@ -5,7 +5,7 @@ use crate::api::context::{BrokerContext, Context, Envelope};
 use crate::api::reply;
 use crate::services::markers;
 use bytes::Bytes;
-use common::types::{ErrorCode, ProducerIdAndEpoch};
+use common::types::{ErrorCode, LeaderEpoch, ProducerIdAndEpoch};
 use futures_util::future::{BoxFuture, FutureExt, join_all};
 use kafka_protocol::messages::write_txn_markers_response::*;
 use kafka_protocol::messages::{ProducerId, WriteTxnMarkersResponse};
@@ -53,7 +53,7 @@ async fn write_all(node: &BrokerContext, marker: TxnMarker) -> WritableTxnMarker
     let written = TransactionMarker {
         producer: ProducerIdAndEpoch { id: marker.producer_id, epoch: marker.producer_epoch },
         committed: marker.committed,
-        coordinator_epoch: marker.coordinator_epoch,
+        coordinator_epoch: LeaderEpoch(marker.coordinator_epoch),
         bumps_epoch: marker.transaction_version >= 2,
     };
     let topics = marker.topics.iter().map(async |(topic, partitions)| {
