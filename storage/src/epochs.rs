@@ -3,10 +3,22 @@
 
 use thiserror::Error;
 
+crate::integer_newtype! {
+    /// Increases with each change of a partition's leader. A coordinator epoch is the leader epoch of the coordinator's
+    /// partition.
+    LeaderEpoch(i32)
+}
+
+impl LeaderEpoch {
+    pub const fn next(self) -> Self {
+        Self(self.0 + 1)
+    }
+}
+
 /// An epoch and the offset of its first record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEntry {
-    pub epoch: i32,
+    pub epoch: LeaderEpoch,
     pub start_offset: i64,
 }
 
@@ -25,7 +37,7 @@ pub struct EpochCache {
 impl EpochCache {
     /// Creates the cache from the entries of `leader-epoch-checkpoint`.
     pub fn from_entries(entries: Vec<EpochEntry>) -> Result<Self, EpochError> {
-        let negative = entries.iter().find(|e| e.epoch < 0 || e.start_offset < 0);
+        let negative = entries.iter().find(|e| e.epoch.known().is_none() || e.start_offset < 0);
         let disorder = entries
             .windows(2)
             .find(|pair| pair[0].epoch >= pair[1].epoch || pair[0].start_offset >= pair[1].start_offset);
@@ -55,8 +67,11 @@ impl EpochCache {
 
     /// Records that `epoch` starts at `start_offset`. Removes entries that contradict it, because the batches in the
     /// log are authoritative.
-    pub fn assign(&mut self, epoch: i32, start_offset: i64) {
-        if epoch < 0 || start_offset < 0 || self.latest().is_some_and(|last| last.epoch == epoch) {
+    pub fn assign(&mut self, epoch: LeaderEpoch, start_offset: i64) {
+        if epoch.known().is_none()
+            || start_offset < 0
+            || self.latest().is_some_and(|last| last.epoch == epoch)
+        {
             return;
         }
         // A leader that wrote nothing left an entry at the log end offset. The older epoch before it is still valid,
@@ -70,8 +85,8 @@ impl EpochCache {
 
     /// The largest known epoch up to `epoch`, and its end offset: the start of the next epoch, or the log end offset.
     /// `None` if the epoch is undefined.
-    pub fn end_offset_for(&self, epoch: i32, log_end: i64) -> Option<(i32, i64)> {
-        let latest = self.latest().filter(|_| epoch >= 0)?;
+    pub fn end_offset_for(&self, epoch: LeaderEpoch, log_end: i64) -> Option<(LeaderEpoch, i64)> {
+        let latest = self.latest().filter(|_| epoch.known().is_some())?;
         if epoch == latest.epoch {
             return Some((epoch, log_end));
         }
@@ -85,7 +100,7 @@ impl EpochCache {
     }
 
     /// The epoch of the record at `offset`.
-    pub fn epoch_at(&self, offset: i64) -> Option<i32> {
+    pub fn epoch_at(&self, offset: i64) -> Option<LeaderEpoch> {
         let above = self.entries.partition_point(|e| e.start_offset <= offset);
         self.entries[..above].last().map(|e| e.epoch)
     }
@@ -123,15 +138,15 @@ mod tests {
 
     fn cache(entries: &[(i32, i64)]) -> EpochCache {
         let mut cache = EpochCache::default();
-        entries.iter().for_each(|(epoch, start_offset)| cache.assign(*epoch, *start_offset));
+        entries.iter().for_each(|(epoch, start_offset)| cache.assign(LeaderEpoch(*epoch), *start_offset));
         cache
     }
 
     #[test]
     fn replacing_an_empty_epoch_keeps_older_epochs() {
         let mut cache = cache(&[(1, 0), (3, 5), (4, 8)]);
-        cache.assign(3, 8);
-        let left: Vec<_> = cache.entries().iter().map(|e| (e.epoch, e.start_offset)).collect();
+        cache.assign(LeaderEpoch(3), 8);
+        let left: Vec<_> = cache.entries().iter().map(|e| (e.epoch.0, e.start_offset)).collect();
         assert_eq!(left, [(1, 0), (3, 5)]);
     }
 
@@ -139,9 +154,9 @@ mod tests {
     fn deleted_epochs_differ_from_unknown_epochs() {
         let mut within = cache(&[(1, 0), (4, 90)]);
         within.truncate_from_start(95);
-        assert_eq!(within.end_offset_for(3, 200), Some((3, 94)));
+        assert_eq!(within.end_offset_for(LeaderEpoch(3), 200), Some((LeaderEpoch(3), 94)));
         let mut between = cache(&[(1, 0), (3, 80), (4, 95)]);
         between.truncate_from_start(95);
-        assert_eq!(between.end_offset_for(3, 200), Some((3, 95)));
+        assert_eq!(between.end_offset_for(LeaderEpoch(3), 200), Some((LeaderEpoch(3), 95)));
     }
 }

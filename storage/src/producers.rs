@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use thiserror::Error;
 
 use crate::batch::{BatchHeader, EndTxn, Outcome, next_sequence};
+use crate::epochs::LeaderEpoch;
 use crate::index::AbortedTxn;
 use crate::time::Wall;
 
@@ -56,7 +57,7 @@ pub enum ProducerError {
     NotTransactional { id: i64 },
     /// TRANSACTION_COORDINATOR_FENCED
     #[error("producer {id} has a marker of coordinator epoch {current}, but the new marker has {epoch}")]
-    CoordinatorFenced { id: i64, epoch: i32, current: i32 },
+    CoordinatorFenced { id: i64, epoch: LeaderEpoch, current: LeaderEpoch },
 }
 
 /// The state of all producers of one partition.

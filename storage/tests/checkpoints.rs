@@ -11,7 +11,7 @@ use storage::checkpoint::{
 use storage::dirs::PartitionName;
 use storage::disk::fault::{Errno, Fault, FaultDisk, Op, When};
 use storage::disk::{Disk, Open, create_dir_durably};
-use storage::epochs::EpochEntry;
+use storage::epochs::{EpochEntry, LeaderEpoch};
 use storage::kafka_uuid;
 
 const DIR: &str = "/d";
@@ -96,7 +96,8 @@ fn malformed_offset_checkpoints_are_refused_with_the_line() {
 fn epoch_checkpoints_are_written_and_read() {
     let disk = disk(1);
     assert_eq!(read_epochs(&disk, dir()).unwrap(), []);
-    let entries = [(0, 0), (3, 17)].map(|(epoch, start_offset)| EpochEntry { epoch, start_offset });
+    let entries =
+        [(0, 0), (3, 17)].map(|(epoch, start_offset)| EpochEntry { epoch: LeaderEpoch(epoch), start_offset });
     write_epochs(&disk, dir(), &entries).unwrap();
     assert_eq!(text(&disk, "leader-epoch-checkpoint"), "0\n2\n0 0\n3 17\n");
     assert_eq!(read_epochs(&disk, dir()).unwrap(), entries);

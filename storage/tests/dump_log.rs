@@ -8,6 +8,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
+use storage::epochs::LeaderEpoch;
 use storage::testing::skipped;
 
 use storage::batch::{BatchBuilder, EndTxn, Outcome, ProducerFields};
@@ -93,7 +94,7 @@ impl Producer<'_> {
         let bytes = builder.finish().expect("a batch").to_bytes();
         let rules = ValidationRules { compression: wanted, ..ValidationRules::default() };
         let mut batch = validate(&bytes, &rules, NOW.wall).expect("valid");
-        self.log.append(&mut batch, AppendOrigin::Client, 3, NOW).expect("appended");
+        self.log.append(&mut batch, AppendOrigin::Client, LeaderEpoch(3), NOW).expect("appended");
         self.sequence += count;
     }
 }
@@ -101,7 +102,7 @@ impl Producer<'_> {
 /// Fills several segments with all codecs, recompressed batches, idempotent producers, and committed, aborted and open
 /// transactions. Returns the number of records.
 fn fill(log: &mut LogWriter) -> i64 {
-    log.begin_epoch(3);
+    log.begin_epoch(LeaderEpoch(3));
     for round in 0..8 {
         for (nth, codec) in Codec::ALL.into_iter().enumerate() {
             let wanted = (round % 2 == 1).then(|| Compression::from(Codec::ALL[(nth + round) % 5]));
@@ -113,8 +114,8 @@ fn fill(log: &mut LogWriter) -> i64 {
             let mut producer = Producer { log, id, sequence: round as i32 * 5, transactional: true };
             producer.send(Codec::Lz4, 5, None);
             if id < 102 || round < 7 {
-                let marker = EndTxn { outcome, coordinator_epoch: 4 };
-                log.append_marker((id, 0), marker, false, 3, NOW).expect("a marker");
+                let marker = EndTxn { outcome, coordinator_epoch: LeaderEpoch(4) };
+                log.append_marker((id, 0), marker, false, LeaderEpoch(3), NOW).expect("a marker");
             }
         }
     }

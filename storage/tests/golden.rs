@@ -9,7 +9,7 @@ use storage::batch::{
 };
 use storage::compress::{Codec, Compression};
 use storage::disk::{Disk, Open, RealDisk};
-use storage::epochs::EpochCache;
+use storage::epochs::{EpochCache, LeaderEpoch};
 use storage::index::{AbortedTxn, Index, IndexEntry, OffsetEntry, TimeEntry, find};
 use storage::producers::Producers;
 use storage::time::Wall;
@@ -88,7 +88,7 @@ fn build(compression: Compression, fields: ProducerFields) -> BatchBuilder {
 const FIELDS: ProducerFields = ProducerFields { id: 4711, epoch: 3, base_sequence: 42 };
 
 fn assert_bytes(mut batch: Prepared, base_offset: i64, epoch: i32, name: &str) {
-    batch.assign(base_offset, epoch);
+    batch.assign(base_offset, LeaderEpoch(epoch));
     assert_eq!(batch.to_bytes(), read(&format!("batches/{name}.bin")), "{name}");
 }
 
@@ -105,7 +105,7 @@ fn transaction_markers_are_encoded_identically() {
     for (name, offset, outcome, coordinator_epoch) in
         [("commit", 1004, Outcome::Commit, 12), ("abort", 1005, Outcome::Abort, 13)]
     {
-        let marker = EndTxn { outcome, coordinator_epoch };
+        let marker = EndTxn { outcome, coordinator_epoch: LeaderEpoch(coordinator_epoch) };
         assert_bytes(marker.batch(4711, 3, TIME).expect("a batch"), offset, 7, name);
         let batch = RawBatch::first(&read(&format!("batches/{name}.bin"))).expect(name);
         let open = records(&batch, LIMIT).expect(name);

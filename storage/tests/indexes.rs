@@ -7,7 +7,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use storage::disk::fault::FaultDisk;
 use storage::disk::{Disk, File, Open};
-use storage::epochs::{EpochCache, EpochEntry};
+use storage::epochs::{EpochCache, EpochEntry, LeaderEpoch};
 use storage::index::{
     Aborted, AbortedTxn, Index, IndexEntry, IndexError, OffsetEntry, TimeEntry, collect_aborted, find,
 };
@@ -82,7 +82,9 @@ proptest! {
     #[test]
     fn leader_epoch_lookups_match_the_log(epochs in vec(0i32..4, 1..30), cut in 0usize..30, start in 0usize..30, asked in -1i32..90) {
         let mut cache = EpochCache::default();
-        let log: Vec<i32> = epochs.iter().scan(0, |at, step| { *at += (step - 1).max(0); Some(*at) }).collect();
+        let log = epochs.iter().scan(0, |at, step| { *at += (step - 1).max(0); Some(*at) });
+        let log: Vec<_> = log.map(LeaderEpoch).collect();
+        let asked = LeaderEpoch(asked);
         log.iter().enumerate().for_each(|(offset, epoch)| cache.assign(*epoch, offset as i64));
         let start = start.min(log.len() - 1);
         let end = cut.min(log.len());
@@ -95,7 +97,7 @@ proptest! {
         let Some(latest) = left.clone().last().map(|offset| log[offset]) else { return Ok(()) };
         let next = left.clone().find(|offset| log[*offset] > asked);
         let floor = left.clone().rev().map(|offset| log[offset]).find(|epoch| *epoch <= asked);
-        let expected = match next.filter(|_| asked >= 0) {
+        let expected = match next.filter(|_| asked.known().is_some()) {
             Some(next) => Some((floor.unwrap_or(asked), next as i64)),
             None if asked == latest => Some((asked, end as i64)),
             None => None,
@@ -175,14 +177,14 @@ fn txn(first_offset: i64, last_offset: i64, last_stable_offset: i64) -> AbortedT
 
 #[test]
 fn epochs_that_contradict_the_log_are_removed() {
-    let entry = |(epoch, start_offset)| EpochEntry { epoch, start_offset };
+    let entry = |(epoch, start_offset)| EpochEntry { epoch: LeaderEpoch(epoch), start_offset };
     let mut cache = EpochCache::default();
     for (epoch, start_offset) in [(0, 0), (2, 10), (2, 15), (4, 20)] {
-        cache.assign(epoch, start_offset);
+        cache.assign(LeaderEpoch(epoch), start_offset);
     }
     assert_eq!(cache.entries(), [(0, 0), (2, 10), (4, 20)].map(entry));
     assert!(cache.take_changed() && !cache.take_changed());
-    cache.assign(3, 12);
+    cache.assign(LeaderEpoch(3), 12);
     assert_eq!(cache.entries(), [(0, 0), (2, 10), (3, 12)].map(entry));
     assert!(EpochCache::from_entries(vec![entry((1, 5)), entry((1, 6))]).is_err());
     assert!(EpochCache::from_entries(vec![entry((1, 5)), entry((2, 5))]).is_err());

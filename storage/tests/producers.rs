@@ -2,6 +2,7 @@
 
 use storage::batch::{Attributes, BatchBuilder, BatchHeader, EndTxn, Outcome};
 use storage::compress::Compression;
+use storage::epochs::LeaderEpoch;
 use storage::producers::{
     AppendDecision, AppendOrigin, LONG_LIVED_PRODUCER, ProducerError, Producers, SnapshotError,
 };
@@ -95,7 +96,7 @@ impl Partition {
         BatchHeader {
             base_offset: self.end,
             length: 49,
-            partition_leader_epoch: 0,
+            partition_leader_epoch: LeaderEpoch(0),
             crc: 0,
             attributes: Attributes::default(),
             last_offset_delta: 0,
@@ -122,7 +123,10 @@ fn marker(kind: &str, coordinator: &str) -> Option<EndTxn> {
         "abort" => Outcome::Abort,
         _ => return None,
     };
-    Some(EndTxn { outcome, coordinator_epoch: number(coordinator.trim_start_matches('c')) as i32 })
+    Some(EndTxn {
+        outcome,
+        coordinator_epoch: LeaderEpoch(number(coordinator.trim_start_matches('c')) as i32),
+    })
 }
 
 fn reason(error: ProducerError) -> String {

@@ -12,6 +12,7 @@ use storage::batch::{BatchBuilder, Prepared, batches, records};
 use storage::compress::Compression;
 use storage::disk::Disk;
 use storage::disk::fault::FaultDisk;
+use storage::epochs::LeaderEpoch;
 use storage::files::FileCache;
 use storage::log::{Append, LogCheckpoint, LogConfig, LogEnv, LogReader, LogWriter, Offset, ReadError};
 use storage::producers::AppendOrigin;
@@ -68,7 +69,7 @@ struct Writer {
     log: Arc<Mutex<LogWriter>>,
     numbers: Vec<u64>,
     last_number: u64,
-    epoch: i32,
+    epoch: LeaderEpoch,
 }
 
 impl Writer {
@@ -86,7 +87,7 @@ impl Writer {
                 let to = (log.log_end_offset() - count).max(log.log_start_offset());
                 let end = log.truncate_to(to, NOW).expect("no fault");
                 self.numbers.truncate(end as usize);
-                self.epoch += 1;
+                self.epoch = self.epoch.next();
             }
             RaiseStart => {
                 let end = log.log_end_offset();
@@ -179,7 +180,7 @@ fn a_sync(log: &Arc<Mutex<LogWriter>>) -> Vec<thread::JoinHandle<()>> {
 fn run(setup: &[Step], changes: &[Step], threads: SpawnThreads) {
     let disk = FaultDisk::new(1);
     let log = Arc::new(Mutex::new(open(&disk, LogCheckpoint::default())));
-    let mut writer = Writer { log, numbers: vec![], last_number: 0, epoch: 0 };
+    let mut writer = Writer { log, numbers: vec![], last_number: 0, epoch: LeaderEpoch(0) };
     setup.iter().for_each(|step| writer.apply(*step));
     let threads = threads(&writer.log);
     changes.iter().for_each(|step| writer.apply(*step));

@@ -3,6 +3,7 @@
 use schedule::{Schedule, ScheduleProgress};
 use storage::batch::{BatchBuilder, RawBatch};
 use storage::compress::Compression;
+use storage::epochs::LeaderEpoch;
 use storage::testing::MeasuringAllocator;
 
 const RECORDS: u64 = 1_000_000;
@@ -21,7 +22,7 @@ fn batch(first: u64) -> RawBatch {
         batch.push(1, Some(&number.to_be_bytes()), Some(b"value"), &[header]);
     }
     let mut batch = batch.finish().unwrap();
-    batch.assign(first as i64, 1);
+    batch.assign(first as i64, LeaderEpoch(1));
     RawBatch::first(&batch.to_bytes()).unwrap()
 }
 

@@ -8,6 +8,7 @@ use super::{
     TimestampType,
 };
 use crate::compress::{self, CompressError, Compression};
+use crate::epochs::LeaderEpoch;
 
 /// The batch cannot be built.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -148,7 +149,7 @@ impl BatchBuilder {
         let header = BatchHeader {
             base_offset: 0,
             length: 0,
-            partition_leader_epoch: -1,
+            partition_leader_epoch: LeaderEpoch::NONE,
             crc: 0,
             attributes: self.attributes.with_codec(self.codec().codec),
             last_offset_delta: self.last_delta,
@@ -203,7 +204,7 @@ pub enum Outcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndTxn {
     pub outcome: Outcome,
-    pub coordinator_epoch: i32,
+    pub coordinator_epoch: LeaderEpoch,
 }
 
 impl EndTxn {
@@ -224,7 +225,7 @@ impl EndTxn {
             1 => Outcome::Commit,
             _ => return None,
         };
-        let coordinator_epoch = i32::from_be_bytes(*record.value?.get(2..)?.first_chunk()?);
+        let coordinator_epoch = LeaderEpoch(i32::from_be_bytes(*record.value?.get(2..)?.first_chunk()?));
         Some(Self { outcome, coordinator_epoch })
     }
 
@@ -235,7 +236,7 @@ impl EndTxn {
 
     /// Version i16, coordinator epoch i32.
     fn value(self) -> [u8; 6] {
-        let epoch = self.coordinator_epoch.to_be_bytes();
+        let epoch = self.coordinator_epoch.0.to_be_bytes();
         [0, 0, epoch[0], epoch[1], epoch[2], epoch[3]]
     }
 }

@@ -4,6 +4,7 @@ use thiserror::Error;
 
 use super::{CRC_FROM, HEADER_LEN, NO_PRODUCER_ID, PREFIX_LEN};
 use crate::compress::Codec;
+use crate::epochs::LeaderEpoch;
 
 /// A batch is malformed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -100,7 +101,7 @@ pub struct BatchHeader {
     pub base_offset: i64,
     /// Number of bytes after this field, at least 49.
     pub length: i32,
-    pub partition_leader_epoch: i32,
+    pub partition_leader_epoch: LeaderEpoch,
     pub crc: u32,
     pub attributes: Attributes,
     pub last_offset_delta: i32,
@@ -137,7 +138,7 @@ impl BatchHeader {
         Self {
             base_offset: i64::from_be_bytes(field(head, 0)),
             length: i32::from_be_bytes(field(head, 8)),
-            partition_leader_epoch: i32::from_be_bytes(field(head, 12)),
+            partition_leader_epoch: LeaderEpoch(i32::from_be_bytes(field(head, 12))),
             crc: u32::from_be_bytes(field(head, 17)),
             attributes: Attributes(i16::from_be_bytes(field(head, 21))),
             last_offset_delta: i32::from_be_bytes(field(head, 23)),
@@ -154,7 +155,7 @@ impl BatchHeader {
         let mut head = [0; HEADER_LEN];
         put(&mut head, 0, self.base_offset.to_be_bytes());
         put(&mut head, 8, self.length.to_be_bytes());
-        put(&mut head, 12, self.partition_leader_epoch.to_be_bytes());
+        put(&mut head, 12, self.partition_leader_epoch.0.to_be_bytes());
         put(&mut head, MAGIC_AT, MAGIC.to_be_bytes());
         put(&mut head, 17, self.crc.to_be_bytes());
         put(&mut head, 21, self.attributes.0.to_be_bytes());

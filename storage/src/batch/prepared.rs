@@ -5,6 +5,7 @@ use std::io::IoSlice;
 use bytes::{Bytes, BytesMut};
 
 use super::{BatchError, BatchHeader, HEADER_LEN, RawBatch, TimestampType};
+use crate::epochs::LeaderEpoch;
 
 /// A batch whose offsets and leader epoch are assigned in the header only. The records are not copied.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,7 +30,7 @@ impl Prepared {
     }
 
     /// Assigns the batch's position in the log. The CRC does not cover these fields.
-    pub fn assign(&mut self, base_offset: i64, leader_epoch: i32) {
+    pub fn assign(&mut self, base_offset: i64, leader_epoch: LeaderEpoch) {
         self.header.base_offset = base_offset;
         self.header.partition_leader_epoch = leader_epoch;
     }

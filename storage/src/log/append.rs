@@ -6,6 +6,7 @@ use bytes::Bytes;
 use smallvec::SmallVec;
 
 use crate::batch::{BatchHeader, EndTxn, HEADER_LEN, Prepared, RawBatch, batches, records};
+use crate::epochs::LeaderEpoch;
 use crate::producers::{AppendDecision, AppendOrigin, BatchMark};
 use crate::time::Now;
 
@@ -52,7 +53,7 @@ impl LogWriter {
         &mut self,
         batch: &mut Prepared,
         origin: AppendOrigin,
-        leader_epoch: i32,
+        leader_epoch: LeaderEpoch,
         now: Now,
     ) -> Result<Append, AppendError> {
         self.check_alive()?;
@@ -69,7 +70,7 @@ impl LogWriter {
         (id, epoch): (i64, i16),
         marker: EndTxn,
         bumps_epoch: bool,
-        leader_epoch: i32,
+        leader_epoch: LeaderEpoch,
         now: Now,
     ) -> Result<Appended, AppendError> {
         self.check_alive()?;
@@ -103,7 +104,7 @@ impl LogWriter {
         &mut self,
         batch: &mut Prepared,
         marker: Option<EndTxn>,
-        leader_epoch: i32,
+        leader_epoch: LeaderEpoch,
         now: Now,
     ) -> Result<Appended, AppendError> {
         let header = self.place(batch, self.log_end_offset, leader_epoch)?;
@@ -117,7 +118,7 @@ impl LogWriter {
         &self,
         batch: &mut Prepared,
         base: Offset,
-        leader_epoch: i32,
+        leader_epoch: LeaderEpoch,
     ) -> Result<BatchHeader, AppendError> {
         let bytes = batch.size() as u64;
         let limit = u64::from(self.config.segment_bytes);

@@ -3,6 +3,7 @@
 use std::io::IoSlice;
 
 use crate::batch::{HEADER_LEN, Prepared};
+use crate::epochs::LeaderEpoch;
 use crate::producers::{AppendDecision, AppendOrigin, Producers};
 use crate::time::Now;
 
@@ -31,7 +32,7 @@ impl LogWriter {
     pub fn append_group(
         &mut self,
         batches: &mut [Prepared],
-        leader_epoch: i32,
+        leader_epoch: LeaderEpoch,
         now: Now,
     ) -> Result<Vec<Result<Append, AppendError>>, AppendError> {
         self.check_alive()?;
@@ -60,7 +61,7 @@ impl LogWriter {
         &self,
         group: &mut Group<'_>,
         batch: &mut Prepared,
-        leader_epoch: i32,
+        leader_epoch: LeaderEpoch,
     ) -> Result<Append, AppendError> {
         group.producers.copy_producer(batch.header.producer_id, &self.producers);
         Ok(match group.producers.check(&batch.header, AppendOrigin::Client)? {

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::batch::{RawBatch, record_times};
+use crate::epochs::LeaderEpoch;
 use crate::index::TimeEntry;
 use crate::segment::Segment;
 use crate::segment::scan::{Scan, ScannedBatch, read_batch};
@@ -22,7 +23,7 @@ pub struct TimestampedOffset {
     /// Milliseconds since the epoch.
     pub timestamp: i64,
     pub offset: Offset,
-    pub leader_epoch: i32,
+    pub leader_epoch: LeaderEpoch,
 }
 
 impl LogReader {

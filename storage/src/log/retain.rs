@@ -146,6 +146,7 @@ mod tests {
     use crate::batch::BatchBuilder;
     use crate::compress::Compression;
     use crate::disk::fault::FaultDisk;
+    use crate::epochs::LeaderEpoch;
     use crate::files::FileCache;
     use crate::log::{LogCheckpoint, LogConfig, LogEnv};
     use crate::producers::AppendOrigin;
@@ -169,7 +170,8 @@ mod tests {
         for timestamp in timestamps {
             let mut batch = BatchBuilder::new(Compression::NONE);
             batch.push(*timestamp, None, Some(b"value"), &[]);
-            log.append(&mut batch.finish().unwrap(), AppendOrigin::Client, 0, at(written)).unwrap();
+            log.append(&mut batch.finish().unwrap(), AppendOrigin::Client, LeaderEpoch(0), at(written))
+                .unwrap();
         }
         let synced = log.unsynced().unwrap().unwrap().sync().unwrap();
         log.synced(synced);
@@ -201,7 +203,7 @@ mod tests {
         let mut log = log(&[10], 10);
         let mut batch = BatchBuilder::new(Compression::NONE);
         batch.push(10, None, Some(b"not synced"), &[]);
-        log.append(&mut batch.finish().unwrap(), AppendOrigin::Client, 0, at(10)).unwrap();
+        log.append(&mut batch.finish().unwrap(), AppendOrigin::Client, LeaderEpoch(0), at(10)).unwrap();
         let retain = |log: &mut LogWriter| {
             let retained = log.retain(at(5000), log.log_end_offset()).unwrap();
             (retained.segments, retained.awaits_sync)

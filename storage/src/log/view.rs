@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::epochs::EpochCache;
+use crate::epochs::{EpochCache, LeaderEpoch};
 use crate::index::{AbortedTxn, collect_aborted};
 use crate::log::Offset;
 use crate::segment::Segment;
@@ -53,7 +53,7 @@ impl LogView {
     }
 
     /// The epoch and end offset for an OffsetsForLeaderEpoch response. `None` if unknown.
-    pub fn end_offset_for_epoch(&self, epoch: i32) -> Option<(i32, Offset)> {
+    pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         self.epochs.end_offset_for(epoch, self.log_end_offset)
     }
 

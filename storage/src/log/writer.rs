@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::epochs::EpochCache;
+use crate::epochs::{EpochCache, LeaderEpoch};
 use crate::producers::Producers;
 use crate::segment::Segment;
 use crate::segment::directory::Directory;
@@ -127,7 +127,7 @@ impl LogWriter {
 
     /// Records the start of `epoch` at the log end offset. Called before this broker appends in that epoch, as leader
     /// or follower.
-    pub fn begin_epoch(&mut self, epoch: i32) {
+    pub fn begin_epoch(&mut self, epoch: LeaderEpoch) {
         self.note_epoch(epoch, self.log_end_offset);
         self.publish();
     }
@@ -160,7 +160,7 @@ impl LogWriter {
         if self.has_failed() { Err(LogError::Failed) } else { Ok(()) }
     }
 
-    pub(super) fn note_epoch(&mut self, epoch: i32, start_offset: Offset) {
+    pub(super) fn note_epoch(&mut self, epoch: LeaderEpoch, start_offset: Offset) {
         if self.epochs.latest().is_none_or(|latest| latest.epoch != epoch) {
             Arc::make_mut(&mut self.epochs).assign(epoch, start_offset);
             self.pending.epochs_changed();

@@ -9,6 +9,7 @@
 use thiserror::Error;
 
 use super::{BatchMark, ProducerState, Producers};
+use crate::epochs::LeaderEpoch;
 
 const VERSION: i16 = 1;
 /// Version and CRC.
@@ -81,7 +82,7 @@ fn put_entry(out: &mut Vec<u8>, id: i64, state: &ProducerState) {
     out.extend_from_slice(&last.map_or(-1, |mark| mark.last_offset).to_be_bytes());
     out.extend_from_slice(&last.map_or(0, |mark| mark.offset_delta).to_be_bytes());
     out.extend_from_slice(&state.last_timestamp.to_be_bytes());
-    out.extend_from_slice(&state.coordinator_epoch.to_be_bytes());
+    out.extend_from_slice(&state.coordinator_epoch.0.to_be_bytes());
     out.extend_from_slice(&state.txn_first_offset.unwrap_or(-1).to_be_bytes());
 }
 
@@ -97,7 +98,7 @@ fn get_entry(bytes: &[u8]) -> Option<(i64, ProducerState)> {
     let first_offset = i64::from_be_bytes(at(bytes, 38)?);
     let state = ProducerState {
         epoch: i16::from_be_bytes(at(bytes, 8)?),
-        coordinator_epoch: i32::from_be_bytes(at(bytes, 34)?),
+        coordinator_epoch: LeaderEpoch(i32::from_be_bytes(at(bytes, 34)?)),
         last_timestamp: timestamp,
         txn_first_offset: (first_offset >= 0).then_some(first_offset),
         batches: if mark.last_offset >= 0 { [mark].into() } else { [].into() },

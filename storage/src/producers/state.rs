@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use crate::batch::{BatchHeader, EndTxn, NO_TIMESTAMP};
+use crate::epochs::LeaderEpoch;
 use crate::time::Wall;
 
 /// Number of batches kept for duplicate detection: as many as a producer may have in flight.
@@ -33,8 +34,8 @@ impl BatchMark {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerState {
     pub epoch: i16,
-    /// Epoch of the coordinator that wrote the last marker, -1 before the first one.
-    pub coordinator_epoch: i32,
+    /// Epoch of the coordinator that wrote the last marker, `NONE` before the first one.
+    pub coordinator_epoch: LeaderEpoch,
     /// Max timestamp of the last batch, in milliseconds since the epoch.
     pub last_timestamp: i64,
     /// First offset of the open transaction.
@@ -46,7 +47,7 @@ impl Default for ProducerState {
     fn default() -> Self {
         Self {
             epoch: -1,
-            coordinator_epoch: -1,
+            coordinator_epoch: LeaderEpoch::NONE,
             last_timestamp: NO_TIMESTAMP,
             txn_first_offset: None,
             batches: VecDeque::new(),

@@ -1,5 +1,6 @@
 //! Appends, reads and segment rolls.
 
+use storage::epochs::LeaderEpoch;
 use storage::log::{Append, AppendError, LogConfig, ReadError};
 use storage::producers::AppendOrigin;
 
@@ -18,7 +19,10 @@ fn appended_batches_are_readable_after_reopening() {
         let log = fixture.open(start);
         assert_eq!(read_all(&log, 0, 300), expected, "{start:?}");
         assert_eq!(log.log_end_offset(), batches.last().unwrap().log_end_offset);
-        assert_eq!(log.epochs().end_offset_for(1, log.log_end_offset()), Some((1, log.log_end_offset())));
+        assert_eq!(
+            log.epochs().end_offset_for(LeaderEpoch(1), log.log_end_offset()),
+            Some((LeaderEpoch(1), log.log_end_offset()))
+        );
     }
 }
 
@@ -79,7 +83,7 @@ fn segments_roll_by_size_time_and_index_size() {
 fn batches_larger_than_a_segment_are_refused() {
     let fixture = Fixture::new(small());
     let mut log = fixture.open(CLEAN);
-    let refused = log.append(&mut batch(1, 2000, 0), AppendOrigin::Client, 0, at(0));
+    let refused = log.append(&mut batch(1, 2000, 0), AppendOrigin::Client, LeaderEpoch(0), at(0));
     assert!(matches!(refused, Err(AppendError::TooLarge { limit: 1000, .. })), "{refused:?}");
     assert_eq!(log.log_end_offset(), 0);
 }
@@ -93,10 +97,11 @@ fn duplicate_batches_are_detected_after_reopening() {
     log.close().unwrap();
     for start in [CLEAN, CRASHED] {
         let mut log = fixture.open(start);
-        let again = log.append(&mut from_producer(7, 0, false), AppendOrigin::Client, 1, at(0)).unwrap();
+        let again =
+            log.append(&mut from_producer(7, 0, false), AppendOrigin::Client, LeaderEpoch(1), at(0)).unwrap();
         let Append::Duplicate(again) = again else { panic!("{again:?}") };
         assert_eq!((again.base_offset, again.last_offset), (first.base_offset, first.last_offset));
-        let gap = log.append(&mut from_producer(7, 5, false), AppendOrigin::Client, 1, at(0));
+        let gap = log.append(&mut from_producer(7, 5, false), AppendOrigin::Client, LeaderEpoch(1), at(0));
         assert!(matches!(gap, Err(AppendError::Producer(_))), "{gap:?}");
     }
 }
@@ -109,7 +114,7 @@ fn followers_preserve_offsets_epochs_and_gaps() {
     // The last two are beyond the range of relative offsets in an index.
     for (base, epoch) in [(0, 1), (5, 1), (7, 3), (1 << 32, 3), (1 << 33, 4)] {
         let mut sent = batch(2, 10, 0);
-        sent.assign(base, epoch);
+        sent.assign(base, LeaderEpoch(epoch));
         log.append_as_follower(&sent.to_bytes(), at(0)).unwrap();
         expected.push((base, base + 1));
     }
@@ -123,14 +128,14 @@ fn followers_preserve_offsets_epochs_and_gaps() {
             let rest: Vec<_> = expected.iter().copied().filter(|(_, last)| *last >= from).collect();
             assert_eq!(read_all(&log, from, 1), rest, "{start:?} {from}");
         }
-        let epochs: Vec<_> = log.epochs().entries().iter().map(|e| (e.epoch, e.start_offset)).collect();
+        let epochs: Vec<_> = log.epochs().entries().iter().map(|e| (e.epoch.0, e.start_offset)).collect();
         assert_eq!(epochs, [(1, 0), (3, 7), (4, 1 << 33)]);
     }
     for bytes in [batch(1, 1, 0).to_bytes(), batch(1, 1, 0).to_bytes().slice(..60)] {
         assert!(log.append_as_follower(&bytes, at(0)).is_err());
     }
     let mut corrupt = batch(1, 10, 0);
-    corrupt.assign(1 << 34, 4);
+    corrupt.assign(1 << 34, LeaderEpoch(4));
     corrupt.header.crc ^= 1;
     assert!(log.append_as_follower(&corrupt.to_bytes(), at(0)).is_err());
     assert_eq!(log.log_end_offset(), (1 << 33) + 2);

@@ -440,7 +440,7 @@ fn an_epoch_keeps_its_start_although_its_first_batches_were_removed() {
     assert!(world.compact(100).unwrap());
     let reopened = open(&world.disk, CRASHED);
     let latest = reopened.borrow().epochs().latest().unwrap();
-    assert_eq!((latest.epoch, latest.start_offset), (2, 5));
+    assert_eq!((latest.epoch.0, latest.start_offset), (2, 5));
 }
 
 /// A few kilobytes may decompress to more than the memory of the machine.

@@ -9,6 +9,7 @@ use proptest::prelude::*;
 use storage::batch::{BatchBuilder, batches, records};
 use storage::compress::Compression;
 use storage::disk::fault::FaultDisk;
+use storage::epochs::LeaderEpoch;
 use storage::log::{CompactionLimits, LogCheckpoint, LogConfig, LogWriter, OffsetMap};
 use storage::producers::AppendOrigin;
 use storage::time::Wall;
@@ -119,7 +120,9 @@ impl World {
         let timestamp = if self.has_timestamps { self.now } else { NO_TIMESTAMP };
         batch.push(timestamp, Some(&[key]), Some(b"value"), &[]);
         let offset = self.log.log_end_offset();
-        self.log.append(&mut batch.finish().unwrap(), AppendOrigin::Client, 0, at(self.now)).unwrap();
+        self.log
+            .append(&mut batch.finish().unwrap(), AppendOrigin::Client, LeaderEpoch(0), at(self.now))
+            .unwrap();
         self.newest.insert(key, (offset, self.now));
         self.times.push(self.now);
     }

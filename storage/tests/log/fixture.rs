@@ -7,6 +7,7 @@ use bytes::Bytes;
 use storage::batch::{BatchBuilder, EndTxn, Outcome, Prepared, ProducerFields, batches};
 use storage::compress::Compression;
 use storage::disk::{Disk, RealDisk};
+use storage::epochs::LeaderEpoch;
 use storage::files::FileCache;
 use storage::log::{Append, Appended, LogCheckpoint, LogConfig, LogEnv, LogWriter, Offset};
 use storage::producers::AppendOrigin;
@@ -81,14 +82,21 @@ pub fn from_producer(id: i64, sequence: i32, transactional: bool) -> Prepared {
 }
 
 pub fn append(log: &mut LogWriter, mut batch: Prepared, epoch: i32) -> Appended {
-    match log.append(&mut batch, AppendOrigin::Client, epoch, at(0)).unwrap() {
+    match log.append(&mut batch, AppendOrigin::Client, LeaderEpoch(epoch), at(0)).unwrap() {
         Append::Done(appended) => appended,
         Append::Duplicate(_) => panic!("duplicate"),
     }
 }
 
 pub fn end_txn(log: &mut LogWriter, id: i64, outcome: Outcome) -> Appended {
-    log.append_marker((id, 0), EndTxn { outcome, coordinator_epoch: 0 }, false, 1, at(0)).unwrap()
+    log.append_marker(
+        (id, 0),
+        EndTxn { outcome, coordinator_epoch: LeaderEpoch(0) },
+        false,
+        LeaderEpoch(1),
+        at(0),
+    )
+    .unwrap()
 }
 
 pub fn sync(log: &mut LogWriter) {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use storage::disk::fault::{Errno, Fault, FaultDisk, Op, When};
 use storage::disk::{create_dir_durably, out_of_descriptors};
+use storage::epochs::LeaderEpoch;
 use storage::log::{AppendError, LogCheckpoint, LogConfig, LogError, LogWriter};
 use storage::producers::AppendOrigin;
 
@@ -77,7 +78,7 @@ fn a_failed_sync_fails_the_log() {
     disk.heal();
     assert!(log.has_failed());
     assert!(matches!(log.unsynced(), Err(LogError::Failed)));
-    let refused = log.append(&mut batch(1, 1, 0), AppendOrigin::Client, 0, at(0));
+    let refused = log.append(&mut batch(1, 1, 0), AppendOrigin::Client, LeaderEpoch(0), at(0));
     assert!(matches!(refused, Err(AppendError::Log(LogError::Failed))), "{refused:?}");
     assert_eq!(read_all(&log, 0, 1000), [(0, 0)]);
 }
@@ -103,7 +104,7 @@ fn a_failed_write_leaves_the_log_unchanged() {
     let mut log = open(&disk, CLEAN);
     append(&mut log, from_producer(1, 0, false), 0);
     disk.inject(Fault { when: When::Nth(1), ..fault(Op::Write) });
-    log.append(&mut from_producer(1, 1, false), AppendOrigin::Client, 0, at(0)).unwrap_err();
+    log.append(&mut from_producer(1, 1, false), AppendOrigin::Client, LeaderEpoch(0), at(0)).unwrap_err();
     assert!(!log.has_failed());
     assert_eq!(log.log_end_offset(), 1);
     append(&mut log, from_producer(1, 1, false), 0);
@@ -117,7 +118,7 @@ fn a_write_that_cannot_be_undone_fails_the_log() {
     append(&mut log, batch(1, 10, 0), 0);
     disk.inject(fault(Op::Write));
     disk.inject(fault(Op::SetLen));
-    log.append(&mut batch(1, 10, 0), AppendOrigin::Client, 0, at(0)).unwrap_err();
+    log.append(&mut batch(1, 10, 0), AppendOrigin::Client, LeaderEpoch(0), at(0)).unwrap_err();
     assert!(log.has_failed());
 }
 
@@ -128,7 +129,7 @@ fn a_failed_roll_leaves_the_log_unchanged() {
         let mut log = open(&disk, CLEAN);
         append(&mut log, batch(1, 400, 0), 0);
         disk.inject(fault(op));
-        log.append(&mut batch(1, 400, 0), AppendOrigin::Client, 0, at(0)).unwrap_err();
+        log.append(&mut batch(1, 400, 0), AppendOrigin::Client, LeaderEpoch(0), at(0)).unwrap_err();
         disk.heal();
         assert_eq!(read_all(&log, 0, 1000), [(0, 0)], "{op:?}");
         append(&mut log, batch(1, 400, 0), 0);
@@ -142,7 +143,7 @@ fn a_failed_directory_sync_during_a_roll_fails_the_log() {
     let mut log = open(&disk, CLEAN);
     append(&mut log, batch(1, 400, 0), 0);
     disk.inject(Fault { when: When::Nth(1), ..fault(Op::SyncDir) });
-    log.append(&mut batch(1, 400, 0), AppendOrigin::Client, 0, at(0)).unwrap_err();
+    log.append(&mut batch(1, 400, 0), AppendOrigin::Client, LeaderEpoch(0), at(0)).unwrap_err();
     assert!(log.has_failed());
 }
 

@@ -9,6 +9,7 @@ use storage::batch::{BatchBuilder, Prepared, ProducerFields};
 use storage::compress::Compression;
 use storage::disk::fault::{Errno, Fault, FaultDisk, Op, When};
 use storage::disk::{Disk, Open, create_dir_durably};
+use storage::epochs::LeaderEpoch;
 use storage::log::{Append, AppendError, LogConfig, LogWriter};
 use storage::producers::AppendOrigin;
 
@@ -96,7 +97,7 @@ fn prepare(log: &LogWriter, sent: Sent) -> Prepared {
 fn append_together(log: &mut LogWriter, mut batches: Vec<Prepared>) -> Vec<String> {
     let mut outcomes = vec![];
     while outcomes.len() < batches.len() {
-        let appended = log.append_group(&mut batches[outcomes.len()..], 3, at(0)).unwrap();
+        let appended = log.append_group(&mut batches[outcomes.len()..], LeaderEpoch(3), at(0)).unwrap();
         assert!(!appended.is_empty());
         outcomes.extend(appended.iter().map(text));
     }
@@ -135,7 +136,8 @@ proptest! {
             let mut expected = vec![];
             for sent in group {
                 let batch = prepare(&single, sent);
-                expected.push(text(&single.append(&mut batch.clone(), AppendOrigin::Client, 3, at(0))));
+                let outcome = single.append(&mut batch.clone(), AppendOrigin::Client, LeaderEpoch(3), at(0));
+                expected.push(text(&outcome));
                 batches.push(batch);
             }
             prop_assert_eq!(append_together(&mut grouped, batches), expected);
@@ -149,7 +151,7 @@ fn a_duplicate_within_a_group_has_the_offsets_of_the_original() {
     let mut log = open(&disk());
     append(&mut log, batch(1, 10, 0), 3);
     let mut group = [from_producer(7, 0, false), from_producer(7, 1, false), from_producer(7, 0, false)];
-    let outcomes = log.append_group(&mut group, 3, at(0)).unwrap();
+    let outcomes = log.append_group(&mut group, LeaderEpoch(3), at(0)).unwrap();
     let [Ok(Append::Done(first)), Ok(Append::Done(_)), Ok(Append::Duplicate(again))] = outcomes[..] else {
         panic!("{outcomes:?}")
     };
@@ -171,10 +173,10 @@ fn a_failed_write_leaves_no_trace_of_the_group() {
     // A duplicate of a written batch, new batches, a duplicate of one of them, and a refused batch.
     let group = [0, 1, 2, 1, 9].map(|sequence| from_producer(7, sequence, false));
     disk.inject(Fault { op: Op::Write, under: DIR.into(), when: When::Nth(1), errno: Errno::NOSPC });
-    let failed = log.append_group(&mut group.clone(), 4, at(0));
+    let failed = log.append_group(&mut group.clone(), LeaderEpoch(4), at(0));
     assert!(matches!(failed, Err(AppendError::Log(_))), "{failed:?}");
     assert_eq!(state(&log), before);
-    let outcomes = log.append_group(&mut group.clone(), 4, at(0)).unwrap();
+    let outcomes = log.append_group(&mut group.clone(), LeaderEpoch(4), at(0)).unwrap();
     let expected = ["Duplicate", "Done", "Done", "Duplicate", "Producer"];
     assert!(
         outcomes.iter().zip(expected).all(|(outcome, kind)| text(outcome).contains(kind)),

@@ -40,7 +40,7 @@ fn logs_written_by_kafka_are_readable() {
             at = last + 1;
         }
         assert_eq!(at, END);
-        assert_eq!(log.epochs().latest().map(|e| (e.epoch, e.start_offset)), Some((0, 0)));
+        assert_eq!(log.epochs().latest().map(|e| (e.epoch.0, e.start_offset)), Some((0, 0)));
         let open = log.producers().get(5).and_then(|producer| producer.txn_first_offset);
         assert_eq!(open, Some(129), "{start:?}");
         assert!(!log.reader().aborted_transactions(0, END).unwrap().is_empty(), "{start:?}");

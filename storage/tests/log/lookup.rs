@@ -2,6 +2,7 @@
 
 use storage::batch::{BatchBuilder, Prepared};
 use storage::compress::{Codec, Compression};
+use storage::epochs::LeaderEpoch;
 use storage::log::{LogConfig, Offset, ReadEnd, TimestampedOffset};
 
 use crate::fixture::*;
@@ -43,7 +44,10 @@ fn lookups_find_the_first_record_at_or_after_a_timestamp() {
                     }
                 }
                 let latest = log.reader().offset_of_max_timestamp(12).unwrap();
-                assert_eq!(latest, Some(TimestampedOffset { timestamp: 40, offset: 7, leader_epoch: 4 }));
+                assert_eq!(
+                    latest,
+                    Some(TimestampedOffset { timestamp: 40, offset: 7, leader_epoch: LeaderEpoch(4) })
+                );
             }
         }
     }

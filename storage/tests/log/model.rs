@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 use storage::disk::fault::FaultDisk;
+use storage::epochs::LeaderEpoch;
 use storage::log::{LogCheckpoint, LogConfig, LogWriter};
 
 use crate::fixture::*;
@@ -62,7 +63,7 @@ impl Model {
             }
             Step::Follow { gap, records } => {
                 let mut sent = batch(records, 60, self.end);
-                sent.assign(self.end + gap, 1);
+                sent.assign(self.end + gap, LeaderEpoch(1));
                 let base = self.log.append_as_follower(&sent.to_bytes(), at(0)).unwrap().base_offset;
                 self.record(base, records);
             }

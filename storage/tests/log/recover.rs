@@ -320,12 +320,12 @@ fn leader_epochs_are_restored_from_checkpoint_and_batches() {
     for text in stored {
         fs::write(fixture.dir.join("leader-epoch-checkpoint"), text).unwrap();
         let log = fixture.open(crashed(3));
-        let found: Vec<_> = log.epochs().entries().iter().map(|e| (e.epoch, e.start_offset)).collect();
+        let found: Vec<_> = log.epochs().entries().iter().map(|e| (e.epoch.0, e.start_offset)).collect();
         assert_eq!(found, expected, "{text:?}");
     }
     fs::write(fixture.dir.join("leader-epoch-checkpoint"), "nonsense").unwrap();
     let found: Vec<_> =
-        fixture.open(CLEAN).epochs().entries().iter().map(|e| (e.epoch, e.start_offset)).collect();
+        fixture.open(CLEAN).epochs().entries().iter().map(|e| (e.epoch.0, e.start_offset)).collect();
     assert_eq!(found, expected);
 }
 

@@ -65,7 +65,7 @@ fn check_after(fixture: &Fixture, mut log: LogWriter, expected: &[(i64, i64)]) {
     for recovery_point in [0, end - 1, end] {
         let log = fixture.open(LogCheckpoint { recovery_point, ..CRASHED });
         assert_eq!(read_all(&log, 0, 200), expected, "{recovery_point}");
-        assert_eq!(log.epochs().latest().map(|e| e.epoch), Some(9));
+        assert_eq!(log.epochs().latest().map(|e| e.epoch.0), Some(9));
     }
 }
 
@@ -156,7 +156,7 @@ fn records_below_the_log_start_offset_are_not_readable() {
     assert!(log.reader().read(6, 16, 10, true).is_err());
     // Reads return the whole batch, and the client skips the records below the start.
     assert_eq!(read_all(&log, 7, 1 << 20)[0], (6, 7));
-    assert_eq!(log.epochs().earliest().map(|e| (e.epoch, e.start_offset)), Some((2, 6)));
+    assert_eq!(log.epochs().earliest().map(|e| (e.epoch.0, e.start_offset)), Some((2, 6)));
     assert!(log.advance_log_start(17).is_err());
 }
 

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use storage::batch::batches;
 use storage::disk::fault::Rng;
+use storage::epochs::LeaderEpoch;
 use storage::log::LogWriter;
 use storage::producers::Producers;
 
@@ -86,7 +87,9 @@ fn comparable_states(producers: &Producers, log: &LogWriter) -> Vec<SnapshotStat
     let mut states = snapshot_states(producers);
     if log.view().local_log_start_offset() > 0 {
         states.retain(|known| known.last.is_some_and(|(_, offset, _)| offset >= start));
-        states.iter_mut().for_each(|known| (known.epochs.1, known.txn_first_offset) = (-1, None));
+        states
+            .iter_mut()
+            .for_each(|known| (known.epochs.1, known.txn_first_offset) = (LeaderEpoch::NONE, None));
     }
     states
 }
@@ -95,7 +98,7 @@ fn comparable_states(producers: &Producers, log: &LogWriter) -> Vec<SnapshotStat
 #[derive(Debug, PartialEq)]
 struct SnapshotState {
     id: i64,
-    epochs: (i16, i32),
+    epochs: (i16, LeaderEpoch),
     last_timestamp: i64,
     txn_first_offset: Option<i64>,
     /// Sequence, offset, and offset delta of the last batch.

@@ -10,6 +10,7 @@ use storage::batch::{BatchBuilder, EndTxn, Outcome, Prepared, ProducerFields, ne
 use storage::compress::Compression;
 use storage::disk::fault::{Errno, Fault, FaultDisk, Op, Rng, When};
 use storage::disk::{Disk, create_dir_durably};
+use storage::epochs::LeaderEpoch;
 use storage::files::FileCache;
 use storage::log::{Append, AppendError, LogCheckpoint, LogConfig, LogCopy, LogEnv, LogError, LogWriter};
 use storage::producers::AppendOrigin;
@@ -34,7 +35,7 @@ pub struct Scenario {
     history: History,
     start: LogCheckpoint,
     now: Now,
-    leader_epoch: i32,
+    leader_epoch: LeaderEpoch,
     /// Epoch and next sequence of each producer, as known to the producer.
     producers: BTreeMap<i64, (i16, i32)>,
     last: BTreeMap<i64, Prepared>,
@@ -71,7 +72,20 @@ impl Scenario {
         let dir = DIR.into();
         let env = None;
         let copy = None;
-        Scenario { rng, dir, env, copy, disk, config, history, start, now, leader_epoch: 0, producers, last }
+        Scenario {
+            rng,
+            dir,
+            env,
+            copy,
+            disk,
+            config,
+            history,
+            start,
+            now,
+            leader_epoch: LeaderEpoch(0),
+            producers,
+            last,
+        }
     }
 
     /// Runs the log through several crashes. Returns the number of lost batches.
@@ -211,7 +225,7 @@ impl Scenario {
             9 => self.end_transaction(log),
             10 => self.append_as_follower(log),
             11 => {
-                self.leader_epoch += 1;
+                self.leader_epoch = self.leader_epoch.next();
                 log.begin_epoch(self.leader_epoch);
                 Ok(())
             }
@@ -307,7 +321,7 @@ impl Scenario {
         let open = log.producers().iter().find(|(id, _)| log.producers().has_open_transaction(*id));
         let Some((id, epoch)) = open.map(|(id, state)| (id, state.epoch)) else { return Ok(()) };
         let outcome = [Outcome::Abort, Outcome::Commit][self.rng.below(2)];
-        let marker = EndTxn { outcome, coordinator_epoch: 0 };
+        let marker = EndTxn { outcome, coordinator_epoch: LeaderEpoch(0) };
         let mut bytes = marker.batch(id, epoch, self.now.wall.unix_ms()).unwrap();
         bytes.assign(log.log_end_offset(), self.leader_epoch);
         let result = log.append_marker((id, epoch), marker, false, self.leader_epoch, self.now);

@@ -9,6 +9,7 @@ use super::read::ConfigReader;
 use super::security::{NameChanges, SecurityConfig};
 use super::settings::*;
 use super::{HostPort, Listener, rules};
+use crate::types::BrokerId;
 
 /// `process.roles`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,7 +49,7 @@ pub struct BrokerConfig {
     pub(super) layers: Layers,
     host_environment: HostEnvironment,
 
-    pub node_id: i32,
+    pub node_id: BrokerId,
     pub roles: Roles,
     pub rack: Option<String>,
 

@@ -9,6 +9,7 @@ use super::key::Scope;
 use super::keys;
 use super::layers::{Layers, Overrides};
 use super::listeners::{HostPort, conflict};
+use crate::types::BrokerId;
 
 /// Heartbeat intervals per session timeout, so that one late heartbeat does not end a session.
 const HEARTBEATS_PER_SESSION: i32 = 4;
@@ -17,7 +18,7 @@ const MIN_HEARTBEAT_MS: i32 = 25;
 /// An item of `controller.quorum.voters`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumVoter {
-    pub id: i32,
+    pub id: BrokerId,
     pub address: HostPort,
 }
 
@@ -110,7 +111,7 @@ impl ConfigReader<'_> {
         BrokerHeartbeats { interval_ms, session_timeout_ms }
     }
 
-    pub fn node_id(&self) -> Result<i32, InvalidSetting> {
+    pub fn node_id(&self) -> Result<BrokerId, InvalidSetting> {
         let node = self.int("node.id");
         let broker = self.int("broker.id");
         match (self.is_set("node.id"), self.is_set("broker.id") && broker >= 0) {
@@ -118,8 +119,8 @@ impl ConfigReader<'_> {
                 "broker.id",
                 format!("broker.id is {broker} and node.id is {node}: they must be equal"),
             )),
-            (false, true) => Ok(broker),
-            _ => Ok(node),
+            (false, true) => Ok(BrokerId(broker)),
+            _ => Ok(BrokerId(node)),
         }
     }
 

@@ -5,6 +5,7 @@ use super::check::{InvalidSetting, Value};
 use super::layers::Overrides;
 use super::read::ConfigReader;
 use super::settings::{SettingType, TopicConfig};
+use crate::types::BrokerId;
 use std::collections::BTreeSet;
 
 /// The key with the target of a schedule topic.
@@ -97,11 +98,11 @@ pub enum MessageTimestampType {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ThrottledReplicas {
     All,
-    These(BTreeSet<(i32, i32)>),
+    These(BTreeSet<(i32, BrokerId)>),
 }
 
 impl ThrottledReplicas {
-    pub fn include(&self, partition: i32, broker: i32) -> bool {
+    pub fn include(&self, partition: i32, broker: BrokerId) -> bool {
         match self {
             ThrottledReplicas::All => true,
             ThrottledReplicas::These(replicas) => replicas.contains(&(partition, broker)),

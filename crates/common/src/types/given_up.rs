@@ -122,7 +122,7 @@ impl ShareState {
     /// may come from a seek in any later epoch.
     pub fn log_epoch(&self, history: Option<&ShareHistory>) -> Option<LeaderEpoch> {
         let epoch = Some(self.leader_epoch).max(history.and_then(|history| history.seek_epoch));
-        epoch.filter(|epoch| *epoch >= 0 && (history.is_some() || !self.batches.is_empty()))
+        epoch.filter(|epoch| epoch.known().is_some() && (history.is_some() || !self.batches.is_empty()))
     }
 }
 

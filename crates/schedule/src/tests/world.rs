@@ -15,6 +15,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use storage::batch::{BatchBuilder, EndTxn, Header, Outcome, Prepared, ProducerFields, RawBatch, records};
 use storage::compress::Compression;
+use storage::epochs::LeaderEpoch;
 use storage::sync::Mutex;
 use storage::validate::ValidationRules;
 
@@ -173,7 +174,7 @@ impl World {
     pub fn end_transaction(&mut self, id: i64, outcome: Outcome) {
         let mut state = self.state.lock();
         let now = state.now.wall.unix_ms();
-        let marker = EndTxn { outcome, coordinator_epoch: 0 }.batch(id, 0, now).unwrap();
+        let marker = EndTxn { outcome, coordinator_epoch: LeaderEpoch(0) }.batch(id, 0, now).unwrap();
         state.append(marker);
     }
 }
@@ -185,7 +186,7 @@ pub fn since_start(now: Now) -> i64 {
 
 impl State {
     pub fn append(&mut self, mut batch: Prepared) -> Offset {
-        batch.assign(self.log_end, 1);
+        batch.assign(self.log_end, LeaderEpoch(1));
         let offset = self.log_end;
         self.log_end = batch.header.next_offset();
         self.log.push(RawBatch::first(&batch.to_bytes()).unwrap());

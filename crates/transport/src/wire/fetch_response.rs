@@ -6,7 +6,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::codec::put_response_header;
 use super::response::{ResponseChunk, ResponseFrame};
 use super::varint::put_varint;
-use common::types::{BrokerId, LeaderEpoch, Offset, Uuid};
+use common::types::{Offset, Uuid};
 
 /// The tagged field of a response that offers a stream. Kafka does not use it.
 pub const STREAM_TAG: u32 = 10_000;
@@ -45,23 +45,23 @@ pub struct PartitionReply {
     pub last_stable_offset: Offset,
     pub log_start_offset: Offset,
     /// The largest epoch, with its end offset, after which the follower's log diverges (KIP-595); sent from version 12.
-    pub diverging_epoch: Option<(LeaderEpoch, Offset)>,
+    pub diverging_epoch: Option<(i32, Offset)>,
     /// Sent from version 12.
-    pub current_leader: Option<(BrokerId, LeaderEpoch)>,
+    pub current_leader: Option<(i32, i32)>,
     /// End offset and epoch; sent from version 12.
-    pub snapshot_id: Option<(Offset, LeaderEpoch)>,
+    pub snapshot_id: Option<(Offset, i32)>,
     /// Producer id and first offset of each aborted transaction; `None` unless the consumer reads committed records
     /// only.
     pub aborted: Option<Vec<(i64, Offset)>>,
     /// -1 if the consumer should read from the leader.
-    pub preferred_read_replica: BrokerId,
+    pub preferred_read_replica: i32,
     pub records: Vec<ResponseChunk>,
 }
 
 /// A broker's address.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Endpoint {
-    pub node: BrokerId,
+    pub node: i32,
     pub host: StrBytes,
     pub port: i32,
     pub rack: Option<StrBytes>,
@@ -188,9 +188,9 @@ impl Writer {
     /// section.
     fn partition_tags(
         &mut self,
-        diverging: Option<(LeaderEpoch, Offset)>,
-        leader: Option<(BrokerId, LeaderEpoch)>,
-        snapshot: Option<(Offset, LeaderEpoch)>,
+        diverging: Option<(i32, Offset)>,
+        leader: Option<(i32, i32)>,
+        snapshot: Option<(Offset, i32)>,
     ) {
         let buf = &mut self.buf;
         let set = [diverging.is_some(), leader.is_some(), snapshot.is_some()];

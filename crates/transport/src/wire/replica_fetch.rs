@@ -2,7 +2,7 @@
 
 use super::fetch_response::STREAM_TAG;
 use bytes::{Bytes, BytesMut};
-use common::types::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+use common::types::{Offset, TopicPartition};
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::fetch_request::{
     FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, ReplicaState,
@@ -17,7 +17,7 @@ pub const VERSION: i16 = 17;
 /// A Fetch request of a follower.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReplicaFetchRequest {
-    pub replica: BrokerId,
+    pub replica: i32,
     pub broker_epoch: i64,
     pub max_wait_ms: i32,
     pub min_bytes: i32,
@@ -32,10 +32,10 @@ pub struct ReplicaFetchRequest {
 /// The position of a follower in one partition, and the most bytes to return.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaFetchTarget {
-    pub leader_epoch: LeaderEpoch,
+    pub leader_epoch: i32,
     pub offset: Offset,
     /// The leader epoch of the last record before `offset`, or -1.
-    pub last_epoch: LeaderEpoch,
+    pub last_epoch: i32,
     pub log_start: Offset,
     pub max_bytes: i32,
 }
@@ -59,7 +59,7 @@ pub struct ReplicaFetchPartition {
     pub high_watermark: Offset,
     pub log_start: Offset,
     /// The largest epoch, with its end offset, after which the follower's log diverges from the leader's.
-    pub diverging_epoch: Option<(LeaderEpoch, Offset)>,
+    pub diverging_epoch: Option<(i32, Offset)>,
     pub records: Bytes,
 }
 

@@ -14,7 +14,7 @@
 //! Each acknowledgement requests one more frame.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use common::types::{BrokerId, Offset, TopicPartition, Uuid};
+use common::types::{Offset, TopicPartition, Uuid};
 use smallvec::SmallVec;
 use storage::batch::Prepared;
 use storage::disk::FileSlice;
@@ -63,7 +63,7 @@ pub enum StreamRequest {
 /// Names the partitions of the stream. From then on they have numbers, in this order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamStart {
-    pub replica: BrokerId,
+    pub replica: i32,
     pub broker_epoch: i64,
     /// The fetch session that the stream replaces.
     pub session_id: i32,

@@ -4,6 +4,7 @@ use super::{SettingType, settings};
 use crate::config::key::{Key, flag, list, long};
 use crate::config::read::{ConfigReader, dialable, invalid};
 use crate::config::{HostPort, InvalidSetting, QuorumVoter};
+use crate::types::BrokerId;
 use std::time::Duration;
 
 settings! {
@@ -36,7 +37,7 @@ impl SettingType for Vec<QuorumVoter> {
     fn read(read: &ConfigReader<'_>, name: &'static str) -> Result<Vec<QuorumVoter>, InvalidSetting> {
         let voter = |item: &String| {
             let (id, address) = item.split_once('@')?;
-            let id = id.trim().parse().ok().filter(|id| *id >= 0)?;
+            let id = id.trim().parse().ok().and_then(BrokerId::known)?;
             Some(QuorumVoter { id, address: dialable(address)? })
         };
         let items = read.list(name);

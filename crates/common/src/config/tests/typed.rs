@@ -98,7 +98,7 @@ fn lists_are_parsed() {
         ("controller.quorum.bootstrap.servers", "a:1,b:2"),
         ("max.connections.per.ip.overrides", "10.0.0.1:5, ::1:6"),
     ]);
-    let voters: Vec<_> = config.controllers.voters.iter().map(|v| (v.id, v.address.to_string())).collect();
+    let voters: Vec<_> = config.controllers.voters.iter().map(|v| (v.id.0, v.address.to_string())).collect();
     assert_eq!(voters, [(1, "a:1".into()), (2, "[::1]:2".into())]);
     assert_eq!(config.controllers.bootstrap_servers.len(), 2);
     let limits: Vec<_> = config.sockets.max_connections_per_ip_overrides.into_iter().collect();
@@ -251,7 +251,7 @@ fn command_line_and_file_are_combined() {
     let variables = [("CLUSTER_ID".into(), " abc ".into()), ("OTHER".into(), no_text.clone())];
     let loaded = load(&args, variables).unwrap();
     let config = loaded.config;
-    assert_eq!((config.node_id, config.topics.partitions, config.rack.as_deref()), (7, 3, Some("a=b")));
+    assert_eq!((config.node_id.0, config.topics.partitions, config.rack.as_deref()), (7, 3, Some("a=b")));
     assert_eq!((loaded.cluster_id.as_deref(), loaded.warnings.len()), (Some("abc"), 0));
     assert!(config.log_dirs[0].is_absolute());
 
