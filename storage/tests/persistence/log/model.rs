@@ -7,7 +7,7 @@ use storage::disk::fault::FaultDisk;
 use storage::epochs::LeaderEpoch;
 use storage::log::{LogCheckpoint, LogConfig, LogWriter};
 
-use crate::fixture::*;
+use super::fixture::*;
 
 #[derive(Clone, Debug)]
 enum Step {

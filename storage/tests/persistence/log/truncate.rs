@@ -6,7 +6,7 @@ use storage::disk::create_dir_durably;
 use storage::disk::fault::FaultDisk;
 use storage::log::{LogCheckpoint, LogConfig, LogWriter};
 
-use crate::fixture::*;
+use super::fixture::*;
 
 /// Batches of two records, three to a segment. The base offsets are 0, 6 and 12.
 fn filled() -> (Fixture, LogWriter) {

@@ -3,7 +3,7 @@
 use storage::batch::Outcome::{Abort, Commit};
 use storage::log::{LogWriter, Offset, ReadBatch, ReadError};
 
-use crate::fixture::*;
+use super::fixture::*;
 
 /// Producers 1 (aborted at 3), 2 (committed at 4), 1 again (aborted at 8), 3 (open from 9).
 fn filled(fixture: &Fixture) -> LogWriter {

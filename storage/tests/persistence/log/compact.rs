@@ -13,7 +13,7 @@ use storage::disk::fault::FaultDisk;
 use storage::log::{CompactionError, CompactionLimits, LogCheckpoint, LogConfig, LogWriter, OffsetMap};
 use storage::time::Wall;
 
-use crate::fixture::*;
+use super::fixture::*;
 
 /// Bytes of an entry in the offset map.
 const ENTRY: usize = 24;

@@ -13,7 +13,7 @@ use storage::epochs::LeaderEpoch;
 use storage::log::{Append, AppendError, LogConfig, LogWriter};
 use storage::producers::AppendOrigin;
 
-use crate::fixture::*;
+use super::fixture::*;
 
 const DIR: &str = "/logs/t-0";
 

@@ -4,7 +4,7 @@ use storage::epochs::LeaderEpoch;
 use storage::log::{Append, AppendError, LogConfig, ReadError};
 use storage::producers::AppendOrigin;
 
-use crate::fixture::*;
+use super::fixture::*;
 
 #[test]
 fn appended_batches_are_readable_after_reopening() {

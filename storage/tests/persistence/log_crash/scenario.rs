@@ -16,8 +16,8 @@ use storage::log::{Append, AppendError, LogCheckpoint, LogConfig, LogCopy, LogEn
 use storage::producers::AppendOrigin;
 use storage::time::{Mono, Now, Wall};
 
-use crate::checks;
-use crate::history::{Batch, History};
+use super::checks;
+use super::history::{Batch, History};
 
 const DIR: &str = "/data/t-0";
 /// The parent of all log directories.

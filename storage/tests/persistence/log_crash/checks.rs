@@ -7,7 +7,7 @@ use storage::epochs::LeaderEpoch;
 use storage::log::LogWriter;
 use storage::producers::Producers;
 
-use crate::history::{Batch, History};
+use super::history::{Batch, History};
 
 /// Reads all batches in steps of random size. None may be torn.
 pub fn read_all(log: &LogWriter, rng: &mut Rng) -> Vec<Batch> {

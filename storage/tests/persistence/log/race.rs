@@ -10,7 +10,7 @@ use storage::batch::batches;
 use storage::disk::fault::{FaultDisk, Rng};
 use storage::log::{LogConfig, LogReader, LogWriter, Offset, ReadError};
 
-use crate::fixture::*;
+use super::fixture::*;
 
 /// Number of changes in one run.
 const STEPS: usize = 3000;

@@ -5,7 +5,7 @@ use storage::compress::{Codec, Compression};
 use storage::epochs::LeaderEpoch;
 use storage::log::{LogConfig, Offset, ReadEnd, TimestampedOffset};
 
-use crate::fixture::*;
+use super::fixture::*;
 
 /// A batch with one record for each timestamp.
 fn stamped(codec: Codec, timestamps: &[i64]) -> Prepared {

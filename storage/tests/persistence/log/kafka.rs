@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use storage::log::{LogCheckpoint, LogConfig};
 
-use crate::fixture::*;
+use super::fixture::*;
 
 const END: i64 = 131;
 

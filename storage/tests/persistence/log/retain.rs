@@ -5,7 +5,7 @@ use std::sync::Arc;
 use storage::disk::fault::FaultDisk;
 use storage::log::{LogCheckpoint, LogConfig, LogWriter};
 
-use crate::fixture::*;
+use super::fixture::*;
 
 #[test]
 fn retention_removes_segments_by_age_size_and_log_start_offset() {

@@ -257,9 +257,9 @@ fn malformed_meta_properties_refuse_the_start() {
     assert_eq!(error, "/a/meta.properties, line 2: node.id \"one\" is not a number in range");
 }
 
-const BOOTSTRAP: &[u8] = include_bytes!("formatted/bootstrap.checkpoint");
-const WITH_USER: &[u8] = include_bytes!("formatted/bootstrap-with-user.checkpoint");
-const VOTERS: &[u8] = include_bytes!("formatted/voters.checkpoint");
+const BOOTSTRAP: &[u8] = include_bytes!("../formatted/bootstrap.checkpoint");
+const WITH_USER: &[u8] = include_bytes!("../formatted/bootstrap-with-user.checkpoint");
+const VOTERS: &[u8] = include_bytes!("../formatted/voters.checkpoint");
 const KAFKA_LOG: &str = "__cluster_metadata-0";
 const SNAPSHOT: &str = "__cluster_metadata-0/00000000000000000000-0000000000.checkpoint";
 

@@ -14,7 +14,7 @@ use storage::log::{CompactionLimits, LogCheckpoint, LogConfig, LogWriter, Offset
 use storage::producers::AppendOrigin;
 use storage::time::Wall;
 
-use crate::fixture::*;
+use super::fixture::*;
 
 const RETENTION_MS: i64 = 1000;
 const SEGMENT_MS: i64 = 200;

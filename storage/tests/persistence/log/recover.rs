@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock};
 use storage::disk::fault::FaultDisk;
 use storage::log::{LogCheckpoint, LogConfig, LogError, LogWriter};
 
-use crate::fixture::*;
+use super::fixture::*;
 
 /// Twelve batches with one record each, five to a segment. The base offsets are 0, 5 and 10.
 fn filled() -> (Fixture, Vec<(i64, i64)>) {

@@ -1,5 +1,5 @@
 //! Compatibility with files written by Apache Kafka: they are readable and, where the format determines the bytes,
-//! encoded identically (see golden/README.md).
+//! encoded identically (see ../golden/README.md).
 
 use std::path::PathBuf;
 

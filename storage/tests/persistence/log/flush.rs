@@ -8,7 +8,7 @@ use storage::epochs::LeaderEpoch;
 use storage::log::{AppendError, LogCheckpoint, LogConfig, LogError, LogWriter};
 use storage::producers::AppendOrigin;
 
-use crate::fixture::*;
+use super::fixture::*;
 
 /// A disk with a durable log directory.
 fn disk(seed: u64) -> FaultDisk {
