@@ -7,7 +7,7 @@
 use super::consumer::records::{ConsumerMember, PartitionSet, ResolvedRegex};
 use super::records::STRING_MAX_BYTES;
 use bytes::Bytes;
-use common::types::{ErrorCode, ProducerIdAndEpoch, Uuid};
+use common::types::{ErrorCode, LeaderEpoch, ProducerIdAndEpoch, Uuid};
 use replication::partition::replica::VerificationGuard;
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -199,7 +199,7 @@ pub struct CommitPartition {
     pub partition: i32,
     pub offset: i64,
     /// -1 if unknown.
-    pub leader_epoch: i32,
+    pub leader_epoch: LeaderEpoch,
     /// `None` is stored as an empty string.
     pub metadata: Option<String>,
 }
@@ -234,9 +234,9 @@ pub struct FetchedOffset {
     pub partition: i32,
     /// -1 if there is no committed offset.
     pub offset: i64,
-    pub leader_epoch: i32,
+    pub leader_epoch: LeaderEpoch,
     /// The leader epoch to whose log the offset refers: that of the client, or else the one at the time of the commit.
-    pub log_epoch: Option<i32>,
+    pub log_epoch: Option<LeaderEpoch>,
     pub metadata: String,
     /// The id of the topic at the time of the commit, nil if unknown. A new topic may have the same name since.
     pub topic_id: Uuid,

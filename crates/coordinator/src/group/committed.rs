@@ -7,7 +7,7 @@ use super::machine::{GroupMachine, GroupOutput};
 use super::offsets::{CommittedTopics, SequencedCommit, displaced_name, topic_of};
 use super::records::{GroupEvent, OffsetCommit, OffsetKey, STRING_MAX_BYTES};
 use crate::machine::{BatchKind, StepOutput, Ticket};
-use common::types::{ErrorCode, Now, TopicPartition, Uuid};
+use common::types::{ErrorCode, LeaderEpoch, Now, TopicPartition, Uuid};
 use metadata::image::TopicsImage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -60,7 +60,8 @@ impl GroupMachine {
                         OffsetKey { group: group.clone(), topic: name.clone(), partition: offset.partition };
                     let displaced = self.displaced(&key, id, &image.topics);
                     events.extend(displaced.map(|(key, value)| event(key, value)));
-                    let needs_epoch = offset.leader_epoch < 0 && image.configs.is_queue_of(&name, &group);
+                    let needs_epoch =
+                        offset.leader_epoch.known().is_none() && image.configs.is_queue_of(&name, &group);
                     let observed_epoch =
                         needs_epoch.then(|| Some(image.topics.partition(at)?.leader_epoch)).flatten();
                     events.push(event(
@@ -200,7 +201,7 @@ fn fetched(partition: i32, found: Option<&SequencedCommit>) -> FetchedOffset {
         partition,
         offset: commit.offset,
         leader_epoch: commit.leader_epoch,
-        log_epoch: Some(commit.leader_epoch).filter(|epoch| *epoch >= 0).or(commit.observed_epoch),
+        log_epoch: commit.leader_epoch.known().or(commit.observed_epoch),
         metadata: commit.metadata.clone(),
         topic_id: commit.topic_id,
         error: None,
@@ -208,7 +209,7 @@ fn fetched(partition: i32, found: Option<&SequencedCommit>) -> FetchedOffset {
 }
 
 fn without_offset(partition: i32, error: Option<ErrorCode>) -> FetchedOffset {
-    let leader_epoch = -1;
+    let leader_epoch = LeaderEpoch::NONE;
     let metadata = String::new();
     let topic_id = Uuid::nil();
     FetchedOffset { partition, offset: -1, leader_epoch, log_epoch: None, metadata, topic_id, error }

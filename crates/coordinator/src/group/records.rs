@@ -16,7 +16,7 @@ use super::streams::records::StreamsGroupChange;
 use crate::codec::{self, SchemaReader, SchemaWrite};
 use crate::machine::{CoordinatorRecord, Replayed};
 use bytes::{BufMut, Bytes, BytesMut};
-use common::types::{Uuid, Wall};
+use common::types::{LeaderEpoch, Uuid, Wall};
 
 const OFFSET_KEY: i16 = 1;
 const GROUP_KEY: i16 = 2;
@@ -70,9 +70,9 @@ pub struct OffsetKey {
 pub struct OffsetCommit {
     pub offset: i64,
     /// -1 if unknown.
-    pub leader_epoch: i32,
+    pub leader_epoch: LeaderEpoch,
     /// The leader epoch of a queue's partition at the time of the commit, if the client has sent none.
-    pub observed_epoch: Option<i32>,
+    pub observed_epoch: Option<LeaderEpoch>,
     pub metadata: String,
     pub committed_at: Wall,
     /// Set if the client chose a retention itself (OffsetCommit versions 2 to 4).
@@ -228,14 +228,14 @@ impl OffsetCommit {
     fn encode_flexible(&self, out: &mut BytesMut) {
         out.put_i16(4);
         out.put_i64(self.offset);
-        out.put_i32(self.leader_epoch);
+        out.put_i32(self.leader_epoch.0);
         out.compact_string(&self.metadata);
         out.put_i64(self.committed_at.unix_ms());
         let topic_id = Bytes::copy_from_slice(self.topic_id.as_bytes());
         let topic_id = (!self.topic_id.is_nil()).then_some((0, topic_id));
         let epoch = self
             .observed_epoch
-            .map(|epoch| (Self::OBSERVED_EPOCH, Bytes::copy_from_slice(&epoch.to_be_bytes())));
+            .map(|epoch| (Self::OBSERVED_EPOCH, Bytes::copy_from_slice(&epoch.0.to_be_bytes())));
         match (topic_id, epoch) {
             (Some(topic_id), Some(epoch)) => out.numbered_tags(&[topic_id, epoch]),
             (topic_id, epoch) => out.numbered_tags(topic_id.or(epoch).as_slice()),
@@ -247,7 +247,7 @@ impl OffsetCommit {
         let version = value.i16().filter(|version| (0..=4).contains(version))?;
         value.flexible = version >= 4;
         let offset = value.i64()?;
-        let leader_epoch = if version >= 3 { value.i32()? } else { -1 };
+        let leader_epoch = if version >= 3 { LeaderEpoch(value.i32()?) } else { LeaderEpoch::NONE };
         let metadata = value.string()?;
         let committed_at = Wall::from_unix_ms(value.i64()?);
         let expires_at = if version == 1 {
@@ -258,7 +258,7 @@ impl OffsetCommit {
         let (mut topic_id, mut observed_epoch) = (Uuid::nil(), None);
         value.tags(|tag, bytes| match tag {
             0 => topic_id = codec::uuid(bytes).unwrap_or_default(),
-            Self::OBSERVED_EPOCH => observed_epoch = SchemaReader::new(bytes.clone()).i32(),
+            Self::OBSERVED_EPOCH => observed_epoch = SchemaReader::new(bytes.clone()).i32().map(LeaderEpoch),
             _ => {}
         })?;
         Some(OffsetCommit {

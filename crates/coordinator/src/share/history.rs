@@ -70,14 +70,14 @@ mod tests {
             GivenUpRange {
                 first: 21,
                 last: 21,
-                source: Some(RedriveSource::Copy { at, shift: -21, epoch: 7 }),
+                source: Some(RedriveSource::Copy { at, shift: -21, epoch: LeaderEpoch(7) }),
             },
             GivenUpRange { first: 5, last: 6, source: Some(RedriveSource::Retained) },
         ];
-        let bytes = encode(Some(3), ranges.into_iter());
+        let bytes = encode(Some(LeaderEpoch(3)), ranges.into_iter());
         let expected = [&[1, 6, 1, 16][..], &[9; 16], &[2, 14, 3, 40, 18, 0, 0, 2, 0, 4, 41, 31, 2, 2, 0]];
         assert_eq!(bytes, expected.concat());
-        assert_eq!(decode(&bytes), Some((Some(3), ranges.to_vec())));
+        assert_eq!(decode(&bytes), Some((Some(LeaderEpoch(3)), ranges.to_vec())));
         for (nth, byte) in (0..bytes.len()).flat_map(|nth| (0..=255).map(move |byte| (nth, byte))) {
             let mut damaged = bytes.to_vec();
             damaged[nth] = byte;

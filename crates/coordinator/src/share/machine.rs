@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, HashMap};
 
 /// The leader epoch until the first read. Kafka has 0 there, which is also the epoch of a partition's first leader.
 /// That leader could then write its state of a deleted group to a new group with the same name.
-const NO_LEADER: LeaderEpoch = -1;
+const NO_LEADER: LeaderEpoch = LeaderEpoch::NONE;
 
 /// The reply to a request, and the events that must be committed before it is sent.
 pub type ShareStateStep<R> = Result<(R, Vec<ShareStateEvent>), ErrorCode>;

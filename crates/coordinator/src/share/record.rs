@@ -136,7 +136,7 @@ fn encode_snapshot(snapshot: &ShareStateSnapshot) -> Bytes {
     out.put_i16(VALUE_VERSION);
     out.put_i32(*epoch);
     out.put_i32(state.state_epoch);
-    out.put_i32(state.leader_epoch);
+    out.put_i32(state.leader_epoch.0);
     out.put_i64(state.start_offset.unwrap_or(NO_START_OFFSET));
     out.put_i64(created.unix_ms());
     out.put_i64(written.unix_ms());
@@ -152,7 +152,7 @@ fn encode_update(update: &ShareStateUpdate) -> Bytes {
     let mut out = BytesMut::with_capacity(64 + BATCH_BYTES * update.batches.len());
     out.put_i16(VALUE_VERSION);
     out.put_i32(update.snapshot_epoch);
-    out.put_i32(update.leader_epoch);
+    out.put_i32(update.leader_epoch.0);
     out.put_i64(update.start_offset.unwrap_or(NO_START_OFFSET));
     encode_batches(&update.batches, &mut out);
     let history =
@@ -182,7 +182,7 @@ fn encode_tags(count: i32, history: Option<Bytes>, out: &mut BytesMut) {
 fn decode_snapshot(mut value: SchemaReader) -> Option<ShareStateSnapshot> {
     let epoch = value.i32()?;
     let state_epoch = value.i32()?;
-    let leader_epoch = value.i32()?;
+    let leader_epoch = LeaderEpoch(value.i32()?);
     let start_offset = decode_start_offset(&mut value)?;
     let created = Wall::from_unix_ms(value.i64()?);
     let written = Wall::from_unix_ms(value.i64()?);
@@ -200,7 +200,7 @@ fn decode_snapshot(mut value: SchemaReader) -> Option<ShareStateSnapshot> {
 
 fn decode_update(mut value: SchemaReader) -> Option<ShareStateUpdate> {
     let snapshot_epoch = value.i32()?;
-    let leader_epoch = value.i32()?;
+    let leader_epoch = LeaderEpoch(value.i32()?);
     let start_offset = decode_start_offset(&mut value)?;
     let batches = decode_batches(&mut value)?;
     let (delivery_complete_count, history) = decode_tags(&mut value)?;

@@ -43,7 +43,7 @@ struct MemoryLog {
 
 impl MemoryLog {
     fn new() -> Arc<Self> {
-        let state = watch::Sender::new((1, 0));
+        let state = watch::Sender::new((LeaderEpoch(1), 0));
         Arc::new(MemoryLog {
             records: Mutex::default(),
             append_error: Mutex::default(),
@@ -58,8 +58,8 @@ impl MemoryLog {
         self.state.send_modify(|state| state.1 = end);
     }
 
-    fn lead(&self, epoch: LeaderEpoch) {
-        self.state.send_modify(|state| state.0 = epoch);
+    fn lead(&self, epoch: i32) {
+        self.state.send_modify(|state| state.0 = LeaderEpoch(epoch));
     }
 }
 
@@ -149,7 +149,7 @@ fn groups_with_topics(
 /// A coordinator with one loaded shard.
 async fn loaded_groups(log: &Arc<MemoryLog>) -> GroupCoordinator {
     let groups = groups();
-    groups.elected(0, 1, log.clone());
+    groups.elected(0, LeaderEpoch(1), log.clone());
     wait_until_loaded(&groups).await;
     groups
 }
@@ -161,7 +161,7 @@ async fn wait_until_loaded(groups: &GroupCoordinator) {
 }
 
 fn commit(offset: i64) -> CommitOffsets {
-    let partition = CommitPartition { partition: 0, offset, leader_epoch: -1, metadata: None };
+    let partition = CommitPartition { partition: 0, offset, leader_epoch: LeaderEpoch::NONE, metadata: None };
     CommitOffsets {
         group: "g".to_owned(),
         member: String::new(),
@@ -240,12 +240,12 @@ async fn only_the_partition_leader_coordinates_a_group() {
     let groups = groups();
     assert_eq!(groups.fetch(fetch()).await, Err(ErrorCode::NotCoordinator));
     let log = MemoryLog::new();
-    groups.elected(0, 1, log.clone());
+    groups.elected(0, LeaderEpoch(1), log.clone());
     wait_until_loaded(&groups).await;
     assert_eq!(fetched(&groups).await, -1);
-    groups.resigned(0, 0);
+    groups.resigned(0, LeaderEpoch(0));
     assert_eq!(fetched(&groups).await, -1, "a resignation from an older epoch is ignored");
-    groups.resigned(0, 1);
+    groups.resigned(0, LeaderEpoch(1));
     assert_eq!(groups.fetch(fetch()).await, Err(ErrorCode::NotCoordinator));
     assert_eq!(groups.list(ListGroups::default()).await, Ok(Vec::new()));
 }
@@ -261,7 +261,7 @@ async fn loading_shards_refuse_requests_and_queue_notifications() {
     *log.load_gate.lock() = Some(gate);
     log.lead(2);
     let groups = groups();
-    groups.elected(0, 2, log.clone());
+    groups.elected(0, LeaderEpoch(2), log.clone());
     assert_eq!(groups.fetch(fetch()).await, Err(ErrorCode::CoordinatorLoadInProgress));
     assert_eq!(
         groups.heartbeat(unknown_member()).await,
@@ -292,13 +292,13 @@ async fn requests_before_the_election_wait_until_the_log_is_loaded() {
     *log.load_gate.lock() = Some(gate);
     let mut waiting = Box::pin(groups.wait_until_loaded("g", Duration::from_secs(60)));
     assert!((&mut waiting).now_or_never().is_none(), "no leader is elected yet");
-    groups.elected(0, 1, log.clone());
+    groups.elected(0, LeaderEpoch(1), log.clone());
     assert!((&mut waiting).now_or_never().is_none(), "the log is loading");
     open.send(()).unwrap();
     waiting.await;
     assert_eq!(fetched(&groups).await, -1);
     groups.wait_until_loaded("g", Duration::MAX).await;
-    groups.resigned(0, 1);
+    groups.resigned(0, LeaderEpoch(1));
     groups.wait_until_loaded("g", Duration::from_millis(1)).await;
     assert_eq!(groups.fetch(fetch()).await, Err(ErrorCode::NotCoordinator), "the wait ends with its timeout");
 }
@@ -317,21 +317,21 @@ async fn no_request_waits_for_a_closed_coordinator_to_load() {
 async fn tasks_wait_until_their_epoch_is_loaded_or_over() {
     let groups = groups();
     let log = MemoryLog::new();
-    assert!(!groups.wait_until_active(0, 1).await, "no leader is elected yet");
+    assert!(!groups.wait_until_active(0, LeaderEpoch(1)).await, "no leader is elected yet");
     *log.load_error.lock() = Some(ErrorCode::KafkaStorageError);
-    groups.elected(0, 1, log.clone());
+    groups.elected(0, LeaderEpoch(1), log.clone());
     groups.wait_until_loaded("g", Duration::from_secs(60)).await;
-    let mut waiting = Box::pin(groups.wait_until_active(0, 1));
+    let mut waiting = Box::pin(groups.wait_until_active(0, LeaderEpoch(1)));
     assert!((&mut waiting).now_or_never().is_none(), "the log cannot be read");
     *log.load_error.lock() = None;
     assert!(waiting.await);
-    assert!(!groups.wait_until_active(0, 2).await);
+    assert!(!groups.wait_until_active(0, LeaderEpoch(2)).await);
 
     *log.load_error.lock() = Some(ErrorCode::KafkaStorageError);
     log.lead(2);
-    groups.elected(0, 2, log.clone());
-    let waiting = groups.wait_until_active(0, 2);
-    let (is_active, ()) = tokio::join!(waiting, async { groups.resigned(0, 2) });
+    groups.elected(0, LeaderEpoch(2), log.clone());
+    let waiting = groups.wait_until_active(0, LeaderEpoch(2));
+    let (is_active, ()) = tokio::join!(waiting, async { groups.resigned(0, LeaderEpoch(2)) });
     assert!(!is_active);
 }
 
@@ -341,7 +341,7 @@ fn earlier_commit() -> CoordinatorRecord {
     let commit = OffsetCommit {
         observed_epoch: None,
         offset: 7,
-        leader_epoch: -1,
+        leader_epoch: LeaderEpoch::NONE,
         metadata: String::new(),
         committed_at: now.minus(Duration::from_secs(120)),
         expires_at: None,
@@ -366,7 +366,7 @@ async fn loading_deletes_offsets_of_topics_deleted_meanwhile() {
     let log = MemoryLog::new();
     log.records.lock().push(earlier_commit());
     let groups = groups_with_topics(Arc::default);
-    groups.elected(0, 1, log.clone());
+    groups.elected(0, LeaderEpoch(1), log.clone());
     wait_for_tombstone(&log, Duration::from_secs(60)).await;
     assert_eq!(fetched(&groups).await, -1);
 }
@@ -380,7 +380,7 @@ async fn topic_deletions_unknown_at_loading_are_found_later() {
         0 => topics(),
         _ => Arc::default(),
     });
-    groups.elected(0, 1, log.clone());
+    groups.elected(0, LeaderEpoch(1), log.clone());
     wait_until_loaded(&groups).await;
     log.commit_all();
     assert_eq!(fetched(&groups).await, 7);
@@ -393,11 +393,11 @@ async fn shards_that_fail_to_load_are_retried_and_do_not_block_others() {
     let healthy = MemoryLog::new();
     let broken = MemoryLog::new();
     let groups = loaded_groups(&broken).await;
-    groups.elected(1, 1, healthy.clone());
+    groups.elected(1, LeaderEpoch(1), healthy.clone());
     wait_until_loaded(&groups).await;
     broken.lead(2);
     *broken.load_error.lock() = Some(ErrorCode::KafkaStorageError);
-    groups.elected(0, 2, broken.clone());
+    groups.elected(0, LeaderEpoch(2), broken.clone());
     while groups.heartbeat(unknown_member()).await == Ok(()) {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
@@ -415,7 +415,7 @@ async fn loading_is_not_retried_after_its_epoch() {
     let log = MemoryLog::new();
     *log.load_error.lock() = Some(ErrorCode::NotLeaderOrFollower);
     let groups = groups();
-    groups.elected(0, 1, log.clone());
+    groups.elected(0, LeaderEpoch(1), log.clone());
     while groups.heartbeat(unknown_member()).await == Ok(()) {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
@@ -426,7 +426,7 @@ async fn loading_is_not_retried_after_its_epoch() {
         Err(ErrorCode::NotCoordinator),
         "this broker no longer leads the partition"
     );
-    groups.elected(0, 2, log.clone());
+    groups.elected(0, LeaderEpoch(2), log.clone());
     log.lead(2);
     wait_until_loaded(&groups).await;
     assert_eq!(fetched(&groups).await, -1);
@@ -459,7 +459,7 @@ async fn waiting_for_a_commit_fails_when_the_epoch_ends() {
         Err(ErrorCode::NotCoordinator),
         "the log refuses the old epoch"
     );
-    groups.elected(0, 2, log.clone());
+    groups.elected(0, LeaderEpoch(2), log.clone());
     wait_until_loaded(&groups).await;
     assert_eq!(fetched(&groups).await, 7, "the new shard replays the log");
 }
@@ -478,17 +478,17 @@ async fn losing_leadership_fails_pending_joins() {
     join_and_sync(&groups, Duration::from_secs(30)).await;
     let mut joining = Box::pin(groups.join(join("", Duration::from_secs(30))));
     assert!(joining.as_mut().now_or_never().is_none());
-    groups.elected(0, 1, memory.clone());
+    groups.elected(0, LeaderEpoch(1), memory.clone());
     assert!(joining.as_mut().now_or_never().is_none(), "a repeated election is ignored");
     memory.lead(2);
     let lost = tokio::time::Instant::now();
-    groups.elected(0, 2, memory.clone());
+    groups.elected(0, LeaderEpoch(2), memory.clone());
     assert_eq!(joining.await.unwrap_err().error, ErrorCode::NotCoordinator);
     assert!(lost.elapsed() < Duration::from_secs(1), "joins must fail at once, not when a session expires");
     wait_until_loaded(&groups).await;
     let mut joining = Box::pin(groups.join(join("", Duration::from_secs(30))));
     assert!(joining.as_mut().now_or_never().is_none());
-    groups.resigned(0, 2);
+    groups.resigned(0, LeaderEpoch(2));
     assert_eq!(joining.await.unwrap_err().error, ErrorCode::NotCoordinator);
     committer.abort();
 }
@@ -508,8 +508,8 @@ async fn generations_continue_on_the_new_coordinator() {
     let joined = join_and_sync(&old_leader, Duration::from_secs(30)).await;
     assert_eq!(new_leader.heartbeat(heartbeat(&joined)).await, Err(ErrorCode::NotCoordinator));
     memory.lead(2);
-    old_leader.resigned(0, 2);
-    new_leader.elected(0, 2, memory.clone());
+    old_leader.resigned(0, LeaderEpoch(2));
+    new_leader.elected(0, LeaderEpoch(2), memory.clone());
     wait_until_loaded(&new_leader).await;
     assert_eq!(old_leader.heartbeat(heartbeat(&joined)).await, Err(ErrorCode::NotCoordinator));
     assert_eq!(new_leader.heartbeat(heartbeat(&joined)).await, Ok(()));
@@ -558,7 +558,7 @@ async fn loading_stops_when_the_log_has_a_newer_epoch() {
     log.lead(2);
     let groups = loaded_groups(&log).await;
     assert_eq!(groups.fetch(fetch()).await, Err(ErrorCode::NotCoordinator));
-    groups.elected(0, 2, log.clone());
+    groups.elected(0, LeaderEpoch(2), log.clone());
     wait_until_loaded(&groups).await;
     assert_eq!(fetched(&groups).await, -1);
 }
@@ -623,7 +623,7 @@ async fn a_transaction_gets_its_markers_when_its_outcome_is_committed() {
     let second = Duration::from_secs(1);
     let config = TransactionConfig { partitions: 1, id_expiration: 3600 * second, commit_timeout: second };
     let transactions = TransactionCoordinator::new(config, Clock::start(), Arc::new(Arc::default));
-    transactions.elected(0, 1, log.clone());
+    transactions.elected(0, LeaderEpoch(1), log.clone());
     transactions.wait_until_loaded("shop", second).await;
     let producer = ProducerIdAndEpoch { id: 7, epoch: 0 };
     let partitions = BTreeSet::from([("t".to_owned(), 0)]);
@@ -649,12 +649,12 @@ fn share_partition(group: &str) -> SharePartitionKey {
 }
 
 /// A share coordinator that leads the only partition of `__share_group_state` in `epoch`.
-async fn loaded_share_coordinator(log: &Arc<MemoryLog>, epoch: LeaderEpoch) -> ShareCoordinator {
+async fn loaded_share_coordinator(log: &Arc<MemoryLog>, epoch: i32) -> ShareCoordinator {
     let config = ShareStateConfig { partitions: 1, ..ShareStateConfig::default() };
     let shares = ShareCoordinator::new(config, Clock::start());
     assert_eq!(shares.needed_from(0).await, Err(ErrorCode::NotCoordinator));
     log.lead(epoch);
-    shares.elected(0, epoch, log.clone());
+    shares.elected(0, LeaderEpoch(epoch), log.clone());
     shares.wait_until_loaded(&share_partition("a"), Duration::from_secs(60)).await;
     shares
 }

@@ -2,7 +2,7 @@
 
 use super::record::{NamedPartition, TransactionRecord, TransactionStatus};
 use super::topics::TransactionTopics;
-use common::types::{ErrorCode, ProducerIdAndEpoch};
+use common::types::{ErrorCode, LeaderEpoch, ProducerIdAndEpoch};
 use replication::partition::replica::TransactionMarker;
 use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
@@ -91,7 +91,7 @@ pub type DescribedTransaction = Option<TransactionRecord>;
 
 impl EndingTransaction {
     /// The marker for each partition. `coordinator_epoch` is the leader epoch of the coordinator's partition.
-    pub fn marker(&self, coordinator_epoch: i32) -> TransactionMarker {
+    pub fn marker(&self, coordinator_epoch: LeaderEpoch) -> TransactionMarker {
         TransactionMarker {
             producer: self.producer,
             committed: self.committed,

@@ -13,14 +13,14 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Incarnation {
     id: Uuid,
-    /// The leader epoch of partition 0 after the restore, or -1.
+    /// The leader epoch of partition 0 after the restore, or `NONE`.
     restored_in: LeaderEpoch,
 }
 
 impl Incarnation {
     fn of(name: &str, image: &MetadataImage) -> Option<Incarnation> {
         let topic = image.topics.by_name(name)?;
-        Some(Incarnation { id: topic.id, restored_in: topic.restored_in(0).unwrap_or(-1) })
+        Some(Incarnation { id: topic.id, restored_in: topic.restored_in(0).unwrap_or(LeaderEpoch::NONE) })
     }
 }
 
@@ -71,7 +71,7 @@ impl TransactionTopics {
             for (name, topic) in &self.by_name {
                 out.string(name);
                 out.put_slice(topic.id.as_bytes());
-                out.put_i32(topic.restored_in);
+                out.put_i32(topic.restored_in.0);
             }
             out.freeze()
         })
@@ -81,7 +81,10 @@ impl TransactionTopics {
         let mut field = SchemaReader::new(field);
         let mut by_name = BTreeMap::new();
         for _ in 0..field.array()? {
-            by_name.insert(field.string()?, Incarnation { id: field.uuid()?, restored_in: field.i32()? });
+            by_name.insert(
+                field.string()?,
+                Incarnation { id: field.uuid()?, restored_in: LeaderEpoch(field.i32()?) },
+            );
         }
         Some(TransactionTopics { by_name, is_stored: true })
     }

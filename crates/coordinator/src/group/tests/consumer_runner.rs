@@ -8,7 +8,7 @@ use super::runner::Args;
 use crate::group::command::*;
 use crate::group::consumer::JOIN_EPOCH;
 use crate::group::consumer::records::*;
-use common::types::{TopicPartition, Uuid, Wall};
+use common::types::{LeaderEpoch, PartitionEpoch, TopicPartition, Uuid, Wall};
 use metadata::MetadataImage;
 use metadata::change::{Change, PartitionChanged, PartitionImage, TopicCreated};
 use std::sync::Arc;
@@ -43,8 +43,8 @@ fn partition(index: i32) -> PartitionImage {
         leader: None,
         last_known_leader: None,
         recovery: Default::default(),
-        leader_epoch: 1,
-        partition_epoch: 1,
+        leader_epoch: LeaderEpoch(1),
+        partition_epoch: PartitionEpoch(1),
         adding: vec![],
         removing: vec![],
         released: vec![],

@@ -11,7 +11,7 @@ use crate::group::streams::topology::*;
 use crate::group::subscription;
 use crate::machine::{CoordinatorRecord, Replayed};
 use bytes::Bytes;
-use common::types::{TopicPartition, Uuid, Wall};
+use common::types::{LeaderEpoch, TopicPartition, Uuid, Wall};
 use proptest::prelude::*;
 use std::collections::HashMap;
 
@@ -38,7 +38,7 @@ fn offset(version: i16) -> GroupEvent {
     let value = OffsetCommit {
         observed_epoch: None,
         offset: 1_234_567_890_123,
-        leader_epoch: if version >= 3 { 5 } else { -1 },
+        leader_epoch: if version >= 3 { LeaderEpoch(5) } else { LeaderEpoch::NONE },
         metadata: "mëta".to_owned(),
         committed_at: Wall::from_unix_ms(1_700_000_000_000),
         expires_at: (version == 1).then_some(Wall::from_unix_ms(1_700_000_086_400)),

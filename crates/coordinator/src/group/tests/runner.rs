@@ -13,7 +13,7 @@ use crate::group::share::command::ShareStateWork;
 use bytes::{BufMut, Bytes, BytesMut};
 use common::config::GroupMigration;
 use common::testing::START;
-use common::types::{ErrorCode, ProducerIdAndEpoch, Uuid};
+use common::types::{ErrorCode, LeaderEpoch, ProducerIdAndEpoch, Uuid};
 use metadata::MetadataImage;
 use metadata::change::{Change, TopicCreated};
 use metadata::image::TopicsImage;
@@ -292,7 +292,7 @@ impl Args<'_> {
         let partition = CommitPartition {
             partition: partition.parse().unwrap(),
             offset: offset.parse().unwrap(),
-            leader_epoch: self.number("epoch", -1) as i32,
+            leader_epoch: LeaderEpoch(self.number("epoch", -1) as i32),
             metadata: metadata.map(str::to_owned),
         };
         let (name, id) = topic_with_id(name);

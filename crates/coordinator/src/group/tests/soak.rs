@@ -10,7 +10,7 @@ use crate::group::command::*;
 use crate::group::records::{GroupEvent, GroupMetadata};
 use crate::machine::{CoordinatorMachine, CoordinatorRecord, Replayed};
 use bytes::Bytes;
-use common::types::Uuid;
+use common::types::{LeaderEpoch, Uuid};
 use proptest::prelude::*;
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -353,7 +353,12 @@ fn leave(client: &Client) -> LeaveGroup {
 }
 
 fn commit(group: &str, member: &str, generation: i32, topic: u8, offset: u16) -> GroupCommand {
-    let partition = CommitPartition { partition: 0, offset: offset.into(), leader_epoch: -1, metadata: None };
+    let partition = CommitPartition {
+        partition: 0,
+        offset: offset.into(),
+        leader_epoch: LeaderEpoch::NONE,
+        metadata: None,
+    };
     GroupCommand::CommitOffsets(CommitOffsets {
         group: group.to_owned(),
         member: member.to_owned(),

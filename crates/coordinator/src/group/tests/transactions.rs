@@ -6,7 +6,7 @@ use crate::group::command::{DeleteOffsets, FetchOffsets, FetchedOffset};
 use crate::group::machine::GroupMachine;
 use crate::group::records::{GroupEvent, OffsetCommit, OffsetKey};
 use crate::machine::{CoordinatorMachine, Replayed};
-use common::types::{ErrorCode, Uuid, Wall};
+use common::types::{ErrorCode, LeaderEpoch, Uuid, Wall};
 
 const NO_PRODUCER: i64 = -1;
 
@@ -23,7 +23,7 @@ impl Log {
         let value = OffsetCommit {
             observed_epoch: None,
             offset,
-            leader_epoch: -1,
+            leader_epoch: LeaderEpoch::NONE,
             metadata: String::new(),
             committed_at: Wall::from_unix_ms(0),
             expires_at: None,

@@ -59,8 +59,8 @@ impl Driver {
         self.finish(self.machine.initialize(key(group), state_epoch, start_offset, None, NOW))
     }
 
-    pub fn read(&mut self, group: &str, leader_epoch: LeaderEpoch) -> Result<ShareState, ErrorCode> {
-        self.finish(self.machine.read(key(group), leader_epoch, NOW)).map(|loaded| loaded.state)
+    pub fn read(&mut self, group: &str, leader_epoch: i32) -> Result<ShareState, ErrorCode> {
+        self.finish(self.machine.read(key(group), LeaderEpoch(leader_epoch), NOW)).map(|loaded| loaded.state)
     }
 
     pub fn write(&mut self, group: &str, state: ShareState) -> Result<(), ErrorCode> {

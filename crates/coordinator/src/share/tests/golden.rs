@@ -5,7 +5,9 @@ use super::driver::batch;
 use crate::machine::CoordinatorRecord;
 use crate::share::record::{ShareStateEvent, ShareStateSnapshot, ShareStateUpdate};
 use common::testing::bytes;
-use common::types::{SharePartitionKey, ShareState, StoredDeliveryState, TopicPartition, Uuid, Wall};
+use common::types::{
+    LeaderEpoch, SharePartitionKey, ShareState, StoredDeliveryState, TopicPartition, Uuid, Wall,
+};
 use std::collections::HashMap;
 
 fn golden() -> HashMap<&'static str, CoordinatorRecord> {
@@ -29,7 +31,7 @@ fn events() -> [(&'static str, ShareStateEvent); 5] {
         epoch: 0,
         state: ShareState {
             state_epoch: 3,
-            leader_epoch: -1,
+            leader_epoch: LeaderEpoch::NONE,
             start_offset: None,
             delivery_complete_count: -1,
             batches: vec![],
@@ -44,7 +46,7 @@ fn events() -> [(&'static str, ShareStateEvent); 5] {
     let update = ShareStateUpdate {
         given_up: vec![],
         snapshot_epoch: 0,
-        leader_epoch: 5,
+        leader_epoch: LeaderEpoch(5),
         start_offset: Some(10),
         delivery_complete_count: 3,
         batches: batches.clone(),
@@ -52,7 +54,7 @@ fn events() -> [(&'static str, ShareStateEvent); 5] {
     let epoch = ShareStateUpdate {
         given_up: vec![],
         snapshot_epoch: 0,
-        leader_epoch: 6,
+        leader_epoch: LeaderEpoch(6),
         start_offset: None,
         delivery_complete_count: -1,
         batches: vec![],
@@ -64,7 +66,7 @@ fn events() -> [(&'static str, ShareStateEvent); 5] {
         epoch: 1,
         state: ShareState {
             state_epoch: 3,
-            leader_epoch: 6,
+            leader_epoch: LeaderEpoch(6),
             start_offset: Some(10),
             delivery_complete_count: 4,
             batches,

@@ -14,12 +14,14 @@ fn a_retained_record_survives_snapshots_and_seeks() {
         let given_up = vec![GivenUpRange { first: 4, last: 4, source: Some(RedriveSource::Retained) }];
         let change = ShareStateChange { state, replaces: false, given_up };
         driver.finish(driver.machine.write(key("g"), change, START.wall)).unwrap();
-        let written = QueueProgress { finished: 10, epoch: Some(2), retained: Some(4) };
+        let written = QueueProgress { finished: 10, epoch: Some(LeaderEpoch(2)), retained: Some(4) };
         assert_eq!(driver.machine.progress(&key("g"), 0), Some(written));
         assert_eq!(driver.machine.progress(&key("g"), 5), Some(QueueProgress { retained: None, ..written }));
 
-        driver.finish(driver.machine.initialize(key("g"), 2, Some(50), Some(7), START.wall)).unwrap();
-        let sought = QueueProgress { finished: 50, epoch: Some(7), ..written };
+        driver
+            .finish(driver.machine.initialize(key("g"), 2, Some(50), Some(LeaderEpoch(7)), START.wall))
+            .unwrap();
+        let sought = QueueProgress { finished: 50, epoch: Some(LeaderEpoch(7)), ..written };
         assert_eq!(driver.machine.progress(&key("g"), 0), Some(sought));
     }
 }

@@ -2,7 +2,7 @@
 
 use super::driver::{Driver, batch, key};
 use crate::share::batches::{merge, remove_below};
-use common::types::{ErrorCode, Offset, ShareState, ShareStateBatch, StoredDeliveryState};
+use common::types::{ErrorCode, LeaderEpoch, Offset, ShareState, ShareStateBatch, StoredDeliveryState};
 
 const AVAILABLE: StoredDeliveryState = StoredDeliveryState::Available;
 const ACKNOWLEDGED: StoredDeliveryState = StoredDeliveryState::Acknowledged;
@@ -11,7 +11,7 @@ const ACKNOWLEDGED: StoredDeliveryState = StoredDeliveryState::Acknowledged;
 fn changes(start_offset: Offset, batches: Vec<ShareStateBatch>) -> ShareState {
     ShareState {
         state_epoch: 1,
-        leader_epoch: 3,
+        leader_epoch: LeaderEpoch(3),
         start_offset: Some(start_offset),
         delivery_complete_count: 0,
         batches,
@@ -59,7 +59,7 @@ fn a_leader_is_fenced_once_the_next_one_has_read_the_state() {
     let records = driver.log.len();
     assert!(driver.read("g", 3).is_ok());
     assert_eq!(driver.log.len(), records, "a leader that reads again needs no record");
-    assert_eq!(driver.read("g", 4).map(|state| state.leader_epoch), Ok(4));
+    assert_eq!(driver.read("g", 4).map(|state| state.leader_epoch), Ok(LeaderEpoch(4)));
     assert_eq!(driver.write("g", changes(10, vec![])), Err(ErrorCode::FencedLeaderEpoch));
     assert_eq!(driver.read("g", 3), Err(ErrorCode::FencedLeaderEpoch));
     driver.initialize("g", 2, Some(10)).unwrap();
@@ -105,7 +105,7 @@ fn only_a_complete_state_moves_the_start_offset_back() {
     assert_eq!(driver.read("g", 3).unwrap().start_offset, Some(20));
     driver.replace("g", reopened.clone()).unwrap();
     assert_eq!(driver.read("g", 3), Ok(reopened.clone()));
-    let of_predecessor = ShareState { leader_epoch: 2, ..reopened.clone() };
+    let of_predecessor = ShareState { leader_epoch: LeaderEpoch(2), ..reopened.clone() };
     assert_eq!(driver.replace("g", of_predecessor), Err(ErrorCode::FencedLeaderEpoch));
     let of_deleted_group = ShareState { state_epoch: 0, ..reopened };
     assert_eq!(driver.replace("g", of_deleted_group), Err(ErrorCode::FencedStateEpoch));

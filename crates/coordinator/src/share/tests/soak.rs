@@ -21,7 +21,7 @@ impl Random {
 #[derive(Clone, Default)]
 struct Model {
     state_epoch: i32,
-    leader_epoch: LeaderEpoch,
+    leader_epoch: i32,
     start_offset: Option<Offset>,
     /// Delivery count and state of each offset.
     records: BTreeMap<Offset, (i16, i8)>,
@@ -81,7 +81,7 @@ fn request(random: &mut Random, driver: &mut Driver, group: &str, known: &mut Op
         _ => {
             let written = ShareState {
                 state_epoch: model.state_epoch,
-                leader_epoch: model.leader_epoch,
+                leader_epoch: LeaderEpoch(model.leader_epoch),
                 start_offset: Some(random.below(30) - 10).filter(|offset| *offset > 0),
                 delivery_complete_count: -1,
                 batches: (0..random.below(4)).map(|_| random_batch(random)).collect(),

@@ -2,7 +2,7 @@
 
 use super::driver::{Driver, FRESH, producer};
 use crate::transaction::command::{TransactionAction, TransactionOutcome};
-use common::types::{ErrorCode, Uuid};
+use common::types::{ErrorCode, LeaderEpoch, Uuid};
 use metadata::change::{Change, DRAVE_VERSION, DeletionBegun, TopicCreated, TopicRestored};
 
 const TOPIC: Uuid = Uuid::from_u128(1);
@@ -13,7 +13,7 @@ fn created(id: Uuid) -> Change {
 }
 
 fn restored(leader_epoch: i32) -> Change {
-    Change::TopicRestored(TopicRestored { id: TOPIC, leader_epochs: vec![leader_epoch] })
+    Change::TopicRestored(TopicRestored { id: TOPIC, leader_epochs: vec![LeaderEpoch(leader_epoch)] })
 }
 
 /// An open transaction at this `drave.version`, in a topic that was restored before.

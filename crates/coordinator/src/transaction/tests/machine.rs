@@ -5,7 +5,7 @@ use super::driver::{TransactionCommand, TransactionReply};
 use crate::transaction::command::*;
 use crate::transaction::record::{TransactionRecord, TransactionStatus};
 use common::testing::START;
-use common::types::{ErrorCode, Wall};
+use common::types::{ErrorCode, LeaderEpoch, Wall};
 use replication::partition::replica::TransactionMarker;
 use std::time::Duration;
 
@@ -36,10 +36,10 @@ fn a_transaction_ends_when_all_partitions_have_their_markers() {
     let marker = TransactionMarker {
         producer: producer(FRESH, 1),
         committed: true,
-        coordinator_epoch: 7,
+        coordinator_epoch: LeaderEpoch(7),
         bumps_epoch: true,
     };
-    assert_eq!((ending.len(), ending[0].marker(7)), (1, marker), "it has the next epoch");
+    assert_eq!((ending.len(), ending[0].marker(LeaderEpoch(7))), (1, marker), "it has the next epoch");
     let again = driver.send(TransactionCommand::AwaitEnding { again: true });
     assert_eq!(driver.reply(again), Some(TransactionReply::Ending(ending.clone())));
     assert!(driver.ending().is_empty(), "each transaction is announced once");
