@@ -7,7 +7,7 @@ use crate::machine::Stage;
 use crate::net::Machine;
 use crate::setup::{DIR, MIN_ISR, OTHER_DIR};
 use crate::world::World;
-use common::types::TopicPartition;
+use common::types::{BrokerId, TopicPartition};
 use drave::broker::View;
 use metadata::image::TopicImage;
 use std::collections::BTreeSet;
@@ -382,7 +382,7 @@ impl Nemesis {
 
 /// Whether a node serves, and is in sync wherever it has a replica, in the image of every node.
 fn is_in_sync(world: &World, at: usize, views: &[(Machine, View)]) -> bool {
-    let id = i32::from(world.places[at].hardware.id);
+    let id = BrokerId(world.places[at].hardware.id.into());
     let serves = world.stage(at) == Some(Stage::Serving);
     let everywhere = |(_, view): &(Machine, View)| {
         let image = view.metadata.image();

@@ -248,7 +248,7 @@ impl World {
     pub fn leader(&self, partition: TopicPartition) -> Option<(usize, i32)> {
         let leads = |at: usize| {
             let marks = self.view(at)?.replicas.get(partition).ok()?.published_offsets();
-            marks.leads.then_some(marks.leader_epoch)
+            marks.leads.then_some(marks.leader_epoch.0)
         };
         let leaders = (0..self.places.len()).filter_map(|at| Some((at, leads(at)?)));
         leaders.max_by_key(|(_, epoch)| *epoch)

@@ -77,7 +77,7 @@ impl JobConsumer {
                 };
                 let jobs = jobs_in(&batch).into_iter().filter(|(offset, _)| *offset >= first);
                 let deliveries: Vec<_> = jobs.map(delivery).collect();
-                self.process(&mut coordinator, &deliveries, batch.header.partition_leader_epoch).await?;
+                self.process(&mut coordinator, &deliveries, batch.header.partition_leader_epoch.0).await?;
             }
             client.pause(MAX_PAUSE).await;
         }

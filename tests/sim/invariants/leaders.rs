@@ -1,13 +1,13 @@
 //! A partition has at most one leader in a leader epoch.
 
 use crate::net::Machine;
-use common::types::TopicPartition;
+use common::types::{LeaderEpoch, TopicPartition};
 use replication::partition::table::PartitionTable;
 use std::collections::BTreeMap;
 
 #[derive(Default)]
 pub struct Leaders {
-    seen: BTreeMap<(TopicPartition, i32), Machine>,
+    seen: BTreeMap<(TopicPartition, LeaderEpoch), Machine>,
 }
 
 impl Leaders {

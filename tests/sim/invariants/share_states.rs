@@ -5,7 +5,7 @@
 use super::logs::{MAX_RECORDS_BYTES, between};
 use crate::net::Machine;
 use bytes::Bytes;
-use common::types::{Offset, SharePartitionKey};
+use common::types::{LeaderEpoch, Offset, SharePartitionKey};
 use coordinator::machine::CoordinatorRecord;
 use coordinator::share::record::ShareStateEvent;
 use metadata::controller::SHARE_STATE_TOPIC;
@@ -17,7 +17,7 @@ use storage::batch::records;
 #[derive(Clone, Copy, Debug)]
 struct Progress {
     state_epoch: i32,
-    leader_epoch: i32,
+    leader_epoch: LeaderEpoch,
     start_offset: Option<Offset>,
 }
 
@@ -96,7 +96,7 @@ mod tests {
     fn snapshot(state_epoch: i32, leader_epoch: i32, start_offset: Offset) -> ShareStateEvent {
         let state = ShareState {
             state_epoch,
-            leader_epoch,
+            leader_epoch: LeaderEpoch(leader_epoch),
             start_offset: Some(start_offset),
             delivery_complete_count: 0,
             batches: vec![],
@@ -112,7 +112,7 @@ mod tests {
         let update = ShareStateUpdate {
             given_up: vec![],
             snapshot_epoch: 0,
-            leader_epoch,
+            leader_epoch: LeaderEpoch(leader_epoch),
             start_offset,
             delivery_complete_count: 0,
             batches: vec![],

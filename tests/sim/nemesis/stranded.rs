@@ -52,7 +52,7 @@ impl Stranding {
 
 /// `None` if the leader is itself the member that joined, or on the controller's machine.
 fn stranded(member: BrokerId, leader: BrokerId, controller: Machine) -> Option<Stranded> {
-    let member = member as Machine;
-    let leader = leader as Machine;
+    let member = member.0 as Machine;
+    let leader = leader.0 as Machine;
     (leader != controller && leader != member).then_some(Stranded { member, leader, controller })
 }

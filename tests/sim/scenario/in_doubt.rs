@@ -91,7 +91,7 @@ fn lose_response(world: &mut World) -> bool {
     world.note(&format!("{member_id} leaves the ISR of {partition:?}, which {leader_id} leads"));
     world.kill(member);
     let is_member =
-        |world: &World| isr(world, partition).is_some_and(|isr| isr.contains(&BrokerId::from(member_id)));
+        |world: &World| isr(world, partition).is_some_and(|isr| isr.contains(&BrokerId(member_id.into())));
     world.run_until(CHANGE_TIMEOUT, |world| !is_member(world));
     world.start(member);
     if !world.run_until(CHANGE_TIMEOUT, |world| is_member(world)) {
@@ -135,7 +135,7 @@ fn choose(world: &mut World) -> Option<(TopicPartition, [usize; 3])> {
 
 /// `None` if the controller is the leader.
 fn places(world: &World, partition: &Arc<PartitionImage>, controller: usize) -> Option<[usize; 3]> {
-    let place = |id: BrokerId| world.places.iter().position(|place| BrokerId::from(place.hardware.id) == id);
+    let place = |id: BrokerId| world.places.iter().position(|place| BrokerId(place.hardware.id.into()) == id);
     let leader = place(partition.leader?).filter(|leader| *leader != controller)?;
     let others = partition.replica_brokers().filter_map(place).filter(|other| *other != leader);
     let mut others: Vec<usize> = others.collect();

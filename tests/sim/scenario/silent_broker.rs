@@ -117,5 +117,5 @@ fn is_alive(world: &World, viewer: usize, broker: Machine) -> bool {
         .metadata
         .image()
         .brokers
-        .is_alive(BrokerId::from(broker))
+        .is_alive(BrokerId(broker.into()))
 }

@@ -45,7 +45,7 @@ fn stall_data(world: &mut World, at: usize, ms: u64) -> usize {
     let end = world.now() + ms;
     world.places[at].hardware.data.set(Speed::Stalled);
     world.run_until(IN_FLIGHT, |_| false);
-    let waiting = led_by(world, i32::from(id));
+    let waiting = led_by(world, BrokerId(id.into()));
     let ends = known_ends(world, &waiting);
     while world.now() < end {
         world.tick();
