@@ -31,6 +31,7 @@ use common::config::Loaded;
 use common::seam;
 use components::BrokerComponents;
 use directory_locks::DirectoryLocks;
+use futures_util::future::BoxFuture;
 use metadata::MetadataImage;
 use metadata_runtime::MetadataRuntime;
 use registered_broker::RegisteredBroker;
@@ -62,7 +63,12 @@ pub struct View {
 
 impl Broker {
     /// Returns once the node is ready for [`Broker::admit_clients`].
-    pub async fn start(loaded: Loaded) -> Result<Broker, BrokerError> {
+    pub fn start(loaded: Loaded) -> BoxFuture<'static, Result<Broker, BrokerError>> {
+        // An `async fn` is compiled in each crate that awaits it, together with all that it awaits.
+        Box::pin(Broker::open(loaded))
+    }
+
+    async fn open(loaded: Loaded) -> Result<Broker, BrokerError> {
         let config = Arc::new(loaded.config);
         let locks = DirectoryLocks { dirs: &config.log_dirs, kind: "log directory", key: "log.dirs" };
         locks.wait(&*seam::disk()).await?;
@@ -101,7 +107,7 @@ impl Broker {
         }
         let join_cluster = async {
             metadata.join(&components).await?;
-            tokio::spawn(components.protections.clone().follow(config.clone(), metadata.metadata()));
+            seam::spawn(components.protections.clone().follow(config.clone(), metadata.metadata()));
             if config.roles.broker {
                 RegisteredBroker::start(&components, &metadata, advertised).await.map(Some)
             } else {
@@ -164,7 +170,11 @@ impl Broker {
     }
 
     /// Stops cleanly: other nodes lead before this one is silent, and the next start has nothing to recover.
-    pub async fn stop(self) {
+    pub fn stop(self) -> BoxFuture<'static, ()> {
+        Box::pin(self.close())
+    }
+
+    async fn close(self) {
         if self.metadata.is_running() {
             self.hand_over().await
         } else {

@@ -112,8 +112,17 @@ impl Quorum {
         machine: Box<dyn StateMachine>,
         transport: impl Transport,
     ) -> BoxFuture<'static, Result<Quorum, StartError>> {
-        // Both are boxed. Otherwise the compiler would build openraft again in the calling crate.
-        Quorum::run(settings, disk, machine, Arc::new(transport)).boxed()
+        Quorum::start_boxed(settings, disk, machine, Arc::new(transport))
+    }
+
+    /// Neither generic nor `async`: otherwise each calling crate would compile openraft again.
+    fn start_boxed(
+        settings: QuorumSettings,
+        disk: Arc<dyn Disk>,
+        machine: Box<dyn StateMachine>,
+        transport: Arc<dyn Transport>,
+    ) -> BoxFuture<'static, Result<Quorum, StartError>> {
+        Quorum::run(settings, disk, machine, transport).boxed()
     }
 
     async fn run(

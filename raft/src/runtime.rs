@@ -31,7 +31,8 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        TokioRuntime::spawn(future)
+        // Boxed, so that tasks with the same output share tokio's code.
+        TokioRuntime::spawn(futures_util::FutureExt::boxed(future))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

@@ -37,9 +37,11 @@ where
     T: Message + Encodable + HeaderVersion + ResponseFields + Send + 'static,
 {
     let (reply, busy) = with_busy_time(handler).await;
-    if pace.is_exempt() {
-        return reply;
-    }
+    if pace.is_exempt() { reply } else { reply.throttled(charge(api_key, bytes, busy, pace, limits)) }
+}
+
+/// Charges a request to the quotas. Returns the throttle time.
+fn charge(api_key: i16, bytes: usize, busy: Duration, pace: &ClientPace, limits: &ClientLimits) -> Duration {
     limits.request_time.iter().for_each(|bucket| bucket.take(busy.as_secs_f64()));
     let time_wait = pause(pace, &limits.request_time, MAX_REQUEST_WAIT);
     let other_wait = match ApiKey::try_from(api_key) {
@@ -56,7 +58,7 @@ where
     };
     let longest = time_wait.max(other_wait);
     REQUESTS.throttled(RequestKind::Api(api_key), longest);
-    reply.throttled(longest)
+    longest
 }
 
 /// Pauses the client for at most `max` if it exceeds the quota. Returns for how long.

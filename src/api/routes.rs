@@ -269,10 +269,13 @@ pub(super) fn decode<A: Api<N>, N>(cx: &Context<N>, body: Bytes) -> Result<A, Ou
 where
     A::Response: Send + Default + ResponseFields,
 {
-    codec::decode::<A>(body, cx.version()).map_err(|error| {
-        tracing::debug!(%error, client = %cx.peer.remote, "malformed request; closing the connection");
-        Outgoing::Close("malformed request body")
-    })
+    codec::decode::<A>(body, cx.version()).map_err(|error| malformed(error, &cx.peer))
+}
+
+#[cold]
+fn malformed(error: codec::BadRequest, peer: &ClientInfo) -> Outgoing {
+    tracing::debug!(%error, client = %peer.remote, "malformed request; closing the connection");
+    Outgoing::Close("malformed request body")
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ pub fn watch(disk: &ReservingDisk, min_free_bytes: i64, clock: Clock) {
     disk.measure(min_free);
     // A task for each: a disk that does not respond must not delay the others.
     for reserve in disk.reserves() {
-        tokio::spawn(follow(Arc::downgrade(reserve), min_free, clock));
+        seam::spawn(follow(Arc::downgrade(reserve), min_free, clock));
     }
 }
 

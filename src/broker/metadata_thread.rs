@@ -6,6 +6,7 @@ use crate::api::{self, ControllerContext, Node};
 use crate::net::server::RequestHandler;
 use crate::net::{BindError, BoundListener, NodeCheck, Server};
 use crate::services::protections::Protections;
+use common::seam;
 use common::config::HostPort;
 use metadata::{Metadata, MetadataMachine, features, finish_deletions, rebalance_leaders};
 use peer::{
@@ -61,9 +62,9 @@ pub async fn run(
     let _ = started.send(Ok(handles.clone()));
     if auto_join {
         let PeerService { me, quorum, admin, .. } = handles.service.clone();
-        tokio::spawn(keep_vote(me.address, quorum, admin));
+        seam::spawn(keep_vote(me.address, quorum, admin));
     }
-    tokio::spawn(stay_in_cluster(bootstrap, handles.clone(), bootstrap_failed));
+    seam::spawn(stay_in_cluster(bootstrap, handles.clone(), bootstrap_failed));
     tokio::select! {
         _ = stopped => {}
         _ = failure(&handles.metadata) => {}
@@ -131,14 +132,14 @@ async fn start(setup: MetadataSetup, server: &Server) -> Result<MetadataHandles,
         late,
         verified_term: Arc::default(),
     };
-    tokio::spawn(detector.run(queue));
-    tokio::spawn(replace_silent_leaders(quorum.clone()));
-    tokio::spawn(report_higher_levels(context.quorum.clone(), metadata.clone()));
+    seam::spawn(detector.run(queue));
+    seam::spawn(replace_silent_leaders(quorum.clone()));
+    seam::spawn(report_higher_levels(context.quorum.clone(), metadata.clone()));
     let supported = context.quorum.supported_features().to_vec();
-    tokio::spawn(take_snapshot_of_lower_levels(quorum.clone(), supported, metadata.clone()));
-    tokio::spawn(finish_deletions(metadata.clone(), context.config.topics.restore_time, clock));
+    seam::spawn(take_snapshot_of_lower_levels(quorum.clone(), supported, metadata.clone()));
+    seam::spawn(finish_deletions(metadata.clone(), context.config.topics.restore_time, clock));
     if let Some(interval) = rebalance_interval {
-        tokio::spawn(rebalance_leaders(metadata.clone(), interval));
+        seam::spawn(rebalance_leaders(metadata.clone(), interval));
     }
     Ok(MetadataHandles { metadata, quorum, client, events, service, runtime: Handle::current() })
 }

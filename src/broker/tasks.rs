@@ -10,6 +10,7 @@ use super::metadata_runtime::MetadataRuntime;
 use super::registration::Registration;
 use crate::api::BrokerContext;
 use crate::services::{Services, events, group_lag, group_progress, queues, share_figures, share_state};
+use common::seam;
 use common::types::ErrorCode;
 use futures_util::future::join_all;
 use metadata::Metadata;
@@ -89,34 +90,34 @@ pub fn spawn(
     let (dirs, services) = (components.dirs.clone(), context.services.clone());
     let cancellable = vec![
         // Replication and metadata.
-        tokio::spawn(components.isr_keeper(metadata.clone(), epoch, proposed).run()),
-        tokio::spawn(follow_roles(services.clone(), fetchers, roles)),
-        tokio::spawn(follow_metadata(context.clone())),
+        seam::spawn(components.isr_keeper(metadata.clone(), epoch, proposed).run()),
+        seam::spawn(follow_roles(services.clone(), fetchers, roles)),
+        seam::spawn(follow_metadata(context.clone())),
         // Failed and full log directories.
-        tokio::spawn(step_down_offline(table, role_changes, components.failures())),
-        tokio::spawn(report_failed_dirs(
+        seam::spawn(step_down_offline(table, role_changes, components.failures())),
+        seam::spawn(report_failed_dirs(
             dirs.clone(),
             components.failures(),
             metadata.clone(),
             context.id,
             epoch,
         )),
-        tokio::spawn(make_room(dirs, metadata.clone(), context.id)),
+        seam::spawn(make_room(dirs, metadata.clone(), context.id)),
         // Queues and share groups.
-        tokio::spawn(queues::delete_finished_records(services.clone())),
-        tokio::spawn(share_state::prune_share_state(services.clone())),
+        seam::spawn(queues::delete_finished_records(services.clone())),
+        seam::spawn(share_state::prune_share_state(services.clone())),
         // Data for metrics and the console.
-        tokio::spawn(group_progress::run(services.clone())),
-        tokio::spawn(group_lag::run(services.clone())),
-        tokio::spawn(share_figures::run(services.clone())),
+        seam::spawn(group_progress::run(services.clone())),
+        seam::spawn(group_lag::run(services.clone())),
+        seam::spawn(share_figures::run(services.clone())),
     ];
     let graceful = vec![
         // Makes the partitions on disk match the metadata.
-        tokio::spawn(driver::run(reconciler, metadata, context.id, incarnation, clock, stopping.clone())),
+        seam::spawn(driver::run(reconciler, metadata, context.id, incarnation, clock, stopping.clone())),
         // Retention and flushing, compaction, and moves between log directories.
-        tokio::spawn(maintenance.run(stopping.clone())),
-        tokio::spawn(cleaner.run()),
-        tokio::spawn(moves::run(mover, stopping)),
+        seam::spawn(maintenance.run(stopping.clone())),
+        seam::spawn(cleaner.run()),
+        seam::spawn(moves::run(mover, stopping)),
     ];
     (context, BrokerTasks { cancellable, graceful, stop, services })
 }

@@ -68,7 +68,7 @@ impl HttpServer {
         let shared = Arc::new(Shared { routes, node, keep_alive: Semaphore::new(MAX_KEPT_ALIVE) });
         for listener in self.listeners {
             match tokio::net::TcpListener::from_std(listener) {
-                Ok(listener) => _ = tokio::spawn(accept(listener, shared.clone())),
+                Ok(listener) => _ = seam::spawn(accept(listener, shared.clone())),
                 Err(error) => tracing::warn!(%error, "an HTTP listener cannot accept connections"),
             }
         }
@@ -98,7 +98,7 @@ async fn accept(listener: tokio::net::TcpListener, shared: Arc<Shared>) {
         // IPv4 clients of a dual-stack socket have IPv4-mapped addresses.
         let remote = SocketAddr::new(remote.ip().to_canonical(), remote.port());
         let shared = shared.clone();
-        tokio::spawn(async move {
+        seam::spawn(async move {
             if let Ok(Some((stream, visitor))) = timeout(REQUEST_TIMEOUT, shared.open(socket, remote)).await {
                 connection::serve(&shared.routes, &shared.keep_alive, stream, &visitor).await;
             }

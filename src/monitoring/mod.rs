@@ -117,7 +117,7 @@ impl Monitoring {
             && let Some(receiver) = &self.0.telemetry
             && let Some(metrics) = broker.telemetry.take_receiver()
         {
-            tokio::spawn(telemetry::forward(metrics, receiver.clone()));
+            seam::spawn(telemetry::forward(metrics, receiver.clone()));
         }
         problems::register(&node);
         self.0.console.serving(node.clone());

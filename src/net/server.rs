@@ -15,6 +15,7 @@ use super::budget::MemoryBudgets;
 use super::listener::BoundListener;
 use super::login::PendingLogins;
 use super::registry::{ConnectionLimits, ConnectionRegistry, ShutdownPhase};
+use common::seam;
 use common::metrics::LogThrottle;
 use common::quota::ClientQuotas;
 use transport::wire::client_traffic::OpenClients;
@@ -107,7 +108,7 @@ impl Server {
     /// Accepts connections on `listener` and passes their requests to `service`. Spawns tasks on the current runtime.
     pub fn serve<S: RequestHandler>(&self, listener: BoundListener, service: S) {
         let accepting = accept::run(listener, service, self.shared.clone(), self.stop.subscribe());
-        self.accepting.lock().push(tokio::spawn(accepting));
+        self.accepting.lock().push(seam::spawn(accepting));
     }
 
     /// The number of open connections.

@@ -12,7 +12,7 @@ use super::image::MetadataImage;
 use super::machine::{APPLIED, PublishedImages};
 use bytes::Bytes;
 use common::metrics::{METADATA_COMMITS, UNCLEAN_ELECTIONS};
-use common::seam::catch_panic;
+use common::seam::{self, catch_panic};
 use common::types::ErrorCode;
 use raft::{ProposeError, Quorum, QuorumStatus};
 use std::collections::VecDeque;
@@ -83,7 +83,7 @@ pub(super) fn start(
     let waiting = VecDeque::new();
     let task =
         ControllerTask { env, quorum, images, status, waiting, announced: None, is_outcome_unknown: false };
-    tokio::spawn(task.run(commands));
+    seam::spawn(task.run(commands));
     sender
 }
 

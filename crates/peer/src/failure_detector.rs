@@ -15,7 +15,7 @@ use super::late_brokers::LateBrokers;
 use super::member_address::MemberAddress;
 use super::quorum_client::QuorumClient;
 use common::config::HostPort;
-use common::seam::Clock;
+use common::seam::{self, Clock};
 use common::types::{BrokerEpoch, BrokerId, Mono};
 use metadata::Metadata;
 use metadata::broker_sessions::BrokerSessions;
@@ -213,7 +213,7 @@ impl FailureDetector {
         let at = HostPort { host: listener.host.clone(), port: listener.port };
         let metadata = self.metadata.clone();
         let limit = CONNECT_TIMEOUT + self.round_trip(broker);
-        tokio::spawn(async move {
+        seam::spawn(async move {
             if !super::peer_client::PeerClient::new(at, Dialer::default()).dial(limit).await {
                 tracing::warn!(
                     %broker,
@@ -235,7 +235,7 @@ impl FailureDetector {
 
     fn fence(&self, broker: BrokerId, epoch: BrokerEpoch) {
         tracing::warn!(%broker, "fencing a broker: its session has expired without a heartbeat");
-        tokio::spawn(fence(self.metadata.clone(), broker, epoch));
+        seam::spawn(fence(self.metadata.clone(), broker, epoch));
     }
 
     fn verify_leader(&self, member: u64) {
@@ -251,7 +251,7 @@ impl FailureDetector {
         let client = self.client.clone();
         let quorum = self.quorum.clone();
         let round_trip = quorum.round_trip(member);
-        tokio::spawn(async move {
+        seam::spawn(async move {
             if !client.dial(&address, CONNECT_TIMEOUT + round_trip).await {
                 sleep(election_delay(&status, round_trip)).await;
                 let node = MemberAddress::node_of(&address).map(|node| node.0);
@@ -385,7 +385,7 @@ mod tests {
     async fn a_broker_that_dies_before_its_first_heartbeat_is_fenced() {
         let (detector, metadata) = detector().await;
         let (_events, queue) = mpsc::channel(1);
-        tokio::spawn(detector.run(queue));
+        seam::spawn(detector.run(queue));
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         serve(&metadata, listener.local_addr().unwrap().port()).await;
         drop(listener);

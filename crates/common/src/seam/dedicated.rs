@@ -14,9 +14,9 @@ thread_local! {
 /// that runtime has only one thread, as in simulations, or if the process cannot start another one.
 pub fn spawn_dedicated(name: &'static str, work: impl Future<Output = ()> + Send + 'static) {
     if Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
-        tokio::spawn(work);
+        super::spawn(work);
     } else {
-        tokio::spawn(run_dedicated(name, work));
+        super::spawn(run_dedicated(name, work));
     }
 }
 

@@ -1,13 +1,22 @@
-//! Blocking work and dedicated threads.
+//! Background tasks, blocking work and dedicated threads.
 
 use super::catch_panic;
 use super::dedicated::parent_runtime;
 use std::io;
 use std::panic::resume_unwind;
+use std::pin::Pin;
 use storage::disk::without_blocking;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::task::{JoinError, JoinHandle};
+
+/// Spawns a background task. Unlike `tokio::spawn`, this does not compile tokio's task code again for each future.
+pub fn spawn(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    fn spawn_boxed(task: Pin<Box<dyn Future<Output = ()> + Send>>) -> JoinHandle<()> {
+        tokio::spawn(task)
+    }
+    spawn_boxed(Box::pin(task))
+}
 
 /// Runs blocking work on a separate thread.
 pub fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {

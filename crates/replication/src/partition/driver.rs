@@ -74,7 +74,7 @@ fn confirm(metadata: &Metadata, broker: BrokerId, broker_epoch: i64, confirmatio
 }
 
 fn submit<C: Command<Answer = ()>>(metadata: Metadata, command: C) {
-    tokio::spawn(async move {
+    seam::spawn(async move {
         if let Err(code) = metadata.submit(command).await {
             tracing::debug!(
                 ?code,

@@ -8,7 +8,7 @@ use super::session::{FINAL_EPOCH, INITIAL_EPOCH, SESSION_BYTES, ShareSession};
 use super::store::ShareStateStore;
 use crate::ShareFigures;
 use common::config::{ShareGroupDefaults, ShareGroupSettings};
-use common::seam::{Clock, SteadyClock};
+use common::seam::{self, Clock, SteadyClock};
 use common::types::{ErrorCode, SharePartitionKey, TopicPartition};
 use metadata::{MetadataImage, features};
 use peer::{SessionTurns, ShareTurnsClient};
@@ -184,7 +184,7 @@ impl ShareLeader {
         )?);
         group.partitions.insert(led.partition(), led.clone());
         let (leader, task) = (self.clone(), led.clone());
-        tokio::spawn(async move {
+        seam::spawn(async move {
             task.run(leader.store.clone()).await;
             leader.groups.lock().remove_partition(&task);
         });

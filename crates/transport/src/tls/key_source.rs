@@ -2,6 +2,7 @@
 
 use crate::http::{HttpClient, HttpError, HttpLimits};
 use crate::sasl::{KeySetError, MIN_REFRESH, TokenKeys};
+use common::seam;
 use common::config::security::{KeyLocation, SignedTokens};
 use hyper::StatusCode;
 use std::io;
@@ -93,7 +94,7 @@ pub fn open(settings: &SignedTokens, known: &TokenKeys) -> Result<Arc<TokenKeys>
     }
     let (first_retry, longest_retry) = settings.retry;
     let fresh = keep_fresh(Arc::downgrade(&keys), source, settings.refresh, first_retry, longest_retry);
-    tokio::spawn(fresh);
+    seam::spawn(fresh);
     Ok(keys)
 }
 

@@ -55,16 +55,14 @@ pub fn decode<R: Request + 'static>(body: Bytes, version: i16) -> Result<R, BadR
                 return Ok(request);
             }
             Err(error) if error.is::<Utf8Error>() && !reading.repairs => reading.repairs = true,
-            Err(error) => {
-                let reason = if bounded.has_too_many_numbers() {
-                    TOO_MANY_NUMBERS.to_owned()
-                } else {
-                    error.to_string()
-                };
-                return Err(BadRequest { api_key: R::KEY, version, reason });
-            }
+            Err(error) => return Err(bad_request(R::KEY, version, &bounded, error)),
         }
     }
+}
+
+fn bad_request(api_key: i16, version: i16, body: &BoundedBody, error: anyhow::Error) -> BadRequest {
+    let reason = if body.has_too_many_numbers() { TOO_MANY_NUMBERS.to_owned() } else { error.to_string() };
+    BadRequest { api_key, version, reason }
 }
 
 /// Encodes a whole response frame in one buffer of the exact size.
@@ -76,16 +74,28 @@ pub fn encode_response<R>(
 where
     R: Message + Encodable + HeaderVersion,
 {
-    let failed = |e: &dyn std::fmt::Display| EncodeError { version, reason: e.to_string() };
-    let body = response.compute_size(version).map_err(|e| failed(&e))?;
+    let size = response.compute_size(version);
     let flexible = R::header_version(version) >= 1;
+    encode_frame(correlation_id, version, flexible, size, &|buf| response.encode(buf, version))
+}
+
+/// The part of [`encode_response`] that is compiled once for all APIs.
+fn encode_frame(
+    correlation_id: i32,
+    version: i16,
+    flexible: bool,
+    size: anyhow::Result<usize>,
+    encode_body: &dyn Fn(&mut BytesMut) -> anyhow::Result<()>,
+) -> Result<ResponseFrame, EncodeError> {
+    let failed = |e: &dyn std::fmt::Display| EncodeError { version, reason: e.to_string() };
+    let body = size.map_err(|e| failed(&e))?;
     let len = response_header_len(flexible) + body;
     if len > MAX_RESPONSE_LEN {
         return Err(failed(&format_args!("{len} bytes exceed the limit of {MAX_RESPONSE_LEN}")));
     }
     let mut buf = BytesMut::with_capacity(4 + len);
     put_response_header(&mut buf, len, correlation_id, flexible);
-    response.encode(&mut buf, version).map_err(|e| failed(&e))?;
+    encode_body(&mut buf).map_err(|e| failed(&e))?;
     Ok(ResponseFrame(vec![ResponseChunk::Bytes(buf.freeze())]))
 }
 
