@@ -6,8 +6,8 @@ use crate::api::{self, ControllerContext, Node};
 use crate::net::server::RequestHandler;
 use crate::net::{BindError, BoundListener, NodeCheck, Server};
 use crate::services::protections::Protections;
-use common::seam;
 use common::config::HostPort;
+use common::seam;
 use metadata::{Metadata, MetadataMachine, features, finish_deletions, rebalance_leaders};
 use peer::{
     Bootstrap, FailureDetector, MembershipTask, PeerEvent, PeerService, PiggybackedHeartbeats, QuorumAdmin,

@@ -15,9 +15,9 @@ use super::budget::MemoryBudgets;
 use super::listener::BoundListener;
 use super::login::PendingLogins;
 use super::registry::{ConnectionLimits, ConnectionRegistry, ShutdownPhase};
-use common::seam;
 use common::metrics::LogThrottle;
 use common::quota::ClientQuotas;
+use common::seam;
 use transport::wire::client_traffic::OpenClients;
 use transport::wire::{ClientInfo, Outgoing, RequestFrame};
 

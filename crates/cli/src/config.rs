@@ -3,6 +3,8 @@
 mod likely_mistakes;
 mod record_loss;
 
+pub(crate) use record_loss::QUEUE_GROUPS;
+
 use super::error::CommandError;
 use super::output::Table;
 use super::partition::check_nodes;

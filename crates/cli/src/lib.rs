@@ -73,7 +73,7 @@ use std::path::PathBuf;
 #[command(
     name = "drave",
     version = env!("DRAVE_VERSION"),
-    about = "A Kafka-compatible log server and a command-line client for any Kafka cluster",
+    about = "A Kafka-compatible message broker and a command-line client for any Kafka cluster",
     after_help = common::config::AFTER_HELP,
     args_conflicts_with_subcommands = true,
     subcommand_precedence_over_arg = true

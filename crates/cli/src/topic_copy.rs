@@ -4,6 +4,7 @@ mod pending;
 mod settings;
 
 use super::completion::{group_names, topic_names};
+use super::config::QUEUE_GROUPS;
 use super::consume::{RecordSelection, RecordSink, consume};
 use super::error::CommandError;
 use super::interruption::Interruption;
@@ -124,7 +125,7 @@ impl CopyArgs {
 
     /// The group also commits the records that the filter skips, and a queue deletes committed records.
     fn confirm_skipped_jobs(&self, source: &TopicLimits) -> Result<(), CommandError> {
-        let (Some(group), Some(groups)) = (&self.group, source.0.get("drave.queue.groups")) else {
+        let (Some(group), Some(groups)) = (&self.group, source.0.get(QUEUE_GROUPS)) else {
             return Ok(());
         };
         if self.search.filter.is_empty() || !groups.split(',').any(|name| name.trim() == group.as_str()) {

@@ -20,4 +20,4 @@ pub use dedicated::spawn_dedicated;
 pub use machine::{boot_id, disk};
 pub use panics::{CatchPanic, catch_panic, end_process_on_panic};
 pub use steady_clock::SteadyClock;
-pub use work::{spawn, Thread, background, blocking, can_block, read_file_data, run_blocking};
+pub use work::{Thread, background, blocking, can_block, read_file_data, run_blocking, spawn};

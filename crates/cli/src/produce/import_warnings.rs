@@ -8,9 +8,12 @@ use common::timing::stored_due;
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hasher};
 
+/// Bounds the memory of an import. A repetition of any later key goes unnoticed.
+const MAX_KEYS: usize = 100_000;
+
 pub enum ImportWarning {
     None,
-    /// The hashes of the keys so far.
+    /// The hashes of the first keys.
     RepeatedKey(BTreeSet<u64>),
     Overdue,
 }
@@ -33,7 +36,10 @@ impl ImportWarning {
             ImportWarning::RepeatedKey(hashes) => {
                 let mut hasher = DefaultHasher::new();
                 hasher.write(record.key.as_deref()?);
-                (!hashes.insert(hasher.finish())).then_some(
+                let hash = hasher.finish();
+                let is_repeated =
+                    if hashes.len() < MAX_KEYS { !hashes.insert(hash) } else { hashes.contains(&hash) };
+                is_repeated.then_some(
                     "a key is repeated, and compaction will keep only its last record; to keep all records, \
                      import into a topic with cleanup.policy=delete",
                 )
@@ -54,6 +60,16 @@ impl ImportWarning {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_first_keys_are_remembered() {
+        let mut warning = ImportWarning::RepeatedKey((1..MAX_KEYS as u64).collect());
+        let record = |key| InputRecord { key: Some(vec![key]), ..InputRecord::default() };
+        assert_eq!(
+            [1, 2, 2, 1].map(|key| warning.check(&record(key)).is_some()),
+            [false, false, false, true]
+        );
+    }
 
     #[test]
     fn repeated_keys_and_overdue_records_are_reported_once() {

@@ -13,7 +13,7 @@ The environment variable for log.retention.ms is KAFKA_LOG_RETENTION_MS: write a
 and a hyphen as ___. The bitnami/kafka form, KAFKA_CFG_LOG_RETENTION_MS, is also accepted.
 By default, Drave runs a single node on localhost:9092 and stores its data in ./drave-data (log.dirs).";
 
-/// A Kafka-compatible log server.
+/// A Kafka-compatible message broker.
 #[derive(Clone, Debug, Default, Parser)]
 #[command(name = "drave", version, about, after_help = AFTER_HELP)]
 pub struct Args {

@@ -2,8 +2,8 @@
 
 use crate::http::{HttpClient, HttpError, HttpLimits};
 use crate::sasl::{KeySetError, MIN_REFRESH, TokenKeys};
-use common::seam;
 use common::config::security::{KeyLocation, SignedTokens};
+use common::seam;
 use hyper::StatusCode;
 use std::io;
 use std::path::PathBuf;
