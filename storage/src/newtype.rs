@@ -12,6 +12,7 @@ macro_rules! integer_newtype {
         impl $name {
             /// Stands for a missing value in Kafka's messages and files.
             pub const NONE: Self = Self(-1);
+            pub const MAX: Self = Self(<$integer>::MAX);
 
             /// Converts a negative value from a message or file to `None`.
             #[inline]

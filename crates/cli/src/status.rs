@@ -14,7 +14,7 @@ use crate::client::{
 use clap::Args;
 use common::problems::{self, CERTIFICATE_NOTICE, MAX_DISK_SILENCE, MAX_VOTER_SILENCE, Problem};
 use common::seam::Clock;
-use common::types::{ErrorCode, Wall};
+use common::types::{BrokerId, ErrorCode, Wall};
 use std::collections::BTreeSet;
 use std::io::{Write, stderr};
 use std::time::Duration;
@@ -148,7 +148,7 @@ pub(super) async fn problems(cluster: &mut ClusterClient) -> Result<Vec<StatusRo
 }
 
 fn duplicate_addresses(cluster: &ClusterClient) -> Vec<StatusRow> {
-    let listeners = cluster.brokers.values().map(|broker| (broker.id, broker.address.clone()));
+    let listeners = cluster.brokers.values().map(|broker| (BrokerId(broker.id), broker.address.clone()));
     problems::duplicate_addresses(listeners.collect()).into_iter().map(StatusRow::from).collect()
 }
 
@@ -240,7 +240,7 @@ pub(super) fn table(problems: &[StatusRow]) -> Table {
 
 /// `is_spare`: the other nodes can take over its replicas.
 fn missing_node(node: i32, is_spare: bool) -> StatusRow {
-    let mut row = StatusRow::from(problems::missing_node(node));
+    let mut row = StatusRow::from(problems::missing_node(BrokerId(node)));
     if is_spare {
         row.remedy += &format!(
             "; or decommission it: `drave node drain {node} --yes`, then `drave node remove {node}`"

@@ -271,6 +271,7 @@ fn first_record(place: &PartitionPlace, batches: &[RawBatch]) -> Result<Option<C
 
 #[cfg(test)]
 mod tests {
+    use common::types::LeaderEpoch;
     use super::*;
     use Comparison::{Complete, Different};
     use storage::batch::{BatchBuilder, EndTxn, Outcome, Prepared};
@@ -294,7 +295,7 @@ mod tests {
     }
 
     fn placed(mut batch: Prepared, offset: i64) -> RawBatch {
-        batch.assign(offset, 0);
+        batch.assign(offset, LeaderEpoch(0));
         RawBatch::first(&batch.to_bytes()).unwrap()
     }
 
@@ -334,7 +335,7 @@ mod tests {
 
     #[test]
     fn the_next_record_follows_from_those_in_the_cluster() {
-        let marker = EndTxn { outcome: Outcome::Commit, coordinator_epoch: 0 }.batch(5, 0, 1).unwrap();
+        let marker = EndTxn { outcome: Outcome::Commit, coordinator_epoch: LeaderEpoch(0) }.batch(5, 0, 1).unwrap();
         for (name, cluster, expected) in [
             ("interrupted", vec![batch("abc", 0)], missing(13, 3)),
             ("in two batches", vec![batch("a", 0), batch("bcd", 1)], missing(14, 4)),

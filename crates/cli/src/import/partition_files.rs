@@ -1,5 +1,6 @@
 //! The records in a partition directory of a stopped node, of Kafka or of Drave. The files are only read.
 
+use common::types::LeaderEpoch;
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
@@ -295,7 +296,7 @@ pub fn produced(batch: &RawBatch, from: i64, producer: ProducerFields) -> Result
     if is_whole && has_own_times {
         let header = BatchHeader {
             base_offset: 0,
-            partition_leader_epoch: -1,
+            partition_leader_epoch: LeaderEpoch::NONE,
             attributes: attributes.with_transactional(false),
             producer_id: producer.id,
             producer_epoch: producer.epoch,
@@ -336,12 +337,12 @@ mod tests {
     }
 
     fn placed(mut batch: Prepared, offset: i64) -> Vec<u8> {
-        batch.assign(offset, 7);
+        batch.assign(offset, LeaderEpoch(7));
         batch.to_bytes().to_vec()
     }
 
     fn end(outcome: Outcome, producer: i64, offset: i64) -> Vec<u8> {
-        placed(EndTxn { outcome, coordinator_epoch: 0 }.batch(producer, 0, 1).unwrap(), offset)
+        placed(EndTxn { outcome, coordinator_epoch: LeaderEpoch(0) }.batch(producer, 0, 1).unwrap(), offset)
     }
 
     const PRODUCER: ProducerFields = ProducerFields { id: 9, epoch: 1, base_sequence: 3 };

@@ -120,7 +120,7 @@ async fn add_controller(cluster: &mut ClusterClient, path: &Path, dry_run: bool)
         .ok_or_else(|| usage(format!("{} has no directory id: start the controller first", dir.display())))?;
     let listeners = controller_listeners(&config);
     if !dry_run {
-        cluster.add_voter(config.node_id, directory, &listeners).await?;
+        cluster.add_voter(config.node_id.0, directory, &listeners).await?;
     }
     let done = if dry_run { "DRY RUN of adding" } else { "Added" };
     let endpoints: Vec<String> =

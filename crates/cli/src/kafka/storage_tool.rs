@@ -159,7 +159,7 @@ impl FormatOptions {
     fn format(&self) -> Result<(), CommandError> {
         let config = load(&self.config)?;
         let users = self.add_scram.iter().map(|text| user(text)).collect::<Result<Vec<_>, _>>()?;
-        let own_directory = self.own_directory(config.node_id)?;
+        let own_directory = self.own_directory(config.node_id.0)?;
         if self.release_version.is_some() || !self.feature.is_empty() {
             writeln!(stderr(), "the new cluster starts with this release's feature levels")?;
         }
@@ -188,7 +188,7 @@ impl FormatOptions {
             }
             // Written last: the directory is not formatted without it.
             let properties = MetaProperties {
-                node_id: config.node_id,
+                node_id: config.node_id.0,
                 directory_id: Some(own_directory.filter(|_| is_metadata).unwrap_or_else(kafka_uuid::fresh)),
                 cluster_id: Some(self.cluster_id.clone()),
             };

@@ -2,7 +2,7 @@
 
 use super::reconcile::{Confirmations, Reconciler};
 use common::seam::{self, Clock};
-use common::types::{BrokerId, Uuid};
+use common::types::{BrokerEpoch, BrokerId, Uuid};
 use metadata::Metadata;
 use metadata::controller::{
     Command, ConfirmDeletions, ConfirmReleases, LogsFailed, LogsMissing, ReportLogEnds,
@@ -53,7 +53,7 @@ pub async fn run(
 }
 
 /// Sends the confirmations to the controller. Rejected ones are repeated after the next image.
-fn confirm(metadata: &Metadata, broker: BrokerId, broker_epoch: i64, confirmations: Confirmations) {
+fn confirm(metadata: &Metadata, broker: BrokerId, broker_epoch: BrokerEpoch, confirmations: Confirmations) {
     let Confirmations { topics, replicas, failed: logs, missing, log_ends } = confirmations;
     if !log_ends.is_empty() {
         submit(metadata.clone(), ReportLogEnds { broker, broker_epoch, logs: log_ends });

@@ -11,7 +11,7 @@
 use crate::partition::changes::{ChangeNotifier, Interest, PartitionOffsets, Subscription};
 use crate::partition::replica::Replica;
 use crate::partition::state::LastFetch;
-use common::types::{BrokerId, Mono};
+use common::types::{BrokerEpoch, BrokerId, Mono};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use std::sync::Arc;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerProcess {
     pub id: BrokerId,
-    pub broker_epoch: i64,
+    pub broker_epoch: BrokerEpoch,
 }
 
 /// The changes of one session. A partition has the same number as in the session.
@@ -131,6 +131,8 @@ impl FollowerChanges {
 
 #[cfg(test)]
 mod tests {
+    use common::types::PartitionEpoch;
+    use common::types::LeaderEpoch;
     use super::*;
     use crate::partition::replica::{FollowerRead, ReadPosition};
     use crate::partition::tests::trio::DecidedPartition;
@@ -139,7 +141,7 @@ mod tests {
     use std::time::Duration;
     use storage::disk::fault::FaultDisk;
 
-    const FOLLOWER: FollowerProcess = FollowerProcess { id: 2, broker_epoch: 2 };
+    const FOLLOWER: FollowerProcess = FollowerProcess { id: BrokerId(2), broker_epoch: BrokerEpoch(2) };
     const INTEREST: Interest = Interest { appended: true, committed: false, other: true };
 
     /// Broker 1 leads, broker 2 follows.
@@ -174,11 +176,11 @@ mod tests {
         }
     }
 
-    fn truth(isr: &[BrokerId], partition_epoch: i32) -> DecidedPartition {
+    fn truth(isr: &[i32], partition_epoch: i32) -> DecidedPartition {
         DecidedPartition {
-            leader: Some(1),
-            leader_epoch: 0,
-            partition_epoch,
+            leader: Some(BrokerId(1)),
+            leader_epoch: LeaderEpoch(0),
+            partition_epoch: PartitionEpoch(partition_epoch),
             isr: isr.to_vec(),
             elr: vec![],
             brokers: [1, 2, 3].map(|id| (id, (i64::from(id), false))).into(),
@@ -188,7 +190,7 @@ mod tests {
 
     #[test]
     fn a_caught_up_follower_is_idle_until_the_next_append() {
-        let mut scene = Scene::new(&[1, 2]);
+        let mut scene = Scene::new(&[BrokerId(1), BrokerId(2)]);
         assert_eq!(scene.all_to_read(), [0]);
         scene.read(0, NOW.mono);
         assert!(scene.all_to_read().is_empty());
@@ -204,7 +206,7 @@ mod tests {
 
     #[test]
     fn a_follower_outside_the_isr_is_never_idle() {
-        let mut scene = Scene::new(&[1]);
+        let mut scene = Scene::new(&[BrokerId(1)]);
         scene.read(0, NOW.mono);
         assert_eq!(scene.all_to_read(), [0]);
         scene.life.reconciler.reconcile(truth(&[1, 2], 1).image(1), NOW);
@@ -216,7 +218,7 @@ mod tests {
 
     #[test]
     fn each_fetch_of_the_session_keeps_an_idle_follower_in_sync() {
-        let mut scene = Scene::new(&[1, 2]);
+        let mut scene = Scene::new(&[BrokerId(1), BrokerId(2)]);
         let lag = Duration::from_millis(100);
         let at = |ms| NOW.mono.plus(Duration::from_millis(ms));
         scene.read(0, at(0));
@@ -230,7 +232,7 @@ mod tests {
 
     #[test]
     fn a_delayed_fetch_of_an_earlier_process_changes_nothing() {
-        let mut scene = Scene::new(&[1, 2]);
+        let mut scene = Scene::new(&[BrokerId(1), BrokerId(2)]);
         let lag = Duration::from_millis(100);
         let at = |ms| NOW.mono.plus(Duration::from_millis(ms));
         scene.read(0, at(0));
@@ -244,7 +246,7 @@ mod tests {
 
     #[test]
     fn a_rejected_fetch_makes_the_session_read_again() {
-        let mut scene = Scene::new(&[1, 2]);
+        let mut scene = Scene::new(&[BrokerId(1), BrokerId(2)]);
         scene.read(0, NOW.mono);
         let beyond = ReadPosition { offset: 7, ..first_read().wanted };
         let late = FollowerRead { wanted: beyond, ..first_read() };
@@ -257,7 +259,7 @@ mod tests {
 
     #[test]
     fn a_session_does_not_count_as_a_fetch_of_a_removed_partition() {
-        let mut scene = Scene::new(&[1, 2]);
+        let mut scene = Scene::new(&[BrokerId(1), BrokerId(2)]);
         let lag = Duration::from_millis(100);
         let at = |ms| NOW.mono.plus(Duration::from_millis(ms));
         scene.read(0, at(0));
@@ -270,7 +272,7 @@ mod tests {
 
     #[test]
     fn the_last_partition_gets_the_number_of_a_removed_one() {
-        let mut scene = Scene::new(&[1, 2]);
+        let mut scene = Scene::new(&[BrokerId(1), BrokerId(2)]);
         scene.changes.add(2);
         scene.changes.add(1);
         scene.read(0, NOW.mono);

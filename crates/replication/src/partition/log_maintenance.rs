@@ -8,7 +8,7 @@ use super::replica::{LogFault, Replica};
 use super::table::PartitionTable;
 use common::config::BrokerConfig;
 use common::seam::{self, Clock};
-use common::types::{ExpiryClock, Mono, Now, TopicPartition, Wall};
+use common::types::{BrokerEpoch, ExpiryClock, Mono, Now, TopicPartition, Wall};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -348,7 +348,7 @@ fn is_due(due: &mut Mono, now: Now, interval: Duration) -> bool {
 
 /// Closes all partitions, writes all checkpoints, and marks directories without errors as cleanly shut down. Waits for
 /// every directory, but one that hangs does not delay the others.
-pub async fn close_all(table: &Arc<PartitionTable>, dirs: &LogDirs, broker_epoch: i64) {
+pub async fn close_all(table: &Arc<PartitionTable>, dirs: &LogDirs, broker_epoch: BrokerEpoch) {
     let close = |dir: &Arc<DirHandle>| {
         let table = table.clone();
         let dir = dir.clone();
@@ -363,7 +363,7 @@ pub async fn close_all(table: &Arc<PartitionTable>, dirs: &LogDirs, broker_epoch
 }
 
 /// Like [`close_all`], for one directory. Blocks.
-pub(super) fn close(table: &PartitionTable, dir: &DirHandle, broker_epoch: i64) {
+pub(super) fn close(table: &PartitionTable, dir: &DirHandle, broker_epoch: BrokerEpoch) {
     let replicas: Vec<_> = table.all().into_iter().filter(|replica| replica.dir().id() == dir.id()).collect();
     let closed = parallel::map(&replicas, SYNCING_THREADS, |replica| {
         let closed = replica.close();
@@ -382,7 +382,7 @@ pub(super) fn close(table: &PartitionTable, dir: &DirHandle, broker_epoch: i64) 
     }
     let written = checkpoint::write(table, dir, checkpoint::ALL);
     let marked =
-        if is_clean { written.and_then(|()| dir.mark_clean_shutdown(broker_epoch)) } else { written };
+        if is_clean { written.and_then(|()| dir.mark_clean_shutdown(broker_epoch.0)) } else { written };
     if let Err(error) = marked {
         tracing::error!(dir = %dir.path().display(), %error, "log directory could not be marked as cleanly shut down");
     }

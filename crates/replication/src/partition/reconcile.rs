@@ -36,7 +36,7 @@ use super::replica::{CheckpointValues, Replica, ReplicaSettings};
 use super::state::{Assignment, RoleTransition};
 use super::table::{OfflinePartition, PartitionSlot, PartitionTable};
 use common::config::BrokerConfig;
-use common::types::{BrokerId, LeaderEpoch, Mono, Now, TopicPartition, Uuid};
+use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, Mono, Now, TopicPartition, Uuid};
 use config::TopicSettings;
 use disk_inventory::{CheckpointedOffsets, DiskInventory};
 use metadata::MetadataImage;
@@ -185,9 +185,9 @@ impl Reconciler {
     /// down, or last used in this boot of the machine, so that its page cache still had every write.
     ///
     /// A directory restored from a backup is listed too, with an epoch that has ended.
-    pub fn intact_dirs(&self, boot_id: &str) -> Vec<(Uuid, i64)> {
+    pub fn intact_dirs(&self, boot_id: &str) -> Vec<(Uuid, BrokerEpoch)> {
         let in_boot = |dir: &DirHandle| dir.epoch_in_boot(boot_id).ok().flatten();
-        let epoch = |dir: &DirHandle| self.inventory.clean_epoch(dir).or_else(|| in_boot(dir));
+        let epoch = |dir: &DirHandle| self.inventory.clean_epoch(dir).or_else(|| in_boot(dir).map(BrokerEpoch));
         let online = self.parts.dirs.all().iter().filter(|dir| dir.is_online());
         // Reading the epoch may take a directory offline.
         let intact = online.filter_map(|dir| Some((dir.id(), epoch(dir)?)).filter(|_| dir.is_online()));

@@ -24,7 +24,7 @@ mod tests;
 pub use follower::{FollowerFetch, LastFetch};
 pub use isr::IsrChange;
 
-use common::types::{BrokerId, ErrorCode, LeaderEpoch, Mono, Offset, PartitionEpoch};
+use common::types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Mono, Offset, PartitionEpoch};
 use follower::FollowerState;
 use isr::PendingIsrChange;
 use predecessor::SharedLog;
@@ -45,7 +45,7 @@ pub struct Assignment {
     pub elr: Vec<BrokerId>,
     /// Broker epochs of the replicas that may be proposed for the ISR: the broker is active, or leads the partition and
     /// is not fenced, and the log directory is online.
-    pub epochs: BTreeMap<BrokerId, i64>,
+    pub epochs: BTreeMap<BrokerId, BrokerEpoch>,
     /// The first leader epoch after the last restore of the topic, if it was ever deleted.
     pub restored_in: Option<LeaderEpoch>,
     /// Whether producers are fenced whose transactions were open at the deletion. Necessary while a coordinator may not
@@ -117,8 +117,8 @@ impl State {
     pub fn new(me: BrokerId, checkpointed: Offset, extent: LogOffsets) -> State {
         let assignment = Assignment {
             leader: None,
-            leader_epoch: -1,
-            partition_epoch: -1,
+            leader_epoch: LeaderEpoch::NONE,
+            partition_epoch: PartitionEpoch::NONE,
             replicas: vec![],
             isr: vec![],
             elr: vec![],
@@ -191,7 +191,7 @@ impl State {
         }
         let Assignment { isr, epochs, .. } = &self.assignment;
         for member in isr.iter().filter(|member| **member != self.me) {
-            let epoch = epochs.get(member).copied().unwrap_or(-1);
+            let epoch = epochs.get(member).copied().unwrap_or(BrokerEpoch::NONE);
             self.followers.insert(*member, FollowerState::isr_member(epoch, self.extent.log_end, now));
         }
         RoleTransition::Leads
@@ -337,7 +337,7 @@ impl State {
     }
 
     /// Checks that a fetch comes from the current process of a broker with a replica.
-    pub fn check_fetching(&self, from: BrokerId, broker_epoch: i64) -> Result<(), ErrorCode> {
+    pub fn check_fetching(&self, from: BrokerId, broker_epoch: BrokerEpoch) -> Result<(), ErrorCode> {
         let registered = self.assignment.epochs.get(&from);
         let is_another = registered.is_some_and(|registered| *registered != broker_epoch);
         let is_replaced = self.followers.get(&from).is_some_and(|known| known.broker_epoch > broker_epoch);
@@ -467,7 +467,7 @@ impl State {
     }
 
     /// The broker epoch under which to propose a member for the ISR. `None` if it may not be proposed.
-    fn proposable_epoch(&self, member: BrokerId) -> Option<i64> {
+    fn proposable_epoch(&self, member: BrokerId) -> Option<BrokerEpoch> {
         let registered = self.assignment.epochs.get(&member).copied()?;
         let seen = self.followers.get(&member).map_or(registered, |follower| follower.broker_epoch);
         (member == self.me || seen == registered).then_some(registered)
@@ -567,7 +567,7 @@ fn is_outdated(code: ErrorCode) -> bool {
 /// Checks the leader epoch of a client (`theirs`) against that of a replica (`ours`), which may lead or not.
 pub(super) fn check_leader(leads: bool, ours: LeaderEpoch, theirs: LeaderEpoch) -> Result<(), ErrorCode> {
     match theirs {
-        theirs if theirs >= 0 && theirs < ours => Err(ErrorCode::FencedLeaderEpoch),
+        theirs if theirs.known().is_some() && theirs < ours => Err(ErrorCode::FencedLeaderEpoch),
         theirs if theirs > ours => Err(ErrorCode::UnknownLeaderEpoch),
         _ if !leads => Err(ErrorCode::NotLeaderOrFollower),
         _ => Ok(()),

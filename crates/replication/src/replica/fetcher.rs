@@ -323,7 +323,7 @@ impl<L: LeaderConnections> Fetcher<L> {
 
     async fn process(&mut self, response: ReplicaFetchResponse) {
         if response.error != 0 {
-            tracing::debug!(leader = self.leader, error = response.error, "the leader rejected a fetch");
+            tracing::debug!(leader = %self.leader, error = response.error, "the leader rejected a fetch");
             self.session.reset();
             self.failed();
             return;
@@ -332,7 +332,7 @@ impl<L: LeaderConnections> Fetcher<L> {
         self.session.response_received(response.session_id, response.offers_stream);
         for (id, partition) in response.partitions {
             let Some(target) = self.session.target(&id) else { continue };
-            let fetched_at = FetchedAt { epoch: target.leader_epoch, offset: target.offset };
+            let fetched_at = FetchedAt { epoch: LeaderEpoch(target.leader_epoch), offset: target.offset };
             self.apply_result(id, fetched_at, partition).await;
         }
     }
@@ -406,9 +406,9 @@ impl<L: LeaderConnections> FetcherContext<L> {
 
     fn target_at(&self, leader_epoch: LeaderEpoch, position: FetchPosition) -> ReplicaFetchTarget {
         ReplicaFetchTarget {
-            leader_epoch,
+            leader_epoch: leader_epoch.0,
             offset: position.offset,
-            last_epoch: position.last_epoch,
+            last_epoch: position.last_epoch.0,
             log_start: position.log_start,
             max_bytes: self.settings.fetch_max_bytes,
         }
@@ -416,8 +416,8 @@ impl<L: LeaderConnections> FetcherContext<L> {
 
     fn request(&self, session: SessionHeader) -> ReplicaFetchRequest {
         ReplicaFetchRequest {
-            replica: self.me,
-            broker_epoch: self.broker_epoch,
+            replica: self.me.0,
+            broker_epoch: self.broker_epoch.0,
             max_wait_ms: self.settings.fetch_wait_max.as_millis() as i32,
             min_bytes: self.settings.fetch_min_bytes,
             max_bytes: self.settings.fetch_response_max_bytes,
@@ -444,7 +444,7 @@ impl<L: LeaderConnections> FetcherContext<L> {
             (None, Some(diverging @ (epoch, end))) => {
                 tracing::info!(partition = %replica.name(), ?diverging, "the leader's log diverges");
                 let truncate = move |table: &_, replica: &_| {
-                    truncation::truncate_by_epoch(table, replica, fetched_at, epoch, end, now)
+                    truncation::truncate_by_epoch(table, replica, fetched_at, LeaderEpoch(epoch), end, now)
                 };
                 self.blocking(replica, truncate).await
             }

@@ -8,7 +8,7 @@ use crate::partition::replica::Replica;
 use crate::partition::table::PartitionTable;
 use common::config::ReplicationSettings;
 use common::seam::{self, Clock};
-use common::types::{BrokerId, TopicPartition, Uuid};
+use common::types::{BrokerEpoch, BrokerId, TopicPartition, Uuid};
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 /// Shared by all fetchers.
 pub struct FetcherContext<L> {
     pub me: BrokerId,
-    pub broker_epoch: i64,
+    pub broker_epoch: BrokerEpoch,
     pub leaders: L,
     pub contact: Arc<LeaderReachability>,
     pub table: Arc<PartitionTable>,

@@ -93,10 +93,10 @@ mod tests {
     async fn a_leader_is_unreachable_until_it_answers_or_for_a_second() {
         let contact = LeaderReachability::default();
         assert!(contact.lost().is_empty());
-        contact.set_unreachable(1);
-        contact.set_unreachable(2);
+        contact.set_unreachable(BrokerId(1));
+        contact.set_unreachable(BrokerId(2));
         let found = contact.found();
-        contact.set_reachable(2);
+        contact.set_reachable(BrokerId(2));
         assert_eq!(found.now_or_never(), Some(()));
         assert_eq!(contact.lost(), [1]);
         tokio::time::advance(UNREACHABLE_TIME).await;
@@ -104,7 +104,7 @@ mod tests {
         assert_eq!(contact.recently_gone(), [1].into());
         tokio::time::advance(RECENT_TIME - UNREACHABLE_TIME).await;
         assert!(contact.recently_gone().is_empty());
-        contact.set_unreachable(1);
+        contact.set_unreachable(BrokerId(1));
         assert_eq!(contact.lost(), [1], "it is unreachable again");
     }
 
@@ -114,7 +114,7 @@ mod tests {
         let mut image = MetadataImage::default();
         image.apply_all(&[1, 2].map(|id| Change::BrokerRegistered(BrokerRegistration::example(id)))).unwrap();
         let before = image.brokers.clone();
-        let fenced = BrokerFencingChanged { broker: 1, fenced: true, shutting_down: true };
+        let fenced = BrokerFencingChanged { broker: BrokerId(1), fenced: true, shutting_down: true };
         image.apply_all(&[Change::BrokerFencingChanged(fenced)]).unwrap();
         contact.record_fenced(&before, &image.brokers);
         tokio::time::advance(RECENT_TIME / 2).await;

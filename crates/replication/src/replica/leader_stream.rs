@@ -24,7 +24,7 @@ use crate::partition::replica::{FollowerEnd, FollowerRead, ReadPosition, Replica
 use crate::partition::state::LastFetch;
 use crate::partition::table::PartitionTable;
 use common::seam::Clock;
-use common::types::{Mono, millis};
+use common::types::{BrokerEpoch, LeaderEpoch, BrokerId, Mono, millis};
 use partitions::{StreamedPartition, StreamedPartitions};
 use sender::FrameSender;
 use std::future::poll_fn;
@@ -83,9 +83,9 @@ impl LeaderStream {
     fn new(start: &StreamStart, this: Weak<LeaderStream>) -> LeaderStream {
         let notifier = Arc::new(ChangeNotifier::with_inline_reader(this));
         let partitions =
-            StreamedPartitions::new(start.replica, start.max_bytes.max(0) as usize, notifier.clone());
+            StreamedPartitions::new(BrokerId(start.replica), start.max_bytes.max(0) as usize, notifier.clone());
         LeaderStream {
-            follower: FollowerProcess { id: start.replica, broker_epoch: start.broker_epoch },
+            follower: FollowerProcess { id: BrokerId(start.replica), broker_epoch: BrokerEpoch(start.broker_epoch) },
             last_fetch: Arc::default(),
             notifier,
             max_wait: millis(start.max_wait_ms.max(1)),
@@ -107,8 +107,8 @@ impl LeaderStream {
             broker_epoch: self.follower.broker_epoch,
             wanted: ReadPosition {
                 offset: target.offset,
-                current_epoch: target.leader_epoch.max(0),
-                last_epoch: target.last_epoch,
+                current_epoch: LeaderEpoch(target.leader_epoch.max(0)),
+                last_epoch: LeaderEpoch(target.last_epoch),
             },
             log_start: target.log_start,
             max_bytes: 0,

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use common::config::{BrokerConfig, ReplicationSettings};
 use common::seam::Clock;
 use common::testing::until;
-use common::types::{BrokerId, ErrorCode, Offset, TopicPartition, Uuid};
+use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, ErrorCode, Offset, TopicPartition, Uuid};
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::protocol::Decodable;
 use metadata::MetadataImage;
@@ -88,12 +88,12 @@ impl Leader {
     fn answer(&self, request: &FetchRequest) -> PartitionReply {
         let partition = &request.topics[0].partitions[0];
         let read = FollowerRead {
-            from: request.replica_state.replica_id.0,
-            broker_epoch: request.replica_state.replica_epoch,
+            from: BrokerId(request.replica_state.replica_id.0),
+            broker_epoch: BrokerEpoch(request.replica_state.replica_epoch),
             wanted: ReadPosition {
                 offset: partition.fetch_offset,
-                current_epoch: partition.current_leader_epoch,
-                last_epoch: partition.last_fetched_epoch,
+                current_epoch: LeaderEpoch(partition.current_leader_epoch),
+                last_epoch: LeaderEpoch(partition.last_fetched_epoch),
             },
             log_start: partition.log_start_offset,
             max_bytes: partition.partition_max_bytes as usize,
@@ -150,11 +150,11 @@ impl AlterIsr for LostResponse {
     }
 }
 
-fn truth(leader: BrokerId, epoch: i32, isr: &[BrokerId]) -> DecidedPartition {
+fn truth(leader: i32, epoch: i32, isr: &[i32]) -> DecidedPartition {
     DecidedPartition {
-        leader: Some(leader),
-        leader_epoch: epoch,
-        partition_epoch: epoch,
+        leader: Some(BrokerId(leader)),
+        leader_epoch: LeaderEpoch(epoch),
+        partition_epoch: PartitionEpoch(epoch),
         isr: isr.to_vec(),
         elr: vec![],
         brokers: [(1, (1, false)), (2, (2, false)), (3, (3, false))].into(),
@@ -163,7 +163,7 @@ fn truth(leader: BrokerId, epoch: i32, isr: &[BrokerId]) -> DecidedPartition {
 }
 
 /// A broker that has applied `truths` in this order.
-fn broker(id: BrokerId, truths: &[DecidedPartition]) -> BrokerProcess {
+fn broker(id: i32, truths: &[DecidedPartition]) -> BrokerProcess {
     let mut life = BrokerProcess::of(id, &Arc::new(FaultDisk::new(id as u64)), &["/data"], || {});
     for (index, truth) in truths.iter().enumerate() {
         life.reconciler.reconcile(truth.image(index), NOW);
@@ -172,7 +172,7 @@ fn broker(id: BrokerId, truths: &[DecidedPartition]) -> BrokerProcess {
 }
 
 /// Starts the fetchers of broker `id` for its current roles.
-fn follow(id: BrokerId, life: &mut BrokerProcess, leader: &Leader) -> Fetchers<Leader> {
+fn follow(id: i32, life: &mut BrokerProcess, leader: &Leader) -> Fetchers<Leader> {
     follow_by(leader.clone(), leader.contact.clone(), leader.clock, id, life)
 }
 
@@ -180,7 +180,7 @@ fn follow_by<L: LeaderConnections>(
     leaders: L,
     contact: Arc<LeaderReachability>,
     clock: Clock,
-    id: BrokerId,
+    id: i32,
     life: &mut BrokerProcess,
 ) -> Fetchers<L> {
     let settings = ReplicationSettings {
@@ -190,7 +190,7 @@ fn follow_by<L: LeaderConnections>(
     };
     let table = life.table.clone();
     let mut fetchers = Fetchers::new(FetcherContext {
-        me: id,
+        me: BrokerId(id),
         broker_epoch: id.into(),
         leaders,
         contact,
@@ -238,7 +238,7 @@ async fn a_silent_leader_is_unreachable_until_it_answers() {
     let _fetchers = follow(2, &mut brokers[1], &leader);
     until(|| leader.contact.lost() == [1]).await;
     leader.is_silent.store(false, Ordering::Relaxed);
-    leader.replica.append_as_coordinator(batch("a"), None, 0, NOW).unwrap();
+    leader.replica.append_as_coordinator(batch("a"), None, LeaderEpoch(0), NOW).unwrap();
     reaches(&brokers[1], 1).await;
     assert!(leader.contact.lost().is_empty());
 }
@@ -254,12 +254,12 @@ async fn a_hanging_log_directory_delays_only_its_own_partitions() {
     let mut follower = BrokerProcess::of(2, &disk, &["/data", "/more"], || {});
     follower.reconciler.reconcile(with_second_partition(&truth), NOW);
     let second = follower.table.get(TopicPartition { topic: TOPIC, partition: 1 }).unwrap();
-    let fetched_at = FetchedAt { epoch: 0, offset: 0 };
+    let fetched_at = FetchedAt { epoch: LeaderEpoch(0), offset: 0 };
     let offsets = LeaderOffsets { high_watermark: 0, log_start: 0 };
     second.append_fetched(fetched_at, &batch("a").to_bytes(), offsets, NOW).unwrap();
     let _hang = disk.hang("/more");
     let _fetchers = follow(2, &mut follower, &leader);
-    leader.replica.append_as_coordinator(batch("a"), None, 0, NOW).unwrap();
+    leader.replica.append_as_coordinator(batch("a"), None, LeaderEpoch(0), NOW).unwrap();
     reaches(&follower, 1).await;
 }
 
@@ -279,12 +279,12 @@ async fn a_diverging_follower_truncates_its_log() {
     append(&follower.replica(TOPIC), "from an earlier leader").unwrap();
     let life = broker(1, &[truth(1, 1, &[1, 3])]);
     let (leader, _inbox) = lead(&life);
-    leader.replica.append_as_coordinator(batch("a"), None, 1, NOW).unwrap();
-    leader.replica.append_as_coordinator(batch("b"), None, 1, NOW).unwrap();
+    leader.replica.append_as_coordinator(batch("a"), None, LeaderEpoch(1), NOW).unwrap();
+    leader.replica.append_as_coordinator(batch("b"), None, LeaderEpoch(1), NOW).unwrap();
     follower.reconciler.reconcile(truth(1, 1, &[1, 3]).image(1), NOW);
     let _fetchers = follow(2, &mut follower, &leader);
     reaches(&follower, 2).await;
-    assert_eq!(follower.replica(TOPIC).position(1).unwrap().last_epoch, 1);
+    assert_eq!(follower.replica(TOPIC).position(LeaderEpoch(1)).unwrap().last_epoch, LeaderEpoch(1));
 }
 
 #[tokio::test]
@@ -324,11 +324,11 @@ async fn a_truncated_record_is_not_a_duplicate_later() {
         let sole = sole_leader();
         life.reconciler.reconcile(sole.clone(), NOW);
         let (leader, _inbox) = lead(&life);
-        (0..2).for_each(|_| _ = leader.replica.append_as_coordinator(batch("a"), None, 1, NOW).unwrap());
+        (0..2).for_each(|_| _ = leader.replica.append_as_coordinator(batch("a"), None, LeaderEpoch(1), NOW).unwrap());
         assert_eq!(leader.replica.delete_records(1), Ok(1));
         old.reconciler.reconcile(sole, NOW);
         let fetchers = follow(2, &mut old, &leader);
-        until(|| old.replica(TOPIC).position(1).map(|at| (at.offset, at.last_epoch)) == Ok((2, 1))).await;
+        until(|| old.replica(TOPIC).position(LeaderEpoch(1)).map(|at| (at.offset, at.last_epoch)) == Ok((2, LeaderEpoch(1)))).await;
         drop(fetchers);
         old.reconciler.reconcile(truth(2, 2, &[1, 2]).image(2), NOW);
         assert_eq!(append_again(&old), 2, "{more} more records were truncated");
@@ -387,7 +387,7 @@ async fn a_suspended_leader_does_not_shrink_the_isr() {
     let keeper = tokio::spawn(keeper.run());
     let _fetchers = follow(2, &mut brokers[1], &leader);
     for end in 1..10 {
-        leader.replica.append_as_coordinator(batch("value"), None, 0, NOW).unwrap();
+        leader.replica.append_as_coordinator(batch("value"), None, LeaderEpoch(0), NOW).unwrap();
         tokio::time::advance(2 * lag).await;
         while brokers[1].replica(TOPIC).published_offsets().log_end != end {
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -409,7 +409,7 @@ async fn a_throttled_follower_does_not_exceed_the_rate() {
     follower.reconciler.reconcile(image, NOW);
     let (leader, _inbox) = lead(&life);
     for _ in 0..20 {
-        leader.replica.append_as_coordinator(batch("value"), None, 0, NOW).unwrap();
+        leader.replica.append_as_coordinator(batch("value"), None, LeaderEpoch(0), NOW).unwrap();
     }
     let size = leader.replica.size();
     follower.table.throttles().follower.set_rate(100, leader.clock.mono());
@@ -465,7 +465,7 @@ struct TrackedConnection(Leader, Arc<Mutex<Weak<Leader>>>);
 impl LeaderConnections for TrackedConnection {
     type Connection = Arc<Leader>;
     fn connect(&self, to: BrokerId) -> Option<Arc<Leader>> {
-        let connection = (to == 1).then(|| Arc::new(self.0.clone()))?;
+        let connection = (to == BrokerId(1)).then(|| Arc::new(self.0.clone()))?;
         *self.1.lock() = Arc::downgrade(&connection);
         Some(connection)
     }
@@ -483,7 +483,7 @@ async fn a_fetcher_without_partitions_closes_its_connection() {
     let [life, mut follower] = [1, 2].map(|id| broker(id, &truths[..1]));
     let (leader, _inbox) = lead(&life);
     let leaders = TrackedConnection(leader.clone(), Arc::default());
-    leader.replica.append_as_coordinator(batch("a"), None, 0, NOW).unwrap();
+    leader.replica.append_as_coordinator(batch("a"), None, LeaderEpoch(0), NOW).unwrap();
     let mut fetchers = follow_by(leaders.clone(), leader.contact.clone(), leader.clock, 2, &mut follower);
     reaches(&follower, 1).await;
     assert!(leaders.1.lock().upgrade().is_some());

@@ -1,7 +1,7 @@
 //! Notifications, and the races between a partition that changes and its readers.
 
 use super::*;
-use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid};
+use common::types::{PartitionEpoch, ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid};
 use futures_util::FutureExt;
 use std::sync::Arc;
 
@@ -9,12 +9,12 @@ const PARTITION: TopicPartition = TopicPartition { topic: Uuid::from_u128(1), pa
 const TASK: BackgroundTask = BackgroundTask::LogMaintenance;
 const APPENDED: Interest = Interest { appended: true, committed: false, other: false };
 
-fn offsets(epoch: LeaderEpoch, high_watermark: Offset) -> PartitionOffsets {
+fn offsets(epoch: i32, high_watermark: Offset) -> PartitionOffsets {
     PartitionOffsets {
         leads: true,
         follows: false,
-        leader_epoch: epoch,
-        partition_epoch: 0,
+        leader_epoch: LeaderEpoch(epoch),
+        partition_epoch: PartitionEpoch(0),
         log_start: 0,
         log_end: 100,
         acknowledged_end: 100,
@@ -162,7 +162,7 @@ fn subscribers_are_notified_of_their_interest_only() {
 #[tokio::test]
 async fn a_wait_ends_when_the_high_watermark_reaches_it() {
     let published = published();
-    let mut wait = Box::pin(published.clone().wait_for_commit(7, 1));
+    let mut wait = Box::pin(published.clone().wait_for_commit(7, LeaderEpoch(1)));
     assert!(wait.as_mut().now_or_never().is_none());
     publish(&published, offsets(1, 6));
     assert!(wait.as_mut().now_or_never().is_none());
@@ -173,7 +173,7 @@ async fn a_wait_ends_when_the_high_watermark_reaches_it() {
 #[tokio::test]
 async fn a_wait_fails_in_a_new_leader_epoch() {
     let published = published();
-    let mut wait = Box::pin(published.clone().wait_for_commit(7, 1));
+    let mut wait = Box::pin(published.clone().wait_for_commit(7, LeaderEpoch(1)));
     assert!(wait.as_mut().now_or_never().is_none());
     publish(&published, offsets(2, 9));
     assert_eq!(wait.await, Err(ErrorCode::NotLeaderOrFollower));
@@ -182,9 +182,9 @@ async fn a_wait_fails_in_a_new_leader_epoch() {
 #[tokio::test]
 async fn a_wait_ends_only_for_its_own_offset() {
     let published = published();
-    let mut consumer = Box::pin(published.clone().wait_for_commit(7, 1));
-    let mut producer = Box::pin(published.clone().wait_for(AwaitedOffset::AcknowledgedEnd, 101, 1));
-    let mut deletion = Box::pin(published.clone().wait_for(AwaitedOffset::LowWatermark, 3, 1));
+    let mut consumer = Box::pin(published.clone().wait_for_commit(7, LeaderEpoch(1)));
+    let mut producer = Box::pin(published.clone().wait_for(AwaitedOffset::AcknowledgedEnd, 101, LeaderEpoch(1)));
+    let mut deletion = Box::pin(published.clone().wait_for(AwaitedOffset::LowWatermark, 3, LeaderEpoch(1)));
     assert!(producer.as_mut().now_or_never().is_none());
     publish(&published, PartitionOffsets { acknowledged_end: 101, ..offsets(1, 5) });
     assert!(consumer.as_mut().now_or_never().is_none());
@@ -197,7 +197,7 @@ async fn a_wait_ends_only_for_its_own_offset() {
 #[tokio::test]
 async fn a_dropped_wait_is_removed() {
     let published = published();
-    let mut wait = Box::pin(published.clone().wait_for_commit(7, 1));
+    let mut wait = Box::pin(published.clone().wait_for_commit(7, LeaderEpoch(1)));
     assert!(wait.as_mut().now_or_never().is_none());
     drop(wait);
     assert_eq!(published.waiters(), 0);

@@ -5,7 +5,7 @@ use super::{Move, Moves};
 use crate::partition::changes::{ChangeNotifier, Interest};
 use crate::partition::table::PartitionTable;
 use common::seam::{self, Clock};
-use common::types::{BrokerId, ErrorCode, PartitionEpoch, Uuid};
+use common::types::{BrokerEpoch, BrokerId, ErrorCode, PartitionEpoch, Uuid};
 use metadata::Metadata;
 use metadata::controller::AssignDirectory;
 use std::pin::pin;
@@ -24,12 +24,12 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Time until a controller of an earlier release, without [`AssignDirectory`], is asked again.
 const UPGRADE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// No partition has this epoch, so the controller changes nothing.
-const NO_EPOCH: PartitionEpoch = -1;
+const NO_EPOCH: PartitionEpoch = PartitionEpoch::NONE;
 
 /// The parts of the broker that moves use.
 pub struct MoverContext {
     pub me: BrokerId,
-    pub broker_epoch: i64,
+    pub broker_epoch: BrokerEpoch,
     pub env: LogEnv,
     pub table: Arc<PartitionTable>,
     pub metadata: Metadata,

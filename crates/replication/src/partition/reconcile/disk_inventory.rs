@@ -1,5 +1,6 @@
 //! The partition directories and checkpoints that the process found when it started.
 
+use common::types::BrokerEpoch;
 use crate::partition::replica::CheckpointValues;
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -35,7 +36,7 @@ pub(super) struct CheckpointedOffsets {
 #[derive(Default)]
 struct Checkpoints {
     /// Broker epoch of the last clean shutdown, if the directory was not used since.
-    clean_epoch: Option<i64>,
+    clean_epoch: Option<BrokerEpoch>,
     recovery_points: Offsets,
     high_watermarks: Offsets,
     log_starts: Offsets,
@@ -74,7 +75,7 @@ impl DiskInventory {
     }
 
     /// Broker epoch in which the directory was cleanly shut down, if it was.
-    pub fn clean_epoch(&self, dir: &DirHandle) -> Option<i64> {
+    pub fn clean_epoch(&self, dir: &DirHandle) -> Option<BrokerEpoch> {
         self.checkpoints.get(&dir.id())?.clean_epoch
     }
 
@@ -133,7 +134,7 @@ fn read_checkpoints(dir: &DirHandle) -> Checkpoints {
         high_watermarks: offsets(OffsetFile::HighWatermark),
         log_starts: offsets(OffsetFile::LogStart),
         compacted_ends: offsets(OffsetFile::Cleaner),
-        clean_epoch: or_default(dir, dir.take_clean_shutdown()).map(|mark| mark.broker_epoch),
+        clean_epoch: or_default(dir, dir.take_clean_shutdown()).map(|mark| BrokerEpoch(mark.broker_epoch)),
     }
 }
 

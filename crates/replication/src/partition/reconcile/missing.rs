@@ -8,7 +8,7 @@
 use super::set_aside::waiting_dir;
 use super::{LogToOpen, Reconciler};
 use crate::partition::table::{OfflinePartition, PartitionSlot};
-use common::types::{BrokerId, TopicPartition};
+use common::types::{BrokerEpoch, BrokerId, TopicPartition};
 use metadata::MetadataImage;
 use metadata::controller::MissingLog;
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ pub(super) type AwaitedLogs = BTreeMap<TopicPartition, AwaitedLog>;
 pub(super) struct AwaitedLog {
     is_missing: bool,
     /// See [`MissingLog::complete`].
-    complete: Vec<(BrokerId, i64)>,
+    complete: Vec<(BrokerId, BrokerEpoch)>,
 }
 
 impl Reconciler {

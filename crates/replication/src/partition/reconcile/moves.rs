@@ -5,7 +5,7 @@ use super::removal::{Removal, RemovedPartition};
 use super::{Reconciler, Role, RoleChange};
 use crate::partition::replica::CheckpointValues;
 use crate::partition::table::{OfflinePartition, PartitionSlot};
-use common::types::{Now, TopicPartition, Uuid};
+use common::types::{BrokerId, Now, TopicPartition, Uuid};
 use metadata::MetadataImage;
 use metadata::image::PartitionImage;
 use std::collections::HashSet;
@@ -91,7 +91,7 @@ impl InterruptedMoves {
 /// The log directory in which `image` places a partition on broker `me`. None if its topic has another id than `id`.
 pub(super) fn placed_dir(
     image: &MetadataImage,
-    me: i32,
+    me: BrokerId,
     id: Option<Uuid>,
     name: &PartitionName,
 ) -> Option<Uuid> {

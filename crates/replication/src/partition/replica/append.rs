@@ -385,7 +385,7 @@ impl Inner {
         required_epoch: Option<LeaderEpoch>,
         acks: Acks,
     ) -> Result<LeaderEpoch, ErrorCode> {
-        self.state.check_leader(-1)?;
+        self.state.check_leader(LeaderEpoch::NONE)?;
         let epoch = self.state.assignment().leader_epoch;
         if required_epoch.is_some_and(|required| required != epoch) {
             return Err(ErrorCode::NotLeaderOrFollower);

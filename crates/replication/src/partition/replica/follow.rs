@@ -65,7 +65,7 @@ impl Replica {
         let last_epoch = (offset > log_start).then(|| inner.log.epochs().epoch_at(offset - 1)).flatten();
         let may_acknowledge = extent.promised_end >= offset;
         let written = inner.checkpointed_log_start;
-        let last_epoch = last_epoch.unwrap_or(-1);
+        let last_epoch = last_epoch.unwrap_or(LeaderEpoch::NONE);
         let is_log_start_checkpointed = written >= log_start;
         Ok(FetchPosition {
             offset,

@@ -219,7 +219,7 @@ impl Replica {
 
     /// Whether the metadata has assigned a role.
     pub fn has_role(&self) -> bool {
-        self.published_offsets().leader_epoch >= 0
+        self.published_offsets().leader_epoch.known().is_some()
     }
 
     /// Applies a changed topic configuration. Only [`Replica::relax`] lowers `min.insync.replicas`.

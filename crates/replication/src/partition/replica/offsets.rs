@@ -12,7 +12,7 @@ impl Replica {
     /// The first offset that a consumer can read.
     pub fn earliest(&self) -> TimestampedOffset {
         let start = self.published_offsets().log_start;
-        let leader_epoch = self.reader.view().epochs.epoch_at(start).unwrap_or(-1);
+        let leader_epoch = self.reader.view().epochs.epoch_at(start).unwrap_or(LeaderEpoch::NONE);
         TimestampedOffset { offset: start, timestamp: -1, leader_epoch }
     }
 
@@ -56,7 +56,7 @@ impl Replica {
             return Err(ErrorCode::PolicyViolation);
         }
         let mut inner = self.inner.lock();
-        inner.state.check_leader(-1)?;
+        inner.state.check_leader(LeaderEpoch::NONE)?;
         // With too few replicas in sync, another replica may be elected that still has the records.
         inner.state.check_in_sync()?;
         let high_watermark = inner.state.high_watermark();

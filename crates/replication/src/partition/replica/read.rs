@@ -4,7 +4,7 @@
 use super::{Inner, Replica};
 use crate::partition::changes::PartitionOffsets;
 use crate::partition::state::{FollowerFetch, IsrChange};
-use common::types::{BrokerId, ErrorCode, LeaderEpoch, Mono, Offset};
+use common::types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Mono, Offset};
 use std::ops::Range;
 use storage::batch::{BatchHeader, HEADER_LEN};
 use storage::disk::FileSlice;
@@ -43,7 +43,7 @@ pub struct ConsumerRead {
 #[derive(Clone, Copy, Debug)]
 pub struct FollowerRead {
     pub from: BrokerId,
-    pub broker_epoch: i64,
+    pub broker_epoch: BrokerEpoch,
     pub wanted: ReadPosition,
     pub log_start: Offset,
     pub max_bytes: usize,
@@ -218,7 +218,7 @@ impl Replica {
         self.check_dir()?;
         let mut inner = self.inner.lock();
         // An acknowledgement is valid only in its leader epoch.
-        inner.state.check_leader(read.wanted.current_epoch.max(0))?;
+        inner.state.check_leader(read.wanted.current_epoch.max(LeaderEpoch(0)))?;
         inner.state.check_fetching(read.from, read.broker_epoch)?;
         inner.state.set_follower_active(read.from);
         let outcome = self.check_and_record(&mut inner, read, now);
@@ -261,7 +261,7 @@ impl Replica {
     /// diverge. Fails with OFFSET_OUT_OF_RANGE if this log has no record of such an old epoch: the reader must start
     /// over.
     fn divergence(&self, wanted: ReadPosition) -> Result<Option<(LeaderEpoch, Offset)>, ErrorCode> {
-        if wanted.last_epoch < 0 {
+        if wanted.last_epoch.known().is_none() {
             return Ok(None);
         }
         let (epoch, end) = self.epoch_end(wanted.last_epoch).ok_or(ErrorCode::OffsetOutOfRange)?;
@@ -274,7 +274,7 @@ impl Replica {
         let view = self.reader.view();
         let start = view.log_start_offset;
         let older = wanted.last_epoch;
-        let is_first = |epoch, from| from == start && (0..epoch).contains(&older);
+        let is_first = |epoch, from| from == start && (LeaderEpoch(0)..epoch).contains(&older);
         start > 0
             && wanted.offset == start
             && view.epochs.earliest().is_some_and(|first| is_first(first.epoch, first.start_offset))
@@ -342,7 +342,7 @@ mod tests {
     #[test]
     fn a_leader_that_becomes_a_follower_rejects_a_read_in_progress() {
         let mut life = BrokerProcess::of(1, &Arc::new(FaultDisk::new(1)), &["/data"], || {});
-        life.reconciler.reconcile(led_by(1, 0).image(0), NOW);
+        life.reconciler.reconcile(led_by(BrokerId(1), LeaderEpoch(0)).image(0), NOW);
         let replica = life.replica(TOPIC);
         append(&replica, "a").unwrap();
         let read = first_read();
@@ -350,7 +350,7 @@ mod tests {
             panic!("it leads")
         };
         assert_eq!(replica.read_for_follower(&read, &offsets).map(|found| found.slices.len()), Ok(1));
-        life.reconciler.reconcile(led_by(2, 1).image(1), NOW);
+        life.reconciler.reconcile(led_by(BrokerId(2), LeaderEpoch(1)).image(1), NOW);
         let found = replica.read_for_follower(&read, &offsets).map(drop);
         assert_eq!(found, Err(ErrorCode::FencedLeaderEpoch));
     }
@@ -360,7 +360,7 @@ mod tests {
             leader: Some(leader),
             leader_epoch: epoch,
             partition_epoch: epoch,
-            isr: vec![1, 2],
+            isr: vec![BrokerId(1), BrokerId(2)],
             elr: vec![],
             brokers: [1, 2, 3].map(|id| (id, (i64::from(id), false))).into(),
             flush: false,

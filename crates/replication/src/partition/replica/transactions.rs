@@ -25,7 +25,7 @@ pub struct TransactionMarker {
     pub producer: ProducerIdAndEpoch,
     pub committed: bool,
     /// Leader epoch of the coordinator's partition.
-    pub coordinator_epoch: i32,
+    pub coordinator_epoch: LeaderEpoch,
     /// The marker has the epoch after that of the transaction (KIP-890, `transaction.version` 2).
     pub bumps_epoch: bool,
 }
@@ -87,7 +87,7 @@ impl Replica {
         sequence: i32,
     ) -> Result<Option<VerificationGuard>, ErrorCode> {
         let mut inner = self.inner.lock();
-        inner.state.check_leader(-1)?;
+        inner.state.check_leader(LeaderEpoch::NONE)?;
         if inner.has_newer_epoch(producer) {
             return Err(ErrorCode::InvalidProducerEpoch);
         }
@@ -136,7 +136,7 @@ impl Replica {
             let producer = (id, state.epoch.saturating_add(fences.into()));
             let has_committed = inner.state.assignment().missed_commits.contains(&id);
             let outcome = if has_committed { Outcome::Commit } else { Outcome::Abort };
-            let end = EndTxn { outcome, coordinator_epoch: state.coordinator_epoch.max(0) };
+            let end = EndTxn { outcome, coordinator_epoch: state.coordinator_epoch.max(LeaderEpoch(0)) };
             match inner.log.append_marker(producer, end, fences, leader_epoch, now) {
                 Ok(appended) => inner.note_unsynced(appended.bytes, now),
                 Err(error) => {

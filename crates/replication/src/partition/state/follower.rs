@@ -1,6 +1,6 @@
 //! The leader's view of one follower: its offsets and its lag.
 
-use common::types::{Mono, Offset};
+use common::types::{BrokerEpoch, Mono, Offset};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -24,7 +24,7 @@ impl LastFetch {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerFetch {
     /// The epoch of its broker's registration, or -1 if not given.
-    pub broker_epoch: i64,
+    pub broker_epoch: BrokerEpoch,
     /// The fetch offset, which acknowledges all records below it: appended, or with `flush.messages=1` synced.
     pub offset: Offset,
     pub log_start: Offset,
@@ -43,7 +43,7 @@ pub struct FollowerFetch {
 /// ```
 #[derive(Clone, Debug)]
 pub(super) struct FollowerState {
-    pub broker_epoch: i64,
+    pub broker_epoch: BrokerEpoch,
     /// Its last fetch.
     pub acknowledged: Option<FollowerFetch>,
     /// Time of the last fetch, and the log end at that time.
@@ -60,7 +60,7 @@ pub(super) struct FollowerState {
 
 impl FollowerState {
     /// A follower that has not fetched.
-    pub fn new(broker_epoch: i64) -> FollowerState {
+    pub fn new(broker_epoch: BrokerEpoch) -> FollowerState {
         FollowerState {
             broker_epoch,
             acknowledged: None,
@@ -73,7 +73,7 @@ impl FollowerState {
     }
 
     /// An ISR member at the start of a leader epoch. It counts as caught up now.
-    pub fn isr_member(broker_epoch: i64, log_end: Offset, now: Mono) -> FollowerState {
+    pub fn isr_member(broker_epoch: BrokerEpoch, log_end: Offset, now: Mono) -> FollowerState {
         let last_fetch = Some((now, log_end));
         FollowerState {
             last_fetch,
@@ -153,7 +153,7 @@ mod tests {
     const LAG: Duration = Duration::from_millis(100);
 
     fn fetch(offset: Offset) -> FollowerFetch {
-        FollowerFetch { broker_epoch: 1, offset, log_start: 0 }
+        FollowerFetch { broker_epoch: BrokerEpoch(1), offset, log_start: 0 }
     }
 
     fn is_keeping_up(follower: &FollowerState, log_end: Offset, now: u64) -> bool {
@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn reaching_the_log_end_of_the_previous_fetch_counts_as_caught_up() {
-        let mut follower = FollowerState::new(1);
+        let mut follower = FollowerState::new(BrokerEpoch(1));
         follower.fetched(fetch(8), 10, time(0));
         assert!(!is_keeping_up(&follower, 10, 0));
         follower.fetched(fetch(10), 14, time(50));
@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn a_follower_at_the_log_end_never_lags() {
-        let mut follower = FollowerState::new(1);
+        let mut follower = FollowerState::new(BrokerEpoch(1));
         follower.fetched(fetch(10), 10, time(0));
         assert!(is_keeping_up(&follower, 10, 1_000_000));
         assert!(!is_keeping_up(&follower, 11, 1_000_000));
@@ -183,7 +183,7 @@ mod tests {
     /// The follower fetches other partitions until 500. Then this log grows.
     #[test]
     fn an_idle_follower_is_caught_up_as_of_its_last_fetch() {
-        let mut follower = FollowerState::new(1);
+        let mut follower = FollowerState::new(BrokerEpoch(1));
         let last_fetch = Arc::<LastFetch>::default();
         follower.fetched(fetch(10), 10, time(0));
         last_fetch.note(time(0));
@@ -202,15 +202,15 @@ mod tests {
 
     #[test]
     fn an_isr_member_has_the_maximum_lag_to_fetch_from_a_new_leader() {
-        let follower = FollowerState::isr_member(1, 10, time(1000));
+        let follower = FollowerState::isr_member(BrokerEpoch(1), 10, time(1000));
         assert!(is_keeping_up(&follower, 10, 1100));
         assert!(!is_keeping_up(&follower, 10, 1101));
     }
 
     #[test]
     fn a_higher_broker_epoch_resets_the_follower() {
-        let mut follower = FollowerState::isr_member(1, 10, time(0));
-        follower.fetched(FollowerFetch { broker_epoch: 2, ..fetch(3) }, 10, time(1));
+        let mut follower = FollowerState::isr_member(BrokerEpoch(1), 10, time(0));
+        follower.fetched(FollowerFetch { broker_epoch: BrokerEpoch(2), ..fetch(3) }, 10, time(1));
         assert!(!is_keeping_up(&follower, 10, 2));
     }
 }

@@ -8,7 +8,7 @@
 //! ```
 //! While it is pending, the high watermark waits for the members of both ISRs: the next leader may come from either.
 
-use common::types::{BrokerId, LeaderEpoch, PartitionEpoch};
+use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch};
 
 /// An ISR proposed to the controller (AlterPartition).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub struct IsrChange {
     /// The partition epoch on which it is based.
     pub partition_epoch: PartitionEpoch,
     /// The members with their broker epochs as known to the leader (KIP-903), in order of preference.
-    pub isr: Vec<(BrokerId, i64)>,
+    pub isr: Vec<(BrokerId, BrokerEpoch)>,
 }
 
 #[derive(Clone, Debug)]

@@ -36,7 +36,7 @@ impl SharedLog {
             Some(leader) => Some(leader).filter(|_| is_shared),
             None => self.predecessor,
         };
-        self.predecessor = predecessor.filter(|_| next == last.leader_epoch + 1);
+        self.predecessor = predecessor.filter(|_| next == last.leader_epoch.next());
     }
 }
 

@@ -8,16 +8,16 @@ use std::collections::BTreeSet;
 const LAG: Duration = Duration::from_millis(1000);
 
 fn assigned(
-    leader: BrokerId,
-    epoch: LeaderEpoch,
-    partition_epoch: PartitionEpoch,
-    isr: &[BrokerId],
+    leader: i32,
+    epoch: i32,
+    partition_epoch: i32,
+    isr: &[i32],
 ) -> Assignment {
     Assignment {
-        leader: Some(leader),
-        leader_epoch: epoch,
-        partition_epoch,
-        replicas: vec![1, 2, 3],
+        leader: Some(BrokerId(leader)),
+        leader_epoch: LeaderEpoch(epoch),
+        partition_epoch: PartitionEpoch(partition_epoch),
+        replicas: vec![BrokerId(1), BrokerId(2), BrokerId(3)],
         isr: isr.to_vec(),
         elr: vec![],
         epochs: [(1, 11), (2, 12), (3, 13)].into(),
@@ -28,8 +28,8 @@ fn assigned(
 }
 
 /// Broker 1 leads in epoch 0, with an empty log.
-fn leader(isr: &[BrokerId]) -> State {
-    let mut state = State::new(1, 0, LogOffsets::default());
+fn leader(isr: &[i32]) -> State {
+    let mut state = State::new(BrokerId(1), 0, LogOffsets::default());
     assert_eq!(state.apply_assignment(assigned(1, 0, 0, isr), time(0)), RoleTransition::Leads);
     state
 }
@@ -38,12 +38,12 @@ fn append_to(state: &mut State, log_end: Offset) -> bool {
     state.promise(LogOffsets { log_start: 0, log_end, promised_end: log_end })
 }
 
-fn fetch(state: &mut State, from: BrokerId, offset: Offset, at: u64) -> StateUpdate {
+fn fetch(state: &mut State, from: i32, offset: Offset, at: u64) -> StateUpdate {
     let fetch = FollowerFetch { broker_epoch: i64::from(from) + 10, offset, log_start: 0 };
-    state.follower_fetched(from, fetch, time(at)).unwrap()
+    state.follower_fetched(BrokerId(from), fetch, time(at)).unwrap()
 }
 
-fn members(change: &IsrChange) -> Vec<BrokerId> {
+fn members(change: &IsrChange) -> Vec<i32> {
     change.members().collect()
 }
 
@@ -56,7 +56,7 @@ fn a_leader_knows_when_all_candidates_have_fetched() {
     assert_eq!(fetch(&mut state, 3, 0, 20), StateUpdate::default());
     assert_eq!(state.oldest_candidate_fetch(), Some(time(10)));
     let last_fetch = Arc::<LastFetch>::default();
-    assert!(state.set_follower_idle(2, &last_fetch));
+    assert!(state.set_follower_idle(BrokerId(2), &last_fetch));
     last_fetch.note(time(30));
     assert_eq!(state.oldest_candidate_fetch(), Some(time(20)), "an idle follower omits the partition");
     let mut alone = leader(&[1]);
@@ -91,10 +91,10 @@ fn fetches_with_another_broker_epoch_are_rejected() {
     let refused = Err(ErrorCode::NotLeaderOrFollower);
     let of = |broker_epoch| FollowerFetch { broker_epoch, offset: 0, log_start: 0 };
     for broker_epoch in [-1, 11, 99, i64::MAX] {
-        assert_eq!(state.follower_fetched(2, of(broker_epoch), time(0)), refused, "{broker_epoch}");
+        assert_eq!(state.follower_fetched(BrokerId(2), of(BrokerEpoch(broker_epoch)), time(0)), refused, "{broker_epoch}");
     }
     assert_eq!(
-        state.follower_fetched(2, of(12), time(0)).unwrap().isr_change.unwrap().isr,
+        state.follower_fetched(BrokerId(2), of(BrokerEpoch(12)), time(0)).unwrap().isr_change.unwrap().isr,
         [(1, 11), (2, 12)]
     );
 }
@@ -105,19 +105,19 @@ fn a_fetch_with_an_unregistered_broker_epoch_does_not_block_later_ones() {
     let fenced = Assignment { epochs: [(1, 11)].into(), ..assigned(1, 0, 0, &[1]) };
     assert_eq!(state.apply_assignment(fenced, time(0)), RoleTransition::Stays);
     let of = |broker_epoch| FollowerFetch { broker_epoch, offset: 0, log_start: 0 };
-    assert_eq!(state.follower_fetched(2, of(i64::MAX), time(0)).unwrap().isr_change, None, "2 is fenced");
+    assert_eq!(state.follower_fetched(BrokerId(2), of(i64::MAX), time(0)).unwrap().isr_change, None, "2 is fenced");
     let active = Assignment { epochs: [(1, 11), (2, 99)].into(), ..assigned(1, 0, 0, &[1]) };
     assert_eq!(state.apply_assignment(active, time(0)), RoleTransition::Stays);
     assert_eq!(
-        state.follower_fetched(2, of(99), time(1)).unwrap().isr_change.unwrap().isr,
+        state.follower_fetched(BrokerId(2), of(BrokerEpoch(99)), time(1)).unwrap().isr_change.unwrap().isr,
         [(1, 11), (2, 99)]
     );
 }
 
 #[test]
 fn fetches_of_a_broker_without_a_replica_are_rejected() {
-    let fetch = FollowerFetch { broker_epoch: 14, offset: 0, log_start: 0 };
-    assert_eq!(leader(&[1]).follower_fetched(4, fetch, time(0)), Err(ErrorCode::NotLeaderOrFollower));
+    let fetch = FollowerFetch { broker_epoch: BrokerEpoch(14), offset: 0, log_start: 0 };
+    assert_eq!(leader(&[1]).follower_fetched(BrokerId(4), fetch, time(0)), Err(ErrorCode::NotLeaderOrFollower));
 }
 
 #[test]
@@ -150,8 +150,8 @@ fn a_follower_with_deleted_records_does_not_join_the_isr() {
     let mut state = leader(&[1]);
     state.promise(LogOffsets { log_start: 7, log_end: 9, promised_end: 9 });
     let mut isr_change = |log_start| {
-        let fetch = FollowerFetch { broker_epoch: 12, offset: 9, log_start };
-        state.follower_fetched(2, fetch, time(0)).unwrap().isr_change.map(|change| members(&change))
+        let fetch = FollowerFetch { broker_epoch: BrokerEpoch(12), offset: 9, log_start };
+        state.follower_fetched(BrokerId(2), fetch, time(0)).unwrap().isr_change.map(|change| members(&change))
     };
     assert_eq!(isr_change(6), None);
     assert_eq!(isr_change(7), Some(vec![1, 2]));
@@ -160,18 +160,18 @@ fn a_follower_with_deleted_records_does_not_join_the_isr() {
 /// The controller may elect the removed member, which lacks the records. The image with the ELR arrives later.
 #[test]
 fn a_member_that_leaves_an_isr_below_the_minimum_is_still_waited_for() {
-    let mut state = State::new(1, 0, LogOffsets { log_start: 0, log_end: 5, promised_end: 5 });
+    let mut state = State::new(BrokerId(1), 0, LogOffsets { log_start: 0, log_end: 5, promised_end: 5 });
     state.set_min_insync(3);
     let replicas = vec![1, 2, 3, 4];
     let epochs = [(1, 11), (2, 12)].into();
-    let assignment = Assignment { replicas, epochs, elr: vec![3, 4], ..assigned(1, 0, 0, &[1, 2]) };
+    let assignment = Assignment { replicas, epochs, elr: vec![BrokerId(3), BrokerId(4)], ..assigned(1, 0, 0, &[1, 2]) };
     state.apply_assignment(assignment, time(0));
     for eligible in [3, 4] {
         let _ = fetch(&mut state, eligible, 5, 0);
     }
     let change = state.isr_tick(time(0).plus(LAG * 2), LAG).isr_change.expect("broker 2 lags");
     assert_eq!(members(&change), [1]);
-    let _ = state.isr_answered(&change, Ok(1));
+    let _ = state.isr_answered(&change, Ok(PartitionEpoch(1)));
     assert_eq!(state.high_watermark(), 0);
     let _ = fetch(&mut state, 2, 5, 3000);
     assert_eq!(state.high_watermark(), 5);
@@ -290,7 +290,7 @@ impl World {
             }
             Event::Fetch { from, gets } => {
                 let follower_end = self.follower_ends.entry(from).or_default();
-                let moved = fetch(&mut self.state, from, *follower_end, self.now);
+                let moved = fetch(&mut self.state, from.0, *follower_end, self.now);
                 *follower_end = (*follower_end + gets).min(self.log_end);
                 self.note(moved);
             }
@@ -320,7 +320,7 @@ impl World {
 
     /// Every replica that the controller may elect has all committed records.
     fn check(&self) -> Result<(), TestCaseError> {
-        let members: BTreeSet<_> = self.decided.isr.iter().filter(|member| **member != 1).collect();
+        let members: BTreeSet<_> = self.decided.isr.iter().filter(|member| **member != BrokerId(1)).collect();
         for member in members {
             prop_assert!(
                 self.follower_ends[member] >= self.state.high_watermark(),

@@ -19,7 +19,7 @@ async fn controller() -> Metadata {
     quorum.initialize(BTreeMap::from([(1, String::new())])).await.unwrap();
     quorum.status().wait_for(|status| status.leader_ready).await.unwrap();
     let policy = Policy { config: BrokerConfig::default(), max_partitions_per_request: 10 };
-    let env = ControllerEnv { node: ME, policy, clock: Clock::start(), fresh_id: Box::new(|| TOPIC) };
+    let env = ControllerEnv { node: BrokerId(ME), policy, clock: Clock::start(), fresh_id: Box::new(|| TOPIC) };
     Metadata::start(quorum, images, env, Arc::new(SingleController))
 }
 
@@ -32,9 +32,9 @@ async fn register(metadata: &Metadata, incarnation: u128) {
     register_as(metadata, ME, incarnation).await;
 }
 
-async fn register_as(metadata: &Metadata, id: BrokerId, incarnation: u128) {
+async fn register_as(metadata: &Metadata, id: i32, incarnation: u128) {
     let register = RegisterBroker {
-        id,
+        id: BrokerId(id),
         incarnation: Uuid::from_u128(incarnation),
         listeners: vec![],
         rack: None,
@@ -46,7 +46,7 @@ async fn register_as(metadata: &Metadata, id: BrokerId, incarnation: u128) {
         copied_directories: vec![],
     };
     let epoch = submit(metadata, register).await;
-    submit(metadata, UnfenceBroker { id, epoch }).await;
+    submit(metadata, UnfenceBroker { id: BrokerId(id), epoch }).await;
 }
 
 async fn create(metadata: &Metadata, name: &str) {
@@ -76,7 +76,7 @@ async fn images_from_before_the_registration_are_ignored() {
     let (_stop, stopping) = watch::channel(false);
     let me = Uuid::from_u128(2);
     let clock = Clock::start();
-    tokio::spawn(driver::run(reconciler, metadata.clone(), ME, me, clock, stopping));
+    tokio::spawn(driver::run(reconciler, metadata.clone(), BrokerId(ME), me, clock, stopping));
     register(&metadata, 1).await;
     create(&metadata, "orders").await;
     register(&metadata, 2).await;
@@ -92,7 +92,7 @@ async fn leadership_moves_away_from_a_broker_that_cannot_open_its_log() {
         BrokerProcess::begin(&disk);
     let metadata = controller().await;
     let (_stop, stopping) = watch::channel(false);
-    tokio::spawn(driver::run(reconciler, metadata.clone(), ME, Uuid::from_u128(1), Clock::start(), stopping));
+    tokio::spawn(driver::run(reconciler, metadata.clone(), BrokerId(ME), Uuid::from_u128(1), Clock::start(), stopping));
     register(&metadata, 1).await;
     register_as(&metadata, 2, 2).await;
     table.caught_up(metadata.image().applied.index).await;
@@ -109,6 +109,6 @@ async fn leadership_moves_away_from_a_broker_that_cannot_open_its_log() {
         partition.and_then(|partition| partition.leader)
     };
     let mut images = metadata.watch();
-    let led = images.wait_for(|image| leader(image) == Some(2));
+    let led = images.wait_for(|image| leader(image) == Some(BrokerId(2)));
     tokio::time::timeout(Duration::from_secs(60), led).await.expect("another leads").unwrap();
 }

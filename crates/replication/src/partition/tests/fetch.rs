@@ -4,7 +4,6 @@ use super::*;
 use crate::partition::replica::{FetchPosition, FetchedAt, FollowerReadResult, LeaderOffsets};
 use crate::partition::state::IsrChange;
 use crate::partition::truncation;
-use common::types::LeaderEpoch;
 use storage::batch::{batches, records};
 
 /// A follower's request, and the response to it.
@@ -23,7 +22,7 @@ pub(super) struct Sent {
 /// A replica on broker `id` that follows a leader.
 pub(super) struct Follower<'a> {
     pub id: BrokerId,
-    pub broker_epoch: i64,
+    pub broker_epoch: BrokerEpoch,
     pub table: &'a PartitionTable,
     pub replica: &'a Arc<Replica>,
 }

@@ -101,7 +101,7 @@ fn only_records_of_clients_leave_space_free() {
     assert!(replica.has_space(), "as a follower");
     let mut batch = BatchBuilder::new(Compression::NONE);
     batch.push(NOW.wall.unix_ms(), None, Some(b"offset"), &[]);
-    assert_eq!(replica.append_as_coordinator(batch.finish().unwrap(), None, 0, NOW), Ok(1));
+    assert_eq!(replica.append_as_coordinator(batch.finish().unwrap(), None, LeaderEpoch(0), NOW), Ok(1));
     life.disk.measure(Some(0));
     assert_eq!(append(&replica, "accepted"), Ok(1));
 }
@@ -112,13 +112,13 @@ fn a_leader_on_a_full_disk_asks_for_another_one() {
     let (_disk, mut life) = on_a_full_disk(7);
     append_until_full(&life.replica(TOPIC));
     assert_eq!(failed_with_isr(&mut life, 2, &[ME]), []);
-    let expected = FailedLog { topic: TOPIC, partition: 0, leader_epoch: 0, waits: true };
+    let expected = FailedLog { topic: TOPIC, partition: 0, leader_epoch: LeaderEpoch(0), waits: true };
     assert_eq!(failed_with_isr(&mut life, 3, &[ME, 2]), [expected]);
     assert!(life.reconciler.is_waiting(), "the report is repeated");
 }
 
 /// Applies an image with this ISR. Returns the logs that are reported as failed.
-fn failed_with_isr(life: &mut BrokerProcess, index: u64, isr: &[BrokerId]) -> Vec<FailedLog> {
+fn failed_with_isr(life: &mut BrokerProcess, index: u64, isr: &[i32]) -> Vec<FailedLog> {
     let mut changes = both_topics(0);
     changes.push(Change::PartitionChanged(PartitionChanged {
         topic: TOPIC,

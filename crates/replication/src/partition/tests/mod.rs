@@ -27,7 +27,7 @@ use bytes::Bytes;
 use common::config::BrokerConfig;
 use common::seam::Clock;
 use common::testing::START;
-use common::types::{BrokerId, ErrorCode, Mono, Now, Offset, TopicPartition, Uuid, Wall};
+use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, ErrorCode, Mono, Now, Offset, TopicPartition, Uuid, Wall};
 use futures_util::FutureExt;
 use metadata::MetadataImage;
 use metadata::change::{Change, ConfigSet, PartitionChanged, TopicCreated, TopicDeleted};
@@ -76,7 +76,7 @@ impl BrokerProcess {
     }
 
     pub fn of(
-        me: BrokerId,
+        me: i32,
         disk: &Arc<FaultDisk>,
         paths: &[&str],
         before_listing: impl FnOnce(),
@@ -94,7 +94,7 @@ impl BrokerProcess {
         let (doomed_out, deletions) = mpsc::unbounded_channel();
         let files = Arc::new(FileCache::new(disk.clone(), 100));
         let reconciler = Reconciler::new(ReconcilerContext {
-            me,
+            me: BrokerId(me),
             env: LogEnv { disk, files },
             dirs: dirs.clone(),
             table: table.clone(),
@@ -131,14 +131,14 @@ fn created(id: Uuid, leader_epoch: i32) -> Vec<Change> {
 fn placed(id: Uuid, name: &str, nth: u128, leader_epoch: i32) -> Vec<Change> {
     let partition = PartitionImage {
         index: 0,
-        replicas: vec![image::ReplicaPlacement { broker: ME, directory: Uuid::from_u128(nth) }],
-        isr: vec![ME],
+        replicas: vec![image::ReplicaPlacement { broker: BrokerId(ME), directory: Uuid::from_u128(nth) }],
+        isr: vec![BrokerId(ME)],
         elr: vec![],
-        leader: Some(ME),
+        leader: Some(BrokerId(ME)),
         last_known_leader: None,
         recovery: Default::default(),
-        leader_epoch,
-        partition_epoch: leader_epoch,
+        leader_epoch: LeaderEpoch(leader_epoch),
+        partition_epoch: PartitionEpoch(leader_epoch),
         adding: vec![],
         removing: vec![],
         released: vec![],
@@ -159,9 +159,9 @@ pub(crate) fn record(value: &str) -> Bytes {
 /// The first fetch of follower 2 in leader epoch 0.
 pub(crate) fn first_read() -> FollowerRead {
     FollowerRead {
-        from: 2,
-        broker_epoch: 2,
-        wanted: ReadPosition { offset: 0, current_epoch: 0, last_epoch: -1 },
+        from: BrokerId(2),
+        broker_epoch: BrokerEpoch(2),
+        wanted: ReadPosition { offset: 0, current_epoch: LeaderEpoch(0), last_epoch: LeaderEpoch::NONE },
         log_start: 0,
         max_bytes: 100,
         at_least_one: true,
@@ -179,7 +179,7 @@ fn read_all(replica: &Replica) -> Bytes {
 }
 
 fn read_from(replica: &Replica, offset: Offset) -> Bytes {
-    let wanted = ReadPosition { offset, current_epoch: -1, last_epoch: -1 };
+    let wanted = ReadPosition { offset, current_epoch: LeaderEpoch::NONE, last_epoch: LeaderEpoch::NONE };
     let read = ConsumerRead {
         wanted,
         max_bytes: 1 << 20,
@@ -258,14 +258,14 @@ fn requests_with_another_leader_epoch_are_rejected() {
     let fenced = Err(ErrorCode::FencedLeaderEpoch);
     let unknown = Err(ErrorCode::UnknownLeaderEpoch);
     for (current_epoch, expected) in [(-1, Ok(())), (3, Ok(())), (2, fenced), (4, unknown)] {
-        let wanted = ReadPosition { offset: 0, current_epoch, last_epoch: -1 };
+        let wanted = ReadPosition { offset: 0, current_epoch: LeaderEpoch(current_epoch), last_epoch: LeaderEpoch::NONE };
         for may_follow in [false, true] {
             let isolation = Isolation::ReadUncommitted;
             let read = ConsumerRead { wanted, max_bytes: 1 << 20, at_least_one: true, isolation, may_follow };
             assert_eq!(replica.read(read).map(drop), expected, "{current_epoch}, {may_follow}");
         }
         assert_eq!(replica.redirect(wanted).map(drop), expected, "{current_epoch}");
-        assert_eq!(replica.check_leader(current_epoch), expected, "{current_epoch}");
+        assert_eq!(replica.check_leader(LeaderEpoch(current_epoch)), expected, "{current_epoch}");
     }
 }
 
@@ -278,7 +278,7 @@ fn a_recreated_topic_starts_empty() {
     let again = Uuid::from_u128(78);
     let deleted = [
         created(TOPIC, 0),
-        vec![Change::TopicDeleted(TopicDeleted { id: TOPIC, held_by: vec![ME] })],
+        vec![Change::TopicDeleted(TopicDeleted { id: TOPIC, held_by: vec![BrokerId(ME)] })],
         created(again, 0),
     ];
     let confirmed = life.reconciler.reconcile(image(2, &deleted.concat()), NOW);
@@ -318,7 +318,7 @@ fn partitions_missing_from_a_later_image_are_kept_as_stray() {
 }
 
 fn deleted(id: Uuid) -> Change {
-    Change::TopicDeleted(TopicDeleted { id, held_by: vec![ME] })
+    Change::TopicDeleted(TopicDeleted { id, held_by: vec![BrokerId(ME)] })
 }
 
 /// A topic after DeleteRecords, with its offsets in the checkpoints.
@@ -403,9 +403,9 @@ fn moved(released: Option<Uuid>) -> Vec<Change> {
         unreachable!("a partition comes last")
     };
     let old = std::mem::replace(&mut partition.replicas[0].broker, ME + 1);
-    assert_eq!(old, ME);
+    assert_eq!(old, BrokerId(ME));
     (partition.isr, partition.leader) = (vec![ME + 1], Some(ME + 1));
-    let released = released.map(|directory| image::ReplicaPlacement { broker: ME, directory });
+    let released = released.map(|directory| image::ReplicaPlacement { broker: BrokerId(ME), directory });
     partition.released = released.into_iter().collect();
     changes
 }
@@ -530,7 +530,7 @@ async fn a_log_that_fails_in_retention_fails_its_waiting_requests() {
         assert!(replica.request_flush());
         replica.flush();
         replica.delete_records(4).unwrap();
-        let mut wait = replica.published().clone().wait_for_commit(9, 0).boxed();
+        let mut wait = replica.published().clone().wait_for_commit(9, LeaderEpoch(0)).boxed();
         assert!(wait.as_mut().now_or_never().is_none());
         disk.inject(fault(Op::Rename, "/data/orders-0", errno));
         replica.retain(NOW).unwrap_err();
@@ -553,7 +553,7 @@ fn a_restart_does_not_rewrite_topic_ids() {
 
 /// A clean shutdown.
 fn close(life: &BrokerProcess) {
-    life.dirs.all().iter().for_each(|dir| log_maintenance::close(&life.table, dir, 1));
+    life.dirs.all().iter().for_each(|dir| log_maintenance::close(&life.table, dir, BrokerEpoch(1)));
 }
 
 fn maintenance_of(life: &BrokerProcess) -> log_maintenance::LogMaintenance {
@@ -724,7 +724,7 @@ async fn unsynced_records_of_a_killed_process_are_synced_after_the_restart() {
     drop(life);
     let mut life = BrokerProcess::begin(&disk);
     life.reconciler.reconcile(image(2, &flush(1)), NOW);
-    let shown = life.replica(TOPIC).published().clone().wait_for_commit(1, 1);
+    let shown = life.replica(TOPIC).published().clone().wait_for_commit(1, LeaderEpoch(1));
     tokio::time::timeout(Duration::from_secs(60), shown).await.expect("the records are not synced").unwrap();
 }
 
@@ -789,7 +789,7 @@ fn a_failed_log_is_reported_so_that_another_replica_leads() {
     BrokerProcess::begin(&disk).reconciler.reconcile(image(1, &created(TOPIC, 3)), NOW);
     replace_file(&*disk, &PathBuf::from("/data/orders-0/partition.metadata"), b"damaged").unwrap();
     let mut life = BrokerProcess::begin(&disk);
-    let failed = [FailedLog { topic: TOPIC, partition: 0, leader_epoch: 3, waits: false }];
+    let failed = [FailedLog { topic: TOPIC, partition: 0, leader_epoch: LeaderEpoch(3), waits: false }];
     for _ in 0..2 {
         assert_eq!(life.reconciler.reconcile(image(1, &created(TOPIC, 3)), NOW).failed, failed);
     }

@@ -9,8 +9,8 @@ use storage::disk::fault::Rng;
 fn placed_in(nth: u128, partition_epoch: i32) -> Arc<MetadataImage> {
     let mut changes = placed(TOPIC, "orders", nth, 0);
     if let Some(Change::PartitionChanged(changed)) = changes.last_mut() {
-        changed.partition.partition_epoch = partition_epoch;
-        let old = image::ReplicaPlacement { broker: ME, directory: Uuid::from_u128(3 - nth) };
+        changed.partition.partition_epoch = PartitionEpoch(partition_epoch);
+        let old = image::ReplicaPlacement { broker: BrokerId(ME), directory: Uuid::from_u128(3 - nth) };
         changed.partition.released = if partition_epoch > 0 { vec![old] } else { vec![] };
     }
     image(1 + partition_epoch as u64, &changes)
@@ -85,7 +85,7 @@ impl MovingReplica {
 }
 
 fn read(replica: &Replica) -> Option<Bytes> {
-    let wanted = ReadPosition { offset: 0, current_epoch: -1, last_epoch: -1 };
+    let wanted = ReadPosition { offset: 0, current_epoch: LeaderEpoch::NONE, last_epoch: LeaderEpoch::NONE };
     let isolation = Isolation::ReadUncommitted;
     let max_bytes = 1 << 20;
     let at_least_one = true;

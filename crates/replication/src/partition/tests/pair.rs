@@ -8,21 +8,21 @@ use metadata::change::BrokerFencingChanged;
 use metadata::image::BrokerRegistration;
 
 /// Broker 1 with a partition whose ISR is `leader` alone.
-fn begin(disk: &Arc<FaultDisk>, leader: BrokerId, configs: &[(&str, &str)]) -> BrokerProcess {
+fn begin(disk: &Arc<FaultDisk>, leader: i32, configs: &[(&str, &str)]) -> BrokerProcess {
     let mut life = BrokerProcess::begin(disk);
     life.reconciler.reconcile(led_by(leader, 0, configs), NOW);
     life
 }
 
-pub(super) fn truth(leader: BrokerId, epoch: i32, isr: &[BrokerId]) -> DecidedPartition {
+pub(super) fn truth(leader: i32, epoch: i32, isr: &[i32]) -> DecidedPartition {
     let brokers = [1, 2, 3].map(|id| (id, (i64::from(id), false))).into();
     let leader = Some(leader);
     let leader_epoch = epoch;
     let partition_epoch = epoch;
     DecidedPartition {
         leader,
-        leader_epoch,
-        partition_epoch,
+        leader_epoch: LeaderEpoch(leader_epoch),
+        partition_epoch: PartitionEpoch(partition_epoch),
         isr: isr.to_vec(),
         elr: vec![],
         brokers,
@@ -30,7 +30,7 @@ pub(super) fn truth(leader: BrokerId, epoch: i32, isr: &[BrokerId]) -> DecidedPa
     }
 }
 
-fn led_by(leader: BrokerId, epoch: i32, configs: &[(&str, &str)]) -> Arc<MetadataImage> {
+fn led_by(leader: i32, epoch: i32, configs: &[(&str, &str)]) -> Arc<MetadataImage> {
     let mut image = (*truth(leader, epoch, &[leader]).image(epoch as usize)).clone();
     image.apply_all(&configs.iter().map(|(key, value)| set(key, value)).collect::<Vec<_>>()).unwrap();
     Arc::new(image)
@@ -45,7 +45,7 @@ fn batch_with_value(offset: Offset, value: &[u8]) -> Bytes {
     let mut batch = BatchBuilder::new(Compression::NONE);
     batch.push(NOW.wall.unix_ms(), None, Some(value), &[]);
     let mut batch = batch.finish().unwrap();
-    batch.assign(offset, 0);
+    batch.assign(offset, LeaderEpoch(0));
     batch.to_bytes()
 }
 
@@ -73,7 +73,7 @@ fn a_follower_reports_its_log_start_only_when_durable() {
     assert_eq!(log_start_after_fetch(&replica, 2), (0, false));
     replica.sync().unwrap();
     checkpoint::write_starts(&life.table, std::slice::from_ref(&replica));
-    let position = replica.position(0).unwrap();
+    let position = replica.position(LeaderEpoch(0)).unwrap();
     assert_eq!((position.log_start, position.is_log_start_checkpointed), (2, true));
     drop((replica, life));
     disk.crash();
@@ -83,10 +83,10 @@ fn a_follower_reports_its_log_start_only_when_durable() {
 /// Appends a record from a leader with the log start `leader_start`. Returns the log start that the follower reports
 /// next, and whether the newest one is checkpointed.
 fn log_start_after_fetch(replica: &Arc<Replica>, leader_start: Offset) -> (Offset, bool) {
-    let asked = FetchedAt { epoch: 0, offset: replica.published_offsets().log_end };
+    let asked = FetchedAt { epoch: LeaderEpoch(0), offset: replica.published_offsets().log_end };
     let marks = LeaderOffsets { high_watermark: asked.offset + 1, log_start: leader_start };
     replica.append_fetched(asked, &batch_at(asked.offset), marks, NOW).unwrap();
-    let position = replica.position(0).unwrap();
+    let position = replica.position(LeaderEpoch(0)).unwrap();
     (position.log_start, position.is_log_start_checkpointed)
 }
 
@@ -97,7 +97,7 @@ async fn pending_records_are_synced_after_a_change_to_flush_messages_1() {
     let replica = life.replica(TOPIC);
     let append = LeaderAppend { records: record("a"), acks: Acks::All };
     let pending = replica.append(append, NOW).unwrap().pending.expect("broker 2 lacks it");
-    let synced = DecidedPartition { flush: true, partition_epoch: 1, ..truth(1, 0, &[1, 2]) };
+    let synced = DecidedPartition { flush: true, partition_epoch: PartitionEpoch(1), ..truth(1, 0, &[1, 2]) };
     life.reconciler.reconcile(synced.image(1), NOW);
     let wanted = ReadPosition { offset: 1, ..first_read().wanted };
     replica.read_as_follower(FollowerRead { wanted, ..first_read() }, NOW.mono).found.unwrap();
@@ -116,9 +116,9 @@ fn fetches_with_another_leader_epoch_are_rejected() {
     let unknown = ErrorCode::UnknownLeaderEpoch;
     for (current_epoch, expected) in [(-1, Err(fenced)), (0, Err(fenced)), (2, Err(unknown)), (1, Ok(1))] {
         let read = FollowerRead {
-            from: 2,
-            broker_epoch: 2,
-            wanted: ReadPosition { offset: 1, current_epoch, last_epoch: 1 },
+            from: BrokerId(2),
+            broker_epoch: BrokerEpoch(2),
+            wanted: ReadPosition { offset: 1, current_epoch: LeaderEpoch(current_epoch), last_epoch: LeaderEpoch(1) },
             log_start: 0,
             max_bytes: 100,
             at_least_one: true,
@@ -137,15 +137,15 @@ fn responses_from_an_older_leader_epoch_are_ignored() {
     let replica = life.replica(TOPIC);
     let marks = LeaderOffsets { high_watermark: 0, log_start: 0 };
     let append = |asked: FetchedAt| replica.append_fetched(asked, &batch_at(asked.offset), marks, NOW);
-    assert_eq!(append(FetchedAt { epoch: 0, offset: 0 }), Ok(1));
+    assert_eq!(append(FetchedAt { epoch: LeaderEpoch(0), offset: 0 }), Ok(1));
     life.reconciler.reconcile(led_by(3, 1, &[]), NOW);
-    let late = FetchedAt { epoch: 0, offset: 1 };
+    let late = FetchedAt { epoch: LeaderEpoch(0), offset: 1 };
     let fenced = Err(ErrorCode::FencedLeaderEpoch);
     assert_eq!(append(late), fenced);
-    assert_eq!(truncation::truncate_by_epoch(&life.table, &replica, late, -1, 0, NOW), fenced);
+    assert_eq!(truncation::truncate_by_epoch(&life.table, &replica, late, LeaderEpoch::NONE, 0, NOW), fenced);
     assert_eq!(truncation::restart_at(&life.table, &replica, late, 7, NOW), fenced);
     assert_eq!((replica.published_offsets().log_start, replica.published_offsets().log_end), (0, 1));
-    assert_eq!(append(FetchedAt { epoch: 1, offset: 1 }), Ok(2));
+    assert_eq!(append(FetchedAt { epoch: LeaderEpoch(1), offset: 1 }), Ok(2));
 }
 
 /// A checkpointed log start above the truncation offset would hide the records appended there next.
@@ -156,17 +156,17 @@ fn records_appended_after_truncating_below_the_log_start_survive_a_crash() {
     let replica = life.replica(TOPIC);
     let append = |offset, high_watermark, log_start| {
         let marks = LeaderOffsets { high_watermark, log_start };
-        replica.append_fetched(FetchedAt { epoch: 0, offset }, &batch_at(offset), marks, NOW).unwrap();
+        replica.append_fetched(FetchedAt { epoch: LeaderEpoch(0), offset }, &batch_at(offset), marks, NOW).unwrap();
     };
     append(0, 1, 0);
     append(1, 2, 2);
     checkpoint::write(&life.table, &life.dirs.all()[0], checkpoint::ALL).unwrap();
     checkpoint::write_starts(&life.table, std::slice::from_ref(&replica));
-    let asked = FetchedAt { epoch: 0, offset: 2 };
-    assert_eq!(truncation::truncate_by_epoch(&life.table, &replica, asked, 0, 1, NOW), Ok(1));
+    let asked = FetchedAt { epoch: LeaderEpoch(0), offset: 2 };
+    assert_eq!(truncation::truncate_by_epoch(&life.table, &replica, asked, LeaderEpoch(0), 1, NOW), Ok(1));
     append(1, 1, 1);
     append(2, 2, 2);
-    let position = replica.position(0).unwrap();
+    let position = replica.position(LeaderEpoch(0)).unwrap();
     assert_eq!((position.log_start, position.is_log_start_checkpointed), (1, false));
     drop((replica, life));
     let marks = begin(&disk, 2, &[]).replica(TOPIC).published_offsets();
@@ -178,19 +178,19 @@ fn records_appended_after_truncating_below_the_log_start_survive_a_crash() {
 fn followers_below_the_leaders_first_epoch_restart_at_its_log_start() {
     let mut life = begin(&Arc::new(FaultDisk::new(22)), 2, &[]);
     let replica = life.replica(TOPIC);
-    truncation::restart_at(&life.table, &replica, FetchedAt { epoch: 0, offset: 0 }, 95, NOW).unwrap();
+    truncation::restart_at(&life.table, &replica, FetchedAt { epoch: LeaderEpoch(0), offset: 0 }, 95, NOW).unwrap();
     life.reconciler.reconcile(led_by(1, 4, &[]), NOW);
     replica.append(LeaderAppend { records: record("a"), acks: Acks::Leader }, NOW).unwrap();
     let diverging = |offset, last_epoch| {
-        let wanted = ReadPosition { offset, current_epoch: 4, last_epoch };
+        let wanted = ReadPosition { offset, current_epoch: LeaderEpoch(4), last_epoch };
         let found = replica.read_as_follower(FollowerRead { wanted, ..first_read() }, NOW.mono).found;
         found.map(|found| found.diverging_epoch)
     };
-    assert_eq!(diverging(96, 3), Ok(Some((3, 95))));
-    assert_eq!(diverging(95, 3), Err(ErrorCode::OffsetOutOfRange), "it has to restart there");
-    assert_eq!(diverging(94, 3), Err(ErrorCode::OffsetOutOfRange));
-    assert_eq!(diverging(95, -1), Ok(None));
-    assert_eq!(diverging(96, 4), Ok(None));
+    assert_eq!(diverging(96, LeaderEpoch(3)), Ok(Some((3, 95))));
+    assert_eq!(diverging(95, LeaderEpoch(3)), Err(ErrorCode::OffsetOutOfRange), "it has to restart there");
+    assert_eq!(diverging(94, LeaderEpoch(3)), Err(ErrorCode::OffsetOutOfRange));
+    assert_eq!(diverging(95, LeaderEpoch::NONE), Ok(None));
+    assert_eq!(diverging(96, LeaderEpoch(4)), Ok(None));
 }
 
 /// After an unclean election, the old high watermark would show records of the new leader before they are committed.
@@ -201,11 +201,11 @@ fn a_restart_does_not_restore_a_high_watermark_from_before_a_truncation() {
     let replica = life.replica(TOPIC);
     let fetched = |offset, high_watermark| {
         let marks = LeaderOffsets { high_watermark, log_start: 0 };
-        replica.append_fetched(FetchedAt { epoch: 0, offset }, &batch_at(offset), marks, NOW).unwrap()
+        replica.append_fetched(FetchedAt { epoch: LeaderEpoch(0), offset }, &batch_at(offset), marks, NOW).unwrap()
     };
     assert_eq!((fetched(0, 1), fetched(1, 2)), (1, 2));
     checkpoint::write(&life.table, &replica.dir(), checkpoint::ALL).unwrap();
-    truncation::truncate_by_epoch(&life.table, &replica, FetchedAt { epoch: 0, offset: 2 }, 0, 1, NOW)
+    truncation::truncate_by_epoch(&life.table, &replica, FetchedAt { epoch: LeaderEpoch(0), offset: 2 }, LeaderEpoch(0), 1, NOW)
         .unwrap();
     fetched(1, 1);
     drop((replica, life));
@@ -220,11 +220,11 @@ fn a_follower_fetches_on_after_a_partial_append() {
     let sent = |offset| batch_with_value(offset, &[0; 700_000]);
     let marks = LeaderOffsets { high_watermark: 0, log_start: 0 };
     let append =
-        |offset, records: &Bytes| replica.append_fetched(FetchedAt { epoch: 0, offset }, records, marks, NOW);
+        |offset, records: &Bytes| replica.append_fetched(FetchedAt { epoch: LeaderEpoch(0), offset }, records, marks, NOW);
     disk.inject(fault(Op::Open, "/data", Errno::MFILE));
     append(0, &[sent(0), sent(1)].concat().into()).unwrap_err();
     disk.heal();
-    assert_eq!(replica.position(0).unwrap().offset, 1);
+    assert_eq!(replica.position(LeaderEpoch(0)).unwrap().offset, 1);
     assert_eq!(append(1, &sent(1)), Ok(2));
 }
 
@@ -240,12 +240,12 @@ fn a_leader_that_shuts_down_still_proposes_isr_changes() {
     let mut life = begin(&Arc::new(FaultDisk::new(23)), 1, &[]);
     let mut image = (*led_by(1, 1, &[])).clone();
     let shuts_down = |broker| BrokerFencingChanged { broker, fenced: false, shutting_down: true };
-    image.apply_all(&[Change::BrokerFencingChanged(shuts_down(1))]).unwrap();
+    image.apply_all(&[Change::BrokerFencingChanged(shuts_down(BrokerId(1)))]).unwrap();
     life.reconciler.reconcile(Arc::new(image), NOW);
     let read = FollowerRead {
-        from: 2,
-        broker_epoch: 2,
-        wanted: ReadPosition { offset: 0, current_epoch: 1, last_epoch: -1 },
+        from: BrokerId(2),
+        broker_epoch: BrokerEpoch(2),
+        wanted: ReadPosition { offset: 0, current_epoch: LeaderEpoch(1), last_epoch: LeaderEpoch::NONE },
         log_start: 0,
         max_bytes: 100,
         at_least_one: true,
@@ -266,9 +266,9 @@ fn the_high_watermark_ignores_a_follower_with_a_failed_log_directory() {
     replica.append(LeaderAppend { records: record("a"), acks: Acks::Leader }, NOW).unwrap();
     assert_eq!(fetch(2, 1).isr_change, None);
     assert_eq!(replica.published_offsets().high_watermark, 0);
-    let shrunk = DecidedPartition { partition_epoch: 1, ..truth(1, 0, &[1, 2]) };
+    let shrunk = DecidedPartition { partition_epoch: PartitionEpoch(1), ..truth(1, 0, &[1, 2]) };
     let mut image = (*shrunk.image(1)).clone();
-    let mut broker = BrokerRegistration::clone(image.brokers.get(3).unwrap());
+    let mut broker = BrokerRegistration::clone(image.brokers.get(BrokerId(3)).unwrap());
     broker.failed.append(&mut broker.directories);
     image.apply_all(&[Change::BrokerRegistered(broker)]).unwrap();
     life.reconciler.reconcile(Arc::new(image), NOW);
@@ -277,9 +277,9 @@ fn the_high_watermark_ignores_a_follower_with_a_failed_log_directory() {
 }
 
 /// A fetch in leader epoch 0.
-fn read_at(from: BrokerId, offset: Offset) -> FollowerRead {
+fn read_at(from: i32, offset: Offset) -> FollowerRead {
     let wanted = ReadPosition { offset, ..first_read().wanted };
-    FollowerRead { from, broker_epoch: i64::from(from), wanted, ..first_read() }
+    FollowerRead { from: BrokerId(from), broker_epoch: i64::from(from), wanted, ..first_read() }
 }
 
 #[test]
@@ -291,11 +291,11 @@ fn a_log_that_failed_in_a_working_directory_is_reopened() {
     batch.push(NOW.wall.unix_ms(), None, Some(b"a"), &[]);
     let records = batch.finish().unwrap().to_bytes();
     let marks = LeaderOffsets { high_watermark: 0, log_start: 0 };
-    assert_eq!(replica.append_fetched(FetchedAt { epoch: 0, offset: 0 }, &records, marks, NOW), Ok(1));
+    assert_eq!(replica.append_fetched(FetchedAt { epoch: LeaderEpoch(0), offset: 0 }, &records, marks, NOW), Ok(1));
     disk.inject(fault(Op::Open, "/data", Errno::MFILE));
-    let asked = FetchedAt { epoch: 0, offset: 1 };
-    truncation::truncate_by_epoch(&life.table, &replica, asked, -1, 0, NOW).unwrap_err();
-    assert!(replica.position(0).is_err() && life.dirs.all()[0].is_online());
+    let asked = FetchedAt { epoch: LeaderEpoch(0), offset: 1 };
+    truncation::truncate_by_epoch(&life.table, &replica, asked, LeaderEpoch::NONE, 0, NOW).unwrap_err();
+    assert!(replica.position(LeaderEpoch(0)).is_err() && life.dirs.all()[0].is_online());
     assert!(life.reconciler.is_waiting());
     disk.heal();
     while life.roles.try_recv().is_ok() {}
@@ -303,11 +303,11 @@ fn a_log_that_failed_in_a_working_directory_is_reopened() {
     assert!(matches!(life.roles.try_recv().unwrap().role, Role::Gone));
     assert!(matches!(life.roles.try_recv().unwrap().role, Role::Follows { .. }));
     assert!(!life.reconciler.is_waiting());
-    let offset = life.replica(TOPIC).position(0).unwrap().offset;
-    let asked = FetchedAt { epoch: 0, offset };
-    assert_eq!(truncation::truncate_by_epoch(&life.table, &life.replica(TOPIC), asked, -1, 0, NOW), Ok(0));
+    let offset = life.replica(TOPIC).position(LeaderEpoch(0)).unwrap().offset;
+    let asked = FetchedAt { epoch: LeaderEpoch(0), offset };
+    assert_eq!(truncation::truncate_by_epoch(&life.table, &life.replica(TOPIC), asked, LeaderEpoch::NONE, 0, NOW), Ok(0));
     assert_eq!(
-        life.replica(TOPIC).append_fetched(FetchedAt { epoch: 0, offset: 0 }, &records, marks, NOW),
+        life.replica(TOPIC).append_fetched(FetchedAt { epoch: LeaderEpoch(0), offset: 0 }, &records, marks, NOW),
         Ok(1)
     );
 }
@@ -345,7 +345,7 @@ fn throttled_followers_get_records_only_if_the_high_watermark_needs_them() {
     assert_eq!(add("c"), 2);
     let (slices, isr_change) = fetch(2, true);
     assert_eq!(slices, 1, "it is proposed for the ISR");
-    assert!(replica.isr_answered(&isr_change.expect("it has all committed records"), Ok(1)).is_none());
+    assert!(replica.isr_answered(&isr_change.expect("it has all committed records"), Ok(PartitionEpoch(1))).is_none());
     assert_eq!(fetch(2, true).0, 1, "it is in sync");
     fetch(3, true);
     assert_eq!(replica.published_offsets().high_watermark, 3);
@@ -395,7 +395,7 @@ fn a_higher_min_insync_applies_before_a_smaller_isr() {
     life.reconciler.reconcile(alone(truth(1, 0, &[1, 2]).image(0)), NOW);
     let replica = life.replica(TOPIC);
     replica.append(LeaderAppend { records: record("a"), acks: Acks::Leader }, NOW).unwrap();
-    let shrunk = DecidedPartition { partition_epoch: 1, ..truth(1, 0, &[1]) };
+    let shrunk = DecidedPartition { partition_epoch: PartitionEpoch(1), ..truth(1, 0, &[1]) };
     life.reconciler.reconcile(shrunk.image(1), NOW);
     assert_eq!(replica.published_offsets().high_watermark, 0);
 }

@@ -13,7 +13,7 @@ pub(super) fn deleted_for_now() -> Vec<Change> {
 
 /// The restore of the topic in leader epoch 1.
 pub(super) fn restored() -> Vec<Change> {
-    let restored = Change::TopicRestored(TopicRestored { id: TOPIC, leader_epochs: vec![1] });
+    let restored = Change::TopicRestored(TopicRestored { id: TOPIC, leader_epochs: vec![LeaderEpoch(1)] });
     [vec![restored], created(TOPIC, 1).split_off(1)].concat()
 }
 

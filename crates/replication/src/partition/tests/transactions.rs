@@ -33,7 +33,7 @@ fn send(
 
 fn marker(epoch: i16, bumps_epoch: bool) -> TransactionMarker {
     let producer = ProducerIdAndEpoch { id: P, epoch };
-    TransactionMarker { producer, committed: false, coordinator_epoch: 0, bumps_epoch }
+    TransactionMarker { producer, committed: false, coordinator_epoch: LeaderEpoch(0), bumps_epoch }
 }
 
 fn last_stable(replica: &Replica) -> Offset {

@@ -4,14 +4,13 @@
 use super::fetch::{Answer, Follower, log_of};
 use super::*;
 use crate::partition::state::IsrChange;
-use common::types::{LeaderEpoch, PartitionEpoch};
 use futures_util::future::{BoxFuture, OptionFuture};
 use metadata::change::ConfigSet;
 use metadata::image::BrokerRegistration;
 use std::collections::BTreeMap;
 use storage::disk::fault::Rng;
 
-const BROKERS: [BrokerId; 3] = [1, 2, 3];
+const BROKERS: [BrokerId; 3] = [BrokerId(1), BrokerId(2), BrokerId(3)];
 const MIN_ISR: usize = 2;
 const LAG: Duration = Duration::from_millis(500);
 
@@ -24,7 +23,7 @@ pub(crate) struct DecidedPartition {
     pub isr: Vec<BrokerId>,
     pub elr: Vec<BrokerId>,
     /// The epoch of each broker, and whether it is fenced.
-    pub brokers: BTreeMap<BrokerId, (i64, bool)>,
+    pub brokers: BTreeMap<BrokerId, (BrokerEpoch, bool)>,
     pub flush: bool,
 }
 
@@ -161,9 +160,9 @@ impl DecidedPartition {
 impl Trio {
     fn begin(seed: u64, flush: bool) -> Trio {
         let truth = DecidedPartition {
-            leader: Some(1),
-            leader_epoch: 0,
-            partition_epoch: 0,
+            leader: Some(BrokerId(1)),
+            leader_epoch: LeaderEpoch(0),
+            partition_epoch: PartitionEpoch(0),
             isr: BROKERS.to_vec(),
             elr: vec![],
             brokers: BROKERS.map(|id| (id, (i64::from(id), false))).into(),
@@ -214,7 +213,7 @@ impl Trio {
     fn start(&mut self, id: BrokerId) {
         let newest = self.decisions.len() - 1;
         let node = self.nodes.get_mut(&id).unwrap();
-        node.life = Some(BrokerProcess::of(id, &node.disk, &["/data"], || {}));
+        node.life = Some(BrokerProcess::of(id.0, &node.disk, &["/data"], || {}));
         node.lives += 1;
         self.apply(id, newest);
         self.await_first_sync(id);
@@ -260,7 +259,7 @@ impl Trio {
         let is_unclean = std::mem::take(&mut self.nodes.get_mut(&id).unwrap().has_lost_power);
         self.decide(|truth| {
             truth.elr.retain(|member| *member != id || !is_unclean);
-            truth.brokers.insert(id, (epoch, false));
+            truth.brokers.insert(id, (BrokerEpoch(epoch), false));
             if truth.leader.is_none() {
                 truth.elect(0);
             }
@@ -436,7 +435,7 @@ impl Trio {
 
     fn check_healed(&self) {
         assert_eq!(self.truth().isr.len(), 3, "all replicas are in sync again");
-        let end = self.replica(1).unwrap().published_offsets().log_end;
+        let end = self.replica(BrokerId(1)).unwrap().published_offsets().log_end;
         for id in BROKERS {
             let replica = self.replica(id).unwrap();
             assert_eq!(

@@ -87,7 +87,7 @@ impl<L: LeaderConnections> Fetcher<L> {
             let high_watermark = followed.replica.published_offsets().high_watermark;
             let received = ReceivedPartition {
                 replica: followed.replica.clone(),
-                epoch: target.leader_epoch,
+                epoch: LeaderEpoch(target.leader_epoch),
                 notifier_number: followed.number,
                 log_end: target.offset,
                 log_start: target.log_start,
@@ -98,8 +98,8 @@ impl<L: LeaderConnections> Fetcher<L> {
         all.sort_unstable_by_key(|(received, _)| received.notifier_number);
         let (received, partitions) = all.into_iter().unzip();
         let start = StreamStart {
-            replica: self.context.me,
-            broker_epoch: self.context.broker_epoch,
+            replica: self.context.me.0,
+            broker_epoch: self.context.broker_epoch.0,
             session_id: self.session.id(),
             max_wait_ms: self.context.settings.fetch_wait_max.as_millis() as i32,
             max_bytes: self.context.settings.fetch_response_max_bytes,

@@ -137,7 +137,7 @@ impl StreamedPartition {
         let target = wanted.target;
         StreamedPartition {
             replica,
-            epoch: target.leader_epoch.max(0),
+            epoch: LeaderEpoch(target.leader_epoch.max(0)),
             sent_end: target.offset,
             sent_offsets: LeaderOffsets {
                 high_watermark: wanted.high_watermark,

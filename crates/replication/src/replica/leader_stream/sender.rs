@@ -128,7 +128,7 @@ impl FrameSender {
             Some(Ok(())) => self.is_due || !self.encoder.is_empty(),
             ended => {
                 tracing::debug!(
-                    follower = self.partitions.follower(),
+                    follower = %self.partitions.follower(),
                     ?ended,
                     "a replication stream has ended"
                 );

@@ -306,7 +306,7 @@ async fn only_acknowledgements_raise_the_high_watermark() {
     let mut stream = start(&leader, 0, NOW.mono).unwrap();
     let high_watermark = || leader.leader.replica.published_offsets().high_watermark;
     for offset in 0..2 {
-        leader.leader.replica.append_as_coordinator(batch("a"), None, 0, NOW).unwrap();
+        leader.leader.replica.append_as_coordinator(batch("a"), None, LeaderEpoch(0), NOW).unwrap();
         let parts = stream.next_frame().await.unwrap();
         assert_eq!((parts[0].log_end, parts[0].records.is_empty()), (offset, false));
     }
@@ -325,7 +325,7 @@ async fn a_follower_stays_in_the_isr_under_constant_load() {
     let life = broker(1, &[truth(1, 0, &[1, 2])]);
     let (leader, _inbox) = StreamingLeader::new(&life);
     let replica = &leader.leader.replica;
-    let append = || replica.append_as_coordinator(batch("a"), None, 0, NOW).unwrap();
+    let append = || replica.append_as_coordinator(batch("a"), None, LeaderEpoch(0), NOW).unwrap();
     let mut stream = start(&leader, 0, NOW.mono).unwrap();
     for _ in 0..2 {
         append();
@@ -349,7 +349,7 @@ async fn a_delayed_acknowledgement_does_not_take_back_a_later_one() {
     let replica = &leader.leader.replica;
     let mut stream = start(&leader, 0, NOW.mono).unwrap();
     for _ in 0..2 {
-        replica.append_as_coordinator(batch("a"), None, 0, NOW).unwrap();
+        replica.append_as_coordinator(batch("a"), None, LeaderEpoch(0), NOW).unwrap();
         assert!(stream.next_frame().await.is_some());
     }
     for log_end in [2, 1] {
@@ -365,7 +365,7 @@ async fn an_acknowledgement_counts_only_in_its_leader_epoch() {
     let mut life = broker(1, &truths[..1]);
     let (leader, _inbox) = StreamingLeader::new(&life);
     let mut stream = start(&leader, 0, NOW.mono).unwrap();
-    leader.leader.replica.append_as_coordinator(batch("a"), None, 0, NOW).unwrap();
+    leader.leader.replica.append_as_coordinator(batch("a"), None, LeaderEpoch(0), NOW).unwrap();
     assert!(stream.next_frame().await.is_some());
     life.reconciler.reconcile(truths[1].image(1), NOW);
     stream.acknowledge(&end(1), NOW.mono);
@@ -376,14 +376,14 @@ async fn an_acknowledgement_counts_only_in_its_leader_epoch() {
 #[tokio::test]
 async fn a_restarted_follower_acknowledges_nothing_for_its_earlier_process() {
     let restarted = DecidedPartition {
-        partition_epoch: 1,
+        partition_epoch: PartitionEpoch(1),
         brokers: [(1, (1, false)), (2, (9, false)), (3, (3, false))].into(),
         ..truth(1, 0, &[1, 2])
     };
     let mut life = broker(1, &[truth(1, 0, &[1, 2])]);
     let (leader, _inbox) = StreamingLeader::new(&life);
     let mut stream = start(&leader, 0, NOW.mono).unwrap();
-    leader.leader.replica.append_as_coordinator(batch("a"), None, 0, NOW).unwrap();
+    leader.leader.replica.append_as_coordinator(batch("a"), None, LeaderEpoch(0), NOW).unwrap();
     assert!(stream.next_frame().await.is_some());
     life.reconciler.reconcile(restarted.image(1), NOW);
     stream.acknowledge(&end(1), NOW.mono);
@@ -396,14 +396,14 @@ async fn a_restarted_follower_acknowledges_nothing_for_its_earlier_process() {
 #[tokio::test]
 async fn a_change_of_the_isr_ends_the_stream_of_a_follower_outside() {
     let decided =
-        |partition_epoch, isr: &[BrokerId]| DecidedPartition { partition_epoch, ..truth(1, 0, isr) };
+        |partition_epoch, isr: &[i32]| DecidedPartition { partition_epoch, ..truth(1, 0, isr) };
     let mut life = broker(1, &[truth(1, 0, &[1, 2, 3])]);
     let (leader, _inbox) = StreamingLeader::new(&life);
     let mut stream = start(&leader, 0, NOW.mono).unwrap();
     assert!(stream.next_frame().await.is_some());
-    life.reconciler.reconcile(decided(1, &[1, 2]).image(1), NOW);
+    life.reconciler.reconcile(decided(PartitionEpoch(1), &[1, 2]).image(1), NOW);
     assert!(stream.next_frame().await.is_some());
-    life.reconciler.reconcile(decided(2, &[1]).image(2), NOW);
+    life.reconciler.reconcile(decided(PartitionEpoch(2), &[1]).image(2), NOW);
     assert_eq!(stream.next_frame().await, None);
 }
 
@@ -418,7 +418,7 @@ async fn a_throttle_ends_the_stream() {
     image.apply_all(&[set("leader.replication.throttled.replicas", "*")]).unwrap();
     image.applied.index += 1;
     life.reconciler.reconcile(Arc::new(image), NOW);
-    leader.leader.replica.append_as_coordinator(batch("a"), None, 0, NOW).unwrap();
+    leader.leader.replica.append_as_coordinator(batch("a"), None, LeaderEpoch(0), NOW).unwrap();
     assert_eq!(stream.next_frame().await, None);
     assert!(start(&leader, 0, NOW.mono).is_none());
 }

@@ -10,7 +10,7 @@ use crate::partition::tests::fetch::{self, Answer, Follower, log_of, values};
 use bytes::Bytes;
 use common::config::BrokerConfig;
 use common::testing::Words;
-use common::types::{BrokerId, ErrorCode, Offset};
+use common::types::{LeaderEpoch, BrokerId, ErrorCode, Offset};
 use futures_util::FutureExt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -177,8 +177,8 @@ impl World {
         let id = brokers(words).next().expect("a broker");
         let wanted = ReadPosition {
             offset: words.number("from").expect("from"),
-            current_epoch: words.number("epoch").unwrap_or(-1),
-            last_epoch: words.number("last").unwrap_or(-1),
+            current_epoch: words.number("epoch").unwrap_or(LeaderEpoch::NONE),
+            last_epoch: words.number("last").unwrap_or(LeaderEpoch::NONE),
         };
         let isolation = Isolation::ReadUncommitted;
         let may_follow = words.has("follower");
@@ -234,7 +234,7 @@ impl World {
 
     fn logs(&mut self) {
         for id in 1..=4 {
-            let Ok(replica) = self.replica(id) else { continue };
+            let Ok(replica) = self.replica(BrokerId(id)) else { continue };
             let marks = replica.published_offsets();
             let log = log_of(&replica, marks.log_end);
             let (committed, rest): (Vec<_>, Vec<_>) =
@@ -254,7 +254,7 @@ impl World {
             let Some(life) = &self.brokers[&id].life else { continue };
             for replica in life.table.take_dirty(BackgroundTask::IsrCheck) {
                 let isr_change = replica.isr_tick(self.now.mono, lag_max);
-                self.propose(isr_change.map(|change| self.proposal(id, change)));
+                self.propose(isr_change.map(|change| self.proposal(BrokerId(id), change)));
             }
         }
     }

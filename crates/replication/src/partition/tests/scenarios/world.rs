@@ -5,7 +5,7 @@ use crate::partition::state::{IsrChange, LastFetch};
 use crate::partition::table::PartitionTable;
 use crate::partition::tests::fetch::Answer;
 use crate::partition::tests::{BrokerProcess, NOW};
-use common::types::{BrokerId, ErrorCode, Now, PartitionEpoch, TopicPartition, Uuid};
+use common::types::{LeaderEpoch, BrokerEpoch, BrokerId, ErrorCode, Now, PartitionEpoch, TopicPartition, Uuid};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use metadata::MetadataImage;
@@ -86,13 +86,13 @@ impl World {
         let mut world = World {
             controller: Controller::default(),
             now: NOW,
-            brokers: (1..=4).map(|id| (id, Broker::new(id))).collect(),
+            brokers: (1..=4).map(|id| (id, Broker::new(BrokerId(id)))).collect(),
             waits: vec![],
             proposals: vec![],
             delayed: vec![],
             output: vec![],
         };
-        (1..=4).for_each(|id| world.start(id, true));
+        (1..=4).for_each(|id| world.start(BrokerId(id), true));
         world
     }
 
@@ -122,13 +122,13 @@ impl World {
     }
 
     /// The leader and its epoch in the metadata of broker `id`.
-    pub fn leader_of(&self, id: BrokerId) -> Option<(BrokerId, i32)> {
+    pub fn leader_of(&self, id: BrokerId) -> Option<(BrokerId, LeaderEpoch)> {
         let (_, partition) = partition(&self.brokers[&id].image)?;
         Some((partition.leader?, partition.leader_epoch))
     }
 
-    pub fn broker_epoch(&self, id: BrokerId) -> i64 {
-        self.controller.image.brokers.get(id).map_or(-1, |broker| broker.epoch)
+    pub fn broker_epoch(&self, id: BrokerId) -> BrokerEpoch {
+        self.controller.image.brokers.get(id).map_or(BrokerEpoch::NONE, |broker| broker.epoch)
     }
 
     /// Runs a command in the language of the controller's scenarios, and delivers the new image.
@@ -229,7 +229,7 @@ impl World {
         let before = partition(&self.controller.image);
         let broker = self.broker(id);
         broker.lives += 1;
-        broker.life = Some(BrokerProcess::of(id, &broker.disk, &["/data"], || {}));
+        broker.life = Some(BrokerProcess::of(id.0, &broker.disk, &["/data"], || {}));
         let directories = vec![Uuid::from_u128(1)];
         let unclean = if is_clean { vec![] } else { directories.clone() };
         let register = RegisterBroker {
