@@ -197,7 +197,7 @@ async fn run(loaded: Loaded) -> Result<(), String> {
     monitoring.serving(broker.node());
     broker.admit_clients();
     service::ready(&format!("serving on {}", listeners.join(", ")));
-    tracing::info!(node = id, "ready on {} after {:.0?}", listeners.join(", "), started_at.elapsed());
+    tracing::info!(node = id.0, "ready on {} after {:.0?}", listeners.join(", "), started_at.elapsed());
     if let Some(message) = ready_message {
         tracing::info!("{message}");
     }

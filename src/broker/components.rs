@@ -10,7 +10,7 @@ use crate::services::{LocalBroker, Services};
 use common::config::BrokerConfig;
 use common::quota::ClientQuotas;
 use common::seam::{self, Clock};
-use common::types::{BrokerId, ErrorCode, TopicPartition};
+use common::types::{BrokerEpoch, BrokerId, ErrorCode, TopicPartition};
 use metadata::Metadata;
 use metadata::controller::{AlterPartition, IsrProposal};
 use metadata::image;
@@ -71,7 +71,7 @@ impl BrokerComponents {
         let (failed, failures) = watch::channel(0);
         let on_failure = Arc::new(move |_: &_| failed.send_modify(|count| *count += 1));
         let dirs =
-            LogDirs::open(&disk, &config.log_dirs, config.node_id, &mut kafka_uuid::fresh, on_failure)?;
+            LogDirs::open(&disk, &config.log_dirs, config.node_id.0, &mut kafka_uuid::fresh, on_failure)?;
         let dialers = Dialers::new(&config.security)?;
         let protections = Protections::new(&config, dialers.clone())?;
         report_own_certificates(&config.security);
@@ -93,9 +93,9 @@ impl BrokerComponents {
 
     /// Writes the id of this boot to the log directories, once the controller knows what the previous boot may have
     /// lost. If that fails, the next start counts as one after a reboot.
-    pub fn record_boot(&self, broker_epoch: i64) {
+    pub fn record_boot(&self, broker_epoch: BrokerEpoch) {
         for dir in self.dirs.all() {
-            if let Err(error) = dir.record_boot(&self.boot_id, broker_epoch) {
+            if let Err(error) = dir.record_boot(&self.boot_id, broker_epoch.0) {
                 tracing::warn!(dir = %dir.path().display(), %error, "failed to write the boot id to a log directory");
             }
         }
@@ -213,7 +213,7 @@ pub type PeerFetchers = Fetchers<Arc<BrokerConnector>>;
 
 impl BrokerComponents {
     /// The fetchers of the partitions that other brokers lead.
-    pub fn fetchers(&self, metadata: Metadata, broker_epoch: i64) -> PeerFetchers {
+    pub fn fetchers(&self, metadata: Metadata, broker_epoch: BrokerEpoch) -> PeerFetchers {
         let listener = self.config.inter_broker_listener_name.clone();
         Fetchers::new(FetcherContext {
             me: self.config.node_id,
@@ -230,7 +230,7 @@ impl BrokerComponents {
     pub fn isr_keeper(
         &self,
         metadata: Metadata,
-        epoch: i64,
+        epoch: BrokerEpoch,
         proposed: ProposalReceiver,
     ) -> IsrManager<IsrController> {
         let controller = IsrController { metadata, broker: self.config.node_id, epoch };
@@ -239,7 +239,7 @@ impl BrokerComponents {
     }
 
     /// The task that moves replicas between the log directories of this broker.
-    pub fn mover(&self, metadata: Metadata, broker_epoch: i64) -> moves::MoverContext {
+    pub fn mover(&self, metadata: Metadata, broker_epoch: BrokerEpoch) -> moves::MoverContext {
         moves::MoverContext {
             me: self.config.node_id,
             broker_epoch,
@@ -292,7 +292,7 @@ impl BrokerComponents {
 pub struct IsrController {
     metadata: Metadata,
     broker: BrokerId,
-    epoch: i64,
+    epoch: BrokerEpoch,
 }
 
 impl AlterIsr for IsrController {

@@ -56,6 +56,7 @@ fn first_deleted(topics: &TopicsImage, replica: ReplicaPlacement) -> Option<&Arc
 #[cfg(test)]
 mod tests {
     use super::*;
+    use common::types::{LeaderEpoch, PartitionEpoch};
     use metadata::MetadataImage;
     use metadata::change::{Change, DeletionBegun, PartitionChanged, TopicCreated};
     use metadata::image::PartitionImage;
@@ -65,14 +66,14 @@ mod tests {
         let id = Uuid::from_u128(id);
         let partition = PartitionImage {
             index: 0,
-            replicas: vec![ReplicaPlacement { broker: 1, directory: Uuid::from_u128(directory) }],
-            isr: vec![1],
+            replicas: vec![ReplicaPlacement { broker: BrokerId(1), directory: Uuid::from_u128(directory) }],
+            isr: vec![BrokerId(1)],
             elr: vec![],
-            leader: Some(1),
+            leader: Some(BrokerId(1)),
             last_known_leader: None,
             recovery: Default::default(),
-            leader_epoch: 0,
-            partition_epoch: 0,
+            leader_epoch: LeaderEpoch(0),
+            partition_epoch: PartitionEpoch(0),
             adding: vec![],
             removing: vec![],
             released: vec![],
@@ -91,7 +92,7 @@ mod tests {
         let changes = [deleted(1, 7, 30), deleted(2, 7, 20), deleted(3, 8, 10)].concat();
         image.apply_all(&changes).unwrap();
         let found = |directory: u128| {
-            let replica = ReplicaPlacement { broker: 1, directory: Uuid::from_u128(directory) };
+            let replica = ReplicaPlacement { broker: BrokerId(1), directory: Uuid::from_u128(directory) };
             first_deleted(&image.topics, replica).map(|deleted| deleted.topic.id.as_u128())
         };
         assert_eq!([7, 8, 9].map(found), [Some(2), Some(3), None]);

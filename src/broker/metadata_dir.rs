@@ -3,7 +3,7 @@
 use super::components::BrokerComponents;
 use super::directory_locks::DirectoryLocks;
 use super::error::MetadataRuntimeError;
-use common::types::Uuid;
+use common::types::{BrokerId, Uuid};
 use metadata::change::ScramUser;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -101,9 +101,9 @@ pub fn directory_id(components: &BrokerComponents) -> Result<Uuid, MetadataRunti
         return Ok(log_dir.id());
     }
     let found = properties(components)?;
-    let node_id = components.config.node_id;
+    let node_id = components.config.node_id.0;
     if let Some(other) = found.as_ref().map(|found| found.node_id).filter(|found| *found != node_id) {
-        return Err(MetadataRuntimeError::OtherNode { dir: dir.to_owned(), other });
+        return Err(MetadataRuntimeError::OtherNode { dir: dir.to_owned(), other: BrokerId(other) });
     }
     if let Some(id) = found.as_ref().and_then(|found| found.directory_id) {
         return Ok(id);

@@ -3,7 +3,7 @@
 use super::components::{Advertised, BrokerComponents};
 use super::error::BrokerError;
 use super::metadata_runtime::MetadataRuntime;
-use common::types::{ErrorCode, Uuid};
+use common::types::{BrokerEpoch, ErrorCode, Uuid};
 use metadata::controller::{FenceBroker, RegisterBroker};
 use metadata::features;
 use std::time::Duration;
@@ -18,8 +18,7 @@ pub const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 pub struct Registration {
     /// Differs for each process.
     pub incarnation: Uuid,
-    /// The broker epoch.
-    pub epoch: i64,
+    pub epoch: BrokerEpoch,
 }
 
 /// Registers this process with the controller. `intact` are the directories that lost nothing since their broker epoch.
@@ -27,7 +26,7 @@ pub async fn register(
     components: &BrokerComponents,
     metadata: &MetadataRuntime,
     listeners: Advertised,
-    intact: Vec<(Uuid, i64)>,
+    intact: Vec<(Uuid, BrokerEpoch)>,
 ) -> Result<Registration, BrokerError> {
     let directories: Vec<Uuid> = components.dirs.all().iter().map(|dir| dir.id()).collect();
     let is_intact = |directory: &Uuid| intact.iter().any(|(id, _)| id == directory);

@@ -11,7 +11,7 @@ use super::registration::Registration;
 use crate::api::BrokerContext;
 use crate::services::{Services, events, group_lag, group_progress, queues, share_figures, share_state};
 use common::seam;
-use common::types::ErrorCode;
+use common::types::{BrokerEpoch, BrokerId, ErrorCode};
 use futures_util::future::join_all;
 use metadata::Metadata;
 use metadata::controller::DirectoriesFailed;
@@ -154,8 +154,8 @@ async fn report_failed_dirs(
     dirs: Arc<LogDirs>,
     mut failures: watch::Receiver<usize>,
     metadata: Metadata,
-    id: i32,
-    epoch: i64,
+    id: BrokerId,
+    epoch: BrokerEpoch,
 ) {
     while failures.changed().await.is_ok() {
         let failed = dirs.all().iter().filter(|dir| !dir.is_online());

@@ -91,23 +91,23 @@ pub fn list(cx: &Context, query: &str) -> impl Serialize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::types::Uuid;
+    use common::types::{BrokerId, LeaderEpoch, PartitionEpoch, Uuid};
     use metadata::change::{Change, ConfigSet, PartitionChanged, ReplicaPlacement, TopicCreated};
 
     /// A topic with three replicas, of which these are in sync.
     fn topic(name: &str, isr: &[i32]) -> [Change; 2] {
         let topic = Uuid::new_v4();
-        let replica = |broker| ReplicaPlacement { broker, directory: Uuid::nil() };
+        let replica = |id| ReplicaPlacement { broker: BrokerId(id), directory: Uuid::nil() };
         let partition = PartitionImage {
             index: 0,
             replicas: [1, 2, 3].map(replica).into(),
-            isr: isr.to_vec(),
+            isr: isr.iter().copied().map(BrokerId).collect(),
             elr: vec![],
-            leader: isr.first().copied(),
+            leader: isr.first().copied().map(BrokerId),
             last_known_leader: None,
             recovery: Default::default(),
-            leader_epoch: 0,
-            partition_epoch: 0,
+            leader_epoch: LeaderEpoch(0),
+            partition_epoch: PartitionEpoch(0),
             adding: vec![],
             removing: vec![],
             released: vec![],

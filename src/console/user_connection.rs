@@ -2,6 +2,7 @@
 
 use crate::api::{self, BrokerContext, Node};
 use cli::{HostAnswer, HostBroker};
+use common::types::BrokerId;
 use hyper::body::Bytes;
 use metadata::features;
 use peer::ConsoleUser;
@@ -40,7 +41,7 @@ impl UserConnection {
         }
     }
 
-    async fn connect(&self, to: i32) -> io::Result<Dialed> {
+    async fn connect(&self, to: BrokerId) -> io::Result<Dialed> {
         if !features::has_console_users(&self.node.metadata.image()) {
             return Err(aborted(&features::console_users_need()));
         }
@@ -71,7 +72,7 @@ impl fmt::Debug for UserConnection {
 
 impl HostBroker for UserConnection {
     fn id(&self) -> i32 {
-        self.node.id
+        self.node.id.0
     }
 
     fn serve(&self, request: Bytes) -> HostAnswer<'_, Bytes> {
@@ -79,6 +80,6 @@ impl HostBroker for UserConnection {
     }
 
     fn dial(&self, to: i32) -> HostAnswer<'_, Dialed> {
-        Box::pin(self.connect(to))
+        Box::pin(self.connect(BrokerId(to)))
     }
 }

@@ -158,7 +158,7 @@ impl Observation {
             replicas.iter().filter_map(|replica| HostedPartition::of(replica, &image)).collect();
         partitions.sort_by(|a, b| (&a.topic, a.image.index).cmp(&(&b.topic, b.image.index)));
         Observation {
-            node: node.map_or(-1, |node| node.config.node_id),
+            node: node.map_or(BrokerId::NONE, |node| node.config.node_id),
             state: process.state,
             now_ms: process.now_ms,
             cluster: if status.is_leader() { ClusterSummary::of(&image) } else { ClusterSummary::default() },

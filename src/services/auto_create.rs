@@ -176,12 +176,13 @@ fn state_configs(replication_factor: i16, min_isr: i32, segment_bytes: i32) -> V
 mod tests {
     use super::*;
     use common::config::{HostEnvironment, Layers};
+    use common::types::BrokerEpoch;
     use metadata::change::Change;
     use metadata::image::BrokerRegistration;
 
     fn fenced(id: i32) -> Change {
         Change::BrokerRegistered(BrokerRegistration {
-            epoch: id.into(),
+            epoch: BrokerEpoch(id.into()),
             fenced: true,
             ..BrokerRegistration::example(id)
         })

@@ -57,7 +57,8 @@ mod tests {
     const PARTITION: TopicPartition = TopicPartition { topic: Uuid::nil(), partition: 0 };
 
     /// Starts a task that runs until the returned sender is dropped.
-    fn start(tasks: &LeaderTasks, epoch: LeaderEpoch) -> oneshot::Sender<()> {
+    fn start(tasks: &LeaderTasks, epoch: i32) -> oneshot::Sender<()> {
+        let epoch = LeaderEpoch(epoch);
         let (sender, receiver) = oneshot::channel();
         tasks.role_changed(PARTITION, Some(epoch));
         tasks.spawn(PARTITION, epoch, Box::pin(async move { _ = receiver.await }));
@@ -85,7 +86,7 @@ mod tests {
         let tasks = LeaderTasks::default();
         let first = start(&tasks, 1);
         let (mut second, receiver) = oneshot::channel();
-        tasks.spawn(PARTITION, 1, Box::pin(async move { drop(receiver) }));
+        tasks.spawn(PARTITION, LeaderEpoch(1), Box::pin(async move { drop(receiver) }));
         assert!(!has_ended(&mut second).await);
         drop(first);
         assert!(has_ended(&mut second).await);

@@ -243,7 +243,7 @@ impl MarkerWriter {
                     .into_iter()
                     .map(|(topic, partitions)| (topic.to_owned(), partitions))
                     .collect(),
-                coordinator_epoch: marker.coordinator_epoch,
+                coordinator_epoch: marker.coordinator_epoch.0,
                 transaction_version: if marker.bumps_epoch { 2 } else { 0 },
             }
         });

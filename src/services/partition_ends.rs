@@ -6,7 +6,7 @@
 use super::Services;
 use super::leader_calls::{self, leader_of, leader_of_any};
 use common::seam;
-use common::types::{BrokerId, Offset, TopicPartition};
+use common::types::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use coordinator::transaction::record::NamedPartition;
 use futures_util::future::join_all;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -93,7 +93,7 @@ fn read_end(
 ) -> Option<PartitionEnd> {
     let topic = image.topics.by_name(&key.0)?.id;
     let replica = services.broker.replicas.get(TopicPartition { topic, partition: key.1 }).ok()?;
-    replica.check_leader(-1).ok()?;
+    replica.check_leader(LeaderEpoch::NONE).ok()?;
     let time = |offset: &Offset| Some((*offset, replica.timestamp_at(*offset).ok()??));
     let times = offsets.iter().filter_map(time).collect();
     Some(PartitionEnd { end: replica.published_offsets().high_watermark, times })

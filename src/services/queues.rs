@@ -10,7 +10,7 @@ use super::Services;
 use common::config::is_queue;
 use common::problems::{Problem, shell_word};
 use common::seam;
-use common::types::{Offset, QueueProgress, SharePartitionKey};
+use common::types::{LeaderEpoch, Offset, QueueProgress, SharePartitionKey};
 use futures_util::future::join_all;
 use replication::partition::replica::{BatchSelection, Isolation, QueueBacklog, Replica};
 use std::sync::Arc;
@@ -166,7 +166,7 @@ async fn progress_of(services: &Services, group: &str, replica: &Replica) -> Opt
 /// refer to lost records, whose offsets others have taken.
 fn finished_end(
     progress: QueueProgress,
-    epoch_end: impl Fn(i32) -> Option<Offset>,
+    epoch_end: impl Fn(LeaderEpoch) -> Option<Offset>,
     log_end: Offset,
 ) -> Offset {
     let end = progress.epoch.and_then(epoch_end).filter(|end| *end < log_end);
@@ -202,9 +202,14 @@ mod tests {
 
     #[test]
     fn progress_ends_with_its_leader_epoch() {
-        let epoch_end = |epoch| [10, 160].get(epoch as usize).copied();
-        let end =
-            |finished, epoch| finished_end(QueueProgress { finished, epoch, retained: None }, epoch_end, 160);
+        let epoch_end = |LeaderEpoch(epoch)| [10, 160].get(epoch as usize).copied();
+        let end = |finished, epoch: Option<i32>| {
+            finished_end(
+                QueueProgress { finished, epoch: epoch.map(LeaderEpoch), retained: None },
+                epoch_end,
+                160,
+            )
+        };
         assert_eq!(
             [end(7, Some(0)), end(110, Some(0)), end(110, Some(1)), end(110, None)],
             [7, 10, 110, 110]

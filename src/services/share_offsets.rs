@@ -118,12 +118,13 @@ pub fn lag(summary: &ShareStateSummary, high_watermark: Option<Offset>) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use common::types::LeaderEpoch;
 
     #[test]
     fn the_lag_leaves_out_finished_records() {
         let summary = |start_offset, delivery_complete_count| ShareStateSummary {
             state_epoch: 1,
-            leader_epoch: 0,
+            leader_epoch: LeaderEpoch(0),
             start_offset,
             delivery_complete_count,
             archiving: 0,

@@ -70,7 +70,7 @@ impl LocalShareCoordinator {
     fn bounds(&self, at: TopicPartition, epoch: Option<LeaderEpoch>) -> ShareStateResult {
         let replica = self.broker.replicas.get(at)?;
         let offsets = replica.published_offsets();
-        offsets.check_leader(-1)?;
+        offsets.check_leader(LeaderEpoch::NONE)?;
         // A leader that was replaced may not know it yet.
         if epoch > Some(offsets.leader_epoch) {
             return Err(ErrorCode::UnknownLeaderEpoch);
@@ -87,7 +87,7 @@ impl LocalShareCoordinator {
     ) -> Result<Vec<u8>, ErrorCode> {
         let replica = self.broker.replicas.get(at)?;
         let offsets = replica.published_offsets();
-        offsets.check_leader(-1)?;
+        offsets.check_leader(LeaderEpoch::NONE)?;
         if !(offsets.log_start..offsets.log_end).contains(&first) {
             return Ok(vec![]);
         }

@@ -128,7 +128,7 @@ pub(super) const METRICS: &[Metric] = &[
     })
     .by(PARTITION),
     gauge(MetricName::Plain("kafka_topic_partition_leader"), "The leader's node id.", |at, out| {
-        at.each_led(|_, labels| out.gauge(labels, at.node));
+        at.each_led(|_, labels| out.gauge(labels, at.node.0));
     })
     .by(PARTITION),
     gauge(MetricName::Plain("kafka_topic_partition_replicas"), "Assigned replicas.", |at, out| {

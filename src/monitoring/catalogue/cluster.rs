@@ -4,6 +4,7 @@
 use super::{Kind, Metric, counter, gauge, server, zero};
 use crate::monitoring::names::MetricName;
 use crate::monitoring::observation::Observation;
+use common::types::BrokerId;
 
 const fn controller(name: &'static str) -> MetricName {
     MetricName::Bean("controller", "KafkaController", name)
@@ -12,8 +13,8 @@ const fn controller(name: &'static str) -> MetricName {
 /// Why every deletion can end.
 const DELETES: &str = "an offline node deletes its replicas when it rejoins.";
 
-fn leader(at: &Observation) -> i32 {
-    at.image.controller.filter(|_| at.status.leader.is_some()).unwrap_or(-1)
+fn leader(at: &Observation) -> BrokerId {
+    at.image.controller.filter(|_| at.status.leader.is_some()).unwrap_or(BrokerId::NONE)
 }
 
 pub(super) const METRICS: &[Metric] = &[
@@ -93,12 +94,12 @@ pub(super) const METRICS: &[Metric] = &[
             "kafka_server_raft_metrics_current_leader",
         ),
         "The node id of the active controller, or -1.",
-        |at, out| out.gauge(&[], leader(at)),
+        |at, out| out.gauge(&[], leader(at).0),
     ),
     gauge(
         MetricName::Pair("kafka_server_raftmetrics_current_vote", "kafka_server_raft_metrics_current_vote"),
         "The id of the node that this node voted for, or -1. A follower reports its leader.",
-        |at, out| out.gauge(&[], leader(at)),
+        |at, out| out.gauge(&[], leader(at).0),
     ),
     gauge(
         MetricName::Pair("kafka_server_raftmetrics_current_epoch", "kafka_server_raft_metrics_current_epoch"),

@@ -190,8 +190,9 @@ mod tests {
 
     #[test]
     fn configured_voters_must_have_a_vote() {
-        let severity = |configured: &[BrokerId], servers, voters: &[BrokerId]| {
-            voter_mismatch(1, configured, servers, &voters.iter().copied().collect())
+        let severity = |configured: &[i32], servers, voters: &[i32]| {
+            let configured: Vec<_> = configured.iter().copied().map(BrokerId).collect();
+            voter_mismatch(BrokerId(1), &configured, servers, &voters.iter().copied().map(BrokerId).collect())
                 .map(|found| found.severity)
         };
         assert_eq!(severity(&[], 0, &[1]), None);

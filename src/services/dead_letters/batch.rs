@@ -238,7 +238,7 @@ mod tests {
         let mut batch = BatchBuilder::new(Compression::NONE);
         values.iter().for_each(|value| batch.push(1, Some(b"key"), Some(value), &headers));
         let mut batch = batch.finish().unwrap();
-        batch.assign(10, 1);
+        batch.assign(10, LeaderEpoch(1));
         RawBatch::first(&batch.to_bytes()).unwrap()
     }
 
@@ -302,9 +302,10 @@ mod tests {
         let mut second = empty(true, 1_500);
         assert_eq!(second.add(&original, &[given_up(11, 12, DeadLetterReason::Rejected)]), None);
         let at = second.key.partition;
-        let sources = [(11, RedriveSource::Retained), (12, RedriveSource::Copy { at, shift: 89, epoch: 4 })];
+        let epoch = LeaderEpoch(4);
+        let sources = [(11, RedriveSource::Retained), (12, RedriveSource::Copy { at, shift: 89, epoch })];
         let sources = sources.map(|(offset, source)| OffsetRange::single(offset).with_source(Some(source)));
-        assert_eq!(second.contents.sources(at, 4, 100), sources);
+        assert_eq!(second.contents.sources(at, epoch, 100), sources);
         assert_eq!(content(second), ["-=-", "key=c"]);
     }
 
@@ -315,14 +316,19 @@ mod tests {
         batch.add(&original, &[given_up(10, 11, DeadLetterReason::Rejected)]);
         let key = batch.key.clone();
         let letters = batch.finish().unwrap().unwrap().0;
-        let restored = restore(&key, &letters, 0, &[(11, 1), (12, 2)]).unwrap();
+        let restored = restore(&key, &letters, LeaderEpoch(0), &[(11, 1), (12, 2)]).unwrap();
         assert_eq!(restored.len(), 1);
         let [restored, original] =
             [RawBatch::first(&restored[0]).unwrap(), original].map(|batch| records(&batch, ROOM).unwrap());
         assert_eq!(restored.iter().next().unwrap().unwrap(), original.iter().nth(1).unwrap().unwrap());
-        assert_eq!(restore(&key, &letters, 0, &[(11, 0)]), Some(vec![]));
+        assert_eq!(restore(&key, &letters, LeaderEpoch(0), &[(11, 0)]), Some(vec![]));
         assert_eq!(
-            restore(&SharePartitionKey { group: "others".into(), ..key }, &letters, 0, &[(11, 1)]),
+            restore(
+                &SharePartitionKey { group: "others".into(), ..key },
+                &letters,
+                LeaderEpoch(0),
+                &[(11, 1)]
+            ),
             Some(vec![])
         );
     }
@@ -333,8 +339,8 @@ mod tests {
             let mut batch = empty(true, ROOM);
             batch.add(&original(&[b"a"]), &[given_up(10, 10, DeadLetterReason::Rejected)]);
             let mut letters = batch.records.finish().unwrap();
-            letters.assign(100, written_in);
-            restore(&batch.key, &letters.to_bytes(), 4, &[(10, 100)]).unwrap().len()
+            letters.assign(100, LeaderEpoch(written_in));
+            restore(&batch.key, &letters.to_bytes(), LeaderEpoch(4), &[(10, 100)]).unwrap().len()
         });
         assert_eq!(restored, [1, 0]);
     }

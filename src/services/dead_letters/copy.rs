@@ -75,6 +75,6 @@ fn original(key: &SharePartitionKey, offset: Offset, letter: &Record<'_>) -> Opt
     let mut batch = BatchBuilder::new(Compression::NONE);
     batch.push(own(TIMESTAMP)?.parse().ok()?, letter.key, letter.value, &headers);
     let mut batch = batch.finish().ok()?;
-    batch.assign(offset, -1);
+    batch.assign(offset, LeaderEpoch::NONE);
     Some(batch.to_bytes())
 }
