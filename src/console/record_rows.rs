@@ -145,6 +145,7 @@ impl RecordRow {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use common::types::LeaderEpoch;
     use storage::batch::{BatchBuilder, batches};
     use storage::compress::Compression;
 
@@ -155,7 +156,7 @@ mod tests {
             batch.push(0, None, Some(value.as_bytes()), &[(&b"source"[..], Some(&b"shop"[..]))]);
         }
         let mut batch = batch.finish().unwrap();
-        batch.assign(offsets[0], 0);
+        batch.assign(offsets[0], LeaderEpoch(0));
         batches(&batch.to_bytes()).next().unwrap().unwrap()
     }
 

@@ -228,7 +228,8 @@ mod tests {
     #[test]
     fn only_an_address_of_several_brokers_is_a_duplicate() {
         let listeners = [(1, "a", 1), (2, "A", 1), (3, "a", 2), (3, "a", 2)];
-        let listeners = listeners.map(|(id, host, port)| (id, HostPort { host: host.into(), port }));
+        let listeners =
+            listeners.map(|(id, host, port)| (BrokerId(id), HostPort { host: host.into(), port }));
         let found: Vec<_> =
             duplicate_addresses(listeners.into()).into_iter().map(|found| found.summary).collect();
         assert_eq!(found, ["nodes 1,2 have the same address in advertised.listeners: a:1"]);

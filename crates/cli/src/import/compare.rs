@@ -271,9 +271,9 @@ fn first_record(place: &PartitionPlace, batches: &[RawBatch]) -> Result<Option<C
 
 #[cfg(test)]
 mod tests {
-    use common::types::LeaderEpoch;
     use super::*;
     use Comparison::{Complete, Different};
+    use common::types::LeaderEpoch;
     use storage::batch::{BatchBuilder, EndTxn, Outcome, Prepared};
     use storage::compress::Compression;
 
@@ -335,7 +335,8 @@ mod tests {
 
     #[test]
     fn the_next_record_follows_from_those_in_the_cluster() {
-        let marker = EndTxn { outcome: Outcome::Commit, coordinator_epoch: LeaderEpoch(0) }.batch(5, 0, 1).unwrap();
+        let marker =
+            EndTxn { outcome: Outcome::Commit, coordinator_epoch: LeaderEpoch(0) }.batch(5, 0, 1).unwrap();
         for (name, cluster, expected) in [
             ("interrupted", vec![batch("abc", 0)], missing(13, 3)),
             ("in two batches", vec![batch("a", 0), batch("bcd", 1)], missing(14, 4)),

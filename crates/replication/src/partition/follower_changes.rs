@@ -131,12 +131,12 @@ impl FollowerChanges {
 
 #[cfg(test)]
 mod tests {
-    use common::types::PartitionEpoch;
-    use common::types::LeaderEpoch;
     use super::*;
     use crate::partition::replica::{FollowerRead, ReadPosition};
     use crate::partition::tests::trio::DecidedPartition;
     use crate::partition::tests::{BrokerProcess, NOW, TOPIC, append, first_read};
+    use common::types::LeaderEpoch;
+    use common::types::PartitionEpoch;
     use common::types::{ErrorCode, Offset};
     use std::time::Duration;
     use storage::disk::fault::FaultDisk;
@@ -176,14 +176,14 @@ mod tests {
         }
     }
 
-    fn truth(isr: &[i32], partition_epoch: i32) -> DecidedPartition {
+    fn truth(isr: &[BrokerId], partition_epoch: i32) -> DecidedPartition {
         DecidedPartition {
             leader: Some(BrokerId(1)),
             leader_epoch: LeaderEpoch(0),
             partition_epoch: PartitionEpoch(partition_epoch),
             isr: isr.to_vec(),
             elr: vec![],
-            brokers: [1, 2, 3].map(|id| (id, (i64::from(id), false))).into(),
+            brokers: DecidedPartition::unfenced([1, 2, 3]),
             flush: false,
         }
     }
@@ -209,10 +209,10 @@ mod tests {
         let mut scene = Scene::new(&[BrokerId(1)]);
         scene.read(0, NOW.mono);
         assert_eq!(scene.all_to_read(), [0]);
-        scene.life.reconciler.reconcile(truth(&[1, 2], 1).image(1), NOW);
+        scene.life.reconciler.reconcile(truth(&[BrokerId(1), BrokerId(2)], 1).image(1), NOW);
         scene.read(0, NOW.mono);
         assert!(scene.all_to_read().is_empty());
-        scene.life.reconciler.reconcile(truth(&[1], 2).image(2), NOW);
+        scene.life.reconciler.reconcile(truth(&[BrokerId(1)], 2).image(2), NOW);
         assert_eq!(scene.all_to_read(), [0], "its next fetch proposes it for the ISR again");
     }
 
@@ -227,7 +227,11 @@ mod tests {
         assert_eq!(scene.replica.isr_tick(at(1100), lag), None);
         scene.changes.record_fetch(at(1100));
         let shrinks = scene.replica.isr_tick(at(1101), lag).map(|change| change.isr);
-        assert_eq!(shrinks, Some(vec![(1, 1)]), "it has not fetched the appended record");
+        assert_eq!(
+            shrinks,
+            Some(vec![(BrokerId(1), BrokerEpoch(1))]),
+            "it has not fetched the appended record"
+        );
     }
 
     #[test]
@@ -236,7 +240,7 @@ mod tests {
         let lag = Duration::from_millis(100);
         let at = |ms| NOW.mono.plus(Duration::from_millis(ms));
         scene.read(0, at(0));
-        let late = FollowerRead { broker_epoch: FOLLOWER.broker_epoch - 1, ..first_read() };
+        let late = FollowerRead { broker_epoch: BrokerEpoch(FOLLOWER.broker_epoch.0 - 1), ..first_read() };
         let refused = scene.replica.read_as_follower(late, at(1)).found.map(|_| ());
         assert_eq!(refused, Err(ErrorCode::NotLeaderOrFollower));
         scene.changes.record_fetch(at(1000));

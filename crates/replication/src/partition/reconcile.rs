@@ -187,7 +187,8 @@ impl Reconciler {
     /// A directory restored from a backup is listed too, with an epoch that has ended.
     pub fn intact_dirs(&self, boot_id: &str) -> Vec<(Uuid, BrokerEpoch)> {
         let in_boot = |dir: &DirHandle| dir.epoch_in_boot(boot_id).ok().flatten();
-        let epoch = |dir: &DirHandle| self.inventory.clean_epoch(dir).or_else(|| in_boot(dir).map(BrokerEpoch));
+        let epoch =
+            |dir: &DirHandle| self.inventory.clean_epoch(dir).or_else(|| in_boot(dir).map(BrokerEpoch));
         let online = self.parts.dirs.all().iter().filter(|dir| dir.is_online());
         // Reading the epoch may take a directory offline.
         let intact = online.filter_map(|dir| Some((dir.id(), epoch(dir)?)).filter(|_| dir.is_online()));

@@ -98,14 +98,14 @@ mod tests {
         let found = contact.found();
         contact.set_reachable(BrokerId(2));
         assert_eq!(found.now_or_never(), Some(()));
-        assert_eq!(contact.lost(), [1]);
+        assert_eq!(contact.lost(), [BrokerId(1)]);
         tokio::time::advance(UNREACHABLE_TIME).await;
         assert!(contact.lost().is_empty(), "this broker may be the one that is cut off");
-        assert_eq!(contact.recently_gone(), [1].into());
+        assert_eq!(contact.recently_gone(), [BrokerId(1)].into());
         tokio::time::advance(RECENT_TIME - UNREACHABLE_TIME).await;
         assert!(contact.recently_gone().is_empty());
         contact.set_unreachable(BrokerId(1));
-        assert_eq!(contact.lost(), [1], "it is unreachable again");
+        assert_eq!(contact.lost(), [BrokerId(1)], "it is unreachable again");
     }
 
     #[tokio::test(start_paused = true)]
@@ -119,7 +119,7 @@ mod tests {
         contact.record_fenced(&before, &image.brokers);
         tokio::time::advance(RECENT_TIME / 2).await;
         contact.record_fenced(&image.brokers, &image.brokers);
-        assert_eq!((contact.lost(), contact.recently_gone()), (vec![], [1].into()));
+        assert_eq!((contact.lost(), contact.recently_gone()), (vec![], [BrokerId(1)].into()));
         tokio::time::advance(RECENT_TIME / 2).await;
         assert!(contact.recently_gone().is_empty(), "it was fenced long ago");
     }

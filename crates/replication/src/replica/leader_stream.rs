@@ -24,7 +24,7 @@ use crate::partition::replica::{FollowerEnd, FollowerRead, ReadPosition, Replica
 use crate::partition::state::LastFetch;
 use crate::partition::table::PartitionTable;
 use common::seam::Clock;
-use common::types::{BrokerEpoch, LeaderEpoch, BrokerId, Mono, millis};
+use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, Mono, millis};
 use partitions::{StreamedPartition, StreamedPartitions};
 use sender::FrameSender;
 use std::future::poll_fn;
@@ -82,10 +82,16 @@ impl LeaderStream {
 
     fn new(start: &StreamStart, this: Weak<LeaderStream>) -> LeaderStream {
         let notifier = Arc::new(ChangeNotifier::with_inline_reader(this));
-        let partitions =
-            StreamedPartitions::new(BrokerId(start.replica), start.max_bytes.max(0) as usize, notifier.clone());
+        let partitions = StreamedPartitions::new(
+            BrokerId(start.replica),
+            start.max_bytes.max(0) as usize,
+            notifier.clone(),
+        );
         LeaderStream {
-            follower: FollowerProcess { id: BrokerId(start.replica), broker_epoch: BrokerEpoch(start.broker_epoch) },
+            follower: FollowerProcess {
+                id: BrokerId(start.replica),
+                broker_epoch: BrokerEpoch(start.broker_epoch),
+            },
             last_fetch: Arc::default(),
             notifier,
             max_wait: millis(start.max_wait_ms.max(1)),

@@ -10,12 +10,14 @@ use crate::partition::replica::{
 };
 use crate::partition::state::IsrChange;
 use crate::partition::tests::trio::DecidedPartition;
-use crate::partition::tests::{BrokerProcess, NOW, TOPIC, append, record, set};
+use crate::partition::tests::{BrokerProcess, NOW, TOPIC, append, record, registered, set};
 use bytes::Bytes;
 use common::config::{BrokerConfig, ReplicationSettings};
 use common::seam::Clock;
 use common::testing::until;
-use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, ErrorCode, Offset, TopicPartition, Uuid};
+use common::types::{
+    BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionEpoch, TopicPartition, Uuid,
+};
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::protocol::Decodable;
 use metadata::MetadataImage;
@@ -108,7 +110,7 @@ impl Leader {
             Ok(found) => PartitionReply {
                 high_watermark: found.high_watermark,
                 log_start_offset: found.log_start,
-                diverging_epoch: found.diverging_epoch,
+                diverging_epoch: found.diverging_epoch.map(|(epoch, end)| (epoch.0, end)),
                 records: found.slices.into_iter().map(ResponseChunk::File).collect(),
                 ..PartitionReply::default()
             },
@@ -132,7 +134,7 @@ impl AlterIsr for UnappliedImage {
 }
 
 fn accepted(changes: &[(TopicPartition, IsrChange)], image_index: u64) -> isr::IsrResponse {
-    let answers = changes.iter().map(|(_, change)| Ok(change.partition_epoch + 1)).collect();
+    let answers = changes.iter().map(|(_, change)| Ok(change.partition_epoch.next())).collect();
     isr::IsrResponse { answers, image_index }
 }
 
@@ -155,9 +157,9 @@ fn truth(leader: i32, epoch: i32, isr: &[i32]) -> DecidedPartition {
         leader: Some(BrokerId(leader)),
         leader_epoch: LeaderEpoch(epoch),
         partition_epoch: PartitionEpoch(epoch),
-        isr: isr.to_vec(),
+        isr: isr.iter().copied().map(BrokerId).collect(),
         elr: vec![],
-        brokers: [(1, (1, false)), (2, (2, false)), (3, (3, false))].into(),
+        brokers: DecidedPartition::unfenced([1, 2, 3]),
         flush: false,
     }
 }
@@ -191,7 +193,7 @@ fn follow_by<L: LeaderConnections>(
     let table = life.table.clone();
     let mut fetchers = Fetchers::new(FetcherContext {
         me: BrokerId(id),
-        broker_epoch: id.into(),
+        broker_epoch: BrokerEpoch(id.into()),
         leaders,
         contact,
         table,
@@ -236,7 +238,7 @@ async fn a_silent_leader_is_unreachable_until_it_answers() {
     let (leader, _inbox) = lead(&brokers[0]);
     leader.is_silent.store(true, Ordering::Relaxed);
     let _fetchers = follow(2, &mut brokers[1], &leader);
-    until(|| leader.contact.lost() == [1]).await;
+    until(|| leader.contact.lost() == [BrokerId(1)]).await;
     leader.is_silent.store(false, Ordering::Relaxed);
     leader.replica.append_as_coordinator(batch("a"), None, LeaderEpoch(0), NOW).unwrap();
     reaches(&brokers[1], 1).await;
@@ -324,11 +326,17 @@ async fn a_truncated_record_is_not_a_duplicate_later() {
         let sole = sole_leader();
         life.reconciler.reconcile(sole.clone(), NOW);
         let (leader, _inbox) = lead(&life);
-        (0..2).for_each(|_| _ = leader.replica.append_as_coordinator(batch("a"), None, LeaderEpoch(1), NOW).unwrap());
+        (0..2).for_each(|_| {
+            _ = leader.replica.append_as_coordinator(batch("a"), None, LeaderEpoch(1), NOW).unwrap()
+        });
         assert_eq!(leader.replica.delete_records(1), Ok(1));
         old.reconciler.reconcile(sole, NOW);
         let fetchers = follow(2, &mut old, &leader);
-        until(|| old.replica(TOPIC).position(LeaderEpoch(1)).map(|at| (at.offset, at.last_epoch)) == Ok((2, LeaderEpoch(1)))).await;
+        until(|| {
+            old.replica(TOPIC).position(LeaderEpoch(1)).map(|at| (at.offset, at.last_epoch))
+                == Ok((2, LeaderEpoch(1)))
+        })
+        .await;
         drop(fetchers);
         old.reconciler.reconcile(truth(2, 2, &[1, 2]).image(2), NOW);
         assert_eq!(append_again(&old), 2, "{more} more records were truncated");
@@ -364,7 +372,7 @@ async fn an_isr_expansion_survives_a_lost_response() {
     let _fetchers = [follow(2, &mut brokers[1], &leader), follow(3, &mut brokers[2], &leader)];
     until(|| proposed.lock().len() >= 2).await;
     let proposed = proposed.lock().clone();
-    assert_eq!(proposed[0].isr, [(1, 1), (2, 2), (3, 3)]);
+    assert_eq!(proposed[0].isr, [(1, 1), (2, 2), (3, 3)].map(registered));
     assert_eq!(proposed[0], proposed[1]);
     keeper.abort();
 }

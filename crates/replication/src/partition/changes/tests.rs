@@ -1,7 +1,7 @@
 //! Notifications, and the races between a partition that changes and its readers.
 
 use super::*;
-use common::types::{PartitionEpoch, ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid};
+use common::types::{ErrorCode, LeaderEpoch, Offset, PartitionEpoch, TopicPartition, Uuid};
 use futures_util::FutureExt;
 use std::sync::Arc;
 
@@ -183,7 +183,8 @@ async fn a_wait_fails_in_a_new_leader_epoch() {
 async fn a_wait_ends_only_for_its_own_offset() {
     let published = published();
     let mut consumer = Box::pin(published.clone().wait_for_commit(7, LeaderEpoch(1)));
-    let mut producer = Box::pin(published.clone().wait_for(AwaitedOffset::AcknowledgedEnd, 101, LeaderEpoch(1)));
+    let mut producer =
+        Box::pin(published.clone().wait_for(AwaitedOffset::AcknowledgedEnd, 101, LeaderEpoch(1)));
     let mut deletion = Box::pin(published.clone().wait_for(AwaitedOffset::LowWatermark, 3, LeaderEpoch(1)));
     assert!(producer.as_mut().now_or_never().is_none());
     publish(&published, PartitionOffsets { acknowledged_end: 101, ..offsets(1, 5) });

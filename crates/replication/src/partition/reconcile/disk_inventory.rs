@@ -1,7 +1,7 @@
 //! The partition directories and checkpoints that the process found when it started.
 
-use common::types::BrokerEpoch;
 use crate::partition::replica::CheckpointValues;
+use common::types::BrokerEpoch;
 use std::collections::{HashMap, HashSet};
 use std::io;
 use std::path::PathBuf;

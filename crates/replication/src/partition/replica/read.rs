@@ -335,6 +335,7 @@ mod tests {
     use super::*;
     use crate::partition::tests::trio::DecidedPartition;
     use crate::partition::tests::{BrokerProcess, NOW, TOPIC, append, first_read};
+    use common::types::PartitionEpoch;
     use std::sync::Arc;
     use storage::disk::fault::FaultDisk;
 
@@ -359,10 +360,10 @@ mod tests {
         DecidedPartition {
             leader: Some(leader),
             leader_epoch: epoch,
-            partition_epoch: epoch,
+            partition_epoch: PartitionEpoch(epoch.0),
             isr: vec![BrokerId(1), BrokerId(2)],
             elr: vec![],
-            brokers: [1, 2, 3].map(|id| (id, (i64::from(id), false))).into(),
+            brokers: DecidedPartition::unfenced([1, 2, 3]),
             flush: false,
         }
     }

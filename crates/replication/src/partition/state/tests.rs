@@ -1,26 +1,22 @@
 //! A leader's high watermark and ISR, given the fetches of its followers and the answers of the controller.
 
 use super::*;
+use crate::partition::tests::registered;
 use common::testing::time;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 
 const LAG: Duration = Duration::from_millis(1000);
 
-fn assigned(
-    leader: i32,
-    epoch: i32,
-    partition_epoch: i32,
-    isr: &[i32],
-) -> Assignment {
+fn assigned(leader: i32, epoch: i32, partition_epoch: i32, isr: &[i32]) -> Assignment {
     Assignment {
         leader: Some(BrokerId(leader)),
         leader_epoch: LeaderEpoch(epoch),
         partition_epoch: PartitionEpoch(partition_epoch),
         replicas: vec![BrokerId(1), BrokerId(2), BrokerId(3)],
-        isr: isr.to_vec(),
+        isr: isr.iter().copied().map(BrokerId).collect(),
         elr: vec![],
-        epochs: [(1, 11), (2, 12), (3, 13)].into(),
+        epochs: [(1, 11), (2, 12), (3, 13)].map(registered).into(),
         restored_in: None,
         fences_interrupted: false,
         missed_commits: Default::default(),
@@ -39,12 +35,12 @@ fn append_to(state: &mut State, log_end: Offset) -> bool {
 }
 
 fn fetch(state: &mut State, from: i32, offset: Offset, at: u64) -> StateUpdate {
-    let fetch = FollowerFetch { broker_epoch: i64::from(from) + 10, offset, log_start: 0 };
+    let fetch = FollowerFetch { broker_epoch: BrokerEpoch(i64::from(from) + 10), offset, log_start: 0 };
     state.follower_fetched(BrokerId(from), fetch, time(at)).unwrap()
 }
 
 fn members(change: &IsrChange) -> Vec<i32> {
-    change.members().collect()
+    change.members().map(|id| id.0).collect()
 }
 
 /// Until it leads itself, a follower fetches. A leader that is cut off learns nothing from the others.
@@ -91,33 +87,44 @@ fn fetches_with_another_broker_epoch_are_rejected() {
     let refused = Err(ErrorCode::NotLeaderOrFollower);
     let of = |broker_epoch| FollowerFetch { broker_epoch, offset: 0, log_start: 0 };
     for broker_epoch in [-1, 11, 99, i64::MAX] {
-        assert_eq!(state.follower_fetched(BrokerId(2), of(BrokerEpoch(broker_epoch)), time(0)), refused, "{broker_epoch}");
+        assert_eq!(
+            state.follower_fetched(BrokerId(2), of(BrokerEpoch(broker_epoch)), time(0)),
+            refused,
+            "{broker_epoch}"
+        );
     }
     assert_eq!(
         state.follower_fetched(BrokerId(2), of(BrokerEpoch(12)), time(0)).unwrap().isr_change.unwrap().isr,
-        [(1, 11), (2, 12)]
+        [(1, 11), (2, 12)].map(registered)
     );
 }
 
 #[test]
 fn a_fetch_with_an_unregistered_broker_epoch_does_not_block_later_ones() {
     let mut state = leader(&[1]);
-    let fenced = Assignment { epochs: [(1, 11)].into(), ..assigned(1, 0, 0, &[1]) };
+    let fenced = Assignment { epochs: [(1, 11)].map(registered).into(), ..assigned(1, 0, 0, &[1]) };
     assert_eq!(state.apply_assignment(fenced, time(0)), RoleTransition::Stays);
     let of = |broker_epoch| FollowerFetch { broker_epoch, offset: 0, log_start: 0 };
-    assert_eq!(state.follower_fetched(BrokerId(2), of(i64::MAX), time(0)).unwrap().isr_change, None, "2 is fenced");
-    let active = Assignment { epochs: [(1, 11), (2, 99)].into(), ..assigned(1, 0, 0, &[1]) };
+    assert_eq!(
+        state.follower_fetched(BrokerId(2), of(BrokerEpoch::MAX), time(0)).unwrap().isr_change,
+        None,
+        "2 is fenced"
+    );
+    let active = Assignment { epochs: [(1, 11), (2, 99)].map(registered).into(), ..assigned(1, 0, 0, &[1]) };
     assert_eq!(state.apply_assignment(active, time(0)), RoleTransition::Stays);
     assert_eq!(
         state.follower_fetched(BrokerId(2), of(BrokerEpoch(99)), time(1)).unwrap().isr_change.unwrap().isr,
-        [(1, 11), (2, 99)]
+        [(1, 11), (2, 99)].map(registered)
     );
 }
 
 #[test]
 fn fetches_of_a_broker_without_a_replica_are_rejected() {
     let fetch = FollowerFetch { broker_epoch: BrokerEpoch(14), offset: 0, log_start: 0 };
-    assert_eq!(leader(&[1]).follower_fetched(BrokerId(4), fetch, time(0)), Err(ErrorCode::NotLeaderOrFollower));
+    assert_eq!(
+        leader(&[1]).follower_fetched(BrokerId(4), fetch, time(0)),
+        Err(ErrorCode::NotLeaderOrFollower)
+    );
 }
 
 #[test]
@@ -127,7 +134,8 @@ fn acknowledgements_do_not_outlive_the_broker_epoch() {
     state.set_min_insync(2);
     let _ = fetch(&mut state, 2, 5, 0);
     append_to(&mut state, 9);
-    let restarted = Assignment { epochs: [(1, 11), (2, 99)].into(), ..assigned(1, 0, 1, &[1, 2]) };
+    let restarted =
+        Assignment { epochs: [(1, 11), (2, 99)].map(registered).into(), ..assigned(1, 0, 1, &[1, 2]) };
     state.apply_assignment(restarted, time(0));
     assert!(!append_to(&mut state, 10));
     assert_eq!(state.high_watermark(), 5);
@@ -138,7 +146,10 @@ fn acknowledgements_do_not_outlive_the_broker_epoch() {
 fn the_low_watermark_is_unknown_while_the_isr_is_too_small() {
     let mut state = leader(&[1]);
     state.set_min_insync(2);
-    state.apply_assignment(Assignment { epochs: [(1, 11)].into(), ..assigned(1, 0, 1, &[1]) }, time(0));
+    state.apply_assignment(
+        Assignment { epochs: [(1, 11)].map(registered).into(), ..assigned(1, 0, 1, &[1]) },
+        time(0),
+    );
     assert_eq!(state.low_watermark(), -1);
     state.set_min_insync(1);
     assert_eq!(state.low_watermark(), 0);
@@ -162,9 +173,10 @@ fn a_follower_with_deleted_records_does_not_join_the_isr() {
 fn a_member_that_leaves_an_isr_below_the_minimum_is_still_waited_for() {
     let mut state = State::new(BrokerId(1), 0, LogOffsets { log_start: 0, log_end: 5, promised_end: 5 });
     state.set_min_insync(3);
-    let replicas = vec![1, 2, 3, 4];
-    let epochs = [(1, 11), (2, 12)].into();
-    let assignment = Assignment { replicas, epochs, elr: vec![BrokerId(3), BrokerId(4)], ..assigned(1, 0, 0, &[1, 2]) };
+    let replicas = [1, 2, 3, 4].map(BrokerId).into();
+    let epochs = [(1, 11), (2, 12)].map(registered).into();
+    let assignment =
+        Assignment { replicas, epochs, elr: vec![BrokerId(3), BrokerId(4)], ..assigned(1, 0, 0, &[1, 2]) };
     state.apply_assignment(assignment, time(0));
     for eligible in [3, 4] {
         let _ = fetch(&mut state, eligible, 5, 0);
@@ -203,13 +215,13 @@ enum Event {
 fn event() -> impl Strategy<Value = Event> {
     prop_oneof![
         3 => (1i64..5).prop_map(Event::Append),
-        6 => (2..=3, 0i64..6).prop_map(|(from, gets)| Event::Fetch { from, gets }),
+        6 => (2..=3, 0i64..6).prop_map(|(from, gets)| Event::Fetch { from: BrokerId(from), gets }),
         1 => (1u64..1500).prop_map(|after| Event::Tick { after }),
         4 => (any::<bool>(), any::<bool>())
             .prop_map(|(arrives, is_answered)| Event::Propose { arrives, is_answered }),
         1 => (0usize..4).prop_map(Event::ArrivesLate),
-        1 => (2..=3).prop_map(Event::Fence),
-        1 => (2..=3).prop_map(Event::Unfence),
+        1 => (2..=3).prop_map(BrokerId).prop_map(Event::Fence),
+        1 => (2..=3).prop_map(BrokerId).prop_map(Event::Unfence),
         2 => Just(Event::Image),
     ]
 }
@@ -234,7 +246,7 @@ impl World {
         World {
             state,
             log_end: 0,
-            follower_ends: [(2, 0), (3, 0)].into(),
+            follower_ends: [(BrokerId(2), 0), (BrokerId(3), 0)].into(),
             now: 0,
             decided: assigned(1, 0, 0, &[1, 2, 3]),
             images: vec![],
@@ -250,8 +262,8 @@ impl World {
         if change.isr.iter().any(|(member, epoch)| self.decided.epochs.get(member) != Some(epoch)) {
             return Err(ErrorCode::IneligibleReplica);
         }
-        self.decided.isr = members(change);
-        self.decided.partition_epoch += 1;
+        self.decided.isr = change.members().collect();
+        self.decided.partition_epoch = self.decided.partition_epoch.next();
         self.images.push(self.decided.clone());
         Ok(self.decided.partition_epoch)
     }
@@ -277,7 +289,7 @@ impl World {
         self.decided.epochs.remove(&broker);
         if self.decided.isr.contains(&broker) {
             self.decided.isr.retain(|member| *member != broker);
-            self.decided.partition_epoch += 1;
+            self.decided.partition_epoch = self.decided.partition_epoch.next();
         }
         self.images.push(self.decided.clone());
     }
@@ -307,7 +319,7 @@ impl World {
             Event::ArrivesLate(_) => {}
             Event::Fence(broker) => self.fence(broker),
             Event::Unfence(broker) => {
-                self.decided.epochs.insert(broker, i64::from(broker) + 10);
+                self.decided.epochs.insert(broker, BrokerEpoch(i64::from(broker.0) + 10));
                 self.images.push(self.decided.clone());
             }
             Event::Image if !self.images.is_empty() => {

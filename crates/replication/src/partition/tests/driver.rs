@@ -19,7 +19,8 @@ async fn controller() -> Metadata {
     quorum.initialize(BTreeMap::from([(1, String::new())])).await.unwrap();
     quorum.status().wait_for(|status| status.leader_ready).await.unwrap();
     let policy = Policy { config: BrokerConfig::default(), max_partitions_per_request: 10 };
-    let env = ControllerEnv { node: BrokerId(ME), policy, clock: Clock::start(), fresh_id: Box::new(|| TOPIC) };
+    let env =
+        ControllerEnv { node: BrokerId(ME), policy, clock: Clock::start(), fresh_id: Box::new(|| TOPIC) };
     Metadata::start(quorum, images, env, Arc::new(SingleController))
 }
 
@@ -92,12 +93,19 @@ async fn leadership_moves_away_from_a_broker_that_cannot_open_its_log() {
         BrokerProcess::begin(&disk);
     let metadata = controller().await;
     let (_stop, stopping) = watch::channel(false);
-    tokio::spawn(driver::run(reconciler, metadata.clone(), BrokerId(ME), Uuid::from_u128(1), Clock::start(), stopping));
+    tokio::spawn(driver::run(
+        reconciler,
+        metadata.clone(),
+        BrokerId(ME),
+        Uuid::from_u128(1),
+        Clock::start(),
+        stopping,
+    ));
     register(&metadata, 1).await;
     register_as(&metadata, 2, 2).await;
     table.caught_up(metadata.image().applied.index).await;
     disk.set_max_open(0);
-    let assignments = vec![(0, vec![ME, 2])];
+    let assignments = vec![(0, vec![BrokerId(ME), BrokerId(2)])];
     let configs = vec![];
     let topic =
         NewTopic { name: "orders".into(), partitions: -1, replication_factor: -1, assignments, configs };

@@ -122,7 +122,10 @@ fn failed_with_isr(life: &mut BrokerProcess, index: u64, isr: &[i32]) -> Vec<Fai
     let mut changes = both_topics(0);
     changes.push(Change::PartitionChanged(PartitionChanged {
         topic: TOPIC,
-        partition: PartitionImage { isr: isr.to_vec(), ..partition_of(&changes, TOPIC) },
+        partition: PartitionImage {
+            isr: isr.iter().copied().map(BrokerId).collect(),
+            ..partition_of(&changes, TOPIC)
+        },
     }));
     life.reconciler.reconcile(image(index, &changes), NOW).failed
 }

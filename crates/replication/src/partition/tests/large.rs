@@ -28,7 +28,7 @@ fn leadership_does_not_wait_for_the_creation_or_deletion_of_large_topics() {
         life.reconciler.reconcile(image(index, &[&changes[..], &others(0)].concat()), NOW);
         let newest = image(index + 1, &[changes, others(index as i32)].concat());
         life.reconciler.reconcile(newest.clone(), NOW);
-        assert_eq!(life.replica(OTHER).published_offsets().leader_epoch, index as i32);
+        assert_eq!(life.replica(OTHER).published_offsets().leader_epoch.0, index as i32);
         assert!(life.table.roles_assigned(index + 1).now_or_never().is_some());
         assert!(life.table.caught_up(index).now_or_never().is_none(), "some logs are not open yet");
         while life.reconciler.has_more() {

@@ -67,7 +67,8 @@ async fn a_hanging_directory_does_not_delay_the_shutdown_of_the_others() {
     let table = life.table.clone();
     let dirs = life.dirs.clone();
     let hang = disk.hang("/data");
-    let closing = tokio::spawn(async move { log_maintenance::close_all(&table, &dirs, BrokerEpoch(1)).await });
+    let closing =
+        tokio::spawn(async move { log_maintenance::close_all(&table, &dirs, BrokerEpoch(1)).await });
     until(|| life.dirs.all()[1].take_clean_shutdown().unwrap().is_some()).await;
     assert!(!closing.is_finished());
     drop(hang);

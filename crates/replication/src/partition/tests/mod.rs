@@ -27,7 +27,10 @@ use bytes::Bytes;
 use common::config::BrokerConfig;
 use common::seam::Clock;
 use common::testing::START;
-use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, ErrorCode, Mono, Now, Offset, TopicPartition, Uuid, Wall};
+use common::types::{
+    BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Mono, Now, Offset, PartitionEpoch, TopicPartition, Uuid,
+    Wall,
+};
 use futures_util::FutureExt;
 use metadata::MetadataImage;
 use metadata::change::{Change, ConfigSet, PartitionChanged, TopicCreated, TopicDeleted};
@@ -50,6 +53,10 @@ use tokio::sync::{mpsc, watch};
 const ME: i32 = 1;
 pub(crate) const TOPIC: Uuid = Uuid::from_u128(77);
 pub(crate) const NOW: Now = START;
+
+pub(crate) fn registered((id, epoch): (i32, i64)) -> (BrokerId, BrokerEpoch) {
+    (BrokerId(id), BrokerEpoch(epoch))
+}
 
 /// The partitions of one broker process.
 pub(crate) struct BrokerProcess {
@@ -205,7 +212,7 @@ fn a_restart_keeps_appended_records() {
     drop((replica, life));
 
     let mut life = BrokerProcess::begin(&disk);
-    assert_eq!(life.reconciler.intact_dirs(""), [(Uuid::from_u128(1), 1)]);
+    assert_eq!(life.reconciler.intact_dirs(""), [(Uuid::from_u128(1), BrokerEpoch(1))]);
     life.reconciler.reconcile(image(2, &created(TOPIC, 1)), NOW);
     assert_eq!(read_all(&life.replica(TOPIC)), before);
     assert_eq!(append(&life.replica(TOPIC), "c"), Ok(2));
@@ -222,8 +229,8 @@ fn intact_directories_are_determined_one_by_one() {
     disk.heal();
     let intact = |boot_id| BrokerProcess::begin_in(&disk, &TWO_DIRS).reconciler.intact_dirs(boot_id);
     let first = Uuid::from_u128(1);
-    assert_eq!(intact("another boot"), [(first, 1)], "stopped cleanly");
-    assert_eq!(intact("boot"), [(first, 7)], "killed, perhaps");
+    assert_eq!(intact("another boot"), [(first, BrokerEpoch(1))], "stopped cleanly");
+    assert_eq!(intact("boot"), [(first, BrokerEpoch(7))], "killed, perhaps");
     assert_eq!(intact("another boot"), []);
 }
 
@@ -258,7 +265,11 @@ fn requests_with_another_leader_epoch_are_rejected() {
     let fenced = Err(ErrorCode::FencedLeaderEpoch);
     let unknown = Err(ErrorCode::UnknownLeaderEpoch);
     for (current_epoch, expected) in [(-1, Ok(())), (3, Ok(())), (2, fenced), (4, unknown)] {
-        let wanted = ReadPosition { offset: 0, current_epoch: LeaderEpoch(current_epoch), last_epoch: LeaderEpoch::NONE };
+        let wanted = ReadPosition {
+            offset: 0,
+            current_epoch: LeaderEpoch(current_epoch),
+            last_epoch: LeaderEpoch::NONE,
+        };
         for may_follow in [false, true] {
             let isolation = Isolation::ReadUncommitted;
             let read = ConsumerRead { wanted, max_bytes: 1 << 20, at_least_one: true, isolation, may_follow };
@@ -402,9 +413,9 @@ fn moved(released: Option<Uuid>) -> Vec<Change> {
     let Some(Change::PartitionChanged(PartitionChanged { partition, .. })) = changes.last_mut() else {
         unreachable!("a partition comes last")
     };
-    let old = std::mem::replace(&mut partition.replicas[0].broker, ME + 1);
+    let old = std::mem::replace(&mut partition.replicas[0].broker, BrokerId(ME + 1));
     assert_eq!(old, BrokerId(ME));
-    (partition.isr, partition.leader) = (vec![ME + 1], Some(ME + 1));
+    (partition.isr, partition.leader) = (vec![BrokerId(ME + 1)], Some(BrokerId(ME + 1)));
     let released = released.map(|directory| image::ReplicaPlacement { broker: BrokerId(ME), directory });
     partition.released = released.into_iter().collect();
     changes
@@ -742,7 +753,7 @@ fn a_failed_directory_ends_its_leaderships() {
     life.dirs.all()[0].fail(&std::io::Error::other("broken"));
     reconcile::step_down_offline(&life.table, &roles);
     let change = changes.try_recv().unwrap();
-    assert_eq!((&*change.topic, change.id.partition, change.epoch), ("orders", 0, i32::MAX));
+    assert_eq!((&*change.topic, change.id.partition, change.epoch), ("orders", 0, LeaderEpoch::MAX));
     assert!(matches!(change.role, Role::Gone) && !life.replica(TOPIC).published_offsets().leads);
     life.roles.try_recv().unwrap();
     life.reconciler.reconcile(image(2, &created(TOPIC, 4)), NOW);
@@ -808,7 +819,7 @@ fn retryable_log_failures_are_reported_once_a_second() {
     let mut reported = |epoch, ms| {
         let now = NOW.plus(Duration::from_millis(ms));
         let confirmed = life.reconciler.reconcile(image(epoch as u64, &created(TOPIC, epoch)), now);
-        confirmed.failed.iter().map(|log| (log.leader_epoch, log.waits)).collect::<Vec<_>>()
+        confirmed.failed.iter().map(|log| (log.leader_epoch.0, log.waits)).collect::<Vec<_>>()
     };
     assert_eq!(reported(1, 0), [(1, true)]);
     assert_eq!(reported(2, 999), []);

@@ -15,15 +15,13 @@ fn begin(disk: &Arc<FaultDisk>, leader: i32, configs: &[(&str, &str)]) -> Broker
 }
 
 pub(super) fn truth(leader: i32, epoch: i32, isr: &[i32]) -> DecidedPartition {
-    let brokers = [1, 2, 3].map(|id| (id, (i64::from(id), false))).into();
-    let leader = Some(leader);
-    let leader_epoch = epoch;
-    let partition_epoch = epoch;
+    let brokers = DecidedPartition::unfenced([1, 2, 3]);
+    let leader = Some(BrokerId(leader));
     DecidedPartition {
         leader,
-        leader_epoch: LeaderEpoch(leader_epoch),
-        partition_epoch: PartitionEpoch(partition_epoch),
-        isr: isr.to_vec(),
+        leader_epoch: LeaderEpoch(epoch),
+        partition_epoch: PartitionEpoch(epoch),
+        isr: isr.iter().copied().map(BrokerId).collect(),
         elr: vec![],
         brokers,
         flush: false,
@@ -60,7 +58,7 @@ fn a_follower_joins_the_isr_even_if_its_read_fails() {
     disk.inject(fault(Op::Read, "/data", Errno::IO));
     let FollowerReadResult { found, isr_change } = replica.read_as_follower(first_read(), NOW.mono);
     assert_eq!(found.unwrap_err(), ErrorCode::KafkaStorageError);
-    assert_eq!(isr_change.unwrap().isr, [(1, 1), (2, 2)]);
+    assert_eq!(isr_change.unwrap().isr, [(1, 1), (2, 2)].map(registered));
 }
 
 /// The low watermark guarantees that no replica brings deleted records back.
@@ -118,7 +116,11 @@ fn fetches_with_another_leader_epoch_are_rejected() {
         let read = FollowerRead {
             from: BrokerId(2),
             broker_epoch: BrokerEpoch(2),
-            wanted: ReadPosition { offset: 1, current_epoch: LeaderEpoch(current_epoch), last_epoch: LeaderEpoch(1) },
+            wanted: ReadPosition {
+                offset: 1,
+                current_epoch: LeaderEpoch(current_epoch),
+                last_epoch: LeaderEpoch(1),
+            },
             log_start: 0,
             max_bytes: 100,
             at_least_one: true,
@@ -156,7 +158,9 @@ fn records_appended_after_truncating_below_the_log_start_survive_a_crash() {
     let replica = life.replica(TOPIC);
     let append = |offset, high_watermark, log_start| {
         let marks = LeaderOffsets { high_watermark, log_start };
-        replica.append_fetched(FetchedAt { epoch: LeaderEpoch(0), offset }, &batch_at(offset), marks, NOW).unwrap();
+        replica
+            .append_fetched(FetchedAt { epoch: LeaderEpoch(0), offset }, &batch_at(offset), marks, NOW)
+            .unwrap();
     };
     append(0, 1, 0);
     append(1, 2, 2);
@@ -178,7 +182,8 @@ fn records_appended_after_truncating_below_the_log_start_survive_a_crash() {
 fn followers_below_the_leaders_first_epoch_restart_at_its_log_start() {
     let mut life = begin(&Arc::new(FaultDisk::new(22)), 2, &[]);
     let replica = life.replica(TOPIC);
-    truncation::restart_at(&life.table, &replica, FetchedAt { epoch: LeaderEpoch(0), offset: 0 }, 95, NOW).unwrap();
+    truncation::restart_at(&life.table, &replica, FetchedAt { epoch: LeaderEpoch(0), offset: 0 }, 95, NOW)
+        .unwrap();
     life.reconciler.reconcile(led_by(1, 4, &[]), NOW);
     replica.append(LeaderAppend { records: record("a"), acks: Acks::Leader }, NOW).unwrap();
     let diverging = |offset, last_epoch| {
@@ -186,7 +191,7 @@ fn followers_below_the_leaders_first_epoch_restart_at_its_log_start() {
         let found = replica.read_as_follower(FollowerRead { wanted, ..first_read() }, NOW.mono).found;
         found.map(|found| found.diverging_epoch)
     };
-    assert_eq!(diverging(96, LeaderEpoch(3)), Ok(Some((3, 95))));
+    assert_eq!(diverging(96, LeaderEpoch(3)), Ok(Some((LeaderEpoch(3), 95))));
     assert_eq!(diverging(95, LeaderEpoch(3)), Err(ErrorCode::OffsetOutOfRange), "it has to restart there");
     assert_eq!(diverging(94, LeaderEpoch(3)), Err(ErrorCode::OffsetOutOfRange));
     assert_eq!(diverging(95, LeaderEpoch::NONE), Ok(None));
@@ -201,12 +206,21 @@ fn a_restart_does_not_restore_a_high_watermark_from_before_a_truncation() {
     let replica = life.replica(TOPIC);
     let fetched = |offset, high_watermark| {
         let marks = LeaderOffsets { high_watermark, log_start: 0 };
-        replica.append_fetched(FetchedAt { epoch: LeaderEpoch(0), offset }, &batch_at(offset), marks, NOW).unwrap()
+        replica
+            .append_fetched(FetchedAt { epoch: LeaderEpoch(0), offset }, &batch_at(offset), marks, NOW)
+            .unwrap()
     };
     assert_eq!((fetched(0, 1), fetched(1, 2)), (1, 2));
     checkpoint::write(&life.table, &replica.dir(), checkpoint::ALL).unwrap();
-    truncation::truncate_by_epoch(&life.table, &replica, FetchedAt { epoch: LeaderEpoch(0), offset: 2 }, LeaderEpoch(0), 1, NOW)
-        .unwrap();
+    truncation::truncate_by_epoch(
+        &life.table,
+        &replica,
+        FetchedAt { epoch: LeaderEpoch(0), offset: 2 },
+        LeaderEpoch(0),
+        1,
+        NOW,
+    )
+    .unwrap();
     fetched(1, 1);
     drop((replica, life));
     assert_eq!(begin(&disk, 2, &[]).replica(TOPIC).published_offsets().high_watermark, 1);
@@ -219,8 +233,9 @@ fn a_follower_fetches_on_after_a_partial_append() {
     let replica = life.replica(TOPIC);
     let sent = |offset| batch_with_value(offset, &[0; 700_000]);
     let marks = LeaderOffsets { high_watermark: 0, log_start: 0 };
-    let append =
-        |offset, records: &Bytes| replica.append_fetched(FetchedAt { epoch: LeaderEpoch(0), offset }, records, marks, NOW);
+    let append = |offset, records: &Bytes| {
+        replica.append_fetched(FetchedAt { epoch: LeaderEpoch(0), offset }, records, marks, NOW)
+    };
     disk.inject(fault(Op::Open, "/data", Errno::MFILE));
     append(0, &[sent(0), sent(1)].concat().into()).unwrap_err();
     disk.heal();
@@ -252,7 +267,7 @@ fn a_leader_that_shuts_down_still_proposes_isr_changes() {
         is_throttled: false,
     };
     let isr_change = life.replica(TOPIC).read_as_follower(read, NOW.mono).isr_change;
-    assert_eq!(isr_change.map(|change| change.isr), Some(vec![(1, 1), (2, 2)]));
+    assert_eq!(isr_change.map(|change| change.isr), Some([(1, 1), (2, 2)].map(registered).into()));
 }
 
 /// The high watermark waits for caught-up followers outside the ISR, but only if they can join it.
@@ -279,7 +294,7 @@ fn the_high_watermark_ignores_a_follower_with_a_failed_log_directory() {
 /// A fetch in leader epoch 0.
 fn read_at(from: i32, offset: Offset) -> FollowerRead {
     let wanted = ReadPosition { offset, ..first_read().wanted };
-    FollowerRead { from: BrokerId(from), broker_epoch: i64::from(from), wanted, ..first_read() }
+    FollowerRead { from: BrokerId(from), broker_epoch: BrokerEpoch(from.into()), wanted, ..first_read() }
 }
 
 #[test]
@@ -291,7 +306,10 @@ fn a_log_that_failed_in_a_working_directory_is_reopened() {
     batch.push(NOW.wall.unix_ms(), None, Some(b"a"), &[]);
     let records = batch.finish().unwrap().to_bytes();
     let marks = LeaderOffsets { high_watermark: 0, log_start: 0 };
-    assert_eq!(replica.append_fetched(FetchedAt { epoch: LeaderEpoch(0), offset: 0 }, &records, marks, NOW), Ok(1));
+    assert_eq!(
+        replica.append_fetched(FetchedAt { epoch: LeaderEpoch(0), offset: 0 }, &records, marks, NOW),
+        Ok(1)
+    );
     disk.inject(fault(Op::Open, "/data", Errno::MFILE));
     let asked = FetchedAt { epoch: LeaderEpoch(0), offset: 1 };
     truncation::truncate_by_epoch(&life.table, &replica, asked, LeaderEpoch::NONE, 0, NOW).unwrap_err();
@@ -305,9 +323,17 @@ fn a_log_that_failed_in_a_working_directory_is_reopened() {
     assert!(!life.reconciler.is_waiting());
     let offset = life.replica(TOPIC).position(LeaderEpoch(0)).unwrap().offset;
     let asked = FetchedAt { epoch: LeaderEpoch(0), offset };
-    assert_eq!(truncation::truncate_by_epoch(&life.table, &life.replica(TOPIC), asked, LeaderEpoch::NONE, 0, NOW), Ok(0));
     assert_eq!(
-        life.replica(TOPIC).append_fetched(FetchedAt { epoch: LeaderEpoch(0), offset: 0 }, &records, marks, NOW),
+        truncation::truncate_by_epoch(&life.table, &life.replica(TOPIC), asked, LeaderEpoch::NONE, 0, NOW),
+        Ok(0)
+    );
+    assert_eq!(
+        life.replica(TOPIC).append_fetched(
+            FetchedAt { epoch: LeaderEpoch(0), offset: 0 },
+            &records,
+            marks,
+            NOW
+        ),
         Ok(1)
     );
 }
@@ -345,7 +371,11 @@ fn throttled_followers_get_records_only_if_the_high_watermark_needs_them() {
     assert_eq!(add("c"), 2);
     let (slices, isr_change) = fetch(2, true);
     assert_eq!(slices, 1, "it is proposed for the ISR");
-    assert!(replica.isr_answered(&isr_change.expect("it has all committed records"), Ok(PartitionEpoch(1))).is_none());
+    assert!(
+        replica
+            .isr_answered(&isr_change.expect("it has all committed records"), Ok(PartitionEpoch(1)))
+            .is_none()
+    );
     assert_eq!(fetch(2, true).0, 1, "it is in sync");
     fetch(3, true);
     assert_eq!(replica.published_offsets().high_watermark, 3);

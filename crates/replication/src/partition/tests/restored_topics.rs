@@ -133,7 +133,7 @@ fn a_missing_log_is_not_replaced_until_its_replica_is_blank() {
         let Some(Change::PartitionChanged(PartitionChanged { partition, .. })) = changes.last_mut() else {
             unreachable!()
         };
-        (partition.leader, partition.isr, partition.blank) = (None, vec![], vec![ME]);
+        (partition.leader, partition.isr, partition.blank) = (None, vec![], vec![BrokerId(ME)]);
         assert_eq!(life.reconciler.reconcile(image(4, &changes), NOW).missing, []);
         let offsets = life.replica(TOPIC).published_offsets();
         assert_eq!(offsets.log_start, offsets.log_end);

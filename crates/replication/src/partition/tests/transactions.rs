@@ -67,7 +67,7 @@ fn the_marker_of_the_last_epoch_keeps_the_guard_of_the_next() {
     for _ in 0..2 {
         assert_eq!(
             replica.append_marker(marker(1, true), None, NOW),
-            Ok((2, 0)),
+            Ok((2, LeaderEpoch(0))),
             "the second one is a retry"
         );
     }

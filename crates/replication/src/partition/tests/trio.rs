@@ -66,15 +66,20 @@ struct Trio {
 }
 
 impl DecidedPartition {
+    /// The three brokers, with these broker epochs.
+    pub fn unfenced(epochs: [i64; 3]) -> BTreeMap<BrokerId, (BrokerEpoch, bool)> {
+        BROKERS.into_iter().zip(epochs.map(|epoch| (BrokerEpoch(epoch), false))).collect()
+    }
+
     pub fn image(&self, index: usize) -> Arc<MetadataImage> {
         let mut changes: Vec<Change> = vec![];
         for (id, (epoch, fenced)) in &self.brokers {
             changes.push(Change::BrokerRegistered(BrokerRegistration {
-                incarnation: Uuid::from_u128(*epoch as u128),
+                incarnation: Uuid::from_u128(epoch.0 as u128),
                 epoch: *epoch,
                 directories: vec![Uuid::from_u128(1)],
                 fenced: *fenced,
-                ..BrokerRegistration::example(*id)
+                ..BrokerRegistration::example(id.0)
             }));
         }
         let replica = |broker| image::ReplicaPlacement { broker, directory: Uuid::from_u128(1) };
@@ -115,7 +120,7 @@ impl DecidedPartition {
         if self.isr.len() >= MIN_ISR {
             self.elr.clear();
         }
-        self.partition_epoch += 1;
+        self.partition_epoch = self.partition_epoch.next();
     }
 
     /// Elects another ISR member if there is one: the nth of several. Without any, a member of the ELR.
@@ -128,8 +133,8 @@ impl DecidedPartition {
         let able: Vec<_> = self.isr.iter().copied().filter(|member| self.is_active(*member)).collect();
         let others: Vec<_> = able.iter().copied().filter(|member| Some(*member) != self.leader).collect();
         self.leader = others.get(nth % others.len().max(1)).or(able.first()).copied();
-        self.leader_epoch += 1;
-        self.partition_epoch += 1;
+        self.leader_epoch = self.leader_epoch.next();
+        self.partition_epoch = self.partition_epoch.next();
     }
 
     fn fence(&mut self, broker: BrokerId, nth: usize) {
@@ -165,11 +170,11 @@ impl Trio {
             partition_epoch: PartitionEpoch(0),
             isr: BROKERS.to_vec(),
             elr: vec![],
-            brokers: BROKERS.map(|id| (id, (i64::from(id), false))).into(),
+            brokers: DecidedPartition::unfenced([1, 2, 3]),
             flush,
         };
         let node = |id: BrokerId| {
-            let disk = Arc::new(FaultDisk::new(seed * 3 + id as u64));
+            let disk = Arc::new(FaultDisk::new(seed * 3 + id.0 as u64));
             (id, Node { disk, life: None, lives: 0, applied: 0, has_lost_power: false })
         };
         let mut trio = Trio {

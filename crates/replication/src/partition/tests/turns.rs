@@ -22,7 +22,7 @@ use std::sync::Mutex;
 use storage::sync::Mutex as Shared;
 
 /// The next leader, and the order in which the brokers apply its election.
-type Election = (BrokerId, [BrokerId; 2]);
+type Election = (i32, [i32; 2]);
 
 const SCENARIOS: &[&[Election]] =
     &[&[], &[(2, [1, 2])], &[(2, [2, 1])], &[(2, [2, 1]), (1, [2, 1])], &[(2, [1, 2]), (1, [1, 2])]];
@@ -33,7 +33,7 @@ const READS: usize = 3;
 type Values = BTreeMap<Offset, String>;
 
 struct Broker {
-    id: BrokerId,
+    id: i32,
     replica: Arc<Replica>,
     table: Arc<PartitionTable>,
     life: Shared<BrokerProcess>,
@@ -46,14 +46,14 @@ struct Pair {
     shown: Mutex<Values>,
 }
 
-fn truth(leader: Option<BrokerId>, epoch: usize) -> DecidedPartition {
+fn truth(leader: Option<i32>, epoch: usize) -> DecidedPartition {
     DecidedPartition {
-        leader,
-        leader_epoch: epoch as i32,
-        partition_epoch: epoch as i32,
-        isr: vec![1, 2],
+        leader: leader.map(BrokerId),
+        leader_epoch: LeaderEpoch(epoch as i32),
+        partition_epoch: PartitionEpoch(epoch as i32),
+        isr: vec![BrokerId(1), BrokerId(2)],
         elr: vec![],
-        brokers: [1, 2, 3].map(|id| (id, (i64::from(id), false))).into(),
+        brokers: DecidedPartition::unfenced([1, 2, 3]),
         flush: false,
     }
 }
@@ -70,12 +70,12 @@ impl Pair {
         Pair { brokers, acknowledged: Mutex::default(), shown: Mutex::default() }
     }
 
-    fn broker(&self, id: BrokerId) -> &Broker {
+    fn broker(&self, id: i32) -> &Broker {
         &self.brokers[id as usize - 1]
     }
 
     /// Elects `leader`, or leaves the partition without one. The brokers apply it in this order.
-    fn elect(&self, leader: Option<BrokerId>, order: [BrokerId; 2], epoch: usize) {
+    fn elect(&self, leader: Option<i32>, order: [i32; 2], epoch: usize) {
         for broker in order.map(|id| self.broker(id)) {
             broker.life.lock().reconciler.reconcile(truth(leader, epoch).image(epoch), NOW);
         }
@@ -99,8 +99,7 @@ impl Pair {
         let epoch = follower.replica.published_offsets().leader_epoch;
         let Ok(position) = follower.replica.position(epoch) else { return };
         let wanted = wanted(position, epoch);
-        let broker_epoch = i64::from(follower.id);
-        let from = follower.id;
+        let (from, broker_epoch) = registered((follower.id, follower.id.into()));
         let read = FollowerRead { from, broker_epoch, wanted, max_bytes: 1000, ..first_read() };
         let Ok(found) = leader.replica.read_as_follower(read, NOW.mono).found else { return };
         let asked = FetchedAt { epoch, offset: position.offset };
@@ -128,7 +127,8 @@ impl Pair {
 
     /// Reads from a broker. A record must have the same value in every read.
     fn read(&self, at: &Broker) {
-        let wanted = ReadPosition { offset: 0, current_epoch: -1, last_epoch: -1 };
+        let wanted =
+            ReadPosition { offset: 0, current_epoch: LeaderEpoch::NONE, last_epoch: LeaderEpoch::NONE };
         let isolation = Isolation::ReadUncommitted;
         let read = ConsumerRead { wanted, max_bytes: 1000, at_least_one: true, isolation, may_follow: true };
         let Ok(found) = at.replica.read(read) else { return };

@@ -377,7 +377,7 @@ async fn an_acknowledgement_counts_only_in_its_leader_epoch() {
 async fn a_restarted_follower_acknowledges_nothing_for_its_earlier_process() {
     let restarted = DecidedPartition {
         partition_epoch: PartitionEpoch(1),
-        brokers: [(1, (1, false)), (2, (9, false)), (3, (3, false))].into(),
+        brokers: DecidedPartition::unfenced([1, 9, 3]),
         ..truth(1, 0, &[1, 2])
     };
     let mut life = broker(1, &[truth(1, 0, &[1, 2])]);
@@ -395,8 +395,7 @@ async fn a_restarted_follower_acknowledges_nothing_for_its_earlier_process() {
 /// need this replica may get NOT_ENOUGH_REPLICAS until then.
 #[tokio::test]
 async fn a_change_of_the_isr_ends_the_stream_of_a_follower_outside() {
-    let decided =
-        |partition_epoch, isr: &[i32]| DecidedPartition { partition_epoch, ..truth(1, 0, isr) };
+    let decided = |partition_epoch, isr: &[i32]| DecidedPartition { partition_epoch, ..truth(1, 0, isr) };
     let mut life = broker(1, &[truth(1, 0, &[1, 2, 3])]);
     let (leader, _inbox) = StreamingLeader::new(&life);
     let mut stream = start(&leader, 0, NOW.mono).unwrap();

@@ -10,7 +10,7 @@ use crate::partition::tests::fetch::{self, Answer, Follower, log_of, values};
 use bytes::Bytes;
 use common::config::BrokerConfig;
 use common::testing::Words;
-use common::types::{LeaderEpoch, BrokerId, ErrorCode, Offset};
+use common::types::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 use futures_util::FutureExt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -250,11 +250,11 @@ impl World {
     fn advance(&mut self, ms: u64) {
         self.now = self.now.plus(Duration::from_millis(ms));
         let lag_max = BrokerConfig::default().replication.lag_time_max;
-        for id in 1..=4 {
+        for id in (1..=4).map(BrokerId) {
             let Some(life) = &self.brokers[&id].life else { continue };
             for replica in life.table.take_dirty(BackgroundTask::IsrCheck) {
                 let isr_change = replica.isr_tick(self.now.mono, lag_max);
-                self.propose(isr_change.map(|change| self.proposal(BrokerId(id), change)));
+                self.propose(isr_change.map(|change| self.proposal(id, change)));
             }
         }
     }

@@ -5,7 +5,9 @@ use crate::partition::state::{IsrChange, LastFetch};
 use crate::partition::table::PartitionTable;
 use crate::partition::tests::fetch::Answer;
 use crate::partition::tests::{BrokerProcess, NOW};
-use common::types::{LeaderEpoch, BrokerEpoch, BrokerId, ErrorCode, Now, PartitionEpoch, TopicPartition, Uuid};
+use common::types::{
+    BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Now, PartitionEpoch, TopicPartition, Uuid,
+};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use metadata::MetadataImage;
@@ -43,7 +45,7 @@ pub(super) struct Broker {
 impl Broker {
     fn new(id: BrokerId) -> Broker {
         Broker {
-            disk: Arc::new(FaultDisk::new(id as u64)),
+            disk: Arc::new(FaultDisk::new(id.0 as u64)),
             life: None,
             lives: 0,
             is_metadata_delayed: false,
@@ -86,7 +88,7 @@ impl World {
         let mut world = World {
             controller: Controller::default(),
             now: NOW,
-            brokers: (1..=4).map(|id| (id, Broker::new(BrokerId(id)))).collect(),
+            brokers: (1..=4).map(BrokerId).map(|id| (id, Broker::new(id))).collect(),
             waits: vec![],
             proposals: vec![],
             delayed: vec![],
