@@ -17,10 +17,8 @@ pub struct Image {
 }
 
 /// Works that differ in batch size, by the prefix of their identifiers.
-const BY_SIZE: &[(&str, &str)] = &[
-    ("produce-", "Throughput by size of batch"),
-    ("replicated-", "Throughput by size of batch, 3 replicas"),
-];
+const BY_SIZE: &[(&str, &str)] =
+    &[("produce-", "Throughput by batch size"), ("replicated-", "Throughput by batch size, 3 replicas")];
 
 pub fn all(record: &Record, beds: &[Bed], trace: Option<&Trace>) -> Result<Vec<Image>> {
     let works: Vec<&Work> = beds.iter().flat_map(|bed| bed.works).collect();
@@ -106,7 +104,7 @@ fn throughput<'a>(title: &str, works: impl Iterator<Item = &'a &'a Work>, record
     sizes.dedup();
     (sizes.len() > 1).then(|| Plot {
         title: title.into(),
-        x: Axis::sizes("batch", &sizes),
+        x: Axis::sizes("batch size", &sizes),
         y: Axis::amounts("throughput, MB/s", &places(&lines, |at| at.1)),
         lines,
         marked: true,

@@ -30,7 +30,7 @@ const WORKS: &[Work] = &[
     Work {
         id: "failing",
         row: 3,
-        title: "what fails now and then",
+        title: "intermittent failures",
         columns: &["MB/s"],
         goals: &[
             Goal { figure: "MB/s", bound: Bound::AtLeast(2.0), of: Some("Floor") },
@@ -42,7 +42,7 @@ const WORKS: &[Work] = &[
     Work {
         id: "failing-once",
         row: 3,
-        title: "what fails once",
+        title: "single failure",
         columns: &["MB/s"],
         goals: &[Goal { figure: "MB/s", bound: Bound::AtLeast(1.0), of: None }],
         run: RUN,
@@ -50,7 +50,7 @@ const WORKS: &[Work] = &[
     Work {
         id: "left-out",
         row: 3,
-        title: "what was left out",
+        title: "skipped workload",
         columns: &["MB/s"],
         goals: &[Goal { figure: "MB/s", bound: Bound::AtLeast(2.0), of: Some("Floor") }],
         run: RUN,

@@ -28,7 +28,7 @@ fn about(record: &Record) -> String {
     let versions: Vec<String> = versions.collect();
     let mut text = String::new();
     if record.quick {
-        text += "**A quick run, which shows whether everything works: its figures mean little.**\n\n";
+        text += "**Quick run: a smoke test whose results are not representative.**\n\n";
     }
     let _ = writeln!(text, "- {}, {} cores, {gib} GiB, Linux {}", machine.cpu, machine.cores, machine.kernel);
     let _ = writeln!(text, "- {}", versions.join(", "));
@@ -51,7 +51,7 @@ fn counted_rounds(record: &Record) -> String {
     let fewest = counts.values().min().unwrap_or(&0);
     let most = counts.values().max().unwrap_or(&0);
     let range = if fewest == most { most.to_string() } else { format!("{fewest} to {most}") };
-    format!("{range} round{} of each work", if *most == 1 { "" } else { "s" })
+    format!("{range} round{} per workload", if *most == 1 { "" } else { "s" })
 }
 
 fn of_bed(record: &Record, bed: &Bed, images: &[Image]) -> String {
@@ -110,7 +110,7 @@ fn failures(rounds: &Rounds<'_>) -> String {
 fn goals(record: &Record, beds: &[Bed]) -> Table {
     let mut works: Vec<&Work> = beds.iter().flat_map(|bed| bed.works).collect();
     works.sort_by_key(|work| work.row);
-    let mut table = Table::new(["row", "work", "goal", "reached", "met"]);
+    let mut table = Table::new(["row", "workload", "goal", "measured", "met"]);
     for work in works {
         let rounds = Rounds::of(record, work.id);
         for goal in work.goals {

@@ -19,24 +19,24 @@ pub const WORKS: &[Work] = &[
     Work {
         id: "cold-read",
         row: 9,
-        title: "2,000 requests/s of 1 KiB while a consumer reads 8 GB that are not in the page cache",
+        title: "produce 1 KiB requests at 2,000/s during an 8 GB cold read",
         columns: &[
             "read MB/s",
-            "p99 µs without the reader",
-            "p99 µs beside one of what is in memory",
+            "baseline p99 µs",
+            "p99 µs during a cached read",
             "p99 µs",
             "p99.9 µs",
-            "p99 times that without",
+            "p99 ÷ baseline",
         ],
-        goals: &[absolute("p99 times that without", 2.0)],
+        goals: &[absolute("p99 ÷ baseline", 2.0)],
         run: Run::Alone(cold_read),
     },
     Work {
         id: "cold-read-confined",
         row: 9,
-        title: "2,000 requests/s of 1 KiB while a consumer reads 8 GB, with 2 GiB for the broker and the page cache",
-        columns: &["read MB/s", "p99 µs without the reader", "p99 µs", "p99.9 µs", "p99 times that without"],
-        goals: &[absolute("p99 times that without", 2.0)],
+        title: "produce 1 KiB requests at 2,000/s during an 8 GB cold read, 2 GiB for broker and page cache",
+        columns: &["read MB/s", "baseline p99 µs", "p99 µs", "p99.9 µs", "p99 ÷ baseline"],
+        goals: &[absolute("p99 ÷ baseline", 2.0)],
         run: Run::Confined(cold_read_confined),
     },
 ];
@@ -60,7 +60,7 @@ type Latencies = hdrhistogram::Histogram<u64>;
 fn cold_read(programs: &Programs, kind: &Kind, scale: &Scale) -> Result<Found> {
     let cold = measure(programs, kind, scale, None)?;
     let again = cold.beside_again.as_ref().context("nothing was read again")?;
-    Ok(cold.found().with("p99 µs beside one of what is in memory", p99(again)))
+    Ok(cold.found().with("p99 µs during a cached read", p99(again)))
 }
 
 fn cold_read_confined(programs: &Programs, kind: &Kind, scale: &Scale) -> Result<Found> {
@@ -119,8 +119,8 @@ impl Cold {
         Found::default()
             .with_latency(&self.beside)
             .with("read MB/s", self.read_mb_per_second)
-            .with("p99 µs without the reader", p99(&self.without))
-            .with("p99 times that without", p99(&self.beside) / p99(&self.without))
+            .with("baseline p99 µs", p99(&self.without))
+            .with("p99 ÷ baseline", p99(&self.beside) / p99(&self.without))
     }
 }
 

@@ -14,15 +14,9 @@ use std::time::{Duration, Instant};
 pub const WORK: Work = Work {
     id: "compaction",
     row: 15,
-    title: "compaction of a log of 1 KiB records, each key written 16 times",
-    columns: &[
-        "compacted MB/s",
-        "compacted MB per CPU s",
-        "p99 µs without compaction",
-        "p99 µs",
-        "p99 times that without",
-    ],
-    goals: &[at_least("compacted MB per CPU s", 2.0, KAFKA), absolute("p99 times that without", 1.5)],
+    title: "log compaction, 1 KiB records, each key written 16 times",
+    columns: &["compacted MB/s", "compacted MB per CPU s", "baseline p99 µs", "p99 µs", "p99 ÷ baseline"],
+    goals: &[at_least("compacted MB per CPU s", 2.0, KAFKA), absolute("p99 ÷ baseline", 1.5)],
     run: Run::Alone(compaction),
 };
 
@@ -49,9 +43,9 @@ fn compaction(programs: &Programs, kind: &Kind, scale: &Scale) -> Result<Found> 
     Ok(Found::default()
         .with("compacted MB/s", megabytes / wall.as_secs_f64())
         .with("compacted MB per CPU s", megabytes / cpu.as_secs_f64())
-        .with("p99 µs without compaction", before)
+        .with("baseline p99 µs", before)
         .with("p99 µs", beside)
-        .with("p99 times that without", beside / before))
+        .with("p99 ÷ baseline", beside / before))
 }
 
 fn alone(system: &System, topic: &str, scale: &Scale) -> Result<Spent> {

@@ -10,7 +10,7 @@ use anyhow::Result;
 use std::time::Instant;
 
 const PARTITIONS: i32 = 8;
-const COLUMNS: &[&str] = &["acks/s", "acks per sync of the bare disk", "CPU µs/request", "p50 µs", "p99 µs"];
+const COLUMNS: &[&str] = &["acks/s", "ack rate ÷ raw fsync rate", "CPU µs/request", "p50 µs", "p99 µs"];
 
 pub const WORKS: &[Work] = &[
     Work {
@@ -24,7 +24,7 @@ pub const WORKS: &[Work] = &[
     Work {
         id: "flush-16",
         row: 8,
-        title: "flush.messages=1, 16 producers over 8 partitions",
+        title: "flush.messages=1, 16 producers, 8 partitions",
         columns: COLUMNS,
         goals: &[at_least("acks/s", 3.0, KAFKA)],
         run: Run::Shared(|system, scale, round| durable(system, scale, round, 16)),
@@ -32,7 +32,7 @@ pub const WORKS: &[Work] = &[
     Work {
         id: "flush-64",
         row: 8,
-        title: "flush.messages=1, 64 producers over 8 partitions",
+        title: "flush.messages=1, 64 producers, 8 partitions",
         columns: COLUMNS,
         goals: &[at_least("acks/s", 6.0, KAFKA)],
         run: Run::Shared(|system, scale, round| durable(system, scale, round, 64)),
@@ -55,7 +55,7 @@ fn durable(system: &System, scale: &Scale, round: usize, producers: usize) -> Re
         Ok(costs(&spent, acks * batch.len(), acks)
             .with_latency(&latencies)
             .with("acks/s", acks_per_second)
-            .with("acks per sync of the bare disk", acks_per_second / syncs_per_second))
+            .with("ack rate ÷ raw fsync rate", acks_per_second / syncs_per_second))
     })
 }
 

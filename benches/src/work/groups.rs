@@ -17,7 +17,7 @@ use tokio::time::sleep;
 const SIZE: usize = 1_000;
 const GROUPS: usize = 10;
 
-const COLUMNS: &[&str] = &["CPU ms", "stable after s"];
+const COLUMNS: &[&str] = &["CPU ms", "rebalance time s"];
 const GOALS: &[Goal] = &[at_most("CPU ms", 0.25, KAFKA)];
 
 const fn rebalance_work(
@@ -31,17 +31,17 @@ const fn rebalance_work(
 pub const REBALANCES: &[Work] = &[
     rebalance_work(
         "rebalance-classic",
-        "a member leaves 999 others with 1,000 partitions, classic protocol",
+        "rebalance after 1 of 1,000 members leaves, 1,000 partitions, classic protocol",
         |system, scale, round| rebalance::<ClassicMember>(system, scale, &format!("classic-{round}")),
     ),
     rebalance_work(
         "rebalance-consumer",
-        "a member leaves 999 others with 1,000 partitions, consumer protocol",
+        "rebalance after 1 of 1,000 members leaves, 1,000 partitions, consumer protocol",
         |system, scale, round| rebalance::<ConsumerMember>(system, scale, &format!("consumer-{round}")),
     ),
     rebalance_work(
         "rebalance-streams",
-        "a member leaves 999 others with 1,000 tasks, streams group",
+        "rebalance after 1 of 1,000 members leaves, 1,000 tasks, streams group",
         |system, scale, round| rebalance::<StreamsMember>(system, scale, &format!("streams-{round}")),
     ),
 ];
@@ -49,7 +49,7 @@ pub const REBALANCES: &[Work] = &[
 pub const HEARTBEATS: &[Work] = &[Work {
     id: "members-10000",
     row: 20,
-    title: "10,000 members of ten groups that heartbeat every 5 s, consumer protocol",
+    title: "10,000 members in 10 groups, 5 s heartbeat interval, consumer protocol",
     columns: &["CPU %", "MiB"],
     goals: &[at_most("CPU %", 1.3, FLOOR), at_most("CPU %", 1.0 / 3.0, KAFKA)],
     run: Run::Shared(heartbeats),
@@ -76,7 +76,7 @@ fn rebalance<M: GroupMember>(system: &System, scale: &Scale, name: &str) -> Resu
             group.end().await;
             Ok(Found::default()
                 .with("CPU ms", cpu.as_secs_f64() * 1e3)
-                .with("stable after s", stable.as_secs_f64()))
+                .with("rebalance time s", stable.as_secs_f64()))
         })
     })
 }

@@ -8,16 +8,16 @@ use anyhow::Result;
 pub const IDLE: Work = Work {
     id: "memory-idle",
     row: 13,
-    title: "an empty node, idle",
-    columns: &["MiB", "idle CPU %", "program MB"],
-    goals: &[absolute("MiB", 20.0), absolute("program MB", 15.0)],
+    title: "idle node with no data",
+    columns: &["MiB", "idle CPU %", "binary size MB"],
+    goals: &[absolute("MiB", 20.0), absolute("binary size MB", 15.0)],
     run: Run::Alone(idle),
 };
 
 pub const LOADED: Work = Work {
     id: "memory-loaded",
     row: 13,
-    title: "the node that all of the above went through",
+    title: "resident set size after the single-node workloads",
     columns: &["MiB"],
     goals: &[absolute("MiB", 50.0)],
     run: Run::Shared(loaded),
@@ -29,7 +29,7 @@ fn idle(programs: &Programs, kind: &Kind, scale: &Scale) -> Result<Found> {
         .with("idle CPU %", super::scale::idle(&system, scale)?)
         .with("MiB", system.resident()?);
     Ok(match programs.size_of(kind)? {
-        Some(bytes) => found.with("program MB", bytes as f64 / 1e6),
+        Some(bytes) => found.with("binary size MB", bytes as f64 / 1e6),
         None => found,
     })
 }

@@ -209,7 +209,7 @@ pub const BEDS: &[Bed] = &[
     Bed::ONE_NODE,
     Bed { title: "Three nodes, acks=all", nodes: 3, others: false, works: THREE_NODES, ..Bed::ONE_NODE },
     Bed {
-        title: "One node that syncs before it acknowledges",
+        title: "One node, fsync before acknowledgement",
         syncs: true,
         others: false,
         works: flush::WORKS,
@@ -246,15 +246,15 @@ pub const BEDS: &[Bed] = &[
         works: groups::REBALANCES,
         ..Bed::ONE_NODE
     },
-    Bed { title: "Many members on one node", others: false, works: groups::HEARTBEATS, ..Bed::ONE_NODE },
+    Bed { title: "Group heartbeats on one node", others: false, works: groups::HEARTBEATS, ..Bed::ONE_NODE },
     Bed { title: "Standard tools", floor: false, works: tools::WORKS, ..Bed::ONE_NODE },
-    Bed::alone("As fast as the disk", &[produce::SUSTAINED]),
-    Bed::alone("Reading what is cold", cold::WORKS),
+    Bed::alone("Sustained write throughput", &[produce::SUSTAINED]),
+    Bed::alone("Cold reads", cold::WORKS),
     Bed::alone("Compaction", &[compaction::WORK]),
-    Bed::alone("Nothing at all", &[memory::IDLE]),
-    Bed::alone("Much of everything", scale::WORKS),
-    Bed::alone("Much of it on three nodes", &[three_nodes::WORK]),
-    Bed::alone("Starting", start::WORKS),
+    Bed::alone("Idle footprint", &[memory::IDLE]),
+    Bed::alone("Scalability on one node", scale::WORKS),
+    Bed::alone("Scalability on three nodes", &[three_nodes::WORK]),
+    Bed::alone("Startup time", start::WORKS),
     // Kafka has no such topics.
     Bed { kafka: false, ..Bed::alone("Scheduled delivery", schedule::WORKS) },
 ];
@@ -266,7 +266,7 @@ const ONE_NODE: &[Work] = &[
     Work {
         id: "produce-16k",
         row: 1,
-        title: "produce 16 KiB batches, acks=1, one connection, 5 under way",
+        title: "produce 16 KiB batches, acks=1, 1 connection, 5 in flight",
         columns: THROUGHPUT,
         goals: &[at_most("CPU s/GB", 0.25, KAFKA), at_most("CPU s/GB", 1.5, FLOOR)],
         run: Run::Shared(|system, scale, round| produce::pipelined(system, scale, round, 16 << 10, 1, 1)),
@@ -274,7 +274,7 @@ const ONE_NODE: &[Work] = &[
     Work {
         id: "produce-256k",
         row: 2,
-        title: "produce 256 KiB batches, acks=1, one connection, 5 under way",
+        title: "produce 256 KiB batches, acks=1, 1 connection, 5 in flight",
         columns: THROUGHPUT,
         goals: &[at_most("CPU s/GB", 1.3, FLOOR)],
         run: Run::Shared(|system, scale, round| produce::pipelined(system, scale, round, 256 << 10, 1, 1)),
@@ -298,7 +298,7 @@ const ONE_NODE: &[Work] = &[
     Work {
         id: "single-64",
         row: 5,
-        title: "single records of 100 B, 64 connections, acks=1",
+        title: "produce single 100 B records, 64 connections, acks=1",
         columns: REQUESTS,
         goals: &[at_most("CPU µs/request", 1.0 / 3.0, KAFKA), at_most("CPU µs/request", 1.3, FLOOR)],
         run: Run::Shared(latency::single_records),
@@ -306,7 +306,7 @@ const ONE_NODE: &[Work] = &[
     Work {
         id: "one-at-a-time",
         row: 6,
-        title: "one producer, one request of 1 KiB at a time, acks=1",
+        title: "synchronous produce, 1 KiB requests, 1 producer, acks=1",
         columns: REQUESTS,
         goals: &[at_most("CPU µs/request", 0.25, KAFKA)],
         run: Run::Shared(|system, scale, round| latency::one_at_a_time(system, scale, round, 1)),
@@ -314,7 +314,7 @@ const ONE_NODE: &[Work] = &[
     Work {
         id: "open-loop",
         row: 7,
-        title: "2,000 requests/s of 1 KiB, open loop, 8 connections, acks=1",
+        title: "produce 1 KiB requests at 2,000/s, open loop, 8 connections, acks=1",
         columns: REQUESTS,
         goals: &[
             at_most("p99 µs", 0.25, KAFKA),
@@ -326,7 +326,7 @@ const ONE_NODE: &[Work] = &[
     Work {
         id: "metadata",
         row: 14,
-        title: "metadata of one topic, 8 connections",
+        title: "Metadata requests for 1 topic, 8 connections",
         columns: REQUESTS,
         goals: &[at_most("CPU µs/request", 0.25, KAFKA)],
         run: Run::Shared(latency::metadata),
@@ -338,7 +338,7 @@ const THREE_NODES: &[Work] = &[
     Work {
         id: "replicated-16k",
         row: 4,
-        title: "produce 16 KiB batches, 3 replicas, acks=all, 5 under way",
+        title: "produce 16 KiB batches, 3 replicas, acks=all, 5 in flight",
         columns: THROUGHPUT,
         goals: &[at_least("MB/s", 4.0, KAFKA), at_most("CPU s/GB", 1.0 / 6.0, KAFKA)],
         run: Run::Shared(|system, scale, round| produce::pipelined(system, scale, round, 16 << 10, -1, 3)),
@@ -346,7 +346,7 @@ const THREE_NODES: &[Work] = &[
     Work {
         id: "replicated-256k",
         row: 4,
-        title: "produce 256 KiB batches, 3 replicas, acks=all, 5 under way",
+        title: "produce 256 KiB batches, 3 replicas, acks=all, 5 in flight",
         columns: THROUGHPUT,
         goals: &[at_least("MB/s", 2.5, KAFKA), at_most("CPU s/GB", 1.5, FLOOR)],
         run: Run::Shared(|system, scale, round| produce::pipelined(system, scale, round, 256 << 10, -1, 3)),
@@ -354,7 +354,7 @@ const THREE_NODES: &[Work] = &[
     Work {
         id: "replicated-one-at-a-time",
         row: 6,
-        title: "one producer, one request of 1 KiB at a time, 3 replicas, acks=all",
+        title: "synchronous produce, 1 KiB requests, 1 producer, 3 replicas, acks=all",
         columns: REQUESTS,
         goals: &[at_most("CPU µs/request", 0.25, KAFKA), at_most("p50 µs", 0.5, KAFKA)],
         run: Run::Shared(|system, scale, round| latency::one_at_a_time(system, scale, round, -1)),
@@ -362,7 +362,7 @@ const THREE_NODES: &[Work] = &[
     Work {
         id: "replicated-open-loop",
         row: 7,
-        title: "2,000 requests/s of 1 KiB, open loop, 8 connections, 3 replicas, acks=all",
+        title: "produce 1 KiB requests at 2,000/s, open loop, 8 connections, 3 replicas, acks=all",
         columns: REQUESTS,
         goals: &[
             at_most("p99 µs", 0.25, KAFKA),
@@ -452,7 +452,7 @@ fn costs(spent: &Spent, bytes: usize, requests: usize) -> Found {
     let found = Found::default()
         .with("MB/s", bytes as f64 / 1e6 / seconds)
         .with("requests/s", requests as f64 / seconds)
-        .with("load's own CPU µs/request", spent.own.as_secs_f64() * 1e6 / requests as f64);
+        .with("load generator CPU µs/request", spent.own.as_secs_f64() * 1e6 / requests as f64);
     if spent.cpu.is_zero() {
         return found;
     }

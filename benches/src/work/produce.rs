@@ -18,8 +18,8 @@ const DEPTH: usize = 5;
 pub const SUSTAINED: Work = Work {
     id: "produce-sustained",
     row: 2,
-    title: "produce 12 GiB in 256 KiB batches, acks=1, beside the same bytes written without a broker",
-    columns: &["MB/s", "bare disk MB/s", "times the bare disk", "CPU s/GB", "p50 µs", "p99 µs"],
+    title: "produce 12 GiB in 256 KiB batches, acks=1, compared with raw disk writes",
+    columns: &["MB/s", "raw disk MB/s", "broker ÷ raw disk", "CPU s/GB", "p50 µs", "p99 µs"],
     goals: &[],
     run: Run::Alone(sustained),
 };
@@ -64,7 +64,7 @@ fn sustained(programs: &Programs, kind: &Kind, scale: &Scale) -> Result<Found> {
     let (latencies, spent) = spent(&system.pids(), || closed::produce_all(&leaders, &work))?;
     let found = costs(&spent, requests * batch.len(), requests).with_latency(&latencies);
     let times = found.figures["MB/s"] / bare;
-    Ok(found.with("bare disk MB/s", bare).with("times the bare disk", times))
+    Ok(found.with("raw disk MB/s", bare).with("broker ÷ raw disk", times))
 }
 
 /// Throughput in MB/s of writing a file like a log, as fast as the kernel allows.

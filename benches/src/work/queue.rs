@@ -35,22 +35,22 @@ const fn work(
 pub const WORKS: &[Work] = &[
     work(
         "queue-1-single",
-        "1 member that acknowledges each record; latency from produce to acknowledgement, at 200 records/s",
+        "1 member, per-record acknowledgement; produce-to-acknowledgement latency at 200 records/s",
         |system, scale, round| queue(system, scale, round, SINGLE, 1),
     ),
     work(
         "queue-8-single",
-        "8 members that acknowledge each record; latency at 200 records/s",
+        "8 members, per-record acknowledgement; latency at 200 records/s",
         |system, scale, round| queue(system, scale, round, SINGLE, 8),
     ),
     work(
         "queue-1-batches",
-        "1 member that acknowledges batches; latency at 2,000 records/s",
+        "1 member, batch acknowledgement; latency at 2,000 records/s",
         |system, scale, round| queue(system, scale, round, BATCHES, 1),
     ),
     work(
         "queue-8-batches",
-        "8 members that acknowledge batches; latency at 2,000 records/s",
+        "8 members, batch acknowledgement; latency at 2,000 records/s",
         |system, scale, round| queue(system, scale, round, BATCHES, 8),
     ),
 ];

@@ -44,14 +44,14 @@ pub const WORKS: &[Work] = &[
     Work {
         id: "heartbeats",
         row: 11,
-        title: "1,000 groups of one member that heartbeat every 3 s",
+        title: "1,000 single-member groups, 3 s heartbeat interval",
         columns: &["CPU %", "MiB"],
         goals: &[at_most("CPU %", 0.2, KAFKA)],
         run: Run::Alone(heartbeats),
     },
 ];
 
-const PARTITION_COLUMNS: &[&str] = &["created after s", "produced over all after s", "MiB", "idle CPU %"];
+const PARTITION_COLUMNS: &[&str] = &["creation time s", "produce to all partitions s", "MiB", "idle CPU %"];
 const PARTITION_GOALS: &[Goal] = &[at_most("MiB", 0.1, KAFKA), at_most("idle CPU %", 0.1, KAFKA)];
 
 fn alone(programs: &Programs, kind: &Kind) -> Result<System> {
@@ -106,8 +106,8 @@ fn partitions(programs: &Programs, kind: &Kind, scale: &Scale, count: i32) -> Re
     }
     let produced = begun.elapsed();
     Ok(Found::default()
-        .with("created after s", created.as_secs_f64())
-        .with("produced over all after s", produced.as_secs_f64())
+        .with("creation time s", created.as_secs_f64())
+        .with("produce to all partitions s", produced.as_secs_f64())
         .with("idle CPU %", idle(&system, scale)?)
         .with("MiB", system.resident()?))
 }

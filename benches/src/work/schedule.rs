@@ -20,19 +20,19 @@ pub const WORKS: &[Work] = &[
     Work {
         id: "schedule-at-once",
         row: 19,
-        title: "scheduled records of 100 B that are all due at the same time",
-        columns: &["records/s in", "records/s out", "bytes of memory/record"],
+        title: "scheduled 100 B records, all due at once",
+        columns: &["scheduled records/s", "delivered records/s", "memory bytes/record"],
         goals: &[
-            Goal { figure: "records/s in", bound: Bound::AtLeast(RATE as f64), of: None },
-            Goal { figure: "records/s out", bound: Bound::AtLeast(RATE as f64), of: None },
-            absolute("bytes of memory/record", 100.0),
+            Goal { figure: "scheduled records/s", bound: Bound::AtLeast(RATE as f64), of: None },
+            Goal { figure: "delivered records/s", bound: Bound::AtLeast(RATE as f64), of: None },
+            absolute("memory bytes/record", 100.0),
         ],
         run: Run::Alone(at_once),
     },
     Work {
         id: "schedule-steady",
         row: 19,
-        title: "50,000 records/s of 100 B, scheduled 2 s ahead; latency from the due time to the consumer",
+        title: "100 B records at 50,000/s, scheduled 2 s ahead; latency from due time to delivery",
         columns: &["CPU µs/record", "p50 µs", "p99 µs"],
         goals: &[absolute("p99 µs", 100_000.0)],
         run: Run::Alone(steady),
@@ -93,9 +93,9 @@ fn at_once(programs: &Programs, kind: &Kind, scale: &Scale) -> Result<Found> {
     let delivered = records + records / 10;
     let (_, drained) = spent(&system.pids(), || delivered_late(&system, delivered, |_| due))?;
     Ok(Found::default()
-        .with("records/s in", records as f64 / filled.wall.as_secs_f64())
-        .with("records/s out", delivered as f64 / drained.wall.as_secs_f64())
-        .with("bytes of memory/record", memory / records as f64))
+        .with("scheduled records/s", records as f64 / filled.wall.as_secs_f64())
+        .with("delivered records/s", delivered as f64 / drained.wall.as_secs_f64())
+        .with("memory bytes/record", memory / records as f64))
 }
 
 fn steady(programs: &Programs, kind: &Kind, scale: &Scale) -> Result<Found> {

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 pub const WORKS: &[Work] = &[
     work(
         "start-empty",
-        "start with one empty topic",
+        "startup with 1 empty topic",
         &[acknowledges_within(100.0)],
         |programs, kind, scale| {
             start(programs, kind, scale, Left { gigabytes: 0, is_killed: false, is_cold: false })
@@ -22,19 +22,19 @@ pub const WORKS: &[Work] = &[
     ),
     work(
         "start-clean",
-        "start with 10 GB, after a clean stop, page cache warm",
+        "startup with 10 GB after a clean shutdown, warm page cache",
         &[acknowledges_within(300.0)],
         |programs, kind, scale| start(programs, kind, scale, Left { is_killed: false, ..LEFT }),
     ),
     work(
         "start-killed",
-        "start with 10 GB, after kill -9, page cache warm",
+        "startup with 10 GB after kill -9, warm page cache",
         &[acknowledges_within(1000.0)],
         |programs, kind, scale| start(programs, kind, scale, LEFT),
     ),
     work(
         "start-clean-cold",
-        "start with 10 GB, after a clean stop, none of it in the page cache",
+        "startup with 10 GB after a clean shutdown, cold page cache",
         &[],
         |programs, kind, scale| {
             start(programs, kind, scale, Left { is_killed: false, is_cold: true, ..LEFT })
@@ -42,7 +42,7 @@ pub const WORKS: &[Work] = &[
     ),
     work(
         "start-killed-cold",
-        "start with 10 GB, after kill -9, none of it in the page cache",
+        "startup with 10 GB after kill -9, cold page cache",
         &[],
         |programs, kind, scale| start(programs, kind, scale, Left { is_cold: true, ..LEFT }),
     ),
@@ -55,10 +55,10 @@ const fn work(id: &'static str, title: &'static str, goals: &'static [Goal], run
 }
 
 const fn acknowledges_within(ms: f64) -> Goal {
-    absolute("acknowledges after ms", ms)
+    absolute("first ack ms", ms)
 }
 
-const COLUMNS: &[&str] = &["accepts after ms", "acknowledges after ms", "kcat has produced after ms", "MiB"];
+const COLUMNS: &[&str] = &["first connection ms", "first ack ms", "first kcat produce ms", "MiB"];
 /// Kafka waits for the registration of a killed broker to expire.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -90,11 +90,11 @@ fn start(programs: &Programs, kind: &Kind, scale: &Scale, left: Left) -> Result<
         (accepts, acknowledges, kcat.map(|kcat| kcat.join().expect("it does not panic")))
     });
     let found = Found::default()
-        .with("accepts after ms", 1e3 * accepts?.as_secs_f64())
-        .with("acknowledges after ms", 1e3 * acknowledges?.as_secs_f64())
+        .with("first connection ms", 1e3 * accepts?.as_secs_f64())
+        .with("first ack ms", 1e3 * acknowledges?.as_secs_f64())
         .with("MiB", system.resident()?);
     Ok(match kcat.transpose()? {
-        Some(kcat) => found.with("kcat has produced after ms", 1e3 * kcat.as_secs_f64()),
+        Some(kcat) => found.with("first kcat produce ms", 1e3 * kcat.as_secs_f64()),
         None => found,
     })
 }

@@ -15,15 +15,15 @@ use std::time::{Duration, Instant};
 pub const WORK: Work = Work {
     id: "three-nodes",
     row: 10,
-    title: "10,000 partitions of three replicas on three nodes, one of which is killed",
+    title: "10,000 partitions, 3 replicas, 1 of 3 nodes killed",
     columns: &[
-        "created after s",
+        "creation time s",
         "MiB per node",
         "idle CPU % per node",
-        "led by others after ms",
-        "acknowledged after ms",
+        "leader failover ms",
+        "produce recovery ms",
     ],
-    goals: &[absolute("led by others after ms", 5000.0)],
+    goals: &[absolute("leader failover ms", 5000.0)],
     run: Run::Alone(one_killed),
 };
 
@@ -52,11 +52,11 @@ fn one_killed(programs: &Programs, kind: &Kind, scale: &Scale) -> Result<Found> 
         produce_to_all(leader, partitions, &batch, begun + TIMEOUT)?;
     }
     Ok(Found::default()
-        .with("created after s", created.as_secs_f64())
+        .with("creation time s", created.as_secs_f64())
         .with("MiB per node", resident / NODES as f64)
         .with("idle CPU % per node", idle / NODES as f64)
-        .with("led by others after ms", 1e3 * led.as_secs_f64())
-        .with("acknowledged after ms", 1e3 * begun.elapsed().as_secs_f64()))
+        .with("leader failover ms", 1e3 * led.as_secs_f64())
+        .with("produce recovery ms", 1e3 * begun.elapsed().as_secs_f64()))
 }
 
 type Partition<'a> = (&'a str, i32);

@@ -20,7 +20,7 @@ pub const WORKS: &[Work] = &[
     Work {
         id: "tls-produce-16k",
         row: 17,
-        title: "produce 16 KiB batches over TLS 1.3, acks=1, 5 under way",
+        title: "produce 16 KiB batches over TLS 1.3, acks=1, 5 in flight",
         columns: COLUMNS,
         goals: &[at_most(1.0 / 3.0)],
         run: Run::Shared(produce),

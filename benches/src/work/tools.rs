@@ -21,40 +21,40 @@ pub const WORKS: &[Work] = &[
     Work {
         id: "tools-producer-perf",
         row: 15,
-        title: "kafka-producer-perf-test.sh, records of 1 KiB, acks=1",
-        columns: &["MB/s", "broker's CPU s/GB", "p50 ms", "p99 ms", "p99.9 ms"],
+        title: "kafka-producer-perf-test.sh, 1 KiB records, acks=1",
+        columns: &["MB/s", "broker CPU s/GB", "p50 ms", "p99 ms", "p99.9 ms"],
         goals: &[],
         run: Run::Client(Client::KafkaTools, producer_perf),
     },
     Work {
         id: "tools-consumer-perf",
         row: 15,
-        title: "kafka-consumer-perf-test.sh, records of 1 KiB in batches of 16 KiB",
-        columns: &["MB/s", "broker's CPU s/GB"],
+        title: "kafka-consumer-perf-test.sh, 1 KiB records in 16 KiB batches",
+        columns: &["MB/s", "broker CPU s/GB"],
         goals: &[],
         run: Run::Client(Client::KafkaTools, consumer_perf),
     },
     Work {
         id: "tools-e2e-latency",
         row: 15,
-        title: "kafka-e2e-latency.sh, one record of 1 KiB at a time, acks=1",
-        columns: &["average ms", "p50 ms", "p99 ms", "p99.9 ms", "broker's CPU µs/record"],
+        title: "kafka-e2e-latency.sh, one 1 KiB record at a time, acks=1",
+        columns: &["average ms", "p50 ms", "p99 ms", "p99.9 ms", "broker CPU µs/record"],
         goals: &[],
         run: Run::Client(Client::KafkaTools, e2e_latency),
     },
     Work {
         id: "tools-kcat-producer",
         row: 15,
-        title: "librdkafka: kcat produces lines of 1 KiB, acks=1",
-        columns: &["MB/s", "broker's CPU s/GB"],
+        title: "librdkafka: kcat produces 1 KiB records, acks=1",
+        columns: &["MB/s", "broker CPU s/GB"],
         goals: &[],
         run: Run::Client(Client::Kcat, kcat_producer),
     },
     Work {
         id: "tools-kcat-consumer",
         row: 15,
-        title: "librdkafka: kcat consumes records of 1 KiB in batches of 16 KiB",
-        columns: &["MB/s", "broker's CPU s/GB"],
+        title: "librdkafka: kcat consumes 1 KiB records in 16 KiB batches",
+        columns: &["MB/s", "broker CPU s/GB"],
         goals: &[],
         run: Run::Client(Client::Kcat, kcat_consumer),
     },
@@ -106,7 +106,7 @@ fn e2e_latency(system: &System, scale: &Scale, round: usize) -> Result<Found> {
             .with("p50 ms", after(&said, "50th = ")?)
             .with("p99 ms", after(&said, " 99th = ")?)
             .with("p99.9 ms", after(&said, "99.9th = ")?);
-        Ok(with_cpu(found, &spent, "broker's CPU µs/record", 1e6 / records as f64))
+        Ok(with_cpu(found, &spent, "broker CPU µs/record", 1e6 / records as f64))
     })
 }
 
@@ -175,7 +175,7 @@ fn lines(count: usize) -> Result<File> {
 
 fn throughput(spent: &Spent, bytes: usize, bytes_per_second: f64) -> Found {
     let found = Found::default().with("MB/s", bytes_per_second / 1e6);
-    with_cpu(found, spent, "broker's CPU s/GB", 1e9 / bytes as f64)
+    with_cpu(found, spent, "broker CPU s/GB", 1e9 / bytes as f64)
 }
 
 /// Adds the CPU time per unit, except for a broker at an address.

@@ -41,13 +41,13 @@ const CPU_AND_LATENCY: &[super::Goal] =
     &[at_most("CPU µs/transaction", 0.25, KAFKA), at_most("commit p50 µs", 0.5, KAFKA)];
 
 pub const ONE_NODE: &[Work] = &[
-    work("transactions-1", "transactions of 1 record, 8 producers", CPU, |system, scale, round| {
+    work("transactions-1", "1 record per transaction, 8 producers", CPU, |system, scale, round| {
         transactions(system, scale, round, 1)
     }),
-    work("transactions-10", "transactions of 10 records, 8 producers", CPU, |system, scale, round| {
+    work("transactions-10", "10 records per transaction, 8 producers", CPU, |system, scale, round| {
         transactions(system, scale, round, 10)
     }),
-    work("transactions-100", "transactions of 100 records, 8 producers", CPU, |system, scale, round| {
+    work("transactions-100", "100 records per transaction, 8 producers", CPU, |system, scale, round| {
         transactions(system, scale, round, 100)
     }),
 ];
@@ -55,19 +55,19 @@ pub const ONE_NODE: &[Work] = &[
 pub const THREE_NODES: &[Work] = &[
     work(
         "replicated-transactions-1",
-        "transactions of 1 record, 3 replicas, 8 producers",
+        "1 record per transaction, 3 replicas, 8 producers",
         CPU_AND_LATENCY,
         |system, scale, round| transactions(system, scale, round, 1),
     ),
     work(
         "replicated-transactions-10",
-        "transactions of 10 records, 3 replicas, 8 producers",
+        "10 records per transaction, 3 replicas, 8 producers",
         CPU_AND_LATENCY,
         |system, scale, round| transactions(system, scale, round, 10),
     ),
     work(
         "replicated-transactions-100",
-        "transactions of 100 records, 3 replicas, 8 producers",
+        "100 records per transaction, 3 replicas, 8 producers",
         CPU_AND_LATENCY,
         |system, scale, round| transactions(system, scale, round, 100),
     ),
