@@ -27,7 +27,7 @@ Priority: optional
 Depends: adduser, libc6 (>= 2.34), libgcc-s1
 Recommends: ca-certificates
 Installed-Size: $(du -sk "$work" | cut -f1)
-Description: Kafka-compatible log server
+Description: Kafka-compatible message broker
  A single binary that works with Apache Kafka clients, tools and file formats.
 CONTROL
 mkdir -p target
