@@ -1,17 +1,13 @@
 //! The quotas of a request's client: how long to wait before the next request (KIP-124, KIP-219, KIP-599).
 
-use super::ApiReply;
 use super::context::{Context, ServingNode};
-use super::response_fields::ResponseFields;
 use common::metrics::{REQUESTS, RequestKind};
 use common::quota::{ClientLimits, ClientPace, QuotaBucket};
 use kafka_protocol::messages::ApiKey;
-use kafka_protocol::protocol::{Encodable, HeaderVersion, Message};
-use std::future::poll_fn;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
+use transport::wire::ClientInfo;
 
 /// The longest wait because of `request_percentage`, as in Kafka.
 const MAX_REQUEST_WAIT: Duration = Duration::from_secs(1);
@@ -24,41 +20,56 @@ impl<N: ServingNode> Context<N> {
     }
 }
 
-/// Runs the handler of a request with this key and number of bytes, and pauses the connection if the client exceeds a
-/// quota.
-pub async fn run<T>(
-    api_key: i16,
-    bytes: usize,
-    handler: impl Future<Output = ApiReply<T>>,
-    pace: &ClientPace,
-    limits: &ClientLimits,
-) -> ApiReply<T>
-where
-    T: Message + Encodable + HeaderVersion + ResponseFields + Send + 'static,
-{
-    let (reply, busy) = with_busy_time(handler).await;
-    if pace.is_exempt() { reply } else { reply.throttled(charge(api_key, bytes, busy, pace, limits)) }
+/// Measures one request of a client that has quotas.
+pub struct RequestMeter {
+    limits: Arc<ClientLimits>,
+    client: Arc<ClientInfo>,
+    /// The time for which the handler has used its thread.
+    busy: Duration,
 }
 
-/// Charges a request to the quotas. Returns the throttle time.
-fn charge(api_key: i16, bytes: usize, busy: Duration, pace: &ClientPace, limits: &ClientLimits) -> Duration {
-    limits.request_time.iter().for_each(|bucket| bucket.take(busy.as_secs_f64()));
-    let time_wait = pause(pace, &limits.request_time, MAX_REQUEST_WAIT);
-    let other_wait = match ApiKey::try_from(api_key) {
-        Ok(ApiKey::Produce) => {
-            if !pace.take_counted() {
-                limits.produced_bytes.iter().for_each(|bucket| bucket.take(bytes as f64));
+impl RequestMeter {
+    pub fn new(limits: Arc<ClientLimits>, client: Arc<ClientInfo>) -> RequestMeter {
+        RequestMeter { limits, client, busy: Duration::ZERO }
+    }
+
+    /// Runs one step of the handler. Without a meter, the clock is not read.
+    pub fn time<T>(meter: &mut Option<RequestMeter>, step: impl FnOnce() -> T) -> T {
+        let timing = meter.as_mut().map(|meter| (meter, Instant::now()));
+        let outcome = step();
+        if let Some((meter, begun)) = timing {
+            meter.busy += begun.elapsed();
+        }
+        outcome
+    }
+
+    /// Charges a request with this key and size, and pauses the connection if the client exceeds a quota. Returns the
+    /// throttle time, or `None` if the client is exempt.
+    #[inline(never)]
+    pub fn charge(self, api_key: i16, bytes: usize) -> Option<Duration> {
+        let RequestMeter { limits, client, busy } = self;
+        let pace = &client.pace;
+        if pace.is_exempt() {
+            return None;
+        }
+        limits.request_time.iter().for_each(|bucket| bucket.take(busy.as_secs_f64()));
+        let time_wait = pause(pace, &limits.request_time, MAX_REQUEST_WAIT);
+        let other_wait = match ApiKey::try_from(api_key) {
+            Ok(ApiKey::Produce) => {
+                if !pace.take_counted() {
+                    limits.produced_bytes.iter().for_each(|bucket| bucket.take(bytes as f64));
+                }
+                pause(pace, &limits.produced_bytes, Duration::MAX)
             }
-            pause(pace, &limits.produced_bytes, Duration::MAX)
-        }
-        Ok(ApiKey::CreateTopics | ApiKey::DeleteTopics | ApiKey::CreatePartitions) => {
-            pause(pace, &limits.mutations, Duration::MAX)
-        }
-        _ => Duration::ZERO,
-    };
-    let longest = time_wait.max(other_wait);
-    REQUESTS.throttled(RequestKind::Api(api_key), longest);
-    longest
+            Ok(ApiKey::CreateTopics | ApiKey::DeleteTopics | ApiKey::CreatePartitions) => {
+                pause(pace, &limits.mutations, Duration::MAX)
+            }
+            _ => Duration::ZERO,
+        };
+        let longest = time_wait.max(other_wait);
+        REQUESTS.throttled(RequestKind::Api(api_key), longest);
+        Some(longest)
+    }
 }
 
 /// Pauses the client for at most `max` if it exceeds the quota. Returns for how long.
@@ -67,19 +78,6 @@ fn pause(pace: &ClientPace, quota: &Option<Arc<QuotaBucket>>, max: Duration) -> 
     let wait = quota.wait().min(max);
     pace.pause(quota, wait);
     wait
-}
-
-/// Runs `work`, and returns the time for which it has used its thread.
-async fn with_busy_time<T>(work: impl Future<Output = T>) -> (T, Duration) {
-    let mut work = pin!(work);
-    let mut busy = Duration::ZERO;
-    poll_fn(|cx| {
-        let begun = Instant::now();
-        let polled = work.as_mut().poll(cx);
-        busy += begun.elapsed();
-        polled.map(|done| (done, busy))
-    })
-    .await
 }
 
 /// The quota for creating and deleting partitions, in one request.

@@ -2,13 +2,15 @@
 
 use super::context::{BrokerContext, Context, Node, ServingNode};
 use super::groups::serve_bare_heartbeat;
-use super::limits;
+use super::limits::RequestMeter;
 use super::produce::{serve_group, serve_single, serve_singles};
 use super::response_fields::{ResponseFields, response_fields};
 use super::{Api, ApiReply, sasl, transactions, versions};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kafka_protocol::protocol::Request;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use transport::messages::apis::api_name;
 use transport::messages::*;
@@ -251,16 +253,13 @@ where
         Ok(request) => request,
         Err(closing) => return closing,
     };
-    let limits = cx.limits();
-    let client = limits.is_some().then(|| cx.peer.clone());
-    let reply = async { request.handle(cx).await.unwrap_or_else(|code| ApiReply::Now(A::refuse(code))) };
-    let reply = match limits.zip(client) {
-        None => reply.await,
-        // Boxed, because clusters without quotas need no memory for it.
-        Some((quotas, client)) => {
-            Box::pin(limits::run(A::KEY, request_bytes, reply, &client.pace, &quotas)).await
-        }
-    };
+    let mut meter = cx.limits().map(|limits| RequestMeter::new(limits, cx.peer.clone()));
+    let mut handler = pin!(request.handle(cx));
+    let handled = poll_fn(|task| RequestMeter::time(&mut meter, || handler.as_mut().poll(task))).await;
+    let mut reply = handled.unwrap_or_else(|code| ApiReply::Now(A::refuse(code)));
+    if let Some(wait) = meter.and_then(|meter| meter.charge(A::KEY, request_bytes)) {
+        reply = reply.throttled(wait);
+    }
     reply.outgoing(envelope, timer)
 }
 
