@@ -29,6 +29,7 @@ enum ConfigAction {
     /// Shows the settings that differ from the defaults
     #[command(alias = "describe")]
     Show {
+        #[arg(value_name = "RESOURCE_TYPE")]
         owner: ConfigOwner,
         name: String,
         /// Includes settings that are at their default values
@@ -38,9 +39,10 @@ enum ConfigAction {
     /// Changes settings at run time
     #[command(
         group(ArgGroup::new("change").required(true).multiple(true)),
-        override_usage = "drave config set [OPTIONS] <OWNER> <NAME> <key=value|--reset <key>>..."
+        override_usage = "drave config set [OPTIONS] <RESOURCE_TYPE> <NAME> <key=value|--reset <key>>..."
     )]
     Set {
+        #[arg(value_name = "RESOURCE_TYPE")]
         owner: ConfigOwner,
         /// The resource name. For nodes, `default` sets the cluster-wide default
         name: String,

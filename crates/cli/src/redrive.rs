@@ -10,6 +10,7 @@ use super::group::{PartitionChoice, inactive_group, leaders};
 use super::output::{Table, stderr};
 use super::screen::Screen;
 use crate::client::{ClusterClient, ConfigOwner, Destination, OffsetAt, PartitionPlace, RedriveOutcome};
+use crate::config::QUEUE_GROUPS;
 use common::types::{ErrorCode, GivenUpIndex, GivenUpRange, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -284,10 +285,8 @@ async fn commit_deletes_copies(
         Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => return Ok(false),
         configs => configs?,
     };
-    let groups = configs
-        .into_iter()
-        .flat_map(|(_, configs)| configs)
-        .find(|config| config.name == "drave.queue.groups");
+    let groups =
+        configs.into_iter().flat_map(|(_, configs)| configs).find(|config| config.name == QUEUE_GROUPS);
     let groups = groups.and_then(|config| config.value).unwrap_or_default();
     if !groups.split(',').any(|group| group.trim() == progress_group) {
         return Ok(false);

@@ -1,6 +1,7 @@
 //! The settings with which a topic would delete or reject copied or imported records.
 
 use crate::client::{ClientError, ClusterClient};
+use crate::config::QUEUE_GROUPS;
 use crate::waiting::DescribedSettings;
 use common::seam::Clock;
 use std::collections::BTreeMap;
@@ -54,7 +55,7 @@ impl TopicLimits {
 
     /// Queues and schedules keep records until they are delivered.
     pub fn is_exempt_from_retention(&self) -> bool {
-        ["drave.queue.groups", "drave.schedule.target"]
+        [QUEUE_GROUPS, "drave.schedule.target"]
             .iter()
             .any(|key| self.0.get(*key).is_some_and(|value| !value.is_empty()))
     }
