@@ -24,10 +24,12 @@ mod lost_logs;
 mod missing;
 mod moves;
 mod removal;
+mod role_change;
 mod set_aside;
 
 use confirm::ConfirmationState;
 pub use confirm::Confirmations;
+pub use role_change::{Role, RoleChange, step_down_offline};
 
 use super::changes::{BackgroundTask, DirtyMarker};
 use super::checkpoint;
@@ -36,7 +38,7 @@ use super::replica::{CheckpointValues, Replica, ReplicaSettings};
 use super::state::{Assignment, RoleTransition};
 use super::table::{OfflinePartition, PartitionSlot, PartitionTable};
 use common::config::BrokerConfig;
-use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, Mono, Now, TopicPartition, Uuid};
+use common::types::{BrokerEpoch, BrokerId, Mono, Now, TopicPartition, Uuid};
 use config::TopicSettings;
 use disk_inventory::{CheckpointedOffsets, DiskInventory};
 use metadata::MetadataImage;
@@ -55,45 +57,6 @@ use tokio::sync::mpsc;
 
 /// Most directories removed, and most logs opened, before the next image is applied.
 const BATCH_SIZE: usize = 64;
-
-/// A new role of this broker in a partition.
-#[derive(Clone, Debug)]
-pub struct RoleChange {
-    pub id: TopicPartition,
-    pub topic: Arc<str>,
-    pub epoch: LeaderEpoch,
-    pub role: Role,
-}
-
-/// The role of this broker in a partition.
-#[derive(Clone, Debug)]
-pub enum Role {
-    Leads(Arc<Replica>),
-    /// Without a leader, the replica waits for an election.
-    Follows {
-        replica: Arc<Replica>,
-        leader: Option<BrokerId>,
-    },
-    Gone,
-}
-
-impl RoleChange {
-    /// With the highest epoch, so that no older image overrides it. Callers may set another epoch.
-    fn of(replica: &Replica, role: Role) -> RoleChange {
-        RoleChange { id: replica.id(), topic: replica.topic().clone(), epoch: LeaderEpoch::MAX, role }
-    }
-}
-
-/// Ends leaderships in log directories that have failed, so that requests waiting on them fail, and reports each on
-/// `roles`. Idempotent.
-pub fn step_down_offline(table: &PartitionTable, roles: &mpsc::UnboundedSender<RoleChange>) {
-    let replicas = table.all();
-    for replica in replicas.iter().filter(|replica| !replica.dir().is_online()) {
-        replica.step_down();
-        // The receiver is gone only while the broker stops.
-        let _ = roles.send(RoleChange::of(replica, Role::Gone));
-    }
-}
 
 /// The parts of the broker that a reconciler uses.
 pub struct ReconcilerContext {
