@@ -12,10 +12,6 @@ use common::types::{
 };
 use std::collections::{BTreeMap, HashMap};
 
-/// The leader epoch until the first read. Kafka has 0 there, which is also the epoch of a partition's first leader.
-/// That leader could then write its state of a deleted group to a new group with the same name.
-const NO_LEADER: LeaderEpoch = LeaderEpoch::NONE;
-
 /// The reply to a request, and the events that must be committed before it is sent.
 pub type ShareStateStep<R> = Result<(R, Vec<ShareStateEvent>), ErrorCode>;
 
@@ -83,7 +79,9 @@ impl ShareStateMachine {
             }
             Some(stored) if stored.state.state_epoch == state_epoch => return Ok(((), vec![])),
             Some(stored) => (stored.epoch + 1, stored.state.leader_epoch),
-            None => (0, NO_LEADER),
+            // Kafka has leader epoch 0 until the first read, which is also the epoch of a partition's first leader.
+            // That leader could then write its state of a deleted group to a new group with the same name.
+            None => (0, LeaderEpoch::NONE),
         };
         let delivery_complete_count = if start_offset.is_some() { 0 } else { UNKNOWN_COUNT };
         let batches = vec![];
