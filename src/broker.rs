@@ -27,7 +27,7 @@ pub use error::BrokerError;
 
 use crate::api::{ControllerContext, Node};
 use crate::net::{ConnectionSettings, NodeCheck, Server};
-use common::config::Loaded;
+use common::config::{Loaded, METADATA_DIR};
 use common::seam;
 use components::BrokerComponents;
 use directory_locks::DirectoryLocks;
@@ -207,7 +207,7 @@ impl Broker {
 
 /// An upgrade must not stop a node whose settings an earlier release accepted. `drave status` warns about those.
 fn check_settings(components: &BrokerComponents) -> Result<(), BrokerError> {
-    let dir = components.config.metadata_log_dir.join(metadata_dir::DIRECTORY);
+    let dir = components.config.metadata_log_dir.join(METADATA_DIR);
     if metadata_dir::is_from_earlier_release(&*components.env.disk, &dir)? {
         return Ok(());
     }

@@ -79,7 +79,7 @@ fn run_program() -> ExitCode {
 }
 
 fn run_command(command: ProgramCommand) -> ExitCode {
-    match command.run() {
+    match command.run(raft::check_files) {
         Err(error) => command_failed(&error),
         Ok(()) => ExitCode::SUCCESS,
     }

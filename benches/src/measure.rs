@@ -36,6 +36,14 @@ pub fn resident(pid: u32) -> Result<f64> {
     Ok(kib.context("no VmRSS")? / 1024.0)
 }
 
+/// Bytes that a process has read from devices, not from the page cache.
+pub fn read_bytes(pid: u32) -> Result<u64> {
+    let path = format!("/proc/{pid}/io");
+    let counters = std::fs::read_to_string(&path).with_context(|| format!("{path} cannot be read"))?;
+    let bytes = counters.lines().find_map(|line| line.strip_prefix("read_bytes:"));
+    Ok(bytes.context("no read_bytes")?.trim().parse()?)
+}
+
 /// Wall time of some work, with the CPU time of the measured processes and of this load generator.
 #[derive(Clone, Copy, Debug)]
 pub struct Spent {

@@ -47,6 +47,15 @@ groups:
         expr: drave_log_directory_unresponsive_seconds > 10
         annotations:
           summary: "The disk holding {{ $labels.logDirectory }} on {{ $labels.instance }} is not responding"
+      - alert: DiskSuspect
+        expr: increase(drave_damage_findings_total[1h]) > 0 or on (instance) drave_problems{kind="damage",severity="warning"} > 0
+        annotations:
+          summary: "{{ $labels.instance }} has found damaged files, or its scrubber is behind: check its log and its disks"
+      - alert: ReplicaDamaged
+        expr: drave_damaged_replicas > 0
+        for: 5m
+        annotations:
+          summary: "{{ $value }} replicas on {{ $labels.instance }} are damaged and not repaired: `drave status` shows the offsets and the remedy"
       - alert: GroupFallsBehind
         expr: max by (consumergroup, topic) (drave_consumergroup_lag_seconds) > 600
         for: 10m

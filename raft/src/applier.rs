@@ -130,7 +130,7 @@ fn store(snapshots: &Snapshots, meta: SnapshotMeta, data: &Data) -> io::Result<B
 }
 
 fn to_raft(stored: Stored) -> RaftSnapshot {
-    Snapshot { meta: stored.meta, snapshot: Data::Stored(stored.data) }
+    Snapshot { meta: stored.meta, snapshot: stored.data }
 }
 
 /// Tells openraft that there is no new snapshot.

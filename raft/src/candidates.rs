@@ -96,6 +96,13 @@ impl Candidates {
         }
     }
 
+    /// Whether a log that matches that of the leader of `term` up to `last` has all committed entries. A leader knows
+    /// them only once it has committed an entry of its own term.
+    pub fn has_all_committed(&self, term: u64, last: Option<LogId>) -> bool {
+        let committed = self.0.lock().committed;
+        last >= committed && committed.is_some_and(|entry| entry.leader_id.term == term)
+    }
+
     /// Whether this member may count a vote for its `own` request.
     pub fn may_lead(&self, own: &VoteRequest<Types>) -> bool {
         if let Some(started) = self.0.lock().started.as_mut().filter(|started| started.is_restored) {

@@ -20,6 +20,7 @@
 mod applier;
 mod candidates;
 mod codec;
+mod damage;
 mod elections;
 mod gaps;
 #[cfg(test)]
@@ -34,6 +35,7 @@ mod reachability;
 mod receiver;
 mod round_trips;
 mod runtime;
+mod scrubber;
 mod settings;
 mod snapshot;
 mod status;
@@ -50,5 +52,6 @@ pub use machine::{FrozenState, LogPosition, RestoreError, StateMachine};
 pub use quorum::{Committed, InitializeError, MAX_COMMAND, ProposeError, Quorum, StartError};
 pub use settings::{DiskExecutor, DiskPace, QuorumSettings};
 pub use status::{QuorumState, QuorumStatus};
+pub use store::{REPAIR_GUARD, check_files};
 pub use transport::{NoPeers, PeerMember, Transport, Unreachable};
 pub use voters::{MemberProgress, QuorumProgress, VotersError};

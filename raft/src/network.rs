@@ -16,7 +16,7 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::applier::RaftSnapshot;
@@ -94,6 +94,8 @@ pub(crate) struct PeerNetwork {
     pub addresses: Addresses,
     pub candidates: Candidates,
     pub round_trips: RoundTrips,
+    /// Notified if a snapshot cannot be read.
+    pub failed_read: Arc<Notify>,
 }
 
 /// Sends the requests to one peer.
@@ -304,7 +306,9 @@ impl PeerLink {
         snapshot: RaftSnapshot,
     ) -> Result<SnapshotResponse<Types>, Failure> {
         let RaftSnapshot { meta, snapshot: data } = snapshot;
-        let whole = self.network.executor.run(move || data.read()).await.map_err(|e| Failure::new(&e))?;
+        let whole = self.network.executor.run(move || data.read()).await;
+        let whole =
+            whole.inspect_err(|_| self.network.failed_read.notify_one()).map_err(|e| Failure::new(&e))?;
         let mut chunk = first_chunk(vote, meta, &whole);
         loop {
             match self.call(&Request::Chunk(chunk.clone()), CHUNK_TIMEOUT).await? {

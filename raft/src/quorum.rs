@@ -10,6 +10,7 @@ use futures_util::future::{BoxFuture, FutureExt};
 use openraft::errors::{self, ClientWriteError, Fatal, ForwardReason, RaftError};
 use openraft::{Config, LinearizerOption, ReadPolicy, SnapshotPolicy};
 use storage::disk::Disk;
+use storage::log::Finding;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -21,6 +22,7 @@ use crate::machine::{LogPosition, StateMachine};
 use crate::network::{Addresses, PeerNetwork};
 use crate::receiver::{Incoming, handle, leads};
 use crate::round_trips::RoundTrips;
+use crate::scrubber::WalScrubber;
 use crate::settings::QuorumSettings;
 use crate::snapshot::Snapshots;
 use crate::status::{QuorumState, QuorumStatus};
@@ -43,9 +45,8 @@ const MAJORITY_TIMEOUT: Duration = Duration::from_secs(4);
 pub struct Quorum {
     pub(crate) raft: openraft::Raft<Types, Applier>,
     store: Store,
+    scrubber: Arc<WalScrubber>,
     incoming: Arc<Incoming>,
-    round_trips: RoundTrips,
-    forced_elections: ForcedElections,
     network: PeerNetwork,
     pub(crate) addresses: Addresses,
     pub(crate) caught_up: CaughtUp,
@@ -131,23 +132,23 @@ impl Quorum {
         machine: Box<dyn StateMachine>,
         transport: Arc<dyn Transport>,
     ) -> Result<Quorum, StartError> {
-        let config = Arc::new(config(&settings).validate().map_err(|e| StartError::Settings(e.to_string()))?);
+        let config = config(&settings).validate().map_err(|e| StartError::Settings(e.to_string()))?;
         let (store, snapshots) = open(disk, &settings).await?;
-        let applier = Applier::new(machine, snapshots, settings.executor.clone());
-        let forced_elections = ForcedElections::default();
+        let config = Arc::new(Config { enable_elect: !store.is_repairing(), ..config });
+        let applier = Applier::new(machine, snapshots.clone(), settings.executor.clone());
         let addresses = Addresses::default();
-        let round_trips = RoundTrips::default();
         let candidates = Candidates::default();
-        let incoming = Arc::new(Incoming::new(candidates.clone(), settings.clone()));
+        let incoming = Arc::new(Incoming::new(candidates.clone(), store.clone(), settings.clone()));
         let network = PeerNetwork {
             transport,
             executor: settings.executor.clone(),
-            forced_elections: forced_elections.clone(),
+            forced_elections: ForcedElections::default(),
             addresses: addresses.clone(),
             candidates: candidates.clone(),
-            round_trips: round_trips.clone(),
+            round_trips: RoundTrips::default(),
+            failed_read: Arc::default(),
         };
-        let has_log = !store.is_empty();
+        let has_log = !store.is_empty() && !store.is_repairing();
         let raft = openraft::Raft::new(settings.node_id, config, network.clone(), store.clone(), applier);
         let fatal = |fatal: Fatal<Types>| StartError::Fatal(fatal.to_string());
         let raft = raft.await.map_err(fatal)?;
@@ -168,6 +169,9 @@ impl Quorum {
             settings: settings.clone(),
         };
         tokio::spawn(timers.run());
+        let executor = settings.executor.clone();
+        let scrubber = Arc::new(WalScrubber::new(raft.clone(), store.clone(), snapshots, executor));
+        tokio::spawn(scrubber.clone().run(network.failed_read.clone(), status.clone()));
         let caught_up = CaughtUp::default();
         let supervisor = Supervisor::new(
             raft.clone(),
@@ -176,27 +180,32 @@ impl Quorum {
             status_sender,
             caught_up.clone(),
             addresses.clone(),
-            forced_elections.clone(),
+            network.forced_elections.clone(),
         );
         tokio::spawn(supervisor.run());
         let change = Arc::default();
-        Ok(Quorum {
-            raft,
-            store,
-            incoming,
-            round_trips,
-            forced_elections,
-            network,
-            addresses,
-            caught_up,
-            change,
-            status,
-        })
+        Ok(Quorum { raft, store, incoming, scrubber, network, addresses, caught_up, change, status })
     }
 
     /// Nothing was ever written to this member's log.
     pub fn is_empty(&self) -> bool {
         self.store.is_empty()
+    }
+
+    /// The log was damaged at startup. This member takes no part in elections until a leader has sent it again.
+    pub fn is_repairing(&self) -> bool {
+        self.store.is_repairing()
+    }
+
+    /// Checks the log and the snapshot now, as this member does daily. Returns what was found and repaired.
+    pub fn check_files(&self) -> BoxFuture<'static, io::Result<Vec<Finding>>> {
+        let scrubber = self.scrubber.clone();
+        async move { scrubber.check().await }.boxed()
+    }
+
+    /// Why the last check of the files, or its repair, failed.
+    pub fn file_failure(&self) -> Option<String> {
+        self.scrubber.failure.lock().clone()
     }
 
     /// Makes these members (id and address) the voters of a new quorum. Call it on one of them, and only if all of them
@@ -258,18 +267,18 @@ impl Quorum {
 
     /// The heartbeat for the confirmation may wait for the response to the previous one.
     fn confirm_timeout(&self) -> Duration {
-        CONFIRM_TIMEOUT + self.round_trips.longest() * 2
+        CONFIRM_TIMEOUT + self.network.round_trips.longest() * 2
     }
 
     /// The time between a message to another member and its response.
     pub fn round_trip(&self, member: u64) -> Duration {
-        self.round_trips.of(member)
+        self.network.round_trips.of(member)
     }
 
     /// Notes how long a member took to respond to a heartbeat that is not one of the quorum. It can replace a
     /// measurement of the round trip.
     pub fn note_response_time(&self, member: u64, time: Duration) {
-        self.round_trips.note_heartbeat(member, Some(time));
+        self.network.round_trips.note_heartbeat(member, Some(time));
     }
 
     /// The term that this member leads, confirmed by a majority within `limit`.
@@ -318,10 +327,11 @@ impl Quorum {
     /// Does nothing if there is a newer term or if this member is not a voter.
     pub async fn replace_leader(&self, term: u64) {
         let status = self.status.borrow().clone();
-        if status.term != term || status.is_leader() || !status.voters.contains_key(&status.node_id) {
+        let may_vote = status.voters.contains_key(&status.node_id) && !self.is_repairing();
+        if status.term != term || status.is_leader() || !may_vote {
             return;
         }
-        self.forced_elections.replace_leader(&self.raft, term).await;
+        self.network.forced_elections.replace_leader(&self.raft, term).await;
     }
 
     /// Takes a snapshot of the applied entries. After a restart, this member does not apply them again.
@@ -398,8 +408,8 @@ async fn open(disk: Arc<dyn Disk>, settings: &QuorumSettings) -> io::Result<(Sto
     let settings = settings.clone();
     executor
         .run(move || {
-            let store = Store::open(disk.clone(), &settings)?;
-            Ok((store, Arc::new(Snapshots::open(disk, &settings.dir)?)))
+            let (store, snapshots) = crate::store::open(disk, &settings)?;
+            Ok((store, Arc::new(snapshots)))
         })
         .await
 }

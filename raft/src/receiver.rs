@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::raft::{VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use openraft::storage::Snapshot;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -19,6 +19,7 @@ use crate::network::is_leader_query;
 use crate::reachability::LeaderProbes;
 use crate::settings::QuorumSettings;
 use crate::snapshot::Data;
+use crate::store::Store;
 use crate::types::{LeaderId, LogId, Types, Vote};
 
 type Raft = openraft::Raft<Types, Applier>;
@@ -34,6 +35,7 @@ pub(crate) struct Incoming {
     leader: Mutex<LeaderContact>,
     settings: QuorumSettings,
     candidates: Candidates,
+    store: Store,
     pub heartbeats: LeaderHeartbeats,
     pub leader_probes: LeaderProbes,
 }
@@ -79,13 +81,16 @@ pub(crate) async fn handle(raft: &Raft, incoming: &Incoming, request: Bytes) -> 
             let vote_granted = !leads(raft) && incoming.misses_leader(term);
             Response::Vote(VoteResponse { vote_granted, ..raft.pre_vote(vote).await.ok()? })
         }
-        Request::Append(append) => Response::Append(raft.append_entries(append).await.ok()?),
-        Request::Vote(vote) | Request::PreVote(vote) if !incoming.candidates.is_up_to_date(&vote) => {
+        Request::Append(append) => receive_entries(raft, incoming, append).await?,
+        Request::Vote(vote) | Request::PreVote(vote)
+            if incoming.store.is_repairing() || !incoming.candidates.is_up_to_date(&vote) =>
+        {
             Response::Vote(refuse(raft, vote).await?)
         }
         Request::Vote(vote) => Response::Vote(raft.vote(vote).await.ok()?),
         Request::PreVote(vote) => Response::Vote(raft.pre_vote(vote).await.ok()?),
         Request::Chunk(chunk) => receive_chunk(raft, incoming, chunk).await?,
+        Request::TransferLeader(_) if incoming.store.is_repairing() => Response::TransferLeader(false),
         Request::TransferLeader(transfer) => {
             Response::TransferLeader(matches!(raft.handle_transfer_leader(transfer).await, Ok(Ok(()))))
         }
@@ -103,6 +108,30 @@ pub(crate) fn leads(raft: &Raft) -> bool {
 async fn refuse(raft: &Raft, vote: VoteRequest<Types>) -> Option<VoteResponse<Types>> {
     let answer = raft.pre_vote(vote).await.ok()?;
     Some(VoteResponse { vote_granted: false, ..answer })
+}
+
+/// Also ends a repair. A leader sends lost entries again only after it has discarded this member's earlier
+/// acknowledgements, so its commit point then covers all entries that were committed with their help.
+async fn receive_entries(
+    raft: &Raft,
+    incoming: &Incoming,
+    append: AppendEntriesRequest<Types>,
+) -> Option<Response> {
+    let term = append.vote.leader_id.term;
+    let last = append.entries.last().map(|entry| entry.log_id).or(append.prev_log_id);
+    let response = raft.append_entries(append).await.ok()?;
+    let is_accepted = matches!(response, AppendEntriesResponse::Success);
+    if incoming.store.is_repairing() && is_accepted && incoming.candidates.has_all_committed(term, last) {
+        // In a task of its own, because the leader may give up this request before the disk responds.
+        let (raft, store) = (raft.clone(), incoming.store.clone());
+        tokio::spawn(async move {
+            match store.finish_repair().await {
+                Ok(()) => raft.runtime_config().elect(true),
+                Err(error) => tracing::warn!(%error, "failed to finish the repair of the metadata log"),
+            }
+        });
+    }
+    Some(Response::Append(response))
 }
 
 async fn receive_chunk(raft: &Raft, incoming: &Incoming, chunk: SnapshotChunk) -> Option<Response> {
@@ -123,7 +152,7 @@ enum Received {
 }
 
 impl Incoming {
-    pub fn new(candidates: Candidates, settings: QuorumSettings) -> Incoming {
+    pub fn new(candidates: Candidates, store: Store, settings: QuorumSettings) -> Incoming {
         let leader = LeaderContact { started: Instant::now(), leader: None, gaps: MessageGaps::default() };
         let heartbeats = LeaderHeartbeats::new(settings.heartbeat);
         Incoming {
@@ -131,6 +160,7 @@ impl Incoming {
             leader: Mutex::new(leader),
             settings,
             candidates,
+            store,
             heartbeats,
             leader_probes: LeaderProbes::default(),
         }

@@ -13,31 +13,39 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
 use parking_lot::Mutex;
-use storage::disk::{Disk, File, FileSlice, Open};
+use storage::disk::{Disk, File, FileSlice, Open, at_path};
+use storage::log::Finding;
+use tokio::sync::watch;
 
 use crate::codec::{Coded, decode, malformed};
+use crate::damage::{ReadFrom, damaged, finding, read_error, read_file};
 use crate::types::SnapshotMeta;
 
 const MAGIC: &[u8; 4] = b"DSNP";
 const VERSION: u16 = 1;
 const HEADER: usize = 10;
-const TRAILER: u64 = 12;
-const SUFFIX: &str = ".snapshot";
+const TRAILER: usize = 12;
+pub(crate) const SUFFIX: &str = ".snapshot";
 const TEMPORARY: &str = ".snapshot.tmp";
-/// Bytes that are written or checked at a time.
+/// Bytes that are written at a time.
 const CHUNK: usize = 64 << 10;
+const CORRUPT_DATA: &str = "the snapshot data is corrupt";
 
 /// The data of a snapshot, on disk or received from a peer.
 #[derive(Clone, Debug)]
 pub(crate) enum Data {
-    Stored(FileSlice),
+    Stored { slice: FileSlice, crc: u32 },
     Received(Bytes),
 }
 
 impl Data {
+    /// Fails if the file is damaged.
     pub fn read(&self) -> io::Result<Bytes> {
         match self {
-            Data::Stored(slice) => slice.read().map(Bytes::from),
+            Data::Stored { slice, crc } => {
+                let bytes = slice.read()?;
+                if crc32c::crc32c(&bytes) == *crc { Ok(bytes.into()) } else { Err(malformed(CORRUPT_DATA)) }
+            }
             Data::Received(bytes) => Ok(bytes.clone()),
         }
     }
@@ -47,7 +55,9 @@ impl Data {
 #[derive(Clone, Debug)]
 pub(crate) struct Stored {
     pub meta: SnapshotMeta,
-    pub data: FileSlice,
+    pub data: Data,
+    /// The name of the file.
+    name: String,
 }
 
 /// The snapshots in one directory.
@@ -59,19 +69,49 @@ pub(crate) struct Snapshots {
     newest: Mutex<Option<Stored>>,
     /// Locked during a write. The newest snapshot wins, in whatever order they start.
     writing: Mutex<()>,
+    /// The newest snapshot is damaged, so one of the same state may replace it.
+    is_damaged: watch::Sender<bool>,
 }
 
 impl Snapshots {
-    /// Checks the newest snapshot, and deletes the others and temporary files. Blocks on the disk.
-    pub fn open(disk: Arc<dyn Disk>, dir: &Path) -> io::Result<Snapshots> {
-        let mut names: Vec<String> = disk.list(dir)?.into_iter().map(|entry| entry.name).collect();
-        names.sort_unstable();
-        let newest = names.iter().rev().find(|name| name.ends_with(SUFFIX));
-        let stored = newest.map(|name| load(&*disk, &dir.join(name))).transpose()?;
-        let snapshots =
-            Snapshots { disk, dir: dir.into(), newest: Mutex::new(stored), writing: Mutex::new(()) };
-        snapshots.remove_others(newest)?;
+    /// Deletes temporary files, and all snapshots but `newest`. Blocks on the disk.
+    pub fn open(disk: Arc<dyn Disk>, dir: &Path, newest: Option<Stored>) -> io::Result<Snapshots> {
+        let kept = newest.as_ref().map(|newest| newest.name.clone());
+        let is_damaged = watch::Sender::new(false);
+        let snapshots = Snapshots {
+            disk,
+            dir: dir.into(),
+            newest: Mutex::new(newest),
+            writing: Mutex::new(()),
+            is_damaged,
+        };
+        snapshots.remove_others(kept.as_ref())?;
         Ok(snapshots)
+    }
+
+    /// Finds damage of the newest snapshot. Blocks on the disk.
+    pub fn check(&self) -> io::Result<Option<Finding>> {
+        let _writing = self.writing.lock();
+        let Some(newest) = self.newest() else { return Ok(None) };
+        let path = self.dir.join(&newest.name);
+        let error = match load(&*self.disk, &self.dir, &newest.name, ReadFrom::Device) {
+            Ok(found) if found.meta != newest.meta => Some(damaged(&path, "the snapshot is stale")),
+            // Peers get the bytes of the open file, through the page cache.
+            Ok(_) => newest.data.read().err(),
+            Err(error) => Some(error),
+        };
+        // This release has written or read the file, so an unknown version is damage too.
+        let describe = |error| finding(error).or_else(|error| finding(read_error(&path, error)));
+        let found = error.map(describe).transpose()?;
+        self.is_damaged.send_replace(found.is_some());
+        Ok(found)
+    }
+
+    /// Returns once no damage of the newest snapshot is known.
+    pub async fn repaired(&self) {
+        let mut is_damaged = self.is_damaged.subscribe();
+        // Cannot fail, because `self` has the sender.
+        let _ = is_damaged.wait_for(|is_damaged| !*is_damaged).await;
     }
 
     pub fn newest(&self) -> Option<Stored> {
@@ -86,7 +126,11 @@ impl Snapshots {
         fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     ) -> io::Result<Stored> {
         let _writing = self.writing.lock();
-        if let Some(newer) = self.newest().filter(|newer| newer.meta.last_log_id >= meta.last_log_id) {
+        let is_intact = !*self.is_damaged.borrow();
+        let stays = |old: &Stored| {
+            old.meta.last_log_id > meta.last_log_id || is_intact && old.meta.last_log_id == meta.last_log_id
+        };
+        if let Some(newer) = self.newest().filter(stays) {
             return Ok(newer);
         }
         let name = name(&meta);
@@ -99,8 +143,9 @@ impl Snapshots {
         })?;
         self.disk.rename(&temporary, &self.dir.join(&final_name))?;
         self.disk.sync_dir(&self.dir)?;
-        let stored = Stored { meta, data };
+        let stored = Stored { meta, data, name: final_name.clone() };
         *self.newest.lock() = Some(stored.clone());
+        self.is_damaged.send_replace(false);
         self.remove_others(Some(&final_name))?;
         Ok(stored)
     }
@@ -137,7 +182,7 @@ fn store(
     file: Arc<dyn File>,
     meta: &SnapshotMeta,
     fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
-) -> io::Result<FileSlice> {
+) -> io::Result<Data> {
     file.set_len(0)?;
     let header = header(meta);
     file.write_at(&[IoSlice::new(&header)], 0)?;
@@ -148,7 +193,7 @@ fn store(
     let len = at - start;
     file.write_at(&[IoSlice::new(&crc.to_be_bytes()), IoSlice::new(&len.to_be_bytes())], at)?;
     file.sync()?;
-    Ok(FileSlice { file, at: start, len: len as usize })
+    Ok(Data::Stored { slice: FileSlice { file, at: start, len: len as usize }, crc })
 }
 
 /// Appends to a file and computes the checksum.
@@ -171,60 +216,47 @@ impl Write for Sink<'_> {
     }
 }
 
-fn load(disk: &dyn Disk, path: &Path) -> io::Result<Stored> {
-    open(disk, path).map_err(|e| io::Error::new(e.kind(), format!("{}: {e}", path.display())))
+/// Checks the newest snapshot in `dir`, and modifies nothing.
+pub(crate) fn read_newest(disk: &dyn Disk, dir: &Path, source: ReadFrom) -> io::Result<Option<Stored>> {
+    let names = disk.list(dir)?.into_iter().map(|entry| entry.name);
+    let newest = names.filter(|name| name.ends_with(SUFFIX)).max();
+    newest.map(|name| load(disk, dir, &name, source)).transpose()
 }
 
-fn open(disk: &dyn Disk, path: &Path) -> io::Result<Stored> {
-    let file = disk.open(path, Open::Read)?;
-    let (meta, start) = load_meta(&*file)?;
-    let len = check_data(&*file, start)?;
-    Ok(Stored { meta, data: FileSlice { file, at: start, len: len as usize } })
+fn load(disk: &dyn Disk, dir: &Path, name: &str, source: ReadFrom) -> io::Result<Stored> {
+    let path = dir.join(name);
+    let bytes = read_file(disk, &path, source)?;
+    let start = check_header(&path, &bytes)?;
+    let meta = decode(bytes.slice(HEADER..start - 4)).map_err(|e| at_path(&path, e))?;
+    let len = bytes.len().checked_sub(start + TRAILER);
+    let len = len.ok_or_else(|| damaged(&path, "the snapshot is truncated"))?;
+    let (data, mut trailer) = bytes[start..].split_at(len);
+    let crc = crc32c::crc32c(data);
+    if (trailer.get_u32(), trailer.get_u64()) != (crc, len as u64) {
+        return Err(damaged(&path, CORRUPT_DATA));
+    }
+    let slice = FileSlice { file: disk.open(&path, Open::Read)?, at: start as u64, len };
+    Ok(Stored { meta, data: Data::Stored { slice, crc }, name: name.to_owned() })
 }
 
-fn load_meta(file: &dyn File) -> io::Result<(SnapshotMeta, u64)> {
-    let mut head = [0; HEADER];
-    file.read_exact_at(&mut head, 0)?;
-    let mut rest = &head[4..];
-    let total = file.len()?;
+/// Returns the position of the data.
+fn check_header(path: &Path, bytes: &[u8]) -> io::Result<usize> {
+    if bytes.len() < HEADER || !bytes.starts_with(MAGIC) {
+        return Err(damaged(path, "not a snapshot"));
+    }
+    let mut rest = &bytes[4..];
     let version = rest.get_u16();
-    if &head[..4] != MAGIC {
-        return Err(malformed("not a snapshot"));
+    let end = HEADER + rest.get_u32() as usize;
+    // The checksum with this release's version tells a damaged version from a newer one.
+    let has_own_checksum = bytes.get(end..end + 4).is_some_and(|mut crc| {
+        let header = [&MAGIC[..], &VERSION.to_be_bytes()[..], &bytes[6..end]].concat();
+        crc.get_u32() == crc32c::crc32c(&header)
+    });
+    if version == VERSION && has_own_checksum {
+        Ok(end + 4)
+    } else if version > VERSION && !has_own_checksum {
+        Err(at_path(path, malformed(format!("snapshot version {version} was written by a newer release"))))
+    } else {
+        Err(damaged(path, "the snapshot header is corrupt"))
     }
-    if version != VERSION {
-        return Err(malformed(format!("snapshot version {version} was written by a newer release")));
-    }
-    let end = HEADER as u64 + u64::from(rest.get_u32());
-    if end + 4 > total {
-        return Err(malformed("the snapshot is truncated"));
-    }
-    let mut bytes = vec![0; end as usize + 4];
-    file.read_exact_at(&mut bytes, 0)?;
-    let crc = bytes.split_off(end as usize);
-    if crc != crc32c::crc32c(&bytes).to_be_bytes() {
-        return Err(malformed("the snapshot header is corrupt"));
-    }
-    Ok((decode(Bytes::from(bytes).slice(HEADER..))?, end + 4))
-}
-
-/// Checks the data from `start` to the trailer, and returns its length.
-fn check_data(file: &dyn File, start: u64) -> io::Result<u64> {
-    let end = file.len()?.checked_sub(TRAILER).filter(|end| *end >= start);
-    let end = end.ok_or_else(|| malformed("the snapshot is truncated"))?;
-    let mut crc = 0;
-    let mut at = start;
-    let mut chunk = vec![0; CHUNK];
-    while at < end {
-        let part = &mut chunk[..CHUNK.min((end - at) as usize)];
-        file.read_exact_at(part, at)?;
-        crc = crc32c::crc32c_append(crc, part);
-        at += part.len() as u64;
-    }
-    let mut trailer = [0; TRAILER as usize];
-    file.read_exact_at(&mut trailer, end)?;
-    let mut rest = &trailer[..];
-    if (rest.get_u32(), rest.get_u64()) != (crc, end - start) {
-        return Err(malformed("the snapshot data is corrupt"));
-    }
-    Ok(end - start)
 }

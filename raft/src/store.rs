@@ -6,8 +6,11 @@
 //!                          \--then, in order--> callbacks
 //! ```
 
+mod check;
+mod mark;
 mod record;
 mod recover;
+mod startup;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -18,17 +21,23 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::RangeBounds;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use futures_util::future::{BoxFuture, FutureExt};
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
-use storage::disk::Disk;
+use storage::disk::{Disk, remove_durably};
 use tokio::sync::oneshot;
 
+use self::mark::Mark;
 pub(crate) use self::record::WalRecord;
 #[cfg(test)]
 pub(crate) use self::record::{Head, WalFrame, frame};
+use self::recover::ReplayedWal;
+pub(crate) use self::startup::open;
+pub use self::startup::{REPAIR_GUARD, check_files};
 use self::state::WalState;
+use self::wal::Wal;
 use self::writer::{WalJob, WalWriter};
 use crate::codec::weight;
 use crate::settings::QuorumSettings;
@@ -49,15 +58,50 @@ struct Shared {
     writer: WalWriter,
     /// Approximate bytes of the entries behind the newest snapshot.
     bytes_since_snapshot: AtomicU64,
+    is_repairing: AtomicBool,
 }
 
 impl Store {
-    /// Opens or creates the log. Blocks on the disk.
-    pub fn open(disk: Arc<dyn Disk>, settings: &QuorumSettings) -> io::Result<Store> {
-        let (wal, state) = recover::open(disk, settings)?;
+    /// Blocks on the disk.
+    fn start(
+        disk: Arc<dyn Disk>,
+        settings: &QuorumSettings,
+        log: ReplayedWal,
+        is_repairing: bool,
+    ) -> io::Result<Store> {
+        let (wal, state) = log.open(disk, settings)?;
         let bytes_since_snapshot = AtomicU64::new(state.weight);
         let writer = WalWriter::start(wal, &settings.executor)?;
-        Ok(Store { shared: Arc::new(Shared { state: Mutex::new(state), writer, bytes_since_snapshot }) })
+        let is_repairing = AtomicBool::new(is_repairing);
+        let shared = Shared { state: Mutex::new(state), writer, bytes_since_snapshot, is_repairing };
+        Ok(Store { shared: Arc::new(shared) })
+    }
+
+    /// The log was damaged at startup, and may still lack entries that this member has acknowledged.
+    pub fn is_repairing(&self) -> bool {
+        self.shared.is_repairing.load(Ordering::Relaxed)
+    }
+
+    /// Deletes the guard, once the appended entries are durable.
+    pub async fn finish_repair(&self) -> io::Result<()> {
+        let removed = self.with_wal(|wal| Ok(remove_durably(&*wal.disk, &wal.dir.join(REPAIR_GUARD))));
+        if let Err(e) = removed.await?
+            && e.kind() != io::ErrorKind::NotFound
+        {
+            return Err(e);
+        }
+        if self.shared.is_repairing.swap(false, Ordering::Relaxed) {
+            tracing::info!("repaired the metadata log from the quorum");
+        }
+        Ok(())
+    }
+
+    /// Records whether a damaged log could be fetched from another voter.
+    pub fn note_voters(&self, has_other_voters: bool) {
+        self.shared.writer.submit(WalJob::Run(Box::new(move |wal: &mut Wal| {
+            let mark = Mark { has_other_voters, ..wal.mark.newest.mark };
+            wal.mark.write(mark)
+        })));
     }
 
     /// Nothing was ever written.
@@ -86,6 +130,17 @@ impl Store {
     /// Writes what is pending. Nothing may be written afterwards.
     pub async fn close(&self) -> io::Result<()> {
         self.wait(WalJob::Close).await
+    }
+
+    /// Submits `work` at once, to run between two writes. Its error fails the log.
+    fn with_wal<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Wal) -> io::Result<T> + Send + 'static,
+    ) -> BoxFuture<'static, io::Result<T>> {
+        let (sender, receiver) = oneshot::channel();
+        let job = move |wal: &mut Wal| work(wal).map(|result| drop(sender.send(result)));
+        self.shared.writer.submit(WalJob::Run(Box::new(job)));
+        async move { receiver.await.map_err(|_| io::Error::other("the log writer has stopped")) }.boxed()
     }
 
     async fn write(&self, record: WalRecord) -> io::Result<()> {

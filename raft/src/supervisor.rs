@@ -108,7 +108,7 @@ impl Supervisor {
         loop {
             let now = metrics.borrow_watched().clone();
             self.caught_up.note(&now);
-            self.update_addresses(&now);
+            self.note_membership(&now);
             self.publish(&now);
             if now.running_state.is_err() {
                 return;
@@ -128,12 +128,13 @@ impl Supervisor {
         }
     }
 
-    fn update_addresses(&mut self, metrics: &Metrics) {
+    fn note_membership(&mut self, metrics: &Metrics) {
         let membership = &metrics.membership_config;
         if *membership.log_id() != self.addresses_from {
             self.addresses_from = *membership.log_id();
             let members = membership.membership().nodes();
             self.addresses.update(members.map(|(id, member)| (*id, member.addr.clone())));
+            self.store.note_voters(membership.membership().voter_ids().any(|id| id != metrics.id));
         }
     }
 
@@ -176,7 +177,9 @@ impl Supervisor {
     /// The only member elects itself at once. It needs no timer, and wakes up the processor only for work.
     async fn elect_only_member(&mut self, metrics: &Metrics) -> Result<(), Fatal<Types>> {
         let term = Some(metrics.current_term);
-        let is_alone = is_only_member(metrics.membership_config.membership(), metrics.id);
+        // A member that fetches its log again passes through old memberships.
+        let is_alone =
+            !self.store.is_repairing() && is_only_member(metrics.membership_config.membership(), metrics.id);
         if is_alone && metrics.state == ServerState::Follower && self.last_election < term {
             self.last_election = term;
             self.raft.trigger().elect(false).await?;

@@ -7,7 +7,7 @@ use super::fetch::session::TopicKey;
 use super::metadata::{
     broker_ids, cluster_operations, controller, is_internal, leader_of, offline_replicas, topic_name,
 };
-use super::{Api, ApiReply, Handled, problems};
+use super::{Api, ApiReply, Handled, integrity, problems};
 use bytes::Bytes;
 use common::seam;
 use common::types::ErrorCode;
@@ -36,6 +36,9 @@ const MIN_PAGE: i32 = 1;
 
 impl Api<Node> for DescribeClusterRequest {
     async fn handle(self, cx: Context<Node>) -> Handled<DescribeClusterResponse> {
+        if let Some(field) = self.unknown_tagged_fields.get(&tagged::INTEGRITY) {
+            return Ok(ApiReply::Now(Box::pin(integrity::respond(cx, field)).await));
+        }
         let is_controller = matches!(cx.node, Node::Controller(_));
         if is_controller && let Err(code) = cx.authorize(Operation::Alter, Resource::Cluster) {
             return Err(code);

@@ -16,6 +16,7 @@ mod epochs;
 mod features;
 pub mod fetch;
 mod groups;
+mod integrity;
 mod leaders;
 mod limits;
 mod list_offsets;

@@ -9,13 +9,14 @@ use crate::services::protections::Protections;
 use crate::services::{LocalBroker, Services};
 use common::config::BrokerConfig;
 use common::quota::ClientQuotas;
-use common::seam::{self, Clock};
+use common::seam::{self, Clock, IsolatingDisk};
 use common::types::{BrokerEpoch, BrokerId, ErrorCode, TopicPartition};
 use metadata::Metadata;
 use metadata::controller::{AlterPartition, IsrProposal};
 use metadata::image;
 use peer::{BrokerConnector, QuorumAdmin};
 use replication::partition::moves;
+use replication::partition::repair::RepairContext;
 use replication::partition::state::IsrChange;
 use replication::partition::table::PartitionTable;
 use replication::replica::{
@@ -26,7 +27,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::Duration;
-use storage::dirs::LogDirs;
+use storage::dirs::{DirsError, LogDirs};
 use storage::disk::{Disk, ReservingDisk};
 use storage::files::FileCache;
 use storage::kafka_uuid;
@@ -45,6 +46,8 @@ pub struct BrokerComponents {
     pub env: LogEnv,
     /// The disk of `env`.
     pub reserving: Arc<ReservingDisk>,
+    /// The disk below `reserving`.
+    pub isolating: Arc<IsolatingDisk>,
     pub dirs: Arc<LogDirs>,
     pub table: Arc<PartitionTable>,
     pub contact: Arc<LeaderReachability>,
@@ -64,8 +67,12 @@ impl BrokerComponents {
         let metadata_dir = Some(&config.metadata_log_dir);
         let metadata_dir =
             metadata_dir.filter(|dir| !config.log_dirs.iter().any(|log_dir| dir.starts_with(log_dir)));
-        let reserving =
-            Arc::new(ReservingDisk::new(seam::disk(), config.log_dirs.iter().chain(metadata_dir).cloned()));
+        let isolating = IsolatingDisk::new(&config.log_dirs, &config.metadata_log_dir);
+        let isolating = Arc::new(isolating.map_err(DirsError::Io)?);
+        let reserving = Arc::new(ReservingDisk::new(
+            isolating.clone(),
+            config.log_dirs.iter().chain(metadata_dir).cloned(),
+        ));
         let disk: Arc<dyn Disk> = reserving.clone();
         let files = Arc::new(FileCache::new(disk.clone(), descriptors / FILE_SHARE));
         let (failed, failures) = watch::channel(0);
@@ -82,6 +89,7 @@ impl BrokerComponents {
             clock: Clock::start(),
             env: LogEnv { disk, files },
             reserving,
+            isolating,
             dirs: Arc::new(dirs),
             table: Arc::default(),
             contact: Arc::default(),
@@ -248,6 +256,19 @@ impl BrokerComponents {
             metadata,
             clock: self.clock,
             at_once: self.dirs.all().len(),
+        }
+    }
+
+    /// The task that repairs damaged replicas.
+    pub fn repairer(&self, metadata: Metadata, broker_epoch: BrokerEpoch) -> RepairContext {
+        let listener = self.config.inter_broker_listener_name.clone();
+        RepairContext {
+            me: self.config.node_id,
+            broker_epoch,
+            table: self.table.clone(),
+            brokers: BrokerConnector::new(metadata.clone(), listener, self.dialers.to_brokers.clone()),
+            metadata,
+            clock: self.clock,
         }
     }
 

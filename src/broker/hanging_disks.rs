@@ -1,16 +1,20 @@
-//! Notices disks that do not respond, and lets other brokers lead meanwhile.
+//! Notices disks that do not respond, and lets other brokers lead meanwhile. A log directory that
+//! [`IsolatingDisk`] isolates goes offline alone. Any other disk fences the broker.
 //!
 //! Writes that do not end occupy the threads of all requests. These tasks therefore run on the metadata thread, and
 //! call no function that could wait for a disk.
 
 use super::metadata_runtime::MetadataRuntime;
-use common::seam::Clock;
+use common::seam::{Clock, IsolatingDisk};
 use metadata::Metadata;
 use metadata::controller::FenceBroker;
 use peer::DesiredState;
+use replication::partition::table::PartitionTable;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
+use storage::dirs::LogDirs;
 use storage::disk::{Reserve, ReservingDisk};
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -19,6 +23,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const MAX_UNRESPONSIVE: Duration = Duration::from_secs(10);
 /// Other brokers lead after this time. A sync of much data can take longer than a leader waits for a follower.
 const FENCED_AFTER: Duration = Duration::from_secs(20);
+/// The same for an isolated log directory, which should be offline by then.
+const ISOLATED_FENCED_AFTER: Duration = Duration::from_secs(40);
 
 /// Measures for how long the disks have not responded, until the node has dropped `disk`.
 pub fn watch(disk: &ReservingDisk, metadata: &MetadataRuntime, clock: Clock) {
@@ -45,9 +51,14 @@ async fn time_calls(reserve: Weak<Reserve>, clock: Clock) {
     }
 }
 
-/// Fences a broker while one of its disks hangs.
+/// Fences a broker while one of its disks hangs, unless it can serve without that disk.
 pub struct HangingDiskFence {
     pub disk: Arc<ReservingDisk>,
+    pub isolating: Arc<IsolatingDisk>,
+    pub dirs: Arc<LogDirs>,
+    pub table: Arc<PartitionTable>,
+    /// The runtime of the request threads.
+    pub requests: Handle,
     pub metadata: Metadata,
     /// The command that fences this broker. It is idempotent.
     pub fence: FenceBroker,
@@ -57,8 +68,13 @@ pub struct HangingDiskFence {
 
 impl HangingDiskFence {
     pub async fn run(self) {
+        let mut last_progress = Instant::now();
         while *self.desired.borrow() != DesiredState::Stopped {
-            if !self.is_a_disk_hanging() {
+            let has_abandoned = self.fail_abandoned_dirs();
+            if !has_abandoned || self.makes_progress().await {
+                last_progress = Instant::now();
+            }
+            if !self.is_a_disk_hanging() && last_progress.elapsed() < FENCED_AFTER {
                 // The sender of the heartbeats unfences the broker.
                 self.change(DesiredState::Fenced, DesiredState::Serving);
             } else if self.has_successors() {
@@ -75,8 +91,33 @@ impl HangingDiskFence {
         }
     }
 
+    /// The caller that abandoned a directory may have ignored its error. Returns whether there is such a directory.
+    fn fail_abandoned_dirs(&self) -> bool {
+        let mut has_abandoned = false;
+        for dir in self.dirs.all() {
+            if let Some(error) = self.isolating.failure(dir.path()) {
+                // Its disk calls fail at once.
+                dir.fail(&error);
+                has_abandoned = true;
+            }
+        }
+        has_abandoned
+    }
+
+    /// Whether request threads run and partitions change their roles. Page faults and sendfile cannot be abandoned.
+    async fn makes_progress(&self) -> bool {
+        let (table, index) = (self.table.clone(), self.metadata.image().applied.index);
+        let mut probe = self.requests.spawn(async move { table.roles_assigned(index).await });
+        let has_ended = timeout(INTERVAL, &mut probe).await.is_ok();
+        probe.abort();
+        has_ended
+    }
+
     fn is_a_disk_hanging(&self) -> bool {
-        self.disk.reserves().iter().any(|reserve| reserve.space().unresponsive() >= FENCED_AFTER)
+        self.disk.reserves().iter().any(|reserve| {
+            let is_isolated = self.isolating.is_isolated(reserve.dir());
+            reserve.space().unresponsive() >= if is_isolated { ISOLATED_FENCED_AFTER } else { FENCED_AFTER }
+        })
     }
 
     fn has_successors(&self) -> bool {

@@ -3,6 +3,7 @@
 use super::components::BrokerComponents;
 use super::directory_locks::DirectoryLocks;
 use super::error::MetadataRuntimeError;
+use common::config::METADATA_DIR;
 use common::types::{BrokerId, Uuid};
 use metadata::change::ScramUser;
 use std::io;
@@ -17,8 +18,6 @@ use transport::sasl::{ScramCredential, ScramHash};
 const MEMBER_ID: &str = "raft-node.id";
 /// Marks a node that was created by a release that rejects all contradictory settings.
 const STRICT_SETTINGS: &str = "strict-settings";
-/// The directory of the metadata log, in `metadata.log.dir`.
-pub const DIRECTORY: &str = "drave-metadata";
 
 /// The locks of the metadata directories, until they are dropped.
 pub type MetadataLocks = Vec<Box<dyn Send + Sync>>;
@@ -41,7 +40,7 @@ fn to_lock(components: &BrokerComponents) -> Vec<PathBuf> {
     let own = lock_file(dir);
     let is_locked =
         own.is_some() && components.dirs.all().iter().any(|log_dir| lock_file(log_dir.path()) == own);
-    let dirs = [Some(dir.clone()).filter(|_| !is_locked), Some(dir.join(DIRECTORY))];
+    let dirs = [Some(dir.clone()).filter(|_| !is_locked), Some(dir.join(METADATA_DIR))];
     dirs.into_iter().flatten().collect()
 }
 

@@ -2,10 +2,11 @@
 
 use super::components::BrokerComponents;
 use super::error::MetadataRuntimeError;
-use super::metadata_dir::{self, DIRECTORY, MetadataLocks};
+use super::metadata_dir::{self, MetadataLocks};
 use super::metadata_setup::{MetadataSetup, known_cluster_id};
 use super::metadata_thread::{self, MetadataHandles, failure};
 use super::restore_guard::RestoreGuard;
+use common::config::METADATA_DIR;
 use common::seam::Thread;
 use common::types::ErrorCode;
 use futures_util::FutureExt;
@@ -47,7 +48,7 @@ impl MetadataRuntime {
     ) -> Result<MetadataRuntime, MetadataRuntimeError> {
         let (reply, started) = oneshot::channel();
         let (failed, bootstrap_failed) = oneshot::channel();
-        let dir = components.config.metadata_log_dir.join(DIRECTORY);
+        let dir = components.config.metadata_log_dir.join(METADATA_DIR);
         let restore_guard = RestoreGuard::read(&*components.env.disk, &dir)?;
         let mut setup = MetadataSetup::new(components, dir, configured_id.clone())?;
         setup.settings.is_restored = restore_guard.is_restored();
@@ -146,7 +147,7 @@ impl MetadataRuntime {
         let found = loop {
             match self.handles.metadata.submit(command.clone()).await {
                 Err(ErrorCode::NotController | ErrorCode::RequestTimedOut) => {
-                    tracing::info!("waiting for a controller; {}", self.restore_guard.election_requirement());
+                    tracing::info!("waiting for a controller; {}", self.election_requirement());
                     sleep(RETRY_INTERVAL).await;
                 }
                 formed => break formed.map_err(MetadataRuntimeError::Form)?,
@@ -160,6 +161,10 @@ impl MetadataRuntime {
         metadata_dir::write_cluster_id(components, &found)
     }
 
+    fn election_requirement(&self) -> String {
+        self.restore_guard.election_requirement(self.handles.quorum.is_repairing())
+    }
+
     async fn wait_for_leader(&self) -> Result<(), MetadataRuntimeError> {
         let mut status = self.handles.metadata.status();
         let is_settled =
@@ -167,10 +172,7 @@ impl MetadataRuntime {
         loop {
             match timeout(REPORT_INTERVAL, status.wait_for(is_settled)).await {
                 Err(_) => {
-                    tracing::info!(
-                        "still waiting for a controller; {}",
-                        self.restore_guard.election_requirement()
-                    )
+                    tracing::info!("still waiting for a controller; {}", self.election_requirement())
                 }
                 Ok(Err(_)) => return Err(MetadataRuntimeError::Failed("it stopped".into())),
                 Ok(Ok(status)) => match &status.state {

@@ -8,7 +8,8 @@ use super::registration::{RETRY_INTERVAL, Registration, register};
 use super::tasks::{self, BrokerTasks};
 use crate::api::BrokerContext;
 use common::types::{BrokerId, ErrorCode, Uuid};
-use metadata::controller::{BeginShutdown, FenceBroker, UnfenceBroker};
+use metadata::controller::{BeginShutdown, Command, FenceBroker, ReportLostTails, UnfenceBroker};
+use metadata::{Metadata, features};
 use peer::{DesiredState, HeartbeatSender};
 use replication::partition::log_maintenance;
 use std::sync::Arc;
@@ -42,7 +43,8 @@ impl RegisteredBroker {
         metadata: &MetadataRuntime,
         advertised: Advertised,
     ) -> Result<RegisteredBroker, BrokerError> {
-        let (reconciler, queues) = tasks::reconciler(components)?;
+        let (mut reconciler, queues) = tasks::reconciler(components)?;
+        reconciler.detect_process_crash(&components.boot_id);
         let intact = reconciler.intact_dirs(&components.boot_id);
         let registration = register(components, metadata, advertised, intact).await?;
         components.record_boot(registration.epoch);
@@ -76,6 +78,10 @@ impl RegisteredBroker {
     ) -> HangingDiskFence {
         HangingDiskFence {
             disk: components.reserving.clone(),
+            isolating: components.isolating.clone(),
+            dirs: components.dirs.clone(),
+            table: components.table.clone(),
+            requests: tokio::runtime::Handle::current(),
             metadata: metadata.metadata(),
             fence: FenceBroker { id: self.id(), epoch: self.registration.epoch },
             desired: self.desired.clone(),
@@ -104,16 +110,23 @@ impl RegisteredBroker {
     async fn unfence(&self, metadata: &MetadataRuntime) -> Result<(), BrokerError> {
         let metadata = metadata.metadata();
         self.context.replicas.caught_up(metadata.image().applied.index).await;
-        let command = UnfenceBroker { id: self.id(), epoch: self.registration.epoch };
-        // The command is idempotent.
-        while let Err(code) = metadata.submit(command.clone()).await {
-            match code {
-                ErrorCode::NotController | ErrorCode::RequestTimedOut => sleep(RETRY_INTERVAL).await,
-                code => return Err(BrokerError::Refused(code)),
-            }
-        }
+        self.report_lost_tails(&metadata).await?;
+        submit_until_decided(&metadata, UnfenceBroker { id: self.id(), epoch: self.registration.epoch })
+            .await?;
         self.context.replicas.caught_up(metadata.image().applied.index).await;
         Ok(())
+    }
+
+    /// Keeps replicas that lack their last records from being elected in place of complete ones.
+    async fn report_lost_tails(&self, metadata: &Metadata) -> Result<(), BrokerError> {
+        let lost = self.context.replicas.all().into_iter().filter(|replica| replica.had_lost_tail());
+        let mut partitions: Vec<_> = lost.map(|replica| replica.id()).collect();
+        if partitions.is_empty() || !features::has_format_4(&metadata.image()) {
+            return Ok(());
+        }
+        partitions.sort_unstable();
+        let report = ReportLostTails { broker: self.id(), broker_epoch: self.registration.epoch, partitions };
+        submit_until_decided(metadata, report).await
     }
 
     pub fn context(&self) -> &Arc<BrokerContext> {
@@ -188,4 +201,18 @@ impl RegisteredBroker {
         }
         log_maintenance::close_all(&components.table, &components.dirs, epoch).await;
     }
+}
+
+/// `command` must be idempotent.
+async fn submit_until_decided<C: Command<Answer = ()>>(
+    metadata: &Metadata,
+    command: C,
+) -> Result<(), BrokerError> {
+    while let Err(code) = metadata.submit(command.clone()).await {
+        match code {
+            ErrorCode::NotController | ErrorCode::RequestTimedOut => sleep(RETRY_INTERVAL).await,
+            code => return Err(BrokerError::Refused(code)),
+        }
+    }
+    Ok(())
 }

@@ -5,12 +5,17 @@ mod offline;
 use crate::api::{self, BrokerContext, ControllerContext, Node};
 use crate::net::server::RequestHandler;
 use kafka_protocol::messages::ApiKey;
-use peer::{PeerService, serve_console_user, serve_share_state, serve_share_turns};
+use peer::{
+    PeerService, RepairRefusal, RepairRequest, serve_console_user, serve_repair_read, serve_share_state,
+    serve_share_turns,
+};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;
-use transport::wire::header::{ACT_FOR_USER, BROKER_KEYS, PEER_KEYS, REPLICA_STREAM, SHARE_TURNS};
+use transport::wire::header::{
+    ACT_FOR_USER, BROKER_KEYS, PEER_KEYS, REPAIR_READ, REPLICA_STREAM, SHARE_TURNS,
+};
 use transport::wire::{ClientInfo, Outgoing, RequestFrame};
 
 /// Longest wait of a client's request for the start of the broker. A client that disconnects meanwhile goes unnoticed.
@@ -57,6 +62,16 @@ impl RequestGate {
             }
             Some(context) if frame.header.api_key == SHARE_TURNS => {
                 serve_share_turns(&frame, |group, member| context.services.share_leader.turns(group, member))
+            }
+            Some(context) if frame.header.api_key == REPAIR_READ => {
+                let read = move |RepairRequest { partition, offsets }| {
+                    context
+                        .replicas
+                        .get(partition)
+                        .map_err(|_| RepairRefusal::Offline)?
+                        .read_for_repair(offsets)
+                };
+                serve_repair_read(&frame, Box::new(read))
             }
             Some(context) => serve_share_state(context.services.share_coordinator.clone(), frame),
             None => Outgoing::Close(STARTING),

@@ -29,7 +29,14 @@ impl RestoreGuard {
     }
 
     /// The condition for the election of a controller, as text for the log.
-    pub fn election_requirement(&self) -> String {
+    pub fn election_requirement(&self, is_repairing: bool) -> String {
+        if is_repairing {
+            return format!(
+                "this node's metadata log was damaged, so a majority of the voters must be up without it. If too \
+                 few are intact, delete {} and restart this node, which can lose the latest metadata changes",
+                self.path.with_file_name(raft::REPAIR_GUARD).display()
+            );
+        }
         if !self.is_restored() {
             return "a majority of the voters must be up".into();
         }

@@ -9,7 +9,9 @@ use super::error::BrokerError;
 use super::metadata_runtime::MetadataRuntime;
 use super::registration::Registration;
 use crate::api::BrokerContext;
-use crate::services::{Services, events, group_lag, group_progress, queues, share_figures, share_state};
+use crate::services::{
+    Services, events, group_lag, group_progress, queues, scrub, share_figures, share_state,
+};
 use common::seam;
 use common::types::{BrokerEpoch, BrokerId, ErrorCode};
 use futures_util::future::join_all;
@@ -19,7 +21,7 @@ use replication::partition::cleaner::LogCleaner;
 use replication::partition::log_maintenance::LogMaintenance;
 use replication::partition::reconcile::{self, Reconciler, RoleChange};
 use replication::partition::table::PartitionTable;
-use replication::partition::{driver, moves};
+use replication::partition::{driver, moves, repair};
 use replication::replica::IsrProposals;
 use std::sync::Arc;
 use std::time::Duration;
@@ -93,6 +95,9 @@ pub fn spawn(
         seam::spawn(components.isr_keeper(metadata.clone(), epoch, proposed).run()),
         seam::spawn(follow_roles(services.clone(), fetchers, roles)),
         seam::spawn(follow_metadata(context.clone())),
+        // Damaged files.
+        seam::spawn(scrub::run(services.clone(), dirs.clone())),
+        seam::spawn(repair::run(components.repairer(metadata.clone(), epoch))),
         // Failed and full log directories.
         seam::spawn(step_down_offline(table, role_changes, components.failures())),
         seam::spawn(report_failed_dirs(

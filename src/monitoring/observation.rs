@@ -12,7 +12,7 @@ use crate::services::share_figures::SharedPartitions;
 use common::metrics::{ApiTimes, ConnectionGroup, ConnectionTotals, Durations, TopicCount};
 use common::problems::Severity;
 use common::quota::WaitingClients;
-use common::types::BrokerId;
+use common::types::{BrokerId, Wall};
 use metadata::MetadataImage;
 use metadata::image::{PartitionImage, ReplicaPlacement};
 use raft::QuorumStatus;
@@ -58,6 +58,19 @@ pub struct ClusterSummary {
     pub fenced_brokers: usize,
 }
 
+/// Damage, repairs and scrubbing on this broker. The totals count from the start of the process.
+#[derive(Debug, Default)]
+pub struct ObservedDamage {
+    /// Replicas that are damaged now.
+    pub replicas: usize,
+    pub findings: u64,
+    pub repaired_files: u64,
+    pub copied_bytes: u64,
+    pub lost_offsets: u64,
+    pub scrubbed_bytes: u64,
+    pub last_scrub: Option<Wall>,
+}
+
 #[derive(Debug)]
 pub struct Observation {
     pub node: BrokerId,
@@ -69,6 +82,7 @@ pub struct Observation {
     cluster: ClusterSummary,
     pub partitions: Vec<HostedPartition>,
     pub offline_replicas: usize,
+    pub damage: ObservedDamage,
     pub log_dirs: Vec<Arc<DirHandle>>,
     /// Whether partitions have metrics of their own.
     pub shows_partitions: bool,
@@ -144,6 +158,22 @@ impl ClusterSummary {
     }
 }
 
+impl ObservedDamage {
+    fn of(broker: &BrokerContext) -> ObservedDamage {
+        let (repairs, scrubber) = (broker.replicas.repairs(), &broker.services.scrubber);
+        let totals = repairs.totals();
+        ObservedDamage {
+            replicas: repairs.damaged().len(),
+            findings: totals.detected,
+            repaired_files: totals.repaired,
+            copied_bytes: totals.copied_bytes,
+            lost_offsets: totals.lost_offsets,
+            scrubbed_bytes: scrubber.checked_bytes(),
+            last_scrub: scrubber.last_pass(),
+        }
+    }
+}
+
 impl Observation {
     /// Partitions have metrics of their own if this broker leads at most `max_partitions`.
     pub fn of(node: Option<&Node>, process: ProcessObservation, max_partitions: usize) -> Observation {
@@ -166,6 +196,7 @@ impl Observation {
                 <= max_partitions,
             partitions,
             offline_replicas: broker.map_or(0, |broker| broker.replicas.offline().len()),
+            damage: broker.map(ObservedDamage::of).unwrap_or_default(),
             log_dirs: broker.map_or(vec![], |broker| broker.dirs.all().to_vec()),
             groups: broker.map(|broker| broker.services.group_lags.borrow().clone()).unwrap_or_default(),
             shared: broker

@@ -26,6 +26,7 @@ pub mod producer_ids;
 pub mod protections;
 pub mod queues;
 pub mod schedules;
+pub mod scrub;
 pub mod share_figures;
 pub mod share_offsets;
 pub mod share_state;
@@ -51,6 +52,7 @@ use peer::{BrokerConnector, LeaderClient, ShareStateClient, ShareTurnsClient};
 use queues::Queues;
 use replication::partition::table::PartitionTable;
 use schedules::Scheduler;
+use scrub::Scrubber;
 use share::leader::ShareLeader;
 use share_figures::SharedPartitions;
 use share_state::LocalShareCoordinator;
@@ -80,6 +82,7 @@ pub struct Services {
     pub share_leader: Arc<ShareLeader>,
     pub scheduler: Scheduler,
     pub queues: Queues,
+    pub scrubber: Scrubber,
     pub group_lags: watch::Sender<GroupLags>,
     pub shared_partitions: watch::Sender<SharedPartitions>,
     pub progress: ProgressHistory,
@@ -123,6 +126,7 @@ impl Services {
             share_leader: Arc::new(share_leader),
             scheduler: Scheduler::new(producer()),
             queues: Queues::default(),
+            scrubber: Scrubber::default(),
             group_lags: watch::Sender::default(),
             shared_partitions: watch::Sender::default(),
             progress: ProgressHistory::default(),

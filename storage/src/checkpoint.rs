@@ -1,6 +1,9 @@
 //! Kafka's small text files: offsets by partition, leader epochs, a partition's topic id, and a directory's identity.
 //!
 //! Files are replaced atomically. Reads have a size limit, and errors name the file and line.
+//!
+//! The last row of a checkpoint ends with the CRC-32C of all text before it, as 32 spaces (0) and tabs (1). Kafka and
+//! earlier releases ignore trailing whitespace, and write files without a checksum.
 
 mod deletion;
 mod epochs;
@@ -14,16 +17,17 @@ use std::str::FromStr;
 
 use thiserror::Error;
 
-use crate::disk::{Disk, Open};
+use crate::disk::{Disk, Open, is_unreadable};
 
 pub use deletion::{read_deletion_offsets, remove_deletion_offsets, write_deletion_offsets};
 pub use epochs::{read_epochs, write_epochs};
 pub use meta::{CleanShutdown, MetaProperties};
 pub use offsets::{OffsetFile, Offsets};
-pub use partition::{read_topic_id, write_topic_id, write_topic_ids};
+pub use partition::{TOPIC_ID_FILE, closest_topic_id, read_topic_id, write_topic_id, write_topic_ids};
 
 /// Size limit for reading a file, in bytes: a hundred times what 4,000 partitions need.
 const FILE_MAX_BYTES: u64 = 64 << 20;
+const CHECKSUM_DIGITS: [char; 2] = [' ', '\t'];
 
 /// A checkpoint file cannot be read.
 #[derive(Debug, Error)]
@@ -34,6 +38,13 @@ pub enum CheckpointError {
     Malformed { path: PathBuf, line: usize, what: String },
     #[error("{}: file of {len} bytes is too large", path.display())]
     TooLong { path: PathBuf, len: u64 },
+}
+
+impl CheckpointError {
+    /// Whether the error concerns only the contents of this file, so that replacing it helps.
+    pub fn is_damage(&self) -> bool {
+        !matches!(self, CheckpointError::Io(error) if !is_unreadable(error))
+    }
 }
 
 /// The lines of a small file. Errors name the line number.
@@ -89,7 +100,19 @@ impl Lines {
         if rows.len() != count {
             return Err(self.malformed(line, format!("expected {count} entries, found {}", rows.len())));
         }
+        self.verify_checksum(line + count)?;
         Ok(rows)
+    }
+
+    fn verify_checksum(&self, last_line: usize) -> Result<(), CheckpointError> {
+        let text =
+            self.text.strip_suffix('\n').ok_or_else(|| self.malformed(last_line, "line is incomplete"))?;
+        let (covered, stored) = text.split_at(text.trim_end_matches(CHECKSUM_DIGITS).len());
+        if stored.is_empty() || stored == checksum(covered) {
+            Ok(())
+        } else {
+            Err(self.malformed(last_line, "checksum does not match"))
+        }
     }
 
     /// Splits a row into `N` words.
@@ -116,7 +139,15 @@ impl Lines {
 
 /// Formats a checkpoint file, the inverse of [`Lines::rows`].
 fn table(rows: Vec<String>) -> String {
-    let mut text = format!("0\n{}\n", rows.len());
-    rows.iter().for_each(|row| text.extend([row.as_str(), "\n"]));
-    text
+    if rows.is_empty() {
+        // Kafka accepts no whitespace after the count.
+        return "0\n0\n".to_owned();
+    }
+    let text = format!("0\n{}\n{}", rows.len(), rows.join("\n"));
+    format!("{text}{}\n", checksum(&text))
+}
+
+fn checksum(text: &str) -> String {
+    let crc = crc32c::crc32c(text.as_bytes());
+    (0..u32::BITS).rev().map(|bit| CHECKSUM_DIGITS[((crc >> bit) & 1) as usize]).collect()
 }

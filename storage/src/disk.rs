@@ -11,6 +11,7 @@ mod durable;
 mod error;
 #[cfg(feature = "testing")]
 pub mod fault;
+mod loaded;
 mod lock;
 mod optional;
 mod read_mode;
@@ -20,11 +21,14 @@ mod reserve;
 pub mod sandbox;
 mod space;
 
+pub(crate) use cached::evict;
 pub use direct::MAX_READ_BYTES as MOST_LOADED;
 pub use durable::{create_dir_durably, create_files, parent, remove_durably, replace_file};
-pub use error::{DiskErrorKind, at_path, classify_error, os_code, out_of_descriptors};
+pub(crate) use error::is_unreadable;
+pub use error::{DiskErrorKind, at_path, classify_error, is_damaged, os_code, out_of_descriptors};
 pub use optional::is_unsupported;
-pub use read_mode::{has_refused_read, without_blocking};
+pub(crate) use read_mode::check_may_block;
+pub use read_mode::{has_refused_read, may_wait, without_blocking};
 pub use real::RealDisk;
 pub use reserve::{MAX_RESERVED_WRITE, Reserve, ReservingDisk};
 pub use space::{MeasuredSpace, Space, Volume};
@@ -125,6 +129,11 @@ pub trait File: Send + Sync + Debug {
     /// Reads `len` bytes from the device, at most [`MOST_LOADED`], past the page cache, so that hot data stays there.
     /// If this returns `None`, the bytes are in the page cache now, if possible. A later read reports any error.
     fn load(&self, _at: u64, _len: usize) -> Option<Bytes> {
+        None
+    }
+
+    /// The whole content, if the process holds it.
+    fn memory(&self) -> Option<&Bytes> {
         None
     }
 

@@ -83,6 +83,19 @@ impl EpochCache {
         self.changed = true;
     }
 
+    /// Adds an epoch that a repaired batch reveals, or lowers its start. Other entries are never contradicted.
+    pub fn restore(&mut self, entry: EpochEntry) {
+        let at = self.entries.partition_point(|e| e.epoch < entry.epoch);
+        let next = self.entries.get(at);
+        let fits = self.entries[..at].last().is_none_or(|e| e.start_offset < entry.start_offset)
+            && next.is_none_or(|e| entry.start_offset < e.start_offset);
+        if fits && entry.epoch.known().is_some() {
+            let replaced = usize::from(next.is_some_and(|e| e.epoch == entry.epoch));
+            self.entries.splice(at..at + replaced, [entry]);
+            self.changed = true;
+        }
+    }
+
     /// The largest known epoch up to `epoch`, and its end offset: the start of the next epoch, or the log end offset.
     /// `None` if the epoch is undefined.
     pub fn end_offset_for(&self, epoch: LeaderEpoch, log_end: i64) -> Option<(LeaderEpoch, i64)> {

@@ -99,6 +99,21 @@ impl<E: IndexEntry> Index<E> {
         state.entries[..at].last().copied()
     }
 
+    /// The first entries after the prefix that `within` accepts.
+    pub(crate) fn entries_after(&self, within: impl Fn(&E) -> bool) -> Vec<E> {
+        let state = self.state.read();
+        state.entries[state.entries.partition_point(within)..]
+            .iter()
+            .take(READ_AHEAD_ENTRIES)
+            .copied()
+            .collect()
+    }
+
+    /// The CRC of the complete file.
+    pub(crate) fn checksum(&self) -> u32 {
+        checksum(&self.state.read().entries, self.base)
+    }
+
     pub fn last(&self) -> Option<E> {
         self.state.read().entries.last().copied()
     }
@@ -154,6 +169,13 @@ impl<E: IndexEntry> Index<E> {
     }
 }
 
+/// The CRC of an index file with these entries.
+pub(crate) fn checksum<E: IndexEntry>(entries: &[E], base_offset: i64) -> u32 {
+    let mut bytes = Vec::with_capacity(entries.len() * E::SIZE);
+    entries.iter().for_each(|entry| entry.put(base_offset, &mut bytes));
+    crc32c::crc32c(&bytes)
+}
+
 /// Size limit for loading an index, in bytes: several times the default of `segment.index.bytes`. The log can rebuild
 /// larger ones.
 const MAX_FILE_BYTES: usize = 64 << 20;
@@ -187,6 +209,8 @@ fn entry_count<E: IndexEntry>(file: &dyn File) -> Result<usize, IndexError> {
 
 /// Number of entries in the last read of a search: half a page of the larger kind.
 const LAST_READ_ENTRIES: usize = 128;
+/// Number of entries that a sequential reader takes at a time.
+const READ_AHEAD_ENTRIES: usize = 512;
 
 /// Finds the last entry of a sealed index file with a key of at most `key`, in a few small reads.
 pub fn find<E: IndexEntry>(file: &dyn File, base_offset: i64, key: i64) -> Result<Option<E>, IndexError> {
@@ -199,16 +223,35 @@ pub fn find_where<E: IndexEntry>(
     base_offset: i64,
     within: impl Fn(&E) -> bool,
 ) -> Result<Option<E>, IndexError> {
-    let mut low = 0;
-    let mut high = entry_count::<E>(file)?;
+    let entries = entries_around(file, base_offset, &within, 0)?;
+    Ok(entries[..entries.partition_point(within)].last().copied())
+}
+
+/// Like [`Index::entries_after`], for a sealed index file.
+pub(crate) fn find_after<E: IndexEntry>(
+    file: &dyn File,
+    base_offset: i64,
+    within: impl Fn(&E) -> bool,
+) -> Result<Vec<E>, IndexError> {
+    let mut entries = entries_around(file, base_offset, &within, READ_AHEAD_ENTRIES)?;
+    Ok(entries.split_off(entries.partition_point(within)))
+}
+
+/// Reads the entries in which the accepted prefix ends, and up to `more` after them.
+fn entries_around<E: IndexEntry>(
+    file: &dyn File,
+    base_offset: i64,
+    within: &dyn Fn(&E) -> bool,
+    more: usize,
+) -> Result<Vec<E>, IndexError> {
+    let count = entry_count::<E>(file)?;
+    let (mut low, mut high) = (0, count);
     while high - low > LAST_READ_ENTRIES {
         let middle = low + (high - low) / 2;
         let entry = &read_entries::<E>(file, base_offset, middle, 1)?[0];
         if within(entry) { low = middle } else { high = middle }
     }
-    let entries = read_entries::<E>(file, base_offset, low, high - low)?;
-    let at = entries.partition_point(within);
-    Ok(entries[..at].last().copied())
+    read_entries(file, base_offset, low, count.min(high + more) - low)
 }
 
 fn read_entries<E: IndexEntry>(

@@ -3,27 +3,33 @@
 //! The log's writer appends to the last segment and removes or replaces whole segments. Readers may still hold a
 //! removed one.
 
+pub(crate) mod builder;
 pub(crate) mod directory;
+pub(crate) mod health;
+pub(crate) mod inspect;
+mod lookup;
 pub(crate) mod names;
 pub(crate) mod recent;
 pub(crate) mod scan;
 pub(crate) mod slot;
+pub(crate) mod verify;
+pub(crate) mod window;
 
 use std::io;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use crate::batch::BatchHeader;
-use crate::disk::{File, Open};
+use crate::disk::{File, Open, is_damaged};
 use crate::index::{AbortedTxn, Index, IndexError, OffsetEntry, TimeEntry};
 use crate::log::Offset;
 use crate::sync::{AtomicBool, AtomicU64, Mutex};
 use crate::time::Wall;
 
 use directory::Directory;
-use names::{CLEANED, LOG, OFFSET_INDEX, TIME_INDEX, TXN_INDEX, file_name};
+use health::{AbortedIndex, Health, Traits};
+use names::{LOG, OFFSET_INDEX, TIME_INDEX, TXN_INDEX, file_name};
 use recent::Recent;
-use scan::{Scan, ScanError, ScannedBatch};
 use slot::IndexSlot;
 
 /// The batches from `base_offset` up to the next segment. Written bytes of the `.log` file never change while the
@@ -32,7 +38,7 @@ use slot::IndexSlot;
 pub struct Segment {
     dir: Arc<Directory>,
     base_offset: Offset,
-    /// Ends the names of all files. Empty, except while compaction writes the segment.
+    /// Ends the names of all files. Empty, except while compaction or a repair writes the segment.
     suffix: &'static str,
     /// Bytes of the log file. Final once another segment follows.
     len: AtomicU64,
@@ -46,6 +52,7 @@ pub struct Segment {
     opened: Mutex<Option<Weak<dyn File>>>,
     /// Positions of the most recent batches.
     pub(crate) recent: Recent,
+    pub(crate) health: Mutex<Health>,
 }
 
 /// The latest timestamp of a segment, with the last offset of its batch.
@@ -65,23 +72,10 @@ impl LatestTimestamp {
     }
 }
 
-/// The position at which a segment is truncated.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct CutPoint {
-    pub end_offset: Offset,
-    /// Bytes to keep.
-    pub kept: u64,
-}
-
 impl Segment {
     /// The segment in the files named after `base_offset`, whose log file has `len` bytes.
     pub(crate) fn new(dir: Arc<Directory>, base_offset: Offset, len: u64) -> Segment {
         Segment::with_suffix(dir, base_offset, len, "")
-    }
-
-    /// An empty segment that compaction fills, in files with the suffix `.cleaned`.
-    pub(crate) fn cleaned(dir: Arc<Directory>, base_offset: Offset) -> Segment {
-        Segment::with_suffix(dir, base_offset, 0, CLEANED)
     }
 
     fn with_suffix(dir: Arc<Directory>, base_offset: Offset, len: u64, suffix: &'static str) -> Segment {
@@ -97,6 +91,7 @@ impl Segment {
             latest: Mutex::default(),
             opened: Mutex::new(None),
             recent: Recent::default(),
+            health: Mutex::new(Health::unverified(len)),
         }
     }
 
@@ -173,18 +168,23 @@ impl Segment {
         self.offsets.start(max_bytes);
         self.times.start(max_bytes);
         self.aborted.start(usize::MAX);
+        self.health.lock().traits = Traits { ends_exactly: true, indexes_gaps: true, ..Traits::default() };
     }
 
     /// Loads the index files for appending. Returns `false` if one is corrupt.
     pub(crate) fn load_indexes(&self, max_bytes: usize) -> io::Result<bool> {
         let is_valid = |loaded: Result<(), IndexError>| match loaded {
             Ok(()) => Ok(true),
-            Err(IndexError::Corrupt(_)) => Ok(false),
-            Err(IndexError::Io(e)) => Err(e),
+            Err(IndexError::Io(e)) if !is_damaged(&e) => Err(e),
+            Err(_) => Ok(false),
         };
+        let Traits { index_crc, aborted, .. } = self.traits();
+        let loaded_aborted = || self.aborted.in_memory(Index::checksum).map(AbortedIndex::Crc);
         Ok(is_valid(self.offsets.load(&self.dir, max_bytes))?
             && is_valid(self.times.load(&self.dir, max_bytes))?
-            && is_valid(self.aborted.load(&self.dir, usize::MAX))?)
+            && is_valid(self.aborted.load(&self.dir, usize::MAX))?
+            && (index_crc.is_none() || index_crc == self.offsets.in_memory(Index::checksum))
+            && (aborted == AbortedIndex::Unknown || Some(aborted) == loaded_aborted()))
     }
 
     /// Removes entries at `offset` and above from the indexes in memory.
@@ -200,7 +200,7 @@ impl Segment {
     }
 
     /// Registers a batch at position `at`. `bytes_since_index` counts log bytes since the last index entry. A new entry
-    /// is added when it exceeds `interval`.
+    /// is added when it exceeds `interval`, and after a gap, where nothing else confirms the base offset.
     pub(crate) fn add_batch(
         &self,
         header: &BatchHeader,
@@ -210,18 +210,25 @@ impl Segment {
     ) {
         let offset = header.last_offset();
         let size = header.size() as u64;
+        // First, so that no reader finds an index entry beyond the end.
+        self.set_len(at + size);
         // Compaction leaves batches without records. Their timestamps belong to no record.
         if header.count > 0 {
             self.observe_timestamp(TimeEntry { timestamp: header.max_timestamp, offset });
         }
-        if *bytes_since_index > u64::from(interval) {
-            self.offsets.in_memory(|index| index.push(OffsetEntry { offset, position: at as u32 }));
+        let previous_end = self.recent.push(header.base_offset, offset, at);
+        let previous_end = if at == 0 { Some(self.base_offset) } else { previous_end };
+        let follows_gap = previous_end.is_some_and(|end| end != header.base_offset);
+        if *bytes_since_index > u64::from(interval) || follows_gap {
+            let is_added =
+                self.offsets.in_memory(|index| index.push(OffsetEntry { offset, position: at as u32 }));
+            if follows_gap && is_added != Some(true) {
+                self.health.lock().traits.indexes_gaps = false;
+            }
             self.add_time_entry();
             *bytes_since_index = 0;
         }
         *bytes_since_index += size;
-        self.recent.push(header.base_offset, offset, at);
-        self.set_len(at + size);
     }
 
     fn add_time_entry(&self) {
@@ -245,6 +252,14 @@ impl Segment {
             self.times.write(&self.dir, true)?,
             self.aborted.write(&self.dir, false)?,
         ];
+        let checksums = self.offsets.in_memory(Index::checksum).zip(self.aborted.in_memory(Index::checksum));
+        if let Some((offsets, aborted)) = checksums {
+            let traits = &mut self.health.lock().traits;
+            traits.index_crc = Some(offsets);
+            if traits.aborted != AbortedIndex::Invalid {
+                traits.aborted = AbortedIndex::Crc(aborted);
+            }
+        }
         Ok(written.into_iter().flatten().collect())
     }
 
@@ -254,99 +269,6 @@ impl Segment {
         self.times.release();
         self.aborted.release();
         self.recent.clear();
-    }
-
-    /// The position of the first batch below byte `end` that contains `offset` or a later one.
-    pub(crate) fn find(&self, offset: Offset, end: u64) -> Result<Option<u64>, ScanError> {
-        if offset <= self.base_offset {
-            return Ok((end > 0).then_some(0));
-        }
-        if let Some(at) = self.recent.find(offset) {
-            return Ok((at < end).then_some(at));
-        }
-        let from = self.position_before(offset)?;
-        for found in Scan::new(self.file()?, from, end) {
-            let ScannedBatch { at, header } = found?;
-            if header.last_offset() >= offset {
-                return Ok(Some(at));
-            }
-        }
-        Ok(None)
-    }
-
-    /// The end of the last batch that is completely below `offset`, which must be above the base offset.
-    pub(crate) fn cut_before(&self, offset: Offset) -> Result<CutPoint, ScanError> {
-        // An index entry has the last offset of its batch, so the batch that it names is below `offset`.
-        let from = self.position_before(offset - 1)?;
-        let mut cut = CutPoint { end_offset: self.base_offset, kept: 0 };
-        for found in Scan::new(self.file()?, from, self.len()) {
-            let found = found?;
-            if found.header.last_offset() >= offset {
-                break;
-            }
-            cut = CutPoint { end_offset: found.header.next_offset(), kept: found.end() };
-        }
-        Ok(cut)
-    }
-
-    /// A batch boundary at or before the batch that contains `offset`, from the index.
-    fn position_before(&self, offset: Offset) -> Result<u64, ScanError> {
-        let entry = unless_corrupt(self.offsets.lookup(&self.dir, offset))?;
-        self.check_present()?;
-        Ok(entry.map_or(0, |e| u64::from(e.position)))
-    }
-
-    /// The closest known batch boundary at or before byte `limit`.
-    pub(crate) fn boundary(&self, limit: u64) -> io::Result<Option<u64>> {
-        if let Some(at) = self.recent.boundary(limit) {
-            return Ok(Some(at));
-        }
-        let entry = unless_corrupt(self.offsets.last_where(&self.dir, |e| u64::from(e.position) <= limit))?;
-        self.check_present()?;
-        Ok(entry.map(|e| u64::from(e.position)))
-    }
-
-    /// The aborted transactions whose markers are in this segment. Fails with `NotFound` if the segment was removed.
-    pub(crate) fn aborted_txns(&self) -> io::Result<Vec<AbortedTxn>> {
-        let entries = self.aborted.entries(&self.dir);
-        self.check_present()?;
-        match entries {
-            Ok(entries) => Ok(entries),
-            Err(IndexError::Io(e)) => Err(e),
-            Err(IndexError::Corrupt(why)) => Err(io::Error::new(io::ErrorKind::InvalidData, why)),
-        }
-    }
-
-    /// An offset below which all records are older than `timestamp`.
-    pub(crate) fn offset_before(&self, timestamp: i64) -> io::Result<Offset> {
-        let entry = unless_corrupt(self.times.lookup(&self.dir, timestamp))?;
-        self.check_present()?;
-        Ok(entry.map_or(self.base_offset, |e| e.offset))
-    }
-
-    /// The latest timestamp, with the last offset of its batch.
-    pub(crate) fn latest_timestamp(&self) -> Result<Option<TimeEntry>, ScanError> {
-        let LatestTimestamp { entry, resets } = *self.latest.lock();
-        if entry.is_some() {
-            return Ok(entry);
-        }
-        // The lock is not held while reading, because other threads must not wait for the device.
-        let found = self.find_latest_timestamp()?;
-        let mut latest = self.latest.lock();
-        if let Some(found) = found.filter(|_| latest.resets == resets) {
-            latest.observe(found);
-            return Ok(latest.entry);
-        }
-        Ok(found)
-    }
-
-    /// The time that retention compares, in milliseconds. `None` without records. As in Kafka this is the latest
-    /// timestamp, or the file's modification time if no record has a timestamp.
-    pub(crate) fn retention_time(&self) -> Result<Option<i64>, ScanError> {
-        match self.latest_timestamp()? {
-            Some(latest) if latest.timestamp < 0 => Ok(Some(self.modified()?.unix_ms())),
-            latest => Ok(latest.map(|latest| latest.timestamp)),
-        }
     }
 
     /// The modification time of the log file.
@@ -359,33 +281,9 @@ impl Segment {
         self.latest.lock().observe(entry);
     }
 
-    /// The time index of a sealed segment ends with its latest timestamp. Without an index the batches are scanned.
-    fn find_latest_timestamp(&self) -> Result<Option<TimeEntry>, ScanError> {
-        let last = unless_corrupt(self.times.lookup(&self.dir, i64::MAX))?;
-        self.check_present()?;
-        if last.is_some() {
-            return Ok(last);
-        }
-        let mut latest: Option<TimeEntry> = None;
-        for found in Scan::new(self.file()?, 0, self.len()) {
-            let header = found?.header;
-            if header.count > 0 && latest.is_none_or(|l| header.max_timestamp > l.timestamp) {
-                latest = Some(TimeEntry { timestamp: header.max_timestamp, offset: header.last_offset() });
-            }
-        }
-        Ok(latest)
-    }
-}
-
-/// The result of an index lookup. A corrupt index counts as empty, and the log is scanned instead.
-pub(crate) fn unless_corrupt<T>(looked_up: Result<Option<T>, IndexError>) -> io::Result<Option<T>> {
-    match looked_up {
-        Ok(found) => Ok(found),
-        Err(IndexError::Io(e)) => Err(e),
-        Err(IndexError::Corrupt(why)) => {
-            tracing::warn!(why, "index is corrupt: scanning the log instead");
-            Ok(None)
-        }
+    /// The latest timestamp, if it is in memory.
+    pub(crate) fn known_latest(&self) -> Option<TimeEntry> {
+        self.latest.lock().entry
     }
 }
 

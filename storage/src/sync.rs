@@ -18,6 +18,14 @@ pub use shuttle::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64};
 #[cfg(feature = "shuttle")]
 pub use turns::{ArcSwap, Mutex, RwLock, holds_a_lock};
 
+/// A request thread that waits for longer, for a lock or an isolated disk, hands its other tasks to another thread.
+pub const SHORT_WAIT: std::time::Duration = std::time::Duration::from_millis(20);
+
+/// If set, it runs the rest of each wait for a [`Mutex`] after [`SHORT_WAIT`].
+pub static LONG_WAIT: std::sync::OnceLock<RunWait> = std::sync::OnceLock::new();
+
+type RunWait = fn(&mut dyn FnMut());
+
 #[cfg(feature = "shuttle")]
 mod turns {
     use shuttle::sync::{MutexGuard, RwLockReadGuard, RwLockWriteGuard};

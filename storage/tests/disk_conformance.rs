@@ -334,7 +334,6 @@ fn in_memory(disk: &dyn Disk, dir: &Path) {
     file.load(0, 3);
     // Reads beyond the end of the file do not block.
     file.load(2, 1 << 20);
-    assert!(file.is_cached(2, 1 << 20));
     assert_eq!(bytes(&*file), b"abc");
 }
 

@@ -159,8 +159,10 @@ fn check_durable(disk: &FaultDisk, log: Arc<Mutex<LogWriter>>) {
     };
     drop(log);
     disk.crash();
-    let found = open(disk, LogCheckpoint { recovery_point, log_start_offset, clean: false });
+    let found =
+        open(disk, LogCheckpoint { recovery_point, log_start_offset, clean: false, written_end: None });
     assert!(found.log_end_offset() >= recovery_point, "the power failure destroyed synced data");
+    assert_eq!(found.view().damaged_ranges(), [], "the power failure destroyed synced data");
 }
 
 /// Starts the threads that run beside the writer.

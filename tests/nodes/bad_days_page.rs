@@ -8,6 +8,7 @@ const PAGE: &str = include_str!("../../docs/bad-days.md");
 
 /// Commands that a cluster of Apache Kafka cannot serve.
 const ONLY_DRAVE: &[&str] = &[
+    "drave check",
     "drave client list",
     "drave status --delays",
     "drave topic restore",

@@ -53,6 +53,8 @@ const REMOTE: &[(&str, i32)] = &[
     ("drave partition elect", 0),
     ("drave partition watch", 0),
     ("drave partition moving", 0),
+    ("drave partition accept-loss orders 0 --yes", 1),
+    ("drave check", 0),
     ("drave status --delays", 0),
     ("drave disk", 0),
     ("drave client list", 0),

@@ -4,6 +4,7 @@
 
 mod answers;
 mod bad_days_page;
+mod check_command;
 mod clean_stops;
 mod clients;
 mod clients_page;
@@ -19,6 +20,7 @@ mod consumer_protocol;
 mod controllers;
 mod coordinator;
 mod copied_records;
+mod damage;
 mod every_version;
 mod exactly_once;
 mod exit_status;
@@ -45,6 +47,7 @@ mod locked_dirs;
 mod log_dir_moves;
 mod log_output;
 mod membership;
+mod metadata_repair;
 mod metrics;
 mod migration;
 mod nearest;

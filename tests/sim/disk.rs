@@ -147,6 +147,10 @@ impl File for ProcessFile {
     fn fd(&self) -> Option<BorrowedFd<'_>> {
         None
     }
+
+    fn is_cached(&self, at: u64, len: usize) -> bool {
+        self.file.is_cached(at, len)
+    }
 }
 
 /// Latency of blocking disk calls.

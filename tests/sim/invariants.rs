@@ -4,6 +4,7 @@ pub mod acknowledged;
 pub mod committed;
 pub mod dead_letters;
 pub mod deleted;
+pub mod false_alarms;
 pub mod images;
 pub mod jobs;
 pub mod leaders;

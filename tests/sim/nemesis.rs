@@ -319,6 +319,8 @@ impl Nemesis {
         let fault = Fault { op, under: dir.into(), when, errno };
         world.note(&format!("a disk of machine {} fails: {fault:?}", world.places[at].hardware.id));
         world.places[at].hardware.disk.inject(fault);
+        // Unreadable records count as damaged. A failed sync leaves a hole that shows after the next power failure.
+        world.places[at].may_be_damaged |= op != Op::Write;
         self.due.push((end, Action::Repair(at)));
     }
 

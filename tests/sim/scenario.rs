@@ -2,6 +2,7 @@
 //! recovers.
 
 mod combined;
+mod damaged_files;
 mod found_directory;
 mod held_stream;
 mod in_doubt;
@@ -75,7 +76,7 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 15] = [
+pub const SCENARIOS: [Scenario; 16] = [
     ("trouble", trouble::run),
     ("combined", combined::run),
     ("stalled_disk", stalled_disk::run),
@@ -89,6 +90,7 @@ pub const SCENARIOS: [Scenario; 15] = [
     ("two_stops", two_stops::run),
     ("lost_log", lost_log::run),
     ("restored_disks", restored_disks::run),
+    ("damaged_files", damaged_files::run),
     ("slow_links", slow_links::run),
     ("silent_broker", silent_broker::run),
 ];

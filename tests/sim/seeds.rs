@@ -27,6 +27,7 @@ const GENERAL: &str = "trouble";
 const MINIMUM: &[(&str, u64)] = &[
     (GENERAL, 10),
     ("restored_disks", 12),
+    ("damaged_files", 3),
     ("stops", 4),
     ("two_stops", 2),
     ("lost_log", 4),

@@ -6,6 +6,7 @@
 use crate::client::share_group;
 use crate::client::voters::Votes;
 use crate::history::History;
+use crate::invariants::false_alarms;
 use crate::invariants::images::Images;
 use crate::invariants::leaders::Leaders;
 use crate::invariants::logs;
@@ -25,7 +26,7 @@ use std::sync::Arc;
 use storage::disk::Disk;
 use storage::disk::fault::Rng;
 
-/// Interval between two checks for leaders, ms.
+/// Interval between two checks for leaders and false alarms, ms.
 const CHECK_INTERVAL: u64 = 5;
 /// Maximum time of [`World::complete`], ms.
 const CLIENT_TIMEOUT: u64 = 60_000;
@@ -54,6 +55,8 @@ pub struct Place {
     /// The process is paused from the first time until the second, ms.
     pub pause: Option<(u64, u64)>,
     pub has_power: bool,
+    /// A fault has given the node a reason to report damaged records.
+    pub may_be_damaged: bool,
     /// Index of the last checked image.
     checked: u64,
 }
@@ -109,6 +112,11 @@ impl World {
         self.clients.as_ref().expect("the clients have started").enter(work)
     }
 
+    /// Calls `work` in the process of a node.
+    pub fn as_node<T>(&self, at: usize, work: impl FnOnce() -> T) -> T {
+        self.places[at].running.as_ref().expect("the node runs").process.enter(work)
+    }
+
     /// Runs until a client has completed `work`.
     pub fn complete<T>(&mut self, work: impl Future<Output = T>) -> T {
         let mut work = Box::pin(work);
@@ -160,7 +168,7 @@ impl World {
                 if image.applied.index != place.checked { self.images.check(id, &image) } else { None };
             place.checked = image.applied.index;
             let wrong = wrong.or(if now.is_multiple_of(CHECK_INTERVAL) {
-                self.leaders.check(id, &view.replicas)
+                self.leaders.check(id, &view.replicas).or_else(|| false_alarms::check(place, &view.replicas))
             } else {
                 None
             });
@@ -324,7 +332,14 @@ impl World {
 
 impl Place {
     fn new(id: Machine, seed: u64) -> Place {
-        Place { hardware: Hardware::new(id, seed), running: None, pause: None, has_power: true, checked: 0 }
+        Place {
+            hardware: Hardware::new(id, seed),
+            running: None,
+            pause: None,
+            has_power: true,
+            may_be_damaged: false,
+            checked: 0,
+        }
     }
 
     fn step(&mut self, now: u64) {

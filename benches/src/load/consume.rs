@@ -1,10 +1,11 @@
 //! A consumer that reads a partition from its start and parses as little as possible.
 
-use super::batch;
 use super::wire::{Wire, accepted, frame};
+use super::{batch, topics};
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use common::types::Uuid;
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use std::ops::Range;
@@ -16,6 +17,8 @@ const FETCH_VERSION: i16 = 18;
 const MAX_BYTES: i32 = 1 << 20;
 /// The longest wait for the next record.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// The default of `retry.backoff.ms` in Kafka's clients.
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Positions in a response with one partition.
 mod answer {
@@ -91,6 +94,35 @@ pub fn follow(
         }
     }
     Ok(())
+}
+
+/// Reads and compares `count` copies of `batch`, and looks up the leader again after each retriable error. Returns the
+/// longest time without a new batch.
+pub fn longest_wait(bootstrap: &str, topic: &str, count: usize, batch: &[u8]) -> Result<Duration> {
+    let mut metadata = Wire::connect(bootstrap)?;
+    let id = topics::id(&mut metadata, topic)?;
+    let mut connect = || Wire::connect(topics::leader(&mut metadata, topic)?.as_deref().unwrap_or(bootstrap));
+    let mut wire = connect()?;
+    let (mut got, mut next) = (0, 0);
+    let (mut longest, mut last_arrival) = (Duration::ZERO, Instant::now());
+    while got < count {
+        ensure!(last_arrival.elapsed() < PATIENCE, "offset {next} does not arrive");
+        wire.write(&request(id, 0, next, MAX_BYTES))?;
+        let answer = wire.read()?;
+        let code = i16::from_be_bytes([answer[answer::CODE], answer[answer::CODE + 1]]);
+        if ResponseError::try_from_code(code).is_some_and(|error| error.is_retriable()) {
+            std::thread::sleep(RETRY_BACKOFF);
+            wire = connect()?;
+            continue;
+        }
+        for read in batches(&Bytes::copy_from_slice(records_in(answer)?)).map_while(Result::ok) {
+            let is_equal = read.bytes[batch::FIRST_RECORD..] == batch[batch::FIRST_RECORD..];
+            ensure!(is_equal && read.header.base_offset == next, "a wrong batch at offset {next}");
+            (got, next) = (got + 1, read.header.next_offset());
+            (longest, last_arrival) = (longest.max(last_arrival.elapsed()), Instant::now());
+        }
+    }
+    Ok(longest)
 }
 
 /// Records of a response with one partition.

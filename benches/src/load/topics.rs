@@ -61,7 +61,7 @@ pub fn create(
 }
 
 /// Waits until each leader knows that it leads. Kafka's metadata names a leader slightly earlier.
-fn await_logs(topic: &str, leaders: &[String], deadline: Instant) -> Result<()> {
+pub fn await_logs(topic: &str, leaders: &[String], deadline: Instant) -> Result<()> {
     let mut led: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
     for (index, leader) in leaders.iter().enumerate() {
         let partition =
@@ -125,6 +125,15 @@ pub fn about(topic: &str) -> MetadataRequest {
 pub fn id(wire: &mut Wire, topic: &str) -> Result<Uuid> {
     let answer = wire.ask(METADATA_WITH_IDS, &about(topic))?;
     Ok(answer.topics.first().context("no answer about the topic")?.topic_id)
+}
+
+/// Address of the leader of a topic's only partition, if it has one.
+pub fn leader(wire: &mut Wire, topic: &str) -> Result<Option<String>> {
+    let answer = wire.ask(METADATA, &about(topic))?;
+    let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
+    let id = partition.context("no answer about the partition")?.leader_id;
+    let broker = answer.brokers.iter().find(|broker| broker.node_id == id);
+    Ok(broker.map(|broker| format!("{}:{}", &*broker.host, broker.port)))
 }
 
 /// Addresses of all partition leaders, if the response has `topic` without an error and with all replicas in

@@ -146,6 +146,12 @@ impl System {
         self.dir.as_ref().expect("there until the system is dropped").path()
     }
 
+    /// Log directory of the node at `address`. No node may have been killed.
+    pub fn log_dir(&self, address: &str) -> Result<PathBuf> {
+        let nth = self.addresses.iter().position(|own| own == address).context("no node has this address")?;
+        Ok(self.dir().join(format!("node{}/data", nth + 1)))
+    }
+
     /// Bootstrap address.
     pub fn address(&self) -> &str {
         &self.addresses[0]

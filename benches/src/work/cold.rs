@@ -124,7 +124,7 @@ impl Cold {
     }
 }
 
-fn p99(latencies: &Latencies) -> f64 {
+pub(super) fn p99(latencies: &Latencies) -> f64 {
     latencies.value_at_percentile(99.0) as f64 / 1e3
 }
 

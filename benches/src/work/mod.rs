@@ -9,6 +9,7 @@ mod memory;
 mod produce;
 mod queue;
 mod read;
+mod repair;
 mod scale;
 mod schedule;
 mod start;
@@ -257,6 +258,7 @@ pub const BEDS: &[Bed] = &[
     Bed::alone("Startup time", start::WORKS),
     // Kafka has no such topics.
     Bed { kafka: false, ..Bed::alone("Scheduled delivery", schedule::WORKS) },
+    Bed { kafka: false, ..Bed::alone("Detection and repair of damage", repair::WORKS) },
 ];
 
 const THROUGHPUT: &[&str] = &["MB/s", "CPU s/GB", "p50 µs", "p99 µs"];

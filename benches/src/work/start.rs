@@ -1,10 +1,13 @@
 //! Time from the start of a process to its next acknowledgement.
 
 use super::cold::evict;
+use super::scale::{LargeTopic, create_many};
+use super::three_nodes::produce_to_all;
 use super::{Goal, Run, Scale, Work, absolute};
-use crate::load::batch;
 use crate::load::closed::{self, Produce};
 use crate::load::wire::{Wire, accepted};
+use crate::load::{batch, topics};
+use crate::measure::cpu_of;
 use crate::record::Found;
 use crate::system::{Kind, Programs, Setup, System, said_by};
 use anyhow::{Result, ensure};
@@ -46,6 +49,14 @@ pub const WORKS: &[Work] = &[
         &[],
         |programs, kind, scale| start(programs, kind, scale, Left { is_cold: true, ..LEFT }),
     ),
+    Work {
+        id: "start-partitions",
+        row: 12,
+        title: "startup with 10,000 partitions after a clean shutdown, warm page cache",
+        columns: &["all partitions served ms", "CPU ms", "MiB"],
+        goals: &[],
+        run: Run::Alone(many_partitions),
+    },
 ];
 
 type Start = fn(&Programs, &Kind, &Scale) -> Result<Found>;
@@ -97,6 +108,33 @@ fn start(programs: &Programs, kind: &Kind, scale: &Scale, left: Left) -> Result<
         Some(kcat) => found.with("first kcat produce ms", 1e3 * kcat.as_secs_f64()),
         None => found,
     })
+}
+
+/// The median of several starts with one batch in each partition. Creating the partitions takes much longer.
+fn many_partitions(programs: &Programs, kind: &Kind, scale: &Scale) -> Result<Found> {
+    let (partitions, starts) = if scale.is_quick { (200, 1) } else { (10_000, 3) };
+    let mut system = System::start(kind, programs, &Setup { nodes: 1, ..Setup::default() })?;
+    system.create("kept", 1, &[])?;
+    let all = create_many(&system, partitions - 1)?;
+    for LargeTopic { topic, leaders } in &all {
+        let to: Vec<_> = (0..leaders.len() as i32).map(|partition| (topic.as_str(), partition)).collect();
+        produce_to_all(system.address(), &to, &batch::of(1 << 10), Instant::now() + TIMEOUT)?;
+    }
+    let mut times = vec![];
+    for _ in 0..starts {
+        system.end(false)?;
+        let begun = Instant::now();
+        system.start_again()?;
+        acknowledges(system.address(), begun)?;
+        all.iter().try_for_each(|large| topics::await_logs(&large.topic, &large.leaders, begun + TIMEOUT))?;
+        times.push((begun.elapsed(), cpu_of(&system.pids())?));
+    }
+    times.sort();
+    let (served, cpu) = times[times.len() / 2];
+    Ok(Found::default()
+        .with("all partitions served ms", 1e3 * served.as_secs_f64())
+        .with("CPU ms", 1e3 * cpu.as_secs_f64())
+        .with("MiB", system.resident()?))
 }
 
 /// Time until a client of librdkafka gets an acknowledgement. kcat exits if it cannot connect, and is started

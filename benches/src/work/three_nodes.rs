@@ -83,7 +83,12 @@ fn led_by_others<'a>(
 }
 
 /// Sends a batch to each partition in one request, repeated until all are acknowledged by their ISRs.
-fn produce_to_all(leader: &str, to: &[Partition<'_>], batch: &Bytes, deadline: Instant) -> Result<()> {
+pub(super) fn produce_to_all(
+    leader: &str,
+    to: &[Partition<'_>],
+    batch: &Bytes,
+    deadline: Instant,
+) -> Result<()> {
     let request = batch::produce_to(to, -1, batch);
     let mut wire = Wire::connect(leader)?;
     loop {

@@ -175,6 +175,7 @@ mod tests {
         for line in [
             "debug bundle",
             "import /data",
+            "check --dir /data",
             "context list",
             "links /tmp",
             "manual /tmp",

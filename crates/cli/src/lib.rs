@@ -5,6 +5,7 @@
 mod acl;
 mod acl_resources;
 mod balance;
+mod check;
 mod client;
 mod client_list;
 mod completion;
@@ -53,6 +54,7 @@ mod unknown_word;
 mod user;
 mod waiting;
 
+pub use check::MetadataLogCheck;
 pub use client::{
     ClientError, ClusterClient, ClusterTopic, HostAnswer, HostBroker, OffsetAt, PartitionPlace,
     ProgressSample,
@@ -107,6 +109,8 @@ pub enum ProgramCommand {
     Partition(partition::PartitionArgs),
     /// Reports cluster problems, their impact and how to fix them
     Status(status::StatusArgs),
+    /// Verifies the stored data of a cluster or a stopped node; running nodes repair any damage
+    Check(check::CheckArgs),
     /// Shows the free space in each log directory, and the largest topics
     Disk(disk::DiskArgs),
     /// Lists the clients with the most traffic
@@ -144,7 +148,7 @@ pub enum ProgramCommand {
 
 impl ProgramCommand {
     /// Runs a command other than [`ProgramCommand::Serve`].
-    pub fn run(self) -> Result<(), CommandError> {
+    pub fn run(self, check_metadata_log: MetadataLogCheck) -> Result<(), CommandError> {
         stop_signals::report_interrupts()?;
         match self {
             ProgramCommand::Completion { shell } => return completion::print_script(&shell),
@@ -165,6 +169,7 @@ impl ProgramCommand {
                 ProgramCommand::Quota(args) => args.run().await,
                 ProgramCommand::Partition(args) => args.run().await,
                 ProgramCommand::Status(args) => args.run().await,
+                ProgramCommand::Check(args) => args.run(check_metadata_log).await,
                 ProgramCommand::Disk(args) => args.run().await,
                 ProgramCommand::Client(args) => args.run().await,
                 ProgramCommand::Node(args) => args.run().await,

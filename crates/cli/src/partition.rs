@@ -1,5 +1,6 @@
 //! `drave partition`
 
+mod accept_loss;
 mod checks;
 
 pub(super) use checks::check_nodes;
@@ -65,6 +66,17 @@ enum PartitionAction {
     Watch,
     /// Lists the reassignments in progress, with the bytes left to copy
     Moving,
+    /// Gives up damaged records that no replica has, so that consumers can read past them
+    AcceptLoss {
+        topic: String,
+        partition: i32,
+        /// Also gives up records that a replica may still have, if that replica cannot be asked
+        #[arg(long)]
+        force: bool,
+        /// Skips the confirmation prompt
+        #[arg(long)]
+        yes: bool,
+    },
 }
 
 /// The bytes of each replica, by node.
@@ -110,6 +122,9 @@ impl PartitionArgs {
                 watch(cluster).await
             }
             PartitionAction::Moving => Ok(screen.show(moving(cluster).await?)?),
+            PartitionAction::AcceptLoss { topic, partition, force, yes } => {
+                accept_loss::accept_loss(cluster, screen, (topic, partition), force, yes).await
+            }
         }
     }
 }

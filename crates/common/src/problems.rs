@@ -107,6 +107,20 @@ pub fn id_list(ids: &[BrokerId]) -> String {
     ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
+/// The effect of lost records in the topic of a coordinator. `None` for other topics.
+pub fn coordinator_loss(topic: &str) -> Option<&'static str> {
+    Some(match topic {
+        "__consumer_offsets" => {
+            "groups can revert to older committed offsets, or lose them: check them afterwards"
+        }
+        "__share_group_state" => "share groups can receive finished records again, or lose their position",
+        "__transaction_state" => {
+            "transactions can remain open: find them with kafka-transactions.sh find-hanging"
+        }
+        _ => return None,
+    })
+}
+
 pub fn missing_node(id: BrokerId) -> Problem {
     let remedy = format!(
         "check the node's log and restart the node; if its machine or disk is lost and a majority of the \

@@ -7,6 +7,7 @@
 
 mod clock;
 mod dedicated;
+mod isolated;
 mod machine;
 pub mod net;
 mod panics;
@@ -17,6 +18,7 @@ mod work;
 
 pub use clock::Clock;
 pub use dedicated::spawn_dedicated;
+pub use isolated::IsolatingDisk;
 pub use machine::{boot_id, disk};
 pub use panics::{CatchPanic, catch_panic, end_process_on_panic};
 pub use steady_clock::SteadyClock;

@@ -180,6 +180,11 @@ impl<M: CoordinatorMachine> CoordinatorRuntime<M> {
         Ok(replies)
     }
 
+    /// Fails if a shard cannot load, so that a list would be incomplete.
+    pub fn check_complete(&self) -> Result<(), ErrorCode> {
+        if self.failed_partitions().is_empty() { Ok(()) } else { Err(ErrorCode::CoordinatorNotAvailable) }
+    }
+
     /// Notifies the machine of every shard. Shards that are loading run the notification afterwards.
     pub fn notify_all(&self, notification: impl FnOnce(&mut M, Now) + Clone + Send + 'static) {
         let shards: Vec<_> = self.shards.lock().values().cloned().collect();

@@ -121,6 +121,7 @@ commands! {
     31, 1, LogsMissing;
     32, 1, RecordMissedCommit;
     33, 1, ReportLogEnds;
+    34, 1, ReportLostTails;
 }
 
 pub(super) fn encode_request<C: Command>(command: &C) -> Bytes {

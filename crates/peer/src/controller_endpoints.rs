@@ -8,9 +8,6 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
 
-/// Node id in the address of a controller whose id is not known yet.
-const UNKNOWN_NODE: BrokerId = BrokerId::NONE;
-
 /// An address at which a controller should answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ControllerEndpoint {
@@ -32,7 +29,7 @@ impl fmt::Display for ControllerEndpoint {
 
 impl ControllerEndpoint {
     pub fn address(&self) -> String {
-        let node = self.node.unwrap_or(UNKNOWN_NODE);
+        let node = self.node.unwrap_or(BrokerId::NONE);
         let at = self.at.clone();
         let directory = Uuid::nil();
         MemberAddress { node, at, directory, is_controller: true, listeners: vec![] }.to_string()

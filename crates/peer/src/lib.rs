@@ -14,6 +14,7 @@
 //! | 20009 | `ACT_FOR_USER` | `ConsoleUser` | send the next requests of the connection for a user of the console |
 //! | 20010 | `RAFT_AND_HEARTBEAT` | late brokers, and a message of `raft` | as `RAFT`; the response is also a heartbeat |
 //! | 20011 | `SHARE_TURNS` | a share group and a member | apply priorities to topics with different leaders |
+//! | 20012 | `REPAIR_READ` | `RepairRequest` | read records that are damaged in another replica |
 //!
 //! [`PeerService`] serves the APIs of the quorum. The other side is a [`QuorumClient`], which connects to its members:
 //!
@@ -51,6 +52,7 @@ mod peer_client;
 mod piggyback;
 mod quorum_admin;
 mod quorum_client;
+mod repair;
 mod service;
 mod share_state;
 mod share_turns;
@@ -70,6 +72,7 @@ pub use membership::{LocalMember, MembershipTask};
 pub use piggyback::{PiggybackedHeartbeats, QuorumTransport};
 pub use quorum_admin::{QuorumAdmin, QuorumDescription, QuorumError, QuorumReplica, ReplicaKey};
 pub use quorum_client::QuorumClient;
+pub use repair::{RepairRange, RepairRefusal, RepairRequest, RepairResponse, serve_repair_read};
 pub use service::PeerService;
 pub use share_state::{
     ShareStateClient, ShareStateHandler, ShareStateRequest, ShareStateResponse, ShareStateResult,

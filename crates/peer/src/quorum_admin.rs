@@ -4,16 +4,19 @@ use super::member_address::MemberAddress;
 use super::message::{decode, encode};
 use super::quorum_client::QuorumClient;
 use bytes::Bytes;
+use common::problems::Problem;
 use common::seam::Clock;
 use common::types::{BrokerId, ErrorCode, Uuid};
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use metadata::controller::ControllerFeatures;
 use metadata::image::{Brokers, SupportedFeature};
 use raft::{MemberProgress, ProposeError, Quorum, QuorumStatus, VotersError};
 use serde::{Deserialize, Serialize};
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::kafka_uuid;
+use storage::log::Finding;
 use tokio::time::{Instant, sleep, timeout};
 
 /// Timeout for finding a leader that accepts the request.
@@ -142,6 +145,30 @@ impl QuorumAdmin {
     /// The features of this node.
     pub fn supported_features(&self) -> &[SupportedFeature] {
         &self.supported
+    }
+
+    /// Checks this node's metadata log and snapshot. Returns what was found and repaired.
+    pub fn check_files(&self) -> BoxFuture<'static, io::Result<Vec<Finding>>> {
+        self.quorum.check_files()
+    }
+
+    /// Damage of this node's metadata log that is not repaired yet.
+    pub fn file_problems(&self) -> Vec<Problem> {
+        let repairing = self.quorum.is_repairing().then(|| {
+            Problem::new(
+                "the metadata log was damaged, and is being fetched from the active controller",
+                "this node does not vote until it has caught up",
+                "start all other controllers",
+            )
+        });
+        let failed = self.quorum.file_failure().map(|why| {
+            Problem::new(
+                format!("the check of the metadata log failed: {why}"),
+                "this node may be unable to read its metadata after a restart",
+                "keep the node running, and check the disk and the free space of metadata.log.dir",
+            )
+        });
+        repairing.into_iter().chain(failed).collect()
     }
 
     /// Asks the members of the quorum for their features, except for observers that are registered as brokers. Other

@@ -154,12 +154,14 @@ impl WalFrame {
     }
 }
 
-/// Whether `bytes` contain a frame with a number above `number`.
-pub(crate) fn contains_later_frame(bytes: &Bytes, number: u64) -> bool {
-    bytes
-        .windows(MAGIC.len())
-        .enumerate()
-        .filter(|(at, window)| *at >= 4 && window == MAGIC)
-        .filter_map(|(at, _)| WalFrame::parse(&bytes.slice(at - 4..)))
-        .any(|frame| frame.number > number)
+/// The frames in `bytes`, also those behind damage.
+pub(crate) fn intact_frames(bytes: &Bytes) -> impl Iterator<Item = WalFrame> {
+    let mut at = 0;
+    std::iter::from_fn(move || {
+        let is_marked = |start: &usize| bytes[*start..].get(4..8) == Some(&MAGIC[..]);
+        let parse = |start: usize| Some((start, WalFrame::parse(&bytes.slice(start..))?));
+        let (start, frame) = (at..bytes.len()).filter(is_marked).find_map(parse)?;
+        at = start + frame.len;
+        Some(frame)
+    })
 }

@@ -9,53 +9,147 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use storage::disk::{Disk, Open};
+use storage::disk::{Disk, File, Open, at_path};
 
-use super::record::{WalFrame, WalRecord, contains_later_frame};
+use super::mark::{self, Mark, MarkFile, Slot};
+use super::record::{WalFrame, WalRecord, intact_frames};
 use super::state::WalState;
-use super::wal::{Wal, WalFile, path};
+use super::wal::{Layout, Wal, path};
 use crate::codec::malformed;
+use crate::damage::{ReadFrom, damaged, read_file};
 use crate::settings::QuorumSettings;
 
-struct Scanned {
-    frames: Vec<WalFrame>,
-    /// Bytes of complete frames. The rest of the file is torn.
-    end: u64,
-    /// Bytes of the file.
-    len: u64,
+/// The contents of the files.
+#[derive(Default)]
+pub(super) struct ReplayedWal {
+    pub layout: Layout,
+    pub state: WalState,
+    mark: Option<Slot>,
+    /// Bytes of the last frame.
+    last_frame: usize,
+    /// A last file whose first frame was never synced. It does not count, and its number is used again.
+    unused: Option<u64>,
+    /// Deleted files that are back.
+    deleted: Vec<u64>,
 }
 
-/// Opens or creates the log in `settings.dir`. The returned state is durable.
-pub(crate) fn open(disk: Arc<dyn Disk>, settings: &QuorumSettings) -> io::Result<(Wal, WalState)> {
-    create_dir(&*disk, &settings.dir)?;
-    let mut numbers = segment_numbers(&*disk, settings)?;
-    let deleted = split_deleted(&mut numbers);
-    let mut wal = Wal::empty(disk, settings);
-    let mut state = WalState::default();
-    let mut last = None;
-    for (i, number) in numbers.iter().enumerate() {
-        last = replay(&mut wal, &mut state, *number, i + 1 == numbers.len())
-            .map_err(|e| in_file(&path(&settings.dir, *number), e))?
-            .or(last);
+/// Reads the log, and modifies nothing. Without `node_id`, it may be that of any member.
+pub(super) fn read(
+    disk: &dyn Disk,
+    dir: &Path,
+    node_id: Option<u64>,
+    source: ReadFrom,
+) -> io::Result<ReplayedWal> {
+    let mark = Slot::read(disk, dir, source)?;
+    if let Some(slot) = mark.filter(|slot| slot.mark.frame > 0) {
+        check_owner(slot.mark.node_id, node_id).map_err(|e| at_path(&dir.join(mark::FILE), e))?;
     }
-    state.check_whole()?;
-    make_durable(&mut wal, last)?;
-    for number in deleted {
-        wal.disk.remove(&path(&settings.dir, number))?;
+    let mut numbers = segment_numbers(disk, dir)?;
+    let mut log = ReplayedWal { mark, deleted: split_deleted(&mut numbers), ..ReplayedWal::default() };
+    for &number in &numbers {
+        let file = path(dir, number);
+        let bytes = read_file(disk, &file, source)?;
+        log.layout.add_file(number);
+        log.replay(&file, &bytes, node_id)?;
+        let end = log.layout.end() as usize;
+        // Only the last frame of the last file can be torn, so no later frame can exist.
+        let rest = bytes.slice(end..);
+        let is_last = numbers.last() == Some(&number);
+        let is_incomplete = end == 0 || !rest.is_empty();
+        if is_incomplete && (!is_last || intact_frames(&rest).any(|frame| frame.number > log.layout.frames)) {
+            return Err(damaged(&file, format!("flushed data is corrupt at position {end}")));
+        }
+        if end == 0 {
+            log.layout.segments.pop_back();
+            log.unused = Some(number);
+        }
     }
-    Ok((wal, state))
+    log.state.check_whole().map_err(|e| damaged(&dir.join("*.wal"), e.to_string()))?;
+    Ok(log)
+}
+
+impl ReplayedWal {
+    /// Applies the complete frames at the start of a file.
+    fn replay(&mut self, file: &Path, bytes: &Bytes, node_id: Option<u64>) -> io::Result<()> {
+        let mut rest = bytes.clone();
+        while let Some(frame) = WalFrame::parse(&rest) {
+            let records = own_records(&frame, node_id).map_err(|e| at_path(file, e))?;
+            let before = self.layout.frames;
+            if before != 0 && frame.number != before + 1 {
+                return Err(damaged(file, format!("frame {} follows frame {before}", frame.number)));
+            }
+            self.layout.add_frame(frame.number, &rest.split_to(frame.len), &records);
+            self.last_frame = frame.len;
+            records.into_iter().for_each(|record| self.state.apply(record));
+        }
+        Ok(())
+    }
+
+    /// Fails if the log ends before a frame that is known to have been durable.
+    pub fn check_end(&self, dir: &Path) -> io::Result<()> {
+        let found = self.layout.frames;
+        let flushed = self.mark.map_or(0, |slot| slot.mark.frame);
+        if found >= flushed {
+            return Ok(());
+        }
+        let last = self.unused.or(self.layout.segments.back().map(|last| last.number));
+        let file = last.map_or_else(|| dir.join("*.wal"), |number| path(dir, number));
+        Err(damaged(&file, format!("the log ends with frame {found}, but frame {flushed} was flushed")))
+    }
+
+    /// Removes the traces of a crash. The returned state is durable.
+    pub fn open(mut self, disk: Arc<dyn Disk>, settings: &QuorumSettings) -> io::Result<(Wal, WalState)> {
+        let (dir, node_id) = (&settings.dir, settings.node_id);
+        self.layout.head.node_id = node_id;
+        if let Some(number) = self.unused {
+            disk.remove(&path(dir, number))?;
+        }
+        let file = self.make_durable(&*disk, dir)?;
+        for &number in &self.deleted {
+            disk.remove(&path(dir, number))?;
+        }
+        let is_valid = |slot: &Slot| slot.mark.node_id == node_id && slot.mark.frame <= self.layout.frames;
+        let mark = match self.mark.filter(is_valid) {
+            Some(slot) => MarkFile::open(&*disk, dir, slot)?,
+            None => MarkFile::create(&*disk, dir, Mark { node_id, ..Mark::default() })?,
+        };
+        let mut wal = Wal::new(disk, settings, self.layout, file, mark);
+        wal.update_mark()?;
+        Ok((wal, self.state))
+    }
+
+    /// The last frame may not be on disk: its writer may have crashed, or its fsync failed, after which the kernel
+    /// counts the pages as clean. So it is written and synced again. Returns its file.
+    fn make_durable(&self, disk: &dyn Disk, dir: &Path) -> io::Result<Option<Arc<dyn File>>> {
+        let Some(last) = self.layout.segments.back() else { return Ok(None) };
+        let path = path(dir, last.number);
+        let file = disk.open(&path, Open::Write)?;
+        let torn = file.len()?.saturating_sub(last.len);
+        if torn > 0 {
+            let at = last.len;
+            tracing::warn!(file = %path.display(), at, bytes = torn, "truncating a torn write at the end of the log");
+            file.set_len(at)?;
+        }
+        let at = last.len - self.last_frame as u64;
+        let mut bytes = vec![0; self.last_frame];
+        file.read_exact_at(&mut bytes, at)?;
+        file.write_at(&[io::IoSlice::new(&bytes)], at)?;
+        file.sync()?;
+        disk.sync_dir(dir)?;
+        Ok(Some(file))
+    }
 }
 
 /// Creates the directory with a durable name. If it exists, its creator may have crashed before it synced the name.
-fn create_dir(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+pub(super) fn create_dir(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let above: Vec<&Path> = dir.ancestors().skip(1).filter(|dir| !dir.as_os_str().is_empty()).collect();
     let missing = above.iter().take_while(|dir| disk.list(dir).is_err()).count();
     disk.create_dir(dir)?;
     above.into_iter().take(missing + 1).try_for_each(|dir| disk.sync_dir(dir))
 }
 
-fn segment_numbers(disk: &dyn Disk, settings: &QuorumSettings) -> io::Result<Vec<u64>> {
-    let entries = disk.list(&settings.dir)?;
+pub(super) fn segment_numbers(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<u64>> {
+    let entries = disk.list(dir)?;
     let mut numbers: Vec<u64> =
         entries.iter().filter_map(|entry| entry.name.strip_suffix(".wal")?.parse().ok()).collect();
     numbers.sort_unstable();
@@ -70,106 +164,20 @@ fn split_deleted(numbers: &mut Vec<u64>) -> Vec<u64> {
     std::mem::replace(numbers, kept)
 }
 
-/// Applies one file to `state`. Returns the position of its last frame.
-fn replay(wal: &mut Wal, state: &mut WalState, number: u64, is_last: bool) -> io::Result<Option<LastFrame>> {
-    let file = path(&wal.dir, number);
-    let scanned = scan(wal, &file)?;
-    if scanned.end < scanned.len {
-        check_torn(wal, &file, &scanned, is_last)?;
+/// Fails for a frame of a newer release or of another member.
+pub(super) fn own_records(frame: &WalFrame, node_id: Option<u64>) -> io::Result<Vec<WalRecord>> {
+    let records = frame.records()?;
+    if let Some(WalRecord::Head(head)) = records.first() {
+        check_owner(head.node_id, node_id)?;
     }
-    let Some(last) = scanned.frames.last() else {
-        // The first frame was never synced. The file does not count, and its number is used again.
-        return if is_last {
-            wal.disk.remove(&file).map(|()| None)
-        } else {
-            Err(malformed("the file is empty"))
-        };
-    };
-    let last = LastFrame { number, at: scanned.end - last.len as u64, end: scanned.end, len: scanned.len };
-    wal.segments.push_back(WalFile { number, max_index: None });
-    for frame in &scanned.frames {
-        apply_frame(wal, state, frame)?;
-    }
-    Ok(Some(last))
+    Ok(records)
 }
 
-/// The end of the log.
-struct LastFrame {
-    number: u64,
-    at: u64,
-    end: u64,
-    /// Bytes of the file, with the torn ones.
-    len: u64,
-}
-
-fn scan(wal: &Wal, file: &Path) -> io::Result<Scanned> {
-    let bytes = read(wal, file)?;
-    let mut frames = Vec::new();
-    let mut at = 0;
-    while let Some(frame) = WalFrame::parse(&bytes.slice(at..)) {
-        at += frame.len;
-        frames.push(frame);
-    }
-    Ok(Scanned { frames, end: at as u64, len: bytes.len() as u64 })
-}
-
-fn read(wal: &Wal, file: &Path) -> io::Result<Bytes> {
-    let file = wal.disk.open(file, Open::Read)?;
-    let mut bytes = vec![0; file.len()? as usize];
-    file.read_exact_at(&mut bytes, 0)?;
-    Ok(bytes.into())
-}
-
-/// Only the last frame of the last file can be torn, so no later frame can exist.
-fn check_torn(wal: &Wal, file: &Path, scanned: &Scanned, is_last: bool) -> io::Result<()> {
-    let number = scanned.frames.last().map_or(wal.frames, |frame| frame.number);
-    let rest = read(wal, file)?.slice(scanned.end as usize..);
-    if !is_last || contains_later_frame(&rest, number) {
-        return Err(malformed(format!("flushed data is corrupt at position {}", scanned.end)));
-    }
-    let at = scanned.end;
-    let bytes = rest.len();
-    tracing::warn!(file = %file.display(), at, bytes, "truncating a torn write at the end of the log");
-    Ok(())
-}
-
-fn apply_frame(wal: &mut Wal, state: &mut WalState, frame: &WalFrame) -> io::Result<()> {
-    let follows = wal.frames == 0 || frame.number == wal.frames + 1;
-    if !follows {
-        return Err(malformed(format!("frame {} follows frame {}", frame.number, wal.frames)));
-    }
-    wal.frames = frame.number;
-    let node_id = wal.head.node_id;
-    for record in frame.records()? {
-        if let WalRecord::Head(head) = &record
-            && head.node_id != node_id
-        {
-            return Err(malformed(format!("belongs to node {}, but this is node {node_id}", head.node_id)));
+fn check_owner(owner: u64, node_id: Option<u64>) -> io::Result<()> {
+    match node_id {
+        Some(own) if own != owner => {
+            Err(malformed(format!("belongs to node {owner}, but this is node {own}")))
         }
-        wal.note(&record);
-        state.apply(record);
+        _ => Ok(()),
     }
-    Ok(())
-}
-
-/// The last frame may not be on disk: its writer may have crashed, or its fsync failed, after which the kernel counts
-/// the pages as clean. So it is written and synced again.
-fn make_durable(wal: &mut Wal, last: Option<LastFrame>) -> io::Result<()> {
-    let Some(last) = last else { return Ok(()) };
-    let file = wal.disk.open(&path(&wal.dir, last.number), Open::Write)?;
-    if last.end < last.len {
-        file.set_len(last.end)?;
-    }
-    let mut bytes = vec![0; (last.end - last.at) as usize];
-    file.read_exact_at(&mut bytes, last.at)?;
-    file.write_at(&[io::IoSlice::new(&bytes)], last.at)?;
-    file.sync()?;
-    wal.disk.sync_dir(&wal.dir)?;
-    wal.file = Some(file);
-    wal.end = last.end;
-    Ok(())
-}
-
-fn in_file(file: &Path, e: io::Error) -> io::Error {
-    io::Error::new(e.kind(), format!("{}: {e}", file.display()))
 }

@@ -13,8 +13,9 @@ use storage::disk::{Disk, Open, RealDisk, ReservingDisk};
 
 use super::record::WalRecord;
 use super::state::WalState;
-use super::{IOFlushed, Store};
+use super::{IOFlushed, Store, mark, recover};
 use crate::applier::Applier;
+use crate::damage::ReadFrom;
 use crate::machine::{FrozenState, LogPosition, RestoreError, StateMachine};
 use crate::settings::{DiskExecutor, DiskPace, QuorumSettings};
 use crate::snapshot::Snapshots;
@@ -46,7 +47,7 @@ impl StoreBuilder<Types, Store, Applier, tempfile::TempDir> for NewStores {
         let disk: Arc<dyn Disk> = if self.1 { Arc::new(RealDisk) } else { Arc::new(FaultDisk::new(1)) };
         let settings = QuorumSettings { executor: self.0.clone(), ..QuorumSettings::new(1, dir.path()) };
         let store = Store::open(disk.clone(), &settings).unwrap();
-        let snapshots = Arc::new(Snapshots::open(disk, dir.path()).unwrap());
+        let snapshots = Arc::new(Snapshots::open(disk, dir.path(), None).unwrap());
         Ok((dir, store, Applier::new(Box::new(Stateless), snapshots, self.0.clone())))
     }
 }
@@ -73,6 +74,14 @@ fn vote(term: u64) -> Vote {
 }
 
 impl Store {
+    /// Opens a log that has no snapshot.
+    fn open(disk: Arc<dyn Disk>, settings: &QuorumSettings) -> std::io::Result<Store> {
+        recover::create_dir(&*disk, &settings.dir)?;
+        let log = recover::read(&*disk, &settings.dir, Some(settings.node_id), ReadFrom::PageCache)?;
+        log.check_end(&settings.dir)?;
+        Store::start(disk, settings, log, false)
+    }
+
     fn snapshot_of_state(&self) -> WalState {
         let state = self.shared.state.lock();
         WalState {
@@ -131,7 +140,7 @@ async fn a_crash_preserves_all_acknowledged_records() {
         let executor = if seed % 4 == 0 { DiskExecutor::Threads } else { DiskExecutor::Inline };
         let mut possible = vec![WalState::default()];
         for term in 1..6 {
-            disk.power_off_after(rng.below(60) as u64);
+            disk.power_off_after(rng.below(120) as u64);
             if let Ok(store) = Store::open(Arc::new(disk.clone()), &settings(executor.clone())) {
                 let found = store.snapshot_of_state();
                 assert_found(&possible, &found, seed);
@@ -155,6 +164,9 @@ async fn write_until_crash(mut store: Store, mut state: WalState, term: u64, rng
         }
         if write_records(&mut store, &records, rng.one_in(2)).await {
             possible = vec![copy(&state)];
+        }
+        if rng.one_in(10) {
+            let _power_is_gone = store.rewrite().await;
         }
     }
     // The writer's thread must be idle before the crash.
@@ -189,13 +201,18 @@ async fn three_files(disk: &FaultDisk) -> WalState {
     for index in 0..8 {
         assert!(write_records(&mut store, &[WalRecord::Entry(entry(1, index, 200))], true).await);
     }
-    assert_eq!(disk.list(Path::new("/log")).unwrap().len(), 3);
+    assert_eq!(disk.list(Path::new("/log")).unwrap().len(), 4, "with the mark");
     store.snapshot_of_state()
 }
 
 fn reopen(disk: &FaultDisk) -> Result<WalState, String> {
     let store = Store::open(Arc::new(disk.clone()), &settings(DiskExecutor::Inline));
     store.map(|store| store.snapshot_of_state()).map_err(|e| e.to_string())
+}
+
+/// The mark never covers a torn frame.
+fn remove_mark(disk: &FaultDisk) {
+    disk.remove(&Path::new("/log").join(mark::FILE)).unwrap();
 }
 
 fn file(disk: &FaultDisk, number: u64) -> Arc<dyn storage::disk::File> {
@@ -229,6 +246,8 @@ async fn a_torn_end_is_truncated_and_overwritten() {
         let disk = FaultDisk::new(1);
         three_files(&disk).await;
         file(&disk, 3).set_len(len - cut).unwrap();
+        assert!(reopen(&disk).unwrap_err().contains("frame 8 was flushed"));
+        remove_mark(&disk);
         let mut found = reopen(&disk).unwrap();
         assert_eq!(found.entries.len(), 7, "{cut}");
         let mut store = Store::open(Arc::new(disk.clone()), &settings(DiskExecutor::Inline)).unwrap();
@@ -255,6 +274,7 @@ async fn a_file_that_could_not_be_created_leaves_no_trace() {
     disk.inject(Fault { op: Op::SyncDir, under: "/log".into(), when: When::Nth(1), errno: Errno::MFILE });
     assert!(write_records(&mut store, &[WalRecord::Entry(entry(1, 1, 10))], true).await);
     file(&disk, 1).set_len(file(&disk, 1).len().unwrap() - 1).unwrap();
+    remove_mark(&disk);
     assert_eq!(reopen(&disk).map(|state| state.entries.len()), Ok(1), "the torn write is gone");
 }
 

@@ -13,109 +13,63 @@ use std::sync::Arc;
 
 use storage::disk::{Disk, File, MAX_RESERVED_WRITE, Open, out_of_descriptors};
 
+use super::mark::{Mark, MarkFile};
 use super::record::{Head, WalRecord, frame};
 use crate::codec::weight;
 use crate::settings::QuorumSettings;
 
 /// Approximate bytes of entries in one frame. Larger batches are split.
 const MAX_FRAME: u64 = 16 << 20;
+/// The file that replaces all others, until it is complete.
+const REPLACEMENT: &str = "wal.tmp";
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct WalFile {
     pub number: u64,
     /// The highest index in the file.
     pub max_index: Option<u64>,
+    /// Bytes of the complete frames, and their checksum.
+    pub len: u64,
+    pub crc: u32,
 }
 
-/// The writer of the files. Each [`Wal::write`] is durable on return.
-#[derive(Debug)]
-pub(crate) struct Wal {
-    pub(super) disk: Arc<dyn Disk>,
-    pub(super) dir: PathBuf,
-    pub(super) segment_bytes: u64,
+/// The contents of the files, except for the entries.
+#[derive(Debug, Default)]
+pub(super) struct Layout {
     /// The first record of the next file.
-    pub(super) head: Head,
+    pub head: Head,
     /// Oldest first. The last one is written to.
-    pub(super) segments: VecDeque<WalFile>,
-    /// The last file; `None` for an empty log.
-    pub(super) file: Option<Arc<dyn File>>,
-    /// Bytes in `file`.
-    pub(super) end: u64,
+    pub segments: VecDeque<WalFile>,
     /// The number of the last frame.
-    pub(super) frames: u64,
+    pub frames: u64,
 }
 
-impl Wal {
-    pub(super) fn empty(disk: Arc<dyn Disk>, settings: &QuorumSettings) -> Wal {
-        Wal {
-            disk,
-            dir: settings.dir.clone(),
-            segment_bytes: settings.segment_bytes,
-            head: Head { node_id: settings.node_id, ..Head::default() },
-            segments: VecDeque::new(),
-            file: None,
-            end: 0,
-            frames: 0,
-        }
+impl Layout {
+    /// Bytes in the last file.
+    pub fn end(&self) -> u64 {
+        self.segments.back().map_or(0, |last| last.len)
     }
 
-    /// Writes `records` in order and makes them durable. After an error nothing may be written any more.
-    pub fn write(&mut self, records: &[WalRecord]) -> io::Result<()> {
-        for part in split(records) {
-            self.write_frame(part)?;
-        }
-        self.delete_purged()
+    pub fn last_number(&self) -> u64 {
+        self.segments.back().map_or(0, |last| last.number)
     }
 
-    fn write_frame(&mut self, records: &[WalRecord]) -> io::Result<()> {
-        let head = self.start_file_if_full()?;
-        let records = [head.as_slice(), records].concat();
-        let bytes = frame(self.frames + 1, &records);
-        if let Some(file) = &self.file {
-            // In parts that the reserve of a full disk can hold: a node that was away must learn which topics to
-            // delete.
-            for (part, at) in bytes.chunks(MAX_RESERVED_WRITE).zip((self.end..).step_by(MAX_RESERVED_WRITE)) {
-                file.write_at(&[IoSlice::new(part)], at)?;
-            }
-            file.sync()?;
+    pub fn add_file(&mut self, number: u64) {
+        self.segments.push_back(WalFile { number, ..WalFile::default() });
+    }
+
+    /// Adds a frame to the last file.
+    pub fn add_frame(&mut self, number: u64, bytes: &[u8], records: &[WalRecord]) {
+        self.frames = number;
+        if let Some(last) = self.segments.back_mut() {
+            last.len += bytes.len() as u64;
+            last.crc = crc32c::crc32c_append(last.crc, bytes);
         }
-        self.end += bytes.len() as u64;
-        self.frames += 1;
         records.iter().for_each(|record| self.note(record));
-        Ok(())
-    }
-
-    /// Starts the next file if this one is full, and returns its first record. Without a free file descriptor, the old
-    /// file simply grows.
-    fn start_file_if_full(&mut self) -> io::Result<Option<WalRecord>> {
-        if self.file.is_some() && self.end < self.segment_bytes {
-            return Ok(None);
-        }
-        match self.start_file() {
-            Ok(()) => Ok(Some(WalRecord::Head(self.head.clone()))),
-            Err(e) if self.file.is_some() && out_of_descriptors(&e) => Ok(None),
-            Err(e) => Err(e),
-        }
-    }
-
-    /// The name of the file is durable before the first write. If that fails, the file is deleted at once: a file with
-    /// a successor, even an empty one, must not end in a torn write.
-    fn start_file(&mut self) -> io::Result<()> {
-        let number = self.segments.back().map_or(1, |last| last.number + 1);
-        let path = path(&self.dir, number);
-        let file = self.disk.open(&path, Open::Create)?;
-        if let Err(e) = self.disk.sync_dir(&self.dir) {
-            self.disk.remove(&path)?;
-            return Err(e);
-        }
-        self.file = Some(file);
-        self.end = 0;
-        self.segments.push_back(WalFile { number, max_index: None });
-        Ok(())
     }
 
     /// Updates `head` and the highest index for a record in the last file.
-    pub(super) fn note(&mut self, record: &WalRecord) {
+    fn note(&mut self, record: &WalRecord) {
         match record {
             WalRecord::Head(head) => self.head = head.clone(),
             WalRecord::Vote(vote) => self.head.vote = Some(*vote),
@@ -130,14 +84,143 @@ impl Wal {
         }
     }
 
+    /// Writes a frame to `file`, which is the last one, and makes it durable.
+    fn append(&mut self, file: &dyn File, records: &[WalRecord]) -> io::Result<()> {
+        let number = self.frames + 1;
+        let bytes = frame(number, records);
+        // In parts that the reserve of a full disk can hold: a node that was away must learn which topics to delete.
+        for (part, at) in bytes.chunks(MAX_RESERVED_WRITE).zip((self.end()..).step_by(MAX_RESERVED_WRITE)) {
+            file.write_at(&[IoSlice::new(part)], at)?;
+        }
+        file.sync()?;
+        self.add_frame(number, &bytes, records);
+        Ok(())
+    }
+}
+
+/// A durable file with the whole log, under a temporary name.
+pub(super) struct Replacement {
+    file: Arc<dyn File>,
+    layout: Layout,
+}
+
+/// The writer of the files. Each [`Wal::write`] is durable on return.
+#[derive(Debug)]
+pub(crate) struct Wal {
+    pub(super) disk: Arc<dyn Disk>,
+    pub(super) dir: PathBuf,
+    segment_bytes: u64,
+    pub(super) layout: Layout,
+    /// The last file; `None` for an empty log.
+    file: Option<Arc<dyn File>>,
+    pub(super) mark: MarkFile,
+}
+
+impl Wal {
+    pub(super) fn new(
+        disk: Arc<dyn Disk>,
+        settings: &QuorumSettings,
+        layout: Layout,
+        file: Option<Arc<dyn File>>,
+        mark: MarkFile,
+    ) -> Wal {
+        Wal { disk, dir: settings.dir.clone(), segment_bytes: settings.segment_bytes, layout, file, mark }
+    }
+
+    /// Writes `records` in order and makes them durable. After an error nothing may be written any more.
+    pub fn write(&mut self, records: &[WalRecord]) -> io::Result<()> {
+        for part in split(records) {
+            self.write_frame(part)?;
+        }
+        self.update_mark()?;
+        self.delete_purged()
+    }
+
+    fn write_frame(&mut self, records: &[WalRecord]) -> io::Result<()> {
+        let head = self.start_file_if_full()?;
+        let records = [head.as_slice(), records].concat();
+        match &self.file {
+            Some(file) => self.layout.append(&**file, &records),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn update_mark(&mut self) -> io::Result<()> {
+        let mark = Mark { frame: self.layout.frames, vote: self.layout.head.vote, ..self.mark.newest.mark };
+        self.mark.write(mark)
+    }
+
+    /// Writes the head and `records` to a new file. An error does not affect the log.
+    pub(super) fn write_replacement(&self, mut records: Vec<WalRecord>) -> io::Result<Replacement> {
+        records.insert(0, WalRecord::Head(self.layout.head.clone()));
+        let mut layout = Layout { frames: self.layout.frames, ..Layout::default() };
+        // The recovery of every release ignores the files before a gap in the numbers.
+        layout.add_file(self.layout.last_number() + 2);
+        let temporary = self.dir.join(REPLACEMENT);
+        let file = self.disk.open(&temporary, Open::Create)?;
+        file.set_len(0)?;
+        let written = split(&records).into_iter().try_for_each(|part| layout.append(&*file, part));
+        if written.is_err() {
+            // Frees the space of a full disk. The first error is the one to report.
+            let _ = self.disk.remove(&temporary);
+        }
+        written.map(|()| Replacement { file, layout })
+    }
+
+    /// Continues in `new`, and deletes all other files. After an error nothing may be written any more.
+    pub(super) fn replace_files(&mut self, new: Replacement) -> io::Result<()> {
+        // First, because it frees a descriptor for the sync.
+        self.file = Some(new.file);
+        self.disk.rename(&self.dir.join(REPLACEMENT), &path(&self.dir, new.layout.last_number()))?;
+        self.disk.sync_dir(&self.dir)?;
+        let old = std::mem::replace(&mut self.layout, new.layout);
+        self.update_mark()?;
+        old.segments.iter().try_for_each(|file| self.remove(file.number))
+    }
+
+    /// Starts the next file if this one is full, and returns its first record. Without a free file descriptor, the old
+    /// file simply grows.
+    fn start_file_if_full(&mut self) -> io::Result<Option<WalRecord>> {
+        if self.file.is_some() && self.layout.end() < self.segment_bytes {
+            return Ok(None);
+        }
+        match self.start_file() {
+            Ok(()) => Ok(Some(WalRecord::Head(self.layout.head.clone()))),
+            Err(e) if self.file.is_some() && out_of_descriptors(&e) => Ok(None),
+            Err(e) => Err(e),
+        }
+    }
+
+    /// The name of the file is durable before the first write. If that fails, the file is deleted at once: a file with
+    /// a successor, even an empty one, must not end in a torn write.
+    fn start_file(&mut self) -> io::Result<()> {
+        let number = self.layout.last_number() + 1;
+        let path = path(&self.dir, number);
+        let file = self.disk.open(&path, Open::Create)?;
+        if let Err(e) = self.disk.sync_dir(&self.dir) {
+            self.disk.remove(&path)?;
+            return Err(e);
+        }
+        self.file = Some(file);
+        self.layout.add_file(number);
+        Ok(())
+    }
+
     /// Deletes the oldest files whose entries are all purged. The purging record is durable.
     fn delete_purged(&mut self) -> io::Result<()> {
-        let purged = self.head.purged.map(|id| id.index);
-        while self.segments.len() > 1 && self.segments[0].max_index <= purged {
-            self.disk.remove(&path(&self.dir, self.segments[0].number))?;
-            self.segments.pop_front();
+        let purged = self.layout.head.purged.map(|id| id.index);
+        while self.layout.segments.len() > 1 && self.layout.segments[0].max_index <= purged {
+            self.remove(self.layout.segments[0].number)?;
+            self.layout.segments.pop_front();
         }
         Ok(())
+    }
+
+    fn remove(&self, number: u64) -> io::Result<()> {
+        match self.disk.remove(&path(&self.dir, number)) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        }
     }
 }
 

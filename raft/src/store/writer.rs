@@ -14,10 +14,15 @@ use crate::types::LogId;
 /// Called once the records are durable, or with an error if they may not be.
 pub(crate) type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
+/// Work on the files. Its error fails the log.
+pub(crate) type Work = Box<dyn FnOnce(&mut Wal) -> io::Result<()> + Send>;
+
 pub(crate) enum WalJob {
     Write(Vec<WalRecord>, Done),
     /// Needs no sync of its own. Written with the next records, or on close.
     Committed(LogId),
+    /// Runs once all earlier records are durable. Dropped if the log has failed or is closed.
+    Run(Work),
     /// Writes what is pending. No job may follow.
     Close(Done),
 }
@@ -36,7 +41,7 @@ impl WalJob {
             WalJob::Write(_, done) | WalJob::Close(done) => {
                 done(Err(io::Error::other("the log writer has stopped")));
             }
-            WalJob::Committed(_) => {}
+            WalJob::Committed(_) | WalJob::Run(_) => {}
         }
     }
 }
@@ -47,7 +52,7 @@ const MAX_BATCH: usize = 4096;
 impl WalWriter {
     #[expect(clippy::disallowed_methods, reason = "simulations use another executor")]
     pub fn start(wal: Wal, executor: &DiskExecutor) -> io::Result<WalWriter> {
-        let journal = Journal { wal, committed: None, failed: None };
+        let journal = Journal { wal, committed: None, failed: None, is_closed: false };
         match executor {
             DiskExecutor::Inline => Ok(WalWriter::Inline(Box::new(Mutex::new(journal)))),
             DiskExecutor::Threads => {
@@ -80,6 +85,7 @@ pub(crate) struct Journal {
     committed: Option<LogId>,
     /// The first error. Records since the last success may be lost, so nothing is written after it.
     failed: Option<(io::ErrorKind, String)>,
+    is_closed: bool,
 }
 
 impl Journal {
@@ -110,21 +116,39 @@ impl Journal {
                     records.extend(more);
                     waiting.push(done);
                 }
-                WalJob::Close(done) => waiting.push(done),
+                WalJob::Run(_) if self.is_closed => {}
+                WalJob::Run(work) => {
+                    self.flush(std::mem::take(&mut records), std::mem::take(&mut waiting));
+                    self.attempt(work);
+                }
+                WalJob::Close(done) => {
+                    self.is_closed = true;
+                    waiting.push(done);
+                }
             }
         }
-        if !waiting.is_empty() {
-            records.extend(self.committed.take().map(WalRecord::Committed));
-            self.attempt(&records);
+        self.flush(records, waiting);
+    }
+
+    fn flush(&mut self, mut records: Vec<WalRecord>, waiting: Vec<Done>) {
+        if waiting.is_empty() {
+            return;
+        }
+        records.extend(self.committed.take().map(WalRecord::Committed));
+        if !records.is_empty() {
+            self.attempt(|wal| wal.write(&records));
+        }
+        if self.is_closed {
+            self.attempt(|wal| wal.mark.sync());
         }
         waiting.into_iter().for_each(|done| done(self.outcome()));
     }
 
-    fn attempt(&mut self, records: &[WalRecord]) {
-        if self.failed.is_some() || records.is_empty() {
+    fn attempt(&mut self, work: impl FnOnce(&mut Wal) -> io::Result<()>) {
+        if self.failed.is_some() {
             return;
         }
-        if let Err(e) = self.wal.write(records) {
+        if let Err(e) = work(&mut self.wal) {
             tracing::error!(error = %e, "failed to write the metadata log");
             self.failed = Some((e.kind(), e.to_string()));
         }

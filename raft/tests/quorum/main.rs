@@ -1,6 +1,7 @@
 //! The public interface of the quorum.
 
 mod common;
+mod damaged;
 mod far_apart;
 mod keep_alives;
 mod net;

@@ -20,6 +20,8 @@ use transport::wire::response::ResponseChunk;
 
 /// First version in which an error names the current leader (KIP-951).
 const CURRENT_LEADER_VERSION: i16 = 16;
+/// A response is full with this many partitions that were read past the page cache. Each holds a pooled buffer.
+const MAX_LOADED_PARTITIONS: usize = 4;
 
 /// The sender of a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,6 +64,7 @@ struct Totals {
     bytes: usize,
     readable: usize,
     urgent: usize,
+    loaded: usize,
 }
 
 /// The result for one partition.
@@ -79,17 +82,25 @@ struct ReadResult {
     source: Option<(Arc<Replica>, PartitionOffsets)>,
 }
 
+impl ReadResult {
+    fn is_loaded(&self) -> bool {
+        matches!(self.reply.records.first(), Some(ResponseChunk::Bytes(_)))
+    }
+}
+
 impl Totals {
     fn add(&mut self, result: &ReadResult) {
         self.bytes += result.bytes;
         self.readable += result.readable;
         self.urgent += usize::from(result.is_urgent);
+        self.loaded += usize::from(result.is_loaded());
     }
 
     fn remove(&mut self, result: &ReadResult) {
         self.bytes -= result.bytes;
         self.readable -= result.readable;
         self.urgent -= usize::from(result.is_urgent);
+        self.loaded -= usize::from(result.is_loaded());
     }
 }
 
@@ -102,7 +113,11 @@ impl ReadResults {
 
     /// Whether to respond at once.
     pub fn is_complete(&self, min_bytes: usize) -> bool {
-        self.totals.readable >= min_bytes || self.totals.urgent > 0
+        self.totals.readable >= min_bytes || self.totals.urgent > 0 || self.is_full()
+    }
+
+    fn is_full(&self) -> bool {
+        self.totals.loaded >= MAX_LOADED_PARTITIONS
     }
 
     /// Reads one more partition.
@@ -197,7 +212,7 @@ impl ReadResults {
         request: PartitionRequest,
         reader: Reader,
     ) -> ReadResult {
-        let free = self.max_bytes.saturating_sub(self.totals.bytes);
+        let free = if self.is_full() { 0 } else { self.max_bytes.saturating_sub(self.totals.bytes) };
         let max_bytes = (request.max_bytes.max(0) as usize).min(free);
         let replica = match topic(cx, image, &key.0, reader).and_then(|topic| cx.replica(topic, key.1)) {
             Ok(replica) => replica,
@@ -311,7 +326,7 @@ fn result_of(key: &PartitionKey, replica: Arc<Replica>, found: ReadRecords, max_
         log_start_offset: found.log_start,
         diverging_epoch: found.diverging_epoch.map(|(epoch, end)| (epoch.0, end)),
         aborted: found.aborted,
-        records: found.slices.into_iter().map(ResponseChunk::File).collect(),
+        records: found.slices.into_iter().map(ResponseChunk::from).collect(),
         ..PartitionReply::default()
     };
     let bytes = reply.records.iter().map(ResponseChunk::len).sum::<usize>();

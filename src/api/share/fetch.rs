@@ -242,7 +242,7 @@ fn response(
 
 fn add_records(partition: &mut PartitionData, records: DeliveredRecords) {
     partition.records = RecordChunks(vec![match records.batches {
-        DeliveredBatches::Log(slice) => ResponseChunk::File(slice),
+        DeliveredBatches::Log(slice) => slice.into(),
         DeliveredBatches::Copies(bytes) => ResponseChunk::Bytes(bytes),
     }]);
     let acquired = records.acquired.iter().map(|range| {

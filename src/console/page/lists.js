@@ -48,6 +48,13 @@ export function refreshed(load, build) {
   return { part, fill };
 }
 
+/** The rows of `drave status`. */
+export function problemList(rows) {
+  const item = ([problem, consequence, remedy]) =>
+    element("li", {}, element("strong", {}, problem), element("p", {}, consequence), element("p", {}, remedy));
+  return element("ul", { className: "problems" }, ...rows.map(item));
+}
+
 /** Calls `update` again and again, as long as this part of the page is shown. */
 export async function repeat(part, interval, update) {
   while (part.isConnected) {

@@ -2,7 +2,7 @@
 
 import { attempt, call, command, heading, run } from "./api.js";
 import { count, element, link, resultTable, size, table } from "./dom.js";
-import { changeButton, refreshed, repeat } from "./lists.js";
+import { changeButton, problemList, refreshed, repeat } from "./lists.js";
 import { settings } from "./topics.js";
 
 /** Milliseconds between two updates of the traffic, and of the problems. */
@@ -12,10 +12,8 @@ const PROBLEM_INTERVAL = 10_000;
 /** The problems that `drave status` reports, and the partitions that are moving. */
 function problems([status, moves]) {
   const { rows } = status.tables[0];
-  const item = ([problem, consequence, remedy]) =>
-    element("li", {}, element("strong", {}, problem), element("p", {}, consequence), element("p", {}, remedy));
   const none = element("p", { className: "good" }, "✓ No problems");
-  const list = rows.length === 0 ? none : element("ul", { className: "problems" }, ...rows.map(item));
+  const list = rows.length === 0 ? none : problemList(rows);
   const moving = moves.tables[0].rows.length === 0 ? [] : [resultTable("Ongoing reassignments", moves.tables[0])];
   return [list, ...moving];
 }

@@ -2,7 +2,7 @@
 
 import { call, command, run } from "./api.js";
 import { choice, element, field, link, resultTable } from "./dom.js";
-import { changeButton, changeForm, listPage, refreshed, wordsOf } from "./lists.js";
+import { changeButton, changeForm, listPage, problemList, refreshed, wordsOf } from "./lists.js";
 import { recordSearch } from "./search.js";
 
 const PROBLEMS = {
@@ -48,6 +48,12 @@ export function topics(view) {
   return filled;
 }
 
+/** The topic's damaged replicas. A user who may not run `drave status` gets the page without them. */
+async function damage(topic) {
+  const rows = await run(["status"]).then(({ tables }) => tables[0].rows, () => []);
+  return rows.filter(([problem]) => problem.match(/damaged replica of (\S+)-\d+[ :]/)?.[1] === topic);
+}
+
 function partitions(view, topic) {
   const load = () => run(command(["topic", "show"], [], topic));
   const { part, fill } = refreshed(load, ({ tables }) => [resultTable("Partitions", tables[0])]);
@@ -57,8 +63,9 @@ function partitions(view, topic) {
   ];
   const build = ({ partition, nodes }) =>
     command(["partition", "move"], [`--to=${wordsOf(nodes).join(",")}`], topic, partition);
-  view.append(part, changeForm("Reassign a partition", fields, build, fill));
-  return fill();
+  const damaged = refreshed(() => damage(topic), (rows) => (rows.length === 0 ? [] : [problemList(rows)]));
+  view.append(damaged.part, part, changeForm("Reassign a partition", fields, build, fill));
+  return Promise.all([fill(), damaged.fill()]);
 }
 
 /** A table of settings, with a form that changes them. `owner` is that of `drave config`. */

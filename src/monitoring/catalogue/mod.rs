@@ -3,6 +3,7 @@
 mod broker;
 mod cluster;
 mod connections;
+mod damage;
 mod groups;
 mod logs;
 mod problems;
@@ -51,6 +52,7 @@ pub const SECTIONS: &[(&str, &[Metric])] = &[
     ("Requests", requests::METRICS),
     ("Connections", connections::METRICS),
     ("Logs", logs::METRICS),
+    ("Damage and repair", damage::METRICS),
     ("Process", process::METRICS),
 ];
 

@@ -55,7 +55,7 @@ pub(super) fn waiting_restores(node: &ControllerContext) -> Vec<Problem> {
         let nodes = id_list(&Vec::from_iter(missing));
         let problem = Problem::new(
             format!(
-                "topic {} was restored from backups and is waiting for its replicas on nodes {nodes}",
+                "topic {} has restored or damaged replicas and is waiting for its replicas on nodes {nodes}",
                 topic.name
             ),
             "partitions are offline because a missing replica may hold the newest records",

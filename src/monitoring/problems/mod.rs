@@ -1,6 +1,7 @@
 //! The checks in the problem registry of a node, by kind. A new state that stops work gets a row here.
 
 mod cluster;
+mod damage;
 mod node;
 mod replicas;
 mod stalls;
@@ -16,6 +17,7 @@ const NODE_CHECKS: &[Check<ControllerContext>] = &[
     (problems::AVAILABILITY, cluster::availability),
     ("address", cluster::duplicate_addresses),
     ("certificate", node::certificates),
+    ("damage", |node| node.quorum.file_problems()),
     ("jwks", node::token_keys),
     ("quorum", cluster::no_controller),
     ("quorum", cluster::ignored_voters),
@@ -27,6 +29,9 @@ const NODE_CHECKS: &[Check<ControllerContext>] = &[
 const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     (problems::DISK, node::disks),
     ("coordinator", node::failed_coordinators),
+    ("damage", damage::damaged_replicas),
+    ("damage", damage::recent_repair),
+    ("damage", |node| node.services.scrubber.problems()),
     ("data_loss", replicas::data_loss),
     ("log", replicas::log_faults),
     ("log", replicas::offline_replicas),

@@ -105,7 +105,8 @@ pub(super) fn failed_coordinators(node: &BrokerContext) -> Vec<Problem> {
             Problem::new(
                 format!("the coordinator on node {} cannot load {topic}-{partition}", node.id),
                 format!("the {subject} in this partition are unavailable"),
-                "see the node's log for the cause; stop the node so that another replica becomes the leader",
+                "resolve any damage that is reported for this partition; otherwise see the node's log, and \
+                 stop the node so that another replica becomes the leader",
             )
         }));
     }

@@ -132,19 +132,11 @@ pub(super) fn log_faults(node: &BrokerContext) -> Vec<Problem> {
     let replicas = node.replicas.all();
     for replica in &replicas {
         for (fault, error) in replica.faults() {
-            let restart = "fix the cause and restart the node";
-            let (action, consequence, remedy) = match fault {
-                LogFault::CorruptBatch => (
-                    "read",
-                    "consumers and followers stop at the corrupt batch",
-                    "check the disk, and reassign the partition to its other in-sync replicas with drave \
-                     partition move",
-                ),
-                LogFault::Compaction => {
-                    ("compact", "the log keeps growing, and deleted keys remain", restart)
-                }
-                LogFault::Retention => ("apply retention to", "the log keeps growing", restart),
+            let (action, consequence) = match fault {
+                LogFault::Compaction => ("compact", "the log keeps growing, and deleted keys remain"),
+                LogFault::Retention => ("apply retention to", "the log keeps growing"),
             };
+            let remedy = "fix the cause and restart the node";
             let summary = format!("node {} cannot {action} {}: {error}", node.id, replica.name());
             found.push(Problem::new(summary, consequence, remedy).topic(replica.topic()));
         }

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::{CheckpointError, Lines, table};
 use crate::dirs::PartitionName;
-use crate::disk::{Disk, replace_file};
+use crate::disk::{Disk, is_unreadable, replace_file};
 
 /// Offsets by partition.
 pub type Offsets = BTreeMap<PartitionName, i64>;
@@ -34,9 +34,16 @@ impl OffsetFile {
         }
     }
 
-    /// Reads the file. A missing file has no offsets.
+    /// Reads the file. A missing file has no offsets. A bad block makes it malformed: its directory has not failed.
     pub fn read(self, disk: &dyn Disk, dir: &Path) -> Result<Offsets, CheckpointError> {
-        let Some(lines) = Lines::read(disk, &dir.join(self.name()))? else { return Ok(Offsets::new()) };
+        let path = dir.join(self.name());
+        let lines = match Lines::read(disk, &path) {
+            Err(CheckpointError::Io(error)) if is_unreadable(&error) => {
+                return Err(CheckpointError::Malformed { path, line: 1, what: error.to_string() });
+            }
+            other => other?,
+        };
+        let Some(lines) = lines else { return Ok(Offsets::new()) };
         let mut offsets = Offsets::new();
         for (line, row) in lines.rows()? {
             let [topic, partition, offset] = lines.words(line, row)?;

@@ -9,11 +9,11 @@ use super::{CheckpointError, Lines};
 use crate::disk::{Disk, create_files, replace_file};
 use crate::kafka_uuid;
 
-const NAME: &str = "partition.metadata";
+pub const TOPIC_ID_FILE: &str = "partition.metadata";
 
 /// Reads the topic id. Returns `None` if the file does not exist.
 pub fn read_topic_id(disk: &dyn Disk, partition_dir: &Path) -> Result<Option<Uuid>, CheckpointError> {
-    let Some(lines) = Lines::read(disk, &partition_dir.join(NAME))? else { return Ok(None) };
+    let Some(lines) = Lines::read(disk, &partition_dir.join(TOPIC_ID_FILE))? else { return Ok(None) };
     let mut version = None;
     let mut id = None;
     for (line, text) in lines.all() {
@@ -37,9 +37,22 @@ pub fn read_topic_id(disk: &dyn Disk, partition_dir: &Path) -> Result<Option<Uui
     }
 }
 
+/// The candidate that a damaged file contains with at most one wrong character. Random ids are never that similar.
+pub fn closest_topic_id(disk: &dyn Disk, partition_dir: &Path, candidates: &[Uuid]) -> Option<Uuid> {
+    let lines = Lines::read(disk, &partition_dir.join(TOPIC_ID_FILE)).ok()??;
+    let stored: Vec<char> = lines.text.chars().collect();
+    let close = candidates.iter().filter_map(|id| {
+        let text = kafka_uuid::encode(*id);
+        let differences = |window: &[char]| text.chars().zip(window).filter(|(a, b)| a != *b).count();
+        let distance = stored.windows(text.len()).map(differences).min()?;
+        (distance <= 1).then_some((distance, *id))
+    });
+    close.min().map(|(_, id)| id)
+}
+
 /// Replaces the file. After an error it is removed: its name may not be durable, and the next attempt has to sync it.
 pub fn write_topic_id(disk: &dyn Disk, partition_dir: &Path, id: Uuid) -> io::Result<()> {
-    let path = partition_dir.join(NAME);
+    let path = partition_dir.join(TOPIC_ID_FILE);
     replace_file(disk, &path, text(id).as_bytes()).inspect_err(|_| _ = disk.remove(&path))
 }
 
@@ -49,7 +62,7 @@ pub fn write_topic_ids(
     log_dir: &Path,
     partition_dirs: impl Iterator<Item = (PathBuf, Uuid)>,
 ) -> io::Result<()> {
-    let files: Vec<_> = partition_dirs.map(|(dir, id)| (dir.join(NAME), text(id))).collect();
+    let files: Vec<_> = partition_dirs.map(|(dir, id)| (dir.join(TOPIC_ID_FILE), text(id))).collect();
     create_files(disk, log_dir, &files)
 }
 

@@ -2,8 +2,10 @@
 
 use std::fs;
 use std::io::{self, IoSliceMut};
+use std::num::NonZeroU64;
 use std::os::fd::AsRawFd;
 
+use rustix::fs::{Advice, fadvise};
 use rustix::io::{Errno, ReadWriteFlags, preadv2, retry_on_intr};
 use rustix::param::page_size;
 
@@ -41,9 +43,8 @@ fn without_early_end(read: Result<usize, Errno>, at: u64, end: impl FnOnce() -> 
     if read == Ok(0) && at < end() { Err(Errno::AGAIN) } else { read }
 }
 
-/// Whether `len` bytes from `at`, up to the end of the file, can be read without blocking. Uses `cachestat` if
-/// available. Otherwise it tests the first and the last byte with a non-blocking `pread`, which also starts a
-/// readahead.
+/// Whether the pages with `len` bytes from `at` are cached. Uses `cachestat` if available. Otherwise it tests the first
+/// and the last byte with a non-blocking `pread`, which also starts a readahead.
 pub(super) fn is_cached(
     file: &fs::File,
     at: u64,
@@ -56,8 +57,15 @@ pub(super) fn is_cached(
     }
     let end = at + len as u64;
     match cachestat.call(|| cached_pages(file, at, len as u64)) {
-        Some(Ok(cached)) => cached >= pages(at, end) || cached >= pages(at, end.min(end_of(file))),
+        Some(Ok(cached)) => cached >= pages(at, end),
         _ => is_byte_cached(file, at, pread) && is_byte_cached(file, end - 1, pread),
+    }
+}
+
+/// Asks the kernel to drop `len` bytes from the page cache, or all from `at` on if `len` is 0. It may keep some.
+pub(crate) fn evict(file: &dyn super::File, at: u64, len: u64) {
+    if let Some(fd) = file.fd() {
+        let _ = fadvise(fd, at, NonZeroU64::new(len), Advice::DontNeed);
     }
 }
 
@@ -84,14 +92,13 @@ fn cached_pages(file: &fs::File, at: u64, len: u64) -> Result<u64, Errno> {
 
 /// Counts as cached if the non-blocking read is unsupported.
 fn is_byte_cached(file: &fs::File, at: u64, pread: &Optional) -> bool {
-    pread.call(|| pread_cached(file, &mut [0], at)) != Some(Err(Errno::AGAIN))
+    matches!(pread.call(|| pread_cached(file, &mut [0], at)), None | Some(Ok(1)))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::testing::skipped;
-    use rustix::fs::{Advice, fadvise};
     use std::io::Write;
     use std::os::unix::fs::FileExt;
 
@@ -112,7 +119,7 @@ mod tests {
         let pread = Optional::default();
         let is_cached = |file, at, len| is_cached(file, at, len, &cachestat, &pread);
         file.write_all(&vec![1; 4 << 20]).unwrap();
-        assert!(is_cached(&file, 0, 4 << 20) && is_cached(&file, 5, 0) && is_cached(&file, 5, 5 << 20));
+        assert!(is_cached(&file, 0, 4 << 20) && is_cached(&file, 5, 0) && !is_cached(&file, 5, 5 << 20));
         file.sync_all().unwrap();
         fadvise(&file, 0, None, Advice::DontNeed).unwrap();
         fadvise(&file, 0, None, Advice::Random).unwrap();

@@ -20,7 +20,7 @@ pub const MAX_READ_BYTES: usize = 1 << 20;
 /// Limit of buffers in use by all readers, because slow clients may hold them for long.
 const MAX_BUFFERS: usize = 16;
 /// Number of free buffers kept for later reads.
-const MAX_FREE_BUFFERS: usize = 2;
+const MAX_FREE_BUFFERS: usize = 4;
 
 static BUFFERS: BufferPool = BufferPool(Mutex::new(PoolState { in_use: 0, free: Vec::new() }));
 

@@ -92,6 +92,18 @@ pub fn classify_error(error: &io::Error) -> DiskErrorKind {
     }
 }
 
+/// Whether the device or the file system's checksum has rejected a read.
+pub(crate) fn is_unreadable(error: &io::Error) -> bool {
+    let codes = [Errno::IO, Errno::BADMSG, Errno::UCLEAN].map(Errno::raw_os_error);
+    os_code(error).is_some_and(|code| codes.contains(&code))
+}
+
+/// Whether the error of a read concerns only that file: it is unreadable, invalid, too short or missing.
+pub fn is_damaged(error: &io::Error) -> bool {
+    use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
+    is_unreadable(error) || matches!(error.kind(), InvalidData | NotFound | UnexpectedEof)
+}
+
 /// Whether the process or the machine is out of file descriptors.
 pub fn out_of_descriptors(error: &io::Error) -> bool {
     os_code(error).is_some_and(|code| [Errno::MFILE, Errno::NFILE].map(Errno::raw_os_error).contains(&code))

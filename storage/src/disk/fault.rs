@@ -4,6 +4,7 @@
 //! unsynced data may be present, torn at blocks of 512 B to 4 KiB. Handles and locks from before the crash are invalid.
 
 mod contents;
+mod damage;
 mod hang;
 mod names;
 mod rng;
@@ -425,6 +426,9 @@ impl File for Handle {
             let contents = self.contents.lock();
             let from = contents.live.len().min(at as usize);
             let len = buf.len().min(contents.live.len() - from);
+            if contents.unreadable.overlaps(at, len) {
+                return Err(Errno::IO);
+            }
             buf[..len].copy_from_slice(&contents.live[from..from + len]);
             Ok(len)
         })
@@ -482,6 +486,10 @@ impl File for Handle {
 
     fn fd(&self) -> Option<BorrowedFd<'_>> {
         None
+    }
+
+    fn is_cached(&self, at: u64, len: usize) -> bool {
+        !self.contents.lock().uncached.overlaps(at, len)
     }
 }
 

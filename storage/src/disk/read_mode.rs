@@ -1,6 +1,7 @@
 //! Non-blocking reads, for threads that must not wait for a device.
 
 use std::cell::Cell;
+use std::io;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ReadMode {
@@ -39,11 +40,20 @@ pub fn has_refused_read() -> bool {
 }
 
 /// Whether reads may block.
-pub(super) fn may_wait() -> bool {
+pub fn may_wait() -> bool {
     READ_MODE.get() == ReadMode::Blocking
 }
 
 /// Records that a read was refused.
 pub(super) fn refuse() {
     READ_MODE.set(ReadMode::Refused);
+}
+
+/// Refuses long work like a read that would block.
+pub(crate) fn check_may_block() -> io::Result<()> {
+    if may_wait() {
+        return Ok(());
+    }
+    refuse();
+    Err(io::ErrorKind::WouldBlock.into())
 }

@@ -1,6 +1,15 @@
 //! The aborted transactions in the response to a read_committed fetch.
 
 use super::AbortedTxn;
+use crate::batch::BatchHeader;
+
+impl AbortedTxn {
+    /// Whether the batch belongs to this transaction.
+    pub fn includes(&self, batch: &BatchHeader) -> bool {
+        self.producer_id == batch.producer_id
+            && (self.first_offset..=self.last_offset).contains(&batch.base_offset)
+    }
+}
 
 /// The aborted transactions of one segment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::batch::BatchHeader;
 use crate::disk::{File, Open};
 use crate::segment::Segment;
-use crate::segment::scan::{Scan, ScanError};
+use crate::segment::scan::ScanError;
 use crate::time::Wall;
 
 use super::{LogConfig, Offset};
@@ -56,7 +56,11 @@ impl Active {
         if let Some(file) = &self.file {
             return Ok(file.clone());
         }
-        let file = self.segment.open(Open::Write)?;
+        let file = self.segment.open(Open::Write).inspect_err(|error| {
+            if error.kind() == io::ErrorKind::NotFound {
+                self.segment.suspect();
+            }
+        })?;
         self.file = Some(file.clone());
         Ok(file)
     }
@@ -113,8 +117,11 @@ impl Active {
         if let Some(first) = self.first_timestamp {
             return Ok(first);
         }
-        let batch = Scan::new(self.segment.file()?, 0, self.len()).next().transpose()?;
-        let first = batch.map_or(-1, |b| b.header.max_timestamp);
+        let first = match self.segment.header_at(self.segment.base_offset()) {
+            // Appends continue until the repair seals the segment.
+            Err(error) if error.is_damage() => -1,
+            header => header?.map_or(-1, |header| header.max_timestamp),
+        };
         self.first_timestamp = Some(first);
         Ok(first)
     }

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use crate::batch::{Attributes, BatchHeader};
+use crate::batch::Attributes;
 use crate::disk::FileSlice;
-use crate::index::AbortedTxn;
 use crate::segment::scan::Scan;
 
 use super::Offset;
 use super::error::ReadError;
 use super::reader::{LogReader, ViewError, read};
+use super::select::Wanted;
 use super::view::LogView;
 
 /// Whole batches of one segment.
@@ -45,8 +45,16 @@ impl LogReader {
         below: Offset,
         max_bytes: u64,
     ) -> Result<BatchRead, ReadError> {
+        let wanted = Wanted {
+            from,
+            below,
+            last: Some(last),
+            max_bytes,
+            at_least_one: true,
+            verify: self.verification(from),
+        };
         self.with_view(|view| {
-            let found = read(view, from, below, max_bytes, true)?;
+            let found = read(view, wanted)?;
             found.slice.map_or_else(|| Ok(BatchRead::default()), |slice| up_to(view, slice, last))
         })
     }
@@ -81,7 +89,7 @@ fn up_to(view: &Arc<LogView>, mut slice: FileSlice, last: Offset) -> Result<Batc
     if let (Some((_, first)), Some((_, last))) = (transactional.first(), transactional.last()) {
         let aborted = view.aborted_transactions(first.base_offset, last.next_offset())?;
         for (nth, header) in transactional {
-            batches[nth].is_aborted = aborted.iter().any(|transaction| includes(transaction, &header));
+            batches[nth].is_aborted = aborted.iter().any(|transaction| transaction.includes(&header));
         }
     }
     slice.len = batches.last().map_or(0, |batch| batch.end);
@@ -90,9 +98,4 @@ fn up_to(view: &Arc<LogView>, mut slice: FileSlice, last: Offset) -> Result<Batc
 
 fn has_transactional_records(attributes: Attributes) -> bool {
     attributes.is_transactional() && !attributes.is_control()
-}
-
-fn includes(transaction: &AbortedTxn, batch: &BatchHeader) -> bool {
-    transaction.producer_id == batch.producer_id
-        && (transaction.first_offset..=transaction.last_offset).contains(&batch.base_offset)
 }

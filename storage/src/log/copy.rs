@@ -8,23 +8,21 @@
 //! from the copy in the next step.
 
 use std::io::{self, ErrorKind, IoSlice};
-use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use rustix::fs::{Advice, fadvise};
 use thiserror::Error;
 
 use crate::checkpoint::write_epochs;
-use crate::disk::{File, MOST_LOADED, Open};
+use crate::disk::{File, MOST_LOADED, Open, evict, is_damaged};
 use crate::epochs::EpochCache;
 use crate::segment::Segment;
 use crate::segment::directory::{Directory, if_exists};
 use crate::segment::names::{LOG, OFFSET_INDEX, SNAPSHOT, TIME_INDEX, TXN_INDEX, file_name};
 use crate::time::Now;
 
-use super::active::Active;
 use super::error::LogError;
 use super::reader::LogReader;
 use super::recover::MARKER_FILE;
@@ -61,6 +59,8 @@ struct Part {
 pub enum CopyError {
     #[error("cannot read the original log: {0}")]
     Source(io::Error),
+    #[error("the original log is damaged")]
+    Damaged,
     #[error("cannot write the copy of the log: {0}")]
     Target(#[from] io::Error),
 }
@@ -77,6 +77,7 @@ impl From<CopyError> for io::Error {
     fn from(error: CopyError) -> io::Error {
         match error {
             CopyError::Source(error) | CopyError::Target(error) => error,
+            damaged @ CopyError::Damaged => io::Error::other(damaged),
         }
     }
 }
@@ -130,6 +131,10 @@ impl LogCopy {
             // A segment was removed or truncated meanwhile. The next step starts with a newer view.
             Err(CopyError::Source(error)) if is_stale_view(&error) => {
                 Ok(Copied { bytes: 0, left: view.size().max(1) })
+            }
+            Err(CopyError::Source(error)) if is_damaged(&error) => {
+                view.segments[self.parts.len().saturating_sub(1)].suspect();
+                Err(CopyError::Damaged)
             }
             other => other,
         }
@@ -248,10 +253,13 @@ impl LogWriter {
         if let Some(last) = Arc::make_mut(&mut self.segments).last_mut() {
             *last = fresh.clone();
         }
-        self.active = Active::new(fresh, 0, now.wall);
+        self.activate(fresh, now);
+        self.segments.iter().for_each(|segment| segment.health.lock().distrust(0..segment.len()));
         self.removed.clear();
         self.synced_end_offset = self.log_end_offset;
         *stored_epochs = self.pending.reset();
+        shared.list_crc.store(0, Ordering::SeqCst);
+        self.pending.names_changed();
         self.publish();
         Ok(())
     }
@@ -279,16 +287,13 @@ fn copy_bytes(from: &dyn File, to: &dyn File, at: u64, end: u64) -> Result<(), C
         next += len as u64;
     }
     to.sync()?;
-    if let Some(fd) = to.fd() {
-        // Without the advice the pages stay cached for longer.
-        cold.iter().for_each(|(at, len)| _ = fadvise(fd, *at, NonZeroU64::new(*len), Advice::DontNeed));
-    }
+    cold.into_iter().for_each(|(at, len)| evict(to, at, len));
     Ok(())
 }
 
 /// Reads `len` bytes. Data that is not in the page cache stays out of it, up to [`MOST_LOADED`] bytes. Returns whether
 /// it did.
-pub(super) fn read_past_cache(from: &dyn File, at: u64, len: usize) -> io::Result<(Bytes, bool)> {
+fn read_past_cache(from: &dyn File, at: u64, len: usize) -> io::Result<(Bytes, bool)> {
     if !from.is_cached(at, len)
         && let Some(bytes) = from.load(at, len)
     {

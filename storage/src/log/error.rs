@@ -5,6 +5,7 @@ use std::io;
 use thiserror::Error;
 
 use crate::batch::{BatchError, BuildError, RecordError};
+use crate::disk::is_damaged;
 use crate::log::Offset;
 use crate::producers::ProducerError;
 use crate::segment::scan::ScanError;
@@ -17,16 +18,12 @@ pub enum LogError {
     /// An earlier write or fsync failed and left the files in an unknown state. Only a new open can determine it.
     #[error("log has failed after an earlier write error: it must be reopened")]
     Failed,
-    /// Bytes that recovery must not remove (an older format), or that a later read could not parse.
+    /// Bytes that recovery must not remove: an older message format.
     #[error("segment is unreadable at byte {at}: {source}")]
     Unreadable { at: u64, source: BatchError },
-    /// Durable data is corrupt. Detected only in segments that recovery scans: the one with the recovery point, and
-    /// those without indexes. Headers are checked there, not CRCs. A file that is too short is not corrupt: the log
-    /// ends there.
-    #[error(
-        "segment {segment} is corrupt at byte {at}, below the recovery point; nothing was truncated: {source}"
-    )]
-    Damaged { segment: Offset, at: u64, source: BatchError },
+    /// The operation can be repeated after the repair.
+    #[error("a segment is damaged: {0}")]
+    Damaged(String),
     #[error("offset {offset} is out of range: the log spans offsets {start} to {end}")]
     OutOfRange { offset: Offset, start: Offset, end: Offset },
 }
@@ -55,8 +52,8 @@ pub enum AppendError {
 impl From<ScanError> for LogError {
     fn from(error: ScanError) -> LogError {
         match error {
-            ScanError::Io(e) => LogError::Io(e),
-            ScanError::Broken { at, source } => LogError::Unreadable { at, source },
+            ScanError::Io(e) if !is_damaged(&e) => LogError::Io(e),
+            damage => LogError::Damaged(damage.to_string()),
         }
     }
 }
@@ -76,8 +73,9 @@ pub enum ReadError {
     /// The offset is below the log start offset or above the log end offset.
     #[error("offset {offset} is out of range: the log spans offsets {start} to {end}")]
     OutOfRange { offset: Offset, start: Offset, end: Offset },
-    #[error(transparent)]
-    Malformed(#[from] BatchError),
+    /// The read can be repeated after the repair.
+    #[error("a segment is damaged: {0}")]
+    Damaged(String),
     #[error(transparent)]
     Records(#[from] RecordError),
     #[error(transparent)]

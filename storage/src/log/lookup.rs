@@ -1,12 +1,10 @@
 //! Lookups by timestamp. An index gives the position to start from, and the batches are scanned from there.
 
-use bytes::Bytes;
-
 use crate::batch::{RawBatch, record_times};
 use crate::epochs::LeaderEpoch;
 use crate::index::TimeEntry;
-use crate::segment::Segment;
-use crate::segment::scan::{Scan, ScannedBatch, read_batch};
+use crate::segment::scan::ScanError;
+use crate::segment::window::BLOCK_BYTES;
 
 use super::Offset;
 use super::error::ReadError;
@@ -70,21 +68,21 @@ fn first_at_or_after(
     below: Offset,
 ) -> Result<Option<TimestampedOffset>, ViewError> {
     let segment = &*view.segments[nth];
-    let len = view.len_of(nth);
     if segment.latest_timestamp()?.is_none_or(|latest| latest.timestamp < timestamp) {
-        return Ok(None);
+        return if may_be_missing(view, nth, timestamp) {
+            Err(ScanError::AwaitsRepair.into())
+        } else {
+            Ok(None)
+        };
     }
     let from = segment.offset_before(timestamp)?.max(view.log_start_offset);
     let wanted =
         |at: i64, offset: Offset| at >= timestamp && offset >= view.log_start_offset && offset < below;
-    let Some(at) = segment.find(from, len)? else { return Ok(None) };
-    for found in Scan::new(segment.file()?, at, len) {
-        let found = found?;
-        if found.header.base_offset >= below {
-            break;
-        }
-        if found.header.max_timestamp >= timestamp
-            && let Some(record) = first_record(segment, &found, wanted)?
+    let mut batches = view.batches(nth, from)?;
+    batches.window.read_bytes = 4 * BLOCK_BYTES;
+    while let Some(batch) = batches.next_batch()?.filter(|batch| batch.header.base_offset < below) {
+        if batch.header.max_timestamp >= timestamp
+            && let Some(record) = first_record(&batch, wanted)?
         {
             return Ok(Some(record));
         }
@@ -92,17 +90,23 @@ fn first_at_or_after(
     Ok(None)
 }
 
+/// Whether the record may be in a damaged part of the nth segment, because the next segment does not begin earlier.
+fn may_be_missing(view: &LogView, nth: usize, timestamp: i64) -> bool {
+    let next = || view.batches(nth + 1, view.end_offset_of(nth)).ok()?.next_batch().ok()?;
+    let is_next_earlier = || {
+        nth + 1 < view.segments.len() && next().is_some_and(|first| first.header.max_timestamp < timestamp)
+    };
+    view.segments[nth].lacks_records() && !is_next_earlier()
+}
+
 fn first_record(
-    segment: &Segment,
-    found: &ScannedBatch,
+    batch: &RawBatch,
     wanted: impl Fn(i64, Offset) -> bool,
 ) -> Result<Option<TimestampedOffset>, ViewError> {
-    let bytes = Bytes::from(read_batch(&*segment.file()?, found)?);
-    let batch = RawBatch { header: found.header, bytes };
-    for record in record_times(&batch, DECOMPRESSED_LIMIT).map_err(ReadError::from)? {
+    for record in record_times(batch, DECOMPRESSED_LIMIT).map_err(ReadError::from)? {
         let (timestamp, offset) = record.map_err(ReadError::from)?;
         if wanted(timestamp, offset) {
-            let leader_epoch = found.header.partition_leader_epoch;
+            let leader_epoch = batch.header.partition_leader_epoch;
             return Ok(Some(TimestampedOffset { timestamp, offset, leader_epoch }));
         }
     }

@@ -2,14 +2,15 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-use crate::disk::FileSlice;
+use crate::disk::{FileSlice, is_damaged};
 use crate::index::AbortedTxn;
-use crate::segment::Segment;
-use crate::segment::scan::{Scan, ScanError, ScannedBatch};
+use crate::segment::scan::{Scan, ScanError};
 
 use super::Offset;
 use super::error::ReadError;
+use super::select::{Verify, Wanted, select};
 use super::shared::Shared;
 use super::view::LogView;
 
@@ -38,7 +39,7 @@ pub enum ReadEnd {
     Range,
     /// The size limit.
     Bytes,
-    /// The end of the segment. A read does not cross segments.
+    /// More batches are ready, but a read does not cross segments, damage, or the end of a verified buffer.
     Segment,
 }
 
@@ -71,7 +72,30 @@ impl LogReader {
         max_bytes: u64,
         at_least_one: bool,
     ) -> Result<LogRead, ReadError> {
-        self.with_view(|view| read(view, from, below, max_bytes, at_least_one))
+        let wanted =
+            Wanted { from, below, last: None, max_bytes, at_least_one, verify: self.verification(from) };
+        self.with_view(|view| read(view, wanted))
+    }
+
+    /// Like [`Self::read`], with at least one batch. Also verifies bytes that were written or verified before.
+    pub fn read_verified(&self, from: Offset, below: Offset, max_bytes: u64) -> Result<LogRead, ReadError> {
+        let wanted =
+            Wanted { from, below, last: None, max_bytes, at_least_one: true, verify: Verify::Always };
+        self.with_view(|view| read(view, wanted))
+    }
+
+    pub(super) fn verification(&self, from: Offset) -> Verify {
+        if from >= self.shared.fresh_from.load(Ordering::Relaxed) {
+            Verify::IfSuspect
+        } else {
+            Verify::UnlessTrusted
+        }
+    }
+
+    /// From now on, reads of the present records check that they are still in the page cache. Must be called soon after
+    /// appends.
+    pub fn age_records(&self) {
+        self.shared.fresh_from.store(self.view().log_end_offset, Ordering::Relaxed);
     }
 
     /// The aborted transactions that overlap `from..below`, in the order of their markers.
@@ -91,10 +115,16 @@ impl LogReader {
         max_bytes: u64,
         at_least_one: bool,
     ) -> Result<(LogRead, Vec<AbortedTxn>), ReadError> {
+        let wanted =
+            Wanted { from, below, last: None, max_bytes, at_least_one, verify: self.verification(from) };
         self.with_view(|view| {
-            let found = read(view, from, below, max_bytes, at_least_one)?;
-            let aborted = view.aborted_transactions(from, found.end_offset)?;
-            Ok((found, aborted))
+            let found = read(view, wanted)?;
+            match view.aborted_transactions(from, found.end_offset) {
+                Err(ScanError::AwaitsRepair) if !has_transactions(found.slice.as_ref()) => {
+                    Ok((found, vec![]))
+                }
+                aborted => Ok((found, aborted?)),
+            }
         })
     }
 
@@ -109,17 +139,30 @@ impl LogReader {
                 Ok(result) => return Ok(result),
                 Err(error) => error,
             };
-            if !error.may_be_stale_view() || !self.is_outdated(&view) {
+            if !error.may_be_stale_view() || !self.has_changed_files(&view) {
                 return Err(error.into());
             }
         }
     }
 
-    /// Whether files of the view `seen` have been removed or truncated, waiting for a running change.
-    fn is_outdated(&self, seen: &LogView) -> bool {
-        let _no_file_change = self.shared.changing_files.read();
-        seen.file_changes != self.shared.view().file_changes
+    /// Whether files of the view `seen` have been removed, replaced or truncated.
+    pub fn has_changed_files(&self, seen: &LogView) -> bool {
+        seen.file_changes != self.settled_view().file_changes
     }
+
+    /// The view after a running removal or truncation of files.
+    pub(super) fn settled_view(&self) -> Arc<LogView> {
+        let _no_file_change = self.shared.changing_files.read();
+        self.view()
+    }
+}
+
+fn has_transactions(slice: Option<&FileSlice>) -> bool {
+    let batches = slice.map(|slice| Scan::new(slice.file.clone(), slice.at, slice.at + slice.len as u64));
+    !batches
+        .into_iter()
+        .flatten()
+        .all(|found| found.is_ok_and(|found| !found.header.attributes.is_transactional()))
 }
 
 /// An error while reading from one view.
@@ -132,13 +175,7 @@ pub(super) enum ViewError {
 impl ViewError {
     /// Whether the error may come from files that changed after the view was published.
     fn may_be_stale_view(&self) -> bool {
-        match self {
-            ViewError::Read(_) => false,
-            ViewError::Scan(ScanError::Broken { .. }) => true,
-            ViewError::Scan(ScanError::Io(e)) => {
-                matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof)
-            }
-        }
+        matches!(self, ViewError::Scan(error) if error.is_damage())
     }
 }
 
@@ -161,8 +198,8 @@ impl From<ViewError> for ReadError {
             ViewError::Scan(ScanError::Io(e)) if e.kind() == io::ErrorKind::WouldBlock => {
                 ReadError::WouldWait
             }
-            ViewError::Scan(ScanError::Io(e)) => ReadError::Io(e),
-            ViewError::Scan(ScanError::Broken { source, .. }) => ReadError::Malformed(source),
+            ViewError::Scan(ScanError::Io(e)) if !is_damaged(&e) => ReadError::Io(e),
+            ViewError::Scan(damage) => ReadError::Damaged(damage.to_string()),
         }
     }
 }
@@ -176,98 +213,12 @@ pub(super) fn check_range(view: &LogView, offset: Offset) -> Result<(), ReadErro
     Ok(())
 }
 
-pub(super) fn read(
-    view: &Arc<LogView>,
-    from: Offset,
-    below: Offset,
-    max_bytes: u64,
-    at_least_one: bool,
-) -> Result<LogRead, ViewError> {
+pub(super) fn read(view: &Arc<LogView>, wanted: Wanted) -> Result<LogRead, ViewError> {
+    let from = wanted.from;
     check_range(view, from)?;
-    let below = below.min(view.log_end_offset);
-    let selected = select(view, from, below, max_bytes, at_least_one)?;
+    let selected = select(view, Wanted { below: wanted.below.min(view.log_end_offset), ..wanted })?;
     let stop = selected.as_ref().map_or(ReadEnd::Range, |t| t.stop);
     let slice = selected.and_then(|t| Some((t.slice?, t.end_offset)));
     let (slice, end_offset) = slice.map_or((None, from), |(slice, end)| (Some(slice), end));
     Ok(LogRead { slice, end_offset, stop, view: view.clone() })
-}
-
-struct Selection {
-    slice: Option<FileSlice>,
-    end_offset: Offset,
-    stop: ReadEnd,
-}
-
-/// Selects the slice from the first segment that contains batches of the range.
-fn select(
-    view: &LogView,
-    from: Offset,
-    below: Offset,
-    max: u64,
-    at_least_one: bool,
-) -> Result<Option<Selection>, ViewError> {
-    let mut nth = view.segment_of(from);
-    while from < below && nth < view.segments.len() && view.segments[nth].base_offset() < below {
-        if let Some(start) = view.segments[nth].find(from, view.len_of(nth))? {
-            let range = BatchRange::new(view, nth, start, below)?;
-            return range.slice(max, at_least_one).map(Some);
-        }
-        // The segment has no batch at or after `from`: continue in the next one.
-        nth += 1;
-    }
-    Ok(None)
-}
-
-/// The batches of one segment that may be returned.
-struct BatchRange<'a> {
-    segment: &'a Segment,
-    start: u64,
-    /// Position after the last batch below the limit.
-    end: u64,
-    end_offset: Offset,
-    stop: ReadEnd,
-}
-
-impl BatchRange<'_> {
-    fn new(view: &LogView, nth: usize, start: u64, below: Offset) -> Result<BatchRange<'_>, ViewError> {
-        let segment = &*view.segments[nth];
-        let len = view.len_of(nth);
-        let segment_end = view.end_offset_of(nth);
-        let end = if below >= segment_end { len } else { segment.find(below, len)?.unwrap_or(len) };
-        let stop = if below > segment_end { ReadEnd::Segment } else { ReadEnd::Range };
-        Ok(BatchRange { segment, start, end, end_offset: below.min(segment_end), stop })
-    }
-
-    fn slice(mut self, max: u64, at_least_one: bool) -> Result<Selection, ViewError> {
-        if self.end.saturating_sub(self.start) > max {
-            self.shorten(max, at_least_one)?;
-        }
-        let slice = match self.end.saturating_sub(self.start) as usize {
-            0 => None,
-            len => Some(FileSlice { file: self.segment.file()?, at: self.start, len }),
-        };
-        Ok(Selection { slice, end_offset: self.end_offset, stop: self.stop })
-    }
-
-    /// Shortens the range to the last batch boundary within `max` bytes. Recent boundaries are in memory. Otherwise the
-    /// batches are scanned from the preceding index entry.
-    fn shorten(&mut self, max: u64, at_least_one: bool) -> Result<(), ViewError> {
-        let limit = self.start + max;
-        let known = self.segment.boundary(limit)?.filter(|at| *at > self.start).unwrap_or(self.start);
-        let walk = Scan::new(self.segment.file()?, known, self.end);
-        self.end = known;
-        for found in walk {
-            let found: ScannedBatch = found?;
-            let first = at_least_one && self.end == self.start;
-            if found.end() > limit && !first {
-                self.end_offset = found.header.base_offset;
-                if self.stop == ReadEnd::Range {
-                    self.stop = ReadEnd::Bytes;
-                }
-                break;
-            }
-            self.end = found.end();
-        }
-        Ok(())
-    }
 }

@@ -4,6 +4,7 @@
 use std::io;
 use std::sync::Arc;
 
+use super::shared::Shared;
 use crate::segment::Segment;
 use crate::segment::directory::{Directory, if_exists};
 use crate::segment::names::DELETED;
@@ -30,14 +31,18 @@ impl Removed {
 /// Files that may be unlinked. This can take long for large files, so it runs without the log's lock.
 #[derive(Debug)]
 pub struct OldFiles {
-    pub(super) dir: Arc<Directory>,
+    pub(super) shared: Arc<Shared>,
     pub(super) removed: Vec<Removed>,
 }
 
 impl OldFiles {
     pub fn unlink(&self) -> io::Result<()> {
+        if !self.removed.is_empty() {
+            // Until then, these files show that the listed segments are not missing.
+            if_exists(self.shared.store_list())?;
+        }
         let mut names = self.removed.iter().flat_map(|removed| &removed.names);
-        names.try_for_each(|name| if_exists(self.dir.remove_file(name)).map(drop))
+        names.try_for_each(|name| if_exists(self.shared.dir.remove_file(name)).map(drop))
     }
 }
 

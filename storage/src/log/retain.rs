@@ -80,7 +80,7 @@ impl LogWriter {
             if next > high_watermark || is_empty_last {
                 break;
             }
-            if next > self.log_start_offset && !too_much && !self.is_expired(segment, now)? {
+            if next > self.log_start_offset && !too_much && !self.is_expired(nth, now)? {
                 break;
             }
             if !self.is_anchored(next) {
@@ -106,18 +106,34 @@ impl LogWriter {
         size.checked_sub(limit)
     }
 
-    /// Whether the segment is older than `retention.ms`. An empty one counts as expired.
-    fn is_expired(&self, segment: &Segment, now: Now) -> Result<bool, ScanError> {
+    /// Whether the nth segment is older than `retention.ms`. An empty one counts as expired. The age of damaged records
+    /// is unknown, so they expire with the next intact segment.
+    fn is_expired(&self, nth: usize, now: Now) -> Result<bool, ScanError> {
         if self.config.retention_ms.is_none() || !self.config.delete {
             return Ok(false);
         }
-        Ok(segment.retention_time()?.is_none_or(|time| self.config.has_expired(time, now.wall)))
+        for (later, segment) in self.segments[nth..].iter().enumerate() {
+            let time = match segment.retention_time() {
+                Err(error) if error.is_damage() => return Ok(false),
+                Ok(None) if later > 0 => Some(segment.modified()?.unix_ms()),
+                time => time?,
+            };
+            if segment.traits().is_suspect
+                || time.is_some_and(|time| !self.config.has_expired(time, now.wall))
+            {
+                return Ok(false);
+            }
+            if !segment.lacks_records() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Returns the files that were removed at least `file.delete.delay.ms` ago.
     pub fn take_old_files(&mut self, now: Now) -> OldFiles {
         let removed = self.removed.extract_if(.., |removed| removed.due <= now.mono).collect();
-        OldFiles { dir: self.shared.dir.clone(), removed }
+        OldFiles { shared: self.shared.clone(), removed }
     }
 
     /// Returns files that could not be unlinked. They are due at once.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::disk::Open;
 use crate::segment::Segment;
 use crate::segment::directory::{Directory, if_exists};
+use crate::segment::health::AbortedIndex;
 use crate::segment::names::{LOG, SNAPSHOT, file_name};
 use crate::time::Now;
 
@@ -23,11 +24,18 @@ impl LogWriter {
         now: Now,
     ) -> Result<(), AppendError> {
         if self.must_roll(more, now)? {
-            self.roll(now)?;
+            self.roll(now).inspect_err(|error| {
+                if matches!(error, LogError::Io(error) if error.kind() == io::ErrorKind::NotFound) {
+                    self.active.segment.suspect();
+                }
+            })?;
         }
         if self.active.exceeds_offset_range(more.last_offset) {
             // The gap exceeds 31 bits, so the offset does not fit into the new, empty segment either.
             let last = self.segments.len() - 1;
+            if let Some(previous) = self.segments[..last].last() {
+                previous.health.lock().traits.ends_exactly = false;
+            }
             self.change_files(|log| log.start_segment_at(base, last, now))?;
         }
         Ok(())
@@ -46,6 +54,7 @@ impl LogWriter {
         let closed = self.active.segment.clone();
         self.start_next(now)?;
         closed.seal();
+        self.shared.start_list();
         Ok(())
     }
 
@@ -68,9 +77,27 @@ impl LogWriter {
         let fresh = new_segment(&self.shared.dir, self.log_end_offset, &self.config)
             .inspect_err(|_| self.undo_roll())?;
         Arc::make_mut(&mut self.segments).push(fresh.clone());
-        self.active = Active::new(fresh, 0, now.wall);
+        self.activate(fresh, now);
         self.pending.names_changed();
         self.publish();
+        Ok(())
+    }
+
+    /// Appends to `fresh`, an empty segment, from now on.
+    pub(super) fn activate(&mut self, fresh: Arc<Segment>, now: Now) {
+        if self.lacks_producer_state {
+            fresh.health.lock().traits.aborted = AbortedIndex::Invalid;
+        }
+        self.active = Active::new(fresh, 0, now.wall);
+    }
+
+    /// Replaces the active segment, which is empty, and creates its file if that is missing.
+    pub(super) fn renew_empty_segment(&mut self, now: Now) -> Result<(), LogError> {
+        let fresh = new_segment(&self.shared.dir, self.active.segment.base_offset(), &self.config)?;
+        let last = self.segments.len() - 1;
+        Arc::make_mut(&mut self.segments)[last] = fresh.clone();
+        self.activate(fresh, now);
+        self.pending.names_changed();
         Ok(())
     }
 
@@ -93,6 +120,10 @@ impl LogWriter {
     }
 
     fn write_snapshot(&mut self) -> Result<(), LogError> {
+        if self.lacks_producer_state {
+            self.pending.names_changed();
+            return Ok(());
+        }
         self.producers.advance_to(self.log_end_offset);
         let bytes = self.producers.encode_snapshot();
         let file = self.shared.dir.open_file(&file_name(self.log_end_offset, SNAPSHOT), Open::Create)?;

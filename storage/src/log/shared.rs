@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use crate::disk::{DiskErrorKind, classify_error, out_of_descriptors};
 use crate::segment::directory::Directory;
-use crate::sync::{AtomicBool, Mutex, MutexGuard, RwLock};
+use crate::sync::{AtomicBool, AtomicI64, AtomicU64, Mutex, MutexGuard, RwLock};
 
 use super::error::LogError;
 use super::view::LogView;
@@ -23,6 +23,10 @@ pub(super) struct Shared {
     pub changing_files: RwLock<()>,
     /// Held during each sync. The value is the flush round of the epochs in the checkpoint file.
     syncing: Mutex<u64>,
+    /// The CRC of the stored segment list. `u64::MAX` if it is unknown.
+    pub list_crc: AtomicU64,
+    /// Records from this offset on were appended so recently that they are taken to be in the page cache.
+    pub fresh_from: AtomicI64,
 }
 
 impl Shared {
@@ -30,6 +34,8 @@ impl Shared {
     pub fn new(dir: Arc<Directory>, view: LogView) -> Shared {
         Shared {
             dir,
+            list_crc: AtomicU64::new(0),
+            fresh_from: AtomicI64::new(view.log_end_offset),
             view: Mutex::new(Arc::new(view)),
             failed: AtomicBool::new(false),
             changing_files: RwLock::new(()),
@@ -60,6 +66,14 @@ impl Shared {
     pub fn sync_failed(&self, error: &io::Error) {
         if !out_of_descriptors(error) && classify_error(error) != DiskErrorKind::Full {
             self.fail();
+        }
+    }
+
+    /// Like [`Self::sync_failed`], for a file that is replaced outside of a sync. That syncs the directory too, unless
+    /// it has been deleted.
+    pub fn replacement_failed(&self, error: &io::Error) {
+        if error.kind() != io::ErrorKind::NotFound {
+            self.sync_failed(error);
         }
     }
 

@@ -13,18 +13,30 @@ use std::sync::Arc;
 use crate::disk::Open;
 use crate::epochs::EpochCache;
 use crate::index::TimeEntry;
+use crate::segment::Segment;
 use crate::segment::directory::if_exists;
-use crate::segment::names::{SNAPSHOT, file_name, parse_name};
+use crate::segment::health::{AbortedIndex, Traits};
+use crate::segment::names::{SNAPSHOT, file_name};
 use crate::segment::scan::Scan;
-use crate::segment::{CutPoint, Segment};
+use crate::segment::verify::Expected;
 use crate::time::Now;
 
 use super::active::Active;
 use super::error::LogError;
-use super::recover::{Bounds, rebuild, replay, resume};
+use super::recover::{Durability, rebuild, replay, resume, snapshots_in};
 use super::roll::new_segment;
 use super::writer::LogWriter;
-use super::{LogConfig, Offset};
+use super::{DamageEvent, LogConfig, Offset};
+
+/// The position at which a log is truncated.
+#[derive(Clone, Copy, Debug)]
+struct CutPoint {
+    /// The index of the segment.
+    nth: usize,
+    end_offset: Offset,
+    /// Bytes to keep.
+    kept: u64,
+}
 
 impl LogWriter {
     /// Removes `offset` and everything above it, durably. Only whole batches are removed or kept. Returns the new log
@@ -34,9 +46,37 @@ impl LogWriter {
         if offset < self.log_start_offset {
             self.truncate_fully_and_start_at(offset, now)?;
         } else if offset < self.log_end_offset {
-            self.change_files(|log| log.truncate_segment(offset, now))?;
+            let cut = self.cut_before(offset)?;
+            self.change_files(|log| log.truncate_segment(cut, now))?;
         }
         Ok(self.log_end_offset)
+    }
+
+    /// The highest recovery point that stays valid during `truncate_to(offset)`. A log that ends below its recovery
+    /// point counts as damaged.
+    pub fn recovery_point_for_truncation(&self, offset: Offset) -> Result<Offset, LogError> {
+        if offset <= self.log_start_offset {
+            return Ok(0);
+        }
+        let end = self.cut_before(offset.min(self.log_end_offset))?.end_offset;
+        // For a moment, a log that loses all records has no segment.
+        Ok(if end <= self.log_start_offset { 0 } else { end })
+    }
+
+    /// The end of the last batch that is completely below `offset`. Damage below it remains.
+    fn cut_before(&self, offset: Offset) -> Result<CutPoint, LogError> {
+        let view = self.view();
+        let nth = view.segment_of(offset - 1);
+        if let Some(damage) = view.segments[nth].health.lock().damage_at(offset - 1) {
+            return Ok(CutPoint { nth, end_offset: offset, kept: damage.bytes.start });
+        }
+        let mut batches = view.batches(nth, offset)?;
+        let cut = CutPoint { nth, end_offset: batches.end_offset(), kept: batches.cursor().at };
+        if cut.end_offset < offset {
+            // Only its header has shown that the next batch is not below `offset`.
+            batches.next_batch()?;
+        }
+        Ok(cut)
     }
 
     /// Removes all records durably and continues the log at `offset`.
@@ -78,19 +118,22 @@ impl LogWriter {
         }
     }
 
-    fn truncate_segment(&mut self, offset: Offset, now: Now) -> Result<(), LogError> {
-        let nth = self.segments.partition_point(|s| s.base_offset() < offset).saturating_sub(1);
+    fn truncate_segment(&mut self, cut: CutPoint, now: Now) -> Result<(), LogError> {
+        let CutPoint { nth, end_offset, kept } = cut;
         let segment = self.segments[nth].clone();
-        let CutPoint { end_offset, kept } = segment.cut_before(offset)?;
         if end_offset < self.log_start_offset {
             // The log start offset is within the batch that is removed, so nothing remains.
             return self.clear(self.log_start_offset, now);
         }
-        if kept == 0 {
+        if end_offset == segment.base_offset() {
             return self.start_segment_at(end_offset, nth, now);
         }
-        if kept < segment.len() {
-            let closed = truncated_segment(&segment, kept, end_offset, &self.config)?;
+        // First, because recovery would take a gap before them for damage.
+        self.remove_segments_from(nth + 1, now)?;
+        if kept < segment.len() || segment.lacks_records() {
+            let expected = Expected::new(&segment, kept, end_offset, self.epochs.clone());
+            let closed =
+                truncated_segment(&segment, Expected { min_end: end_offset, ..expected }, &self.config)?;
             for file in closed.write_indexes(true)? {
                 self.pending.file(file);
             }
@@ -112,10 +155,7 @@ impl LogWriter {
 
     /// Removes the segments from the nth on and starts an empty one at `offset`, the new log end offset.
     pub(super) fn start_segment_at(&mut self, offset: Offset, nth: usize, now: Now) -> Result<(), LogError> {
-        let removed = Arc::make_mut(&mut self.segments).split_off(nth);
-        for segment in removed.iter().rev() {
-            self.remove_files(segment, now)?;
-        }
+        self.remove_segments_from(nth, now)?;
         let fresh = new_segment(&self.shared.dir, offset, &self.config)?;
         Arc::make_mut(&mut self.segments).push(fresh.clone());
         self.active = Active::new(fresh, 0, now.wall);
@@ -130,28 +170,33 @@ impl LogWriter {
         Ok(())
     }
 
+    fn remove_segments_from(&mut self, nth: usize, now: Now) -> Result<(), LogError> {
+        let removed = Arc::make_mut(&mut self.segments).split_off(nth);
+        Ok(removed.iter().rev().try_for_each(|segment| self.remove_files(segment, now))?)
+    }
+
     pub(super) fn forget_epochs(&mut self, forget: impl FnOnce(&mut EpochCache)) {
         forget(Arc::make_mut(&mut self.epochs));
         self.pending.epochs_changed();
     }
 
     /// Restores the producer state at `offset`. Snapshots above it contain truncated batches and are removed.
-    fn restore_producers_at(&mut self, offset: Offset) -> Result<(), LogError> {
+    pub(super) fn restore_producers_at(&mut self, offset: Offset) -> Result<(), LogError> {
         let (late, snapshots): (Vec<Offset>, Vec<Offset>) =
             self.snapshots()?.into_iter().partition(|at| *at > offset);
         self.drop_snapshots(late)?;
         self.snapshot_at = snapshots.last().copied();
-        self.producers = replay(&self.shared.dir, &snapshots, &self.segments, offset, offset)?;
+        let replayed = replay(&self.shared.dir, &snapshots, &self.segments, offset, offset)?;
+        (self.producers, self.lacks_producer_state) = (replayed.producers, !replayed.is_complete);
+        if self.segments.iter().any(|segment| segment.needs_repair()) {
+            self.shared.dir.report(DamageEvent::NeedsRepair);
+        }
         Ok(())
     }
 
     /// The offsets of the producer snapshots, ascending.
     pub(super) fn snapshots(&self) -> Result<Vec<Offset>, LogError> {
-        let entries = self.shared.dir.list()?;
-        let found = entries.iter().filter_map(|entry| parse_name(&entry.name));
-        let mut found: Vec<Offset> = found.filter(|(_, kind)| *kind == SNAPSHOT).map(|(at, _)| at).collect();
-        found.sort_unstable();
-        Ok(found)
+        Ok(snapshots_in(&self.shared.dir)?)
     }
 
     pub(super) fn drop_snapshots(
@@ -166,29 +211,34 @@ impl LogWriter {
     }
 }
 
-/// Truncates `segment` to its first `kept` bytes, which end at `offset`, as a new and durable segment with its indexes
-/// in memory.
+/// Truncates `segment` to the expected length and end offset, as a new and durable segment with its indexes in memory.
 fn truncated_segment(
     segment: &Segment,
-    kept: u64,
-    offset: Offset,
+    expected: Expected,
     config: &LogConfig,
 ) -> Result<Arc<Segment>, LogError> {
+    let (kept, offset) = (expected.len, expected.max_end);
     segment.write_indexes(false)?;
-    let closed = Segment::new(segment.dir().clone(), segment.base_offset(), kept);
-    let is_valid = closed.load_indexes(config.segment_index_bytes as usize)?;
+    let file = segment.open(Open::Create)?;
+    let closed = Arc::new(Segment::new(segment.dir().clone(), segment.base_offset(), kept));
+    closed.health.lock().traits = Traits { ends_exactly: true, ..segment.traits() };
+    if segment.is_trusted(0..kept) {
+        closed.health.lock().trust(0..kept);
+    }
+    let is_valid = !segment.needs_repair() && closed.load_indexes(config.segment_index_bytes as usize)?;
     let was_full = closed.index_is_full();
     closed.truncate_indexes(offset);
-    if !is_valid || resume(&closed, config)?.is_none() {
-        rebuild(&closed, Bounds { recovery_point: Offset::MAX, below: offset }, config)?;
+    if !is_valid || resume(&closed, config)?.is_none() || (was_full && observe_timestamps(&closed).is_err()) {
+        rebuild(&closed, expected, Durability::COMPLETE, config)?;
+        match segment.aborted_txns() {
+            Ok(aborted) => aborted.into_iter().for_each(|txn| closed.add_aborted(txn)),
+            Err(_) => closed.health.lock().traits.aborted = AbortedIndex::Invalid,
+        }
+        closed.truncate_indexes(offset);
     }
-    if was_full {
-        observe_timestamps(&closed)?;
-    }
-    let file = segment.open(Open::Write)?;
-    file.set_len(kept)?;
+    file.set_len(closed.len())?;
     file.sync()?;
-    Ok(Arc::new(closed))
+    Ok(closed)
 }
 
 /// A full time index has skipped entries. After a truncation it may lack the latest remaining timestamp.

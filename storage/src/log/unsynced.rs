@@ -141,6 +141,7 @@ impl Unsynced {
         }
         if self.names {
             self.shared.dir.sync()?;
+            self.shared.store_list_in_sync()?;
         }
         self.store_epochs(stored_epochs)
     }

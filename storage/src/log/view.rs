@@ -1,12 +1,13 @@
 //! The state of a log that readers see: immutable, and published after each change.
 
-use std::io;
 use std::sync::Arc;
 
 use crate::epochs::{EpochCache, LeaderEpoch};
 use crate::index::{AbortedTxn, collect_aborted};
 use crate::log::Offset;
 use crate::segment::Segment;
+use crate::segment::scan::ScanError;
+use crate::segment::verify::{Expected, Verifier};
 
 /// The log after one change. Creating a view costs at most one small allocation, regardless of the length of the log.
 #[derive(Clone, Debug)]
@@ -58,7 +59,11 @@ impl LogView {
     }
 
     /// The aborted transactions that overlap `from..below`, in the order of their markers.
-    pub(crate) fn aborted_transactions(&self, from: Offset, below: Offset) -> io::Result<Vec<AbortedTxn>> {
+    pub(crate) fn aborted_transactions(
+        &self,
+        from: Offset,
+        below: Offset,
+    ) -> Result<Vec<AbortedTxn>, ScanError> {
         let mut found = Vec::new();
         for segment in &self.segments[self.segment_of(from)..] {
             let some = collect_aborted(&segment.aborted_txns()?, from, below);
@@ -68,6 +73,19 @@ impl LogView {
             }
         }
         Ok(found)
+    }
+
+    pub(crate) fn contains(&self, segment: &Arc<Segment>) -> bool {
+        Arc::ptr_eq(&self.segments[self.segment_of(segment.base_offset())], segment)
+    }
+
+    pub(crate) fn expected(&self, nth: usize) -> Expected {
+        Expected::new(&self.segments[nth], self.len_of(nth), self.end_offset_of(nth), self.epochs.clone())
+    }
+
+    /// The verified batches of the nth segment, from the one that contains `from` or follows it.
+    pub(crate) fn batches(&self, nth: usize, from: Offset) -> Result<Verifier, ScanError> {
+        Verifier::at(&self.segments[nth], from, self.expected(nth))
     }
 
     /// Bytes of the nth segment that this view covers.

@@ -11,6 +11,7 @@ use crate::segment::directory::Directory;
 use super::active::Active;
 use super::error::LogError;
 use super::reader::LogReader;
+use super::recover::ReplayedProducers;
 use super::removed::Removed;
 use super::shared::Shared;
 use super::unsynced::Pending;
@@ -31,6 +32,8 @@ pub struct LogWriter {
     pub(super) synced_end_offset: Offset,
     pub(super) epochs: Arc<EpochCache>,
     pub(super) producers: Producers,
+    /// While set, no snapshot is written, and the aborted transactions of new segments are unreliable.
+    pub(super) lacks_producer_state: bool,
     pub(super) pending: Pending,
     pub(super) removed: Vec<Removed>,
     /// Everything below is compacted.
@@ -49,7 +52,7 @@ impl LogWriter {
         config: LogConfig,
         view: LogView,
         active: Active,
-        producers: Producers,
+        ReplayedProducers { producers, is_complete }: ReplayedProducers,
         pending: Pending,
         snapshot_at: Option<Offset>,
     ) -> LogWriter {
@@ -62,6 +65,7 @@ impl LogWriter {
             synced_end_offset: view.synced_end_offset,
             epochs: view.epochs.clone(),
             producers,
+            lacks_producer_state: !is_complete,
             pending,
             removed: Vec::new(),
             compacted_end: 0,

@@ -1,28 +1,52 @@
 //! The directory of one partition. It may be renamed while its files are open.
 
+use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use crate::disk::{DirEntry, Disk, File, Open, create_dir_durably};
 use crate::files::FileCache;
 use crate::sync::RwLock;
 use crate::time::Wall;
 
-use crate::log::LogEnv;
+use crate::log::{DamageEvent, LogEnv};
 
 /// Shared by the log's writer, readers and segments, so that all of them follow a rename.
 #[derive(Debug)]
 pub(crate) struct Directory {
     env: LogEnv,
     path: RwLock<PathBuf>,
+    listener: OnceLock<Listener>,
+}
+
+struct Listener(Box<dyn Fn(DamageEvent) + Send + Sync>);
+
+impl fmt::Debug for Listener {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Listener")
+    }
 }
 
 impl Directory {
     /// Opens the directory at `path`. Creates it durably if it is missing.
     pub fn open(env: LogEnv, path: PathBuf) -> io::Result<Arc<Directory>> {
         create_dir_durably(&*env.disk, &path)?;
-        Ok(Arc::new(Directory { env, path: RwLock::new(path) }))
+        Ok(Directory::existing(env, path))
+    }
+
+    pub fn existing(env: LogEnv, path: PathBuf) -> Arc<Directory> {
+        Arc::new(Directory { env, path: RwLock::new(path), listener: OnceLock::new() })
+    }
+
+    pub fn listen(&self, notify: Box<dyn Fn(DamageEvent) + Send + Sync>) {
+        self.listener.get_or_init(|| Listener(notify));
+    }
+
+    pub fn report(&self, event: DamageEvent) {
+        if let Some(Listener(notify)) = self.listener.get() {
+            notify(event);
+        }
     }
 
     pub fn path(&self) -> PathBuf {

@@ -14,6 +14,8 @@ pub(crate) const DELETED: &str = ".deleted";
 pub(crate) const CLEANED: &str = ".cleaned";
 /// Suffix of complete files that compaction is moving into place.
 pub(crate) const SWAP: &str = ".swap";
+/// Suffix of files that a repair is writing. Every release, and Kafka, deletes them at startup.
+pub(crate) const REPAIRED: &str = ".repaired.deleted";
 
 pub(crate) fn file_name(offset: Offset, kind: &str) -> String {
     format!("{offset:020}.{kind}")

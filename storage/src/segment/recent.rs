@@ -22,12 +22,15 @@ struct BatchPosition {
 }
 
 impl Recent {
-    pub fn push(&self, base_offset: Offset, last_offset: Offset, at: u64) {
+    /// Returns the offset after the previous batch, if it is known.
+    pub fn push(&self, base_offset: Offset, last_offset: Offset, at: u64) -> Option<Offset> {
         let mut batches = self.batches.lock();
+        let previous_end = batches.back().map(|batch| batch.last_offset + 1);
         if batches.len() == RECENT_BATCHES {
             batches.pop_front();
         }
         batches.push_back(BatchPosition { base_offset, last_offset, at });
+        previous_end
     }
 
     /// The position of the first batch that contains `offset` or a later one. `None` if the batch may be older than the

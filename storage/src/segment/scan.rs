@@ -1,17 +1,15 @@
 //! Iterates over the batches of a log file by their headers, with few and small reads.
 
-use std::io::{self, IoSlice};
+use std::io;
 use std::sync::Arc;
 
 use thiserror::Error;
 
-use crate::batch::{BatchError, BatchHeader, CRC_FROM, HEADER_LEN};
-use crate::disk::File;
+use crate::batch::{BatchError, BatchHeader, HEADER_LEN};
+use crate::disk::{File, is_damaged};
 
 /// Bytes per read: about the distance of two index entries.
 const HEADER_READ_BYTES: usize = 4096;
-/// Bytes per read while checking the content of batches.
-const BODY_READ_BYTES: usize = 256 << 10;
 
 /// A batch header and its position.
 #[derive(Clone, Copy, Debug)]
@@ -33,6 +31,19 @@ pub(crate) enum ScanError {
     Io(#[from] io::Error),
     #[error("at byte {at}: {source}")]
     Broken { at: u64, source: BatchError },
+    /// The bytes contradict the rest of the log.
+    #[error("at byte {at}: {cause}")]
+    Mismatch { at: u64, cause: &'static str },
+    /// The damage is known.
+    #[error("the segment awaits its repair")]
+    AwaitsRepair,
+}
+
+impl ScanError {
+    /// Whether the cause is in the segment's files. A segment that was removed or truncated meanwhile looks the same.
+    pub fn is_damage(&self) -> bool {
+        !matches!(self, ScanError::Io(error) if !is_damaged(error))
+    }
 }
 
 /// Iterates over the batches from byte `at` to byte `end`. Stops after the first error.
@@ -89,29 +100,6 @@ impl Iterator for Scan {
         }
         Some(step)
     }
-}
-
-/// Checks a batch's CRC against the file, in bounded memory, and rewrites the checked bytes in place so that the next
-/// sync writes them to the device. After a failed sync, the page cache may contain clean pages that the device lacks.
-pub(crate) fn check_and_rewrite(file: &dyn File, batch: &ScannedBatch) -> Result<(), ScanError> {
-    let mut head = [0; CRC_FROM];
-    file.read_exact_at(&mut head, batch.at)?;
-    file.write_at(&[IoSlice::new(&head)], batch.at)?;
-    let mut at = batch.at + CRC_FROM as u64;
-    let mut computed = 0;
-    let mut buf = vec![0; BODY_READ_BYTES.min(batch.header.size())];
-    while at < batch.end() {
-        let part = (batch.end() - at).min(buf.len() as u64) as usize;
-        file.read_exact_at(&mut buf[..part], at)?;
-        computed = crc32c::crc32c_append(computed, &buf[..part]);
-        file.write_at(&[IoSlice::new(&buf[..part])], at)?;
-        at += part as u64;
-    }
-    let BatchHeader { base_offset, crc: stored, .. } = batch.header;
-    if computed == stored {
-        return Ok(());
-    }
-    Err(ScanError::Broken { at: batch.at, source: BatchError::Crc { base_offset, stored, computed } })
 }
 
 /// Reads a whole batch.

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::disk::{File, Open};
+use crate::disk::{File, Open, evict};
 use crate::index::{self, Index, IndexEntry, IndexError};
 use crate::log::Offset;
 use crate::sync::RwLock;
@@ -22,6 +22,10 @@ impl<E: IndexEntry> IndexSlot<E> {
     /// The index in its file. The file may be missing.
     pub fn in_file(base: Offset, kind: &str) -> IndexSlot<E> {
         IndexSlot { name: file_name(base, kind), base, memory: RwLock::new(None) }
+    }
+
+    pub fn name(&self) -> &str {
+        &self.name
     }
 
     /// Starts an empty index in memory. Writing it replaces the file.
@@ -58,6 +62,29 @@ impl<E: IndexEntry> IndexSlot<E> {
             Some(file) => index::find_where(&*file, self.base, within),
             None => Ok(None),
         }
+    }
+
+    /// The first entries after the prefix that `within` accepts.
+    pub fn entries_after(&self, dir: &Directory, within: impl Fn(&E) -> bool) -> Result<Vec<E>, IndexError> {
+        if let Some(found) = self.in_memory(|index| index.entries_after(&within)) {
+            return Ok(found);
+        }
+        match if_exists(dir.open_file(&self.name, Open::Read))? {
+            Some(file) => index::find_after(&*file, self.base, within),
+            None => Ok(Vec::new()),
+        }
+    }
+
+    /// Like [`Self::entries`], but neither an open descriptor nor the page cache hides damage of the file.
+    pub fn entries_on_device(&self, dir: &Directory) -> Result<Vec<E>, IndexError> {
+        if let Some(entries) = self.in_memory(Index::entries) {
+            return Ok(entries);
+        }
+        dir.files().forget_file(&dir.join(&self.name));
+        if let Some(file) = if_exists(dir.open_file(&self.name, Open::Read))? {
+            evict(&*file, 0, 0);
+        }
+        self.entries(dir)
     }
 
     pub fn entries(&self, dir: &Directory) -> Result<Vec<E>, IndexError> {

@@ -1,6 +1,7 @@
 //! Locks that track whether the current thread holds any. A panic under such a lock leaves the guarded data half
 //! changed, and these locks are not poisoned.
 
+use super::{LONG_WAIT, SHORT_WAIT};
 use parking_lot::lock_api;
 use std::cell::Cell;
 
@@ -28,6 +29,19 @@ fn released() {
 
 pub struct RawMutex(parking_lot::RawMutex);
 
+impl RawMutex {
+    #[cold]
+    fn lock_contended(&self) -> <parking_lot::RawMutex as lock_api::RawMutex>::Guard {
+        let lock = || lock_api::RawMutex::lock(&self.0);
+        let Some(long_wait) = LONG_WAIT.get() else { return lock() };
+        let mut guard = lock_api::RawMutexTimed::try_lock_for(&self.0, SHORT_WAIT);
+        if guard.is_none() {
+            long_wait(&mut || guard = Some(lock()));
+        }
+        guard.unwrap_or_else(lock)
+    }
+}
+
 // SAFETY: parking_lot's lock provides the exclusion. This wrapper does not change when it is acquired and released.
 unsafe impl lock_api::RawMutex for RawMutex {
     const INIT: RawMutex = RawMutex(parking_lot::RawMutex::INIT);
@@ -36,7 +50,7 @@ unsafe impl lock_api::RawMutex for RawMutex {
 
     #[inline]
     fn lock(&self) -> Self::Guard {
-        let guard = self.0.lock();
+        let guard = self.0.try_lock().unwrap_or_else(|| self.lock_contended());
         acquired();
         guard
     }

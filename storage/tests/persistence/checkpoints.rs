@@ -39,6 +39,12 @@ fn text(disk: &FaultDisk, name: &str) -> String {
     String::from_utf8(bytes).unwrap()
 }
 
+fn without_checksum(disk: &FaultDisk, name: &str) -> String {
+    let text = text(disk, name);
+    assert_eq!(text.len() - text.trim_end().len(), 33);
+    format!("{}\n", text.trim_end())
+}
+
 fn offsets(entries: &[(&str, i32, i64)]) -> Offsets {
     let entry = |(topic, partition, offset): &(&str, i32, i64)| {
         (PartitionName { topic: (*topic).to_owned(), partition: *partition }, *offset)
@@ -54,16 +60,38 @@ fn offset_checkpoints_have_kafkas_format() {
     let some = offsets(&[("t", 0, 100), ("t", 1, 0), ("a.b-c", 7, i64::MAX)]);
     file.write(&disk, dir(), &some).unwrap();
     assert_eq!(
-        text(&disk, "replication-offset-checkpoint"),
+        without_checksum(&disk, "replication-offset-checkpoint"),
         "0\n3\na.b-c 7 9223372036854775807\nt 0 100\nt 1 0\n"
     );
     assert_eq!(file.read(&disk, dir()).unwrap(), some);
+    put(&disk, file.name(), &without_checksum(&disk, file.name()));
+    assert_eq!(file.read(&disk, dir()).unwrap(), some);
+    file.write(&disk, dir(), &Offsets::new()).unwrap();
+    assert_eq!(text(&disk, file.name()), "0\n0\n");
     put(&disk, file.name(), "");
     assert_eq!(file.read(&disk, dir()).unwrap(), Offsets::new());
     let names = [OffsetFile::RecoveryPoint, OffsetFile::LogStart, OffsetFile::Cleaner].map(OffsetFile::name);
     let kafka =
         ["recovery-point-offset-checkpoint", "log-start-offset-checkpoint", "cleaner-offset-checkpoint"];
     assert_eq!(names, kafka);
+}
+
+#[test]
+fn no_flipped_bit_or_truncation_changes_an_offset() {
+    let (disk, file) = (disk(1), OffsetFile::LogStart);
+    let written = offsets(&[("t", 0, 100), ("t", 1, 25)]);
+    file.write(&disk, dir(), &written).unwrap();
+    let intact = text(&disk, file.name());
+    for (at, bit) in (0..intact.len()).flat_map(|at| (0..7).map(move |bit| (at, bit))) {
+        let mut bytes = intact.clone().into_bytes();
+        bytes[at] ^= 1u8 << bit;
+        put(&disk, file.name(), str::from_utf8(&bytes).unwrap());
+        assert!(file.read(&disk, dir()).ok().is_none_or(|found| found == written), "byte {at}, bit {bit}");
+    }
+    for len in 1..intact.len() {
+        put(&disk, file.name(), &intact[..len]);
+        assert!(file.read(&disk, dir()).is_err(), "{len} bytes");
+    }
 }
 
 #[test]
@@ -99,7 +127,7 @@ fn epoch_checkpoints_are_written_and_read() {
     let entries =
         [(0, 0), (3, 17)].map(|(epoch, start_offset)| EpochEntry { epoch: LeaderEpoch(epoch), start_offset });
     write_epochs(&disk, dir(), &entries).unwrap();
-    assert_eq!(text(&disk, "leader-epoch-checkpoint"), "0\n2\n0 0\n3 17\n");
+    assert_eq!(without_checksum(&disk, "leader-epoch-checkpoint"), "0\n2\n0 0\n3 17\n");
     assert_eq!(read_epochs(&disk, dir()).unwrap(), entries);
     put(&disk, "leader-epoch-checkpoint", "0\n1\n3\n");
     assert!(read_epochs(&disk, dir()).unwrap_err().to_string().contains("line 3"));
@@ -126,7 +154,7 @@ fn the_offsets_of_a_deleted_partition_are_written_and_read() {
     let disk = disk(1);
     assert!(read_deletion_offsets(&disk, dir()).is_err());
     write_deletion_offsets(&disk, dir(), [8, 7, 4, 0]).unwrap();
-    assert_eq!(text(&disk, "offsets-at-deletion"), "0\n4\n8\n7\n4\n0\n");
+    assert_eq!(without_checksum(&disk, "offsets-at-deletion"), "0\n4\n8\n7\n4\n0\n");
     assert_eq!(read_deletion_offsets(&disk, dir()).unwrap(), [8, 7, 4, 0]);
     remove_deletion_offsets(&disk, dir());
     assert!(read_deletion_offsets(&disk, dir()).is_err());

@@ -211,7 +211,7 @@ fn a_failed_directory_goes_offline_and_reports_its_first_error() {
     assert!(refused.starts_with("log directory is offline: /a/log-start"), "{refused}");
     a.fail(&io::Error::other("again"));
     assert_eq!((failures.load(Ordering::Relaxed), b.is_online()), (1, true));
-    disk.inject(broken(Op::Read, "/b", Errno::IO));
+    disk.inject(broken(Op::Read, "/b", Errno::NXIO));
     b.write_offsets(OffsetFile::LogStart, &Offsets::new()).unwrap();
     assert!(b.read_offsets(OffsetFile::LogStart).is_err());
     assert!(!b.is_online());

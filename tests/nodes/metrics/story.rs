@@ -46,6 +46,14 @@ const UNCHANGED: &[&str] = &[
     "drave_sharegroup_stuck_members",
     // Needs a problem: see `status_remedies`.
     "drave_problems",
+    // Need damaged files, or a pass of the scrubber: see `metrics::damage`.
+    "drave_damaged_replicas",
+    "drave_damage_findings_total",
+    "drave_repair_files_total",
+    "drave_repair_copied_bytes_total",
+    "drave_repair_lost_offsets_total",
+    "drave_scrub_bytes_total",
+    "drave_scrub_last_pass_timestamp_seconds",
     // Need a topic with `drave.queue.groups`: see `full_queue`.
     "drave_queue_unfinished_records",
     "drave_queue_full",

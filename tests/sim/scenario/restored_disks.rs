@@ -39,7 +39,7 @@ enum Part {
 
 /// End of a node.
 #[derive(Clone, Copy, Debug)]
-enum Shutdown {
+pub(super) enum Shutdown {
     /// Leaves the marker of a clean shutdown.
     Clean,
     Killed,
@@ -90,7 +90,7 @@ impl Part {
 }
 
 /// Ends these nodes at the same time.
-fn end(world: &mut World, places: &[usize], how: Shutdown) {
+pub(super) fn end(world: &mut World, places: &[usize], how: Shutdown) {
     if let Shutdown::Clean = how {
         for at in places {
             let running = world.places[*at].running.as_ref().expect("the node runs");

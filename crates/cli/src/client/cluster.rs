@@ -27,6 +27,8 @@ const METADATA: i16 = 12;
 /// First version of DescribeCluster that can include fenced brokers.
 const FENCED_SINCE: i16 = 2;
 
+/// For reads of damaged records. A repair, or a change of the leader, takes less time.
+pub(super) const REPAIR_ATTEMPTS: u32 = ATTEMPTS / 2;
 /// 10 s in total: the first group of a cluster waits for `__consumer_offsets`.
 pub(super) const ATTEMPTS: u32 = 100;
 pub(super) const ATTEMPT_INTERVAL: Duration = Duration::from_millis(100);

@@ -77,6 +77,9 @@ impl ClientError {
                 _,
             ) => "does not exist".to_owned(),
             (_, Some(message)) if !message.is_empty() => message.to_owned(),
+            (ErrorCode::KafkaStorageError, _) => {
+                format!("{code} (damaged records, or a full or failed disk: see drave status)")
+            }
             _ => code.to_string(),
         };
         Err(ClientError::Refused { subject: subject.to_owned(), code, why })

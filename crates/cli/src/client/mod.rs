@@ -1,5 +1,5 @@
 //! A client for the commands and for the console. It works with any Kafka cluster, by public APIs alone. Only `reopen`
-//! needs Drave.
+//! and `integrity` need Drave.
 //!
 //! ```text
 //!   commands ─┬─► ClusterClient ──► ClientConnection ─┬─► Dialer: over the network
@@ -15,6 +15,7 @@ mod features;
 mod group_samples;
 mod groups;
 mod idempotence;
+mod integrity;
 mod link;
 mod membership;
 mod moves;

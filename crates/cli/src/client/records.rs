@@ -1,8 +1,10 @@
 //! Reads and writes records.
 
+use super::cluster::{ATTEMPT_INTERVAL, REPAIR_ATTEMPTS};
 use super::cluster::{ClusterClient, Destination, PartitionPlace};
 use super::error::ClientError;
 use bytes::Bytes;
+use common::types::ErrorCode;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::AbortedTransaction;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -13,6 +15,7 @@ use kafka_protocol::protocol::StrBytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use storage::batch::{BatchError, BatchHeader, ProducerFields, RawBatch, TimestampType, batches, records};
+use tokio::time::sleep;
 
 /// The newest versions with topic names instead of topic ids.
 const FETCH: i16 = 12;
@@ -130,6 +133,19 @@ impl ClusterClient {
             .with_max_bytes(FETCH_BYTES)
             .with_isolation_level(i8::from(committed))
             .with_topics(topics.into_iter().map(topic).collect());
+        for _ in 1..REPAIR_ATTEMPTS {
+            let response = self.call(Destination::Broker(leader), FETCH, &request).await?;
+            let is_refused = |code| code == ErrorCode::KafkaStorageError.code();
+            if !response
+                .responses
+                .iter()
+                .flat_map(|topic| &topic.partitions)
+                .any(|read| is_refused(read.error_code))
+            {
+                return Ok(response);
+            }
+            sleep(ATTEMPT_INTERVAL).await;
+        }
         self.call(Destination::Broker(leader), FETCH, &request).await
     }
 

@@ -6,6 +6,7 @@
 //! Each leader has a session with the partitions that the member reads there. It ends with the connection, and the
 //! records that the member has not acknowledged are then delivered again.
 
+use super::cluster::REPAIR_ATTEMPTS;
 use super::cluster::{ATTEMPT_INTERVAL, ClusterClient, Destination, PartitionPlace};
 use super::error::ClientError;
 use super::groups::{id, subject};
@@ -44,6 +45,7 @@ const WITHOUT_SESSION: &[ErrorCode] = &[
 ];
 /// Errors of a leader that does not know a new topic yet, or that still has the id of a deleted one.
 const UNKNOWN_TOPIC: &[ErrorCode] = &[ErrorCode::UnknownTopicId, ErrorCode::UnknownTopicOrPartition];
+const STORAGE_ERROR: &[ErrorCode] = &[ErrorCode::KafkaStorageError];
 
 #[derive(Debug)]
 pub struct ShareMembership {
@@ -61,6 +63,8 @@ pub struct ShareMembership {
     /// By leader.
     sessions: BTreeMap<i32, LeaderSession>,
     last_leader: i32,
+    /// Fetches that have failed at damaged records since the last records arrived.
+    storage_errors: u32,
 }
 
 /// The session with one leader.
@@ -83,6 +87,7 @@ impl ShareMembership {
             assigned: BTreeSet::new(),
             leaders: BTreeMap::new(),
             sessions: BTreeMap::new(),
+            storage_errors: 0,
             last_leader: -1,
         }
     }
@@ -224,6 +229,13 @@ impl ClusterClient {
         let wait = wait / member.leaders.len() as u32;
         match self.fetch_shared(member, leader, most, wait).await {
             Err(error) if is_passing(&error) => member.last_heartbeat = None,
+            Err(error) if has_code(&error, STORAGE_ERROR) && member.storage_errors < REPAIR_ATTEMPTS => {
+                member.storage_errors += 1;
+            }
+            Ok(received) if !received.ranges.is_empty() => {
+                member.storage_errors = 0;
+                return Ok(received);
+            }
             outcome => return outcome,
         }
         sleep(ATTEMPT_INTERVAL).await;
@@ -312,7 +324,11 @@ impl ClusterClient {
             }
         }
         match failure {
-            Some(error) if received.ranges.is_empty() || !is_passing(&error) => Err(error),
+            Some(error)
+                if received.ranges.is_empty() || !(is_passing(&error) || has_code(&error, STORAGE_ERROR)) =>
+            {
+                Err(error)
+            }
             Some(_) => {
                 member.last_heartbeat = None;
                 Ok(received)

@@ -108,6 +108,10 @@ impl Consumption<'_> {
             verified.ok_or(CommandError::Interrupted)??;
             if !records.is_empty() {
                 self.pass_on(&records, sink, stop).await?;
+                if self.selection.count != Some(self.count) {
+                    // Also past trailing markers and gaps.
+                    self.written.clone_from(&self.positions);
+                }
                 self.last_read = Instant::now();
             }
         }

@@ -11,6 +11,8 @@ mod not_copied;
 mod partition_files;
 mod settings;
 
+pub(super) use directory::lock;
+
 use super::error::CommandError;
 use super::interruption::Interruption;
 use super::output::{Table, stderr};

@@ -37,7 +37,11 @@ pub async fn shift(
         let offset = match counted {
             // A group must be able to skip a corrupt batch.
             Err(ClientError::Malformed { .. }) => estimate,
-            Err(error) if error.code() == Some(ErrorCode::CorruptMessage) => estimate,
+            Err(error)
+                if matches!(error.code(), Some(ErrorCode::CorruptMessage | ErrorCode::KafkaStorageError)) =>
+            {
+                estimate
+            }
             // Retention has overtaken the count.
             Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => estimate,
             counted => counted?,

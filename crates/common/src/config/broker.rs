@@ -11,6 +11,9 @@ use super::settings::*;
 use super::{HostPort, Listener, rules};
 use crate::types::BrokerId;
 
+/// The directory of the metadata log, in `metadata.log.dir`.
+pub const METADATA_DIR: &str = "drave-metadata";
+
 /// `process.roles`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Roles {
@@ -76,6 +79,7 @@ pub struct BrokerConfig {
     pub throttled_rates: ThrottledRates,
     pub log_maintenance: LogMaintenanceSettings,
     pub cleaner: CleanerSettings,
+    pub scrub: ScrubSettings,
     pub classic_groups: ClassicGroupSettings,
     pub consumer_groups: ConsumerGroupSettings,
     pub share_groups: ShareGroupDefaults,
@@ -184,6 +188,7 @@ impl BrokerConfig {
             throttled_rates: ThrottledRates::read(read)?,
             log_maintenance: LogMaintenanceSettings::read(read)?,
             cleaner: CleanerSettings::read(read)?,
+            scrub: ScrubSettings::read(read)?,
             classic_groups: ClassicGroupSettings::read(read)?,
             consumer_groups: ConsumerGroupSettings::read(read)?,
             share_groups: ShareGroupDefaults::read(read)?,

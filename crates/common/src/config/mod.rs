@@ -36,7 +36,7 @@ mod topic;
 mod validate;
 
 pub use args::{AFTER_HELP, Args};
-pub use broker::{BrokerConfig, HostEnvironment, ReplicationFactor, Roles};
+pub use broker::{BrokerConfig, HostEnvironment, METADATA_DIR, ReplicationFactor, Roles};
 pub use check::{InvalidSetting, Value, check, expected};
 pub use client::ClientConfig;
 pub use contradictions::check_dynamic_values;

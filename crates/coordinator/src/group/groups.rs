@@ -168,6 +168,7 @@ impl GroupCoordinator {
 
     /// The groups of all shards on this broker. Fails with `CoordinatorLoadInProgress` while a shard is loading.
     pub async fn list(&self, list: ListGroups) -> ListReply {
+        self.shards.check_complete()?;
         Ok(self.shards.query_all(|machine, _| machine.list(&list)).await?.concat())
     }
 

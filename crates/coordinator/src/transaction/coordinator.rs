@@ -88,6 +88,7 @@ impl TransactionCoordinator {
 
     /// The transactions of all shards on this broker. Fails with `CoordinatorLoadInProgress` while a shard is loading.
     pub async fn list(&self, list: ListTransactions) -> Result<Vec<ListedTransaction>, ErrorCode> {
+        self.shards.check_complete()?;
         Ok(self.shards.query_all(|machine, now| machine.list(&list, now.wall)).await?.concat())
     }
 

@@ -1,4 +1,4 @@
-//! Elections after replicas were restored from backups.
+//! Elections after replicas were restored from backups, or have lost the tails of their logs.
 //!
 //! A restored replica leaves the ISR and the ELR. If both end up empty, the metadata cannot tell which log is the most
 //! recent, so the logs are compared:
@@ -11,12 +11,13 @@
 
 use super::draft::Draft;
 use super::isr_policy::{DefaultIsrPolicy, IsrPolicy};
-use super::leadership::{can_serve, changed, settle};
+use super::leadership::{can_serve, changed, settle, settle_after};
 use super::replicas::Directories;
 use super::{Command, Decision, Inputs, check_epoch};
 use crate::change::{Change, LogEnd, LogEndReport, ProducerIdsAllocated};
+use crate::features::has_format_4;
 use crate::image::{Brokers, MetadataImage, PartitionImage};
-use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, Uuid};
+use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, TopicPartition, Uuid};
 use serde::{Deserialize, Serialize};
 
 /// Skipped if a replica is missing at the election. It may have records in epochs that restored metadata does not know.
@@ -62,6 +63,39 @@ impl Command for ReportLogEnds {
             requested.recovery.reports.retain(|report| report.broker != broker);
             requested.recovery.reports.push(LogEndReport { broker, broker_epoch, end: log.end });
             let after = settle(before, requested, &defaults.for_topic(image, &topic.name), &mut directories)?;
+            Some(changed(topic.id, after))
+        });
+        Ok((changes.collect(), ()))
+    }
+}
+
+/// These logs of a starting broker lack their last records. The replicas count as restored from a backup.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ReportLostTails {
+    pub broker: BrokerId,
+    pub broker_epoch: BrokerEpoch,
+    pub partitions: Vec<TopicPartition>,
+}
+
+impl Command for ReportLostTails {
+    type Answer = ();
+
+    fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<()> {
+        let ReportLostTails { broker, broker_epoch, .. } = *self;
+        check_epoch(image, broker, broker_epoch)?;
+        // The replicas of an unfenced broker may have caught up since the report was sent.
+        if image.brokers.is_alive(broker) || !has_format_4(image) {
+            return Ok((Vec::new(), ()));
+        }
+        let defaults = DefaultIsrPolicy::new(image, inputs.policy);
+        let mut directories = Directories::new(image);
+        let changes = self.partitions.iter().filter_map(|at| {
+            let topic = image.topics.by_id(at.topic)?;
+            let before = topic.partition(at.partition)?;
+            let mut requested = PartitionImage::clone(before);
+            mark_restored(&mut requested, broker, &[before.replica_on(broker)?.directory]);
+            let policy = defaults.for_topic(image, &topic.name);
+            let after = settle_after(before, requested, &policy, &mut directories, Some(broker))?;
             Some(changed(topic.id, after))
         });
         Ok((changes.collect(), ()))

@@ -109,7 +109,7 @@ pub(super) fn fail_over(
 
 /// Like [`settle`], for a replica on `unclean` that may lack acknowledged records, after an unclean start or a failure
 /// of its log.
-fn settle_after(
+pub(super) fn settle_after(
     before: &PartitionImage,
     requested: PartitionImage,
     policy: &IsrPolicy<'_>,

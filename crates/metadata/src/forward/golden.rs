@@ -9,7 +9,7 @@ use crate::image::{BrokerEndpoint, ConfigResource, ResourceKind, SupportedFeatur
 use crate::principals::ConfigRequester;
 use common::quota::{EntityName, QuotaEntity, QuotaKind};
 use common::testing::{private_message, private_messages};
-use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, Uuid};
+use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, TopicPartition, Uuid};
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 use transport::sasl::{ScramCredential, ScramHash};
@@ -247,6 +247,13 @@ fn partition_commands_keep_their_bytes() {
     let assign = AssignDirectory { broker, broker_epoch, topic, partition, partition_epoch, directory };
     pin("assign_directory", assign.clone(), Ok(()));
     pin_answer::<AssignDirectory>("assign_directory.refused", Err(ErrorCode::LogDirNotFound));
+}
+
+#[test]
+fn the_report_of_lost_tails_keeps_its_bytes() {
+    let partitions = vec![TopicPartition { topic: TOPIC, partition: 3 }];
+    let report = ReportLostTails { broker: BrokerId(1), broker_epoch: BrokerEpoch(2), partitions };
+    pin("report_lost_tails", report, ());
 }
 
 #[test]

@@ -10,41 +10,117 @@ use common::types::{Offset, Uuid};
 use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::sync::Arc;
-use storage::checkpoint::{CheckpointError, OffsetFile, Offsets};
+use storage::checkpoint::{
+    CheckpointError, OffsetFile, Offsets, TOPIC_ID_FILE, read_topic_id, write_topic_id,
+};
 use storage::dirs::{DirHandle, PartitionName};
+use storage::log::Finding;
 
 /// The checkpoints of each directory.
 pub const ALL: &[OffsetFile] =
     &[OffsetFile::RecoveryPoint, OffsetFile::HighWatermark, OffsetFile::LogStart, OffsetFile::Cleaner];
 
-/// The contents of a directory's checkpoints, by file name, as last read or written.
+/// A directory's checkpoints, by file name.
 #[derive(Debug, Default)]
-pub(super) struct CachedCheckpoints(HashMap<&'static str, Offsets>);
+pub(super) struct CachedCheckpoints {
+    /// As last read or written.
+    contents: HashMap<&'static str, Offsets>,
+    /// Files to rewrite even if their rows do not change.
+    damaged: BTreeSet<&'static str>,
+}
 
 impl CachedCheckpoints {
-    /// The rows on disk. A malformed file counts as empty, as it does in recovery.
-    fn read(&mut self, dir: &DirHandle, file: OffsetFile) -> io::Result<Offsets> {
-        if let Some(offsets) = self.0.get(file.name()) {
+    /// The rows on disk. A damaged file counts as empty.
+    pub fn read(&mut self, dir: &DirHandle, file: OffsetFile) -> io::Result<Offsets> {
+        if let Some(offsets) = self.contents.get(file.name()) {
             return Ok(offsets.clone());
         }
         let offsets = match dir.read_offsets(file) {
             Ok(offsets) => offsets,
             Err(CheckpointError::Io(error)) => return Err(error),
-            Err(_) => Offsets::new(),
+            Err(error) => {
+                tracing::warn!(%error, "checkpoint is damaged; rebuilding it from the logs");
+                self.damaged.insert(file.name());
+                Offsets::new()
+            }
         };
-        self.0.insert(file.name(), offsets.clone());
+        self.contents.insert(file.name(), offsets.clone());
         Ok(offsets)
     }
 
     /// Writes `offsets` unless the file has them already. After a failed write, the contents are read again.
-    fn replace(&mut self, dir: &DirHandle, file: OffsetFile, offsets: Offsets) -> io::Result<()> {
-        if self.read(dir, file)? == offsets {
+    fn replace(
+        &mut self,
+        table: &PartitionTable,
+        dir: &DirHandle,
+        file: OffsetFile,
+        offsets: Offsets,
+    ) -> io::Result<()> {
+        if self.read(dir, file)? == offsets && !self.damaged.contains(file.name()) {
             return Ok(());
         }
-        self.0.remove(file.name());
+        self.contents.remove(file.name());
         dir.write_offsets(file, &offsets)?;
-        self.0.insert(file.name(), offsets);
+        self.contents.insert(file.name(), offsets);
+        if self.damaged.remove(file.name()) {
+            table.repairs().count_rebuilt_file();
+        }
         Ok(())
+    }
+
+    /// Rewrites the file if it differs from the cache.
+    fn check(&mut self, dir: &DirHandle, file: OffsetFile) -> io::Result<Option<Finding>> {
+        let expected = self.read(dir, file)?;
+        let cause = match dir.read_offsets(file) {
+            Ok(found) if found == expected => return Ok(None),
+            Ok(_) => "file is missing or outdated".to_owned(),
+            Err(CheckpointError::Io(error)) => return Err(error),
+            Err(error) => error.to_string(),
+        };
+        self.damaged.insert(file.name());
+        dir.write_offsets(file, &expected)?;
+        self.damaged.remove(file.name());
+        Ok(Some(Finding { file: file.name().to_owned(), offsets: None, cause }))
+    }
+}
+
+/// Rewrites the damaged offset checkpoints and `partition.metadata` files of `dir`. Returns them with paths relative to
+/// `dir`. Blocks.
+pub fn check(table: &PartitionTable, dir: &DirHandle) -> io::Result<Vec<Finding>> {
+    let cached = table.checkpoints(dir.id());
+    let replicas = table.all().into_iter().filter(|replica| replica.dir().id() == dir.id());
+    let checkpoints = ALL.iter().map(|file| cached.lock().check(dir, *file));
+    let mut findings = vec![];
+    for checked in checkpoints.chain(replicas.map(|replica| check_topic_id(table, dir, &replica))) {
+        let Some(finding) = checked? else { continue };
+        let path = dir.path().join(&finding.file);
+        tracing::warn!(path = %path.display(), cause = %finding.cause, "rewrote a damaged file");
+        table.repairs().count_rebuilt_file();
+        findings.push(finding);
+    }
+    Ok(findings)
+}
+
+fn check_topic_id(table: &PartitionTable, dir: &DirHandle, replica: &Replica) -> io::Result<Option<Finding>> {
+    let (id, name) = (replica.id(), replica.partition_name());
+    let path = dir.path().join(name.to_string());
+    let cause = dir.run(|disk| match read_topic_id(disk, &path) {
+        Ok(Some(found)) => Ok((found != id.topic).then(|| "topic id is wrong".to_owned())),
+        Ok(None) => Ok(Some("file is missing".to_owned())),
+        Err(error) if error.is_damage() => Ok(Some(error.to_string())),
+        Err(error) => Err(io::Error::other(error)),
+    })?;
+    let Some(cause) = cause else { return Ok(None) };
+    // Another log takes this name only after `remove_rows`, which needs the lock.
+    let cached = table.checkpoints(dir.id());
+    let _keeps_name = cached.lock();
+    if !table.get(id).is_ok_and(|current| current.dir().id() == dir.id()) {
+        return Ok(None);
+    }
+    match dir.run(|disk| write_topic_id(disk, &path, id.topic)) {
+        Ok(()) => Ok(Some(Finding { file: format!("{name}/{TOPIC_ID_FILE}"), offsets: None, cause })),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
     }
 }
 
@@ -55,7 +131,8 @@ pub fn write(table: &PartitionTable, dir: &DirHandle, files: &[OffsetFile]) -> i
     // Once for all files: reading 10,000 logs takes longer than writing their rows.
     let logs = logs_in(table, dir);
     // A nearly full disk may have room for a short file after it has refused a long one.
-    let results: Vec<_> = files.iter().map(|file| cached.replace(dir, *file, rows(*file, &logs))).collect();
+    let results: Vec<_> =
+        files.iter().map(|file| cached.replace(table, dir, *file, rows(*file, &logs))).collect();
     results.into_iter().collect()
 }
 
@@ -87,7 +164,7 @@ pub(super) fn remove_rows(
         let mut offsets = cached.read(dir, *file)?;
         offsets.retain(|name, _| !names.contains(name));
         offsets.extend(rows(*file, &copies));
-        cached.replace(dir, *file, offsets)?;
+        cached.replace(table, dir, *file, offsets)?;
     }
     Ok(())
 }
@@ -104,7 +181,7 @@ pub(super) fn add_rows(
     for file in ALL {
         let mut offsets = cached.read(dir, *file)?;
         offsets.extend(rows(*file, &logs));
-        cached.replace(dir, *file, offsets)?;
+        cached.replace(table, dir, *file, offsets)?;
     }
     Ok(())
 }
@@ -124,9 +201,13 @@ fn logs_in(table: &PartitionTable, dir: &DirHandle) -> Vec<(PartitionName, Check
 /// The copies in `dir` to which their replicas may switch at any time.
 fn copies_in(table: &PartitionTable, dir: &DirHandle) -> Vec<(PartitionName, CheckpointValues)> {
     let arriving = table.moves().arriving(dir.id()).into_iter();
-    arriving
-        .filter_map(|replica| Some((replica.partition_name(), replica.copy_checkpoint_values()?)))
-        .collect()
+    let copies = arriving.filter_map(|replica| {
+        let mut values = replica.copy_checkpoint_values()?;
+        // A copy ends at its recovery point. After a crash, a high watermark beyond it would indicate damage.
+        values.high_watermark = values.high_watermark.min(values.recovery_point);
+        Some((replica.partition_name(), values))
+    });
+    copies.collect()
 }
 
 /// Of two logs with the same name, the later one counts.

@@ -1,4 +1,4 @@
-//! Committed records that this broker has lost, in a truncation or with a partition directory.
+//! Committed records that this broker has lost in a truncation.
 //!
 //! The log shows no trace of them afterwards. A file in the log directory keeps the latest loss of each partition, so
 //! that it is still reported after a restart. Each line has the topic id, the partition, the first and the end offset,
@@ -29,8 +29,6 @@ pub struct DataLosses {
     known: Mutex<BTreeMap<Uuid, Vec<DataLoss>>>,
     /// Separate from `known`, so that readers never wait for a disk.
     writing: Mutex<()>,
-    /// The committed offsets of logs that were missing at startup. Another replica may still have these records.
-    missing: Mutex<BTreeMap<TopicPartition, Range<Offset>>>,
 }
 
 impl DataLosses {
@@ -48,14 +46,6 @@ impl DataLosses {
                 tracing::error!(path = %path.display(), %error, "earlier data loss cannot be reported");
             }
         }
-    }
-
-    pub(super) fn note_missing(&self, partition: TopicPartition, offsets: Range<Offset>) {
-        self.missing.lock().insert(partition, offsets);
-    }
-
-    pub(super) fn take_missing(&self, partition: TopicPartition) -> Option<Range<Offset>> {
-        self.missing.lock().remove(&partition)
     }
 
     /// Blocks.

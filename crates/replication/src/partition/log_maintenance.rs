@@ -113,8 +113,9 @@ impl LogMaintenance {
 
     /// Passes changed partitions and deletions to idle directories.
     fn distribute(&mut self) {
-        let dirty = self.table.take_dirty(BackgroundTask::LogMaintenance).into_iter();
-        self.changed.extend(dirty.map(|replica| (replica.id(), replica)));
+        let dirty = self.table.take_dirty(BackgroundTask::LogMaintenance);
+        dirty.iter().for_each(|replica| replica.reader().age_records());
+        self.changed.extend(dirty.into_iter().map(|replica| (replica.id(), replica)));
         while let Ok(deletion) = self.requests.try_recv() {
             self.deletions.push(deletion);
         }

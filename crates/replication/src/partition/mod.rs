@@ -8,6 +8,7 @@
 //! - `truncation`: drops records that a follower's leader does not have
 //! - `log_maintenance`: once a second, syncs, retention, checkpoints and deletions
 //! - `cleaner`: compacts logs by key
+//! - `repair`: replaces damaged records by those of other replicas
 //! - `moves`: replicas on their way to another log directory
 
 pub mod changes;
@@ -21,6 +22,7 @@ pub mod log_maintenance;
 pub mod moves;
 mod parallel;
 pub mod reconcile;
+pub mod repair;
 pub mod replica;
 pub mod state;
 pub mod table;

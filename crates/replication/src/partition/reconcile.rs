@@ -23,9 +23,11 @@ mod disk_inventory;
 mod lost_logs;
 mod missing;
 mod moves;
+mod process_crash;
 mod removal;
 mod role_change;
 mod set_aside;
+mod topic_ids;
 
 use confirm::ConfirmationState;
 pub use confirm::Confirmations;
@@ -129,7 +131,7 @@ struct LogToOpen {
 impl Reconciler {
     /// Lists the log directories, and opens no log yet.
     pub fn new(parts: ReconcilerContext) -> io::Result<Reconciler> {
-        let inventory = DiskInventory::take(&parts.dirs)?;
+        let inventory = DiskInventory::take(&parts.dirs, &parts.table)?;
         let configs = TopicSettings::new(parts.config.clone());
         Ok(Reconciler {
             parts,
@@ -278,15 +280,18 @@ impl Reconciler {
         changed.extend(unfinished.iter().filter_map(|id| image.topics.by_id(*id)).cloned());
     }
 
-    /// Rewrites all checkpoints before anything is appended. A log that recovery truncated may end below its recovery
-    /// point, which would vouch for the next records there before they are synced. Rows without a log are dropped: they
-    /// would apply to a later log of the same name. A directory where the rewrite fails goes offline. False if it has
-    /// to be retried.
+    /// Rewrites all checkpoints before anything is appended. A log that recovery truncated may end below its
+    /// checkpointed offsets, which would apply to the next records there. Rows without a log are dropped: they would
+    /// apply to a later log of the same name. A directory where the rewrite fails goes offline. False if it has to be
+    /// retried.
     fn lower_recovery_points(&self) -> bool {
         let mut done = true;
         for dir in self.parts.dirs.all().iter().filter(|dir| dir.is_online()) {
             let written =
                 self.with_free_descriptors(|| checkpoint::write(&self.parts.table, dir, checkpoint::ALL));
+            if written.is_ok() {
+                self.mark_recovered(dir);
+            }
             done &= is_settled(written, dir);
         }
         done
@@ -320,7 +325,7 @@ impl Reconciler {
     fn checkpointed(&self, wanted: &LogToOpen) -> CheckpointedOffsets {
         match self.parts.table.slot(wanted.id()) {
             Some(PartitionSlot::Offline(OfflinePartition { checkpointed, .. })) => {
-                CheckpointedOffsets { marked: checkpointed, clean: false }
+                CheckpointedOffsets { marked: checkpointed, clean: false, written_end: None }
             }
             _ => self.inventory.checkpointed(&wanted.dir, &wanted.name()),
         }
@@ -384,11 +389,12 @@ impl Reconciler {
         let path = wanted.path();
         let has_topic_id = self.check_topic_id(wanted, &path)?;
         let settings = self.configs.settings(&wanted.topic.name);
-        let CheckpointedOffsets { marked, clean } = self.checkpointed(wanted);
+        let CheckpointedOffsets { marked, clean, written_end } = self.checkpointed(wanted);
         let start = LogCheckpoint {
             recovery_point: marked.recovery_point,
             log_start_offset: marked.log_start,
             clean,
+            written_end,
         };
         let mut log =
             LogWriter::open(self.parts.env.clone(), path.clone(), settings.log.clone(), start, now)?;
@@ -465,7 +471,6 @@ impl Reconciler {
     fn assign_role(&self, topic: &TopicImage, partition: &PartitionImage, brokers: &Brokers, now: Now) {
         let id = TopicPartition { topic: topic.id, partition: partition.index };
         let Ok(replica) = self.parts.table.get(id) else { return };
-        self.report_lost_log(&replica, partition, now);
         let fences = !metadata::features::has_format_4(&self.last_image);
         let assignment = assignment(topic, partition, brokers, fences);
         let role = match replica.apply_assignment(assignment, now) {

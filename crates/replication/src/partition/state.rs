@@ -179,7 +179,7 @@ impl State {
         self.assert_invariants();
     }
 
-    fn has_resigned(&self) -> bool {
+    pub fn has_resigned(&self) -> bool {
         self.assignment.leader_epoch == LeaderEpoch::MAX
     }
 

@@ -4,6 +4,7 @@ use super::changes::{BackgroundTask, DirtyByTask};
 use super::checkpoint::CachedCheckpoints;
 use super::data_loss::DataLosses;
 use super::moves::Moves;
+use super::repair::ReplicaRepairs;
 use super::replica::{CheckpointValues, Replica};
 use common::config::{BrokerConfig, CleanerSettings};
 use common::metrics::TopicTraffic;
@@ -73,6 +74,7 @@ pub struct PartitionTable {
     traffic: TopicTraffic,
     dirty: Arc<DirtyByTask>,
     moves: Moves,
+    repairs: Arc<ReplicaRepairs>,
     /// The settings of the cleaner, as of the newest image.
     cleaner_config: watch::Sender<CleanerSettings>,
 }
@@ -92,6 +94,7 @@ impl Default for PartitionTable {
             traffic: TopicTraffic::default(),
             dirty: Arc::default(),
             moves: Moves::default(),
+            repairs: Arc::default(),
             cleaner_config: watch::Sender::new(BrokerConfig::default().cleaner),
         }
     }
@@ -124,6 +127,10 @@ impl PartitionTable {
 
     pub(super) fn cleaner_config(&self) -> &watch::Sender<CleanerSettings> {
         &self.cleaner_config
+    }
+
+    pub fn repairs(&self) -> &ReplicaRepairs {
+        &self.repairs
     }
 
     pub fn data_losses(&self) -> &DataLosses {
@@ -210,6 +217,7 @@ impl PartitionTable {
         // After the store: a background task skips a dirty partition that is not in the table.
         opened.iter().for_each(|replica| replica.mark_dirty_for_all());
         opened.iter().for_each(|replica| self.moves.opened(replica));
+        opened.iter().for_each(|replica| self.repairs.watch(replica));
     }
 
     pub(super) fn remove(&self, at: TopicPartition) {

@@ -38,6 +38,17 @@ pub fn restart_at(
     truncate(table, replica, asked, Truncation::RestartAt(offset), now)
 }
 
+/// Drops the damaged end of a follower's log, from `offset` on, so that it is fetched again. Blocks.
+pub(super) fn drop_lost_tail(
+    table: &PartitionTable,
+    replica: &Replica,
+    position: FetchedAt,
+    offset: Offset,
+    now: Now,
+) -> Result<Offset, ErrorCode> {
+    truncate(table, replica, position, Truncation::LostTail(offset), now)
+}
+
 fn truncate(
     table: &PartitionTable,
     replica: &Replica,
@@ -49,9 +60,17 @@ fn truncate(
         return Ok(replica.published_offsets().log_end);
     }
     let committed = replica.published_offsets().high_watermark;
+    // Recovery takes a log that ends below either checkpoint for damaged.
+    if replica.marked().high_watermark < committed {
+        lower(table, replica, &[OffsetFile::HighWatermark])?;
+    }
     lower(table, replica, &[OffsetFile::RecoveryPoint])?;
     let log_end = replica.truncate(asked, cut, now)?;
-    if log_end < committed {
+    if log_end < committed && !matches!(cut, Truncation::LostTail(_)) {
+        tracing::warn!(
+            partition = %replica.name(), log_end, high_watermark = committed,
+            "the log was truncated below its high watermark: the leader is missing committed records"
+        );
         let loss = DataLoss { partition: replica.id(), offsets: log_end..committed, time: now.wall };
         table.data_losses().record(&replica.dir(), loss);
     }

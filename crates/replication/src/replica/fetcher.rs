@@ -363,6 +363,9 @@ impl<L: LeaderConnections> Fetcher<L> {
     fn back_off(&mut self, id: TopicPartition, code: ErrorCode) {
         let Some(followed) = self.partitions.get_mut(&id) else { return };
         tracing::debug!(partition = %followed.replica.name(), ?code, "a partition could not be fetched");
+        if matches!(code, ErrorCode::CorruptMessage | ErrorCode::UnknownServerError) {
+            self.context.table.repairs().report_rejected_batch(id);
+        }
         followed.backoff.failed(self.context.settings.fetch_backoff_max);
         self.to_check.insert(id);
     }

@@ -27,8 +27,11 @@ pub const ACT_FOR_USER: i16 = PEER_KEYS.start + 9;
 /// The private API by which leaders apply the priorities of a share group together.
 pub const SHARE_TURNS: i16 = PEER_KEYS.start + 11;
 
+/// The private API by which a damaged replica reads from another one.
+pub const REPAIR_READ: i16 = PEER_KEYS.start + 12;
+
 /// Private APIs that brokers use among themselves.
-pub const BROKER_KEYS: [i16; 4] = [SHARE_STATE, REPLICA_STREAM, ACT_FOR_USER, SHARE_TURNS];
+pub const BROKER_KEYS: [i16; 5] = [SHARE_STATE, REPLICA_STREAM, ACT_FOR_USER, SHARE_TURNS, REPAIR_READ];
 
 /// Whether the API belongs to the metadata quorum, as all private ones do that brokers do not use among themselves. The
 /// memory that is reserved for nodes is for its requests.

@@ -9,6 +9,7 @@ pub mod fetch_response;
 pub mod frame;
 pub mod frame_input;
 pub mod header;
+pub mod integrity;
 pub mod otlp;
 pub mod produce_group;
 pub mod replica_fetch;

@@ -16,6 +16,12 @@ pub enum ResponseChunk {
     File(FileSlice),
 }
 
+impl From<FileSlice> for ResponseChunk {
+    fn from(slice: FileSlice) -> ResponseChunk {
+        slice.in_memory().map_or(ResponseChunk::File(slice), ResponseChunk::Bytes)
+    }
+}
+
 /// The records that a response has for one partition.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RecordChunks(pub Vec<ResponseChunk>);

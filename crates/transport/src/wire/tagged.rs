@@ -47,6 +47,8 @@ pub const PROBLEMS: &str = "problems";
 pub const WARNING: &str = "warning";
 /// A third field of DescribeCluster, empty in a request. In the response it has the id of the responding node.
 pub const NODE_ID: i32 = 10_002;
+/// A fourth field there, with a message of [`super::integrity`]. The response has only this field, or an error.
+pub const INTEGRITY: i32 = 10_003;
 
 /// A field of a topic in CreateTopics. With it, a request restores the deleted topic of this name. The value is its id,
 /// or empty if no other deleted topic has the name. Such a request asks for a validation only, so that Kafka and

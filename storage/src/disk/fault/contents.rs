@@ -6,8 +6,11 @@
 //!      └ a crash applies, for each block, the changes up to some point in time, and the length of some point in time
 //! ```
 
+use std::ops::Range;
+
 use crate::time::Wall;
 
+use super::damage::Ranges;
 use super::rng::{Rng, mix};
 
 #[derive(Default)]
@@ -19,6 +22,9 @@ pub(super) struct Contents {
     pub(super) modified: Wall,
     /// The file has no name any more, and does not count against the capacity.
     pub(super) unlinked: bool,
+    /// Damaged bytes. All others are in the page cache.
+    pub(super) uncached: Ranges,
+    pub(super) unreadable: Ranges,
 }
 
 enum Change {
@@ -30,11 +36,25 @@ impl Contents {
     pub(super) fn write(&mut self, at: usize, bytes: &[u8]) {
         put(&mut self.live, at, bytes);
         self.pending.push(Change::Write { at, bytes: bytes.into() });
+        self.heal(at as u64..(at + bytes.len()) as u64);
     }
 
     pub(super) fn set_len(&mut self, len: usize) {
         self.live.resize(len, 0);
         self.pending.push(Change::SetLen(len));
+        self.heal(len as u64..u64::MAX);
+    }
+
+    fn heal(&mut self, range: Range<u64>) {
+        self.uncached.remove(range.clone());
+        self.unreadable.remove(range);
+    }
+
+    /// Replaces both the live and the durable state.
+    pub(super) fn replace(&mut self, bytes: Vec<u8>) {
+        self.pending.clear();
+        self.durable.clone_from(&bytes);
+        self.live = bytes;
     }
 
     /// Applies all changes to the medium. Data lost in an earlier failed sync stays lost.

@@ -49,9 +49,8 @@ impl AbortedTxns {
 
     /// Whether the data batch belongs to one of them.
     pub fn contain(&self, header: &BatchHeader) -> bool {
-        let is_within = |txn: &AbortedTxn| (txn.first_offset..=txn.last_offset).contains(&header.base_offset);
         header.attributes.is_transactional()
-            && self.0.get(&header.producer_id).is_some_and(|txns| txns.iter().any(is_within))
+            && self.0.get(&header.producer_id).is_some_and(|txns| txns.iter().any(|txn| txn.includes(header)))
     }
 }
 

@@ -17,7 +17,6 @@ mod filter;
 mod offset_map;
 mod output;
 mod round;
-mod source;
 mod swap;
 mod times;
 
@@ -27,9 +26,10 @@ use std::sync::Arc;
 
 use thiserror::Error;
 
-use crate::batch::{BatchError, BuildError, RecordError};
+use crate::batch::{BuildError, RecordError};
+use crate::disk::is_damaged;
 use crate::segment::Segment;
-use crate::segment::scan::{Scan, ScanError};
+use crate::segment::scan::ScanError;
 use crate::time::Wall;
 
 use super::reader::{LogReader, ViewError};
@@ -47,11 +47,9 @@ pub enum CompactionError {
     /// The caller of the round asked for it.
     #[error("compaction was stopped")]
     Stopped,
-    /// Segments were truncated or removed while the round read them.
+    /// Segments were truncated or removed while the round read them, or await their repair.
     #[error("the log changed during compaction")]
     Outdated,
-    #[error("a batch cannot be compacted: {0}")]
-    Batch(#[from] BatchError),
     #[error("the records of a batch cannot be compacted: {0}")]
     Records(#[from] RecordError),
     #[error("a compacted batch cannot be written: {0}")]
@@ -74,8 +72,8 @@ impl From<io::Error> for CompactionError {
 impl From<ScanError> for CompactionError {
     fn from(error: ScanError) -> CompactionError {
         match error {
-            ScanError::Io(error) => error.into(),
-            ScanError::Broken { source, .. } => source.into(),
+            ScanError::Io(error) if !is_damaged(&error) => error.into(),
+            _ => CompactionError::Outdated,
         }
     }
 }
@@ -122,9 +120,13 @@ impl Compactable {
 }
 
 impl LogReader {
-    /// The segments that can be compacted. `None` if all of them are clean.
+    /// The segments that can be compacted. `None` if all of them are clean, or if the log is damaged: a tombstone
+    /// must not be removed before the records that it deletes.
     pub fn compactable(&self, limits: CompactionLimits) -> Result<Option<Compactable>, ReadError> {
         self.with_view(|view| {
+            if view.needs_repair() {
+                return Ok(None);
+            }
             let known = view.log_start_offset..=view.log_end_offset;
             let first_dirty =
                 if known.contains(&limits.first_dirty) { limits.first_dirty } else { view.log_start_offset };
@@ -169,8 +171,8 @@ fn is_too_new(segment: &Segment, newest: Option<Wall>) -> Result<bool, ScanError
 }
 
 fn first_timestamp(segment: &Segment) -> Result<Wall, ScanError> {
-    let first = Scan::new(segment.file()?, 0, segment.len()).next().transpose()?;
-    Ok(Wall::from_unix_ms(first.map_or(i64::MAX, |first| first.header.max_timestamp)))
+    let first = segment.header_at(segment.base_offset())?;
+    Ok(Wall::from_unix_ms(first.map_or(i64::MAX, |first| first.max_timestamp)))
 }
 
 /// The last batch of a producer, which stays in the log, so that the log contains the state of every known producer.

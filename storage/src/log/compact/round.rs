@@ -1,15 +1,16 @@
 //! One round: builds the offset map from the dirty segments, then filters all segments up to its end.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use crate::batch::Record;
 use crate::log::Offset;
 use crate::log::append::marker_of;
+use crate::segment::Segment;
 
 use super::filter::{AbortedTxns, Filter, Kept, records_of};
 use super::offset_map::OffsetMap;
 use super::output::Output;
-use super::source::SourceBatches;
 use super::swap::Compacted;
 use super::{Compactable, CompactionError, CompactionRules};
 
@@ -58,12 +59,12 @@ impl Compactable {
         aborted: &AbortedTxns,
         pace: Pace<'_>,
     ) -> Result<Offset, CompactionError> {
-        for (nth, segment) in self.segments().iter().enumerate() {
+        for nth in 0..self.count {
             if self.view.end_offset_of(nth) <= self.first_dirty {
                 continue;
             }
-            for batch in SourceBatches::new(segment, self.first_dirty)? {
-                let batch = batch?;
+            let mut source = self.view.batches(nth, self.first_dirty)?;
+            while let Some(batch) = source.next_batch()? {
                 proceed(pace, batch.bytes.len())?;
                 if batch.header.attributes.is_control() || aborted.contain(&batch.header) {
                     continue;
@@ -80,32 +81,24 @@ impl Compactable {
         Ok(self.end())
     }
 
-    /// Copies the first `count` segments through the filter. Returns the base offsets and lengths of the new segments.
+    /// Copies the first `count` segments through the filter. Returns the new segments.
     fn rewrite(
         &self,
         count: usize,
         mut filter: Filter<'_>,
         rules: &CompactionRules,
         pace: Pace<'_>,
-    ) -> Result<Vec<(Offset, u64)>, CompactionError> {
+    ) -> Result<Vec<Arc<Segment>>, CompactionError> {
         let start = self.view.segments[0].base_offset();
         let mut output = Output::new(self.shared.dir.clone(), rules, start);
         for (nth, segment) in self.segments()[..count].iter().enumerate() {
             output.begin_source(segment, self.view.end_offset_of(nth))?;
-            let source = SourceBatches::new(segment, segment.base_offset())?;
-            // The segments that filled the map were checked then.
-            let is_checked =
-                segment.base_offset() >= self.first_dirty && self.view.end_offset_of(nth) <= filter.end;
-            for batch in if is_checked { source.unchecked() } else { source } {
-                let batch = batch?;
+            let mut source = self.view.batches(nth, segment.base_offset())?;
+            while let Some(batch) = source.next_batch()? {
                 proceed(pace, batch.bytes.len())?;
                 match filter.apply(&batch)? {
                     Kept::All => output.push(&batch.header, &batch.bytes, marker_of(&batch))?,
-                    Kept::Some(rest) => {
-                        // The new CRC must not hide an error since then.
-                        batch.check_crc()?;
-                        output.push(&rest.header, &rest.to_bytes(), marker_of(&batch))?;
-                    }
+                    Kept::Some(rest) => output.push(&rest.header, &rest.to_bytes(), marker_of(&batch))?,
                     Kept::Nothing => output.skip(&batch.header),
                 }
             }

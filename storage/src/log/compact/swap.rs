@@ -36,8 +36,8 @@ pub struct Compacted {
     shared: Arc<Shared>,
     /// The old segments.
     sources: Vec<Arc<Segment>>,
-    /// Base offset and length of each new segment.
-    segments: Vec<(Offset, u64)>,
+    /// The new segments.
+    segments: Vec<Arc<Segment>>,
     end: Offset,
 }
 
@@ -49,7 +49,7 @@ impl Compacted {
         Compacted { shared, sources, segments: Vec::new(), end }
     }
 
-    pub(super) fn set_segments(&mut self, segments: Vec<(Offset, u64)>) -> Result<(), CompactionError> {
+    pub(super) fn set_segments(&mut self, segments: Vec<Arc<Segment>>) -> Result<(), CompactionError> {
         self.segments = segments;
         for base in self.merged() {
             self.shared.dir.open_file(&cleaned(base, LOG), Open::Create)?.set_len(0)?;
@@ -65,7 +65,7 @@ impl Compacted {
     /// The bytes of the old segments and of the new ones.
     pub fn sizes(&self) -> (u64, u64) {
         let old = self.sources.iter().map(|segment| segment.len()).sum();
-        (old, self.segments.iter().map(|(_, len)| len).sum())
+        (old, self.segments.iter().map(|segment| segment.len()).sum())
     }
 
     /// Replaces the old segments. Returns `false` if the log has changed them since. Blocks, but not under the lock.
@@ -76,11 +76,14 @@ impl Compacted {
             self.discard();
             return Ok(false);
         }
-        let staged = self.stage();
+        self.announce(true);
+        let staged = self.shared.store_list().and_then(|()| self.stage());
         let mut installed = Ok(false);
         with_writer(&mut |log| installed = log.replace_segments(&self, &staged));
+        self.announce(false);
         if installed? {
             self.sync_names()?;
+            self.shared.store_list()?;
             return Ok(true);
         }
         match staged {
@@ -88,6 +91,11 @@ impl Compacted {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error.into()),
             _ => Ok(false),
         }
+    }
+
+    /// Keeps recovery from comparing the new files with the listed sizes and checksums of the old ones.
+    fn announce(&self, is_being_replaced: bool) {
+        self.sources.iter().for_each(|old| old.health.lock().traits.is_being_replaced = is_being_replaced);
     }
 
     /// Removes the new files.
@@ -99,13 +107,12 @@ impl Compacted {
 
     /// The base offsets of all new files, ascending.
     fn bases(&self) -> BTreeSet<Offset> {
-        let old = self.sources.iter().map(|segment| segment.base_offset());
-        self.segments.iter().map(|(base, _)| *base).chain(old).collect()
+        self.segments.iter().chain(&self.sources).map(|segment| segment.base_offset()).collect()
     }
 
     /// The base offsets of old segments that became a part of the previous one.
     fn merged(&self) -> Vec<Offset> {
-        let is_merged = |base: &Offset| self.segments.iter().all(|(new, _)| new != base);
+        let is_merged = |base: &Offset| self.segments.iter().all(|new| new.base_offset() != *base);
         self.bases().into_iter().filter(is_merged).collect()
     }
 
@@ -128,7 +135,9 @@ impl Compacted {
 impl LogWriter {
     /// Whether the log still has the old segments. Until they are replaced, other changes of its files void the round.
     fn accept(&mut self, compacted: &Compacted) -> bool {
-        self.has_staged_compaction = !self.has_failed() && self.position_of(&compacted.sources).is_some();
+        self.has_staged_compaction = !self.has_failed()
+            && !self.view().needs_repair()
+            && self.position_of(&compacted.sources).is_some();
         self.has_staged_compaction
     }
 
@@ -168,10 +177,8 @@ impl LogWriter {
             dir.remove_file(&file_name(*base, LOG))?;
         }
         self.drop_snapshots(merged)?;
-        let new =
-            compacted.segments.iter().map(|(base, len)| Arc::new(Segment::new(dir.clone(), *base, *len)));
         let old = first..first + compacted.sources.len();
-        Arc::make_mut(&mut self.segments).splice(old, new);
+        Arc::make_mut(&mut self.segments).splice(old, compacted.segments.iter().cloned());
         self.compacted_end = compacted.end;
         self.pending.names_changed();
         Ok(())

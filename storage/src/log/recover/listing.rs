@@ -2,13 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::disk::{DirEntry, Disk, File, Open};
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
-use crate::log::Offset;
 use crate::log::error::LogError;
+use crate::log::segment_list::{SEGMENT_LIST, SegmentList};
+use crate::log::{LogCheckpoint, Offset};
 use crate::segment::directory::{Directory, if_exists};
 use crate::segment::names::{
     CLEANED, DELETED, LOG, OFFSET_INDEX, SNAPSHOT, SWAP, TIME_INDEX, TXN_INDEX, file_name, parse_name,
@@ -20,6 +22,9 @@ use crate::segment::scan::Scan;
 pub struct Listing {
     files: BTreeMap<(String, Offset), u64>,
     is_marked: bool,
+    list: SegmentList,
+    /// The CRC of the list as it is stored. `u64::MAX` if the file is damaged.
+    list_crc: u64,
 }
 
 /// An empty file in each directory that Drave created. Kafka ignores it. Its name is durable before the second segment
@@ -51,28 +56,94 @@ fn swap_end(file: Arc<dyn File>, base: Offset, len: u64) -> Result<Offset, LogEr
 impl Listing {
     /// Lists `dir`, removes unneeded files and completes interrupted compactions.
     pub fn cleaned_up(dir: &Directory) -> Result<Listing, LogError> {
-        let mut listing = Listing::of(dir)?;
+        let mut listing = Listing::read(dir)?;
+        if listing.has_damaged_list() {
+            tracing::warn!(dir = %dir.path().display(), "the segment list is damaged, and will be rebuilt");
+        }
+        if listing.list_crc != listing.list.crc() {
+            // Before the files of the removed segments are unlinked.
+            listing.list_crc = listing.list.write(dir)?;
+        }
         if listing.clean_up(dir)? {
             dir.sync()?;
-            listing = Listing::of(dir)?;
+            listing = Listing::read(dir)?;
         }
         Ok(listing)
     }
 
-    fn of(dir: &Directory) -> io::Result<Listing> {
-        Ok(Listing::new(dir.list()?))
+    /// Lists `dir` without changing it.
+    pub fn read(dir: &Directory) -> io::Result<Listing> {
+        let entries = dir.list()?;
+        let has_list = entries.iter().any(|entry| entry.name == SEGMENT_LIST);
+        let mut listing = Listing::new(entries);
+        if has_list {
+            let list = SegmentList::read(dir)?;
+            listing.list_crc = list.as_ref().map_or(u64::MAX, SegmentList::crc);
+            listing.list = list.unwrap_or_default();
+            listing.unlist_removed();
+        }
+        Ok(listing)
+    }
+
+    /// Drops the rows of the segments that were removed from the front after the list was written.
+    fn unlist_removed(&mut self) {
+        let first = self.used_segments().first().map_or(Offset::MAX, |(base, _)| *base);
+        let kind = format!("{LOG}{DELETED}");
+        let removed = self.of_kind(&kind).map(|(base, _)| base).filter(|base| *base < first).max();
+        self.list.rows.retain(|row| Some(row.base) > removed);
+    }
+
+    pub(in crate::log) fn list(&self) -> &SegmentList {
+        &self.list
+    }
+
+    pub fn list_crc(&self) -> u64 {
+        self.list_crc
+    }
+
+    pub fn has_damaged_list(&self) -> bool {
+        self.list_crc == u64::MAX
+    }
+
+    /// Whether compaction was interrupted while it replaced this segment.
+    pub fn has_swap(&self, base: Offset) -> bool {
+        self.files.contains_key(&(format!("{LOG}{SWAP}"), base))
+    }
+
+    /// The offsets before the first segment that were not deleted.
+    pub fn missing_front(&self, start: LogCheckpoint) -> Option<Range<Offset>> {
+        let listed = self.list.rows.first().map(|row| row.base);
+        let missing = match self.used_segments().first() {
+            // A power failure can empty a segment that was listed before its sync.
+            Some((first, _))
+                if !start.has_all_writes() && self.files.contains_key(&(LOG.to_owned(), listed?)) =>
+            {
+                listed?..start.recovery_point.min(*first)
+            }
+            Some((first, _)) => listed?..*first,
+            None => listed.unwrap_or(0)..start.durable_end(),
+        };
+        Some(missing.start.max(start.log_start_offset)..missing.end).filter(|missing| !missing.is_empty())
+    }
+
+    /// The segments with batches, and the last one.
+    pub fn used_segments(&self) -> Vec<(Offset, u64)> {
+        let mut found = self.segments();
+        let last = found.last().copied();
+        found.retain(|segment| segment.1 > 0 || Some(*segment) == last);
+        found
     }
 
     fn new(entries: Vec<DirEntry>) -> Listing {
         let mut files = BTreeMap::new();
         let mut is_marked = false;
-        for entry in entries.into_iter().filter(|entry| !entry.is_dir) {
+        for entry in entries.into_iter().filter(|entry| !entry.is_dir && entry.name != SEGMENT_LIST) {
             is_marked |= entry.name == MARKER_FILE;
             if let Some((offset, kind)) = parse_name(&entry.name) {
                 files.insert((kind.to_owned(), offset), entry.len);
             }
         }
-        Listing { files, is_marked }
+        Listing { files, is_marked, ..Listing::default() }
     }
 
     /// Marks a directory without segments as created by Drave.

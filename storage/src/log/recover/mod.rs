@@ -7,9 +7,9 @@
 //!   size and index │ CRC, offsets │ invalid batch
 //! ```
 //! Batches above the recovery point are written again, so that the next sync really writes them to the device.
-//! Corruption below it is not repaired but reported as [`LogError::Damaged`]. The segment that contains the recovery
-//! point is scanned from its start, below the point by headers only. After a clean shutdown all files are trusted, and
-//! only the batches after the last index entry are scanned.
+//! Below it, bad and missing batches are damage: their offsets stay in the log until they are repaired. If only the
+//! process has crashed, the same holds above it, except for an incomplete last batch. The segment that contains the
+//! recovery point is scanned from its start. After a clean shutdown only the batches after the last index entry are.
 
 mod listing;
 mod replay;
@@ -17,13 +17,15 @@ mod scan;
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use crate::checkpoint::{CheckpointError, read_epochs};
-use crate::disk::{File, Open};
-use crate::epochs::{EpochCache, EpochEntry};
+use crate::disk::{File, Open, is_damaged};
+use crate::epochs::{EpochCache, EpochEntry, LeaderEpoch};
 use crate::segment::Segment;
 use crate::segment::directory::{Directory, if_exists};
 use crate::segment::names::{SNAPSHOT, file_name};
+use crate::segment::verify::Expected;
 use crate::time::Now;
 
 use super::active::Active;
@@ -33,22 +35,35 @@ use super::unsynced::Pending;
 use super::view::LogView;
 use super::writer::LogWriter;
 use super::{LogConfig, LogEnv, Offset};
-use listing::Listing;
-pub(super) use listing::MARKER_FILE;
 pub use listing::stored_segments;
-pub(super) use replay::replay;
-pub(super) use scan::{Bounds, ScannedSegment, rebuild, resume};
+pub(super) use listing::{Listing, MARKER_FILE};
+pub(super) use replay::{ReplayedProducers, can_replay, read_snapshot, replay, snapshots_in};
+pub(super) use scan::{Durability, ScannedSegment, rebuild, resume};
 
 /// The state of the log according to the broker's checkpoints.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogCheckpoint {
-    /// Everything below was durable. The checkpoint must be lowered to `offset` before `truncate_to(offset)`. After a
-    /// truncation or an open, it must be lowered to the log's synced end offset before the next append.
+    /// Everything below was durable. Before a truncation, the checkpoint must be lowered to
+    /// [`LogWriter::recovery_point_for_truncation`]. After an open, it must be lowered to the log's synced end offset
+    /// before the next append.
     pub recovery_point: Offset,
     /// Records below were deleted, even if files still contain them.
     pub log_start_offset: Offset,
     /// The broker closed its logs, and the files have not changed since.
     pub clean: bool,
+    /// Set if only the process has crashed, so that no write was lost. The log had reached at least this offset.
+    pub written_end: Option<Offset>,
+}
+
+impl LogCheckpoint {
+    fn has_all_writes(&self) -> bool {
+        self.clean || self.written_end.is_some()
+    }
+
+    /// A log that ends below this offset is damaged.
+    pub(super) fn durable_end(&self) -> Offset {
+        self.recovery_point.max(self.written_end.unwrap_or(0))
+    }
 }
 
 impl LogWriter {
@@ -63,9 +78,21 @@ impl LogWriter {
         let dir = Directory::open(env, dir)?;
         let mut listing = Listing::cleaned_up(&dir)?;
         listing.mark(&dir)?;
-        let mut load = Load::new(dir, config, start, &listing)?;
+        let mut load = Load::new(dir.clone(), config.clone(), start, &listing, stored_epochs(&dir)?);
         load.segments()?;
-        load.finish(now)
+        if load.has_stale_epochs {
+            tracing::warn!(dir = %dir.path().display(), "leader epoch checkpoint is outdated: scanning all batches instead");
+            listing = Listing::read(&dir)?;
+            load = Load::new(dir, config, start, &listing, None);
+            load.segments()?;
+        }
+        let log = load.finish(now)?;
+        log.shared.list_crc.store(listing.list_crc(), Ordering::SeqCst);
+        if log.view().needs_repair() {
+            log.shared.store_list()?;
+        }
+        log.shared.start_list();
+        Ok(log)
     }
 }
 
@@ -77,6 +104,9 @@ struct Load<'a> {
     listing: &'a Listing,
     /// The epoch checkpoint is unreadable, so every batch must be scanned for its epoch.
     must_scan_epochs: bool,
+    /// Intact, durable batches have an epoch that the checkpoint lacks.
+    has_stale_epochs: bool,
+    stored_epochs: Arc<EpochCache>,
     epochs: EpochCache,
     segments: Vec<Arc<Segment>>,
     log_end_offset: Offset,
@@ -93,32 +123,38 @@ impl Load<'_> {
         config: LogConfig,
         start: LogCheckpoint,
         listing: &Listing,
-    ) -> Result<Load<'_>, LogError> {
-        let epochs = stored_epochs(&dir)?;
-        let segments = Vec::new();
-        let pending = Pending::default();
-        let log_end_offset = start.log_start_offset;
-        let must_scan_epochs = epochs.is_none();
-        let epochs = epochs.unwrap_or_default();
-        let bytes_since_index = 0;
-        let first_rebuilt = None;
-        Ok(Load {
+        stored_epochs: Option<EpochCache>,
+    ) -> Load<'_> {
+        Load {
             dir,
             config,
             start,
             listing,
-            must_scan_epochs,
-            epochs,
-            segments,
-            log_end_offset,
-            bytes_since_index,
-            first_rebuilt,
-            pending,
-        })
+            must_scan_epochs: stored_epochs.is_none(),
+            has_stale_epochs: false,
+            epochs: stored_epochs.clone().unwrap_or_default(),
+            stored_epochs: Arc::new(stored_epochs.unwrap_or_default()),
+            segments: Vec::new(),
+            log_end_offset: start.log_start_offset,
+            bytes_since_index: 0,
+            first_rebuilt: None,
+            pending: Pending::default(),
+        }
     }
 
     fn segments(&mut self) -> Result<(), LogError> {
-        let found = self.listing.segments();
+        let mut found = self.listing.segments();
+        if let Some(missing) = self.listing.missing_front(self.start) {
+            let empty: Vec<_> = found.extract_if(.., |(base, _)| *base < missing.end).collect();
+            self.remove_segments(&empty)?;
+            // An empty segment holds the offsets. Otherwise the log start offset would rise.
+            let segment = new_segment(&self.dir, missing.start, &self.config)?;
+            let expected = Expected::new(&segment, 0, missing.end, self.stored_epochs.clone());
+            rebuild(&segment, expected, Durability::COMPLETE, &self.config)?;
+            self.segments.push(segment);
+            (self.log_end_offset, self.first_rebuilt) =
+                (missing.end, found.is_empty().then_some(missing.start));
+        }
         for (nth, &(base, len)) in found.iter().enumerate() {
             if len == 0 && self.is_failed_roll(base, found.get(nth + 1).map(|(next, _)| *next)) {
                 self.remove_segments(&found[nth..=nth])?;
@@ -127,8 +163,8 @@ impl Load<'_> {
             if self.follows_gap(base) {
                 return self.remove_segments(&found[nth..]);
             }
-            let next = found[nth + 1..].iter().find(|(_, len)| *len > 0).map(|(base, _)| *base);
-            if self.recover_next(base, len, next)?.is_some_and(|scanned| scanned.broken.is_some()) {
+            if self.recover_next(base, len, &found[nth + 1..])?.is_some_and(|scanned| scanned.torn.is_some())
+            {
                 return self.remove_segments(&found[nth + 1..]);
             }
         }
@@ -145,12 +181,24 @@ impl Load<'_> {
         &mut self,
         base: Offset,
         len: u64,
-        next: Option<Offset>,
+        later: &[(Offset, u64)],
     ) -> Result<Option<ScannedSegment>, LogError> {
+        let next = later.iter().find(|(_, len)| *len > 0).map(|(base, _)| *base);
         let segment = Arc::new(Segment::new(self.dir.clone(), base, len));
+        // Kafka may have compacted a segment that is not listed, unless it was written since the last recovery.
+        let is_recent = self.start.written_end.is_some() && next > Some(self.start.recovery_point);
+        segment.health.lock().traits.ends_exactly =
+            later.is_empty() || (self.listing.is_marked() && (is_recent || !self.config.compact));
+        self.listing.list().apply(&segment, next);
+        let mut expected =
+            Expected::new(&segment, len, next.unwrap_or(Offset::MAX), self.stored_epochs.clone());
+        expected.epochs_end = self.start.recovery_point;
+        if later.is_empty() || expected.min_end == Offset::MAX {
+            expected.min_end = self.start.durable_end();
+        }
         self.segments.push(segment.clone());
         self.log_end_offset = next.unwrap_or(base);
-        self.recover_segment(&segment, next)
+        self.recover_segment(&segment, next, expected)
     }
 
     /// Whether records before this segment are missing. Above the recovery point every segment begins where the
@@ -167,8 +215,9 @@ impl Load<'_> {
     /// Scans the segment as far as necessary. A sealed and trusted segment is not read.
     fn recover_segment(
         &mut self,
-        segment: &Segment,
+        segment: &Arc<Segment>,
         next: Option<Offset>,
+        expected: Expected,
     ) -> Result<Option<ScannedSegment>, LogError> {
         // A segment that ends at the recovery point may have been closed after the sync, so that its batches are
         // durable but its indexes are not.
@@ -178,47 +227,48 @@ impl Load<'_> {
         if has_valid_indexes && next.is_some() {
             return Ok(None);
         }
-        let resumed = if has_valid_indexes { self.try_resume(segment)? } else { None };
+        let resumed = if has_valid_indexes { self.try_resume(segment, &expected)? } else { None };
         let scanned = match resumed {
             Some(scanned) => scanned,
-            None => self.rebuild(segment, next, !is_trusted || next.is_none())?,
+            None => self.rebuild(segment, expected, !is_trusted || next.is_none())?,
         };
         self.log_end_offset = scanned.end_offset;
         self.bytes_since_index = scanned.bytes_since_index;
         Ok(Some(scanned))
     }
 
-    fn try_resume(&self, segment: &Segment) -> Result<Option<ScannedSegment>, LogError> {
-        if segment.load_indexes(self.config.segment_index_bytes as usize)? {
-            resume(segment, &self.config)
-        } else {
-            Ok(None)
+    /// `None` unless the last batches match the indexes and the checkpoints.
+    fn try_resume(&self, segment: &Segment, expected: &Expected) -> Result<Option<ScannedSegment>, LogError> {
+        if segment.needs_repair() || !segment.load_indexes(self.config.segment_index_bytes as usize)? {
+            return Ok(None);
         }
+        let max_end = Some(self.start.recovery_point).filter(|point| *point > 0).unwrap_or(Offset::MAX);
+        let is_expected = |scanned: &ScannedSegment| {
+            (expected.min_end..=max_end).contains(&scanned.end_offset) && !self.lacks_epochs(scanned)
+        };
+        Ok(resume(segment, &self.config)?.filter(is_expected))
+    }
+
+    fn lacks_epochs(&self, scanned: &ScannedSegment) -> bool {
+        let latest = self.stored_epochs.latest().map_or(LeaderEpoch::NONE, |latest| latest.epoch);
+        let is_durable = |run: &&EpochEntry| run.start_offset < self.start.recovery_point;
+        !self.must_scan_epochs && scanned.epochs.iter().filter(is_durable).any(|run| run.epoch > latest)
     }
 
     /// Scans the segment and rebuilds its indexes. With `to_the_end` all later segments are scanned too, so that all
     /// epochs from here on are known.
     fn rebuild(
         &mut self,
-        segment: &Segment,
-        next: Option<Offset>,
+        segment: &Arc<Segment>,
+        expected: Expected,
         to_the_end: bool,
     ) -> Result<ScannedSegment, LogError> {
-        let len = segment.len();
+        let (len, is_last) = (expected.len, expected.max_end == Offset::MAX);
         let recovery_point = self.start.recovery_point;
-        let below = next.unwrap_or(Offset::MAX);
-        let scanned = rebuild(segment, Bounds { recovery_point, below }, &self.config)?;
+        let durability = Durability { recovery_point, has_all_writes: self.start.has_all_writes() };
+        let scanned = rebuild(segment, expected, durability, &self.config)?;
         self.first_rebuilt.get_or_insert(segment.base_offset());
-        if let Some((at, source)) = &scanned.broken
-            && (scanned.end_offset < recovery_point || !to_the_end)
-        {
-            // The following data is durable too. Truncating here would delete it, and skipping the gap would hide the
-            // loss.
-            let segment = segment.base_offset();
-            let at = *at;
-            let source = source.clone();
-            return Err(LogError::Damaged { segment, at, source });
-        }
+        self.has_stale_epochs |= self.lacks_epochs(&scanned);
         if segment.len() < len {
             self.truncate(segment, len, &scanned)?;
         }
@@ -226,7 +276,7 @@ impl Load<'_> {
             self.replace_epochs(segment.base_offset(), &scanned.epochs);
         }
         if scanned.end_offset > recovery_point {
-            self.schedule_sync(segment.open(Open::Write)?, next.is_none())?;
+            self.schedule_sync(segment.open(Open::Write)?, is_last)?;
         }
         Ok(scanned)
     }
@@ -247,7 +297,7 @@ impl Load<'_> {
         let kept = segment.len();
         let end_offset = scanned.end_offset;
         tracing::warn!(dir = %self.dir.path().display(), segment = segment.base_offset(), len, kept, end_offset,
-            recovery_point = self.start.recovery_point, why = ?scanned.broken, "truncated the log after its last valid batch");
+            recovery_point = self.start.recovery_point, why = ?scanned.torn, "truncated the log after its last valid batch");
         let file = segment.open(Open::Write)?;
         file.set_len(kept)?;
         Ok(file.sync()?)
@@ -281,12 +331,15 @@ impl Load<'_> {
 
     fn finish(mut self, now: Now) -> Result<LogWriter, LogError> {
         self.start_new_if_empty()?;
+        if self.segments.last().is_some_and(|last| last.lacks_records()) {
+            self.start_segment(self.log_end_offset)?;
+        }
         let log_start_offset = self.start.log_start_offset.max(self.segments[0].base_offset());
         self.epochs.truncate_from_end(self.log_end_offset);
         self.epochs.truncate_from_start(log_start_offset);
         let snapshots = self.remove_stray_snapshots()?;
         let newest = self.first_rebuilt.unwrap_or(self.log_end_offset);
-        let producers = replay(&self.dir, &snapshots, &self.segments, newest, self.log_end_offset)?;
+        let replayed = replay(&self.dir, &snapshots, &self.segments, newest, self.log_end_offset)?;
         self.close_segments()?;
         if !self.start.clean {
             // A killed process may have left file names that are not durable yet.
@@ -299,14 +352,14 @@ impl Load<'_> {
             log_start_offset,
             log_end_offset: self.log_end_offset,
             synced_end_offset: synced.min(self.log_end_offset),
-            first_unstable_offset: producers.first_unstable(),
+            first_unstable_offset: replayed.producers.first_unstable(),
             epochs: Arc::new(self.epochs),
             segments: Arc::new(self.segments),
             active_len: active.len(),
             file_changes: 0,
         };
         let snapshot_at = snapshots.last().copied();
-        Ok(LogWriter::new(self.dir, self.config, view, active, producers, self.pending, snapshot_at))
+        Ok(LogWriter::new(self.dir, self.config, view, active, replayed, self.pending, snapshot_at))
     }
 
     /// Starts an empty segment at the log start offset if the log has no segments or ends below it.
@@ -317,11 +370,15 @@ impl Load<'_> {
         }
         self.segments.clear();
         self.remove_segments(&self.listing.segments())?;
-        self.segments.push(new_segment(&self.dir, start, &self.config)?);
-        self.pending.names_changed();
-        (self.log_end_offset, self.bytes_since_index) = (start, 0);
         // The scanned segments are gone, so a snapshot at the new start is valid.
         self.first_rebuilt = None;
+        self.start_segment(start)
+    }
+
+    fn start_segment(&mut self, base: Offset) -> Result<(), LogError> {
+        self.segments.push(new_segment(&self.dir, base, &self.config)?);
+        self.pending.names_changed();
+        (self.log_end_offset, self.bytes_since_index) = (base, 0);
         Ok(())
     }
 
@@ -359,7 +416,7 @@ impl Load<'_> {
 fn stored_epochs(dir: &Directory) -> Result<Option<EpochCache>, LogError> {
     let entries = match read_epochs(dir.disk(), &dir.path()) {
         Ok(entries) => entries,
-        Err(CheckpointError::Io(e)) => return Err(e.into()),
+        Err(CheckpointError::Io(e)) if !is_damaged(&e) => return Err(e.into()),
         Err(why) => {
             tracing::warn!(%why, "leader epoch checkpoint is unreadable: scanning all batches instead");
             return Ok(None);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::batch::RawBatch;
+use crate::batch::{BatchHeader, EndTxn, RawBatch};
 use crate::disk::Open;
 use crate::log::Offset;
 use crate::log::append::marker_of;
@@ -13,8 +13,20 @@ use crate::log::error::LogError;
 use crate::producers::Producers;
 use crate::segment::Segment;
 use crate::segment::directory::Directory;
-use crate::segment::names::{SNAPSHOT, file_name};
-use crate::segment::scan::{Scan, ScannedBatch, read_batch};
+use crate::segment::health::AbortedIndex;
+use crate::segment::names::{SNAPSHOT, file_name, parse_name};
+use crate::segment::scan::{Scan, ScanError, read_batch};
+use crate::segment::verify::{Expected, Verifier};
+
+/// Size limit for reading a snapshot, in bytes: more than a million producers.
+const SNAPSHOT_MAX_BYTES: u64 = 64 << 20;
+
+#[derive(Debug)]
+pub struct ReplayedProducers {
+    pub producers: Producers,
+    /// No damage lies between the snapshot and the end.
+    pub is_complete: bool,
+}
 
 /// The producer state at `end`. Starts from the newest readable snapshot of `snapshots` (ascending) at or below
 /// `newest`. Aborted transactions found on the way are added to the indexes in memory.
@@ -24,64 +36,118 @@ pub fn replay(
     segments: &[Arc<Segment>],
     newest: Offset,
     end: Offset,
-) -> Result<Producers, LogError> {
+) -> Result<ReplayedProducers, LogError> {
     let first = segments.first().map_or(end, |s| s.base_offset());
-    let usable = snapshots.iter().rev().filter(|offset| **offset <= newest);
-    let mut producers = usable
-        .filter_map(|offset| load(dir, *offset))
-        .next()
-        .unwrap_or_else(|| Producers::starting_at(first));
+    let mut usable = snapshots.iter().rev().filter(|offset| **offset <= newest);
+    let producers =
+        usable.find_map(|offset| load(dir, *offset)).unwrap_or_else(|| Producers::starting_at(first));
     let from = producers.end();
-    let nth = segments.partition_point(|s| s.base_offset() <= from).saturating_sub(1);
-    for segment in &segments[nth..] {
-        replay_segment(segment, from, &mut producers)?;
+    let mut state = ReplayedProducers { producers, is_complete: true };
+    let skipped = segments.partition_point(|s| s.base_offset() <= from).saturating_sub(1);
+    for (nth, segment) in segments.iter().enumerate().skip(skipped) {
+        let base = segment.base_offset();
+        if !state.is_complete
+            && snapshots.contains(&base)
+            && let Some(producers) = load(dir, base)
+        {
+            state = ReplayedProducers { producers, is_complete: true };
+        }
+        state.add_segment(
+            segment,
+            from.max(base),
+            segments.get(nth + 1).map_or(end, |next| next.base_offset()),
+        )?;
+        if !state.is_complete && segment.aborted.in_memory(|_| ()).is_some() {
+            segment.health.lock().traits.aborted = AbortedIndex::Invalid;
+        }
     }
-    producers.advance_to(end);
-    Ok(producers)
+    state.producers.advance_to(end);
+    Ok(state)
 }
 
-/// Size limit for reading a snapshot, in bytes: more than a million producers.
-const SNAPSHOT_MAX_BYTES: u64 = 64 << 20;
+/// Whether the producer state at the start of the last segment is known.
+pub fn can_replay(dir: &Directory, segments: &[Arc<Segment>]) -> io::Result<bool> {
+    let is_damaged = |pair: &[Arc<Segment>]| pair[0].lacks_records() || pair[0].traits().is_suspect;
+    let Some(damaged) = segments.windows(2).rposition(is_damaged) else { return Ok(true) };
+    let later = segments[damaged + 1].base_offset()..=segments[segments.len() - 1].base_offset();
+    Ok(snapshots_in(dir)?.into_iter().any(|at| later.contains(&at) && read_snapshot(dir, at).is_ok()))
+}
+
+/// The offsets of the producer snapshots, ascending.
+pub fn snapshots_in(dir: &Directory) -> io::Result<Vec<Offset>> {
+    let entries = dir.list()?;
+    let found = entries.iter().filter_map(|entry| parse_name(&entry.name));
+    let mut found: Vec<Offset> = found.filter(|(_, kind)| *kind == SNAPSHOT).map(|(at, _)| at).collect();
+    found.sort_unstable();
+    Ok(found)
+}
 
 /// Loads a snapshot. Returns `None` if it is unusable.
 fn load(dir: &Directory, offset: Offset) -> Option<Producers> {
-    match read(dir, offset).map(|bytes| Producers::decode_snapshot(&bytes, offset)) {
-        Ok(Ok(producers)) => Some(producers),
-        Ok(Err(why)) => {
-            tracing::warn!(offset, %why, "producer snapshot is invalid: using an older one");
-            None
-        }
-        Err(why) => {
-            tracing::warn!(offset, %why, "producer snapshot is unreadable: using an older one");
-            None
-        }
-    }
+    let read = read_snapshot(dir, offset);
+    read.inspect_err(
+        |why| tracing::warn!(offset, %why, "producer snapshot is unreadable: using an older one"),
+    )
+    .ok()
 }
 
-fn read(dir: &Directory, offset: Offset) -> io::Result<Vec<u8>> {
+pub fn read_snapshot(dir: &Directory, offset: Offset) -> io::Result<Producers> {
+    let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
     let file = dir.open_file(&file_name(offset, SNAPSHOT), Open::Read)?;
     let len = file.len()?;
     if len > SNAPSHOT_MAX_BYTES {
-        return Err(io::Error::other(format!("snapshot of {len} bytes is too large")));
+        return Err(invalid(format!("snapshot of {len} bytes is too large")));
     }
     let mut bytes = vec![0; len as usize];
     file.read_exact_at(&mut bytes, 0)?;
-    Ok(bytes)
+    Producers::decode_snapshot(&bytes, offset).map_err(|why| invalid(why.to_string()))
 }
 
-fn replay_segment(segment: &Segment, from: Offset, producers: &mut Producers) -> Result<(), LogError> {
-    let Some(at) = segment.find(from, segment.len())? else { return Ok(()) };
-    let file = segment.file()?;
-    for found in Scan::new(file.clone(), at, segment.len()) {
-        let found: ScannedBatch = found?;
-        let marker = if found.header.attributes.is_control() {
-            marker_of(&RawBatch { header: found.header, bytes: Bytes::from(read_batch(&*file, &found)?) })
-        } else {
-            None
-        };
-        if let Some(aborted) = producers.apply(&found.header, marker) {
+impl ReplayedProducers {
+    fn add_segment(&mut self, segment: &Arc<Segment>, mut from: Offset, end: Offset) -> Result<(), LogError> {
+        while from < end {
+            match self.add_intact(segment, from, end) {
+                Err(error) if error.is_damage() => segment.note_error(&error),
+                added => return Ok(added?),
+            }
+            self.is_complete = false;
+            let health = segment.health.lock();
+            from = health
+                .damage
+                .iter()
+                .map(|damage| damage.offsets.end)
+                .find(|next| *next > from)
+                .unwrap_or(end);
+        }
+        Ok(())
+    }
+
+    /// Adds the batches up to the next damage.
+    fn add_intact(&mut self, segment: &Arc<Segment>, from: Offset, end: Offset) -> Result<(), ScanError> {
+        let len = segment.len();
+        if !segment.is_trusted(0..len) {
+            let mut batches = Verifier::at(segment, from, Expected::new(segment, len, end, Arc::default()))?;
+            while let Some(batch) = batches.next_batch()? {
+                self.add(segment, &batch.header, marker_of(&batch));
+            }
+            return Ok(());
+        }
+        let file = segment.file()?;
+        for found in Scan::new(file.clone(), segment.find(from, len)?.unwrap_or(len), len) {
+            let found = found?;
+            let marker = if found.header.attributes.is_control() {
+                marker_of(&RawBatch { header: found.header, bytes: Bytes::from(read_batch(&*file, &found)?) })
+            } else {
+                None
+            };
+            self.add(segment, &found.header, marker);
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, segment: &Segment, header: &BatchHeader, marker: Option<EndTxn>) {
+        if let Some(aborted) = self.producers.apply(header, marker) {
             segment.add_aborted(aborted);
         }
     }
-    Ok(())
 }

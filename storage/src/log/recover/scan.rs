@@ -1,23 +1,31 @@
 //! Scans a segment for valid batches and rebuilds its indexes.
 
-use std::io;
+use std::io::{self, IoSlice};
 use std::sync::Arc;
 
 use crate::batch::BatchError;
-use crate::disk::{File, Open};
+use crate::disk::{File, Open, is_unreadable};
 use crate::epochs::EpochEntry;
 use crate::log::error::LogError;
 use crate::log::{LogConfig, Offset};
 use crate::segment::Segment;
-use crate::segment::scan::{Scan, ScanError, ScannedBatch, check_and_rewrite};
+use crate::segment::health::{AbortedIndex, Damage};
+use crate::segment::inspect::{Found, Inspection};
+use crate::segment::scan::{Scan, ScanError, ScannedBatch};
+use crate::segment::verify::{Expected, IndexUse};
+use crate::segment::window::ReadPath;
 
-/// The limits that the batches of a segment are checked against.
+/// Distinguishes damage from a torn write.
 #[derive(Clone, Copy, Debug)]
-pub struct Bounds {
-    /// Batches that end above it must have a valid CRC, and are written again.
+pub struct Durability {
+    /// Batches above it are written again. After a failed sync, the page cache may have pages that the device lacks.
     pub recovery_point: Offset,
-    /// The start of the next segment. Batches from there on remain from before a truncation.
-    pub below: Offset,
+    /// No power failure has lost a write, so only the last batch of the log can be torn.
+    pub has_all_writes: bool,
+}
+
+impl Durability {
+    pub const COMPLETE: Durability = Durability { recovery_point: Offset::MAX, has_all_writes: true };
 }
 
 /// The valid part of a segment.
@@ -29,8 +37,8 @@ pub struct ScannedSegment {
     pub bytes_since_index: u64,
     /// The first offset of each run of batches with the same leader epoch.
     pub epochs: Vec<EpochEntry>,
-    /// The position of the first invalid batch, and its error.
-    pub broken: Option<(u64, BatchError)>,
+    /// The torn write at which the log ends.
+    pub torn: Option<String>,
 }
 
 impl ScannedSegment {
@@ -39,7 +47,7 @@ impl ScannedSegment {
             end_offset: segment.base_offset(),
             bytes_since_index: 0,
             epochs: Vec::new(),
-            broken: None,
+            torn: None,
         }
     }
 
@@ -55,27 +63,87 @@ impl ScannedSegment {
     }
 }
 
-/// Scans `segment` and rebuilds its offset and time indexes in memory. Its length becomes that of the valid part. The
-/// file is not truncated.
-pub fn rebuild(segment: &Segment, bounds: Bounds, config: &LogConfig) -> Result<ScannedSegment, LogError> {
+/// Verifies `segment`, records its damage, and rebuilds its offset and time indexes in memory. Its length excludes a
+/// torn end. The file is not truncated.
+pub fn rebuild(
+    segment: &Arc<Segment>,
+    expected: Expected,
+    durability: Durability,
+    config: &LogConfig,
+) -> Result<ScannedSegment, LogError> {
     let file = segment.open(Open::Write)?;
-    let len = segment.len();
+    let ends_exactly = segment.traits().ends_exactly;
     segment.start_indexes(config.segment_index_bytes as usize);
+    segment.health.lock().traits.ends_exactly = ends_exactly;
     segment.reset(0);
     let mut scanned = ScannedSegment::empty(segment);
-    for found in Scan::new(file.clone(), 0, len) {
-        match found.and_then(|found| check(&*file, found, scanned.end_offset, bounds)) {
-            Ok(Some(found)) => scanned.add(segment, &found, config),
-            Ok(None) => break,
-            Err(ScanError::Io(e)) => return Err(e.into()),
-            Err(ScanError::Broken { at, source }) => {
-                refuse_old_format(&file, at, len, &source)?;
-                scanned.broken = Some((at, source));
-                break;
+    let mut inspection = Inspection::new(segment, expected.clone(), ReadPath::Buffered, IndexUse::None);
+    while scanned.torn.is_none()
+        && let Some(found) = inspection.advance()?
+    {
+        match found {
+            Found::Batch { at, batch } => {
+                if batch.header.next_offset() > durability.recovery_point {
+                    file.write_at(&[IoSlice::new(&batch.bytes)], at)?;
+                }
+                scanned.add(segment, &ScannedBatch { at, header: batch.header }, config);
+            }
+            Found::Damage { damage, error, claimed_end } => {
+                let is_kept = scanned.add_damage(segment, damage, claimed_end, &expected, durability);
+                match error {
+                    ScanError::Broken { at, source } => refuse_old_format(&file, at, expected.len, &source)?,
+                    // Nothing is truncated because of a read that may succeed later.
+                    ScanError::Io(error) if !is_kept && is_unreadable(&error) => return Err(error.into()),
+                    _ => {}
+                }
             }
         }
     }
+    if !segment.needs_repair() {
+        segment.health.lock().trust(0..expected.len);
+    }
     Ok(scanned)
+}
+
+impl ScannedSegment {
+    /// Keeps the offsets that are known to have been written as damage. Returns whether that is all of them.
+    fn add_damage(
+        &mut self,
+        segment: &Segment,
+        damage: Damage,
+        claimed_end: Option<Offset>,
+        expected: &Expected,
+        Durability { recovery_point, has_all_writes }: Durability,
+    ) -> bool {
+        let (first, is_tail) = (damage.offsets.start, damage.bytes.end == expected.len);
+        let ends_log = is_tail && expected.max_end == Offset::MAX;
+        let end = match claimed_end {
+            _ if !has_all_writes => damage.offsets.end.min(recovery_point).max(first),
+            Some(claimed) if ends_log => damage.offsets.end.max(claimed),
+            _ => damage.offsets.end,
+        };
+        let is_kept = end > first || (!is_tail && (has_all_writes || first < recovery_point));
+        // Bytes after the complete content of a sealed segment remain from before a truncation.
+        if end < damage.offsets.end || (!is_kept && (ends_log || !is_tail)) {
+            self.torn = Some(damage.cause.clone());
+        }
+        if is_kept {
+            let history = expected.epochs.entries().iter().map(|entry| entry.start_offset);
+            let starts = [first].into_iter().chain(history.filter(|start| (first + 1..end).contains(start)));
+            let entry =
+                |start_offset| Some(EpochEntry { epoch: expected.epoch_at(start_offset)?, start_offset });
+            self.epochs.extend(starts.filter_map(entry));
+            self.end_offset = end;
+            segment.set_len(damage.bytes.end);
+            let mut health = segment.health.lock();
+            let traits = &mut health.traits;
+            (traits.is_suspect, traits.indexes_gaps) = (true, false);
+            traits.ends_exactly |= is_tail || self.torn.is_some();
+            traits.aborted = AbortedIndex::Invalid;
+            health.damage.push(Damage { offsets: first..end, ..damage });
+        }
+        is_kept && self.torn.is_none() && (has_all_writes || !ends_log)
+    }
 }
 
 /// Scans only the batches after the last entry of the trusted indexes. Returns `None` if log and indexes do not match,
@@ -100,8 +168,8 @@ fn resume_scan(segment: &Segment, config: &LogConfig) -> Result<Option<ScannedSe
     for found in Scan::new(file, last_indexed.map_or(0, |entry| u64::from(entry.position)), len) {
         let found = match found {
             Ok(found) => found,
-            Err(ScanError::Io(e)) => return Err(e.into()),
-            Err(ScanError::Broken { .. }) => return Ok(None),
+            Err(error) if error.is_damage() => return Ok(None),
+            Err(error) => return Err(error.into()),
         };
         if !found.header.follows(scanned.end_offset) {
             return Ok(None);
@@ -114,27 +182,6 @@ fn resume_scan(segment: &Segment, config: &LogConfig) -> Result<Option<ScannedSe
     }
     segment.set_len(len);
     Ok((last_indexed.is_none() || scanned.end_offset > segment.base_offset()).then_some(scanned))
-}
-
-/// Checks a batch. Returns `None` for one that a truncation should have removed.
-fn check(
-    file: &dyn File,
-    found: ScannedBatch,
-    end: Offset,
-    bounds: Bounds,
-) -> Result<Option<ScannedBatch>, ScanError> {
-    let header = &found.header;
-    if header.base_offset >= bounds.below {
-        return Ok(None);
-    }
-    if !header.follows(end) {
-        let source = BatchError::Length(header.length);
-        return Err(ScanError::Broken { at: found.at, source });
-    }
-    if header.next_offset() > bounds.recovery_point {
-        check_and_rewrite(file, &found)?;
-    }
-    Ok(Some(found))
 }
 
 /// Fails for batches of message formats 0 and 1, which are unsupported and must not be truncated. Their own CRC

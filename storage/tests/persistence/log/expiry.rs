@@ -102,7 +102,7 @@ impl World {
                 let log_start_offset = self.log.log_start_offset();
                 self.log = open(
                     &self.disk,
-                    LogCheckpoint { recovery_point, log_start_offset, clean: false },
+                    LogCheckpoint { recovery_point, log_start_offset, clean: false, written_end: None },
                     self.now,
                 );
             }

@@ -14,8 +14,10 @@ use storage::producers::AppendOrigin;
 use storage::time::{Mono, Now, Wall};
 use tempfile::TempDir;
 
-pub const CLEAN: LogCheckpoint = LogCheckpoint { recovery_point: 0, log_start_offset: 0, clean: true };
-pub const CRASHED: LogCheckpoint = LogCheckpoint { recovery_point: 0, log_start_offset: 0, clean: false };
+pub const CLEAN: LogCheckpoint =
+    LogCheckpoint { recovery_point: 0, log_start_offset: 0, clean: true, written_end: None };
+pub const CRASHED: LogCheckpoint =
+    LogCheckpoint { recovery_point: 0, log_start_offset: 0, clean: false, written_end: None };
 
 pub fn at(ms: i64) -> Now {
     Now { mono: Mono::from_ms(ms as u64), wall: Wall::from_unix_ms(ms) }

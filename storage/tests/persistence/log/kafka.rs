@@ -53,8 +53,12 @@ fn closing_a_log_of_kafka_preserves_its_files() {
         let fixture = copied();
         let mut log = fixture.open(start);
         log.close().unwrap();
-        for name in fixture.names() {
-            let ours = fs::read(fixture.dir.join(&name)).unwrap();
+        for name in fixture.names().into_iter().filter(|name| name != storage::log::SEGMENT_LIST) {
+            let mut ours = fs::read(fixture.dir.join(&name)).unwrap();
+            if name == "leader-epoch-checkpoint" {
+                // Without the checksum.
+                ours = [ours.trim_ascii_end(), b"\n"].concat();
+            }
             let theirs = fs::read(golden().join(&name));
             assert_eq!(ours, theirs.unwrap(), "{name} after {start:?}");
         }

@@ -65,9 +65,11 @@ fn timestamp_lookups_in_an_empty_log_find_nothing() {
 fn lookups_stop_decompressing_at_the_found_record() {
     let fixture = Fixture::new(LogConfig::default());
     let mut log = fixture.open(CLEAN);
-    let bytes = append(&mut log, stamped(Codec::Gzip, &[5; 4000]), 4).bytes;
-    // Decompressing the whole batch would fail at its checksum.
-    flip(&fixture.dir.join("00000000000000000000.log"), bytes - 5);
+    let batch = stamped(Codec::Gzip, &[5; 4000]);
+    // Decompressing the whole batch would fail at the checksum of gzip.
+    let mut body = batch.body.to_vec();
+    body[batch.body.len() - 5] ^= 1;
+    append(&mut log, Prepared::sealed(batch.header, body.into()).unwrap(), 4);
     let found = log.reader().offset_for_timestamp(5, 4000).unwrap();
     assert_eq!(found.map(|found| found.offset), Some(0));
 }

@@ -98,7 +98,10 @@ impl Model {
 
     fn reopen(&mut self, clean: bool) {
         let recovery_point = self.log.synced_end_offset();
-        self.log = open(&self.disk, LogCheckpoint { recovery_point, log_start_offset: self.start, clean });
+        self.log = open(
+            &self.disk,
+            LogCheckpoint { recovery_point, log_start_offset: self.start, clean, written_end: None },
+        );
     }
 
     fn check(&self) {

@@ -50,7 +50,7 @@ fn corrupt_batches_above_the_recovery_point_are_truncated() {
         ((10, 70, 10), 10),           // its first record
         ((10, 8, 10), 10),            // a length
         ((5, 2 * size + 80, 0), 7),   // in the middle: later batches are removed too
-        ((5, 2 * size + 80, 10), 12), // below the recovery point the CRC is not checked
+        ((5, 2 * size + 80, 10), 12), // below the recovery point nothing is truncated
         ((0, 16, 0), 0),              // the first magic
     ];
     for ((base, at, point), end) in cases {
@@ -84,13 +84,49 @@ fn corrupt_batches_below_the_recovery_point_are_reported_not_removed() {
             fs::remove_file(segment(&fixture, base, "index")).unwrap();
         }
         let corrupt = fs::read(&path).unwrap();
-        let env = fixture.env.clone();
-        let dir = fixture.dir.clone();
-        let config = fixture.config.clone();
-        let opened = storage::log::LogWriter::open(env, dir, config, start, at(0));
-        assert!(matches!(opened, Err(LogError::Damaged { segment, .. }) if segment == base), "{opened:?}");
+        let view = fixture.open(start).view();
+        let damaged = if base == 10 { 10..12 } else { 1..3 };
+        assert_eq!((view.log_end_offset, &view.damaged_ranges()[0].offsets), (12, &damaged));
         assert_eq!(fs::read(&path).unwrap(), corrupt);
-        assert_eq!(fixture.logs().len(), 3);
+    }
+}
+
+#[test]
+fn after_a_process_crash_only_an_incomplete_last_batch_is_truncated() {
+    let size = batch(1, 100, 0).size() as u64;
+    let start = LogCheckpoint { written_end: Some(0), ..CRASHED };
+    for (base, nth) in [(0, 4), (5, 2), (10, 1)] {
+        let (fixture, _) = filled();
+        flip(&segment(&fixture, base, "log"), nth as u64 * size + 80);
+        let view = fixture.open(start).view();
+        assert_eq!(
+            (view.log_end_offset, &view.damaged_ranges()[0].offsets),
+            (12, &(base + nth..base + nth + 1))
+        );
+    }
+    let (fixture, _) = filled();
+    fs::OpenOptions::new()
+        .write(true)
+        .open(segment(&fixture, 10, "log"))
+        .unwrap()
+        .set_len(size + 70)
+        .unwrap();
+    let view = fixture.open(start).view();
+    assert_eq!((view.log_end_offset, view.needs_repair()), (11, false));
+}
+
+#[test]
+fn missing_segments_are_detected_before_the_first_sync() {
+    for base in [0, 1, 2] {
+        let fixture = Fixture::new(LogConfig { compact: true, ..small() });
+        let mut log = fixture.open(CLEAN);
+        (0..4).for_each(|nth| _ = append(&mut log, batch(1, 800, nth), 1));
+        drop(log);
+        fixture.env.files.forget(&fixture.dir);
+        fs::remove_file(segment(&fixture, base, "log")).unwrap();
+        let view = fixture.open(LogCheckpoint { written_end: Some(0), ..CRASHED }).view();
+        assert_eq!((view.log_start_offset, view.log_end_offset), (0, 4));
+        assert_eq!(view.damaged_ranges()[0].offsets, base..base + 1);
     }
 }
 
@@ -151,7 +187,7 @@ fn batches_with_decreasing_offsets_are_truncated() {
     let path = segment(&fixture, 0, "log");
     let size = batch(1, 100, 0).size() as u64;
     flip(&path, 2 * size);
-    let mut log = fixture.open(CLEAN);
+    let mut log = fixture.open(CRASHED);
     assert_eq!((log.log_end_offset(), fs::metadata(&path).unwrap().len()), (2, 2 * size));
     append(&mut log, batch(1, 10, 0), 0);
     assert_eq!(read_all(&log, 0, 10), [(0, 0), (1, 1), (2, 2)]);

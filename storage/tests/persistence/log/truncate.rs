@@ -63,9 +63,11 @@ fn check_after(fixture: &Fixture, mut log: LogWriter, expected: &[(i64, i64)]) {
     let end = log.log_end_offset();
     drop(log);
     for recovery_point in [0, end - 1, end] {
-        let log = fixture.open(LogCheckpoint { recovery_point, ..CRASHED });
+        let mut log = fixture.open(LogCheckpoint { recovery_point, ..CRASHED });
         assert_eq!(read_all(&log, 0, 200), expected, "{recovery_point}");
         assert_eq!(log.epochs().latest().map(|e| e.epoch.0), Some(9));
+        // A higher recovery point requires the epochs in their checkpoint.
+        sync(&mut log);
     }
 }
 

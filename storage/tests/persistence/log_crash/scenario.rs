@@ -121,6 +121,7 @@ impl Scenario {
         self.history.check_survivors(&found, log.log_start_offset());
         assert!(!was_killed || self.history.batches.len() >= before, "a kill must not lose data");
         checks::check_consistency(&log, &self.history, &mut self.rng);
+        assert_eq!(log.view().damaged_ranges(), [], "a crash was taken for damage");
         self.check_copy();
         self.check_next_offset(&mut log);
     }
@@ -132,8 +133,12 @@ impl Scenario {
         if end < self.history.raised {
             return;
         }
-        let start =
-            LogCheckpoint { recovery_point: end, log_start_offset: self.history.raised, clean: false };
+        let start = LogCheckpoint {
+            recovery_point: end,
+            log_start_offset: self.history.raised,
+            clean: false,
+            written_end: None,
+        };
         let log = LogWriter::open(env, copy.path(), self.config.clone(), start, self.now).unwrap();
         let found = checks::read_all(&log, &mut self.rng);
         let all = &self.history.batches;
@@ -269,7 +274,7 @@ impl Scenario {
         let start = log.log_start_offset();
         let end = log.log_end_offset();
         let offset = end - self.rng.below((end - start) as usize + 1).min(self.rng.below(60)) as i64;
-        self.start.recovery_point = self.start.recovery_point.min(offset);
+        self.start.recovery_point = self.start.recovery_point.min(log.recovery_point_for_truncation(offset)?);
         self.producers.clear();
         self.last.clear();
         let cut = log.truncate_to(offset, self.now);

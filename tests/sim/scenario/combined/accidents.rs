@@ -74,6 +74,7 @@ impl Run {
             {
                 self.world.note(&format!("the leader loses {path}"));
                 self.world.wipe(leader, path);
+                self.world.places[leader].may_be_damaged = true;
             }
         }
         self.world.complete(admin::try_restore(&self.client, name)).expect("a restored topic");

@@ -51,6 +51,18 @@ settings! {
     }
 }
 
+settings! {
+    /// The scrubber, which finds damage in data that nobody reads.
+    pub struct ScrubSettings {
+        /// Whether the scrubber reads all stored data in the background to find damage.
+        enabled: bool = flag("drave.scrub.enable").default("true"),
+        /// The time within which the scrubber checks all data. It spreads each pass over half of this time.
+        interval: Duration = long("drave.scrub.interval.ms").default("604800000").at_least(100),
+        /// The maximum read rate of the scrubber in each log directory.
+        max_bytes_per_second: usize = long("drave.scrub.max.bytes.per.second").default("33554432").at_least(1024),
+    }
+}
+
 impl CleanerSettings {
     /// Memory for the offset map of each thread.
     pub fn map_bytes(&self) -> usize {

@@ -24,7 +24,7 @@ mod transactions;
 pub use connections::{FetchSettings, ReplicaSelector, SocketSettings};
 pub use controllers::ControllerSettings;
 pub use groups::{ClassicGroupSettings, ConsumerGroupSettings, GroupMigration, OffsetSettings};
-pub use logs::{CleanerSettings, LogMaintenanceSettings};
+pub use logs::{CleanerSettings, LogMaintenanceSettings, ScrubSettings};
 pub use monitoring::{ConsoleAccess, MonitoringSettings, TelemetrySettings, Temporality};
 pub use replication::{ReplicationSettings, ThrottledRates};
 pub use schema_registry::SchemaRegistrySettings;
@@ -50,6 +50,7 @@ pub(super) const BROKER_KEYS: &[&[Key]] = &[
     ThrottledRates::KEYS,
     LogMaintenanceSettings::KEYS,
     CleanerSettings::KEYS,
+    ScrubSettings::KEYS,
     ClassicGroupSettings::KEYS,
     ConsumerGroupSettings::KEYS,
     ShareGroupDefaults::KEYS,

@@ -101,3 +101,39 @@ fn the_logs_of_a_deleted_topic_are_compared_when_it_returns() {
     assert_eq!([report(&mut world, 1, 0, 100), report(&mut world, 2, 0, 200)], [None; 2]);
     assert_eq!(report(&mut world, 3, 0, 100), Some(2));
 }
+
+fn report_lost_tail(world: &mut World, broker: i32) {
+    let broker = BrokerId(broker);
+    let broker_epoch = world.image.brokers.get(broker).unwrap().epoch;
+    let partitions = vec![TopicPartition { topic: world.topic("t").id, partition: 0 }];
+    world.decide(ReportLostTails { broker, broker_epoch, partitions }).unwrap();
+}
+
+#[test]
+fn a_last_leader_with_a_lost_tail_waits_for_an_eligible_replica() {
+    let mut world = cluster();
+    (1..=3).for_each(|id| _ = world.run(&format!("register {id}")));
+    report_lost_tail(&mut world, 3);
+    let reported = partition(&world).clone();
+    report_lost_tail(&mut world, 3);
+    assert_eq!(*partition(&world), reported);
+    world.run("unfence 3");
+    assert_eq!(partition(&world).leader, None);
+    world.run("unfence 2");
+    assert_eq!(partition(&world).leader, Some(BrokerId(2)));
+}
+
+#[test]
+fn a_sole_replica_with_a_lost_tail_leads_after_reporting_its_log_end() {
+    let mut world = World::default();
+    world.run("form cluster");
+    start(&mut world, &[1], "");
+    world.run("create-topics\n t assign=0:1");
+    world.run("register 1");
+    report_lost_tail(&mut world, 1);
+    assert_eq!(report(&mut world, 1, 0, 100), None);
+    world.run("unfence 1");
+    report_lost_tail(&mut world, 1);
+    assert_eq!(partition(&world).leader, Some(BrokerId(1)));
+    assert!(partition(&world).recovery.is_empty());
+}

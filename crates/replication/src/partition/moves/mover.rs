@@ -23,8 +23,6 @@ const STEP_BYTES: u64 = 4 << 20;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Time until a controller of an earlier release, without [`AssignDirectory`], is asked again.
 const UPGRADE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// No partition has this epoch, so the controller changes nothing.
-const NO_EPOCH: PartitionEpoch = PartitionEpoch::NONE;
 
 /// The parts of the broker that moves use.
 pub struct MoverContext {
@@ -231,7 +229,9 @@ impl MoveTask {
     /// Copies the next part of the log, throttled by `replica.alter.log.dirs.io.max.bytes.per.second`.
     async fn copy(&mut self) {
         if !self.is_supported {
-            let probe = self.context.assignment(&self.replica_move, NO_EPOCH, self.replica_move.to.id());
+            // No partition has this epoch, so the controller changes nothing.
+            let probe =
+                self.context.assignment(&self.replica_move, PartitionEpoch::NONE, self.replica_move.to.id());
             let answer = self.context.metadata.submit(probe).await;
             self.is_supported = answer.err() != Some(ErrorCode::UnsupportedVersion);
             if !self.is_supported {
@@ -283,6 +283,10 @@ impl MoveTask {
     /// directory offline, but a full disk does not.
     async fn failed(&mut self, error: &CopyError) {
         let (dir, cause) = match error {
+            CopyError::Damaged => {
+                tracing::error!(partition = %self.replica_move.name(), %error, "replica could not be moved; move it again after the repair");
+                return self.progress.fail();
+            }
             CopyError::Source(cause) => (self.replica_move.replica.dir(), cause),
             CopyError::Target(cause) => (self.replica_move.to.clone(), cause),
         };

@@ -144,6 +144,10 @@ impl Reconciler {
         if !dirs.broken_at_start().is_empty() || dirs.all().iter().any(|dir| !dir.is_online()) {
             return vec![];
         }
+        // Without the pending deletion, the next start would take these rows for those of a lost log.
+        if !self.disk_work.stale_rows.is_empty() {
+            return vec![];
+        }
         let not_removed = &self.confirmation.not_removed;
         image.topics.deletions_of(self.parts.me).filter(|id| !not_removed.contains(id)).collect()
     }

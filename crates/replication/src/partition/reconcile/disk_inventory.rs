@@ -1,8 +1,9 @@
 //! The partition directories and checkpoints that the process found when it started.
 
 use crate::partition::replica::CheckpointValues;
-use common::types::BrokerEpoch;
-use std::collections::{HashMap, HashSet};
+use crate::partition::table::PartitionTable;
+use common::types::{BrokerEpoch, Offset};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,12 +17,16 @@ pub(super) struct FoundPartition {
     pub path: PathBuf,
     pub name: PartitionName,
     pub kind: DirKind,
+    /// The id of its topic, once it has been read.
+    pub topic: Option<Uuid>,
+    /// Its `partition.metadata` is damaged, and its records may belong to any topic.
+    pub is_unidentified: bool,
 }
 
 impl FoundPartition {
     fn new(dir: &Arc<DirHandle>, found: PartitionDir) -> FoundPartition {
         let PartitionDir { path, partition, kind } = found;
-        FoundPartition { dir: dir.clone(), path, name: partition, kind }
+        FoundPartition { dir: dir.clone(), path, name: partition, kind, topic: None, is_unidentified: false }
     }
 }
 
@@ -31,12 +36,16 @@ pub(super) struct CheckpointedOffsets {
     pub marked: CheckpointValues,
     /// The directory was cleanly shut down.
     pub clean: bool,
+    /// See [`storage::log::LogCheckpoint::written_end`].
+    pub written_end: Option<Offset>,
 }
 
 #[derive(Default)]
 struct Checkpoints {
     /// Broker epoch of the last clean shutdown, if the directory was not used since.
     clean_epoch: Option<BrokerEpoch>,
+    /// No write was lost since the logs were last recovered.
+    has_all_writes: bool,
     recovery_points: Offsets,
     high_watermarks: Offsets,
     log_starts: Offsets,
@@ -57,10 +66,10 @@ pub(super) struct DiskInventory {
 
 impl DiskInventory {
     /// Lists partition directories and reads the checkpoints. Removes the clean-shutdown marks.
-    pub fn take(dirs: &LogDirs) -> io::Result<DiskInventory> {
+    pub fn take(dirs: &LogDirs, table: &PartitionTable) -> io::Result<DiskInventory> {
         let mut inventory = DiskInventory { checkpoints: HashMap::new(), found: vec![] };
         for dir in dirs.all() {
-            inventory.checkpoints.insert(dir.id(), read_checkpoints(dir));
+            inventory.checkpoints.insert(dir.id(), read_checkpoints(dir, table));
             match dir.partitions() {
                 Ok(partitions) => {
                     let found = partitions.into_iter().map(|partition| FoundPartition::new(dir, partition));
@@ -79,6 +88,10 @@ impl DiskInventory {
         self.checkpoints.get(&dir.id())?.clean_epoch
     }
 
+    pub fn note_all_writes_kept(&mut self, dir: &DirHandle) {
+        self.checkpoints.entry(dir.id()).or_default().has_all_writes = true;
+    }
+
     pub fn checkpointed(&self, dir: &DirHandle, name: &PartitionName) -> CheckpointedOffsets {
         let Some(checkpoints) = self.checkpoints.get(&dir.id()) else {
             return CheckpointedOffsets::default();
@@ -90,7 +103,9 @@ impl DiskInventory {
             log_start: offset(&checkpoints.log_starts),
             compacted_end: offset(&checkpoints.compacted_ends),
         };
-        CheckpointedOffsets { marked, clean: checkpoints.clean_epoch.is_some() }
+        let clean = checkpoints.clean_epoch.is_some();
+        let written_end = (checkpoints.has_all_writes && !clean).then_some(marked.high_watermark);
+        CheckpointedOffsets { marked, clean, written_end }
     }
 
     /// The partition directories. Empty on later calls.
@@ -99,8 +114,8 @@ impl DiskInventory {
     }
 
     /// Checkpoint rows without a log in `found`.
-    pub fn rows_without_log(&self, found: &[FoundPartition]) -> Vec<(Uuid, PartitionName)> {
-        let current = found.iter().filter(|found| found.kind == DirKind::Current);
+    pub fn rows_without_log(&self, found: &[FoundPartition]) -> BTreeSet<(Uuid, PartitionName)> {
+        let current = found.iter().filter(|found| found.kind == DirKind::Current && !found.is_unidentified);
         let current: HashSet<(Uuid, &PartitionName)> =
             current.map(|found| (found.dir.id(), &found.name)).collect();
         let rows = self.checkpoints.iter().flat_map(|(dir, checkpoints)| {
@@ -127,9 +142,12 @@ impl DiskInventory {
 }
 
 /// An unreadable checkpoint counts as empty: recovery then checks the whole log.
-fn read_checkpoints(dir: &DirHandle) -> Checkpoints {
-    let offsets = |file: OffsetFile| or_default(dir, dir.read_offsets(file));
+fn read_checkpoints(dir: &DirHandle, table: &PartitionTable) -> Checkpoints {
+    let cached = table.checkpoints(dir.id());
+    let offsets =
+        |file: OffsetFile| or_default(dir, cached.lock().read(dir, file).map_err(CheckpointError::Io));
     Checkpoints {
+        has_all_writes: false,
         recovery_points: offsets(OffsetFile::RecoveryPoint),
         high_watermarks: offsets(OffsetFile::HighWatermark),
         log_starts: offsets(OffsetFile::LogStart),

@@ -99,7 +99,7 @@ impl Reconciler {
 }
 
 /// Whether the directory of a deleted partition has its topic id, and a segment unless the log was empty.
-fn has_log(disk: &dyn Disk, dir: &Path) -> Result<bool, CheckpointError> {
+pub(super) fn has_log(disk: &dyn Disk, dir: &Path) -> Result<bool, CheckpointError> {
     if read_topic_id(disk, dir)?.is_none() {
         return Ok(false);
     }

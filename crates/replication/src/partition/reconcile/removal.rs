@@ -167,21 +167,23 @@ impl Reconciler {
 
     /// Renames directories found at startup that the first image does not place where they are.
     pub(super) fn sort_inventory(&mut self, image: &MetadataImage, now: Now) {
-        let found = self.inventory.take_found();
+        let mut found = self.inventory.take_found();
+        self.identify(image, &mut found);
         let interrupted = InterruptedMoves::of(&found);
-        for (dir, name) in self.inventory.rows_without_log(&found) {
-            self.note_lost_log(image, &found, dir, &name);
-            self.mark_rows_stale(dir, name);
-        }
+        self.sort_rows_without_log(image, &found);
         let mut renamed = vec![];
         for found in found {
-            let id = read_topic_id(&*self.parts.env.disk, &found.path).ok().flatten();
+            let id = found.topic;
             let placed = placed_dir(image, self.parts.me, id, &found.name);
             let is_copy = interrupted.is_copy(&found.dir, &found.name, placed);
             match found.kind {
                 DirKind::Delete => {
                     let due = self.deletion_due(&found.name.topic, now);
                     self.schedule_deletion(&found.dir, found.path.clone(), due);
+                }
+                DirKind::Current if found.is_unidentified => {
+                    let removal = Removal::deletion_if(is_copy);
+                    renamed.extend(self.rename_dir(&found.dir, &found.path, &found.name, None, removal));
                 }
                 DirKind::Current if placed != Some(found.dir.id()) => {
                     let at = id.map(|topic| TopicPartition { topic, partition: found.name.partition });
@@ -214,7 +216,7 @@ impl Reconciler {
     }
 
     /// The checkpoint rows of `name` belong to a removed log.
-    fn mark_rows_stale(&mut self, dir: Uuid, name: PartitionName) {
+    pub(super) fn mark_rows_stale(&mut self, dir: Uuid, name: PartitionName) {
         self.inventory.remove_rows(dir, &name);
         self.disk_work.stale_rows.entry(dir).or_default().insert(name);
     }

@@ -8,6 +8,8 @@
 //! Earlier releases and Apache Kafka leave directories with this suffix alone.
 
 use super::disk_inventory::FoundPartition;
+use super::missing::has_log;
+use super::process_crash::unmark_recovered;
 use super::removal::{Removal, RemovedPartition};
 use super::{LogToOpen, Reconciler};
 use crate::partition::checkpoint;
@@ -128,7 +130,12 @@ impl Reconciler {
         if self.has_stale_rows(log) || !disk.has_dir(&from) || disk.has_dir(&log.path()) && is_taken() {
             return None;
         }
-        let checkpointed = kept_offsets(disk, &from);
+        let mut checkpointed = kept_offsets(disk, &from);
+        if matches!(has_log(disk, &from), Ok(false)) {
+            // The replica is blank by now, and starts empty.
+            checkpointed =
+                CheckpointValues { log_start: checkpointed.log_start, ..CheckpointValues::default() };
+        }
         let dir = log.dir.id();
         let offline = OfflinePartition { dir, name: log.name(), checkpointed, is_retryable: true };
         Some(ReturningLog { at: log.id(), from, offline })
@@ -136,6 +143,8 @@ impl Reconciler {
 
     /// Adds the rows of the checkpoints first. Without a log, the next start ignores them.
     fn return_to(&self, dir: &DirHandle, returning: &[ReturningLog]) -> io::Result<()> {
+        // A log that was set aside at startup has not been recovered, and may end below its high watermark.
+        unmark_recovered(dir)?;
         let logs: Vec<&OfflinePartition> = returning.iter().map(|log| &log.offline).collect();
         self.with_free_descriptors(|| checkpoint::add_rows(&self.parts.table, dir, &logs))?;
         let place = |log: &ReturningLog| dir.path().join(log.offline.name.to_string());

@@ -390,6 +390,10 @@ impl Inner {
         if required_epoch.is_some_and(|required| required != epoch) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
+        // A retry could be appended twice. Without other replicas, the first copy is lost anyway.
+        if self.log.lacks_producer_state() && self.state.assignment().replicas.len() > 1 {
+            return Err(ErrorCode::NotEnoughReplicas);
+        }
         if acks == Acks::All {
             self.state.check_in_sync()?;
         }

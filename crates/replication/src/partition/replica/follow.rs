@@ -9,6 +9,7 @@ use bytes::Bytes;
 use common::metrics::TopicCount;
 use common::types::{ErrorCode, LeaderEpoch, Now, Offset};
 use metadata::change::LogEnd;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The leader's offsets in a fetch response.
@@ -47,6 +48,8 @@ pub(in crate::partition) enum Truncation {
     ByEpoch { epoch: LeaderEpoch, end: Offset },
     /// All records: the leader's log starts at this offset, above the end of this one.
     RestartAt(Offset),
+    /// The damaged offsets from this one to the log end.
+    LostTail(Offset),
 }
 
 impl Replica {
@@ -57,8 +60,13 @@ impl Replica {
         if !self.has_space() {
             return Err(ErrorCode::KafkaStorageError);
         }
-        let inner = self.inner.lock();
+        let mut inner = self.inner.lock();
         inner.state.check_follower(epoch)?;
+        // A fetch would acknowledge the missing records.
+        inner.has_unclaimed_tail = inner.has_unclaimed_tail && self.lost_tail().is_some();
+        if inner.has_unclaimed_tail {
+            return Err(ErrorCode::KafkaStorageError);
+        }
         let extent = inner.state.extent();
         let log_start = extent.log_start;
         let offset = extent.log_end;
@@ -76,10 +84,12 @@ impl Replica {
         })
     }
 
-    /// The end of the log, for an election that compares replicas.
+    /// The end of the log, for an election that compares replicas. A lost tail counts as far as it is known to be
+    /// committed: no other replica needs to have the rest.
     pub(in crate::partition) fn end_for_election(&self) -> LogEnd {
         let inner = self.inner.lock();
-        let offset = inner.log.log_end_offset();
+        let committed = |tail: Range<Offset>| tail.start.max(inner.state.high_watermark());
+        let offset = self.lost_tail().map_or(inner.log.log_end_offset(), committed);
         LogEnd { last_epoch: inner.log.epochs().epoch_at(offset - 1), offset }
     }
 
@@ -160,8 +170,11 @@ impl Replica {
             return Ok(false);
         }
         inner.max_recovery_point = match cut {
-            Truncation::ByEpoch { .. } => to,
-            Truncation::RestartAt(offset) => offset.min(inner.log.log_start_offset()),
+            Truncation::RestartAt(_) => 0,
+            _ => inner
+                .log
+                .recovery_point_for_truncation(to)
+                .map_err(|error| self.storage_error(&mut inner, &error))?,
         };
         Ok(true)
     }
@@ -180,9 +193,8 @@ impl Replica {
         inner.check_position(fetched_at)?;
         inner.check_no_mirror()?;
         let to = inner.truncation_offset(cut);
-        let high_watermark = inner.state.high_watermark();
         let done = match cut {
-            Truncation::ByEpoch { .. } => inner.log.truncate_to(to, now).map(drop),
+            Truncation::ByEpoch { .. } | Truncation::LostTail(_) => inner.log.truncate_to(to, now).map(drop),
             Truncation::RestartAt(offset) => inner.log.truncate_fully_and_start_at(offset, now),
         };
         inner.checkpointed_log_start = inner.checkpointed_log_start.min(inner.log.log_start_offset());
@@ -191,14 +203,7 @@ impl Replica {
             inner.max_recovery_point = max_recovery_point;
             return Err(self.storage_error(&mut inner, &error));
         }
-        let log_end = inner.log.log_end_offset();
-        if log_end < high_watermark {
-            tracing::warn!(
-                partition = %self.name(), log_end, high_watermark,
-                "the log was truncated below its high watermark: the leader is missing committed records"
-            );
-        }
-        Ok(log_end)
+        Ok(inner.log.log_end_offset())
     }
 }
 
@@ -222,7 +227,7 @@ impl Inner {
                 let own = self.log.view().end_offset_for_epoch(epoch).map_or(log_end, |(_, own)| own);
                 own.min(end).min(log_end)
             }
-            Truncation::RestartAt(offset) => offset,
+            Truncation::RestartAt(offset) | Truncation::LostTail(offset) => offset,
         }
     }
 }

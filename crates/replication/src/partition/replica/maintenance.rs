@@ -163,7 +163,7 @@ impl Replica {
         let inner = self.inner.lock();
         CheckpointValues {
             recovery_point: inner.log.synced_end_offset().min(inner.max_recovery_point),
-            high_watermark: inner.state.high_watermark(),
+            high_watermark: inner.state.high_watermark().min(inner.max_recovery_point),
             log_start: inner.log.log_start_offset(),
             compacted_end: inner.log.compacted_end(),
         }

@@ -47,7 +47,7 @@ impl Inner {
 }
 
 impl Replica {
-    /// Reads the log for a copy.
+    /// Reads the log for a copy or a repair.
     pub(in crate::partition) fn reader(&self) -> &LogReader {
         &self.reader
     }

@@ -8,6 +8,7 @@
 mod append;
 mod batches;
 mod compaction;
+mod damage;
 mod faults;
 mod follow;
 mod isr;
@@ -47,7 +48,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use storage::dirs::{DirHandle, PartitionName};
 use storage::log::{LogError, LogReader, LogWriter};
-use storage::sync::{ArcSwap, AtomicI64, AtomicU8};
+use storage::sync::{ArcSwap, AtomicBool, AtomicI64, AtomicU8};
 use transactions::Verifications;
 
 /// This broker's replica of a partition.
@@ -65,7 +66,10 @@ pub struct Replica {
     backlog: storage::sync::Mutex<QueueBacklog>,
     /// In a schedule topic: the number of offsets, from 0 on, that are known to have no pending record.
     settled_records: AtomicI64,
-    faults: storage::sync::Mutex<Vec<faults::RecordedFault>>,
+    faults: storage::sync::Mutex<Vec<(LogFault, String)>>,
+    /// See `damage`.
+    has_blocked_client: AtomicBool,
+    had_lost_tail: bool,
     marker: DirtyMarker,
     inner: ReplicaLock,
 }
@@ -81,7 +85,7 @@ struct Inner {
     synced_bytes: u64,
     /// The log start in the checkpoint.
     checkpointed_log_start: Offset,
-    /// Limits the recovery point during a truncation: the records above are about to be removed.
+    /// Limits the checkpoints during a truncation: the records above are about to be removed.
     max_recovery_point: Offset,
     /// Set while the replica moves to another log directory.
     mirror: Option<Mirror>,
@@ -89,6 +93,8 @@ struct Inner {
     verifications: Verifications,
     /// The partition was removed from this broker, and its directory renamed.
     is_retired: bool,
+    /// Recovery has found a lost tail, and the replica has neither led nor fetched since.
+    has_unclaimed_tail: bool,
     /// Readers of the changes since the replica was locked.
     wake_ups: WakeUps,
 }
@@ -133,6 +139,7 @@ impl Replica {
             mirror: None,
             verifications: Verifications::default(),
             is_retired: false,
+            has_unclaimed_tail: view.lost_tail().is_some(),
             wake_ups: WakeUps::default(),
         };
         Replica {
@@ -146,6 +153,8 @@ impl Replica {
             flush_state: AtomicU8::new(0),
             backlog: Default::default(),
             faults: Default::default(),
+            has_blocked_client: AtomicBool::new(false),
+            had_lost_tail: inner.has_unclaimed_tail,
             settled_records: AtomicI64::new(0),
             marker,
             inner: ReplicaLock::new(inner),
@@ -206,6 +215,7 @@ impl Replica {
             RoleTransition::Leads => {
                 let epoch = inner.state.assignment().leader_epoch;
                 inner.log.begin_epoch(epoch);
+                inner.has_unclaimed_tail = false;
                 self.end_interrupted(&mut inner, now);
                 self.flush_if_due(&inner);
             }
@@ -357,6 +367,9 @@ impl Replica {
     /// Handles an error of the log. The directory goes offline if the disk has failed. The replica resigns if the log
     /// has failed, so that no request waits for it.
     fn storage_error(&self, inner: &mut Inner, error: &LogError) -> ErrorCode {
+        if matches!(error, LogError::Damaged(_)) && !inner.log.has_failed() {
+            return self.block_client();
+        }
         tracing::error!(partition = %self.name(), %error, "a log operation has failed");
         if let LogError::Io(error) = error {
             self.dir.load().handle_error(error);

@@ -283,9 +283,9 @@ impl Replica {
     pub(super) fn read_error(&self, error: &ReadError) -> ErrorCode {
         match error {
             ReadError::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
-            ReadError::Malformed(_) | ReadError::Records(_) => {
+            ReadError::Damaged(_) => self.block_client(),
+            ReadError::Records(_) => {
                 tracing::error!(partition = %self.name(), %error, "a record batch on disk cannot be read");
-                self.set_fault(super::LogFault::CorruptBatch, Some(error.to_string()));
                 ErrorCode::CorruptMessage
             }
             ReadError::WouldWait => ErrorCode::KafkaStorageError,
@@ -296,7 +296,7 @@ impl Replica {
         }
     }
 
-    /// Reads for a coordinator on this broker: up to `below`, even above the high watermark.
+    /// Reads and verifies batches for a coordinator on this broker: up to `below`, even above the high watermark.
     pub fn read_as_coordinator(
         &self,
         from: Offset,
@@ -305,7 +305,7 @@ impl Replica {
     ) -> Result<Option<FileSlice>, ErrorCode> {
         self.check_dir()?;
         let batches =
-            self.reader.read(from, below, max_bytes, true).map_err(|error| self.read_error(&error))?;
+            self.reader.read_verified(from, below, max_bytes).map_err(|error| self.read_error(&error))?;
         Ok(batches.slice)
     }
 

@@ -13,6 +13,7 @@ mod pair;
 mod restored_topics;
 mod scenarios;
 mod schedules;
+mod startup;
 mod transactions;
 pub(crate) mod trio;
 #[cfg(feature = "shuttle")]
@@ -309,7 +310,7 @@ fn partitions_unknown_to_the_cluster_are_kept_as_stray() {
 
     // Another topic of the same name inherits neither records nor checkpoints.
     let mut life = BrokerProcess::begin(&disk);
-    let other = Uuid::from_u128(79);
+    let other = Uuid::from_u128(7_900);
     life.reconciler.reconcile(image(1, &created(other, 0)), NOW);
     assert_eq!(append(&life.replica(other), "fresh"), Ok(0));
     assert!(life.names().iter().any(|name| name.ends_with("-stray")), "{:?}", life.names());
@@ -352,23 +353,13 @@ fn recreate_topic(mut life: BrokerProcess, disk: &Arc<FaultDisk>) {
     life.reconciler.reconcile(image(2, &changes), NOW);
     assert_eq!(append(&life.replica(again), "new"), Ok(0));
     let before = read_all(&life.replica(again));
-    assert!(life.table.data_losses().all().is_empty());
+    assert!(!life.replica(again).needs_repair());
     drop(life);
     let mut life = BrokerProcess::begin(disk);
     life.reconciler.reconcile(image(2, &changes), NOW);
     let replica = life.replica(again);
     assert_eq!((replica.published_offsets().log_start, replica.published_offsets().log_end), (0, 1));
     assert_eq!(read_all(&replica), before);
-}
-
-#[test]
-fn a_leader_without_its_partition_directory_reports_data_loss() {
-    let disk = Arc::new(FaultDisk::new(5));
-    drop(half_deleted(&disk));
-    disk.remove("/data/orders-0".as_ref()).unwrap();
-    let mut life = BrokerProcess::begin(&disk);
-    life.reconciler.reconcile(image(2, &created(TOPIC, 1)), NOW);
-    assert_eq!(life.table.data_losses().all().pop().map(|loss| loss.offsets), Some(4..8));
 }
 
 #[test]
@@ -798,7 +789,7 @@ fn open_replicas_get_roles_before_new_logs_are_opened() {
 fn a_failed_log_is_reported_so_that_another_replica_leads() {
     let disk = Arc::new(FaultDisk::new(41));
     BrokerProcess::begin(&disk).reconciler.reconcile(image(1, &created(TOPIC, 3)), NOW);
-    replace_file(&*disk, &PathBuf::from("/data/orders-0/partition.metadata"), b"damaged").unwrap();
+    disk.inject(fault(Op::Open, "/data/orders-0/partition.metadata", Errno::BUSY));
     let mut life = BrokerProcess::begin(&disk);
     let failed = [FailedLog { topic: TOPIC, partition: 0, leader_epoch: LeaderEpoch(3), waits: false }];
     for _ in 0..2 {

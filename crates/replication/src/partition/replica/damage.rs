@@ -1,0 +1,169 @@
+//! The replica's side of checks and repairs (`partition::repair`), as their target and as their source.
+
+use super::{FetchedAt, Replica};
+use bytes::Bytes;
+use common::types::{ErrorCode, Offset};
+use peer::{RepairRange, RepairRefusal, RepairResponse};
+use std::io;
+use std::ops::Range;
+use std::sync::atomic::Ordering;
+use storage::batch::RawBatch;
+use storage::log::{LogCheck, LogError, LogWriter, ReadError, SegmentRewrite, StoredRange};
+
+impl Replica {
+    /// Checks the files from the segment with the offset `from` on.
+    pub fn check(&self, from: Offset) -> LogCheck {
+        self.reader.check(from)
+    }
+
+    pub fn needs_repair(&self) -> bool {
+        self.reader.view().needs_repair()
+    }
+
+    /// The damaged range at the end of the log.
+    pub fn lost_tail(&self) -> Option<Range<Offset>> {
+        self.reader.view().lost_tail()
+    }
+
+    /// Whether recovery has found a lost tail. Even after its repair, later records may be missing.
+    pub fn had_lost_tail(&self) -> bool {
+        self.had_lost_tail
+    }
+
+    /// The offsets that cannot be read.
+    pub fn damaged_ranges(&self) -> Vec<Range<Offset>> {
+        let view = self.reader.view();
+        let ranges = view.damaged_ranges().into_iter().map(|damaged| damaged.offsets);
+        let kept = ranges.map(|range| range.start.max(view.log_start_offset)..range.end);
+        kept.filter(|range| !range.is_empty()).collect()
+    }
+
+    /// Clients retry after this error. Unlike OFFSET_OUT_OF_RANGE, it does not make consumers reset their position.
+    pub(super) fn block_client(&self) -> ErrorCode {
+        self.has_blocked_client.store(true, Ordering::Relaxed);
+        ErrorCode::KafkaStorageError
+    }
+
+    /// Whether damage has failed a request since the last call, or blocks all appends.
+    pub(in crate::partition) fn take_blocked_client(&self) -> bool {
+        self.has_blocked_client.swap(false, Ordering::Relaxed) || self.inner.lock().log.lacks_producer_state()
+    }
+
+    /// The lost tail that recovery has found, if nobody relies on this replica to have its records. Unless the
+    /// controller `knows_lost_tails`, it never removes such a replica from the ELR.
+    pub(in crate::partition) fn droppable_tail(
+        &self,
+        knows_lost_tails: bool,
+    ) -> Option<(FetchedAt, Range<Offset>)> {
+        let inner = self.inner.lock();
+        let assignment = inner.state.assignment();
+        let is_eligible =
+            assignment.isr.contains(&self.me) || (knows_lost_tails && assignment.elr.contains(&self.me));
+        let tail =
+            self.lost_tail().filter(|_| inner.has_unclaimed_tail && inner.state.follows() && !is_eligible)?;
+        Some((FetchedAt { epoch: assignment.leader_epoch, offset: tail.end }, tail))
+    }
+
+    /// The end of the last compaction round. `None` unless the log is compacted, or once was.
+    pub(in crate::partition) fn compacted_end(&self) -> Option<Offset> {
+        Some(self.inner.lock().log.compacted_end()).filter(|end| *end > 0 || self.is_compacted())
+    }
+
+    /// The producer id and first offset of each transaction that is known to be open.
+    pub(in crate::partition) fn open_transactions(&self) -> Vec<(i64, Offset)> {
+        let log = &self.inner.lock().log;
+        let known = log.producers().iter().filter(|_| !log.lacks_producer_state());
+        known.filter_map(|(id, state)| Some((id, state.txn_first_offset?))).collect()
+    }
+
+    /// Changes the log unless it is closed or about to switch to a copy. Blocks.
+    pub(in crate::partition) fn change_for_repair(
+        &self,
+        change: &mut dyn FnMut(&mut LogWriter) -> Result<(), LogError>,
+    ) -> Result<(), LogError> {
+        let mut inner = self.inner.lock();
+        if inner.state.has_resigned() || inner.mirror.is_some() {
+            return Err(io::Error::other("the replica is being moved or closed").into());
+        }
+        let changed = change(&mut inner.log);
+        if inner.log.has_failed() {
+            self.resign(&mut inner);
+        }
+        // A restored producer state does not know which markers are committed.
+        self.note_extent(&mut inner);
+        self.publish(&mut inner, true);
+        changed
+    }
+
+    /// Blocks.
+    pub(in crate::partition) fn begin_rewrite(
+        &self,
+        segment: Range<Offset>,
+    ) -> Result<Option<SegmentRewrite>, LogError> {
+        if self.dir.load().space().is_low() {
+            return Err(io::Error::other("the disk is too full for a new copy of the segment").into());
+        }
+        self.reader.rewrite(segment, self.settings.load().log.clone())
+    }
+
+    /// Returns `false` if the log has replaced the segment meanwhile. Blocks.
+    pub(in crate::partition) fn install_rewrite(
+        &self,
+        rewrite: &mut SegmentRewrite,
+    ) -> Result<bool, LogError> {
+        rewrite.finish()?;
+        let mut is_installed = false;
+        self.change_for_repair(&mut |log| log.install_rewrite(rewrite).map(|done| is_installed = done))?;
+        self.sync_once().inspect_err(|error| self.sync_failed(error))?;
+        Ok(is_installed)
+    }
+
+    /// Reads the beginning of `wanted` for another replica, in any role. Blocks.
+    pub fn read_for_repair(&self, wanted: Range<Offset>) -> RepairResponse {
+        self.check_dir().map_err(|_| RepairRefusal::Offline)?;
+        let (offsets, view, compacted_end) =
+            (self.published_offsets(), self.reader.view(), self.compacted_end());
+        let log = view.log_start_offset..view.log_end_offset;
+        let StoredRange { end, batches } = match wanted.start {
+            start if start < log.start => StoredRange { end: log.start.min(wanted.end), batches: None },
+            start if start >= log.end.min(wanted.end) => StoredRange { end: wanted.end, batches: None },
+            start => {
+                self.reader.read_stored(start..wanted.end.min(log.end)).map_err(|error| match error {
+                    ReadError::Io(_) => RepairRefusal::Offline,
+                    _ => RepairRefusal::Inspecting,
+                })?
+            }
+        };
+        let found = batches.as_deref().unwrap_or_default();
+        let aborted = self.aborted_batches(found, wanted.start..end);
+        let in_sync_epoch = self.is_in_sync().then_some(offsets.leader_epoch);
+        // Otherwise a truncation or a compaction round may have come between the batches and the facts about them.
+        if self.reader.has_changed_files(&view)
+            || self.published_offsets().leader_epoch != offsets.leader_epoch
+        {
+            return Err(RepairRefusal::Inspecting);
+        }
+        Ok(RepairRange {
+            end,
+            is_intact: batches.is_some(),
+            last_epoch: view.epochs.epoch_at(end.saturating_sub(1)),
+            in_sync_epoch,
+            log,
+            compacted_end: compacted_end.unwrap_or(0),
+            decided_end: if aborted.is_some() { offsets.last_stable } else { 0 },
+            aborted: aborted.unwrap_or_default(),
+            records: Bytes::from(found.iter().map(|batch| &batch.bytes[..]).collect::<Vec<_>>().concat()),
+        })
+    }
+
+    /// The base offsets of the aborted batches. `None` if damage hides them.
+    fn aborted_batches(&self, batches: &[RawBatch], offsets: Range<Offset>) -> Option<Vec<Offset>> {
+        let aborted = self.reader.aborted_transactions(offsets.start, offsets.end).ok()?;
+        let data = batches.iter().map(|batch| &batch.header).filter(|header| !header.attributes.is_control());
+        Some(
+            data.filter(|header| aborted.iter().any(|txn| txn.includes(header)))
+                .map(|header| header.base_offset)
+                .collect(),
+        )
+    }
+}

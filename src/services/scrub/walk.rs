@@ -1,0 +1,131 @@
+//! A check of several logs, one after the other, in short bursts.
+
+use common::seam;
+use common::types::{Offset, TopicPartition};
+use replication::partition::replica::Replica;
+use replication::partition::table::PartitionTable;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use storage::dirs::PartitionName;
+use storage::disk::MOST_LOADED;
+use storage::log::{Finding, LogCheck};
+
+/// The least cost of a step, in bytes. It spreads out the work for many small logs.
+const MIN_STEP_COST: u64 = 32 << 10;
+
+pub struct LogWalk {
+    table: Arc<PartitionTable>,
+    /// The remaining logs with their remaining cost. The first one is being checked.
+    queue: VecDeque<(TopicPartition, u64)>,
+    cost_left: u64,
+    /// The position in the first log.
+    offset: Offset,
+    open: Option<(Arc<Replica>, LogCheck)>,
+}
+
+#[derive(Default)]
+pub struct WalkBurst {
+    pub bytes: u64,
+    /// At least `bytes`.
+    pub cost: u64,
+    /// Deleted and offline replicas are skipped, and never appear here.
+    pub finished: Vec<WalkedLog>,
+}
+
+pub struct WalkedLog {
+    pub id: TopicPartition,
+    pub name: PartitionName,
+    pub outcome: Result<Vec<Finding>, String>,
+}
+
+impl LogWalk {
+    /// Walks `replicas` in the order of their ids, from a [`LogWalk::position`] on.
+    pub fn new(
+        table: Arc<PartitionTable>,
+        replicas: &[Arc<Replica>],
+        from: Option<(TopicPartition, Offset)>,
+    ) -> LogWalk {
+        let mut queue: Vec<_> =
+            replicas.iter().map(|replica| (replica.id(), replica.size() + 2 * MIN_STEP_COST)).collect();
+        queue.retain(|(id, _)| from.is_none_or(|(first, _)| *id >= first));
+        queue.sort_unstable();
+        let resumed = from.filter(|(first, _)| queue.first().is_some_and(|(id, _)| id == first));
+        LogWalk {
+            table,
+            cost_left: queue.iter().map(|(_, cost)| *cost).sum(),
+            queue: queue.into(),
+            offset: resumed.map_or(0, |(_, offset)| offset),
+            open: None,
+        }
+    }
+
+    /// `None` at the end.
+    pub fn position(&self) -> Option<(TopicPartition, Offset)> {
+        self.queue.front().map(|(id, _)| (*id, self.offset))
+    }
+
+    /// An estimate, from the sizes of the logs when the walk began.
+    pub fn cost_left(&self) -> u64 {
+        self.cost_left
+    }
+
+    pub fn has_open_log(&self) -> bool {
+        self.open.is_some()
+    }
+
+    /// Reads until the cost reaches `budget`. `None` if the runtime shuts down.
+    pub async fn advance(mut self, budget: u64) -> Option<(LogWalk, WalkBurst)> {
+        let work = move || {
+            let mut burst = WalkBurst::default();
+            while let Some((id, _)) = self.position().filter(|_| burst.cost < budget) {
+                let read = self.step(id, &mut burst.finished);
+                let bytes = read.unwrap_or(0);
+                let cost = bytes.max(MIN_STEP_COST);
+                burst.bytes += bytes;
+                burst.cost += cost;
+                if read.is_some() { self.pay(cost) } else { self.next_log() }
+            }
+            (self, burst)
+        };
+        // A low priority needs a new thread, which delays requests more than a single read does.
+        if budget > MOST_LOADED as u64 { seam::background(work) } else { seam::blocking(work) }.await.ok()
+    }
+
+    /// Returns the bytes read, or `None` if the log needs no more steps.
+    fn step(&mut self, id: TopicPartition, finished: &mut Vec<WalkedLog>) -> Option<u64> {
+        let open = self.open.take();
+        let replica = self.table.get(id).ok().filter(|replica| replica.dir().is_online())?;
+        let mut check = match open {
+            Some((known, check)) if Arc::ptr_eq(&known, &replica) => check,
+            // The log was opened again, and may not know of the findings so far.
+            Some(_) => replica.check(0),
+            None => replica.check(self.offset),
+        };
+        let outcome = match check.step() {
+            Ok(Some(bytes)) => {
+                self.offset = check.position();
+                self.open = Some((replica, check));
+                return Some(bytes);
+            }
+            Ok(None) => Ok(check.findings().to_vec()),
+            Err(error) => Err(error.to_string()),
+        };
+        if self.table.get(id).is_ok() {
+            finished.push(WalkedLog { id, name: replica.partition_name(), outcome });
+        }
+        None
+    }
+
+    fn pay(&mut self, cost: u64) {
+        if let Some((_, left)) = self.queue.front_mut() {
+            let paid = cost.min(*left);
+            *left -= paid;
+            self.cost_left -= paid;
+        }
+    }
+
+    fn next_log(&mut self) {
+        self.cost_left -= self.queue.pop_front().map_or(0, |(_, left)| left);
+        self.offset = 0;
+    }
+}

@@ -1,0 +1,186 @@
+//! The damage of a log as its repair sees it, and reads of the intact parts.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use uuid::Uuid;
+
+use super::error::{LogError, ReadError};
+use super::reader::LogReader;
+use super::recover::can_replay;
+use super::writer::LogWriter;
+use super::{Finding, LogView, Offset};
+use crate::batch::RawBatch;
+use crate::checkpoint::write_topic_id;
+use crate::disk::{MOST_LOADED, create_dir_durably, parent};
+use crate::index::AbortedTxn;
+use crate::segment::scan::Scan;
+use crate::time::Now;
+
+/// A notification for the owner of a log. It comes from any thread, which may hold the writer's lock.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DamageEvent {
+    NeedsRepair,
+    /// The device has failed to read a part of a segment.
+    Unreadable,
+    /// A file without records was damaged, and has been replaced.
+    Rebuilt(Finding),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DamagedRange {
+    pub offsets: Range<Offset>,
+    /// The size of the damaged batches, unless the file was cut short.
+    pub bytes: u64,
+}
+
+/// The content of a log from an offset up to `end`.
+#[derive(Clone, Debug)]
+pub struct StoredRange {
+    pub end: Offset,
+    /// `None` if the range is damaged. Offsets without a batch are a legitimate gap.
+    pub batches: Option<Vec<RawBatch>>,
+}
+
+impl LogView {
+    pub fn needs_repair(&self) -> bool {
+        self.segments.iter().any(|segment| segment.needs_repair())
+    }
+
+    pub fn findings(&self) -> Vec<Finding> {
+        self.segments.iter().flat_map(|segment| segment.findings()).collect()
+    }
+
+    /// In the order of the log. Each range is within one segment.
+    pub fn damaged_ranges(&self) -> Vec<DamagedRange> {
+        let damage = self.segments.iter().flat_map(|segment| segment.health.lock().damage.clone());
+        let damage = damage.filter(|damage| !damage.offsets.is_empty());
+        damage
+            .map(|found| DamagedRange { offsets: found.offsets, bytes: found.bytes.end - found.bytes.start })
+            .collect()
+    }
+
+    /// The damaged range at the end of the log.
+    pub fn lost_tail(&self) -> Option<Range<Offset>> {
+        let last = self.log_end_offset - 1;
+        let health = self.segments[self.segment_of(last)].health.lock();
+        health.damage_at(last).map(|damage| damage.offsets.clone()).filter(|_| last >= self.log_start_offset)
+    }
+
+    /// The offsets of each sealed segment.
+    pub fn sealed_segments(&self) -> Vec<Range<Offset>> {
+        self.segments.windows(2).map(|pair| pair[0].base_offset()..pair[1].base_offset()).collect()
+    }
+
+    /// The aborted transactions with records in `range`, as far as the intact indexes list them. Blocks.
+    pub fn known_aborted(&self, range: &Range<Offset>) -> Vec<AbortedTxn> {
+        let later = self.segments[self.segment_of(range.start)..].iter();
+        let aborted = later.flat_map(|segment| segment.aborted_txns().unwrap_or_default());
+        aborted.filter(|txn| txn.last_offset >= range.start && txn.first_offset < range.end).collect()
+    }
+}
+
+impl LogReader {
+    /// Sets the receiver of this log's events, once.
+    pub fn on_damage(&self, notify: Box<dyn Fn(DamageEvent) + Send + Sync>) {
+        let dir = &self.shared().dir;
+        dir.listen(notify);
+        if self.view().needs_repair() {
+            dir.report(DamageEvent::NeedsRepair);
+        }
+    }
+
+    /// The sealed segments whose faults a rewrite of their own batches removes. Blocks.
+    pub fn locally_repairable(&self) -> Result<Vec<Range<Offset>>, LogError> {
+        let view = self.view();
+        let mut found = vec![];
+        for (nth, offsets) in view.sealed_segments().into_iter().enumerate() {
+            let segment = &view.segments[nth];
+            let needs_rewrite = segment.health.lock().needs_rewrite();
+            // Without a finding, only the aborted transactions are missing, which depend on the earlier batches.
+            if needs_rewrite
+                && (!segment.findings().is_empty() || can_replay(segment.dir(), &view.segments[..=nth])?)
+            {
+                found.push(offsets);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Reads and verifies the beginning of `range`, even below the log start offset. Fails at damage that has not been
+    /// inspected yet. Blocks.
+    pub fn read_stored(&self, range: Range<Offset>) -> Result<StoredRange, ReadError> {
+        self.with_view(|view| {
+            let (start, end) = (view.segments[0].base_offset(), view.log_end_offset);
+            if !(start..end).contains(&range.start) {
+                return Err(ReadError::OutOfRange { offset: range.start, start, end }.into());
+            }
+            let nth = view.segment_of(range.start);
+            let (segment, mut end) = (&view.segments[nth], range.end.min(view.end_offset_of(nth)));
+            if let Some(damage) = segment.health.lock().damage_at(range.start) {
+                return Ok(StoredRange { end: end.min(damage.offsets.end), batches: None });
+            }
+            let mut source = view.batches(nth, range.start)?;
+            let (first, mut batches) = (source.cursor().at, vec![]);
+            while source.end_offset() < end {
+                let is_full = source.cursor().at - first >= (MOST_LOADED - MOST_LOADED / 8) as u64;
+                match (!is_full).then(|| source.next_batch()) {
+                    Some(Ok(Some(batch))) if batch.header.base_offset < end => batches.push(batch),
+                    Some(Ok(_)) => break,
+                    Some(Err(error)) if batches.is_empty() => return Err(error.into()),
+                    Some(Err(_)) | None => end = source.end_offset(),
+                }
+            }
+            segment.health.lock().move_cursor(range.start, source.cursor());
+            Ok(StoredRange { end, batches: Some(batches) })
+        })
+    }
+}
+
+impl LogWriter {
+    /// Whether damage has kept batches from the producer state, so that duplicates and open transactions may be missed.
+    pub fn lacks_producer_state(&self) -> bool {
+        self.lacks_producer_state
+    }
+
+    /// Creates the directory again if it was deleted while the log was open. Blocks.
+    pub fn restore_directory(&mut self, topic: Uuid) -> Result<(), LogError> {
+        let (disk, path) = (self.shared.dir.disk(), self.dir());
+        if !disk.has_dir(&path) && disk.has_dir(parent(&path)) {
+            create_dir_durably(disk, &path)?;
+            write_topic_id(disk, &path, topic)?;
+            self.segments.iter().for_each(|segment| segment.suspect());
+            self.pending.epochs_changed();
+        }
+        Ok(())
+    }
+
+    /// Restores the producer state once that is possible, and seals a faulty active segment. Blocks.
+    pub fn prepare_repair(&mut self, now: Now) -> Result<(), LogError> {
+        self.check_alive()?;
+        if self.lacks_producer_state && can_replay(&self.shared.dir, &self.segments)? {
+            self.restore_producers_at(self.log_end_offset)?;
+            self.publish();
+        }
+        let active = Arc::clone(&self.active.segment);
+        let is_faulty = active.traits().is_suspect || !active.findings().is_empty();
+        if !is_faulty && (self.lacks_producer_state || !active.needs_repair()) {
+            return Ok(());
+        }
+        if !active.is_empty() {
+            return self.roll(now);
+        }
+        self.change_files(|log| log.renew_empty_segment(now))
+    }
+
+    /// Marks the whole log as dirty. Seals the active segment if it has records that the leader had compacted.
+    pub fn restart_compaction(&mut self, now: Now) -> Result<(), LogError> {
+        self.check_alive()?;
+        self.compacted_end = 0;
+        let (segment, mut records) = (&self.active.segment, 0);
+        for found in Scan::new(segment.file()?, 0, segment.len()) {
+            records += i64::from(found.inspect_err(|error| segment.note_error(error))?.header.count);
+        }
+        if segment.base_offset() + records < self.log_end_offset { self.roll(now) } else { Ok(()) }
+    }
+}

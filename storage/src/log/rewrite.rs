@@ -1,0 +1,272 @@
+//! Replaces a sealed segment by new files with the batches that a repair has collected.
+//!
+//! ```text
+//!   write and sync the new files ─► under the lock: remove the old indexes, rename the log file, rename the indexes
+//! ```
+//! A log file without indexes gets new ones in recovery, so a crash leaves either the old or the new segment.
+
+use std::io;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use super::append::marker_of;
+use super::error::LogError;
+use super::reader::LogReader;
+use super::recover::{ReplayedProducers, replay, snapshots_in};
+use super::writer::LogWriter;
+use super::{LogConfig, LogView, Offset};
+use crate::batch::{BatchBuilder, BatchHeader, BuildError, EndTxn, HEADER_LEN, Outcome, Prepared, RawBatch};
+use crate::compress::Compression;
+use crate::disk::FileSlice;
+use crate::epochs::{EpochEntry, LeaderEpoch};
+use crate::producers::ProducerState;
+use crate::segment::Segment;
+use crate::segment::builder::SegmentBuilder;
+use crate::segment::directory::if_exists;
+use crate::segment::health::AbortedIndex;
+use crate::segment::names::{LOG, OFFSET_INDEX, REPAIRED, TIME_INDEX, TXN_INDEX, file_name};
+
+/// Damaged bytes up to this length are kept for an administrator until their loss is accepted.
+const MAX_KEPT_BYTES: u64 = 16 << 20;
+
+/// Receives the content of the segment in the order of its offsets. If the following segments were missing, the result
+/// may be several segments.
+#[derive(Debug)]
+pub struct SegmentRewrite {
+    view: Arc<LogView>,
+    source: Arc<Segment>,
+    /// The directory of the new files. The log may move to another one meanwhile.
+    path: PathBuf,
+    config: LogConfig,
+    /// The offsets that are not written yet.
+    rest: Range<Offset>,
+    /// The first offset of the damage that the last written bytes stand for.
+    damaged_from: Option<Offset>,
+    state: ReplayedProducers,
+    /// The first batch of each leader epoch.
+    epochs: Vec<EpochEntry>,
+    current: Option<SegmentBuilder>,
+    done: Vec<Arc<Segment>>,
+    /// The base offsets of all files that were created.
+    created: Vec<Offset>,
+}
+
+impl LogReader {
+    /// `None` if the log no longer has a sealed segment with these offsets. Blocks.
+    pub fn rewrite(
+        &self,
+        offsets: Range<Offset>,
+        config: LogConfig,
+    ) -> Result<Option<SegmentRewrite>, LogError> {
+        let view = self.view();
+        let Some(nth) = view.sealed_segments().iter().position(|own| *own == offsets) else {
+            return Ok(None);
+        };
+        let dir = &self.shared().dir;
+        let state = replay(dir, &snapshots_in(dir)?, &view.segments[..nth], offsets.start, offsets.start)?;
+        Ok(Some(SegmentRewrite {
+            source: view.segments[nth].clone(),
+            view,
+            path: dir.path(),
+            config,
+            rest: offsets,
+            damaged_from: None,
+            state,
+            epochs: vec![],
+            current: None,
+            done: vec![],
+            created: vec![],
+        }))
+    }
+}
+
+impl SegmentRewrite {
+    /// Adds a verified batch. It may begin within the preceding damage, because a peer's log can start within a batch.
+    pub fn push(&mut self, batch: &RawBatch) -> io::Result<()> {
+        let header = &batch.header;
+        if self.created.is_empty() && Arc::ptr_eq(&self.source, &self.view.segments[0]) {
+            // A missing first segment is named after the log start offset, which may be within a batch.
+            self.rest.start = self.rest.start.min(header.base_offset);
+        }
+        if header.base_offset < self.damaged_from.unwrap_or(self.rest.start) {
+            let overlap =
+                || io::Error::other(format!("the batch at offset {} overlaps another", header.base_offset));
+            return if header.count == 0 { Ok(()) } else { Err(overlap()) };
+        }
+        if self.damaged_from.is_some() && header.base_offset > self.rest.start {
+            self.push_empty(self.rest.start)?;
+        }
+        if self.damaged_from.is_none() && self.is_full(header) {
+            self.finish_segment()?;
+        }
+        let aborted = self.state.producers.apply(header, marker_of(batch));
+        let builder = self.builder()?;
+        builder.push(header, &batch.bytes)?;
+        aborted.into_iter().for_each(|txn| builder.segment.add_aborted(txn));
+        let epoch = header.partition_leader_epoch;
+        if self.epochs.last().is_none_or(|last| last.epoch != epoch) {
+            self.epochs.push(EpochEntry { epoch, start_offset: header.base_offset });
+        }
+        (self.rest.start, self.damaged_from) = (header.next_offset(), None);
+        Ok(())
+    }
+
+    fn is_full(&self, next: &BatchHeader) -> bool {
+        let limit = self.source.len().max(self.config.segment_bytes.into());
+        self.current.as_ref().is_some_and(|SegmentBuilder { segment, .. }| {
+            segment.len() + next.size() as u64 > limit
+                || next.last_offset() - segment.base_offset() > i32::MAX.into()
+        })
+    }
+
+    /// Leaves a range damaged. No reader of the file takes its bytes for a gap.
+    pub fn keep_damaged(&mut self, offsets: Range<Offset>) -> io::Result<()> {
+        self.close_gap(offsets.start)?;
+        if self.damaged_from.is_some() {
+            self.rest.start = offsets.end;
+            return Ok(());
+        }
+        let damage = self.source.health.lock().damage_at(offsets.start).map(|damage| damage.bytes.clone());
+        let kept = damage.filter(|bytes| bytes.end - bytes.start <= MAX_KEPT_BYTES).and_then(|bytes| {
+            let len = (bytes.end - bytes.start) as usize;
+            FileSlice { file: self.source.file().ok()?, at: bytes.start, len }.read().ok()
+        });
+        let mut bytes = kept.unwrap_or_default();
+        bytes.resize(bytes.len().max(HEADER_LEN), 0);
+        if BatchHeader::parse(&bytes).is_ok() {
+            // An invalid magic byte, in case only its neighbours had shown the batch to be wrong.
+            bytes[16] = u8::MAX;
+        }
+        let builder = self.builder()?;
+        builder.push_bytes(&bytes)?;
+        builder.segment.health.lock().traits.is_suspect = true;
+        (self.rest.start, self.damaged_from, self.state.is_complete) =
+            (offsets.end, Some(offsets.start), false);
+        Ok(())
+    }
+
+    /// Turns a damaged range into a gap, and replaces the markers that it may have contained. Otherwise the outcome of
+    /// a producer's next transaction would apply to the earlier records too. `open` has the producer id and first
+    /// offset of each transaction that has not ended yet.
+    pub fn skip_lost(&mut self, offsets: Range<Offset>, open: &[(i64, Offset)]) -> io::Result<()> {
+        let aborted = self.view.known_aborted(&offsets);
+        let knows_outcomes = self.source.aborted_txns().is_ok();
+        let outcome = |(id, state): (i64, &ProducerState)| {
+            state.txn_first_offset?;
+            let is_open = open.iter().any(|(other, first)| *other == id && *first < offsets.start);
+            let outcome =
+                match aborted.iter().find(|txn| txn.producer_id == id && txn.first_offset < offsets.start) {
+                    Some(txn) => (txn.last_offset < offsets.end).then_some(Outcome::Abort)?,
+                    None if is_open => return None,
+                    None if knows_outcomes => Outcome::Commit,
+                    None => Outcome::Abort,
+                };
+            let marker = EndTxn { outcome, coordinator_epoch: state.coordinator_epoch };
+            Some((outcome == Outcome::Commit, marker.batch(id, state.epoch, state.last_timestamp)))
+        };
+        let mut markers: Vec<_> = self.state.producers.iter().filter_map(outcome).collect();
+        // Aborts first, in case there are too few offsets.
+        markers.sort_by_key(|(is_commit, _)| *is_commit);
+        offsets.zip(markers).try_for_each(|(offset, (_, marker))| self.push_new(marker, offset))
+    }
+
+    /// Ends a gap with a batch without records, which distinguishes it from missing batches.
+    fn close_gap(&mut self, end: Offset) -> io::Result<()> {
+        if self.rest.start < end { self.push_empty(end - 1) } else { Ok(()) }
+    }
+
+    fn push_empty(&mut self, offset: Offset) -> io::Result<()> {
+        let builder = || BatchBuilder::new(Compression::NONE);
+        let header = builder().finish().map(|empty| BatchHeader { last_offset_delta: 0, ..empty.header });
+        self.push_new(header.and_then(|header| builder().finish_as(&header)), offset)
+    }
+
+    fn push_new(&mut self, batch: Result<Prepared, BuildError>, offset: Offset) -> io::Result<()> {
+        let mut batch = batch.map_err(io::Error::other)?;
+        batch.assign(offset, self.view.epochs.epoch_at(offset).unwrap_or(LeaderEpoch::NONE));
+        self.push(&RawBatch { header: batch.header, bytes: batch.to_bytes() })
+    }
+
+    fn builder(&mut self) -> io::Result<&mut SegmentBuilder> {
+        let builder = match self.current.take() {
+            Some(builder) => builder,
+            None => {
+                self.created.push(self.rest.start);
+                SegmentBuilder::create(self.source.dir(), self.rest.start, REPAIRED, &self.config)?
+            }
+        };
+        Ok(self.current.insert(builder))
+    }
+
+    fn finish_segment(&mut self) -> io::Result<()> {
+        let Some(builder) = self.current.take() else { return Ok(()) };
+        if !self.state.is_complete {
+            builder.segment.health.lock().traits.aborted = AbortedIndex::Invalid;
+        }
+        // The records of a missing segment are younger than the file before it.
+        let modified = self.source.modified().ok().filter(|_| self.done.is_empty());
+        self.done.push(builder.finish(modified)?);
+        Ok(())
+    }
+
+    /// Makes the new files durable. Blocks.
+    pub fn finish(&mut self) -> io::Result<()> {
+        self.close_gap(self.rest.end)?;
+        self.finish_segment()
+    }
+
+    /// Removes the new files that were not installed. Blocks.
+    pub fn discard(self) {
+        for base in &self.created {
+            for kind in [LOG, OFFSET_INDEX, TIME_INDEX, TXN_INDEX] {
+                // The next start removes any that remain.
+                let _ = self.source.dir().remove_file(&(file_name(*base, kind) + REPAIRED));
+            }
+        }
+    }
+}
+
+impl LogWriter {
+    /// Installs a finished rewrite. Returns `false` if retention, compaction, a truncation or a move has replaced the
+    /// segment meanwhile: its deleted records would return.
+    pub fn install_rewrite(&mut self, rewrite: &SegmentRewrite) -> Result<bool, LogError> {
+        let is_source = |pair: &[Arc<Segment>]| {
+            Arc::ptr_eq(&pair[0], &rewrite.source) && pair[1].base_offset() == rewrite.rest.end
+        };
+        let nth = self.segments.windows(2).position(is_source);
+        let Some(nth) = nth.filter(|_| self.dir() == rewrite.path) else { return Ok(false) };
+        self.change_files(|log| {
+            rewrite.source.mark_removed();
+            // The first one last, because it replaces the source.
+            rewrite.done.iter().rev().try_for_each(|segment| move_into_place(segment))?;
+            if !rewrite.created.contains(&rewrite.source.base_offset()) {
+                for name in rewrite.source.file_names() {
+                    if_exists(log.shared.dir.remove_file(&name))?;
+                }
+            }
+            Arc::make_mut(&mut log.segments).splice(nth..=nth, rewrite.done.iter().cloned());
+            let start = log.log_start_offset;
+            log.forget_epochs(|epochs| {
+                rewrite.epochs.iter().for_each(|entry| epochs.restore(*entry));
+                epochs.truncate_from_start(start);
+            });
+            log.pending.names_changed();
+            Ok(())
+        })?;
+        Ok(true)
+    }
+}
+
+fn move_into_place(segment: &Segment) -> io::Result<()> {
+    let (dir, base) = (segment.dir(), segment.base_offset());
+    for kind in [OFFSET_INDEX, TIME_INDEX, TXN_INDEX] {
+        if_exists(dir.remove_file(&file_name(base, kind)))?;
+    }
+    for kind in [LOG, TXN_INDEX, TIME_INDEX, OFFSET_INDEX] {
+        let name = file_name(base, kind);
+        let renamed = dir.rename_file(&format!("{name}{REPAIRED}"), &name);
+        if kind == TXN_INDEX { _ = if_exists(renamed)? } else { renamed? }
+    }
+    Ok(())
+}

@@ -1,0 +1,210 @@
+//! The known state of a segment's files.
+//!
+//! ```text
+//!   unverified ─ read ─► verified        any failed check ─► suspect ─ inspection ─► damaged, or unverified again
+//! ```
+//! A reader only raises a suspicion. An inspection of the whole segment determines the damage.
+
+use std::ops::Range;
+
+use super::Segment;
+use super::scan::ScanError;
+use super::verify::Cursor;
+use crate::disk::File;
+use crate::log::{DamageEvent, Finding, Offset};
+
+/// More ranges are merged, which costs only a repeated verification.
+const MAX_UNVERIFIED_RANGES: usize = 64;
+/// The number of sequential readers of a segment that continue without an index lookup.
+const MAX_CURSORS: usize = 4;
+/// An upper limit for the bytes that the kernel reads ahead after a cache miss.
+const READAHEAD_BYTES: u64 = 32 << 20;
+
+/// A part of a log file between two intact batches.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Damage {
+    /// Empty if the end of the file, or the next file, is missing.
+    pub bytes: Range<u64>,
+    /// Empty for stray bytes.
+    pub offsets: Range<Offset>,
+    pub cause: String,
+}
+
+/// The expected content of `.txnindex`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum AbortedIndex {
+    /// Kafka or an earlier release wrote the file.
+    #[default]
+    Unknown,
+    Crc(u32),
+    /// The file is damaged, or was derived from a damaged log.
+    Invalid,
+}
+
+impl AbortedIndex {
+    pub const EMPTY: AbortedIndex = AbortedIndex::Crc(0);
+}
+
+/// The part of the state that the segment list stores.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Traits {
+    /// The last batch ends at the base offset of the next segment. Kafka's compaction does not guarantee this.
+    pub ends_exactly: bool,
+    /// Each batch after a gap has an index entry, which confirms its base offset.
+    pub indexes_gaps: bool,
+    pub index_crc: Option<u32>,
+    pub aborted: AbortedIndex,
+    /// An inspection is due.
+    pub is_suspect: bool,
+    /// The following segment may be missing, and with it its aborted transactions.
+    pub may_lack_successor: bool,
+    /// Compaction is about to replace the files, so nothing else may hold after a crash.
+    pub is_being_replaced: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Health {
+    pub traits: Traits,
+    /// In the order of the file.
+    pub damage: Vec<Damage>,
+    /// Files that the intact batches can replace.
+    pub faulty_files: Vec<Finding>,
+    /// Bytes in the page cache that this process has neither written nor verified, in order.
+    unverified: Vec<Range<u64>>,
+    cursors: Vec<Cursor>,
+}
+
+impl Health {
+    /// A file of `len` bytes that was found on disk.
+    pub fn unverified(len: u64) -> Health {
+        let mut health = Health::default();
+        health.distrust(0..len);
+        health
+    }
+
+    pub fn needs_repair(&self) -> bool {
+        self.traits.is_suspect || !self.damage.is_empty() || self.needs_rewrite()
+    }
+
+    /// Whether there is a fault that needs no other replica.
+    pub fn needs_rewrite(&self) -> bool {
+        !self.faulty_files.is_empty()
+            || self.damage.iter().any(|damage| damage.offsets.is_empty())
+            || (self.traits.aborted == AbortedIndex::Invalid && self.damage.is_empty())
+    }
+
+    pub fn damage_at(&self, offset: Offset) -> Option<&Damage> {
+        self.damage.iter().find(|damage| damage.offsets.contains(&offset))
+    }
+
+    pub fn is_verified(&self, bytes: Range<u64>) -> bool {
+        !self.needs_repair()
+            && self.unverified.iter().all(|own| own.end <= bytes.start || bytes.end <= own.start)
+    }
+
+    pub fn trust(&mut self, bytes: Range<u64>) {
+        let outside =
+            |own: &Range<u64>| [own.start..own.end.min(bytes.start), own.start.max(bytes.end)..own.end];
+        self.unverified = self.unverified.iter().flat_map(outside).filter(|own| !own.is_empty()).collect();
+        while self.unverified.len() > MAX_UNVERIFIED_RANGES {
+            self.unverified[0].end = self.unverified.remove(1).end;
+        }
+    }
+
+    pub fn distrust(&mut self, mut bytes: Range<u64>) {
+        let first = self.unverified.partition_point(|own| own.end < bytes.start);
+        let end = self.unverified.partition_point(|own| own.start <= bytes.end);
+        if !bytes.is_empty() {
+            for own in self.unverified.drain(first..end) {
+                bytes = bytes.start.min(own.start)..bytes.end.max(own.end);
+            }
+            self.unverified.insert(first, bytes);
+        }
+    }
+
+    /// The position at which a verified read ended with `offset`.
+    pub fn cursor_at(&self, offset: Offset) -> Option<Cursor> {
+        self.cursors.iter().find(|cursor| cursor.end_offset == Some(offset)).copied()
+    }
+
+    pub fn move_cursor(&mut self, from: Offset, to: Cursor) {
+        self.cursors.retain(|cursor| cursor.end_offset != Some(from));
+        self.cursors.truncate(MAX_CURSORS - 1);
+        self.cursors.insert(0, to);
+    }
+}
+
+impl Segment {
+    pub(crate) fn traits(&self) -> Traits {
+        self.health.lock().traits
+    }
+
+    pub(crate) fn needs_repair(&self) -> bool {
+        self.health.lock().needs_repair()
+    }
+
+    /// Whether records are known or likely to be missing.
+    pub(crate) fn lacks_records(&self) -> bool {
+        let health = self.health.lock();
+        health.traits.may_lack_successor || !health.damage.is_empty()
+    }
+
+    /// Requests an inspection.
+    pub(crate) fn suspect(&self) {
+        let mut health = self.health.lock();
+        health.distrust(0..self.len());
+        health.cursors.clear();
+        let is_new = !std::mem::replace(&mut health.traits.is_suspect, true);
+        drop(health);
+        if is_new {
+            self.dir.report(DamageEvent::NeedsRepair);
+        }
+    }
+
+    /// Requests an inspection if the error shows new damage.
+    pub(crate) fn note_error(&self, error: &ScanError) {
+        if error.is_damage() && !matches!(error, ScanError::AwaitsRepair) && self.check_present().is_ok() {
+            self.suspect();
+        }
+    }
+
+    /// Whether the bytes can be used without a checksum: they are verified, and have not left the page cache since.
+    pub(crate) fn is_trusted(&self, bytes: Range<u64>) -> bool {
+        if !self.health.lock().is_verified(bytes.clone()) {
+            return false;
+        }
+        let Ok(file) = self.file() else { return false };
+        // A file that has lost less than a page still has all its pages.
+        let is_whole = || bytes.end < self.len() || file.len().is_ok_and(|len| len >= bytes.end);
+        self.check_cached(&*file, bytes.clone()) && is_whole()
+    }
+
+    /// Whether the bytes are in the page cache. If not, a read may bring them and later ones back from the device.
+    pub(super) fn check_cached(&self, file: &dyn File, bytes: Range<u64>) -> bool {
+        let is_cached = file.is_cached(bytes.start, (bytes.end - bytes.start) as usize);
+        if !is_cached {
+            self.health.lock().distrust(bytes.start..self.len().min(bytes.end + READAHEAD_BYTES));
+        }
+        is_cached
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn the_last_change_of_a_byte_decides_whether_it_is_verified(
+            changes in prop::collection::vec((any::<bool>(), 0..40_u64, 0..10_u64), 0..30),
+        ) {
+            let (mut health, mut model) = (Health::unverified(50), [false; 50]);
+            for (trusts, at, len) in changes {
+                if trusts { health.trust(at..at + len) } else { health.distrust(at..at + len) }
+                model[at as usize..(at + len) as usize].fill(trusts);
+            }
+            prop_assert_eq!((0..50).map(|at| health.is_verified(at..at + 1)).collect::<Vec<_>>(), model);
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! The metadata log of a stopped node is damaged.
+
+use crate::support::broker::Broker;
+use crate::support::cluster::Cluster;
+use crate::support::process::poll;
+use crate::support::wire::{Wire, batch_of};
+use std::fs;
+use std::time::Duration;
+
+const TOPIC: &str = "orders";
+const LOG: &str = "drave-metadata/00000000000000000001.wal";
+/// Long enough for a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Produces a record with acks=all to the current leader. Returns its offset.
+fn append(cluster: &mut Cluster) -> i64 {
+    let appended = poll(TIMEOUT, || {
+        let leader = cluster.metadata(1, TOPIC).topics.first()?.partitions.first()?.leader_id.0;
+        let address = cluster.node(if leader > 0 { leader } else { return None }).address();
+        Wire::reach(&address).ok()?.produce(TOPIC, 0, batch_of(b"order")).ok()
+    });
+    appended.expect("no record is acknowledged")
+}
+
+/// Returns the remaining bytes.
+fn cut_log(node: &Broker) -> Vec<u8> {
+    let mut bytes = fs::read(node.data().join(LOG)).unwrap();
+    bytes.truncate(bytes.len() / 2);
+    fs::write(node.data().join(LOG), &bytes).unwrap();
+    bytes
+}
+
+#[test]
+fn each_voter_in_turn_fetches_its_log_and_keeps_its_partitions() {
+    let mut cluster = Cluster::start(3, &[]);
+    Wire::connect(&cluster.node(1).address()).create_topic(TOPIC, 1);
+    assert_eq!(append(&mut cluster), 0);
+    for id in 1..=3 {
+        cluster.until_whole();
+        let node = cluster.node(id);
+        node.kill9();
+        let damaged = cut_log(node);
+        node.restart();
+        node.await_log("repaired the metadata log from the quorum");
+        assert_eq!(fs::read(node.data().join(format!("{LOG}.damaged"))).unwrap(), damaged);
+        let mut names = fs::read_dir(node.data()).unwrap().map(|entry| entry.unwrap().file_name());
+        assert!(!names.any(|name| name.to_string_lossy().ends_with("-stray")));
+    }
+    cluster.until_whole();
+    assert_eq!(append(&mut cluster), 1);
+}
+
+#[test]
+fn a_sole_voter_says_what_to_do() {
+    let mut node = Broker::start(&[]);
+    assert!(node.terminate().success());
+    let damaged = cut_log(&node);
+    node.begin();
+    assert!(!node.await_end().success());
+    node.await_log("this node is the only voter, so restore it from a backup");
+    assert_eq!(fs::read(node.data().join(LOG)).unwrap(), damaged);
+}
