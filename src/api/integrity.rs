@@ -118,6 +118,6 @@ fn loss(
         offsets.join(", "),
         replica.partition_name(),
     );
-    repairs.accept_loss(replica.id(), consent.ranges);
+    repairs.accept_loss(replica.id(), consent);
     Ok(Some(damage))
 }

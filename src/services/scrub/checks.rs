@@ -258,9 +258,10 @@ pub fn unrepaired_damage(replica: &Replica, known: &[DamagedReplica]) -> Option<
     };
     let (state, outlook): (CheckState, String) = match &known.state {
         RepairState::Repairing => (CheckState::Repairing, "the repair is running".into()),
-        RepairState::Waiting(nodes) => {
-            (CheckState::Waiting, format!("unreachable nodes may have the records: {}", id_list(nodes)))
-        }
+        RepairState::Waiting(nodes) => (
+            CheckState::Waiting,
+            format!("out-of-sync or unreachable nodes may have the records: {}", id_list(nodes)),
+        ),
         RepairState::NeedsUpgrade => {
             (CheckState::Waiting, "a repair from other replicas needs `drave feature upgrade`".into())
         }

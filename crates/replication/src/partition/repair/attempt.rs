@@ -13,6 +13,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use storage::checkpoint::OffsetFile;
 use storage::log::{DamagedRange, Finding, LogError, ReadError, SegmentRewrite, StoredRange};
+use transport::wire::integrity::ranges_cover;
 
 pub(super) struct Attempt {
     pub replica: Arc<Replica>,
@@ -160,8 +161,11 @@ impl Attempt {
         };
         let accepted = self.table.repairs().state.lock().accepted.get(&self.replica.id()).cloned();
         let lost = offsets.start.max(deleted.end)..offsets.end;
-        let covers = |range: &Range<Offset>| range.start <= lost.start && lost.end <= range.end;
-        if !lost.is_empty() && !accepted.iter().flatten().any(covers) {
+        let is_accepted = accepted.is_some_and(|consent| {
+            (consent.force || state == RepairState::Lost)
+                && ranges_cover(&consent.ranges, std::slice::from_ref(&lost))
+        });
+        if !lost.is_empty() && !is_accepted {
             return Ok(Some(state));
         }
         self.rewrite(self.segment_of(offsets.start)?, None, std::slice::from_ref(offsets)).await?;

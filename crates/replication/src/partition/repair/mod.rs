@@ -28,6 +28,7 @@ use std::sync::Arc;
 use storage::log::{DamageEvent, Finding};
 use storage::sync::Mutex;
 use tokio::sync::Notify;
+use transport::wire::integrity::LossConsent;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DamagedReplica {
@@ -42,7 +43,7 @@ pub struct DamagedReplica {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RepairState {
     Repairing,
-    /// Only these replicas, which are unavailable, may have the records.
+    /// Only these replicas, which are unavailable or cannot be verified, may have the records.
     Waiting(Vec<BrokerId>),
     /// Nodes of earlier releases cannot serve a repair.
     NeedsUpgrade,
@@ -81,7 +82,7 @@ pub struct ReplicaRepairs {
 struct State {
     requests: Requests,
     damaged: BTreeMap<TopicPartition, DamagedReplica>,
-    accepted: BTreeMap<TopicPartition, Vec<Range<Offset>>>,
+    accepted: BTreeMap<TopicPartition, LossConsent>,
     totals: RepairTotals,
     last_repair: Option<LastRepair>,
 }
@@ -116,9 +117,9 @@ impl ReplicaRepairs {
         totals.repaired += 1;
     }
 
-    /// The offsets in `ranges` that one more attempt does not recover become a gap.
-    pub fn accept_loss(&self, id: TopicPartition, ranges: Vec<Range<Offset>>) {
-        self.state.lock().accepted.insert(id, ranges);
+    /// The accepted offsets that one more attempt does not recover become a gap.
+    pub fn accept_loss(&self, id: TopicPartition, consent: LossConsent) {
+        self.state.lock().accepted.insert(id, consent);
         self.request(|requests| _ = requests.attempts.insert(id));
     }
 

@@ -38,7 +38,9 @@ impl<'a> PeerLog<'a> {
         let is_in_sync = range.in_sync_epoch == Some(replica.published_offsets().leader_epoch);
         let is_same_log = match own_epoch {
             Some(_) => own_epoch == range.last_epoch || (is_in_sync && replica.is_in_sync()),
-            None => is_in_sync,
+            // These records cannot be verified, but may be the last copy, so they must not be reported as lost.
+            None if range.is_intact && !is_in_sync => return Err(RepairError::Unavailable(self.broker)),
+            None => true,
         };
         if !range.is_intact || !is_same_log {
             return Ok(StoredRange { end: range.end, batches: None });

@@ -4,7 +4,7 @@ use super::RepairState;
 use crate::partition::replica::FetchedAt;
 use crate::partition::tests::NOW;
 use crate::partition::truncation::truncate_by_epoch;
-use common::types::{ErrorCode, LeaderEpoch};
+use common::types::{BrokerId, ErrorCode, LeaderEpoch};
 use replicas::{DIR, EPOCH, Node, Replicas};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -181,20 +181,35 @@ async fn a_range_that_no_replica_has_fails_until_its_loss_is_accepted() {
         ((expected[..5].into(), RETRY), (expected[6..].into(), None))
     );
     assert_eq!((damaged(node), replica.read_as_coordinator(5, 12, 1000).err()), (vec![(5, 6)], RETRY));
-    node.process().table.repairs().accept_loss(replica.id(), replica.damaged_ranges());
+    node.accept_loss(false);
     assert_eq!(all.repair().await, []);
     expected.remove(5);
     all.0.iter().for_each(|node| assert_eq!(node.records(), expected));
 }
 
 #[tokio::test]
+async fn records_that_only_out_of_sync_replicas_store_are_skipped_only_by_force() {
+    let mut all = Replicas::with("delete", &unique(0..12));
+    all.0.iter_mut().for_each(Node::stop);
+    all.0[0].disk.remove(Path::new(DIR)).unwrap();
+    all.0[1..].iter_mut().for_each(|node| node.is_in_sync = false);
+    all.0.iter_mut().for_each(Node::start);
+    let waiting = [RepairState::Waiting(vec![BrokerId(2), BrokerId(3)])];
+    assert_eq!(all.repair().await, waiting);
+    all.0[0].accept_loss(false);
+    assert_eq!(all.repair().await, waiting);
+    all.0[0].accept_loss(true);
+    assert_eq!(all.repair().await, []);
+}
+
+#[tokio::test]
 async fn a_lost_marker_does_not_change_the_outcome_of_any_transaction() {
     for marker in [5, 8, 12] {
         let all = Replicas::with("delete", MIXED);
-        let (expected, replica) = (all.0[0].records(), all.0[0].replica());
+        let expected = all.0[0].records();
         all.0.iter().for_each(|node| node.flip(marker));
         all.repair().await;
-        all.0[0].process().table.repairs().accept_loss(replica.id(), replica.damaged_ranges());
+        all.0[0].accept_loss(false);
         assert_eq!(all.repair().await, []);
         all.0.iter().for_each(|node| assert_eq!(node.records(), expected, "marker {marker}"));
     }

@@ -24,6 +24,7 @@ use storage::compress::Compression;
 use storage::disk::fault::FaultDisk;
 use storage::disk::{Disk, FileSlice, Open};
 use storage::log::{OffsetMap, stored_segments};
+use transport::wire::integrity::LossConsent;
 
 pub const DIR: &str = "/data/orders-0";
 pub const EPOCH: LeaderEpoch = LeaderEpoch(1000);
@@ -33,6 +34,8 @@ const EPOCH_LENGTH: Offset = 7;
 pub struct Node {
     id: i32,
     policy: &'static str,
+    /// Takes effect at the next start.
+    pub is_in_sync: bool,
     pub disk: Arc<FaultDisk>,
     process: Option<BrokerProcess>,
 }
@@ -50,7 +53,8 @@ impl Replicas {
     /// `a,b=value` has two records.
     pub fn with(policy: &'static str, words: &str) -> Replicas {
         Replicas([1, 2, 3].map(|id| {
-            let mut node = Node { id, policy, disk: Arc::new(FaultDisk::new(id as u64)), process: None };
+            let disk = Arc::new(FaultDisk::new(id as u64));
+            let mut node = Node { id, policy, is_in_sync: true, disk, process: None };
             node.start();
             node.append(words);
             node
@@ -98,7 +102,7 @@ impl Node {
             leader: Some(BrokerId(self.id % 3 + 1)),
             leader_epoch: EPOCH,
             partition_epoch: PartitionEpoch(0),
-            isr: [1, 2, 3].map(BrokerId).into(),
+            isr: (1..=3).filter(|id| self.is_in_sync || *id != self.id).map(BrokerId).collect(),
             elr: vec![],
             brokers: DecidedPartition::unfenced([1, 2, 3]),
             flush: false,
@@ -158,6 +162,12 @@ impl Node {
             let compacted = segments.compact(&rules, &mut OffsetMap::new(1 << 14, 0), &mut |_| true);
             assert!(replica.install_compacted(compacted.unwrap()).unwrap());
         }
+    }
+
+    pub fn accept_loss(&self, force: bool) {
+        let replica = self.replica();
+        let consent = LossConsent { ranges: replica.damaged_ranges(), force };
+        self.process().table.repairs().accept_loss(replica.id(), consent);
     }
 
     /// The names of the damaged files.
