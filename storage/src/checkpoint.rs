@@ -20,6 +20,7 @@ use thiserror::Error;
 use crate::disk::{Disk, Open, is_unreadable};
 
 pub use deletion::{read_deletion_offsets, remove_deletion_offsets, write_deletion_offsets};
+pub(crate) use epochs::EPOCH_CHECKPOINT;
 pub use epochs::{read_epochs, write_epochs};
 pub use meta::{CleanShutdown, MetaProperties};
 pub use offsets::{OffsetFile, Offsets};

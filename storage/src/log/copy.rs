@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use thiserror::Error;
 
-use crate::checkpoint::write_epochs;
+use crate::checkpoint::{TOPIC_ID_FILE, write_epochs};
 use crate::disk::{File, MOST_LOADED, Open, evict, is_damaged};
 use crate::epochs::EpochCache;
 use crate::segment::Segment;
@@ -29,9 +29,6 @@ use super::recover::MARKER_FILE;
 use super::view::LogView;
 use super::writer::LogWriter;
 use super::{LogEnv, Offset};
-
-/// The file with the topic id of a partition directory.
-const TOPIC_ID: &str = "partition.metadata";
 
 /// A copy in progress.
 #[derive(Debug)]
@@ -145,7 +142,7 @@ impl LogCopy {
         let before = self.size();
         let wanted = view.size().saturating_sub(before);
         if self.parts.is_empty() {
-            for name in [MARKER_FILE, TOPIC_ID] {
+            for name in [MARKER_FILE, TOPIC_ID_FILE] {
                 copy_file(view.segments[0].dir(), &self.dir, name)?;
             }
         }

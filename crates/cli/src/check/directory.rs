@@ -11,7 +11,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 use storage::checkpoint::{
-    CheckpointError, CleanShutdown, MetaProperties, OffsetFile, Offsets, read_topic_id,
+    CheckpointError, CleanShutdown, MetaProperties, OffsetFile, Offsets, TOPIC_ID_FILE, read_topic_id,
 };
 use storage::dirs::{DirKind, PartitionName};
 use storage::disk::{Disk, RealDisk};
@@ -150,7 +150,7 @@ fn check_partitions(
 }
 
 fn check_partition(path: &Path, start: LogCheckpoint, count: &mut dyn FnMut(u64)) -> Vec<CheckRow> {
-    let stored = start.log_start_offset..start.recovery_point.max(start.written_end.unwrap_or(0));
+    let stored = start.log_start_offset..start.durable_end();
     if !path.is_dir() {
         let row = CheckRow::new(CheckState::Damaged, "the partition directory is missing".into()).at(path);
         return vec![CheckRow { offsets: Some(stored).filter(|stored| !stored.is_empty()), ..row }];
@@ -162,7 +162,7 @@ fn check_partition(path: &Path, start: LogCheckpoint, count: &mut dyn FnMut(u64)
         Ok(Some(_)) => {}
         // A crash has interrupted the creation of the partition.
         Ok(None) if !start.clean && stored.end == 0 => {}
-        other => rows.push(bad_file(&path.join("partition.metadata"), other.err())),
+        other => rows.push(bad_file(&path.join(TOPIC_ID_FILE), other.err())),
     }
     rows
 }

@@ -12,14 +12,12 @@ use super::reader::LogReader;
 use super::recover::{read_snapshot, snapshots_in};
 use super::segment_list::{SEGMENT_LIST, SegmentList};
 use super::{DamageEvent, LogView, Offset};
-use crate::checkpoint::{CheckpointError, read_epochs, write_epochs};
+use crate::checkpoint::{CheckpointError, EPOCH_CHECKPOINT, read_epochs, write_epochs};
 use crate::disk::is_damaged;
 use crate::segment::directory::{Directory, if_exists};
 use crate::segment::names::{SNAPSHOT, file_name};
 pub use offline::check_partition_dir;
 use segment::SegmentCheck;
-
-const EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 
 /// A damaged file, or a damaged part of one.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::indexes::IndexCheck;
 use super::segment::SegmentCheck;
-use super::{EPOCH_CHECKPOINT, Finding, damaged_snapshots};
-use crate::checkpoint::read_epochs;
+use super::{Finding, damaged_snapshots};
+use crate::checkpoint::{EPOCH_CHECKPOINT, read_epochs};
 use crate::disk::Disk;
 use crate::epochs::EpochCache;
 use crate::files::FileCache;

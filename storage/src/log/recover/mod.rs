@@ -61,7 +61,7 @@ impl LogCheckpoint {
     }
 
     /// A log that ends below this offset is damaged.
-    pub(super) fn durable_end(&self) -> Offset {
+    pub fn durable_end(&self) -> Offset {
         self.recovery_point.max(self.written_end.unwrap_or(0))
     }
 }
