@@ -51,6 +51,14 @@ fn consequence_and_remedy(node: BrokerId, replica: &DamagedReplica) -> (&'static
                 id_list(nodes)
             ),
         ),
+        RepairState::Unverified(nodes) => (
+            "consumers stop at these offsets, because the only other copies cannot be verified",
+            format!(
+                "wait for the out-of-sync nodes ({}) to catch up; if they cannot, save a copy of their \
+                 partition directories, and skip the records: `{accept} --force`",
+                id_list(nodes)
+            ),
+        ),
         RepairState::NeedsUpgrade => (
             "this replica cannot serve the records, and cannot be repaired below drave.version 6",
             "upgrade all nodes, then run `drave feature upgrade`".to_owned(),
@@ -122,6 +130,7 @@ mod tests {
             (RepairState::Failed("the disk is full".into()), None),
             (RepairState::NeedsUpgrade, Some("drave feature upgrade")),
             (RepairState::Waiting(vec![BrokerId(2)]), Some("drave partition accept-loss orders 3 --force")),
+            (RepairState::Unverified(vec![BrokerId(2)]), Some("drave partition accept-loss orders 3 --force")),
             (RepairState::Lost, Some("drave partition accept-loss orders 3")),
         ] {
             assert_eq!(problem(1, state).remedy.split('`').nth(1), command);

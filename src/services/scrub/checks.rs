@@ -260,7 +260,11 @@ pub fn unrepaired_damage(replica: &Replica, known: &[DamagedReplica]) -> Option<
         RepairState::Repairing => (CheckState::Repairing, "the repair is running".into()),
         RepairState::Waiting(nodes) => (
             CheckState::Waiting,
-            format!("out-of-sync or unreachable nodes may have the records: {}", id_list(nodes)),
+            format!("unreachable nodes may have the records: {}", id_list(nodes)),
+        ),
+        RepairState::Unverified(nodes) => (
+            CheckState::Waiting,
+            format!("the records on out-of-sync nodes cannot be verified: {}", id_list(nodes)),
         ),
         RepairState::NeedsUpgrade => {
             (CheckState::Waiting, "a repair from other replicas needs `drave feature upgrade`".into())

@@ -32,7 +32,8 @@ pub(super) enum RepairError {
     /// This log or the peer's has changed, or has shown more damage.
     Changed,
     Unavailable(BrokerId),
-    /// The peer has the records, but lacks others that a compacted log must be compared with.
+    /// The peer has the records, but they cannot be verified, or it lacks others that a compacted log must be compared
+    /// with.
     Unsuitable(BrokerId),
     Failed(LogError),
 }
@@ -184,9 +185,10 @@ impl Attempt {
             let candidates =
                 if is_last_resort { std::mem::take(&mut unsuitable) } else { self.others.clone() };
             for broker in candidates {
-                let mut merge = Merge::new(self, PeerLog::new(self, broker), is_last_resort);
+                let mut merge = Merge::new(self, PeerLog::new(self, broker, is_last_resort));
                 match self.copy(&mut merge, damaged).await {
                     Ok(true) => return self.check_copied(damaged).await.map(|()| None),
+                    Ok(false) if merge.source.has_unverified => unsuitable.push(broker),
                     Ok(false) => log_starts.push(merge.source.log().start),
                     Err(RepairError::Changed) => has_changed = true,
                     Err(RepairError::Unavailable(broker)) => unavailable.push(broker),
@@ -202,7 +204,7 @@ impl Attempt {
             }
         }
         if !unsuitable.is_empty() {
-            return Ok(Some(RepairState::Waiting(unsuitable)));
+            return Ok(Some(RepairState::Unverified(unsuitable)));
         }
         self.adopt_log_start(damaged, log_starts.into_iter().min().unwrap_or(0)).await?;
         Ok(Some(RepairState::Lost))

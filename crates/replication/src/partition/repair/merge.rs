@@ -25,15 +25,13 @@ pub(super) struct Merge<'a> {
     pub adds_later: bool,
     /// `None` unless the log is compacted.
     pub compacted_end: Option<Offset>,
-    /// Where the peer is damaged too, the logs are taken to be equal. Only if no better peer can exist.
-    pub is_last_resort: bool,
 }
 
 impl<'a> Merge<'a> {
-    pub fn new(attempt: &'a Attempt, source: PeerLog<'a>, is_last_resort: bool) -> Merge<'a> {
+    pub fn new(attempt: &'a Attempt, source: PeerLog<'a>) -> Merge<'a> {
         let compacted_end = attempt.replica.compacted_end();
         let (filled, drops_earlier, adds_later) = (0..Offset::MAX, false, false);
-        Merge { attempt, source, filled, drops_earlier, adds_later, compacted_end, is_last_resort }
+        Merge { attempt, source, filled, drops_earlier, adds_later, compacted_end }
     }
 
     /// Returns whether the peer has a part of `damaged`, and decides whether the rest of the log must be aligned.
@@ -98,7 +96,8 @@ impl<'a> Merge<'a> {
         match theirs {
             Some(theirs) if is_earlier => batches = intersection(batches, &theirs),
             Some(theirs) => batches = union(batches, theirs),
-            None if at < log.start || (self.is_last_resort && at < log.end) => {}
+            // Where the only possible source is damaged too, the logs are taken to be equal.
+            None if at < log.start || (self.source.is_last_resort && at < log.end) => {}
             None => return Err(RepairError::Unsuitable(self.source.broker)),
         }
         let differs = record_count(&batches) != before;

@@ -43,8 +43,10 @@ pub struct DamagedReplica {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RepairState {
     Repairing,
-    /// Only these replicas, which are unavailable or cannot be verified, may have the records.
+    /// Only these replicas, which are unavailable, may have the records.
     Waiting(Vec<BrokerId>),
+    /// Only these out-of-sync replicas store the offsets, and nothing proves that their records belong in this log.
+    Unverified(Vec<BrokerId>),
     /// Nodes of earlier releases cannot serve a repair.
     NeedsUpgrade,
     /// The attempt is repeated.

@@ -15,13 +15,17 @@ pub(super) trait Peers: Send + Sync {
 pub(super) struct PeerLog<'a> {
     attempt: &'a Attempt,
     pub broker: BrokerId,
+    /// No better peer can exist.
+    pub is_last_resort: bool,
+    /// A read has omitted records that cannot be verified. They may be the last copy, so they do not count as lost.
+    pub has_unverified: bool,
     /// The last response and the offset of its request, so that a probe is not downloaded again.
     last: Option<(Offset, RepairRange)>,
 }
 
 impl<'a> PeerLog<'a> {
-    pub fn new(attempt: &'a Attempt, broker: BrokerId) -> PeerLog<'a> {
-        PeerLog { attempt, broker, last: None }
+    pub fn new(attempt: &'a Attempt, broker: BrokerId, is_last_resort: bool) -> PeerLog<'a> {
+        PeerLog { attempt, broker, is_last_resort, has_unverified: false, last: None }
     }
 
     /// The offsets of the peer's log, as of the last read.
@@ -31,22 +35,45 @@ impl<'a> PeerLog<'a> {
 
     /// The beginning of `offsets`. Records of a diverged log count as missing.
     pub async fn read(&mut self, offsets: Range<Offset>) -> Result<StoredRange, RepairError> {
-        let range = self.fetch(offsets.clone()).await?;
-        let replica = &self.attempt.replica;
-        let own_epoch = replica.reader().view().epochs.epoch_at(range.end - 1);
-        // A damaged log may have lost a part of its epoch history. The logs in the ISR do not diverge.
-        let is_in_sync = range.in_sync_epoch == Some(replica.published_offsets().leader_epoch);
-        let is_same_log = match own_epoch {
-            Some(_) => own_epoch == range.last_epoch || (is_in_sync && replica.is_in_sync()),
-            // These records cannot be verified, but may be the last copy, so they must not be reported as lost.
-            None if range.is_intact && !is_in_sync => return Err(RepairError::Unavailable(self.broker)),
-            None => true,
+        let mut range = self.fetch(offsets.clone()).await?;
+        let is_usable = match self.is_same_log(&range) {
+_ if !range.is_intact => false,
+            Some(is_same) => is_same,
+            None if !self.is_last_resort => return Err(RepairError::Unsuitable(self.broker)),
+            // Committed records are the same in all logs, unless an unclean election has replaced them.
+            None if offsets.start < range.decided_end => {
+                range = self.fetch(offsets.start..range.end.min(range.decided_end)).await?;
+                if range.end > range.decided_end {
+return Err(RepairError::Changed);
+}
+true
+            }
+            None => {
+                self.has_unverified = true;
+                false
+            }
         };
-        if !range.is_intact || !is_same_log {
+        if !range.is_intact || !is_usable {
             return Ok(StoredRange { end: range.end, batches: None });
         }
         let found = verified(&range, offsets.start).ok_or(RepairError::Unavailable(self.broker))?;
         Ok(StoredRange { end: range.end, batches: Some(found) })
+    }
+
+    /// `None` if this log may have lost the part of its epoch history that would decide it.
+    fn is_same_log(&self, range: &RepairRange) -> Option<bool> {
+        let replica = &self.attempt.replica;
+        let own_epoch = replica.reader().view().epochs.epoch_at(range.end - 1);
+        let is_peer_in_sync = range.in_sync_epoch == Some(replica.published_offsets().leader_epoch);
+        match own_epoch {
+            None => is_peer_in_sync.then_some(true),
+            Some(_) if own_epoch == range.last_epoch => Some(true),
+            // This log may be the one that has diverged.
+            Some(_) if !replica.is_in_sync() => Some(false),
+            // The logs in the ISR do not diverge.
+            Some(_) if is_peer_in_sync => Some(true),
+            Some(_) => (range.last_epoch < own_epoch).then_some(false),
+        }
     }
 
     /// Removes the aborted batches of the last read that this replica's compaction has forgotten. They would become

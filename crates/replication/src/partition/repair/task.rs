@@ -163,7 +163,7 @@ impl RepairContext {
         // Under another leader, this replica truncates records that nobody else has.
         let high_watermark = replica.published_offsets().high_watermark;
         let is_uncommitted = replica.damaged_ranges().iter().any(|range| range.end > high_watermark);
-        let can_help = is_uncommitted || !matches!(state, RepairState::Lost | RepairState::Waiting(_));
+        let can_help = is_uncommitted || !matches!(state, RepairState::Lost | RepairState::Waiting(_) | RepairState::Unverified(_));
         let log = FailedLog {
             topic: id.topic,
             partition: id.partition,

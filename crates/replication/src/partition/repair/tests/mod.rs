@@ -187,15 +187,49 @@ async fn a_range_that_no_replica_has_fails_until_its_loss_is_accepted() {
     all.0.iter().for_each(|node| assert_eq!(node.records(), expected));
 }
 
-#[tokio::test]
-async fn records_that_only_out_of_sync_replicas_store_are_skipped_only_by_force() {
-    let mut all = Replicas::with("delete", &unique(0..12));
+/// Damages the first replica while all are stopped. The others restart outside the ISR.
+fn damage_the_only_in_sync_replica(all: &mut Replicas, damage: fn(&Node)) {
     all.0.iter_mut().for_each(Node::stop);
-    all.0[0].disk.remove(Path::new(DIR)).unwrap();
+    damage(&all.0[0]);
     all.0[1..].iter_mut().for_each(|node| node.is_in_sync = false);
     all.0.iter_mut().for_each(Node::start);
-    let waiting = [RepairState::Waiting(vec![BrokerId(2), BrokerId(3)])];
+}
+
+fn remove_directory(node: &Node) {
+    node.disk.remove(Path::new(DIR)).unwrap();
+}
+
+#[tokio::test]
+async fn a_replica_without_its_epoch_history_copies_committed_records_from_out_of_sync_replicas() {
+    let remove_latest_epoch = |node: &Node| {
+        [8, 4].into_iter().for_each(|offset| node.remove_segment(offset));
+        node.disk.remove(&Path::new(DIR).join("leader-epoch-checkpoint")).unwrap();
+    };
+    for damage in [remove_directory, remove_latest_epoch] {
+        let mut all = Replicas::with("delete", &unique(0..12));
+        let expected = all.0[0].records();
+        damage_the_only_in_sync_replica(&mut all, damage);
+        assert_eq!(all.repair().await, []);
+        assert_eq!(all.0[0].records(), expected);
+    }
+}
+
+#[tokio::test]
+async fn unverified_records_wait_for_an_unreachable_replica() {
+    let mut all = Replicas::with("delete", &unique(0..12));
+    damage_the_only_in_sync_replica(&mut all, remove_directory);
+    all.0[2].replica().dir().handle_error(&std::io::Error::from_raw_os_error(5));
+    assert_eq!(all.attempt(0).await, RepairState::Waiting(vec![BrokerId(3)]));
+    assert_eq!(damaged(&all.0[0]), [(0, 12)]);
+}
+
+#[tokio::test]
+async fn undecided_records_that_only_out_of_sync_replicas_store_are_skipped_only_by_force() {
+    let mut all = Replicas::with("delete", "a=1 b=1 +c=1 d=1");
+    damage_the_only_in_sync_replica(&mut all, remove_directory);
+    let waiting = [RepairState::Unverified(vec![BrokerId(2), BrokerId(3)])];
     assert_eq!(all.repair().await, waiting);
+    assert_eq!(damaged(&all.0[0]), [(2, 4)]);
     all.0[0].accept_loss(false);
     assert_eq!(all.repair().await, waiting);
     all.0[0].accept_loss(true);
