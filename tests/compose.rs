@@ -63,6 +63,7 @@ fn the_cached_layer_of_the_image_contains_all_dependencies_and_no_source() {
         ok("cargo", &["tree", "--locked", "--edges=no-dev", "--format={lib} {f}", &manifest])
     };
     assert_eq!(crates(skeleton), crates(root));
+    assert!(dir.path().join(".cargo/config.toml").exists(), "other compiler flags would rebuild everything");
     let sources = ok("find", &[skeleton, "-name", "*.rs", "-size", "+20c", "-printf", "%P\n"]);
     assert_eq!(sources, "raft/histogram/src/lib.rs");
 }

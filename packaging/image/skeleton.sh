@@ -9,7 +9,7 @@ files() {
 }
 
 mkdir -p "$skeleton"
-files Cargo.toml | xargs cp --parents -t "$skeleton" Cargo.lock
+files Cargo.toml | xargs cp --parents -t "$skeleton" Cargo.lock .cargo/config.toml
 files lib.rs | xargs -I{} install -D -m 644 /dev/null "$skeleton/{}"
 files main.rs | while read -r file; do
   mkdir -p "$skeleton/$(dirname "$file")"

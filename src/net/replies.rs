@@ -7,7 +7,6 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use tokio::task::JoinHandle;
 
 use super::send::{Cork, replace_front, send_some, uncached};
 use common::seam;
@@ -33,7 +32,7 @@ pub(super) struct Replies {
     /// Chunks of earlier responses, which are ready.
     sending: VecDeque<ResponseChunk>,
     /// Reads the next file range into the page cache, or into memory of its own if the disk bypasses the cache.
-    loading: Option<JoinHandle<Option<Bytes>>>,
+    loading: Option<seam::BlockingHandle<Option<Bytes>>>,
     /// Bytes of all responses that are ready.
     unsent: usize,
     /// Bytes sent since the last [`Replies::take_sent`].

@@ -22,4 +22,6 @@ pub use isolated::IsolatingDisk;
 pub use machine::{boot_id, disk};
 pub use panics::{CatchPanic, catch_panic, end_process_on_panic};
 pub use steady_clock::SteadyClock;
-pub use work::{Thread, background, blocking, can_block, read_file_data, run_blocking, spawn};
+pub use work::{
+    BlockingHandle, Thread, background, blocking, can_block, read_file_data, run_blocking, spawn,
+};

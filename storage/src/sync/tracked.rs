@@ -19,10 +19,12 @@ pub fn holds_a_lock() -> bool {
     HELD.get() > 0
 }
 
+#[inline]
 fn acquired() {
     HELD.set(HELD.get() + 1);
 }
 
+#[inline]
 fn released() {
     HELD.set(HELD.get() - 1);
 }

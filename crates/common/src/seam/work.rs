@@ -2,9 +2,12 @@
 
 use super::catch_panic;
 use super::dedicated::parent_runtime;
+use std::any::Any;
 use std::io;
+use std::marker::PhantomData;
 use std::panic::resume_unwind;
 use std::pin::Pin;
+use std::task::{Context, Poll};
 use storage::disk::without_blocking;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
@@ -18,8 +21,27 @@ pub fn spawn(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> 
     spawn_boxed(Box::pin(task))
 }
 
+/// Like a [`JoinHandle`]. The task does not know `T`, so tokio's code for it is compiled only once.
+pub struct BlockingHandle<T>(JoinHandle<AnyResult>, PhantomData<fn() -> T>);
+
+type AnyResult = Box<dyn Any + Send>;
+
+impl<T: 'static> Future for BlockingHandle<T> {
+    type Output = Result<T, JoinError>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        Pin::new(&mut self.0)
+            .poll(cx)
+            .map_ok(|done| *done.downcast().unwrap_or_else(|_| unreachable!("the work returns a T")))
+    }
+}
+
 /// Runs blocking work on a separate thread.
-pub fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+pub fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> BlockingHandle<T> {
+    BlockingHandle(spawn_blocking(Box::new(|| Box::new(work()))), PhantomData)
+}
+
+fn spawn_blocking(work: Box<dyn FnOnce() -> AnyResult + Send>) -> JoinHandle<AnyResult> {
     #[cfg(feature = "simulation")]
     if let Some(host) = super::simulation::host() {
         let turn = host.data_turn();
@@ -34,7 +56,7 @@ pub fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) ->
 
 /// Like [`blocking`], for long work that nobody waits for. It has a thread with a low priority, so that requests do not
 /// wait for the processor.
-pub fn background<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+pub fn background<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> BlockingHandle<T> {
     #[cfg(feature = "simulation")]
     if super::simulation::host().is_some() {
         return blocking(work);
