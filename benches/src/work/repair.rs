@@ -59,7 +59,7 @@ const NO_SCRUBBER: (&str, &str) = ("drave.scrub.enable", "false");
 /// No pass can end in this time, so the scrubber reads as fast as it may.
 const BUSY_SCRUBBER: (&str, &str) = ("drave.scrub.interval.ms", "1000");
 /// The default of `drave.scrub.max.bytes.per.second`.
-const SCRUB_BYTES_PER_SECOND: f64 = (32 << 20) as f64;
+const SCRUB_BYTES_PER_SECOND: f64 = (8 << 20) as f64;
 /// Drave takes younger records to be in the page cache.
 const RECENT: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(30);

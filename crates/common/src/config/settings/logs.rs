@@ -59,7 +59,7 @@ settings! {
         /// The time within which the scrubber checks all data. It spreads each pass over half of this time.
         interval: Duration = long("drave.scrub.interval.ms").default("604800000").at_least(100),
         /// The maximum read rate of the scrubber in each log directory.
-        max_bytes_per_second: usize = long("drave.scrub.max.bytes.per.second").default("33554432").at_least(1024),
+        max_bytes_per_second: usize = long("drave.scrub.max.bytes.per.second").default("8388608").at_least(1024),
     }
 }
 
