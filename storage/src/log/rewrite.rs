@@ -20,6 +20,7 @@ use crate::batch::{BatchBuilder, BatchHeader, BuildError, EndTxn, HEADER_LEN, Ou
 use crate::compress::Compression;
 use crate::disk::FileSlice;
 use crate::epochs::{EpochEntry, LeaderEpoch};
+use crate::index::AbortedTxn;
 use crate::producers::ProducerState;
 use crate::segment::Segment;
 use crate::segment::builder::SegmentBuilder;
@@ -44,6 +45,8 @@ pub struct SegmentRewrite {
     /// The first offset of the damage that the last written bytes stand for.
     damaged_from: Option<Offset>,
     state: ReplayedProducers,
+    /// The verified transaction index of the source. After remaining damage, the batches no longer determine it.
+    known_aborted: Option<Vec<AbortedTxn>>,
     /// The first batch of each leader epoch.
     epochs: Vec<EpochEntry>,
     current: Option<SegmentBuilder>,
@@ -65,8 +68,11 @@ impl LogReader {
         };
         let dir = &self.shared().dir;
         let state = replay(dir, &snapshots_in(dir)?, &view.segments[..nth], offsets.start, offsets.start)?;
+        let source = view.segments[nth].clone();
+        let is_verified = matches!(source.traits().aborted, AbortedIndex::Crc(_));
         Ok(Some(SegmentRewrite {
-            source: view.segments[nth].clone(),
+            known_aborted: source.aborted_txns().ok().filter(|_| is_verified),
+            source,
             view,
             path: dir.path(),
             config,
@@ -101,14 +107,28 @@ impl SegmentRewrite {
             self.finish_segment()?;
         }
         let aborted = self.state.producers.apply(header, marker_of(batch));
-        let builder = self.builder()?;
-        builder.push(header, &batch.bytes)?;
-        aborted.into_iter().for_each(|txn| builder.segment.add_aborted(txn));
+        self.builder()?.push(header, &batch.bytes)?;
+        self.index_aborted(header.base_offset..header.next_offset(), aborted)?;
         let epoch = header.partition_leader_epoch;
         if self.epochs.last().is_none_or(|last| last.epoch != epoch) {
             self.epochs.push(EpochEntry { epoch, start_offset: header.base_offset });
         }
         (self.rest.start, self.damaged_from) = (header.next_offset(), None);
+        Ok(())
+    }
+
+    /// Indexes the transactions whose abort markers have these offsets. `found` comes from the producer state.
+    fn index_aborted(&mut self, offsets: Range<Offset>, found: Option<AbortedTxn>) -> io::Result<()> {
+        let mut aborted = Vec::from_iter(found);
+        if let Some(known) = self.known_aborted.as_ref().filter(|_| !self.state.is_complete) {
+            let position = |offset| known.partition_point(|txn| txn.last_offset < offset);
+            aborted = known[position(offsets.start)..position(offsets.end)].to_vec();
+            if found.is_some_and(|found| !aborted.iter().any(|txn| txn.first_offset <= found.first_offset)) {
+                self.known_aborted = None;
+            }
+        }
+        let builder = self.builder()?;
+        aborted.into_iter().for_each(|txn| builder.segment.add_aborted(txn));
         Ok(())
     }
 
@@ -123,6 +143,8 @@ impl SegmentRewrite {
     /// Leaves a range damaged. No reader of the file takes its bytes for a gap.
     pub fn keep_damaged(&mut self, offsets: Range<Offset>) -> io::Result<()> {
         self.close_gap(offsets.start)?;
+        self.state.is_complete = false;
+        self.index_aborted(offsets.clone(), None)?;
         if self.damaged_from.is_some() {
             self.rest.start = offsets.end;
             return Ok(());
@@ -141,8 +163,7 @@ impl SegmentRewrite {
         let builder = self.builder()?;
         builder.push_bytes(&bytes)?;
         builder.segment.health.lock().traits.is_suspect = true;
-        (self.rest.start, self.damaged_from, self.state.is_complete) =
-            (offsets.end, Some(offsets.start), false);
+        (self.rest.start, self.damaged_from) = (offsets.end, Some(offsets.start));
         Ok(())
     }
 
@@ -150,6 +171,8 @@ impl SegmentRewrite {
     /// a producer's next transaction would apply to the earlier records too. `open` has the producer id and first
     /// offset of each transaction that has not ended yet.
     pub fn skip_lost(&mut self, offsets: Range<Offset>, open: &[(i64, Offset)]) -> io::Result<()> {
+        // Without the producer state, the new markers may not match the index.
+        self.known_aborted.take_if(|_| !self.state.is_complete);
         let aborted = self.view.known_aborted(&offsets);
         let knows_outcomes = self.source.aborted_txns().is_ok();
         let outcome = |(id, state): (i64, &ProducerState)| {
@@ -201,7 +224,7 @@ impl SegmentRewrite {
 
     fn finish_segment(&mut self) -> io::Result<()> {
         let Some(builder) = self.current.take() else { return Ok(()) };
-        if !self.state.is_complete {
+        if !self.state.is_complete && self.known_aborted.is_none() {
             builder.segment.health.lock().traits.aborted = AbortedIndex::Invalid;
         }
         // The records of a missing segment are younger than the file before it.

@@ -324,6 +324,9 @@ fn write(
     range: StoredRange,
     is_lost: bool,
 ) -> io::Result<()> {
+    // The size of a missing segment is not known in advance.
+    replica
+        .check_space_for_copy(range.batches.iter().flatten().map(|batch| batch.bytes.len() as u64).sum())?;
     match range.batches {
         Some(batches) => batches.iter().try_for_each(|batch| output.push(batch)),
         None if is_lost => output.skip_lost(at..range.end, &replica.open_transactions()),

@@ -35,22 +35,16 @@ impl<'a> PeerLog<'a> {
 
     /// The beginning of `offsets`. Records of a diverged log count as missing.
     pub async fn read(&mut self, offsets: Range<Offset>) -> Result<StoredRange, RepairError> {
-        let mut range = self.fetch(offsets.clone()).await?;
+        let range = self.fetch(offsets.clone()).await?;
         let is_usable = match self.is_same_log(&range) {
-_ if !range.is_intact => false,
+            _ if !range.is_intact => false,
             Some(is_same) => is_same,
             None if !self.is_last_resort => return Err(RepairError::Unsuitable(self.broker)),
-            // Committed records are the same in all logs, unless an unclean election has replaced them.
-            None if offsets.start < range.decided_end => {
-                range = self.fetch(offsets.start..range.end.min(range.decided_end)).await?;
-                if range.end > range.decided_end {
-return Err(RepairError::Changed);
-}
-true
-            }
+            // Committed records are the same in all logs, unless an unclean election has replaced them. A part of
+            // the offsets is not enough: its epoch would seem to confirm the rest.
             None => {
-                self.has_unverified = true;
-                false
+                self.has_unverified |= offsets.end > range.decided_end;
+                !self.has_unverified
             }
         };
         if !range.is_intact || !is_usable {

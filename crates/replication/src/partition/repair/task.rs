@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep, timeout};
 const MAX_RUNNING_ATTEMPTS: usize = 4;
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
-/// An attempt that fails for lack of space has filled the disk for a moment.
+/// An attempt that fails for lack of space may have written most of a segment.
 const FAILURE_BACKOFF: Duration = Duration::from_secs(5);
 /// A quicker repair disturbs clients less than a new leader does.
 const HAND_OVER_DELAY: Duration = Duration::from_millis(300);
@@ -163,7 +163,8 @@ impl RepairContext {
         // Under another leader, this replica truncates records that nobody else has.
         let high_watermark = replica.published_offsets().high_watermark;
         let is_uncommitted = replica.damaged_ranges().iter().any(|range| range.end > high_watermark);
-        let can_help = is_uncommitted || !matches!(state, RepairState::Lost | RepairState::Waiting(_) | RepairState::Unverified(_));
+        let can_help = is_uncommitted
+            || !matches!(state, RepairState::Lost | RepairState::Waiting(_) | RepairState::Unverified(_));
         let log = FailedLog {
             topic: id.topic,
             partition: id.partition,

@@ -100,10 +100,18 @@ impl Replica {
         &self,
         segment: Range<Offset>,
     ) -> Result<Option<SegmentRewrite>, LogError> {
-        if self.dir.load().space().is_low() {
-            return Err(io::Error::other("the disk is too full for a new copy of the segment").into());
-        }
+        let view = self.reader.view();
+        self.check_space_for_copy(view.size_from(segment.start).saturating_sub(view.size_from(segment.end)))?;
         self.reader.rewrite(segment, self.settings.load().log.clone())
+    }
+
+    /// A repair must not use up the space of other partitions.
+    pub(in crate::partition) fn check_space_for_copy(&self, bytes: u64) -> io::Result<()> {
+        let dir = self.dir.load();
+        if dir.space().is_low() || dir.space().left() < bytes {
+            return Err(io::Error::other("the disk is too full for a new copy of the segment"));
+        }
+        Ok(())
     }
 
     /// Returns `false` if the log has replaced the segment meanwhile. Blocks.

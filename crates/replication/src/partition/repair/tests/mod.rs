@@ -229,11 +229,24 @@ async fn undecided_records_that_only_out_of_sync_replicas_store_are_skipped_only
     damage_the_only_in_sync_replica(&mut all, remove_directory);
     let waiting = [RepairState::Unverified(vec![BrokerId(2), BrokerId(3)])];
     assert_eq!(all.repair().await, waiting);
-    assert_eq!(damaged(&all.0[0]), [(2, 4)]);
+    assert_eq!(damaged(&all.0[0]), [(0, 4)]);
     all.0[0].accept_loss(false);
     assert_eq!(all.repair().await, waiting);
     all.0[0].accept_loss(true);
     assert_eq!(all.repair().await, []);
+}
+
+#[tokio::test]
+async fn several_losses_in_one_segment_do_not_change_the_outcome_of_any_transaction() {
+    for outcome in ["commit", "abort"] {
+        let all = Replicas::with("delete", &format!("a=1 +b=1 {outcome} c=1 +d=1 commit +e=1 abort f=1"));
+        let expected = all.0[0].records().split_off(1);
+        all.0.iter().for_each(|node| [2, 0].into_iter().for_each(|offset| node.flip(offset)));
+        all.repair().await;
+        all.0[0].accept_loss(false);
+        assert_eq!(all.repair().await, []);
+        all.0.iter().for_each(|node| assert_eq!(node.records(), expected, "{outcome}"));
+    }
 }
 
 #[tokio::test]
