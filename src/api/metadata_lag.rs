@@ -44,6 +44,11 @@ pub(super) fn is_becoming_leader(cx: &Context, topic: &TopicLookup<'_>, partitio
     })
 }
 
+/// Whether the partitions of this broker match its newest image.
+pub(super) fn is_reconciled(cx: &Context) -> bool {
+    cx.node.replicas.applied() >= cx.node.metadata.peek().applied.index
+}
+
 /// Waits until the partitions of this broker match its newest image.
 pub(super) async fn reconciled(cx: &Context, arrived: Mono) {
     within_timeout(cx, arrived, cx.reconciled()).await;

@@ -1,6 +1,7 @@
 //! Produce: appends at once, in the order of arrival; then waits for the replicas that `acks` requires.
 
 mod group;
+mod response;
 mod single;
 
 pub(super) use group::serve_group;
@@ -9,35 +10,33 @@ pub(super) use single::{serve_single, serve_singles};
 use super::authorizer::Resource;
 use super::context::{Context, TopicLookup};
 use super::fetch::session::TopicKey;
-use super::leaders::CurrentLeaders;
 use super::metadata::is_internal;
 use super::transactions::{Verification, verify};
 use super::{Api, ApiReply, Handled, metadata_lag};
 use common::seam;
-use common::types::{BrokerId, ErrorCode, LeaderEpoch, Now, ProducerIdAndEpoch, Uuid, Wall, millis};
+use common::types::{ErrorCode, Now, ProducerIdAndEpoch, Uuid, millis};
 use futures_util::future::BoxFuture;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::produce_response::*;
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName, TransactionalId};
 use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;
 use metadata::image::TopicImage;
 use metadata::{MetadataImage, features};
 use replication::partition::replica::{
-    Acks, AppendOutcome, AppendRejected, LeaderAppend, Replica, VerificationGuard,
+    Acks, AppendOutcome, AppendRejected, LeaderAppend, Replica, UnsentAppends, VerificationGuard,
 };
+use response::respond;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::batch::BatchHeader;
 use storage::compress::Codec;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
-use transport::wire::fetch_response::Endpoint;
 
 /// First version that names topics by id.
 const TOPIC_ID_SINCE: i16 = 13;
-/// First version with the current leader in the response (KIP-951).
-const LEADER_SINCE: i16 = 10;
 /// First version with TRANSACTION_ABORTABLE (KIP-890).
 const ABORTABLE_SINCE: i16 = 11;
 /// First version in which the partition leader adds the partition to the transaction (KIP-890).
@@ -71,6 +70,7 @@ impl Api for ProduceRequest {
         for topic in self.topic_data {
             topics.push(append_topic(&cx, &image, topic, shared, &mut slice).await);
         }
+        drop(slice);
         Ok(reply(cx, topics, acks, timeout_ms).await)
     }
 }
@@ -174,15 +174,31 @@ impl TopicOutcome {
 
 /// The time for which a request has used its thread. Batches are validated record by record, and decompression can make
 /// them a thousand times as large.
-struct TimeSlice(Instant);
+struct TimeSlice {
+    begun: Instant,
+    unsent: UnsentAppends,
+}
 
 impl TimeSlice {
     fn begin() -> TimeSlice {
-        TimeSlice(Instant::now())
+        TimeSlice { begun: Instant::now(), unsent: UnsentAppends::default() }
+    }
+
+    /// Awaits `step`. If it has to wait, the earlier appends are sent first.
+    async fn run<F: Future>(&mut self, mut step: Pin<&mut F>) -> F::Output {
+        poll_fn(|task| {
+            let polled = step.as_mut().poll(task);
+            if polled.is_pending() {
+                self.unsent.send();
+            }
+            polled
+        })
+        .await
     }
 
     async fn yield_if_used_up(&mut self) {
-        if self.0.elapsed() >= YIELD_INTERVAL {
+        if self.begun.elapsed() >= YIELD_INTERVAL {
+            self.unsent.send();
             tokio::task::yield_now().await;
             *self = TimeSlice::begin();
         }
@@ -193,21 +209,16 @@ async fn append_topic(
     cx: &Context,
     image: &MetadataImage,
     topic: TopicProduceData,
-    SharedFields { acks, id, now }: SharedFields<'_>,
+    shared: SharedFields<'_>,
     slice: &mut TimeSlice,
 ) -> TopicOutcome {
-    let found = find_topic(cx, image, &topic, &topic.partition_data, now).await;
-    let mut outcome = TopicOutcome { name: topic.name, id: topic.topic_id, partitions: vec![] };
+    let found = slice.run(pin!(find_topic(cx, image, &topic, &topic.partition_data, shared.now))).await;
+    let mut partitions = Vec::with_capacity(topic.partition_data.len());
     for partition in topic.partition_data {
-        let index = partition.index;
-        let appended = match acks {
-            Ok(acks) => append(cx, &found, partition, acks, id, now).await,
-            Err(code) => Err(code.into()),
-        };
-        outcome.partitions.push((index, appended));
+        partitions.push((partition.index, append(cx, &found, partition, shared, slice).await));
         slice.yield_if_used_up().await;
     }
-    outcome
+    TopicOutcome { name: topic.name, id: topic.topic_id, partitions }
 }
 
 /// The topic that a client writes to. If the client's metadata is newer than this broker's, it is awaited.
@@ -229,7 +240,9 @@ async fn find_topic(
         refreshed = metadata_lag::refreshed_image(cx, now.mono).await;
         found = writable(cx, &refreshed, &key);
     }
-    if partitions.iter().any(|partition| metadata_lag::is_becoming_leader(cx, &found, partition.index)) {
+    if !metadata_lag::is_reconciled(cx)
+        && partitions.iter().any(|partition| metadata_lag::is_becoming_leader(cx, &found, partition.index))
+    {
         metadata_lag::reconciled(cx, now.mono).await;
     }
     found.cloned()
@@ -258,25 +271,27 @@ async fn append(
     cx: &Context,
     topic: &Result<Arc<TopicImage>, ErrorCode>,
     partition: PartitionProduceData,
-    acks: Option<Acks>,
-    id: Option<&TransactionalId>,
-    now: Now,
+    SharedFields { acks, id, now }: SharedFields<'_>,
+    slice: &mut TimeSlice,
 ) -> Result<AppendOutcome, AppendRejected> {
-    let (replica, acks) = find_replica(cx, topic, partition.index, acks)?;
+    let (replica, acks) = find_replica(cx, topic, partition.index, acks?)?;
     let records = partition.records.unwrap_or_default();
     check_codec(cx, &records)?;
     let guard = match id {
         // Boxed, because other requests need no memory for it.
-        Some(id) => Box::pin(verified(cx, &replica, id, &records)).await?,
+        Some(id) => slice.run(Box::pin(verified(cx, &replica, id, &records)).as_mut()).await?,
         None => None,
     };
     if !is_expensive(&records) {
-        return replica.append_verified(LeaderAppend { records, acks }, guard, now);
+        return replica.append_verified(LeaderAppend { records, acks }, guard, now, &mut slice.unsent);
     }
+    slice.unsent.send();
     // The semaphore is never closed.
     let _permit = OFFLOADED.acquire().await;
     let appending = seam::blocking(move || {
-        seam::catch_panic(|| replica.append_verified(LeaderAppend { records, acks }, guard, now))
+        seam::catch_panic(|| {
+            replica.append_verified(LeaderAppend { records, acks }, guard, now, &mut UnsentAppends::default())
+        })
     });
     appending.await.ok().flatten().unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()))
 }
@@ -348,87 +363,19 @@ fn wait(
     timeout: Duration,
 ) -> BoxFuture<'static, ProduceResponse> {
     Box::pin(async move {
-        let deadline = Instant::now() + timeout;
+        let mut deadline = pin!(tokio::time::sleep(timeout));
         for (_, outcome) in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
             let Ok(appended) = outcome else { continue };
             let Some(pending) = appended.pending.take() else { continue };
-            let waited = tokio::time::timeout_at(deadline, pending).await;
-            if let Err(code) = waited.unwrap_or_else(|_| Err(appended.timed_out())) {
+            let waited = tokio::select! {
+                biased;
+                waited = pending => waited,
+                () = &mut deadline => Err(appended.timed_out()),
+            };
+            if let Err(code) = waited {
                 *outcome = Err(code.into());
             }
         }
         respond(&cx, topics)
     })
-}
-
-fn respond(cx: &Context, topics: Vec<TopicOutcome>) -> ProduceResponse {
-    let image = cx.image();
-    let mut leaders = CurrentLeaders::default();
-    let topics = topics.into_iter().map(|topic| {
-        let key = topic.key();
-        let partitions = topic.partitions.into_iter().map(|(index, outcome)| {
-            let leader = if needs_leader(cx.version(), &outcome) {
-                leaders.hint(cx, &image, &key, index)
-            } else {
-                None
-            };
-            partition_response(index, outcome, leader)
-        });
-        let partitions = partitions.collect();
-        let response = TopicProduceResponse::default().with_partition_responses(partitions);
-        if cx.version() >= TOPIC_ID_SINCE {
-            response.with_topic_id(topic.id)
-        } else {
-            response.with_name(topic.name)
-        }
-    });
-    let topics = topics.collect();
-    let endpoints = leaders.endpoints.into_iter().map(endpoint).collect();
-    ProduceResponse::default().with_responses(topics).with_node_endpoints(endpoints)
-}
-
-fn needs_leader(version: i16, outcome: &Result<AppendOutcome, AppendRejected>) -> bool {
-    let is_not_leader = |rejected: &AppendRejected| rejected.code == ErrorCode::NotLeaderOrFollower;
-    outcome.as_ref().is_err_and(is_not_leader) && version >= LEADER_SINCE
-}
-
-fn endpoint(leader: Endpoint) -> NodeEndpoint {
-    NodeEndpoint::default()
-        .with_node_id(leader.node.into())
-        .with_host(leader.host)
-        .with_port(leader.port)
-        .with_rack(leader.rack)
-}
-
-fn partition_response(
-    index: i32,
-    outcome: Result<AppendOutcome, AppendRejected>,
-    leader: Option<(BrokerId, LeaderEpoch)>,
-) -> PartitionProduceResponse {
-    let response = PartitionProduceResponse::default().with_index(index);
-    let response = match outcome {
-        Ok(appended) => response
-            .with_base_offset(appended.base_offset)
-            .with_log_append_time_ms(appended.log_append_time.map_or(-1, Wall::unix_ms))
-            .with_log_start_offset(appended.log_start),
-        Err(rejected) => with_error(response.with_base_offset(-1), rejected),
-    };
-    match leader {
-        Some((id, epoch)) => response.with_current_leader(
-            LeaderIdAndEpoch::default().with_leader_id(id.0.into()).with_leader_epoch(epoch.0),
-        ),
-        None => response,
-    }
-}
-
-fn with_error(response: PartitionProduceResponse, rejected: AppendRejected) -> PartitionProduceResponse {
-    let record_error = |(index, message): (i32, String)| {
-        BatchIndexAndErrorMessage::default()
-            .with_batch_index(index)
-            .with_batch_index_error_message(Some(StrBytes::from_string(message)))
-    };
-    response
-        .with_error_code(rejected.code.code())
-        .with_record_errors(rejected.records.into_iter().map(record_error).collect())
-        .with_error_message(rejected.message.map(StrBytes::from_string))
 }

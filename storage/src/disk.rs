@@ -137,6 +137,11 @@ pub trait File: Send + Sync + Debug {
         None
     }
 
+    /// Whether the content occupies one of the few buffers for direct reads.
+    fn holds_read_buffer(&self) -> bool {
+        false
+    }
+
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }

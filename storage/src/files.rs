@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::disk::{Disk, File, Open, out_of_descriptors};
+use crate::segment::tail::TailBudget;
 use crate::sync::Mutex;
 
 /// Open files by path. The least recently used are closed first. A file that is still in use stays valid after its
@@ -17,6 +18,7 @@ pub struct FileCache {
     /// Maximum number of files.
     capacity: usize,
     state: Mutex<State>,
+    pub(crate) tail_budget: TailBudget,
 }
 
 #[derive(Debug, Default)]
@@ -39,7 +41,12 @@ struct Slot {
 impl FileCache {
     /// A cache of at most `capacity` files (at least one) over `disk`.
     pub fn new(disk: Arc<dyn Disk>, capacity: usize) -> FileCache {
-        FileCache { disk, capacity: capacity.max(1), state: Mutex::default() }
+        FileCache {
+            disk,
+            capacity: capacity.max(1),
+            state: Mutex::default(),
+            tail_budget: TailBudget::default(),
+        }
     }
 
     pub fn disk(&self) -> &Arc<dyn Disk> {

@@ -12,6 +12,7 @@ pub(crate) mod names;
 pub(crate) mod recent;
 pub(crate) mod scan;
 pub(crate) mod slot;
+pub(crate) mod tail;
 pub(crate) mod verify;
 pub(crate) mod window;
 
@@ -31,6 +32,7 @@ use health::{AbortedIndex, Health, Traits};
 use names::{LOG, OFFSET_INDEX, TIME_INDEX, TXN_INDEX, file_name};
 use recent::Recent;
 use slot::IndexSlot;
+use tail::TailCache;
 
 /// The batches from `base_offset` up to the next segment. Written bytes of the `.log` file never change while the
 /// segment exists.
@@ -52,6 +54,7 @@ pub struct Segment {
     opened: Mutex<Option<Weak<dyn File>>>,
     /// Positions of the most recent batches.
     pub(crate) recent: Recent,
+    pub(crate) tail: TailCache,
     pub(crate) health: Mutex<Health>,
 }
 
@@ -91,6 +94,7 @@ impl Segment {
             latest: Mutex::default(),
             opened: Mutex::new(None),
             recent: Recent::default(),
+            tail: TailCache::default(),
             health: Mutex::new(Health::unverified(len)),
         }
     }
@@ -119,6 +123,7 @@ impl Segment {
         (latest.entry, latest.resets) = (None, latest.resets.wrapping_add(1));
         drop(latest);
         self.recent.clear();
+        self.tail.clear();
     }
 
     pub(crate) fn dir(&self) -> &Arc<Directory> {
@@ -269,6 +274,7 @@ impl Segment {
         self.times.release();
         self.aborted.release();
         self.recent.clear();
+        self.tail.clear();
     }
 
     /// The modification time of the log file.

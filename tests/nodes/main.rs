@@ -25,6 +25,7 @@ mod every_version;
 mod exactly_once;
 mod exit_status;
 mod feature_levels;
+mod fetch_sessions;
 mod full_answers;
 mod full_disk;
 mod full_queue;

@@ -2,6 +2,8 @@
 //! for changes (`partition::changes`).
 
 mod read_results;
+mod reader;
+mod request;
 pub mod session;
 mod stream;
 
@@ -12,20 +14,16 @@ use super::{Api, ApiReply, Handled, reply};
 use common::metrics::{REQUESTS, RequestKind, RequestTimer};
 use common::quota::QuotaBucket;
 use common::seam;
-use common::types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Uuid};
+use common::types::{ErrorCode, Uuid};
 use futures_util::FutureExt;
-use indexmap::IndexMap;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::{FetchRequest, FetchResponse, TopicName};
-use kafka_protocol::protocol::StrBytes;
-use metadata::controller::topic_name_error;
-use read_results::{ReadResults, Reader};
+use kafka_protocol::messages::{FetchRequest, FetchResponse};
+use read_results::ReadResults;
+use reader::Reader;
 use replication::partition::changes::{ChangeNotifier, Interest};
-use replication::partition::follower_changes::FollowerProcess;
-use replication::partition::replica::Isolation;
-use session::{
-    FetchSession, PartitionKey, PartitionRequest, RequestedPartition, SessionMode, SessionRequest, TopicKey,
-};
+use replication::partition::session_changes::FollowerProcess;
+use request::{TOPIC_ID_VERSION, partitions_to_read, reader, session_request, take_invalid_topics};
+use session::{FetchSession, PartitionKey, ReadConditions, RequestedPartition, SessionMode};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,16 +33,6 @@ use tokio::time::Instant;
 use transport::wire::fetch_response::{FetchReply, PartitionReply, TopicReply};
 use transport::wire::response::{Outgoing, ResponseFrame};
 
-/// First version with fetch sessions (KIP-227).
-const SESSION_VERSION: i16 = 7;
-/// First version in which a consumer sends its rack, and may be sent to a replica nearby (KIP-392).
-const RACK_VERSION: i16 = 11;
-/// First version that names topics by id.
-const TOPIC_ID_VERSION: i16 = 13;
-/// First version in which a follower sends its broker epoch (KIP-903).
-const REPLICA_STATE_VERSION: i16 = 15;
-
-const NO_SESSION_EPOCH: i32 = -1;
 /// The epoch of a request for a new session. Requests within a session have higher ones.
 const FIRST_EPOCH: i32 = 0;
 /// The memory budget does not count waiting fetches. A consumer's fetch of more partitions stays charged while it
@@ -58,11 +46,7 @@ impl Api for FetchRequest {
         let invalid_topics =
             if cx.version() < TOPIC_ID_VERSION { take_invalid_topics(&mut self) } else { vec![] };
         let reader = reader(&self, &cx);
-        let quota = if reader.is_consumer() {
-            cx.limits().and_then(|limits| limits.consumed_bytes.clone())
-        } else {
-            None
-        };
+        let quota = consumer_quota(&cx, reader);
         let is_throttled = quota.as_ref().is_some_and(|quota| quota.is_exhausted());
         if is_throttled && self.session_epoch <= FIRST_EPOCH {
             // The client asks for a session again after the wait.
@@ -95,14 +79,19 @@ impl Api for FetchRequest {
         let has_rack = reader.is_consumer()
             && !self.rack_id.is_empty()
             && cx.node.config.fetch.redirects_to_nearest_replica();
+        let rack = has_rack.then(|| Arc::from(&*self.rack_id));
+        if let Some(session) = mode.session().filter(|_| reader.is_consumer()) {
+            session.lock().set_conditions(read_conditions(&cx, reader, rack.clone()));
+        }
         let fetch = Fetch {
-            rack: has_rack.then(|| Arc::from(&*self.rack_id)),
+            rack,
+            epoch: request.epoch,
             partitions: if is_throttled { vec![] } else { partitions_to_read(request, &mode) },
             mode,
             reader,
             invalid_topics,
             // A response never has more than max_bytes.
-            min_bytes: (self.min_bytes.max(0) as usize).min(max_bytes),
+            min_bytes: if is_throttled { 0 } else { (self.min_bytes.max(0) as usize).min(max_bytes) },
             max_bytes,
             quota,
         };
@@ -119,6 +108,19 @@ impl Api for FetchRequest {
         let partitions = if reader.is_consumer() { fetch.partitions.len() } else { 0 };
         let wait = |max_wait| fetch.wait(cx.parked(), results, max_wait);
         Ok(ApiReply::Encoded(respond_later(timer, partitions, max_wait, wait).await))
+    }
+}
+
+fn consumer_quota(cx: &Context, reader: Reader) -> Option<Arc<QuotaBucket>> {
+    if reader.is_consumer() { cx.limits()?.consumed_bytes.clone() } else { None }
+}
+
+fn read_conditions(cx: &Context, reader: Reader, rack: Option<Arc<str>>) -> ReadConditions {
+    ReadConditions {
+        metadata_index: cx.node.metadata.peek().applied.index,
+        connection: cx.peer.id,
+        reader,
+        rack,
     }
 }
 
@@ -141,13 +143,6 @@ where
     Outgoing::Later(Box::pin(wait(max_wait).inspect(move |_| timer.answered())))
 }
 
-/// Removes topics with invalid names from the request. Sessions do not store them: the names may be long, and are
-/// compared for each partition.
-fn take_invalid_topics(request: &mut FetchRequest) -> Vec<FetchTopic> {
-    request.forgotten_topics_data.retain(|topic| topic_name_error(&topic.topic).is_none());
-    request.topics.extract_if(.., |topic| topic_name_error(&topic.topic).is_some()).collect()
-}
-
 fn unknown_topic(topic: &FetchTopic) -> TopicReply {
     let partition = |partition: &FetchPartition| PartitionReply {
         index: partition.partition,
@@ -161,6 +156,8 @@ fn unknown_topic(topic: &FetchTopic) -> TopicReply {
 /// A fetch in progress.
 struct Fetch {
     mode: SessionMode,
+    /// The session epoch of the request.
+    epoch: i32,
     /// In the order of the read results. Partitions that change during the wait are appended.
     partitions: Vec<RequestedPartition>,
     reader: Reader,
@@ -177,7 +174,7 @@ struct Fetch {
 impl Fetch {
     fn read(&self, cx: &Context) -> ReadResults {
         let image = cx.image();
-        let mut results = ReadResults::new(self.max_bytes, self.rack.clone());
+        let mut results = ReadResults::new(self.partitions.len(), self.max_bytes, self.rack.clone());
         for (nth, RequestedPartition { key, request, .. }) in self.partitions.iter().enumerate() {
             results.read(cx, &image, key, *request, self.reader);
             if has_refused_read() {
@@ -189,21 +186,13 @@ impl Fetch {
     }
 
     fn is_complete(&self, results: &ReadResults) -> bool {
-        let is_empty = self.partitions.is_empty() && self.tracked_session().is_none();
+        let is_empty = self.partitions.is_empty() && self.mode.session().is_none();
         is_empty || !self.invalid_topics.is_empty() || results.is_complete(self.min_bytes)
-    }
-
-    /// The session, if it tracks changes.
-    fn tracked_session(&self) -> Option<&Arc<Mutex<FetchSession>>> {
-        let (SessionMode::Full(session) | SessionMode::Incremental(session)) = &self.mode else {
-            return None;
-        };
-        session.lock().changes().is_some().then_some(session)
     }
 
     async fn wait(mut self, cx: Context, mut results: ReadResults, max_wait: Duration) -> ResponseFrame {
         let deadline = Instant::now() + max_wait;
-        match self.tracked_session().cloned() {
+        match self.mode.session().cloned() {
             Some(session) => self.wait_for_session(&session, &cx, &mut results, deadline).await,
             None => self.wait_for_partitions(&cx, &mut results, deadline).await,
         }
@@ -229,8 +218,7 @@ impl Fetch {
         }
     }
 
-    /// Uses the subscriptions of a follower's session, which outlast the request. Any partition of the session may
-    /// change.
+    /// Uses the subscriptions of the session, which outlast the request. Any partition of the session may change.
     async fn wait_for_session(
         &mut self,
         session: &Mutex<FetchSession>,
@@ -238,7 +226,8 @@ impl Fetch {
         results: &mut ReadResults,
         deadline: Instant,
     ) {
-        let Some(notifier) = session.lock().changes().map(|changes| changes.notifier().clone()) else {
+        let Some(notifier) = session.lock().changes_for(self.epoch).map(|changes| changes.notifier().clone())
+        else {
             return;
         };
         let positions = self.partitions.iter().enumerate().map(|(nth, partition)| (partition.number, nth));
@@ -246,7 +235,7 @@ impl Fetch {
         let mut is_timed_out = false;
         while !is_timed_out && !self.is_complete(results) {
             is_timed_out = tokio::time::timeout_at(deadline, notifier.changed()).await.is_err();
-            let Some(changed) = session.lock().take_changed() else { return };
+            let Some(changed) = session.lock().take_changed(self.epoch) else { return };
             let image = cx.image();
             for partition in changed {
                 let nth = *positions.entry(partition.number).or_insert(self.partitions.len());
@@ -261,14 +250,26 @@ impl Fetch {
         }
     }
 
-    /// Records a follower's read in its session, so that an idle partition is not read again.
+    /// Records a read in its session, so that an idle partition is not read again.
     fn track(&self, cx: &Context, results: &mut ReadResults, nth: usize) {
-        if self.reader.is_consumer() {
-            return;
+        if !self.reader.is_consumer() {
+            self.track_follower(cx, results, nth);
+        } else if let Some(session) = self.mode.session()
+            && let Some(changes) = session.lock().changes_for(self.epoch)
+        {
+            results.watch(nth, changes, self.partitions[nth].number, self.min_bytes);
         }
-        let (SessionMode::Full(session) | SessionMode::Incremental(session)) = &self.mode else {
-            return results.mark_dirty(nth);
-        };
+    }
+
+    /// A consumer's partition becomes idle only with the response that reports its offsets.
+    fn set_idle(&self, session: &mut FetchSession, results: &ReadResults) {
+        let Some(changes) = session.changes_for(self.epoch) else { return };
+        let idle = self.partitions.iter().enumerate().filter(|(nth, _)| results.is_idle(*nth));
+        idle.for_each(|(_, partition)| changes.set_idle(partition.number));
+    }
+
+    fn track_follower(&self, cx: &Context, results: &mut ReadResults, nth: usize) {
+        let Some(session) = self.mode.session() else { return results.mark_dirty(nth) };
         let mut session = session.lock();
         let RequestedPartition { number, key, .. } = &self.partitions[nth];
         let Some(changes) = session.changes_of(*number, key) else { return results.mark_dirty(nth) };
@@ -301,16 +302,13 @@ impl Fetch {
         if !self.reader.is_consumer() {
             cx.node.replicas.throttles().leader.take(results.throttled_bytes(), cx.now().mono);
         }
-        let session_id = match &self.mode {
-            SessionMode::Sessionless => 0,
-            SessionMode::Full(session) | SessionMode::Incremental(session) => session.lock().id(),
-        };
         results.count(self.reader);
         let endpoints = results.take_endpoints();
-        let mut topics = match &self.mode {
-            SessionMode::Sessionless => results.into_topics(|_, _| true),
-            SessionMode::Full(session) | SessionMode::Incremental(session) => {
-                results.into_topics(|key, reply| record_sent(&mut session.lock(), key, reply))
+        let (session_id, mut topics) = match self.mode.session().map(|session| session.lock()) {
+            None => (0, results.into_topics(|_, _| true)),
+            Some(mut session) => {
+                self.set_idle(&mut session, &results);
+                (session.id(), results.into_topics(|key, reply| record_sent(&mut session, key, reply)))
             }
         };
         topics.extend(self.invalid_topics.iter().map(unknown_topic));
@@ -354,76 +352,4 @@ fn encode(cx: &Context, reply: FetchReply) -> ResponseFrame {
     partitions.for_each(|partition| cx.timer.count_error(partition.error));
     let Envelope { correlation_id, version } = cx.envelope();
     reply.encode(correlation_id, version)
-}
-
-/// The partitions of the session or, without one, of the request. If a request repeats a partition, its last entry
-/// counts.
-fn partitions_to_read(request: SessionRequest, mode: &SessionMode) -> Vec<RequestedPartition> {
-    match mode {
-        SessionMode::Full(session) | SessionMode::Incremental(session) => session.lock().partitions_to_read(),
-        SessionMode::Sessionless if request.partitions.len() > 1 => {
-            let partitions = request.partitions.into_iter();
-            let unique: IndexMap<_, _> =
-                partitions.map(|partition| (partition.key, partition.request)).collect();
-            unique.into_iter().enumerate().map(numbered).collect()
-        }
-        SessionMode::Sessionless => request.partitions,
-    }
-}
-
-fn numbered((number, (key, request)): (usize, (PartitionKey, PartitionRequest))) -> RequestedPartition {
-    RequestedPartition { number, key, request }
-}
-
-fn reader(request: &FetchRequest, cx: &Context) -> Reader {
-    let version = cx.version();
-    let (id, broker_epoch) = match &request.replica_state {
-        state if version >= REPLICA_STATE_VERSION => (state.replica_id, BrokerEpoch(state.replica_epoch)),
-        _ => (request.replica_id, BrokerEpoch::NONE),
-    };
-    match BrokerId(id.0).known() {
-        Some(id) => Reader::Follower { id, broker_epoch, is_broker: cx.node.is_broker(&cx.peer) },
-        None => Reader::Consumer {
-            isolation: Isolation::from_wire(request.isolation_level),
-            may_follow: version >= RACK_VERSION,
-        },
-    }
-}
-
-fn session_request(request: &FetchRequest, version: i16) -> SessionRequest {
-    let by_id = version >= TOPIC_ID_VERSION;
-    let partitions = request.topics.iter().flat_map(|topic| {
-        let key = topic_key(by_id, &topic.topic, topic.topic_id);
-        topic.partitions.iter().map(move |partition| {
-            let request = PartitionRequest {
-                fetch_offset: partition.fetch_offset,
-                max_bytes: partition.partition_max_bytes,
-                current_leader_epoch: LeaderEpoch(partition.current_leader_epoch),
-                last_fetched_epoch: LeaderEpoch(partition.last_fetched_epoch),
-                log_start: partition.log_start_offset,
-            };
-            ((key.clone(), partition.partition), request)
-        })
-    });
-    let forgotten = request.forgotten_topics_data.iter().flat_map(|topic| {
-        let key = topic_key(by_id, &topic.topic, topic.topic_id);
-        topic.partitions.iter().map(move |partition| (key.clone(), *partition))
-    });
-    SessionRequest {
-        session_id: request.session_id,
-        epoch: if version >= SESSION_VERSION { request.session_epoch } else { NO_SESSION_EPOCH },
-        by_id,
-        follower: None,
-        partitions: partitions.enumerate().map(numbered).collect(),
-        forgotten: forgotten.collect(),
-    }
-}
-
-fn topic_key(by_id: bool, name: &TopicName, id: Uuid) -> TopicKey {
-    if by_id {
-        TopicKey::Id(id)
-    } else {
-        // A copy: sessions and waiting fetches must not keep the request's frame in memory.
-        TopicKey::Name(TopicName(StrBytes::from_string(name.to_string())))
-    }
 }

@@ -1,18 +1,15 @@
 //! The results of a fetch: one partition after another is read, until the response has `max_bytes`.
 
+use super::reader::{Reader, nearby_followers, read_as_follower, topic};
 use super::session::{PartitionKey, PartitionRequest, SentOffsets, TopicKey};
 use crate::api::context::Context;
 use crate::api::leaders::CurrentLeaders;
 use common::metrics::TopicCount;
-use common::types::{BrokerEpoch, BrokerId, ErrorCode, Offset};
+use common::types::{BrokerId, ErrorCode, Offset};
 use metadata::MetadataImage;
-use metadata::change::Operation;
-use metadata::image::TopicImage;
 use replication::partition::changes::{ChangeNotifier, Interest, PartitionOffsets, Subscription};
-use replication::partition::follower_changes::FollowerChanges;
-use replication::partition::replica::{
-    ConsumerRead, FollowerRead, FollowerReadResult, Isolation, ReadRecords, Replica,
-};
+use replication::partition::replica::{ConsumerRead, FollowerRead, ReadRecords, Replica};
+use replication::partition::session_changes::SessionChanges;
 use std::sync::Arc;
 use storage::log::ReadEnd;
 use transport::wire::fetch_response::{Endpoint, PartitionReply, TopicReply};
@@ -22,28 +19,6 @@ use transport::wire::response::ResponseChunk;
 const CURRENT_LEADER_VERSION: i16 = 16;
 /// A response is full with this many partitions that were read past the page cache. Each holds a pooled buffer.
 const MAX_LOADED_PARTITIONS: usize = 4;
-
-/// The sender of a fetch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Reader {
-    Consumer {
-        isolation: Isolation,
-        /// The client supports reads from followers (KIP-392).
-        may_follow: bool,
-    },
-    Follower {
-        id: BrokerId,
-        broker_epoch: BrokerEpoch,
-        /// The client is a broker. Other clients may not read as followers.
-        is_broker: bool,
-    },
-}
-
-impl Reader {
-    pub fn is_consumer(&self) -> bool {
-        matches!(self, Reader::Consumer { .. })
-    }
-}
 
 pub(super) struct ReadResults {
     /// Limit for the records of the response. The first batch is returned whatever its size (KIP-74).
@@ -78,14 +53,12 @@ struct ReadResult {
     /// The response must not wait: the client needs this reply, or more records are in the next segment, which waiting
     /// does not add.
     is_urgent: bool,
+    /// A consumer is at the end of the partition, and only a change of its offsets can alter the reply.
+    is_idle: bool,
+    /// The records occupy a buffer for direct reads.
+    is_loaded: bool,
     /// The replica and the offsets under which it was read. `None` after an error.
     source: Option<(Arc<Replica>, PartitionOffsets)>,
-}
-
-impl ReadResult {
-    fn is_loaded(&self) -> bool {
-        matches!(self.reply.records.first(), Some(ResponseChunk::Bytes(_)))
-    }
 }
 
 impl Totals {
@@ -93,22 +66,29 @@ impl Totals {
         self.bytes += result.bytes;
         self.readable += result.readable;
         self.urgent += usize::from(result.is_urgent);
-        self.loaded += usize::from(result.is_loaded());
+        self.loaded += usize::from(result.is_loaded);
     }
 
     fn remove(&mut self, result: &ReadResult) {
         self.bytes -= result.bytes;
         self.readable -= result.readable;
         self.urgent -= usize::from(result.is_urgent);
-        self.loaded -= usize::from(result.is_loaded());
+        self.loaded -= usize::from(result.is_loaded);
     }
 }
 
 impl ReadResults {
-    pub fn new(max_bytes: usize, rack: Option<Arc<str>>) -> ReadResults {
+    pub fn new(partitions: usize, max_bytes: usize, rack: Option<Arc<str>>) -> ReadResults {
         let totals = Totals::default();
         let leaders = CurrentLeaders::default();
-        ReadResults { max_bytes, rack, totals, leaders, partitions: vec![], failures: vec![] }
+        ReadResults {
+            max_bytes,
+            rack,
+            totals,
+            leaders,
+            partitions: Vec::with_capacity(partitions),
+            failures: vec![],
+        }
     }
 
     /// Whether to respond at once.
@@ -189,11 +169,24 @@ impl ReadResults {
     }
 
     /// Records the read of the nth partition in a follower's session, where it has `number`.
-    pub fn track(&self, nth: usize, changes: &mut FollowerChanges, number: usize, interest: Interest) {
+    pub fn track(&self, nth: usize, changes: &mut SessionChanges, number: usize, interest: Interest) {
         let ReadResult { source, bytes, is_urgent, .. } = &self.partitions[nth];
         if let Some((replica, offsets)) = source {
-            changes.record_read(number, replica, offsets, interest, *bytes == 0 && !is_urgent);
+            changes.record_follower_read(number, replica, offsets, interest, *bytes == 0 && !is_urgent);
         }
+    }
+
+    /// Subscribes a consumer's session to the nth partition, unless the next request reads it anyway.
+    pub fn watch(&self, nth: usize, changes: &mut SessionChanges, number: usize, min_bytes: usize) {
+        if let Some((replica, seen)) = &self.partitions[nth].source
+            && (self.is_idle(nth) || !self.is_complete(min_bytes))
+        {
+            changes.watch_for_consumer(number, replica, seen);
+        }
+    }
+
+    pub fn is_idle(&self, nth: usize) -> bool {
+        self.partitions[nth].is_idle
     }
 
     /// Marks the nth partition dirty after a follower's read outside its session. This may be a delayed request with an
@@ -218,8 +211,10 @@ impl ReadResults {
             Ok(replica) => replica,
             Err(code) => return self.failed(cx, image, key, code, None),
         };
-        let preferred =
-            self.rack.as_ref().and_then(|rack| preferred_replica(cx, image, &replica, request, rack));
+        let nearby = self.rack.as_ref().and_then(|rack| nearby_followers(cx, image, &replica, rack));
+        let preferred = nearby.as_ref().and_then(|nearby| {
+            replica.preferred_read_replica(request.fetch_offset, |id| nearby.contains(&id))
+        });
         let at_least_one = self.totals.bytes == 0;
         let found = match reader {
             _ if preferred.is_some() => replica.redirect(request.into()),
@@ -246,10 +241,19 @@ impl ReadResults {
         };
         match found {
             Ok(found) => {
+                let is_at_end = matches!(reader, Reader::Consumer { isolation, .. } if request.fetch_offset == found.seen.readable_end(isolation));
                 let mut result = result_of(key, replica, found, max_bytes);
+                // A follower can become the preferred replica while the offsets stay the same.
+                result.is_idle = is_at_end && !result.is_urgent && nearby.is_none();
                 result.is_urgent |= preferred.is_some();
                 result.reply.preferred_read_replica = preferred.unwrap_or(BrokerId::NONE).0;
                 result
+            }
+            // A former leader goes on serving clients that send no leader epoch.
+            Err(ErrorCode::KafkaStorageError)
+                if replica.published_offsets().follows && replica.needs_repair() =>
+            {
+                self.failed(cx, image, key, ErrorCode::NotLeaderOrFollower, None)
             }
             Err(code) => {
                 self.failures.push(replica.clone());
@@ -276,7 +280,16 @@ impl ReadResults {
             current_leader: current_leader.map(|(id, epoch)| (id.0, epoch.0)),
             ..PartitionReply::default()
         };
-        ReadResult { key: key.clone(), reply, bytes: 0, readable: 0, is_urgent: true, source: None }
+        ReadResult {
+            key: key.clone(),
+            reply,
+            bytes: 0,
+            readable: 0,
+            is_urgent: true,
+            is_idle: false,
+            is_loaded: false,
+            source: None,
+        }
     }
 
     /// Bytes of records from throttled replicas.
@@ -296,7 +309,7 @@ impl ReadResults {
     /// The topics of the response. `is_sent` selects their partitions, and may change a reply.
     pub fn into_topics(
         self,
-        is_sent: impl Fn(&PartitionKey, &mut PartitionReply) -> bool,
+        mut is_sent: impl FnMut(&PartitionKey, &mut PartitionReply) -> bool,
     ) -> Vec<TopicReply> {
         let mut topics: Vec<TopicReply> = vec![];
         let mut last: Option<TopicKey> = None;
@@ -318,6 +331,7 @@ impl ReadResults {
 
 fn result_of(key: &PartitionKey, replica: Arc<Replica>, found: ReadRecords, max_bytes: usize) -> ReadResult {
     let is_urgent = found.diverging_epoch.is_some() || found.stop == ReadEnd::Segment;
+    let is_loaded = found.slices.iter().any(|slice| slice.file.holds_read_buffer());
     let cut_off = if found.stop == ReadEnd::Bytes { max_bytes } else { 0 };
     let reply = PartitionReply {
         index: key.1,
@@ -331,56 +345,16 @@ fn result_of(key: &PartitionKey, replica: Arc<Replica>, found: ReadRecords, max_
     };
     let bytes = reply.records.iter().map(ResponseChunk::len).sum::<usize>();
     let source = Some((replica, found.seen));
-    ReadResult { key: key.clone(), reply, bytes, readable: bytes.max(cut_off), is_urgent, source }
-}
-
-/// The topic, if the reader may read it. A follower's fetch offset acknowledges records, so that only a broker may send
-/// one.
-fn topic<'a>(
-    cx: &Context,
-    image: &'a MetadataImage,
-    key: &TopicKey,
-    reader: Reader,
-) -> Result<&'a Arc<TopicImage>, ErrorCode> {
-    match (reader, key) {
-        (Reader::Consumer { .. }, _) => cx.topic(image, key, Operation::Read),
-        (Reader::Follower { is_broker: false, .. }, _) => Err(ErrorCode::TopicAuthorizationFailed),
-        (_, TopicKey::Name(name)) => image.topics.by_name(name).ok_or(ErrorCode::UnknownTopicOrPartition),
-        (_, TopicKey::Id(id)) => image.topics.by_id(*id).ok_or(ErrorCode::UnknownTopicId),
+    ReadResult {
+        key: key.clone(),
+        reply,
+        bytes,
+        readable: bytes.max(cut_off),
+        is_urgent,
+        is_idle: false,
+        is_loaded,
+        source,
     }
-}
-
-/// Reads for a follower, and proposes the resulting ISR change.
-fn read_as_follower(
-    cx: &Context,
-    replica: &Arc<Replica>,
-    read: FollowerRead,
-) -> Result<ReadRecords, ErrorCode> {
-    let FollowerReadResult { found, isr_change } = replica.read_as_follower(read, cx.now().mono);
-    if let Some(change) = isr_change {
-        cx.node.isr.propose(replica.clone(), change);
-    }
-    found
-}
-
-/// The follower from which a consumer in `rack` should read. `None` if this broker is in the rack, or no follower there
-/// has the offset.
-fn preferred_replica(
-    cx: &Context,
-    image: &MetadataImage,
-    replica: &Replica,
-    request: PartitionRequest,
-    rack: &str,
-) -> Option<BrokerId> {
-    let in_rack = |id| {
-        let broker = image.brokers.get(id).filter(|broker| broker.is_active());
-        broker.filter(|broker| broker.rack.as_deref() == Some(rack))
-    };
-    if in_rack(cx.node.id).is_some() {
-        return None;
-    }
-    let is_reachable = |id| in_rack(id).is_some_and(|broker| broker.listener(&cx.peer.listener).is_some());
-    replica.preferred_read_replica(request.fetch_offset, is_reachable)
 }
 
 /// A follower below the log start continues there.
@@ -402,7 +376,11 @@ fn topic_reply(key: &TopicKey) -> TopicReply {
 
 /// The offsets that a reply sends (`None` after an error), and whether it has records or a redirection.
 pub(super) fn sent(reply: &PartitionReply) -> (Option<SentOffsets>, bool) {
-    let offsets = SentOffsets { high_watermark: reply.high_watermark, log_start: reply.log_start_offset };
+    let offsets = SentOffsets {
+        high_watermark: reply.high_watermark,
+        last_stable: reply.last_stable_offset,
+        log_start: reply.log_start_offset,
+    };
     let is_ok = reply.error == 0 && reply.diverging_epoch.is_none();
     let has_records = !reply.records.is_empty() || reply.preferred_read_replica >= 0;
     (is_ok.then_some(offsets), has_records)

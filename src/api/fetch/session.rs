@@ -1,10 +1,11 @@
 //! Fetch sessions (KIP-227): the broker remembers a client's partitions, so that requests and responses contain only
 //! changes.
 
+use super::reader::Reader;
 use common::types::{ErrorCode, LeaderEpoch, Mono, Offset, Uuid};
 use indexmap::IndexMap;
 use kafka_protocol::messages::TopicName;
-use replication::partition::follower_changes::{FollowerChanges, FollowerProcess};
+use replication::partition::session_changes::{FollowerProcess, SessionChanges};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,7 +16,7 @@ use storage::sync::Mutex;
 const MIN_EVICTION_AGE: Duration = Duration::from_secs(120);
 /// A follower's session that has been unused for this long is abandoned: a live follower fetches more often.
 const FOLLOWER_SESSION_TIMEOUT: Duration = Duration::from_secs(10);
-/// Limit for the partitions of all sessions, at about 150 bytes each. Beyond it, clients are served without a session.
+/// Limit for the partitions of all sessions, at about 250 bytes each. Beyond it, clients are served without a session.
 const MAX_PARTITIONS: usize = 250_000;
 /// Session epoch of a full request that asks for a session.
 const INITIAL_EPOCH: i32 = 0;
@@ -59,7 +60,17 @@ impl From<PartitionRequest> for replication::partition::replica::ReadPosition {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SentOffsets {
     pub high_watermark: Offset,
+    pub last_stable: Offset,
     pub log_start: Offset,
+}
+
+/// Everything besides a partition's offsets on which a consumer's reply depends, such as its permissions.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct ReadConditions {
+    pub metadata_index: u64,
+    pub connection: u64,
+    pub reader: Reader,
+    pub rack: Option<Arc<str>>,
 }
 
 #[derive(Debug)]
@@ -81,16 +92,18 @@ impl From<PartitionRequest> for CachedPartition {
 #[derive(Debug)]
 pub struct FetchSession {
     id: i32,
-    /// The session epoch that the next request must have.
-    next_epoch: i32,
+    /// The session epoch of the latest request.
+    epoch: i32,
     by_id: bool,
     partitions: IndexMap<PartitionKey, CachedPartition>,
     /// The next read begins at this partition. It moves on, so that a full response does not starve later partitions.
     start: usize,
     last_used: Mono,
     share: CacheShare,
-    /// Set for a follower, until the session ends.
-    changes: Option<FollowerChanges>,
+    /// `None` once the session has ended.
+    changes: Option<SessionChanges>,
+    /// The conditions under which a consumer's idle partitions were read.
+    conditions: Option<ReadConditions>,
 }
 
 /// A partition to read.
@@ -116,7 +129,6 @@ pub struct SessionRequest {
     pub epoch: i32,
     /// The request names topics by id.
     pub by_id: bool,
-    /// Set for a follower: its session tracks changes.
     pub follower: Option<FollowerProcess>,
     pub partitions: Vec<RequestedPartition>,
     pub forgotten: Vec<PartitionKey>,
@@ -140,6 +152,15 @@ pub struct FetchSessionCache {
     /// Partitions in all sessions.
     partitions: Arc<AtomicUsize>,
     inner: Mutex<HashMap<i32, Arc<Mutex<FetchSession>>>>,
+}
+
+impl SessionMode {
+    pub fn session(&self) -> Option<&Arc<Mutex<FetchSession>>> {
+        match self {
+            SessionMode::Sessionless => None,
+            SessionMode::Full(session) | SessionMode::Incremental(session) => Some(session),
+        }
+    }
 }
 
 impl FetchSessionCache {
@@ -258,11 +279,11 @@ impl FetchSession {
             partitions.map(|partition| (partition.key.clone(), partition.request.into())).collect();
         let mut share = CacheShare { all, own: 0 };
         share.set(partitions.len());
-        let changes = request.follower.map(|follower| FollowerChanges::new(follower, partitions.len()));
-        changes.iter().for_each(|changes| changes.record_fetch(now));
-        let next_epoch = 1;
+        let changes = SessionChanges::new(request.follower, partitions.len());
+        changes.record_fetch(now);
+        let (epoch, changes, conditions) = (INITIAL_EPOCH, Some(changes), None);
         let by_id = request.by_id;
-        FetchSession { id, next_epoch, by_id, partitions, start: 0, last_used: now, share, changes }
+        FetchSession { id, epoch, by_id, partitions, start: 0, last_used: now, share, changes, conditions }
     }
 
     pub fn id(&self) -> i32 {
@@ -271,7 +292,7 @@ impl FetchSession {
 
     /// Whether the session belongs to this follower, which has restarted since or does not use it.
     fn is_abandoned(&self, follower: FollowerProcess, now: Mono) -> bool {
-        let owner = self.changes.as_ref().map(FollowerChanges::follower);
+        let owner = self.changes.as_ref().and_then(SessionChanges::follower);
         owner.filter(|owner| owner.id == follower.id).is_some_and(|owner| {
             owner.broker_epoch < follower.broker_epoch
                 || now.since(self.last_used) >= FOLLOWER_SESSION_TIMEOUT
@@ -281,13 +302,13 @@ impl FetchSession {
     /// Applies a request's changes. Returns whether the session is empty now. Fails with FETCH_SESSION_ID_NOT_FOUND if
     /// more than `max_added` partitions are new: the client then sends a full request.
     fn update(&mut self, request: &SessionRequest, max_added: usize, now: Mono) -> Result<bool, ErrorCode> {
-        if request.epoch != self.next_epoch {
+        if request.epoch != self.epoch.checked_add(1).unwrap_or(1) {
             return Err(ErrorCode::InvalidFetchSessionEpoch);
         }
         if request.by_id != self.by_id {
             return Err(ErrorCode::FetchSessionTopicIdError);
         }
-        if self.changes.as_ref().is_some_and(|changes| !changes.belongs_to(request.follower)) {
+        if self.changes.as_ref().is_some_and(|changes| changes.follower() != request.follower) {
             return Err(ErrorCode::FetchSessionIdNotFound);
         }
         if request.partitions.len() > max_added {
@@ -296,7 +317,7 @@ impl FetchSession {
                 return Err(ErrorCode::FetchSessionIdNotFound);
             }
         }
-        self.next_epoch = if self.next_epoch == i32::MAX { 1 } else { self.next_epoch + 1 };
+        self.epoch = request.epoch;
         self.last_used = now;
         for RequestedPartition { key, request, .. } in &request.partitions {
             let entry = self.partitions.entry(key.clone());
@@ -317,21 +338,27 @@ impl FetchSession {
         }
     }
 
-    /// The partitions to read for a request: all, or for a follower only those that are not idle.
-    pub fn partitions_to_read(&mut self) -> Vec<RequestedPartition> {
+    /// No partition remains idle if the conditions have changed.
+    pub(super) fn set_conditions(&mut self, conditions: ReadConditions) {
+        if self.conditions.replace(conditions) != self.conditions {
+            self.changes.iter_mut().for_each(SessionChanges::invalidate);
+        }
+    }
+
+    /// The partitions that are not idle.
+    pub fn partitions_to_read(&mut self, epoch: i32) -> Vec<RequestedPartition> {
         let count = self.partitions.len();
         let start = if self.start < count { self.start } else { 0 };
         let partition = |number| partition(&self.partitions, number);
-        match &mut self.changes {
+        match self.changes.as_mut().filter(|_| self.epoch == epoch) {
             Some(changes) => changes.next_to_read(start).filter_map(partition).collect(),
             None => (start..count).chain(0..start).filter_map(partition).collect(),
         }
     }
 
-    /// A follower's partitions that have changed since the last call, or since [`FetchSession::partitions_to_read`].
-    /// `None` after the end of the session.
-    pub fn take_changed(&mut self) -> Option<Vec<RequestedPartition>> {
-        let changed = self.changes.as_mut()?.take_changed();
+    /// The partitions that have changed since the last call, or since [`FetchSession::partitions_to_read`].
+    pub fn take_changed(&mut self, epoch: i32) -> Option<Vec<RequestedPartition>> {
+        let changed = self.changes_for(epoch)?.take_changed();
         Some(changed.into_iter().filter_map(|number| partition(&self.partitions, number)).collect())
     }
 
@@ -341,12 +368,13 @@ impl FetchSession {
         self.changes = None;
     }
 
-    pub fn changes(&mut self) -> Option<&mut FollowerChanges> {
-        self.changes.as_mut()
+    /// The changes, unless the session has ended, or a later request than that of `epoch` has taken them over.
+    pub fn changes_for(&mut self, epoch: i32) -> Option<&mut SessionChanges> {
+        self.changes.as_mut().filter(|_| self.epoch == epoch)
     }
 
     /// The changes, if the partition still has this number: another request of the session may have removed it.
-    pub fn changes_of(&mut self, number: usize, key: &PartitionKey) -> Option<&mut FollowerChanges> {
+    pub fn changes_of(&mut self, number: usize, key: &PartitionKey) -> Option<&mut SessionChanges> {
         let is_current = self.partitions.get_index(number).is_some_and(|(current, _)| current == key);
         self.changes.as_mut().filter(|_| is_current)
     }
@@ -481,7 +509,7 @@ mod tests {
     #[test]
     fn unchanged_offsets_are_not_sent_again() {
         let mut session = FetchSession::new(1, &request(0, 0, &[0, 1]), Arc::default(), at(0));
-        let sent = Some(SentOffsets { high_watermark: 5, log_start: 0 });
+        let sent = Some(SentOffsets { high_watermark: 5, last_stable: 5, log_start: 0 });
         assert!(session.record_sent(&key(0), sent, false));
         assert!(!session.record_sent(&key(0), sent, false));
         assert!(session.record_sent(&key(0), sent, true));
@@ -492,7 +520,11 @@ mod tests {
     #[test]
     fn a_session_remembers_which_partitions_were_read() {
         let mut session = FetchSession::new(1, &request(0, 0, &[0, 1]), Arc::default(), at(0));
-        session.record_sent(&key(0), Some(SentOffsets { high_watermark: 5, log_start: 0 }), false);
+        session.record_sent(
+            &key(0),
+            Some(SentOffsets { high_watermark: 5, last_stable: 5, log_start: 0 }),
+            false,
+        );
         assert!([0, 1].iter().all(|partition| session.record_sent(&key(*partition), None, false)));
         assert_eq!([0, 1, 2].map(|partition| session.was_read(&key(partition))), [true, false, false]);
     }
@@ -501,7 +533,7 @@ mod tests {
     fn a_read_begins_after_the_last_partition_with_records() {
         let mut session = FetchSession::new(1, &request(0, 0, &[0, 1, 2]), Arc::default(), at(0));
         session.record_sent(&key(0), None, true);
-        let order: Vec<i32> = session.partitions_to_read().iter().map(|partition| partition.key.1).collect();
+        let order: Vec<i32> = session.partitions_to_read(0).iter().map(|partition| partition.key.1).collect();
         assert_eq!(order, [1, 2, 0]);
     }
 
@@ -531,7 +563,7 @@ mod tests {
                 _ => panic!("a session"),
             }
         };
-        let is_active = |session: &Arc<Mutex<FetchSession>>| session.lock().changes().is_some();
+        let is_active = |session: &Arc<Mutex<FetchSession>>| session.lock().changes.is_some();
         let earlier = open(1, 2, 7, at(0));
         let other = open(2, 3, 7, at(0));
         let given_up = open(3, 2, 8, at(1));

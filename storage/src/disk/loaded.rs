@@ -1,4 +1,4 @@
-//! Bytes that were read past the page cache. They stand in for their file, so that the device is not read again.
+//! Bytes in memory that stand in for their file, so that it is not read again.
 
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
@@ -10,11 +10,19 @@ use super::{File, FileSlice};
 use crate::time::Wall;
 
 #[derive(Debug)]
-struct Loaded(Bytes);
+struct Loaded {
+    bytes: Bytes,
+    holds_read_buffer: bool,
+}
 
 impl FileSlice {
+    /// The result of a direct read.
     pub(crate) fn loaded(bytes: Bytes) -> FileSlice {
-        FileSlice { at: 0, len: bytes.len(), file: Arc::new(Loaded(bytes)) }
+        FileSlice { at: 0, len: bytes.len(), file: Arc::new(Loaded { bytes, holds_read_buffer: true }) }
+    }
+
+    pub(crate) fn copied(bytes: Bytes) -> FileSlice {
+        FileSlice { at: 0, len: bytes.len(), file: Arc::new(Loaded { bytes, holds_read_buffer: false }) }
     }
 
     /// The bytes, if the process holds them.
@@ -25,7 +33,7 @@ impl FileSlice {
 
 impl File for Loaded {
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
-        io::Read::read(&mut self.0.get(at as usize..).unwrap_or_default(), buf)
+        io::Read::read(&mut self.bytes.get(at as usize..).unwrap_or_default(), buf)
     }
 
     fn write_at(&self, _parts: &[IoSlice<'_>], _at: u64) -> io::Result<()> {
@@ -33,7 +41,7 @@ impl File for Loaded {
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.0.len() as u64)
+        Ok(self.bytes.len() as u64)
     }
 
     fn set_len(&self, _len: u64) -> io::Result<()> {
@@ -49,7 +57,7 @@ impl File for Loaded {
     }
 
     fn map(&self, len: usize) -> io::Result<Box<dyn AsRef<[u8]> + Send + Sync>> {
-        Ok(Box::new(self.0.slice(..len)))
+        Ok(Box::new(self.bytes.slice(..len)))
     }
 
     fn fd(&self) -> Option<BorrowedFd<'_>> {
@@ -57,6 +65,10 @@ impl File for Loaded {
     }
 
     fn memory(&self) -> Option<&Bytes> {
-        Some(&self.0)
+        Some(&self.bytes)
+    }
+
+    fn holds_read_buffer(&self) -> bool {
+        self.holds_read_buffer
     }
 }

@@ -48,7 +48,9 @@ impl Active {
         file.write_at(parts, at).map_err(|error| match file.set_len(at) {
             Ok(()) => (error, Rollback::Done),
             Err(_) => (error, Rollback::Failed),
-        })
+        })?;
+        self.segment.tail.push(at, parts, &self.segment.dir().files().tail_budget);
+        Ok(())
     }
 
     /// The open file for writing and syncing.

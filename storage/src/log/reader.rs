@@ -92,10 +92,12 @@ impl LogReader {
         }
     }
 
-    /// From now on, reads of the present records check that they are still in the page cache. Must be called soon after
-    /// appends.
+    /// From now on, reads of the present records check that they are still in the page cache. Also releases their
+    /// copies in memory. Must be called soon after appends.
     pub fn age_records(&self) {
-        self.shared.fresh_from.store(self.view().log_end_offset, Ordering::Relaxed);
+        let view = self.view();
+        self.shared.fresh_from.store(view.log_end_offset, Ordering::Relaxed);
+        view.segments[view.segments.len() - 1].tail.clear();
     }
 
     /// The aborted transactions that overlap `from..below`, in the order of their markers.

@@ -107,7 +107,11 @@ impl SegmentRead<'_> {
         if !is_trusted(checked, len.min(end + HEADER_LEN as u64)) {
             return Ok(None);
         }
-        Ok(Some(Selection { slice: self.slice(start, end)?, end_offset, stop }))
+        let is_tail = wanted.verify == Verify::IfSuspect && start < end;
+        let cached =
+            is_tail.then(|| segment.tail.get(start..end, &segment.dir().files().tail_budget)).flatten();
+        let slice = if cached.is_some() { cached } else { self.slice(start, end)? };
+        Ok(Some(Selection { slice, end_offset, stop }))
     }
 
     /// The position and base offset of the first batch above the size limit.

@@ -179,6 +179,11 @@ impl PartitionTable {
         self.checkpoints.lock().entry(dir).or_default().clone()
     }
 
+    /// The index of the newest image that is applied completely.
+    pub fn applied(&self) -> u64 {
+        *self.applied.borrow()
+    }
+
     /// Waits until the image of `index` or a newer one is applied completely.
     pub async fn caught_up(&self, index: u64) {
         // Cannot fail: the sender lives as long as this table.

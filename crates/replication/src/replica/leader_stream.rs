@@ -18,9 +18,9 @@ mod partitions;
 mod sender;
 
 use super::isr::IsrProposals;
-use crate::partition::changes::{ChangeNotifier, InlineReader, Interest, LatestBatch};
-use crate::partition::follower_changes::FollowerProcess;
+use crate::partition::changes::{ChangeNotifier, InlineReader, Interest, WakeUps};
 use crate::partition::replica::{FollowerEnd, FollowerRead, ReadPosition, Replica};
+use crate::partition::session_changes::FollowerProcess;
 use crate::partition::state::LastFetch;
 use crate::partition::table::PartitionTable;
 use common::seam::Clock;
@@ -141,8 +141,14 @@ impl LeaderStream {
         now: Mono,
     ) -> Result<(), TooManyRequests> {
         self.last_fetch.note(now);
+        // Dropped last, so that consumers and producers find all partitions committed, and the stream unlocked.
+        let mut wake_ups = WakeUps::default();
         let mut sender = self.sender.lock();
-        if ends.iter().try_for_each(|end| self.record_end(&mut sender.partitions, end, isr, now)).is_none() {
+        if ends
+            .iter()
+            .try_for_each(|end| self.record_end(&mut sender.partitions, end, isr, now, &mut wake_ups))
+            .is_none()
+        {
             sender.end();
         }
         sender.add_request(request)
@@ -155,11 +161,12 @@ impl LeaderStream {
         end: &StreamAcknowledgement,
         isr: &IsrProposals,
         now: Mono,
+        wake_ups: &mut WakeUps,
     ) -> Option<()> {
         let StreamAcknowledgement { number, log_end, log_start } = *end;
         let partition = partitions.get(number as usize).filter(|partition| log_end <= partition.sent_end)?;
         let end = FollowerEnd { follower: self.follower, epoch: partition.epoch, log_end, log_start };
-        let step = partition.replica.acknowledge(end, &self.last_fetch, now).ok()?;
+        let step = partition.replica.acknowledge(end, &self.last_fetch, now, wake_ups).ok()?;
         step.isr_change.into_iter().for_each(|change| isr.propose(partition.replica.clone(), change));
         if step.accepted?.is_under_min_isr {
             // The follower may have to lead, and could not raise the high watermark itself.
@@ -176,7 +183,7 @@ impl LeaderStream {
         poll_fn(|cx| {
             let mut sender = self.sender.lock();
             loop {
-                if let Err(error) = ready!(sender.poll_send(cx, None)) {
+                if let Err(error) = ready!(sender.poll_send(cx)) {
                     return Poll::Ready(error);
                 }
                 // Changes and timeouts wait for the next request, so that a silent follower costs nothing.
@@ -197,7 +204,7 @@ impl LeaderStream {
 }
 
 impl InlineReader for LeaderStream {
-    fn read_inline(&self, latest: Option<LatestBatch<'_>>) -> bool {
-        self.sender.try_lock().is_some_and(|mut sender| sender.send_inline(latest))
+    fn read_inline(&self) -> bool {
+        self.sender.try_lock().is_some_and(|mut sender| sender.send_inline())
     }
 }

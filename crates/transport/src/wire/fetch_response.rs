@@ -4,7 +4,7 @@ use bytes::{BufMut, BytesMut};
 use kafka_protocol::protocol::StrBytes;
 
 use super::codec::put_response_header;
-use super::response::{ResponseChunk, ResponseFrame};
+use super::response::{MAX_COPIED_RECORDS, ResponseChunk, ResponseFrame};
 use super::varint::put_varint;
 use common::types::{Offset, Uuid};
 
@@ -179,8 +179,12 @@ impl Writer {
         } else {
             self.buf.put_i32(len as i32);
         }
-        if len > 0 {
-            self.records.push((self.buf.len(), records));
+        match &records[..] {
+            [ResponseChunk::Bytes(bytes)] if self.buf.len() + len <= MAX_COPIED_RECORDS => {
+                self.buf.put_slice(bytes)
+            }
+            _ if len > 0 => self.records.push((self.buf.len(), records)),
+            _ => {}
         }
     }
 

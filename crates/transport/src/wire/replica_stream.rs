@@ -16,11 +16,11 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use common::types::{Offset, TopicPartition, Uuid};
 use smallvec::SmallVec;
-use storage::batch::Prepared;
 use storage::disk::FileSlice;
 
 use super::codec::put_response_header;
 use super::replica_fetch::ReplicaFetchTarget;
+use super::response::MAX_COPIED_RECORDS;
 use super::response_stream::BorrowedFrame;
 
 pub use super::header::REPLICA_STREAM as KEY;
@@ -100,22 +100,14 @@ pub struct StreamPart<R> {
     pub records: R,
 }
 
-/// The records of a part that the leader sends.
-#[derive(Debug)]
-pub enum SentRecords<'a> {
-    None,
-    /// It is copied into the frame. No earlier part may have records.
-    Batch(&'a Prepared),
-    File(FileSlice),
-}
-
 /// Encodes one response after the other in the same memory. The records come last, so that no bytes follow those of a
 /// file.
 #[derive(Debug, Default)]
 pub struct FrameEncoder {
     /// The fields of the parts.
     parts: BytesMut,
-    batch: BytesMut,
+    /// The records of the first parts.
+    copied: BytesMut,
     files: Vec<FileSlice>,
     record_bytes: usize,
     encoded: BytesMut,
@@ -236,17 +228,13 @@ impl FrameEncoder {
         self.record_bytes
     }
 
-    pub fn add(&mut self, part: StreamPart<SentRecords<'_>>) {
-        let len = match part.records {
-            SentRecords::None => 0,
-            SentRecords::Batch(batch) => {
-                assert_eq!(self.record_bytes, 0, "records are in the order of their parts");
-                self.batch.put_slice(&batch.head());
-                self.batch.put_slice(&batch.body);
-                self.batch.len()
-            }
-            SentRecords::File(slice) => self.files.push_mut(slice).len,
-        };
+    pub fn add(&mut self, part: StreamPart<Option<FileSlice>>) {
+        let len = part.records.as_ref().map_or(0, |slice| slice.len);
+        let may_copy = self.files.is_empty() && self.copied.len() + len <= MAX_COPIED_RECORDS;
+        match part.records.as_ref().filter(|_| may_copy).and_then(FileSlice::in_memory) {
+            Some(bytes) => self.copied.put_slice(&bytes),
+            None => self.files.extend(part.records),
+        }
         self.record_bytes += len;
         self.parts.put_u32(part.number);
         self.parts.put_i64(part.log_end);
@@ -263,7 +251,7 @@ impl FrameEncoder {
         self.encoded.put_u8(PARTS);
         self.encoded.put_u32((self.parts.len() / PART_LEN) as u32);
         self.encoded.put_slice(&self.parts);
-        self.encoded.put_slice(&self.batch);
+        self.encoded.put_slice(&self.copied);
         BorrowedFrame { memory: &self.encoded, files: &self.files }
     }
 
@@ -278,7 +266,7 @@ impl FrameEncoder {
     /// Removes all parts, and releases their files.
     pub fn clear(&mut self) {
         self.parts.clear();
-        self.batch.clear();
+        self.copied.clear();
         self.files.clear();
         self.record_bytes = 0;
     }

@@ -9,6 +9,9 @@ use storage::disk::FileSlice;
 
 use super::response_stream::StreamHandler;
 
+/// Records in memory are copied into their frame up to this total, which costs less than a chunk for each partition.
+pub(super) const MAX_COPIED_RECORDS: usize = 64 << 10;
+
 /// Part of a frame, in memory or in a segment file.
 #[derive(Clone, Debug)]
 pub enum ResponseChunk {

@@ -43,7 +43,7 @@ pub struct BorrowedFrame<'a> {
 impl From<BorrowedFrame<'_>> for ResponseFrame {
     fn from(frame: BorrowedFrame<'_>) -> ResponseFrame {
         let memory = ResponseChunk::Bytes(Bytes::copy_from_slice(frame.memory));
-        let files = frame.files.iter().cloned().map(ResponseChunk::File);
+        let files = frame.files.iter().cloned().map(ResponseChunk::from);
         ResponseFrame(std::iter::once(memory).chain(files).collect())
     }
 }

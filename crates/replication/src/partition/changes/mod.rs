@@ -6,7 +6,7 @@
 //!
 //!   replica ─┬─ PublishedOffsets ─┬──────► waiters ───────────────────────────────► acks, DeleteRecords
 //!            │  publish           │
-//!            │                    └──────► ChangeNotifier, one per reader ──┬─────► fetch sessions of followers
+//!            │                    └──────► ChangeNotifier, one per reader ──┬─────► fetch sessions
 //!            │                             notify: wakes the reader         ├─────► waiting fetches, streams
 //!            │                             mark_dirty: does not wake it     ├─────► fetchers
 //!            │                                                              └─────► moves between log directories
@@ -33,7 +33,7 @@ mod tests;
 mod wake_ups;
 
 pub use dirty::{BackgroundTask, DirtyByTask, DirtyMarker, DirtyPartitions};
-pub use notifier::{ChangeNotifier, InlineReader, LatestBatch};
+pub use notifier::{ChangeNotifier, InlineReader};
 pub use offsets::{AwaitedOffset, PartitionOffsets};
 pub use published::{Interest, OffsetWait, PublishedOffsets, Subscription};
 pub use wake_ups::WakeUps;

@@ -1,10 +1,8 @@
 //! Wakes a reader of many partitions.
 
 use super::DirtyPartitions;
-use common::types::TopicPartition;
 use std::collections::BTreeSet;
 use std::sync::Weak;
-use storage::batch::Prepared;
 use tokio::sync::Notify;
 
 /// Collects the changes of all partitions that one reader subscribes to. The reader gives each partition a number.
@@ -18,14 +16,7 @@ pub struct ChangeNotifier {
 /// A reader that the task of an append may run, which takes less time than waking the reader's own task.
 pub trait InlineReader: Send + Sync {
     /// Reads the dirty partitions without waiting. Returns false if the reader has to be woken nevertheless.
-    fn read_inline(&self, latest: Option<LatestBatch<'_>>) -> bool;
-}
-
-/// A batch that was just appended, and is still in memory.
-#[derive(Clone, Copy, Debug)]
-pub struct LatestBatch<'a> {
-    pub partition: TopicPartition,
-    pub batch: &'a Prepared,
+    fn read_inline(&self) -> bool;
 }
 
 impl ChangeNotifier {
@@ -49,8 +40,8 @@ impl ChangeNotifier {
     }
 
     /// See [`InlineReader::read_inline`].
-    pub(super) fn read_inline(&self, latest: Option<LatestBatch<'_>>) -> bool {
-        self.inline.as_ref().and_then(Weak::upgrade).is_some_and(|reader| reader.read_inline(latest))
+    pub(super) fn read_inline(&self) -> bool {
+        self.inline.as_ref().and_then(Weak::upgrade).is_some_and(|reader| reader.read_inline())
     }
 
     /// Marks the partition dirty. The reader sees it at its next [`ChangeNotifier::take_dirty`].

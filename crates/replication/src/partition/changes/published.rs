@@ -32,7 +32,7 @@ struct Inner {
 pub struct Interest {
     /// Appended records: followers fetch them before they are committed.
     pub appended: bool,
-    /// Committed records.
+    /// Committed or deleted records.
     pub committed: bool,
     /// Marks the partition dirty after any other change, without waking the subscriber.
     pub other: bool,
@@ -45,6 +45,8 @@ struct Subscriber {
     notifier: Arc<ChangeNotifier>,
     /// The subscriber's number for this partition.
     number: usize,
+    /// It is removed when it is woken.
+    is_once: bool,
 }
 
 /// Unsubscribes when it is dropped.
@@ -74,6 +76,9 @@ pub struct OffsetWait {
 }
 
 impl Interest {
+    /// The interest of consumers.
+    pub const COMMITTED: Interest = Interest { appended: false, committed: true, other: false };
+
     /// Marks the partition dirty for its subscriber. Returns whether the subscriber has to be woken.
     fn mark(
         self,
@@ -93,7 +98,8 @@ impl Interest {
 
     fn includes(self, before: &PartitionOffsets, after: &PartitionOffsets) -> bool {
         let role = |offsets: &PartitionOffsets| (offsets.leads, offsets.follows, offsets.leader_epoch);
-        let committed = |offsets: &PartitionOffsets| (offsets.high_watermark, offsets.last_stable);
+        let committed =
+            |offsets: &PartitionOffsets| (offsets.log_start, offsets.high_watermark, offsets.last_stable);
         role(before) != role(after)
             || self.appended && before.log_end != after.log_end
             || self.committed && committed(before) != committed(after)
@@ -118,11 +124,13 @@ impl PublishedOffsets {
         if before == offsets {
             return;
         }
-        for Subscriber { interest, notifier, number, .. } in &inner.subscribers {
-            if interest.mark(&before, &offsets, notifier, *number) {
+        inner.subscribers.retain(|Subscriber { interest, notifier, number, is_once, .. }| {
+            let is_woken = interest.mark(&before, &offsets, notifier, *number);
+            if is_woken {
                 wake_ups.push(WakeUp::Reader(notifier.clone()));
             }
-        }
+            !(is_woken && *is_once)
+        });
         let same_leader = (before.leads, before.leader_epoch) == (offsets.leads, offsets.leader_epoch);
         for awaited in AwaitedOffset::ALL {
             let reached = if same_leader { offsets.get(awaited) } else { Offset::MAX };
@@ -149,12 +157,33 @@ impl PublishedOffsets {
         notifier: &Arc<ChangeNotifier>,
         number: usize,
     ) -> Subscription {
+        self.add_subscriber(
+            seen,
+            Subscriber { id: 0, interest, notifier: notifier.clone(), number, is_once: false },
+        )
+    }
+
+    /// Like [`Self::subscribe`], until a later change wakes the subscriber.
+    pub fn subscribe_once(
+        self: &Arc<Self>,
+        seen: &PartitionOffsets,
+        interest: Interest,
+        notifier: &Arc<ChangeNotifier>,
+        number: usize,
+    ) -> Subscription {
+        self.add_subscriber(
+            seen,
+            Subscriber { id: 0, interest, notifier: notifier.clone(), number, is_once: true },
+        )
+    }
+
+    fn add_subscriber(self: &Arc<Self>, seen: &PartitionOffsets, subscriber: Subscriber) -> Subscription {
         let mut inner = self.inner.lock();
         let id = inner.next_id();
-        if interest.mark(seen, &inner.offsets, notifier, number) {
-            notifier.wake();
+        if subscriber.interest.mark(seen, &inner.offsets, &subscriber.notifier, subscriber.number) {
+            subscriber.notifier.wake();
         }
-        inner.subscribers.push(Subscriber { id, interest, notifier: notifier.clone(), number });
+        inner.subscribers.push(Subscriber { id, ..subscriber });
         Subscription { published: self.clone(), id }
     }
 

@@ -1,7 +1,7 @@
 //! Appends records as the leader.
 
-use super::{Inner, Replica, ReplicaSettings, VerificationGuard};
-use crate::partition::changes::{AwaitedOffset, LatestBatch, OffsetWait, PublishedOffsets, WakeUps};
+use super::{Inner, Replica, ReplicaSettings, UnsentAppends, VerificationGuard};
+use crate::partition::changes::{AwaitedOffset, OffsetWait, PublishedOffsets, WakeUps};
 use crate::partition::flusher;
 use bytes::Bytes;
 use common::metrics::TopicCount;
@@ -11,9 +11,6 @@ use storage::batch::{BatchHeader, Prepared, TimestampType};
 use storage::log::{Append as LogAppend, AppendError, Appended as LogAppended};
 use storage::producers::{AppendDecision, AppendOrigin, LONG_LIVED_PRODUCER};
 use storage::validate::{InvalidRecords, validate};
-
-/// The task of a larger append leaves it to the streams of followers to send it, and receives the next request.
-const MAX_SENT_INLINE: usize = 128 << 10;
 
 /// The acknowledgement that a producer waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,24 +103,19 @@ impl Replica {
     /// Validates and appends a client's records, if this broker leads. With `acks=all` it also sends them to the
     /// followers whose streams are ready.
     pub fn append(self: &Arc<Self>, append: LeaderAppend, now: Now) -> Result<AppendOutcome, AppendRejected> {
-        let acks = append.acks;
-        let send = |wake_ups, batch: &Prepared| {
-            send_inline(wake_ups, acks, batch.size(), Some(LatestBatch { partition: self.id, batch }));
-        };
-        let outcome = self.try_append(append, None, now, send);
-        self.count_request(&outcome);
-        outcome
+        self.append_verified(append, None, now, &mut UnsentAppends::default())
     }
 
-    /// Like [`Replica::append`], but only wakes the streams of followers: further partitions of the request can share
-    /// the frame. `guard` is for a batch that begins a transaction in this partition.
+    /// Like [`Replica::append`], but further partitions of the request can share the frames. `guard` is for a batch
+    /// that begins a transaction in this partition.
     pub fn append_verified(
         self: &Arc<Self>,
         append: LeaderAppend,
         guard: Option<VerificationGuard>,
         now: Now,
+        unsent: &mut UnsentAppends,
     ) -> Result<AppendOutcome, AppendRejected> {
-        let outcome = self.try_append(append, guard, now, |wake_ups, _| drop(wake_ups));
+        let outcome = self.try_append(append, guard, now, unsent);
         self.count_request(&outcome);
         outcome
     }
@@ -133,7 +125,7 @@ impl Replica {
         append: LeaderAppend,
         guard: Option<VerificationGuard>,
         now: Now,
-        wake_readers: impl FnOnce(WakeUps, &Prepared),
+        unsent: &mut UnsentAppends,
     ) -> Result<AppendOutcome, AppendRejected> {
         self.check_space()?;
         let settings = self.settings.load();
@@ -145,7 +137,7 @@ impl Replica {
         drop(append.records);
         let terms = AppendTerms { guard, ..AppendTerms::of_client(append.acks) };
         let Written { appended, epoch, wake_ups } = self.append_batch(&mut batch, terms, now)?;
-        wake_readers(wake_ups, &batch);
+        unsent.add(wake_ups, append.acks, batch.size());
         Ok(self.outcome(appended, epoch, append.acks, &settings))
     }
 
@@ -340,7 +332,7 @@ impl Replica {
         }
         self.log_changed(&mut inner);
         self.flush_if_due(&inner);
-        send_inline(inner.unlock(), acks, batches.iter().map(Prepared::size).sum(), None);
+        UnsentAppends::default().add(inner.unlock(), acks, batches.iter().map(Prepared::size).sum());
         outcomes
     }
 
@@ -398,13 +390,6 @@ impl Inner {
             self.state.check_in_sync()?;
         }
         Ok(epoch)
-    }
-}
-
-/// Sends an append of `bytes` to followers from this task, if its response has to wait for them anyway.
-fn send_inline(wake_ups: WakeUps, acks: Acks, bytes: usize, latest: Option<LatestBatch<'_>>) {
-    if acks == Acks::All && bytes <= MAX_SENT_INLINE {
-        wake_ups.run_inline(latest);
     }
 }
 

@@ -23,6 +23,7 @@ mod settings;
 mod stream;
 mod throttled;
 mod transactions;
+mod unsent;
 
 pub use append::{Acks, AppendOutcome, AppendRejected, LeaderAppend};
 pub use batches::BatchSelection;
@@ -35,6 +36,7 @@ pub use read::{ConsumerRead, FollowerRead, FollowerReadResult, Isolation, ReadPo
 pub use settings::{ReplicaSettings, target_rules};
 pub(crate) use stream::FollowerEnd;
 pub use transactions::{TransactionMarker, VerificationGuard};
+pub use unsent::UnsentAppends;
 
 use super::changes::{BackgroundTask, DirtyMarker, PartitionOffsets, PublishedOffsets, WakeUps};
 use super::state::{Assignment, LogOffsets, RoleTransition, State};

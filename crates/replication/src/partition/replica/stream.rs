@@ -2,8 +2,8 @@
 
 use super::read::PositionOutcome;
 use super::{FollowerRead, Replica};
-use crate::partition::changes::PartitionOffsets;
-use crate::partition::follower_changes::FollowerProcess;
+use crate::partition::changes::{PartitionOffsets, WakeUps};
+use crate::partition::session_changes::FollowerProcess;
 use crate::partition::state::{FollowerFetch, IsrChange, LastFetch};
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, Mono, Offset};
 use std::sync::Arc;
@@ -55,6 +55,7 @@ impl Replica {
         end: FollowerEnd,
         last_fetch: &Arc<LastFetch>,
         now: Mono,
+        wake_ups: &mut WakeUps,
     ) -> Result<StreamStep<Acknowledged>, ErrorCode> {
         self.check_dir()?;
         let FollowerProcess { id, broker_epoch } = end.follower;
@@ -73,6 +74,7 @@ impl Replica {
         inner.state.set_follower_idle(id, last_fetch);
         self.publish(&mut inner, moved.high_watermark);
         let accepted = inner.state.is_in_sync(id).then_some(acknowledged);
+        wake_ups.merge(inner.unlock());
         Ok(StreamStep { accepted, isr_change: moved.isr_change })
     }
 

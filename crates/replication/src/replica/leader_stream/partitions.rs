@@ -1,16 +1,13 @@
 //! The partitions of a stream, and the records and offsets that the follower has not been sent yet.
 
-use crate::partition::changes::{ChangeNotifier, LatestBatch, PartitionOffsets, Subscription};
+use crate::partition::changes::{ChangeNotifier, PartitionOffsets, Subscription};
 use crate::partition::replica::{LeaderOffsets, Replica};
 use common::metrics::TopicCount;
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionEpoch};
 use std::collections::VecDeque;
 use std::sync::Arc;
-use storage::batch::Prepared;
-use transport::wire::replica_stream::{FrameEncoder, SentRecords, StreamPart, StreamStartPartition};
-
-/// Up to this size, copying a batch costs less than a second system call for its range of the file.
-const MAX_COPIED: usize = 8 << 10;
+use storage::disk::FileSlice;
+use transport::wire::replica_stream::{FrameEncoder, StreamPart, StreamStartPartition};
 
 pub(super) struct StreamedPartitions {
     follower: BrokerId,
@@ -40,8 +37,8 @@ pub(super) struct StreamedPartition {
 }
 
 /// The records of a partition for one frame.
-struct NextRecords<'a> {
-    records: SentRecords<'a>,
+struct NextRecords {
+    records: FileSlice,
     end: Offset,
 }
 
@@ -89,11 +86,7 @@ impl StreamedPartitions {
     }
 
     /// Adds the changes of all partitions to an empty frame, as far as they fit. Fails if the follower has to fetch.
-    pub fn fill(
-        &mut self,
-        frame: &mut FrameEncoder,
-        latest: Option<LatestBatch<'_>>,
-    ) -> Result<(), ErrorCode> {
+    pub fn fill(&mut self, frame: &mut FrameEncoder) -> Result<(), ErrorCode> {
         self.notifier.drain_dirty().for_each(|number| self.mark_changed(number));
         let turns = self.changed.len();
         // Partitions that have had their turn, and have more records.
@@ -102,7 +95,7 @@ impl StreamedPartitions {
             let Some(number) = self.changed.pop_front() else { break };
             let partition = &mut self.all[number];
             let offsets = partition.offsets(self.follower)?;
-            let next = partition.next_records(&offsets, frame, self.max_bytes, latest)?;
+            let next = partition.next_records(&offsets, frame, self.max_bytes)?;
             let has_records = next.is_some();
             partition.add_part(frame, number, &offsets, next);
             partition.is_changed = partition.sent_end < offsets.log_end;
@@ -164,35 +157,19 @@ impl StreamedPartition {
     }
 
     /// `None` if there are no records, or none that fit. The first batch of a frame always fits.
-    fn next_records<'a>(
+    fn next_records(
         &self,
         offsets: &PartitionOffsets,
         frame: &FrameEncoder,
         max_frame_bytes: usize,
-        latest: Option<LatestBatch<'a>>,
-    ) -> Result<Option<NextRecords<'a>>, ErrorCode> {
+    ) -> Result<Option<NextRecords>, ErrorCode> {
         let is_first = frame.record_bytes() == 0;
         let free = max_frame_bytes.saturating_sub(frame.record_bytes());
         if self.sent_end >= offsets.log_end || free == 0 && !is_first {
             return Ok(None);
         }
-        if let Some(LatestBatch { partition, batch }) = latest
-            && is_first
-            && partition == self.replica.id()
-            && self.lacks_only(batch, offsets)
-            && batch.size() <= MAX_COPIED
-        {
-            return Ok(Some(NextRecords { records: SentRecords::Batch(batch), end: offsets.log_end }));
-        }
         let read = self.replica.read_ahead(self.epoch, self.sent_end, free.min(self.max_bytes), is_first)?;
-        Ok(read.slice.map(|slice| NextRecords { records: SentRecords::File(slice), end: read.end_offset }))
-    }
-
-    /// Whether this batch of the log is all that was not sent. Within a leader epoch, offsets identify their records.
-    fn lacks_only(&self, batch: &Prepared, offsets: &PartitionOffsets) -> bool {
-        let header = &batch.header;
-        header.partition_leader_epoch == self.epoch
-            && (header.base_offset, header.next_offset()) == (self.sent_end, offsets.log_end)
+        Ok(read.slice.map(|slice| NextRecords { records: slice, end: read.end_offset }))
     }
 
     /// Adds the records and offsets to the frame, unless the follower has them.
@@ -201,7 +178,7 @@ impl StreamedPartition {
         frame: &mut FrameEncoder,
         number: usize,
         offsets: &PartitionOffsets,
-        next: Option<NextRecords<'_>>,
+        next: Option<NextRecords>,
     ) {
         let PartitionOffsets { high_watermark, log_start, .. } = *offsets;
         let sent_offsets =
@@ -216,13 +193,13 @@ impl StreamedPartition {
         match next {
             Some(NextRecords { records, end }) => {
                 let before = frame.record_bytes();
-                frame.add(part(records));
+                frame.add(part(Some(records)));
                 self.sent_end = end;
                 let counters = self.replica.counters();
                 counters.add(TopicCount::FetchRequests, 1);
                 counters.add(TopicCount::ReplicationBytesOut, (frame.record_bytes() - before) as u64);
             }
-            None if sent_offsets != self.sent_offsets => frame.add(part(SentRecords::None)),
+            None if sent_offsets != self.sent_offsets => frame.add(part(None)),
             None => {}
         }
     }

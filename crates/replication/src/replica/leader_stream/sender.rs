@@ -1,7 +1,6 @@
 //! Answers the requests of a follower with frames, one at a time.
 
 use super::partitions::StreamedPartitions;
-use crate::partition::changes::LatestBatch;
 use common::metrics::ParkedTimer;
 use std::collections::VecDeque;
 use std::io;
@@ -86,10 +85,10 @@ impl FrameSender {
     }
 
     /// Sends frames from the task of an append. Returns false if the task of the connection has to continue.
-    pub fn send_inline(&mut self, latest: Option<LatestBatch<'_>>) -> bool {
+    pub fn send_inline(&mut self) -> bool {
         // The socket remembers only one waker, which must remain that of the waiting task.
         if self.is_flushed
-            && let Poll::Ready(Err(error)) = self.poll_send(&mut Context::from_waker(Waker::noop()), latest)
+            && let Poll::Ready(Err(error)) = self.poll_send(&mut Context::from_waker(Waker::noop()))
         {
             self.failure = Some(error);
         }
@@ -97,18 +96,14 @@ impl FrameSender {
     }
 
     /// Sends frames while there are requests and changes. Ready once the socket has taken them.
-    pub fn poll_send(
-        &mut self,
-        cx: &mut Context<'_>,
-        latest: Option<LatestBatch<'_>>,
-    ) -> Poll<io::Result<()>> {
+    pub fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.failure.take().map_or(Ok(()), Err)?;
         loop {
             if let Some(connection) = self.connection.as_mut().filter(|_| !self.is_flushed) {
                 ready!(connection.output.poll_flush(cx))?;
                 self.is_flushed = true;
             }
-            if !self.has_request() || !self.fill_frame(latest) {
+            if !self.has_request() || !self.fill_frame() {
                 return Poll::Ready(Ok(()));
             }
             self.send_frame()?;
@@ -116,7 +111,7 @@ impl FrameSender {
     }
 
     /// Returns whether there is a frame to send.
-    fn fill_frame(&mut self, latest: Option<LatestBatch<'_>>) -> bool {
+    fn fill_frame(&mut self) -> bool {
         if self.has_ended {
             return true;
         }
@@ -124,7 +119,7 @@ impl FrameSender {
             return false;
         }
         // `None` if a record is not in the page cache.
-        match without_blocking(|| self.partitions.fill(&mut self.encoder, latest)) {
+        match without_blocking(|| self.partitions.fill(&mut self.encoder)) {
             Some(Ok(())) => self.is_due || !self.encoder.is_empty(),
             ended => {
                 tracing::debug!(

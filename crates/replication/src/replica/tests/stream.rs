@@ -427,15 +427,15 @@ async fn a_producer_that_waits_for_followers_sends_its_records_itself() {
     let life = broker(1, &[truth(1, 0, &[1, 2])]);
     let (leader, _inbox) = StreamingLeader::new(&life);
     let mut stream = start(&leader, 0, NOW.mono).unwrap();
-    stream.request_frames(2);
-    for value in ["small", &"large".repeat(2000), "not requested"] {
+    stream.request_frames(3);
+    for value in ["first", "small", &"large".repeat(2000), "not requested"] {
         leader.append(value, Acks::All);
     }
     let frames = stream.sent_inline();
     assert_eq!(
         frames.iter().map(|frame| frame.0.len()).collect::<Vec<_>>(),
-        [1, 2],
-        "only a small batch is copied"
+        [2, 1, 2],
+        "only a small batch is copied, once the log has a reader"
     );
     let mut frames: Vec<_> = frames.into_iter().map(|frame| parts_of(body_of(frame))).collect();
     frames.push(stream.next_frame().await);

@@ -12,8 +12,6 @@ use replication::partition::changes::{
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-const COMMITTED: Interest = Interest { appended: false, committed: true, other: false };
-
 #[derive(Default)]
 pub struct WaitingFetches {
     queue: VecDeque<WaitingFetch>,
@@ -125,7 +123,7 @@ impl WaitingFetches {
         if self.subscription.is_none()
             && let Some(WaitingFetch { notifier, number, .. }) = self.queue.front()
         {
-            self.subscription = Some(published.subscribe(seen, COMMITTED, notifier, *number));
+            self.subscription = Some(published.subscribe(seen, Interest::COMMITTED, notifier, *number));
         }
     }
 }

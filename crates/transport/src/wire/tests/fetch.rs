@@ -150,11 +150,17 @@ fn joined(chunks: &[ResponseChunk]) -> Bytes {
     all.freeze()
 }
 
-/// The addresses of all records, to check that none is copied.
-fn record_addresses(reply: &FetchReply) -> Vec<*const u8> {
-    let partitions = reply.topics.iter().flat_map(|topic| &topic.partitions);
-    let chunks = partitions.flat_map(|partition| &partition.records).filter(|chunk| !chunk.is_empty());
-    chunks.map(address).collect()
+#[test]
+fn records_are_copied_only_up_to_a_limit() {
+    let records = Bytes::from(vec![7; 20 << 10]);
+    let partition =
+        |_| PartitionReply { records: vec![ResponseChunk::Bytes(records.clone())], ..Default::default() };
+    let topic = TopicReply { partitions: (0..5).map(partition).collect(), ..Default::default() };
+    let reply = FetchReply { topics: vec![topic], ..Default::default() };
+    let expected = only(encode_response(42, 18, &as_message(&reply, 18)).unwrap());
+    let ResponseFrame(chunks) = reply.encode(42, 18);
+    assert_eq!(joined(&chunks), expected);
+    assert_eq!(chunks.iter().filter(|chunk| address(chunk) == records.as_ptr()).count(), 2);
 }
 
 fn address(chunk: &ResponseChunk) -> *const u8 {
@@ -166,12 +172,9 @@ fn address(chunk: &ResponseChunk) -> *const u8 {
 
 proptest! {
     #[test]
-    fn the_encoding_matches_the_schema_and_copies_no_records(reply in reply(), version in 4_i16..=18) {
+    fn the_encoding_matches_the_schema(reply in reply(), version in 4_i16..=18) {
         let expected = only(encode_response(42, version, &as_message(&reply, version)).unwrap());
-        let records = record_addresses(&reply);
         let ResponseFrame(chunks) = reply.encode(42, version);
         prop_assert_eq!(joined(&chunks), expected);
-        let sent: Vec<_> = chunks.iter().map(address).collect();
-        prop_assert!(records.iter().all(|record| sent.contains(record)));
     }
 }

@@ -54,8 +54,8 @@ fn encoded_parts() -> Bytes {
     let file = FaultDisk::new(1).open(Path::new("/0.log"), Open::Create).unwrap();
     file.write_at(&[IoSlice::new(b"records")], 0).unwrap();
     let mut encoder = FrameEncoder::default();
-    encoder.add(part(1, SentRecords::File(FileSlice { file, at: 0, len: 7 })));
-    encoder.add(part(300, SentRecords::None));
+    encoder.add(part(1, Some(FileSlice { file, at: 0, len: 7 })));
+    encoder.add(part(300, None));
     RecordChunks(ResponseFrame::from(encoder.parts(CORRELATION_ID)).0).read().unwrap()
 }
 

@@ -1,9 +1,8 @@
-//! Tracks which partitions of a follower's session have changed. Only these are read, so an idle partition costs
-//! nothing.
+//! Tracks which partitions of a fetch session have changed. Only these are read, so an idle partition costs nothing.
 //!
 //! ```text
 //!   named in the request ─┐
-//!   dirty ────────────────┼─► to read ─► read ─┬─ in sync, at the log end ─► idle ─┐
+//!   dirty ────────────────┼─► to read ─► read ─┬─ the reader is at its end ► idle ─┐
 //!   not idle after a read ┘       ▲            └─ otherwise: stays                 │ dirty
 //!                                 └────────────────────────────────────────────────┘
 //! ```
@@ -24,10 +23,11 @@ pub struct FollowerProcess {
 
 /// The changes of one session. A partition has the same number as in the session.
 #[derive(Debug)]
-pub struct FollowerChanges {
-    follower: FollowerProcess,
+pub struct SessionChanges {
+    /// `None` for a consumer.
+    follower: Option<FollowerProcess>,
     notifier: Arc<ChangeNotifier>,
-    /// Counts as a fetch of each idle partition.
+    /// Counts as a follower's fetch of each idle partition.
     last_fetch: Arc<LastFetch>,
     /// By number; `None` until the first read.
     replicas: Vec<Option<SubscribedReplica>>,
@@ -36,14 +36,15 @@ pub struct FollowerChanges {
 
 #[derive(Debug)]
 struct SubscribedReplica {
-    replica: Arc<Replica>,
+    /// `None` for a consumer, whose abandoned session must not keep the files of a deleted topic open.
+    replica: Option<Arc<Replica>>,
     _subscription: Subscription,
 }
 
-impl FollowerChanges {
+impl SessionChanges {
     /// All partitions are to be read.
-    pub fn new(follower: FollowerProcess, partitions: usize) -> FollowerChanges {
-        FollowerChanges {
+    pub fn new(follower: Option<FollowerProcess>, partitions: usize) -> SessionChanges {
+        SessionChanges {
             follower,
             notifier: Arc::default(),
             last_fetch: Arc::default(),
@@ -55,8 +56,9 @@ impl FollowerChanges {
     /// Removes a partition. The last partition gets its number.
     pub fn remove(&mut self, number: usize) {
         let last = self.replicas.len() - 1;
-        if let Some(removed) = self.replicas.swap_remove(number) {
-            removed.replica.set_follower_active(self.follower.id);
+        let removed = self.replicas.swap_remove(number).and_then(|removed| removed.replica);
+        if let Some((replica, follower)) = removed.zip(self.follower) {
+            replica.set_follower_active(follower.id);
         }
         self.to_read.remove(&last);
         self.to_read.remove(&number);
@@ -67,12 +69,8 @@ impl FollowerChanges {
         }
     }
 
-    pub fn follower(&self) -> FollowerProcess {
+    pub fn follower(&self) -> Option<FollowerProcess> {
         self.follower
-    }
-
-    pub fn belongs_to(&self, follower: Option<FollowerProcess>) -> bool {
-        follower == Some(self.follower)
     }
 
     pub fn notifier(&self) -> &Arc<ChangeNotifier> {
@@ -107,9 +105,26 @@ impl FollowerChanges {
         self.to_read.range(start..).chain(self.to_read.range(..start)).copied()
     }
 
-    /// Records a read of a partition. `seen` are the offsets under which it was read. After an `is_empty` read the
-    /// partition is idle, if the follower is in sync.
-    pub fn record_read(
+    /// Has all partitions read again.
+    pub fn invalidate(&mut self) {
+        self.to_read = (0..self.replicas.len()).collect();
+    }
+
+    /// Notifies a consumer of the first change after `seen`. Later ones cost nothing, even if it never returns.
+    pub fn watch_for_consumer(&mut self, number: usize, replica: &Replica, seen: &PartitionOffsets) {
+        let subscription =
+            replica.published().subscribe_once(seen, Interest::COMMITTED, &self.notifier, number);
+        self.replicas[number] = Some(SubscribedReplica { replica: None, _subscription: subscription });
+    }
+
+    /// Skips a watched partition until it changes.
+    pub fn set_idle(&mut self, number: usize) {
+        self.to_read.remove(&number);
+    }
+
+    /// Records a follower's read of a partition. `seen` are the offsets under which it was read. After an `is_empty`
+    /// read the partition is idle, if the follower is in sync.
+    pub fn record_follower_read(
         &mut self,
         number: usize,
         replica: &Arc<Replica>,
@@ -117,14 +132,18 @@ impl FollowerChanges {
         interest: Interest,
         is_empty: bool,
     ) {
-        let Some(known) = self.replicas.get_mut(number) else { return };
+        let Some((known, follower)) = self.replicas.get_mut(number).zip(self.follower) else { return };
         // A failed log is opened again as another replica.
-        if !known.as_ref().is_some_and(|known| Arc::ptr_eq(&known.replica, replica)) {
+        if !known
+            .as_ref()
+            .and_then(|known| known.replica.as_ref())
+            .is_some_and(|known| Arc::ptr_eq(known, replica))
+        {
             let subscription = replica.published().subscribe(seen, interest, &self.notifier, number);
-            *known = Some(SubscribedReplica { replica: replica.clone(), _subscription: subscription });
+            *known = Some(SubscribedReplica { replica: Some(replica.clone()), _subscription: subscription });
         }
-        if is_empty && replica.set_follower_idle(self.follower.id, &self.last_fetch) {
-            self.to_read.remove(&number);
+        if is_empty && replica.set_follower_idle(follower.id, &self.last_fetch) {
+            self.set_idle(number);
         }
     }
 }
@@ -148,7 +167,7 @@ mod tests {
     struct Scene {
         life: BrokerProcess,
         replica: Arc<Replica>,
-        changes: FollowerChanges,
+        changes: SessionChanges,
     }
 
     impl Scene {
@@ -156,7 +175,7 @@ mod tests {
             let mut life = BrokerProcess::of(1, &Arc::new(FaultDisk::new(1)), &["/data"], || {});
             life.reconciler.reconcile(truth(isr, 0).image(0), NOW);
             let replica = life.replica(TOPIC);
-            Scene { life, replica, changes: FollowerChanges::new(FOLLOWER, 1) }
+            Scene { life, replica, changes: SessionChanges::new(Some(FOLLOWER), 1) }
         }
 
         fn all_to_read(&mut self) -> Vec<usize> {
@@ -171,7 +190,7 @@ mod tests {
             let read = FollowerRead { wanted, max_bytes: 1000, ..first_read() };
             let found = self.replica.read_as_follower(read, now).found.unwrap();
             let bytes = found.slices.iter().map(|slice| slice.len).sum();
-            self.changes.record_read(0, &self.replica, &found.seen, INTEREST, bytes == 0);
+            self.changes.record_follower_read(0, &self.replica, &found.seen, INTEREST, bytes == 0);
             bytes
         }
     }
@@ -202,6 +221,31 @@ mod tests {
         assert_eq!(scene.all_to_read(), [0], "it does not know the new high watermark");
         scene.read(1, NOW.mono);
         assert!(scene.all_to_read().is_empty());
+    }
+
+    #[test]
+    fn a_consumer_is_notified_once_for_each_read() {
+        let mut scene = Scene::new(&[BrokerId(1)]);
+        scene.changes = SessionChanges::new(None, 1);
+        let references = Arc::strong_count(&scene.replica);
+        scene.changes.watch_for_consumer(0, &scene.replica, &scene.replica.published_offsets());
+        scene.changes.set_idle(0);
+        assert_eq!((scene.all_to_read(), Arc::strong_count(&scene.replica)), (vec![], references));
+        scene.life.reconciler.reconcile(
+            DecidedPartition {
+                leader: Some(BrokerId(2)),
+                leader_epoch: LeaderEpoch(1),
+                ..truth(&[BrokerId(2)], 1)
+            }
+            .image(1),
+            NOW,
+        );
+        assert_eq!(scene.all_to_read(), [0]);
+        assert_eq!(
+            Arc::strong_count(scene.changes.notifier()),
+            1,
+            "the partition has dropped the subscriber"
+        );
     }
 
     #[test]
