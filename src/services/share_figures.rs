@@ -89,6 +89,15 @@ pub fn problems(services: &Services) -> Vec<Problem> {
                 "raise retention.ms on the dead-letter topic, and only empty that topic while the lag is 0",
             )
             .warning(),
+            ShareProblem::MissingState => Problem::new(
+                format!("{subject} has no state in __share_group_state"),
+                "the group receives no records from this partition",
+                format!(
+                    "stop its members, and set a new position: `drave group seek {} --topic {topic}:{} --to start`",
+                    shell_word(&group),
+                    at.partition
+                ),
+            ),
             ShareProblem::OpenBreaker => Problem::new(
                 format!("{subject}: the circuit breaker is open"),
                 "the group receives one record at a time until one succeeds",

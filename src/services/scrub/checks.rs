@@ -258,10 +258,9 @@ pub fn unrepaired_damage(replica: &Replica, known: &[DamagedReplica]) -> Option<
     };
     let (state, outlook): (CheckState, String) = match &known.state {
         RepairState::Repairing => (CheckState::Repairing, "the repair is running".into()),
-        RepairState::Waiting(nodes) => (
-            CheckState::Waiting,
-            format!("unreachable nodes may have the records: {}", id_list(nodes)),
-        ),
+        RepairState::Waiting(nodes) => {
+            (CheckState::Waiting, format!("unreachable nodes may have the records: {}", id_list(nodes)))
+        }
         RepairState::Unverified(nodes) => (
             CheckState::Waiting,
             format!("the records on out-of-sync nodes cannot be verified: {}", id_list(nodes)),

@@ -9,7 +9,7 @@ use super::store::ShareStateStore;
 use crate::ShareFigures;
 use common::config::{ShareGroupDefaults, ShareGroupSettings};
 use common::seam::{self, Clock, SteadyClock};
-use common::types::{ErrorCode, SharePartitionKey, TopicPartition};
+use common::types::{ErrorCode, Mono, SharePartitionKey, TopicPartition};
 use metadata::{MetadataImage, features};
 use peer::{SessionTurns, ShareTurnsClient};
 use std::collections::{BTreeMap, HashMap};
@@ -17,6 +17,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use storage::sync::Mutex;
 use tokio::sync::Semaphore;
+
+/// Members retry more often than this while the state is missing.
+const MISSING_STATE_NOTICE: Duration = Duration::from_secs(10);
 
 /// This broker as the leader of share partitions.
 pub struct ShareLeader {
@@ -44,6 +47,8 @@ struct LedGroup {
     /// By member.
     sessions: HashMap<String, Arc<ShareSession>>,
     partitions: HashMap<TopicPartition, Arc<LedPartition>>,
+    /// The last time at which the share coordinator had no state for a partition.
+    missing_states: BTreeMap<TopicPartition, Mono>,
 }
 
 /// The member of a share group that sends a request.
@@ -121,6 +126,7 @@ impl ShareLeader {
             settings: self.settings(&(self.newest)(), group),
             sessions: HashMap::new(),
             partitions: HashMap::new(),
+            missing_states: BTreeMap::new(),
         });
         led.sessions.insert(member.to_owned(), session.clone());
         drop(groups);
@@ -185,8 +191,14 @@ impl ShareLeader {
         group.partitions.insert(led.partition(), led.clone());
         let (leader, task) = (self.clone(), led.clone());
         seam::spawn(async move {
-            task.run(leader.store.clone()).await;
-            leader.groups.lock().remove_partition(&task);
+            let outcome = task.run(leader.store.clone()).await;
+            let mut groups = leader.groups.lock();
+            if outcome == Err(ErrorCode::InvalidRequest)
+                && let Some(group) = groups.by_name.get_mut(task.group())
+            {
+                group.missing_states.insert(task.partition(), leader.clock.mono());
+            }
+            groups.remove_partition(&task);
         });
         Ok(led)
     }
@@ -233,7 +245,20 @@ impl ShareLeader {
     pub fn problems(&self) -> Vec<(SharePartitionKey, ShareProblem)> {
         let groups = self.groups.lock();
         let led = groups.by_name.values().flat_map(|group| group.partitions.values());
-        led.flat_map(|led| led.problems().into_iter().map(|problem| (led.key().clone(), problem))).collect()
+        let mut problems: Vec<_> = led
+            .flat_map(|led| led.problems().into_iter().map(|problem| (led.key().clone(), problem)))
+            .collect();
+        for (name, group) in &groups.by_name {
+            for (&partition, &time) in &group.missing_states {
+                if self.clock.mono().since(time) < MISSING_STATE_NOTICE {
+                    problems.push((
+                        SharePartitionKey { group: name.clone(), partition },
+                        ShareProblem::MissingState,
+                    ));
+                }
+            }
+        }
+        problems
     }
 
     /// Whether a new member would be refused a session.

@@ -45,6 +45,8 @@ pub enum ShareProblem {
     UnreadableDeadLetters(String),
     /// So many redriven records were skipped since the state was loaded.
     DeletedDeadLetters(u64),
+    /// Members fetch the partition, but the share coordinator has no state for it.
+    MissingState,
     OpenBreaker,
     StuckMember(String),
 }

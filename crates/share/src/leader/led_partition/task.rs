@@ -41,18 +41,19 @@ enum WriteEnd {
 }
 
 impl LedPartition {
-    /// Runs until the partition ends.
-    pub async fn run(&self, store: Arc<dyn ShareStateStore>) {
+    /// Runs until the partition ends. Fails with the share coordinator's error if the state cannot be loaded.
+    pub async fn run(&self, store: Arc<dyn ShareStateStore>) -> Result<(), ErrorCode> {
         loop {
             let epoch = match self.load(&store).await {
                 Ok(epoch) => epoch,
                 Err(code) => {
                     tracing::debug!(share_partition = %self.key, %code, "failed to load a share partition");
-                    return self.end(code_for_fetch(code));
+                    self.end(code_for_fetch(code));
+                    return Err(code);
                 }
             };
             if let WriteEnd::Ended = self.write_changes(&store, epoch).await {
-                return;
+                return Ok(());
             }
         }
     }
