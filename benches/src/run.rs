@@ -18,7 +18,9 @@ pub fn run(options: &Options) -> Result<()> {
     }
     let programs = programs(options)?;
     let mut scale = if options.quick { Scale::QUICK } else { Scale::FULL };
-    scale.rounds = options.rounds.unwrap_or(scale.rounds);
+    if let Some(rounds) = options.rounds {
+        (scale.rounds, scale.few_rounds) = (rounds, rounds);
+    }
     let out = options.out();
     let mut record = Record { machine: machine(&programs), quick: options.quick, rounds: vec![] };
     if options.keep {

@@ -2,12 +2,13 @@
 
 use super::{Options, replicate};
 use anyhow::Result;
+use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
-use tokio::sync::watch;
+use tokio::sync::{broadcast, watch};
 use tokio::task::JoinSet;
 
 /// Offsets in a batch of its length, its CRC, the data under the CRC, and the record count.
@@ -17,7 +18,9 @@ const CRC_FROM: usize = 21;
 const COUNT: usize = 57;
 
 pub struct Logs {
-    options: Options,
+    pub options: Options,
+    /// The bodies of Fetch responses, for `spread`.
+    pub committed: broadcast::Sender<Bytes>,
     open: Mutex<HashMap<Box<[u8]>, Arc<Log>>>,
 }
 
@@ -37,7 +40,7 @@ pub struct Log {
 
 impl Logs {
     pub fn new(options: Options) -> Logs {
-        Logs { options, open: Mutex::default() }
+        Logs { options, committed: broadcast::Sender::new(4), open: Mutex::default() }
     }
 
     pub fn get(&self, name: &[u8]) -> Option<Arc<Log>> {

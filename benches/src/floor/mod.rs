@@ -8,6 +8,7 @@
 mod log;
 mod replicate;
 mod serve;
+mod spread;
 
 use anyhow::Result;
 use log::Logs;

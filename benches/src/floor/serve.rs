@@ -3,6 +3,7 @@
 
 use super::log::{Log, Logs, has_sound_crc};
 use super::replicate::{FOLLOW, FORGET, follow, send};
+use super::spread;
 use anyhow::{Context, Result, ensure};
 use common::types::Uuid;
 use rustix::net::SendFlags;
@@ -12,8 +13,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
-const PRODUCE: i16 = 0;
-const FETCH: i16 = 1;
+pub const PRODUCE: i16 = 0;
+pub const FETCH: i16 = 1;
 const READ_SIZE: usize = 128 << 10;
 /// Size of the response to any other request.
 const OTHER_RESPONSE: usize = 128;
@@ -40,6 +41,9 @@ pub async fn serve(mut socket: TcpStream, logs: Arc<Logs>) -> Result<()> {
             from = frame.end;
             let frame = &buffer[frame];
             match i16::from_be_bytes([frame[0], frame[1]]) {
+                _ if spread::is_request(frame) => {
+                    return spread::serve(socket, &logs, &buffer[from - len - 4..to]).await;
+                }
                 PRODUCE => {
                     let (answer, log, end) = produce(frame, &logs)?;
                     if log.kept.is_empty() {
@@ -110,7 +114,7 @@ fn split_writer(socket: TcpStream, mut waiting: mpsc::UnboundedReceiver<Waiting>
 }
 
 /// Length of the first frame, if it is complete.
-fn frame_len(bytes: &[u8]) -> Option<usize> {
+pub fn frame_len(bytes: &[u8]) -> Option<usize> {
     let len = u32::from_be_bytes(bytes.first_chunk().copied()?) as usize;
     (bytes.len() >= 4 + len).then_some(len)
 }
@@ -144,7 +148,7 @@ fn produce(frame: &[u8], logs: &Logs) -> Result<(Vec<u8>, Arc<Log>, u64)> {
     Ok((framed(frame, &body), log, end))
 }
 
-fn varint_len(bytes: &[u8]) -> usize {
+pub fn varint_len(bytes: &[u8]) -> usize {
     1 + bytes.iter().take_while(|byte| **byte & 0x80 != 0).count()
 }
 
@@ -194,6 +198,6 @@ fn varint(value: u32) -> [u8; 5] {
 }
 
 /// A response to `frame`, with its correlation id.
-fn framed(frame: &[u8], body: &[u8]) -> Vec<u8> {
+pub fn framed(frame: &[u8], body: &[u8]) -> Vec<u8> {
     [&(4 + body.len() as u32).to_be_bytes()[..], &frame[4..8], body].concat()
 }

@@ -10,6 +10,7 @@ pub mod many;
 pub mod members;
 pub mod open;
 pub mod share;
+pub mod spread;
 pub mod tls;
 pub mod topics;
 pub mod wire;

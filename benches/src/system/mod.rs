@@ -157,9 +157,12 @@ impl System {
         &self.addresses[0]
     }
 
-    /// The address of the first node's listener with TLS.
-    pub fn tls_address(&self) -> String {
-        let (host, port) = self.address().rsplit_once(':').expect("a host and a port");
+    /// The address of the same node's listener with TLS, if it has one.
+    pub fn client_address(&self, plaintext: &str) -> String {
+        if !self.setup.has_tls {
+            return plaintext.to_owned();
+        }
+        let (host, port) = plaintext.rsplit_once(':').expect("a host and a port");
         let port: u16 = port.parse().expect("a port is a number");
         format!("{}{host}:{}", tls::SCHEME, port + TLS_DISTANCE)
     }

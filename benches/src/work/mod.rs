@@ -12,11 +12,13 @@ mod read;
 mod repair;
 mod scale;
 mod schedule;
+mod spread;
 mod start;
 mod three_nodes;
 mod tls;
 mod tools;
 mod transactions;
+mod warm_up;
 
 use crate::load::topics;
 use crate::measure::Spent;
@@ -24,6 +26,7 @@ use crate::record::Found;
 use crate::system::{Confined, Kind, Programs, Setup, System};
 use anyhow::Result;
 use std::time::{Duration, Instant};
+pub use warm_up::warm_up;
 
 /// Amounts of work.
 #[derive(Clone, Copy, Debug)]
@@ -33,6 +36,8 @@ pub struct Scale {
     pub bytes: usize,
     pub duration: Duration,
     pub rounds: usize,
+    /// For slow work, and work that starts programs.
+    pub few_rounds: usize,
     pub warm_up_bytes: usize,
     /// Whether to reduce numbers of things too.
     pub is_quick: bool,
@@ -44,6 +49,7 @@ impl Scale {
         bytes: 1 << 30,
         duration: Duration::from_secs(10),
         rounds: 5,
+        few_rounds: 3,
         warm_up_bytes: 2 << 30,
         is_quick: false,
     };
@@ -52,6 +58,7 @@ impl Scale {
         bytes: 128 << 20,
         duration: Duration::from_secs(1),
         rounds: 1,
+        few_rounds: 1,
         warm_up_bytes: 256 << 20,
         is_quick: true,
     };
@@ -104,11 +111,9 @@ impl Work {
     }
 
     pub fn rounds(&self, scale: &Scale) -> usize {
-        // For slow work, and work that starts programs.
-        const FEW: usize = 3;
         match self.run {
             Run::Shared(_) => scale.rounds,
-            Run::Client(..) | Run::Alone(_) | Run::Confined(_) => scale.rounds.min(FEW),
+            Run::Client(..) | Run::Alone(_) | Run::Confined(_) => scale.few_rounds,
         }
     }
 }
@@ -209,6 +214,22 @@ impl Bed {
 pub const BEDS: &[Bed] = &[
     Bed::ONE_NODE,
     Bed { title: "Three nodes, acks=all", nodes: 3, others: false, works: THREE_NODES, ..Bed::ONE_NODE },
+    Bed {
+        title: "Many partitions on three nodes",
+        nodes: 3,
+        others: false,
+        works: spread::WORKS,
+        ..Bed::ONE_NODE
+    },
+    Bed {
+        title: "Many partitions with TLS",
+        nodes: 3,
+        has_tls: true,
+        floor: false,
+        others: false,
+        works: spread::TLS_WORKS,
+        ..Bed::ONE_NODE
+    },
     Bed {
         title: "One node, fsync before acknowledgement",
         syncs: true,
@@ -374,34 +395,6 @@ const THREE_NODES: &[Work] = &[
         run: Run::Shared(|system, scale, round| latency::open_loop(system, scale, round, -1)),
     },
 ];
-
-/// Repeats work until its CPU cost is stable, because a JVM compiles its code as it is used.
-pub fn warm_up(system: &System, scale: &Scale) -> Result<()> {
-    let warming = Scale { bytes: scale.warm_up_bytes, ..*scale };
-    let acks = if system.nodes() > 1 { -1 } else { 1 };
-    if system.kind != Kind::Kafka {
-        return Ok(());
-    }
-    produce::pipelined(system, &warming, usize::MAX, 16 << 10, acks, 1)?;
-    if scale.is_quick {
-        return Ok(());
-    }
-    let agreed = |before: f64, now: f64| (before - now).abs() <= now / 20.0;
-    let round = || -> Result<f64> {
-        let found = produce::pipelined(system, scale, usize::MAX, 16 << 10, acks, 1)?;
-        Ok(found.figures["CPU s/GB"])
-    };
-    let mut before = round()?;
-    // That takes three or four rounds, or never happens on a busy machine.
-    for _ in 0..6 {
-        let now = round()?;
-        if agreed(before, now) {
-            break;
-        }
-        before = now;
-    }
-    Ok(())
-}
 
 /// Runs `work` with a topic of its own, which is deleted afterwards.
 fn with_topic<T>(

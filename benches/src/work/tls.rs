@@ -37,7 +37,8 @@ pub const WORKS: &[Work] = &[
 
 fn produce(system: &System, scale: &Scale, round: usize) -> Result<Found> {
     let plain = produce_to(system, scale, system.address(), &format!("plain-produce-{round}"))?;
-    let found = produce_to(system, scale, &system.tls_address(), &format!("tls-produce-{round}"))?;
+    let found =
+        produce_to(system, scale, &system.client_address(system.address()), &format!("tls-produce-{round}"))?;
     Ok(beside(found, &plain))
 }
 
@@ -66,7 +67,7 @@ fn fetch(system: &System, scale: &Scale, round: usize) -> Result<Found> {
             anyhow::Ok(costs(&spent, bytes, requests))
         };
         let plain = run(system.address())?;
-        Ok(beside(run(&system.tls_address())?, &plain))
+        Ok(beside(run(&system.client_address(system.address()))?, &plain))
     })
 }
 
