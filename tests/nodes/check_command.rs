@@ -108,6 +108,36 @@ fn accepting_a_loss_needs_a_confirmation_and_is_logged() {
 }
 
 #[test]
+fn the_intact_records_and_the_groups_of_a_damaged_topic_remain_accessible() {
+    let broker = Broker::start(&[NO_SCRUBBER]);
+    let user = User::of(&broker.address());
+    user.drave("topic create orders").ok();
+    fill(&user, "0");
+    user.drave("group seek billing --create consumer --topic orders --to 1 --yes").ok();
+    damage(&broker, "0");
+    expect(&user, "check", 1, "accept-loss");
+    assert!(user.drave("group show billing").ok().contains("orders\t0\t1\t3\t2"));
+    expect(&user, "topic copy orders saved --from 2", 0, "records copied: 1");
+}
+
+#[test]
+fn a_replica_without_space_for_its_repair_hands_over_and_does_not_become_the_only_one() {
+    let mut cluster = Cluster::start(3, &[NO_SCRUBBER]);
+    let user = User::of(&cluster.bootstrap());
+    user.drave("topic create orders --replicas 3").ok();
+    fill(&user, "0");
+    damage(cluster.node(3), "0");
+    assert!(cluster.node(3).terminate().success());
+    cluster.node(3).set("drave.log.dirs.min.free.bytes", &(1_u64 << 60).to_string());
+    cluster.node(3).restart();
+    cluster.until_whole();
+    user.drave("partition move orders 0 --to 3,1,2").ok();
+    assert_eq!(user.drave("consume orders --from start --exit").ok(), "apples\npears\nplums\n");
+    expect(&user, "check orders", 1, "");
+    expect(&user, "partition move orders 0 --to 3 --yes", 1, "repair them first");
+}
+
+#[test]
 fn both_commands_need_alter_on_the_cluster() {
     let broker = Broker::start(&[
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),

@@ -6,6 +6,7 @@ use super::output::{OutputFormat, Table};
 use super::screen::Screen;
 use crate::client::{ClientError, ClusterClient, ConsumerGroup, GroupConsumer, OffsetAt, PartitionPlace};
 use common::seam::Clock;
+use common::types::ErrorCode;
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 use std::time::Duration;
@@ -34,20 +35,32 @@ pub async fn summary(
 ) -> Result<Vec<String>, ClientError> {
     let now = Clock::wall();
     let leaders: Vec<_> = rows.iter().filter_map(|row| Some((row.place.clone(), row.leader?))).collect();
-    let begun = cluster.offsets(&leaders, OffsetAt::Time(now.minus(WINDOW).unix_ms())).await?;
-    let times = cluster.record_times(&leaders, &group.committed).await?;
+    let begun = unless_damaged(cluster.offsets(&leaders, OffsetAt::Time(now.minus(WINDOW).unix_ms())).await)?;
+    let times = unless_damaged(cluster.record_times(&leaders, &group.committed).await)?.unwrap_or_default();
     let oldest = rows.iter().filter(|row| row.lag() > Some(0)).filter_map(|row| times.get(&row.place)).min();
     let progress = GroupProgress {
         lag: rows.iter().filter_map(GroupLagRow::lag).sum(),
         unread_ms: oldest.map(|time| now.unix_ms().saturating_sub(*time).max(0) as u64),
-        written: written(rows, &begun) as f64 / WINDOW.as_secs_f64(),
+        written: begun.as_ref().map_or(0, |begun| written(rows, begun)) as f64 / WINDOW.as_secs_f64(),
         read: read(group),
     };
     let state = state_text(&group.state, group.members.len());
     let rebalances = group.rebalances.iter();
     let rebalances = rebalances
         .map(|rebalance| format!("rebalance {} ago: {}", duration_text(rebalance.age_ms), rebalance.reason));
-    Ok([state, lag_line(&progress, rows), progress.rate_text()].into_iter().chain(rebalances).collect())
+    let rates = begun
+        .map_or("rates: unknown, because records cannot be read; see drave status".into(), |_| {
+            progress.rate_text()
+        });
+    Ok([state, lag_line(&progress, rows), rates].into_iter().chain(rebalances).collect())
+}
+
+/// A group that is stuck at damaged records must still be shown.
+fn unless_damaged<T>(outcome: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
+    match outcome {
+        Err(error) if error.code() == Some(ErrorCode::KafkaStorageError) => Ok(None),
+        outcome => outcome.map(Some),
+    }
 }
 
 pub(super) fn state_text(state: &str, members: usize) -> String {

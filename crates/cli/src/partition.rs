@@ -12,7 +12,7 @@ use super::progress::{Progress, bytes};
 use super::screen::Screen;
 use super::target::ClusterArgs;
 use crate::client::{ClientError, ClusterClient, ElectionKind, PartitionMove, PartitionPlace};
-use checks::{assignments, check_distinct, losses, present_replicas, verify};
+use checks::{assignments, check_distinct, check_intact, losses, present_replicas, verify};
 use clap::{Args, Subcommand};
 use common::types::ErrorCode;
 use std::collections::BTreeMap;
@@ -96,6 +96,7 @@ impl PartitionArgs {
                 check_distinct(&to)?;
                 check_nodes(cluster, &to).await?;
                 let planned = PartitionMove { place: (topic, partition), replicas: to };
+                check_intact(cluster, &planned).await?;
                 if screen.wants_plan() {
                     plan_move(cluster, screen, &planned).await?;
                 }

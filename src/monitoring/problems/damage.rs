@@ -16,7 +16,7 @@ pub(super) fn damaged_replicas(node: &BrokerContext) -> Vec<Problem> {
     node.replicas.repairs().damaged().iter().map(|replica| damaged_replica(node.id, replica)).collect()
 }
 
-/// The console finds a topic's problems by the words `damaged replica of TOPIC-PARTITION`.
+/// The console and `drave partition move` recognise this problem by the beginning of its summary.
 fn damaged_replica(node: BrokerId, replica: &DamagedReplica) -> Problem {
     let name = format!("{}-{}", replica.topic, replica.id.partition);
     let offsets = at_offsets(&replica.ranges);
@@ -130,7 +130,10 @@ mod tests {
             (RepairState::Failed("the disk is full".into()), None),
             (RepairState::NeedsUpgrade, Some("drave feature upgrade")),
             (RepairState::Waiting(vec![BrokerId(2)]), Some("drave partition accept-loss orders 3 --force")),
-            (RepairState::Unverified(vec![BrokerId(2)]), Some("drave partition accept-loss orders 3 --force")),
+            (
+                RepairState::Unverified(vec![BrokerId(2)]),
+                Some("drave partition accept-loss orders 3 --force"),
+            ),
             (RepairState::Lost, Some("drave partition accept-loss orders 3")),
         ] {
             assert_eq!(problem(1, state).remedy.split('`').nth(1), command);

@@ -17,6 +17,8 @@ use transport::wire::integrity::{
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The leader rewrites whole segments.
 const TIMEOUT: Duration = Duration::from_secs(600);
+const SIDE_EFFECTS: &str = "a lost tombstone revives a deleted key or a cancelled scheduled record, and a \
+                            redrive skips lost records";
 const UNFINISHED: &str =
     "the leader may still skip the offsets: see drave status, and rerun the command if needed";
 
@@ -47,9 +49,7 @@ pub async fn accept_loss(
         return Err(refused(&why));
     }
     screen.tell(damage.detail)?;
-    if let Some(effect) = coordinator_loss(&place.0) {
-        screen.warn(effect.to_owned())?;
-    }
+    screen.warn(coordinator_loss(&place.0).unwrap_or(SIDE_EFFECTS).to_owned())?;
     screen.confirm("Skip these offsets permanently?", yes)?;
 
     screen.on_interrupt(UNFINISHED);

@@ -2,6 +2,7 @@
 
 use crate::client::{ClientError, ClusterClient, ClusterTopic, PartitionMove, PartitionPlace};
 use crate::error::CommandError;
+use crate::status;
 use crate::waiting::DescribedSettings;
 use common::types::ErrorCode;
 use std::collections::BTreeMap;
@@ -70,6 +71,27 @@ pub async fn losses(
         present => present?,
     };
     Ok(describe_losses(planned, &present, min_insync(cluster, &planned.place.0).await?))
+}
+
+/// Refuses to reduce a partition to replicas that are all known to be damaged. A new replica verifies its records.
+pub async fn check_intact(cluster: &mut ClusterClient, planned: &PartitionMove) -> Result<(), CommandError> {
+    let PartitionMove { place: place @ (topic, index), replicas } = planned;
+    // A move needs no permission for the topic.
+    let Ok(present) = present_replicas(cluster, place).await else { return Ok(()) };
+    if replicas.len() >= present.len() {
+        return Ok(());
+    }
+    let problems = status::problems(cluster).await?;
+    let is_damaged = |node: &i32| {
+        let subject = format!("node {node} has a damaged replica of {topic}-{index} at offsets");
+        problems.iter().any(|row| row.problem.starts_with(&subject))
+    };
+    if replicas.iter().all(is_damaged) {
+        return Err(CommandError::Refused(format!(
+            "all remaining replicas of {topic}-{index} would be damaged ones: repair them first, see drave status"
+        )));
+    }
+    Ok(())
 }
 
 async fn min_insync(cluster: &mut ClusterClient, topic: &str) -> Result<usize, ClientError> {

@@ -112,6 +112,8 @@ pub async fn schedule_role(
             Ok(true) => return Ok(ScheduleRole::Paused),
             // Retention or the groups of a queue have deleted records meanwhile.
             Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {}
+            // The intact records of a damaged topic must remain accessible.
+            Err(error) if error.code() == Some(ErrorCode::KafkaStorageError) => {}
             other => _ = if_permitted(other)?,
         }
     }
