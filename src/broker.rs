@@ -26,7 +26,6 @@ mod tasks;
 pub use error::BrokerError;
 
 use crate::api::{ControllerContext, Node};
-use crate::net::{ConnectionSettings, NodeCheck, Server};
 use common::config::{Loaded, METADATA_DIR};
 use common::seam;
 use components::BrokerComponents;
@@ -34,6 +33,7 @@ use directory_locks::DirectoryLocks;
 use futures_util::future::BoxFuture;
 use metadata::MetadataImage;
 use metadata_runtime::MetadataRuntime;
+use net::{ConnectionSettings, NodeCheck, Server};
 use registered_broker::RegisteredBroker;
 use request_gate::RequestGate;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The server: listeners, the handlers of the Kafka protocol, background tasks, and the order of start and stop.
+//! The server: the handlers of the Kafka protocol, background tasks, and the order of start and stop.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 
@@ -7,6 +7,5 @@ pub mod broker;
 mod console;
 mod http;
 pub mod monitoring;
-mod net;
 pub mod probe;
 mod services;

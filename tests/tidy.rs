@@ -12,6 +12,7 @@ const PACKAGES: &[&str] = &[
     "crates/common",
     "crates/coordinator",
     "crates/metadata",
+    "crates/net",
     "crates/peer",
     "raft",
     "crates/replication",

@@ -3,7 +3,6 @@
 use super::error::BrokerError;
 use crate::api::fetch::session::FetchSessionCache;
 use crate::api::{BrokerContext, ControllerContext};
-use crate::net::{BindError, BoundListener, ConnectionSettings, budget};
 use crate::services::metadata_wait::{MetadataWait, UNKNOWN_TOPIC_INTERVAL};
 use crate::services::protections::Protections;
 use crate::services::{LocalBroker, Services};
@@ -14,6 +13,7 @@ use common::types::{BrokerEpoch, BrokerId, ErrorCode, TopicPartition};
 use metadata::Metadata;
 use metadata::controller::{AlterPartition, IsrProposal};
 use metadata::image;
+use net::{BindError, BoundListener, ConnectionSettings, budget};
 use peer::{BrokerConnector, QuorumAdmin};
 use replication::partition::moves;
 use replication::partition::repair::RepairContext;

@@ -1,9 +1,9 @@
 //! Why a node does not start, or stops: one line for the operator.
 
-use crate::net::BindError;
 use crate::services::protections::ProtectionError;
 use common::config::InvalidSetting;
 use common::types::{BrokerId, ErrorCode};
+use net::BindError;
 use peer::BootstrapError;
 use raft::StartError;
 use std::io;

@@ -3,7 +3,6 @@
 use super::components::{self, BrokerComponents};
 use super::error::MetadataRuntimeError;
 use super::metadata_dir;
-use crate::net;
 use crate::services::protections::Protections;
 use common::config::{BrokerConfig, HostPort};
 use common::types::Uuid;

@@ -3,12 +3,13 @@
 use super::error::MetadataRuntimeError;
 use super::metadata_setup::MetadataSetup;
 use crate::api::{self, ControllerContext, Node};
-use crate::net::server::RequestHandler;
-use crate::net::{BindError, BoundListener, NodeCheck, Server};
 use crate::services::protections::Protections;
 use common::config::HostPort;
 use common::seam;
+use futures_util::future::BoxFuture;
 use metadata::{Metadata, MetadataMachine, features, finish_deletions, rebalance_leaders};
+use net::server::RequestHandler;
+use net::{BindError, BoundListener, NodeCheck, Server};
 use peer::{
     Bootstrap, FailureDetector, MembershipTask, PeerEvent, PeerService, PiggybackedHeartbeats, QuorumAdmin,
     QuorumClient, QuorumTransport, keep_vote, replace_silent_leaders, report_higher_levels,
@@ -161,15 +162,14 @@ struct ControllerService {
     context: Arc<ControllerContext>,
 }
 
-impl RequestHandler for Arc<ControllerService> {
-    async fn call(&self, peer: Arc<ClientInfo>, frame: RequestFrame) -> Outgoing {
+impl RequestHandler for ControllerService {
+    fn call(&self, peer: Arc<ClientInfo>, frame: RequestFrame) -> BoxFuture<'_, Outgoing> {
         if !PEER_KEYS.contains(&frame.header.api_key) {
-            // Boxed, so that the frequent requests of nodes do not move this large future.
-            Box::pin(api::serve(Node::Controller(self.context.clone()), peer, frame)).await
+            Box::pin(api::serve(Node::Controller(self.context.clone()), peer, frame))
         } else if peer.permits_requests() {
-            self.peers.serve(peer, frame)
+            Box::pin(std::future::ready(self.peers.serve(peer, frame)))
         } else {
-            Outgoing::Close("a node's authenticated session has expired")
+            Box::pin(std::future::ready(Outgoing::Close("a node's authenticated session has expired")))
         }
     }
 }

@@ -3,8 +3,9 @@
 mod offline;
 
 use crate::api::{self, BrokerContext, ControllerContext, Node};
-use crate::net::server::RequestHandler;
+use futures_util::future::BoxFuture;
 use kafka_protocol::messages::ApiKey;
+use net::server::RequestHandler;
 use peer::{
     PeerService, RepairRefusal, RepairRequest, serve_console_user, serve_repair_read, serve_share_state,
     serve_share_turns,
@@ -92,28 +93,30 @@ impl RequestGate {
     }
 }
 
-impl RequestHandler for Arc<RequestGate> {
+impl RequestHandler for RequestGate {
     fn call_at_once(&self, peer: &Arc<ClientInfo>, frame: &RequestFrame) -> Option<Outgoing> {
         api::serve_usual(self.context.get()?, peer, frame)
     }
 
-    async fn call(&self, peer: Arc<ClientInfo>, frame: RequestFrame) -> Outgoing {
-        if BROKER_KEYS.contains(&frame.header.api_key) {
-            return self.serve_broker(peer, frame).await;
-        }
-        if PEER_KEYS.contains(&frame.header.api_key) {
-            return if self.controller.is_peer(&peer) && peer.permits_requests() {
-                self.peers.serve(peer, frame)
-            } else {
-                Outgoing::Close(NOT_A_NODE)
-            };
-        }
-        if LOGIN_KEYS.contains(&frame.header.api_key) {
-            return api::serve(Node::Controller(self.controller.clone()), peer, frame).await;
-        }
-        match self.wait_for_start().await {
-            Some(context) => api::serve(Node::Broker(context), peer, frame).await,
-            None => Outgoing::Close(STARTING),
-        }
+    fn call(&self, peer: Arc<ClientInfo>, frame: RequestFrame) -> BoxFuture<'_, Outgoing> {
+        Box::pin(async move {
+            if BROKER_KEYS.contains(&frame.header.api_key) {
+                return self.serve_broker(peer, frame).await;
+            }
+            if PEER_KEYS.contains(&frame.header.api_key) {
+                return if self.controller.is_peer(&peer) && peer.permits_requests() {
+                    self.peers.serve(peer, frame)
+                } else {
+                    Outgoing::Close(NOT_A_NODE)
+                };
+            }
+            if LOGIN_KEYS.contains(&frame.header.api_key) {
+                return api::serve(Node::Controller(self.controller.clone()), peer, frame).await;
+            }
+            match self.wait_for_start().await {
+                Some(context) => api::serve(Node::Broker(context), peer, frame).await,
+                None => Outgoing::Close(STARTING),
+            }
+        })
     }
 }

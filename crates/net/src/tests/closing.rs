@@ -1,5 +1,6 @@
 //! The closing of connections.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use tokio::io::AsyncWriteExt;
 use super::service::{
     BIG_REPLY, Client, TIMEOUT, TestService, in_time, peer_request, request, serve, settings,
 };
-use crate::net::{BindError, BoundListener};
+use crate::{BindError, BoundListener};
 use common::testing::until;
 
 #[tokio::test]
@@ -90,7 +91,7 @@ async fn a_disconnect_is_detected_while_nothing_is_read() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_with_a_parked_response_can_be_idle() {
-    let settings = crate::net::ConnectionSettings { max_idle: Duration::from_secs(60), ..settings() };
+    let settings = crate::ConnectionSettings { max_idle: Duration::from_secs(60), ..settings() };
     let (_server, address) = serve(settings, &TestService::default());
     let mut client = Client::connect(address).await;
     client.send(&request(1, b"l")).await;
@@ -100,7 +101,7 @@ async fn a_client_with_a_parked_response_can_be_idle() {
 /// The paused clock advances to the next timer when all tasks wait.
 #[tokio::test(start_paused = true)]
 async fn idle_clients_and_incomplete_requests_time_out() {
-    let settings = crate::net::ConnectionSettings { max_idle: Duration::from_secs(60), ..settings() };
+    let settings = crate::ConnectionSettings { max_idle: Duration::from_secs(60), ..settings() };
     let (server, address) = serve(settings, &TestService::default());
     let frame = request(1, b"n and more");
     for sent in [0, 1, 4, 5, 15] {
@@ -114,7 +115,7 @@ async fn idle_clients_and_incomplete_requests_time_out() {
 #[tokio::test]
 async fn a_client_that_reads_no_responses_is_closed() {
     let service = TestService::default();
-    let limits = crate::net::ConnectionSettings { max_idle: Duration::from_secs(2), ..settings() };
+    let limits = crate::ConnectionSettings { max_idle: Duration::from_secs(2), ..settings() };
     let (server, address) = serve(limits, &service);
     let mut client = Client::connect(address).await;
     let flood: Vec<u8> = (0..10_000).flat_map(|id| request(id, b"b")).collect();
@@ -187,11 +188,14 @@ async fn a_port_in_use_is_reported_in_one_line() {
 async fn an_empty_host_listens_on_all_addresses() {
     let listener = BoundListener::bind("PLAINTEXT", "", 0, 64).unwrap();
     let port = listener.local_addr().unwrap().port();
-    let server = crate::net::Server::new(settings());
-    server.serve(listener, |peer: std::sync::Arc<transport::wire::ClientInfo>, _| async move {
-        assert!(peer.remote.is_ipv4());
-        transport::wire::Outgoing::Close("seen")
-    });
+    let server = crate::Server::new(settings());
+    server.serve(
+        listener,
+        Arc::new(|peer: Arc<transport::wire::ClientInfo>, _| async move {
+            assert!(peer.remote.is_ipv4());
+            transport::wire::Outgoing::Close("seen")
+        }),
+    );
     let mut client = Client::connect(([127, 0, 0, 1], port).into()).await;
     client.send(&request(1, b"n")).await;
     in_time(client.closed()).await;

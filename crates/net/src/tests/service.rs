@@ -31,7 +31,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::stream::RepeatingStream;
-use crate::net::{BoundListener, ConnectionSettings, NodeCheck, Server};
+use crate::{BoundListener, ConnectionSettings, NodeCheck, Server};
 use transport::wire::header::PEER_KEYS;
 use transport::wire::{Outgoing, RequestFrame, ResponseChunk, ResponseFrame};
 
@@ -164,7 +164,7 @@ fn serve_on(
     let address = listener.local_addr().unwrap();
     let server = Server::new(settings);
     let service = service.clone();
-    server.serve(listener, move |_, frame| service.clone().handle(frame));
+    server.serve(listener, Arc::new(move |_, frame| service.clone().handle(frame)));
     (server, address)
 }
 

@@ -10,11 +10,12 @@
 
 use std::future::poll_fn;
 use std::net::SocketAddr;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::debug;
@@ -49,9 +50,9 @@ pub(super) struct AcceptedClient {
 }
 
 /// Serves a connection until it closes. Dropping the slot then frees its place under the connection limits.
-pub(super) async fn run<S: RequestHandler>(
+pub(super) async fn run(
     mut accepted: AcceptedClient,
-    service: S,
+    service: Arc<dyn RequestHandler>,
     shared: Arc<ConnectionContext>,
 ) {
     let remote = accepted.remote;
@@ -153,11 +154,11 @@ struct Connection {
 }
 
 impl Connection {
-    async fn serve<S: RequestHandler>(
+    async fn serve(
         &mut self,
         mut stream: Stream,
         reader: FrameReader,
-        service: S,
+        service: Arc<dyn RequestHandler>,
     ) -> CloseReason {
         let shared = self.shared.clone();
         let peer = self.peer.clone();
@@ -165,7 +166,7 @@ impl Connection {
         let output = output.output();
         let mut source = Source { reader, input, budgets: &shared.budgets, pace: &peer.pace };
         let handler = loop {
-            match self.one_request(&mut source, output, &service).await {
+            match self.one_request(&mut source, output, &*service).await {
                 Ok(()) => {}
                 Err(reason @ CloseReason::Service { .. }) => return self.close(reason, output).await,
                 Err(reason) => return reason,
@@ -206,11 +207,11 @@ impl Connection {
         reader.admit(self.shared.settings.max_request_bytes, is_node);
     }
 
-    async fn one_request<S: RequestHandler>(
+    async fn one_request(
         &mut self,
         source: &mut Source<'_>,
         output: Output<'_>,
-        service: &S,
+        service: &dyn RequestHandler,
     ) -> Result<(), CloseReason> {
         // A client with an endless stream of requests must not block the thread for others.
         consume_budget().await;
@@ -237,11 +238,11 @@ impl Connection {
     ///
     /// This is not a part of the connection's future: the memory of a connection that sends little has left the
     /// processor's caches by the next request, unlike the stack.
-    fn begin_request<S: RequestHandler>(
+    fn begin_request(
         &mut self,
         reader: &mut FrameReader,
         bytes: Bytes,
-        service: &S,
+        service: &dyn RequestHandler,
     ) -> Result<BegunRequest, CloseReason> {
         let frame = self.read_group(reader, bytes)?;
         let grouped = frame.following.len();
@@ -275,19 +276,19 @@ impl Connection {
 
     /// Runs the handler of a request. The frame is charged until it returns. Parked responses to clients keep no
     /// request bytes; those to nodes keep the charge.
-    async fn finish_request<S: RequestHandler>(
+    async fn finish_request(
         &mut self,
         mut frame: RequestFrame,
         charge: Charge,
         output: Output<'_>,
-        service: &S,
+        service: &dyn RequestHandler,
     ) -> Result<(), CloseReason> {
         let mut charge = Some(charge);
         if PEER_KEYS.contains(&frame.header.api_key) {
             frame.hold = charge.take().and_then(Charge::hold);
         }
         let refusal = refusal_of(&frame.header);
-        let outgoing = self.outcome(pin!(service.call(self.peer.clone(), frame)), output).await?;
+        let outgoing = self.outcome(service.call(self.peer.clone(), frame), output).await?;
         self.queue(outgoing).map_err(refusal)
     }
 
@@ -370,7 +371,7 @@ impl Connection {
     /// Runs a handler, and sends earlier responses while it waits.
     async fn outcome(
         &mut self,
-        mut handler: Pin<&mut impl Future<Output = Outgoing>>,
+        mut handler: BoxFuture<'_, Outgoing>,
         output: Output<'_>,
     ) -> Result<Outgoing, CloseReason> {
         poll_fn(|cx| {

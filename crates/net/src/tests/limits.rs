@@ -2,11 +2,12 @@
 
 use std::net::SocketAddr;
 use std::process::Command;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::service::{Client, TestService, in_time, peer_request, request, serve, serve_clients, settings};
-use crate::net::{BoundListener, ConnectionSettings, Server};
+use crate::{BoundListener, ConnectionSettings, Server};
 use common::testing::until;
 use transport::wire::header::SHARE_STATE;
 
@@ -53,7 +54,7 @@ async fn max_connections_does_not_apply_to_brokers() {
         serve(ConnectionSettings { max_connections: 1, ..settings() }, &TestService::default());
     let for_brokers = BoundListener::bind("BROKERS", "127.0.0.1", 0, 64).unwrap().without_connection_limit();
     let brokers_come_to = for_brokers.local_addr().unwrap();
-    server.serve(for_brokers, |_, frame| TestService::default().handle(frame));
+    server.serve(for_brokers, Arc::new(|_, frame| TestService::default().handle(frame)));
     let mut client = Client::connect(address).await;
     assert!(in_time(client.call(1, b"n")).await.is_some());
     let mut broker = Client::connect(brokers_come_to).await;
@@ -212,11 +213,11 @@ async fn stalled_frames_release_their_memory_if_responses_are_stalled_too() {
 
 #[tokio::test]
 async fn client_listeners_refuse_private_requests() {
-    let listener = crate::net::BoundListener::bind("TEST", "127.0.0.1", 0, 64).unwrap();
+    let listener = crate::BoundListener::bind("TEST", "127.0.0.1", 0, 64).unwrap();
     let address = listener.local_addr().unwrap();
-    let server = crate::net::Server::new(settings());
+    let server = crate::Server::new(settings());
     let service = TestService::default();
-    server.serve(listener, move |_, frame| service.clone().handle(frame));
+    server.serve(listener, Arc::new(move |_, frame| service.clone().handle(frame)));
     let mut client = Client::connect(address).await;
     client.send(&peer_request(8, &vec![b'n'; 100_000])[..20]).await;
     in_time(client.closed()).await;
@@ -240,7 +241,7 @@ fn a_full_file_table_delays_connections_but_loses_none() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         return runtime.block_on(more_clients_than_descriptors());
     }
-    let name = "net::tests::limits::a_full_file_table_delays_connections_but_loses_none";
+    let name = "tests::limits::a_full_file_table_delays_connections_but_loses_none";
     let status = Command::new("sh")
         .args(["-c", "ulimit -n 64; exec \"$0\" \"$@\""])
         .arg(std::env::current_exe().unwrap())
@@ -252,7 +253,7 @@ fn a_full_file_table_delays_connections_but_loses_none() {
 }
 
 async fn more_clients_than_descriptors() {
-    let listener = crate::net::BoundListener::bind("TEST", "127.0.0.1", 0, 64).unwrap();
+    let listener = crate::BoundListener::bind("TEST", "127.0.0.1", 0, 64).unwrap();
     let address = listener.local_addr().unwrap();
     let mut clients = Vec::new();
     for id in 0..40 {
@@ -260,9 +261,9 @@ async fn more_clients_than_descriptors() {
         client.send(&request(id, b"n")).await;
         clients.push(client);
     }
-    let server = crate::net::Server::new(settings());
+    let server = crate::Server::new(settings());
     let service = TestService::default();
-    server.serve(listener, move |_, frame| service.clone().handle(frame));
+    server.serve(listener, Arc::new(move |_, frame| service.clone().handle(frame)));
     // Each client disconnects after its response, which frees a descriptor for one in the accept queue.
     for (id, mut client) in clients.into_iter().enumerate() {
         assert_eq!(in_time(client.reply()).await.unwrap().0, id as i32);

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use storage::sync::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -23,24 +24,24 @@ use transport::wire::{ClientInfo, Outgoing, RequestFrame};
 
 /// Handles requests. The next request of a connection waits until the future is ready, so that requests take effect in
 /// order. The frame stays charged to the memory budget until then.
-pub trait RequestHandler: Clone + Send + Sync + 'static {
+pub trait RequestHandler: Send + Sync + 'static {
     /// Handles a request that takes effect without a wait, and keeps no part of its frame. `None` leaves the request to
     /// [`RequestHandler::call`], whose future costs more than most of these requests.
     fn call_at_once(&self, _peer: &Arc<ClientInfo>, _frame: &RequestFrame) -> Option<Outgoing> {
         None
     }
 
-    fn call(&self, peer: Arc<ClientInfo>, frame: RequestFrame) -> impl Future<Output = Outgoing> + Send;
+    fn call(&self, peer: Arc<ClientInfo>, frame: RequestFrame) -> BoxFuture<'_, Outgoing>;
 }
 
 #[cfg(test)]
 impl<F, Fut> RequestHandler for F
 where
-    F: Fn(Arc<ClientInfo>, RequestFrame) -> Fut + Clone + Send + Sync + 'static,
-    Fut: Future<Output = Outgoing> + Send,
+    F: Fn(Arc<ClientInfo>, RequestFrame) -> Fut + Send + Sync + 'static,
+    Fut: Future<Output = Outgoing> + Send + 'static,
 {
-    fn call(&self, peer: Arc<ClientInfo>, frame: RequestFrame) -> impl Future<Output = Outgoing> + Send {
-        self(peer, frame)
+    fn call(&self, peer: Arc<ClientInfo>, frame: RequestFrame) -> BoxFuture<'_, Outgoing> {
+        Box::pin(self(peer, frame))
     }
 }
 
@@ -106,7 +107,7 @@ impl Server {
     }
 
     /// Accepts connections on `listener` and passes their requests to `service`. Spawns tasks on the current runtime.
-    pub fn serve<S: RequestHandler>(&self, listener: BoundListener, service: S) {
+    pub fn serve(&self, listener: BoundListener, service: Arc<dyn RequestHandler>) {
         let accepting = accept::run(listener, service, self.shared.clone(), self.stop.subscribe());
         self.accepting.lock().push(seam::spawn(accepting));
     }

@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
 use super::service::{Client, TIMEOUT, TestService, in_time, request, serve, settings};
-use crate::net::ConnectionSettings;
+use crate::ConnectionSettings;
 use transport::wire::RequestFrame;
 use transport::wire::response_stream::{BorrowedFrame, FrameOutput, StreamHandler};
 

@@ -20,9 +20,9 @@ use common::seam::net::{TcpStream, tune};
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Accepts connections until `stop` is true, then closes the listening socket.
-pub(super) async fn run<S: RequestHandler>(
+pub(super) async fn run(
     listener: BoundListener,
-    service: S,
+    service: Arc<dyn RequestHandler>,
     shared: Arc<ConnectionContext>,
     mut stop: watch::Receiver<bool>,
 ) {
@@ -51,11 +51,11 @@ fn is_client_error(error: &io::Error) -> bool {
     matches!(error.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset | Interrupted)
 }
 
-fn start_connection<S: RequestHandler>(
+fn start_connection(
     stream: TcpStream,
     remote: SocketAddr,
     listener: &BoundListener,
-    service: &S,
+    service: &Arc<dyn RequestHandler>,
     shared: &Arc<ConnectionContext>,
 ) {
     // IPv4 clients of a dual-stack socket have IPv4-mapped addresses.

@@ -204,7 +204,7 @@ mod tests {
     use tokio::runtime::Builder;
 
     use super::*;
-    use crate::net::tests::service::{Client, TestService, in_time, serve, settings};
+    use crate::tests::service::{Client, TestService, in_time, serve, settings};
 
     const LEN: usize = 300_000;
 

@@ -1,0 +1,26 @@
+//! Listeners and connections: read request frames and write responses. This crate does not know the APIs.
+//!
+//! Nothing here is generic over the handler. Otherwise the server's crate would compile it, optimised for size.
+
+#![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
+mod accept;
+pub mod budget;
+mod close;
+mod connection;
+mod disconnect;
+mod idle;
+pub mod listener;
+mod login;
+mod memory;
+mod reader;
+mod registry;
+mod replies;
+mod send;
+pub mod server;
+mod stream;
+#[cfg(test)]
+mod tests;
+
+pub use listener::{BindError, BoundListener, NodeCheck};
+pub use server::{ConnectionSettings, Server};
