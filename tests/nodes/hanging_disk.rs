@@ -94,12 +94,16 @@ fn a_hanging_disk_takes_only_its_log_directory_offline() {
     let partition_in = |dir: &Path| (0..2).find(|index| dir.join(format!("{TOPIC}-{index}")).exists());
     let (healthy, hanging) = (partition_in(&healthy_dir).unwrap(), partition_in(&hanging_dir).unwrap());
 
+    // This follower acknowledges a record only after a write to the hanging disk has locked its partition.
+    let mut wire = Wire::connect(&address);
+    cluster.node(2).pause();
+    wire.call(PRODUCE_BY_NAME, &producing(TOPIC, hanging, batch()).with_acks(1));
     let hang = disk.hang().unwrap();
     let mut waiting: Vec<_> = (0..PRODUCERS).map(|_| Wire::connect(&address)).collect();
     for wire in &mut waiting {
         wire.send(PRODUCE_BY_NAME, &producing(TOPIC, hanging, batch())).unwrap();
     }
-    let mut wire = Wire::connect(&address);
+    cluster.node(2).resume();
     let mut acknowledged = 2;
     wait_until("another node leads the partition of the hanging disk", TIMEOUT, || {
         wire.produce(TOPIC, healthy, batch()).expect("the healthy directory accepts every record");

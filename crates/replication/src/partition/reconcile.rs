@@ -475,7 +475,7 @@ impl Reconciler {
         let assignment = assignment(topic, partition, brokers, fences);
         let role = match replica.apply_assignment(assignment, now) {
             RoleTransition::Leads => Role::Leads(replica.clone()),
-            RoleTransition::Follows => Role::Follows { replica: replica.clone(), leader: partition.leader },
+            RoleTransition::Follows => Role::follower(&replica, partition),
             RoleTransition::Stays | RoleTransition::Stale => return,
         };
         self.publish(RoleChange { epoch: partition.leader_epoch, ..RoleChange::of(&replica, role) });

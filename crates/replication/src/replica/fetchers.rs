@@ -9,6 +9,7 @@ use crate::partition::table::PartitionTable;
 use common::config::ReplicationSettings;
 use common::seam::{self, Clock};
 use common::types::{BrokerEpoch, BrokerId, TopicPartition, Uuid};
+use metadata::image::ReplicaPlacement;
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -32,8 +33,15 @@ pub struct Fetchers<L> {
     assigned: HashMap<TopicPartition, FetcherKey>,
 }
 
-/// Leader, log directory, and index among their fetchers. A directory that hangs delays only its own partitions.
-type FetcherKey = (BrokerId, Uuid, usize);
+/// A log directory that hangs, on either side, blocks the connections of its partitions. No others share them.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+struct FetcherKey {
+    leader: BrokerId,
+    leader_dir: Uuid,
+    own_dir: Uuid,
+    /// Below `num.replica.fetchers`.
+    index: usize,
+}
 
 impl<L: LeaderConnections> Fetchers<L> {
     pub fn new(context: FetcherContext<L>) -> Fetchers<L> {
@@ -45,7 +53,7 @@ impl<L: LeaderConnections> Fetchers<L> {
         let RoleChange { id, epoch, role, .. } = change;
         let next = match role {
             Role::Follows { replica, leader: Some(leader) } => {
-                Some((replica.clone(), self.fetcher_of(*leader, replica)))
+                Some((replica.clone(), self.fetcher_of(leader, replica)))
             }
             _ => None,
         };
@@ -59,17 +67,22 @@ impl<L: LeaderConnections> Fetchers<L> {
         }
     }
 
-    fn fetcher_of(&self, leader: BrokerId, replica: &Replica) -> FetcherKey {
+    fn fetcher_of(&self, leader: &ReplicaPlacement, replica: &Replica) -> FetcherKey {
         let mut hasher = DefaultHasher::new();
         replica.id().hash(&mut hasher);
-        (leader, replica.dir().id(), hasher.finish() as usize % self.context.settings.fetchers)
+        FetcherKey {
+            leader: leader.broker,
+            leader_dir: leader.directory,
+            own_dir: replica.dir().id(),
+            index: hasher.finish() as usize % self.context.settings.fetchers,
+        }
     }
 
     /// Sends a command to a fetcher, and starts it if necessary.
     fn send(&mut self, key: FetcherKey, command: FetcherCommand) {
         let start = || {
             let (sender, commands) = mpsc::unbounded_channel();
-            seam::spawn_dedicated("fetcher", Fetcher::new(self.context.clone(), key.0, commands).run());
+            seam::spawn_dedicated("fetcher", Fetcher::new(self.context.clone(), key.leader, commands).run());
             sender
         };
         // Cannot fail: a fetcher runs as long as its sender exists.

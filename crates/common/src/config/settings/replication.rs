@@ -7,7 +7,7 @@ use std::time::Duration;
 settings! {
     /// Fetching from leaders, and the time until a slow follower leaves the ISR.
     pub struct ReplicationSettings {
-        /// The number of replica fetcher threads per source broker and log directory.
+        /// The number of replica fetcher threads per source broker, source log directory and local log directory.
         fetchers: usize = int("num.replica.fetchers").default("1").at_least(1),
         /// How long a follower can lag behind the leader before it is removed from the in-sync replicas (ISR).
         lag_time_max: Duration = long("replica.lag.time.max.ms").default("1500"),

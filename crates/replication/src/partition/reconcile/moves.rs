@@ -41,7 +41,7 @@ impl Reconciler {
         self.disk_work.removals.push_back(RemovedPartition { topic: replica.id().topic, slot, removal });
         if placed.leader.is_some_and(|leader| leader != self.parts.me) {
             // Each log directory has its own fetchers.
-            let role = Role::Follows { replica: replica.clone(), leader: placed.leader };
+            let role = Role::follower(replica, placed);
             self.publish(RoleChange { epoch: placed.leader_epoch, ..RoleChange::of(replica, role) });
         }
         true

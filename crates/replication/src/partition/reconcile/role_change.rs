@@ -2,7 +2,8 @@
 
 use crate::partition::replica::Replica;
 use crate::partition::table::PartitionTable;
-use common::types::{BrokerId, LeaderEpoch, TopicPartition};
+use common::types::{LeaderEpoch, TopicPartition};
+use metadata::image::{PartitionImage, ReplicaPlacement};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
@@ -22,9 +23,16 @@ pub enum Role {
     /// Without a leader, the replica waits for an election.
     Follows {
         replica: Arc<Replica>,
-        leader: Option<BrokerId>,
+        leader: Option<ReplicaPlacement>,
     },
     Gone,
+}
+
+impl Role {
+    pub(super) fn follower(replica: &Arc<Replica>, partition: &PartitionImage) -> Role {
+        let leader = partition.leader.and_then(|leader| partition.replica_on(leader)).cloned();
+        Role::Follows { replica: replica.clone(), leader }
+    }
 }
 
 impl RoleChange {
