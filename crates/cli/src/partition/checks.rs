@@ -76,8 +76,13 @@ pub async fn losses(
 /// Refuses to reduce a partition to replicas that are all known to be damaged. A new replica verifies its records.
 pub async fn check_intact(cluster: &mut ClusterClient, planned: &PartitionMove) -> Result<(), CommandError> {
     let PartitionMove { place: place @ (topic, index), replicas } = planned;
-    // A move needs no permission for the topic.
-    let Ok(present) = present_replicas(cluster, place).await else { return Ok(()) };
+    let present = match present_replicas(cluster, place).await {
+        // A move needs no permission for the topic.
+        Err(CommandError::Client(error)) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
+            return Ok(());
+        }
+        present => present?,
+    };
     if replicas.len() >= present.len() {
         return Ok(());
     }

@@ -1,6 +1,7 @@
 //! Reads the state of a schedule from its log, which has the records and the progress of their delivery.
 
 use crate::client::{ClientError, ClusterClient, ConfigOwner, OffsetAt, PartitionPlace};
+use crate::output::warn;
 use common::config::SCHEDULE_TARGET;
 use common::timing::is_due_header;
 use common::types::ErrorCode;
@@ -113,7 +114,11 @@ pub async fn schedule_role(
             // Retention or the groups of a queue have deleted records meanwhile.
             Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {}
             // The intact records of a damaged topic must remain accessible.
-            Err(error) if error.code() == Some(ErrorCode::KafkaStorageError) => {}
+            Err(error) if error.code() == Some(ErrorCode::KafkaStorageError) => warn(&format!(
+                "{topic}-{} is damaged and is treated as an ordinary partition; if it was a schedule, its \
+                 records may include delivered and cancelled ones",
+                partition.0.1
+            )),
             other => _ = if_permitted(other)?,
         }
     }
