@@ -20,6 +20,7 @@ mod integrity;
 mod leaders;
 mod limits;
 mod list_offsets;
+mod local_topic;
 mod log_dirs;
 mod metadata;
 mod metadata_lag;

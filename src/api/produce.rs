@@ -5,11 +5,12 @@ mod response;
 mod single;
 
 pub(super) use group::serve_group;
-pub(super) use single::{serve_single, serve_singles};
+pub(super) use single::serve_single;
 
 use super::authorizer::Resource;
 use super::context::{Context, TopicLookup};
 use super::fetch::session::TopicKey;
+use super::local_topic::LocalTopic;
 use super::metadata::is_internal;
 use super::transactions::{Verification, verify};
 use super::{Api, ApiReply, Handled, metadata_lag};
@@ -20,7 +21,6 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName, TransactionalId};
 use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;
-use metadata::image::TopicImage;
 use metadata::{MetadataImage, features};
 use replication::partition::replica::{
     Acks, AppendOutcome, AppendRejected, LeaderAppend, Replica, UnsentAppends, VerificationGuard,
@@ -228,7 +228,7 @@ async fn find_topic(
     topic: &TopicProduceData,
     partitions: &[PartitionProduceData],
     now: Now,
-) -> Result<Arc<TopicImage>, ErrorCode> {
+) -> Result<LocalTopic, ErrorCode> {
     let key = if cx.version() >= TOPIC_ID_SINCE {
         TopicKey::Id(topic.topic_id)
     } else {
@@ -245,7 +245,7 @@ async fn find_topic(
     {
         metadata_lag::reconciled(cx, now.mono).await;
     }
-    found.cloned()
+    found.map(|topic| LocalTopic::new(cx, topic))
 }
 
 /// As in Kafka, only clients with the id `__admin_client` may write to internal topics. Brokers write dead letters to
@@ -269,7 +269,7 @@ fn is_broker(cx: &Context) -> bool {
 
 async fn append(
     cx: &Context,
-    topic: &Result<Arc<TopicImage>, ErrorCode>,
+    topic: &Result<LocalTopic, ErrorCode>,
     partition: PartitionProduceData,
     SharedFields { acks, id, now }: SharedFields<'_>,
     slice: &mut TimeSlice,
@@ -326,14 +326,14 @@ async fn verified(
 
 fn find_replica(
     cx: &Context,
-    topic: &Result<Arc<TopicImage>, ErrorCode>,
+    topic: &Result<LocalTopic, ErrorCode>,
     partition: i32,
     acks: Option<Acks>,
 ) -> Result<(Arc<Replica>, Acks), ErrorCode> {
     let topic = topic.as_ref().map_err(|code| *code)?;
-    topic.partition(partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    topic.image.partition(partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let acks = acks.ok_or(ErrorCode::InvalidRequiredAcks)?;
-    Ok((cx.replica(topic, partition)?, acks))
+    Ok((topic.replica(cx, partition)?, acks))
 }
 
 /// Whether decompression takes too long for a thread that serves other connections.

@@ -1,8 +1,9 @@
 //! A fetch session skips idle partitions, but its consumer must learn everything that a full read shows.
 
 use crate::support::broker::Broker;
-use crate::support::process::poll;
-use crate::support::wire::{Wire, batch, text};
+use crate::support::cluster::Cluster;
+use crate::support::process::{poll, wait_until};
+use crate::support::wire::{Wire, batch, batch_of, text};
 use crate::transaction_requests::Producer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,11 +22,14 @@ const TOPICS: [&str; 2] = ["kept", "recreated"];
 const OFFSET_OUT_OF_RANGE: i16 = 1;
 
 type Partition = (&'static str, i32);
-/// The error code, log start offset, last stable offset and high watermark.
-type Report = (i16, i64, i64, i64);
+/// The error code, log start offset, last stable offset, high watermark and preferred read replica.
+type Report = (i16, i64, i64, i64, i32);
 
 struct Consumer {
     wire: Wire,
+    /// For full reads, to which no quota applies.
+    observer: Wire,
+    was_throttled: bool,
     /// The fields of the next request, without its partitions.
     template: FetchRequest,
     positions: BTreeMap<Partition, i64>,
@@ -38,7 +42,9 @@ impl Consumer {
     fn new(broker: &Broker, isolation: i8, max_bytes: i32) -> Consumer {
         let all = TOPICS.into_iter().flat_map(|topic| (0..PARTITIONS).map(move |index| (topic, index)));
         Consumer {
-            wire: Wire::connect(&broker.address()),
+            wire: Wire::named(&broker.address(), "consumer"),
+            observer: Wire::connect(&broker.address()),
+            was_throttled: false,
             template: FetchRequest::default()
                 .with_isolation_level(isolation)
                 .with_max_bytes(max_bytes)
@@ -75,6 +81,9 @@ impl Consumer {
         assert!(response.error_code == 0 && response.session_id != 0, "{response:?}");
         self.template.session_id = response.session_id;
         self.template.session_epoch += 1;
+        self.was_throttled |= response.throttle_time_ms > 0;
+        // Each response has to repeat a redirection.
+        self.reports.values_mut().for_each(|report| report.4 = -1);
         for (partition, data) in partitions(response) {
             self.reports.insert(partition, report(&data));
             if let Some(last) = batches(&data.records.unwrap_or_default()).last() {
@@ -98,7 +107,7 @@ impl Consumer {
     /// The reports without a session. `None` if there are unread records.
     fn full_read(&mut self) -> Option<BTreeMap<Partition, Report>> {
         let request = self.request(self.positions.keys().copied()).with_session_id(0).with_session_epoch(-1);
-        partitions(self.wire.call(VERSION, &request))
+        partitions(self.observer.call(VERSION, &request))
             .map(|(partition, data)| {
                 data.records.iter().all(|records| records.is_empty()).then(|| (partition, report(&data)))
             })
@@ -123,7 +132,13 @@ fn partitions(response: FetchResponse) -> impl Iterator<Item = (Partition, Parti
 }
 
 fn report(data: &PartitionData) -> Report {
-    (data.error_code, data.log_start_offset, data.last_stable_offset, data.high_watermark)
+    (
+        data.error_code,
+        data.log_start_offset,
+        data.last_stable_offset,
+        data.high_watermark,
+        data.preferred_read_replica.0,
+    )
 }
 
 /// Returns the new log start offset.
@@ -235,4 +250,72 @@ fn a_record_in_an_idle_partition_ends_the_wait() {
         });
     }
     assert_eq!(consumer.positions.values().sum::<i64>(), 40);
+}
+
+fn reassign(wire: &mut Wire, (topic, index): Partition, replicas: &[i32]) {
+    use alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+    let replicas = replicas.iter().copied().map(BrokerId).collect();
+    let partition =
+        ReassignablePartition::default().with_partition_index(index).with_replicas(Some(replicas));
+    let topic =
+        ReassignableTopic::default().with_name(TopicName(text(topic))).with_partitions(vec![partition]);
+    wire.call(0, &AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]));
+}
+
+#[test]
+fn a_session_reports_new_leaders_and_preferred_replicas_like_a_full_read() {
+    const NOT_LEADER_OR_FOLLOWER: i16 = 6;
+    let selector = ("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector");
+    let mut cluster = Cluster::start(3, &[("broker.rack", "rack-{id}"), selector]);
+    let mut admin = Wire::connect(&cluster.node(1).address());
+    TOPICS.into_iter().for_each(|topic| _ = admin.create_topic(topic, PARTITIONS));
+    let mut consumers = [1, 1, 2, 3].map(|node| Consumer::new(cluster.node(node), 0, 1));
+    consumers[0].template.rack_id = text("rack-2");
+    let mut rng = Rng::new(2);
+    for step in 0..6 {
+        let partition = (TOPICS[rng.below(2)], rng.below(PARTITIONS as usize) as i32);
+        // The replicas, and then the error code and preferred replica for the first consumer.
+        for (replicas, expected) in
+            [(&[3][..], (NOT_LEADER_OR_FOLLOWER, -1)), (&[1], (0, -1)), (&[1, 2], (0, 2))]
+        {
+            reassign(&mut admin, partition, replicas);
+            cluster.until(1, partition.0, "the end of the reassignment", |metadata| {
+                let found = metadata
+                    .topics
+                    .first()?
+                    .partitions
+                    .iter()
+                    .find(|found| found.partition_index == partition.1)?;
+                (found.leader_id.0 == replicas[0] && found.isr_nodes.len() == replicas.len()).then_some(())
+            });
+            wait_until("the session reports the change", Duration::from_secs(60), || {
+                assert!(consumers.iter_mut().all(Consumer::agrees_with_a_full_read), "step {step}");
+                let report = consumers[0].reports[&partition];
+                (report.0, report.4) == expected
+            });
+            if rng.one_in(2) {
+                // Fails where node 1 does not lead.
+                _ = admin.produce(partition.0, partition.1, batch());
+            }
+        }
+    }
+}
+
+#[test]
+fn a_session_remembers_the_partitions_that_a_quota_cuts_off() {
+    let broker = Broker::start(&[]);
+    let mut admin = Wire::connect(&broker.address());
+    TOPICS.into_iter().for_each(|topic| _ = admin.create_topic(topic, PARTITIONS));
+    assert_eq!(
+        crate::quotas::alter(&mut admin, "client-id=consumer", "consumer_byte_rate", Some(100_000.0)),
+        0
+    );
+    let mut consumer = Consumer::new(&broker, 0, 1 << 20);
+    assert!(!consumer.fetch());
+    for index in 0..PARTITIONS {
+        let bytes = if index == 0 { 250_000 } else { 10_000 };
+        admin.produce(TOPICS[0], index, batch_of(&vec![0; bytes])).unwrap();
+    }
+    assert!(consumer.agrees_with_a_full_read() && consumer.was_throttled);
+    assert_eq!(consumer.positions.values().sum::<i64>(), i64::from(PARTITIONS));
 }

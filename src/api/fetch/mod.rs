@@ -19,7 +19,7 @@ use futures_util::FutureExt;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use read_results::ReadResults;
-use reader::Reader;
+use reader::{Reader, ReplicaLookup};
 use replication::partition::changes::{ChangeNotifier, Interest};
 use replication::partition::session_changes::FollowerProcess;
 use request::{TOPIC_ID_VERSION, partitions_to_read, reader, session_request, take_invalid_topics};
@@ -173,10 +173,10 @@ struct Fetch {
 
 impl Fetch {
     fn read(&self, cx: &Context) -> ReadResults {
-        let image = cx.image();
+        let mut lookup = ReplicaLookup::new(cx);
         let mut results = ReadResults::new(self.partitions.len(), self.max_bytes, self.rack.clone());
         for (nth, RequestedPartition { key, request, .. }) in self.partitions.iter().enumerate() {
-            results.read(cx, &image, key, *request, self.reader);
+            results.read(cx, &mut lookup, key, *request, self.reader);
             if has_refused_read() {
                 break;
             }
@@ -208,9 +208,9 @@ impl Fetch {
         while !self.is_complete(results)
             && tokio::time::timeout_at(deadline, notifier.changed()).await.is_ok()
         {
-            let image = cx.image();
+            let mut lookup = ReplicaLookup::new(cx);
             for nth in notifier.take_dirty() {
-                results.read_again(cx, &image, nth, self.partitions[nth].request, self.reader);
+                results.read_again(cx, &mut lookup, nth, self.partitions[nth].request, self.reader);
                 self.track(cx, results, nth);
                 // The partition may have been opened again as another replica.
                 subscriptions[nth] = results.subscribe(nth, interest, &notifier);
@@ -236,13 +236,13 @@ impl Fetch {
         while !is_timed_out && !self.is_complete(results) {
             is_timed_out = tokio::time::timeout_at(deadline, notifier.changed()).await.is_err();
             let Some(changed) = session.lock().take_changed(self.epoch) else { return };
-            let image = cx.image();
+            let mut lookup = ReplicaLookup::new(cx);
             for partition in changed {
                 let nth = *positions.entry(partition.number).or_insert(self.partitions.len());
                 if nth < self.partitions.len() {
-                    results.read_again(cx, &image, nth, partition.request, self.reader);
+                    results.read_again(cx, &mut lookup, nth, partition.request, self.reader);
                 } else {
-                    results.read(cx, &image, &partition.key, partition.request, self.reader);
+                    results.read(cx, &mut lookup, &partition.key, partition.request, self.reader);
                     self.partitions.push(partition);
                 }
                 self.track(cx, results, nth);
@@ -287,7 +287,7 @@ impl Fetch {
     fn interest(&self, cx: &Context) -> Interest {
         let is_follower = !self.reader.is_consumer();
         let committed = !is_follower || cx.node.config.fetch.redirects_to_nearest_replica();
-        Interest { appended: is_follower, committed, other: is_follower }
+        Interest { appended: is_follower, committed, other: is_follower, once: false }
     }
 
     /// Whether the follower may continue with a stream: once for each session. A stream sends no high watermark by

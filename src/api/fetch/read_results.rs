@@ -1,6 +1,6 @@
 //! The results of a fetch: one partition after another is read, until the response has `max_bytes`.
 
-use super::reader::{Reader, nearby_followers, read_as_follower, topic};
+use super::reader::{Reader, ReplicaLookup, nearby_followers, read_as_follower};
 use super::session::{PartitionKey, PartitionRequest, SentOffsets, TopicKey};
 use crate::api::context::Context;
 use crate::api::leaders::CurrentLeaders;
@@ -104,12 +104,12 @@ impl ReadResults {
     pub fn read(
         &mut self,
         cx: &Context,
-        image: &MetadataImage,
+        lookup: &mut ReplicaLookup,
         key: &PartitionKey,
         request: PartitionRequest,
         reader: Reader,
     ) {
-        let result = self.read_partition(cx, image, key, request, reader);
+        let result = self.read_partition(cx, lookup, key, request, reader);
         self.totals.add(&result);
         self.partitions.push(result);
     }
@@ -118,14 +118,14 @@ impl ReadResults {
     pub fn read_again(
         &mut self,
         cx: &Context,
-        image: &MetadataImage,
+        lookup: &mut ReplicaLookup,
         nth: usize,
         request: PartitionRequest,
         reader: Reader,
     ) {
         self.totals.remove(&self.partitions[nth]);
         let key = self.partitions[nth].key.clone();
-        let result = self.read_partition(cx, image, &key, request, reader);
+        let result = self.read_partition(cx, lookup, &key, request, reader);
         self.totals.add(&result);
         self.partitions[nth] = result;
     }
@@ -200,14 +200,15 @@ impl ReadResults {
     fn read_partition(
         &mut self,
         cx: &Context,
-        image: &MetadataImage,
+        lookup: &mut ReplicaLookup,
         key: &PartitionKey,
         request: PartitionRequest,
         reader: Reader,
     ) -> ReadResult {
         let free = if self.is_full() { 0 } else { self.max_bytes.saturating_sub(self.totals.bytes) };
         let max_bytes = (request.max_bytes.max(0) as usize).min(free);
-        let replica = match topic(cx, image, &key.0, reader).and_then(|topic| cx.replica(topic, key.1)) {
+        let (replica, image) = (lookup.replica(cx, key, reader), &lookup.image);
+        let replica = match replica {
             Ok(replica) => replica,
             Err(code) => return self.failed(cx, image, key, code, None),
         };
@@ -241,10 +242,10 @@ impl ReadResults {
         };
         match found {
             Ok(found) => {
-                let is_at_end = matches!(reader, Reader::Consumer { isolation, .. } if request.fetch_offset == found.seen.readable_end(isolation));
+                let end = reader.isolation().map(|isolation| found.seen.readable_end(isolation));
                 let mut result = result_of(key, replica, found, max_bytes);
                 // A follower can become the preferred replica while the offsets stay the same.
-                result.is_idle = is_at_end && !result.is_urgent && nearby.is_none();
+                result.is_idle = end == Some(request.fetch_offset) && !result.is_urgent && nearby.is_none();
                 result.is_urgent |= preferred.is_some();
                 result.reply.preferred_read_replica = preferred.unwrap_or(BrokerId::NONE).0;
                 result

@@ -1,7 +1,8 @@
 //! Consumers and followers, and the replicas that they may read.
 
-use super::session::TopicKey;
+use super::session::{PartitionKey, TopicKey};
 use crate::api::context::Context;
+use crate::api::local_topic::LocalTopic;
 use common::types::{BrokerEpoch, BrokerId, ErrorCode};
 use metadata::MetadataImage;
 use metadata::change::Operation;
@@ -29,11 +30,40 @@ impl Reader {
     pub fn is_consumer(&self) -> bool {
         matches!(self, Reader::Consumer { .. })
     }
+
+    /// `None` for a follower.
+    pub fn isolation(self) -> Option<Isolation> {
+        if let Reader::Consumer { isolation, .. } = self { Some(isolation) } else { None }
+    }
+}
+
+/// Finds the replicas for one pass over partitions. Consecutive ones share the lookup of their topic and its ACLs.
+pub(super) struct ReplicaLookup {
+    pub image: Arc<MetadataImage>,
+    last: Option<(TopicKey, Result<LocalTopic, ErrorCode>)>,
+}
+
+impl ReplicaLookup {
+    pub fn new(cx: &Context) -> ReplicaLookup {
+        ReplicaLookup { image: cx.image(), last: None }
+    }
+
+    pub fn replica(
+        &mut self,
+        cx: &Context,
+        (key, partition): &PartitionKey,
+        reader: Reader,
+    ) -> Result<Arc<Replica>, ErrorCode> {
+        self.last.take_if(|(last, _)| last != key);
+        let find = || topic(cx, &self.image, key, reader).map(|topic| LocalTopic::new(cx, topic));
+        let (_, found) = self.last.get_or_insert_with(|| (key.clone(), find()));
+        found.as_ref().map_err(|code| *code)?.replica(cx, *partition)
+    }
 }
 
 /// The topic, if the reader may read it. A follower's fetch offset acknowledges records, so that only a broker may send
 /// one.
-pub(super) fn topic<'a>(
+fn topic<'a>(
     cx: &Context,
     image: &'a MetadataImage,
     key: &TopicKey,

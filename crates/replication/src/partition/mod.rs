@@ -26,6 +26,7 @@ pub mod replica;
 pub mod session_changes;
 pub mod state;
 pub mod table;
+pub mod topic_replicas;
 pub mod truncation;
 
 #[cfg(test)]

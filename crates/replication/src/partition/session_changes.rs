@@ -112,8 +112,7 @@ impl SessionChanges {
 
     /// Notifies a consumer of the first change after `seen`. Later ones cost nothing, even if it never returns.
     pub fn watch_for_consumer(&mut self, number: usize, replica: &Replica, seen: &PartitionOffsets) {
-        let subscription =
-            replica.published().subscribe_once(seen, Interest::COMMITTED, &self.notifier, number);
+        let subscription = replica.published().subscribe(seen, Interest::NEXT_COMMIT, &self.notifier, number);
         self.replicas[number] = Some(SubscribedReplica { replica: None, _subscription: subscription });
     }
 
@@ -161,7 +160,7 @@ mod tests {
     use storage::disk::fault::FaultDisk;
 
     const FOLLOWER: FollowerProcess = FollowerProcess { id: BrokerId(2), broker_epoch: BrokerEpoch(2) };
-    const INTEREST: Interest = Interest { appended: true, committed: false, other: true };
+    const INTEREST: Interest = Interest { appended: true, committed: false, other: true, once: false };
 
     /// Broker 1 leads, broker 2 follows.
     struct Scene {

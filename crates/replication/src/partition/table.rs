@@ -6,6 +6,7 @@ use super::data_loss::DataLosses;
 use super::moves::Moves;
 use super::repair::ReplicaRepairs;
 use super::replica::{CheckpointValues, Replica};
+use super::topic_replicas::TopicReplicas;
 use common::config::{BrokerConfig, CleanerSettings};
 use common::metrics::TopicTraffic;
 use common::quota::Throttles;
@@ -55,8 +56,24 @@ impl PartitionSlot {
 /// One snapshot of the table.
 #[derive(Clone, Debug)]
 struct Slots {
-    open: HashTrieMapSync<TopicPartition, Arc<Replica>>,
+    open: HashTrieMapSync<Uuid, Arc<TopicReplicas>>,
     offline: HashTrieMapSync<TopicPartition, OfflinePartition>,
+}
+
+impl Slots {
+    fn replica(&self, at: &TopicPartition) -> Option<&Arc<Replica>> {
+        self.open.get(&at.topic)?.get(at.partition)
+    }
+
+    fn set_replica(&mut self, at: TopicPartition, replica: Option<Arc<Replica>>) {
+        let mut topic = self.open.get(&at.topic).cloned().unwrap_or_default();
+        // Without the map's reference, only the first change since the last snapshot copies the topic.
+        self.open.remove_mut(&at.topic);
+        Arc::make_mut(&mut topic).set(at.partition, replica);
+        if !topic.is_empty() {
+            self.open.insert_mut(at.topic, topic);
+        }
+    }
 }
 
 /// All partitions of this broker.
@@ -103,11 +120,16 @@ impl Default for PartitionTable {
 impl PartitionTable {
     pub fn get(&self, at: TopicPartition) -> Result<Arc<Replica>, ErrorCode> {
         let slots = self.slots.load();
-        match slots.open.get(&at) {
+        match slots.replica(&at) {
             Some(replica) => Ok(replica.clone()),
             None if slots.offline.contains_key(&at) => Err(ErrorCode::KafkaStorageError),
             None => Err(ErrorCode::NotLeaderOrFollower),
         }
+    }
+
+    /// A snapshot. `None` if no partition of the topic is open.
+    pub fn of_topic(&self, topic: Uuid) -> Option<Arc<TopicReplicas>> {
+        self.slots.load().open.get(&topic).cloned()
     }
 
     /// The replication throttles of this broker, as leader and as follower.
@@ -139,14 +161,14 @@ impl PartitionTable {
 
     /// All open partitions, in no order.
     pub fn all(&self) -> Vec<Arc<Replica>> {
-        self.slots.load().open.values().cloned().collect()
+        self.slots.load().open.values().flat_map(|topic| topic.iter()).cloned().collect()
     }
 
     /// Takes the open partitions that are dirty for `task`, which reads them next.
     pub fn take_dirty(&self, task: BackgroundTask) -> Vec<Arc<Replica>> {
         let dirty = self.dirty.of(task).take_dirty();
         let slots = self.slots.load();
-        let open = dirty.iter().filter_map(|at| slots.open.get(at));
+        let open = dirty.iter().filter_map(|at| slots.replica(at));
         open.inspect(|replica| replica.dirty_taken(task)).cloned().collect()
     }
 
@@ -154,7 +176,7 @@ impl PartitionTable {
     pub(super) fn has_failed(&self) -> bool {
         let dirty = self.dirty.of(BackgroundTask::Reconciler).peek();
         let slots = self.slots.load();
-        dirty.iter().any(|at| slots.open.get(at).is_some_and(|replica| replica.is_to_be_reopened()))
+        dirty.iter().any(|at| slots.replica(at).is_some_and(|replica| replica.is_to_be_reopened()))
     }
 
     /// The dirty partitions of each background task.
@@ -197,7 +219,7 @@ impl PartitionTable {
 
     pub(super) fn slot(&self, at: TopicPartition) -> Option<PartitionSlot> {
         let slots = self.slots.load();
-        let open = slots.open.get(&at).cloned().map(PartitionSlot::Open);
+        let open = slots.replica(&at).cloned().map(PartitionSlot::Open);
         open.or_else(|| slots.offline.get(&at).cloned().map(PartitionSlot::Offline))
     }
 
@@ -209,11 +231,11 @@ impl PartitionTable {
             match slot {
                 PartitionSlot::Open(replica) => {
                     next.offline.remove_mut(&at);
-                    next.open.insert_mut(at, replica.clone());
+                    next.set_replica(at, Some(replica.clone()));
                     opened.push(replica);
                 }
                 PartitionSlot::Offline(offline) => {
-                    next.open.remove_mut(&at);
+                    next.set_replica(at, None);
                     next.offline.insert_mut(at, offline);
                 }
             }
@@ -227,7 +249,7 @@ impl PartitionTable {
 
     pub(super) fn remove(&self, at: TopicPartition) {
         let mut next = Slots::clone(&self.slots.load());
-        next.open.remove_mut(&at);
+        next.set_replica(at, None);
         next.offline.remove_mut(&at);
         self.slots.store(Arc::new(next));
     }

@@ -36,7 +36,7 @@ const RESPONSE_GRACE: Duration = Duration::from_secs(1);
 /// A new partition interrupts a fetch only after this time, so that fetches complete under a stream of commands.
 const MIN_FETCH_TIME: Duration = Duration::from_millis(20);
 /// Changes never wake a fetcher: it takes the dirty partitions before each request.
-const INTEREST: Interest = Interest { appended: false, committed: false, other: true };
+const INTEREST: Interest = Interest { appended: false, committed: false, other: true, once: false };
 
 pub(super) enum FetcherCommand {
     Follow { replica: Arc<Replica>, epoch: LeaderEpoch },

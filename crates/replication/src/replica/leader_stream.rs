@@ -40,7 +40,7 @@ use transport::wire::replica_stream::{StreamAcknowledgement, StreamStart, Stream
 pub use sender::{FollowerConnection, FrameRequest, TooManyRequests};
 
 /// Appended records wake the stream. Other changes are sent with them, or when a frame is due.
-const INTEREST: Interest = Interest { appended: true, committed: false, other: true };
+const INTEREST: Interest = Interest { appended: true, committed: false, other: true, once: false };
 
 /// The partitions that a fetcher of a follower receives as a stream.
 pub struct LeaderStream {

@@ -67,7 +67,7 @@ impl LeaderConnection for Leader {
         if waits && request.max_wait_ms > 0 {
             let offsets = self.replica.published_offsets();
             let notifier = Arc::<ChangeNotifier>::default();
-            let interest = Interest { appended: true, committed: false, other: false };
+            let interest = Interest { appended: true, committed: false, other: false, once: false };
             let _subscription = self.replica.published().subscribe(&offsets, interest, &notifier, 0);
             let wait = Duration::from_millis(request.max_wait_ms as u64);
             let _ = tokio::time::timeout(wait, notifier.changed()).await;

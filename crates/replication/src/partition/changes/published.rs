@@ -36,6 +36,8 @@ pub struct Interest {
     pub committed: bool,
     /// Marks the partition dirty after any other change, without waking the subscriber.
     pub other: bool,
+    /// The subscription ends with the first published change that wakes the subscriber.
+    pub once: bool,
 }
 
 #[derive(Debug)]
@@ -45,8 +47,6 @@ struct Subscriber {
     notifier: Arc<ChangeNotifier>,
     /// The subscriber's number for this partition.
     number: usize,
-    /// It is removed when it is woken.
-    is_once: bool,
 }
 
 /// Unsubscribes when it is dropped.
@@ -77,7 +77,9 @@ pub struct OffsetWait {
 
 impl Interest {
     /// The interest of consumers.
-    pub const COMMITTED: Interest = Interest { appended: false, committed: true, other: false };
+    pub const COMMITTED: Interest = Interest { appended: false, committed: true, other: false, once: false };
+    /// The interest of sessions, whose client may never return.
+    pub const NEXT_COMMIT: Interest = Interest { once: true, ..Interest::COMMITTED };
 
     /// Marks the partition dirty for its subscriber. Returns whether the subscriber has to be woken.
     fn mark(
@@ -124,12 +126,12 @@ impl PublishedOffsets {
         if before == offsets {
             return;
         }
-        inner.subscribers.retain(|Subscriber { interest, notifier, number, is_once, .. }| {
+        inner.subscribers.retain(|Subscriber { interest, notifier, number, .. }| {
             let is_woken = interest.mark(&before, &offsets, notifier, *number);
             if is_woken {
                 wake_ups.push(WakeUp::Reader(notifier.clone()));
             }
-            !(is_woken && *is_once)
+            !(is_woken && interest.once)
         });
         let same_leader = (before.leads, before.leader_epoch) == (offsets.leads, offsets.leader_epoch);
         for awaited in AwaitedOffset::ALL {
@@ -157,33 +159,12 @@ impl PublishedOffsets {
         notifier: &Arc<ChangeNotifier>,
         number: usize,
     ) -> Subscription {
-        self.add_subscriber(
-            seen,
-            Subscriber { id: 0, interest, notifier: notifier.clone(), number, is_once: false },
-        )
-    }
-
-    /// Like [`Self::subscribe`], until a later change wakes the subscriber.
-    pub fn subscribe_once(
-        self: &Arc<Self>,
-        seen: &PartitionOffsets,
-        interest: Interest,
-        notifier: &Arc<ChangeNotifier>,
-        number: usize,
-    ) -> Subscription {
-        self.add_subscriber(
-            seen,
-            Subscriber { id: 0, interest, notifier: notifier.clone(), number, is_once: true },
-        )
-    }
-
-    fn add_subscriber(self: &Arc<Self>, seen: &PartitionOffsets, subscriber: Subscriber) -> Subscription {
         let mut inner = self.inner.lock();
         let id = inner.next_id();
-        if subscriber.interest.mark(seen, &inner.offsets, &subscriber.notifier, subscriber.number) {
-            subscriber.notifier.wake();
+        if interest.mark(seen, &inner.offsets, notifier, number) {
+            notifier.wake();
         }
-        inner.subscribers.push(Subscriber { id, ..subscriber });
+        inner.subscribers.push(Subscriber { id, interest, notifier: notifier.clone(), number });
         Subscription { published: self.clone(), id }
     }
 

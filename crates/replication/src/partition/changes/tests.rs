@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 const PARTITION: TopicPartition = TopicPartition { topic: Uuid::from_u128(1), partition: 7 };
 const TASK: BackgroundTask = BackgroundTask::LogMaintenance;
-const APPENDED: Interest = Interest { appended: true, committed: false, other: false };
+const APPENDED: Interest = Interest { appended: true, committed: false, other: false, once: false };
 
 fn offsets(epoch: i32, high_watermark: Offset) -> PartitionOffsets {
     PartitionOffsets {
@@ -145,7 +145,7 @@ fn subscribers_are_notified_of_their_interest_only() {
     let published = published();
     let notifier = Arc::<ChangeNotifier>::default();
     let subscribe = |number, appended, committed| {
-        let interest = Interest { appended, committed, other: false };
+        let interest = Interest { appended, committed, other: false, once: false };
         published.subscribe(&offsets(1, 5), interest, &notifier, number)
     };
     let _consumer = subscribe(1, false, true);

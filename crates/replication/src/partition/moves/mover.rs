@@ -261,7 +261,7 @@ impl MoveTask {
 
     /// Waits for `event`, and copies newly appended records in the meantime. `None` if the broker stops.
     async fn while_mirroring<T>(&mut self, event: impl Future<Output = T>) -> Option<T> {
-        let interest = Interest { appended: true, committed: false, other: false };
+        let interest = Interest { appended: true, committed: false, other: false, once: false };
         let notifier = Arc::<ChangeNotifier>::default();
         let published = self.replica_move.replica.published().clone();
         let _subscription = published.subscribe(&published.current(), interest, &notifier, 0);
