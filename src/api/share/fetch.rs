@@ -153,6 +153,7 @@ fn room(
 /// A fetch of the partitions of a session.
 fn fetch(cx: &Context, session: Arc<ShareSession>, room: FetchRoom) -> ShareFetch {
     let image = cx.image();
+    session.authorize_with(image.applied.index, cx.peer.id);
     let has_room = room.records > 0 && room.bytes > 0;
     let (mut partitions, mut failed) = (vec![], vec![]);
     for at in session.fetched(has_room) {

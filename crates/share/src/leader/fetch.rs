@@ -16,7 +16,9 @@ pub type FetchResult = Result<DeliveredRecords, ErrorCode>;
 /// A ShareFetch in progress.
 pub struct ShareFetch {
     session: Arc<ShareSession>,
-    /// `None` once a partition has its result.
+    /// A later request of the session takes over its idle partitions.
+    turn: usize,
+    /// `None` once a partition has its result, or is idle.
     partitions: Vec<Option<Arc<LedPartition>>>,
     room: FetchRoom,
     /// The bytes of each partition, as long as they are fewer than MinBytes.
@@ -40,7 +42,16 @@ impl ShareFetch {
         let too_few = vec![0; partitions.len()];
         let results = failed.into_iter().map(|(at, code)| (at, Err(code))).collect();
         let partitions = partitions.into_iter().map(Some).collect();
-        ShareFetch { session, partitions, room, too_few, results, takes_turns: false, max_wait: None }
+        ShareFetch {
+            turn: session.turn(),
+            session,
+            partitions,
+            room,
+            too_few,
+            results,
+            takes_turns: false,
+            max_wait: None,
+        }
     }
 
     pub fn group(&self) -> &str {
@@ -72,7 +83,9 @@ impl ShareFetch {
             |(_, result): &(_, FetchResult)| matches!(result, Ok(_) | Err(ErrorCode::ShareSessionNotFound));
         let can_wait = match self.max_wait {
             Some(wait) => !wait.is_zero(),
-            None => self.partitions.iter().any(Option::is_some),
+            None => {
+                self.partitions.iter().any(Option::is_some) || self.session.idle_notifier(self.turn).is_some()
+            }
         };
         !can_wait || self.is_full() || self.results.iter().any(is_final)
     }
@@ -84,6 +97,7 @@ impl ShareFetch {
     /// Takes the records that are available now.
     pub async fn read(&mut self) {
         self.read_partitions(0..self.partitions.len()).await;
+        self.skip_idle();
         self.count_turn();
     }
 
@@ -98,13 +112,37 @@ impl ShareFetch {
         while !self.is_complete() {
             // The records of a partition that has failed for this request must wake another one.
             places.retain(|(number, _)| self.partitions[*number].is_some());
-            if timeout_at(deadline, notifier.changed()).await.is_err() {
+            if timeout_at(deadline, self.changed(&notifier)).await.is_err() {
                 self.take_few().await;
                 break;
+            }
+            for led in self.session.activate_changed(self.turn) {
+                let number = self.partitions.len();
+                places.push((number, led.wait(&self.session, &notifier, number)));
+                self.partitions.push(Some(led));
+                self.too_few.push(0);
+                notifier.mark_dirty(number);
             }
             self.read_partitions(notifier.take_dirty()).await;
         }
         self.count_turn();
+    }
+
+    /// Leaves partitions without records to the session, which watches them.
+    fn skip_idle(&mut self) {
+        for partition in &mut self.partitions {
+            partition.take_if(|led| self.session.set_idle(self.turn, led));
+        }
+    }
+
+    /// Waits for a partition of this request, or an idle one of its session.
+    async fn changed(&self, own: &ChangeNotifier) {
+        let Some(idle) = self.session.idle_notifier(self.turn) else { return own.changed().await };
+        tokio::select! {
+            biased;
+            () = own.changed() => {}
+            () = idle.changed() => {}
+        }
     }
 
     /// Charges the delivered records to their topics, once.

@@ -14,6 +14,7 @@
 //! - `turns`: the order of partitions in a ShareFetch, by `drave.share.priority`
 //! - `ShareFetch`: takes records from several partitions, and waits for them
 
+mod active_partitions;
 mod dead_letters;
 mod expiry;
 mod fetch;

@@ -6,10 +6,12 @@
 //! | 1, 2 … | continues it | continues it |
 //! | -1 | ends it, and releases its records | likewise |
 
+use super::active_partitions::ActivePartitions;
 use super::led_partition::LedPartition;
 use super::session_memory::SessionCharge;
 use super::turns::Turns;
 use common::types::{ErrorCode, TopicPartition, Uuid};
+use replication::partition::changes::ChangeNotifier;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,7 +28,9 @@ pub const MAX_PARTITIONS: usize = 20_000;
 const MAX_UNKNOWN_PARTITIONS: usize = 100;
 /// Approximate memory of a session without its names, and of each partition in it.
 pub(super) const SESSION_BYTES: usize = 1024;
-const PARTITION_BYTES: usize = 128;
+const PARTITION_BYTES: usize = 256;
+/// A smaller session has no idle partitions. It often shares them with many members, and a record should wake only one.
+const MIN_PARTITIONS_FOR_IDLE: usize = 16;
 
 /// The partitions that one member of a share group fetches from this broker.
 pub struct ShareSession {
@@ -46,6 +50,9 @@ struct SessionInner {
     /// Counts the requests for records.
     turn: usize,
     partitions: BTreeMap<TopicPartition, SessionPartition>,
+    active: ActivePartitions,
+    /// The metadata index and the connection with which the permissions for idle partitions were checked.
+    authorized_with: (u64, u64),
     memory: SessionCharge,
 }
 
@@ -65,6 +72,12 @@ impl SessionInner {
         let before = self.partitions.len();
         self.partitions.retain(is_kept);
         self.memory.lower((before - self.partitions.len()) * PARTITION_BYTES);
+        self.activate_all();
+    }
+
+    fn activate_all(&mut self) {
+        let fetched = self.partitions.iter().filter(|(_, partition)| partition.is_fetched);
+        self.active.reset(fetched.map(|(at, _)| *at).collect());
     }
 }
 
@@ -94,6 +107,8 @@ impl ShareSession {
             next_epoch: Some(INITIAL_EPOCH + 1),
             turn: 0,
             partitions: BTreeMap::new(),
+            active: ActivePartitions::default(),
+            authorized_with: (0, connection),
             memory,
         };
         Ok(ShareSession {
@@ -125,12 +140,14 @@ impl ShareSession {
         let mut inner = self.inner.lock();
         for at in added {
             let partition = inner.partition(at)?;
-            if !std::mem::replace(&mut partition.is_fetched, true)
-                && let Some(led) = &partition.led
-            {
+            if std::mem::replace(&mut partition.is_fetched, true) {
+                continue;
+            }
+            if let Some(led) = &partition.led {
                 // The member may have left the group meanwhile.
                 led.check_for_seek();
             }
+            inner.active.add(at);
         }
         let mut has_forgotten = false;
         for at in forgotten {
@@ -157,13 +174,44 @@ impl ShareSession {
         }
     }
 
-    /// The partitions to fetch. A full response has records of the first ones only, so each request that takes records
-    /// begins with another one.
+    /// No partition remains idle if the permissions of a request may differ from those of the last one.
+    pub fn authorize_with(&self, metadata_index: u64, connection: u64) {
+        let mut inner = self.inner.lock();
+        if inner.authorized_with != (metadata_index, connection) {
+            inner.authorized_with = (metadata_index, connection);
+            inner.activate_all();
+        }
+    }
+
+    /// The number of the latest request for records.
+    pub(super) fn turn(&self) -> usize {
+        self.inner.lock().turn
+    }
+
+    /// Returns whether requests skip the partition from now on, until it changes.
+    pub(super) fn set_idle(&self, turn: usize, led: &Arc<LedPartition>) -> bool {
+        let mut inner = self.inner.lock();
+        inner.turn == turn && inner.partitions.len() >= MIN_PARTITIONS_FOR_IDLE && inner.active.set_idle(led)
+    }
+
+    /// `None` without idle partitions.
+    pub(super) fn idle_notifier(&self, turn: usize) -> Option<Arc<ChangeNotifier>> {
+        let inner = self.inner.lock();
+        (inner.turn == turn && inner.active.has_idle()).then(|| inner.active.notifier().clone())
+    }
+
+    /// Returns the partitions that are no longer idle.
+    pub(super) fn activate_changed(&self, turn: usize) -> Vec<Arc<LedPartition>> {
+        let mut inner = self.inner.lock();
+        if inner.turn == turn { inner.active.activate_changed() } else { vec![] }
+    }
+
+    /// The partitions to fetch, except idle ones. A full response has records of the first ones only, so each request
+    /// that takes records begins with another one.
     pub fn fetched(&self, takes_records: bool) -> Vec<TopicPartition> {
         let mut inner = self.inner.lock();
         inner.turn = inner.turn.wrapping_add(takes_records.into());
-        let fetched = inner.partitions.iter().filter(|(_, partition)| partition.is_fetched);
-        let mut fetched: Vec<_> = fetched.map(|(at, _)| *at).collect();
+        let mut fetched = inner.active.list();
         let first = inner.turn % fetched.len().max(1);
         fetched.rotate_left(first);
         fetched
@@ -221,8 +269,8 @@ impl ShareSession {
     pub(super) fn take_over(&self, previous: &ShareSession) {
         let mut old = previous.inner.lock();
         previous.has_ended.store(true, Ordering::Relaxed);
-        old.retain(|_, partition| partition.may_have_records());
         old.partitions.values_mut().for_each(|partition| partition.is_fetched = false);
+        old.retain(|_, partition| partition.may_have_records());
         let mut new = self.inner.lock();
         std::mem::swap(&mut new.partitions, &mut old.partitions);
         std::mem::swap(&mut new.memory, &mut old.memory);

@@ -20,6 +20,8 @@ use tokio::sync::Semaphore;
 
 /// Members retry more often than this while the state is missing.
 const MISSING_STATE_NOTICE: Duration = Duration::from_secs(10);
+/// For each group. Further partitions have the same remedy.
+const MAX_MISSING_STATES: usize = 16;
 
 /// This broker as the leader of share partitions.
 pub struct ShareLeader {
@@ -197,6 +199,10 @@ impl ShareLeader {
                 && let Some(group) = groups.by_name.get_mut(task.group())
             {
                 group.missing_states.insert(task.partition(), leader.clock.mono());
+                if group.missing_states.len() > MAX_MISSING_STATES {
+                    let oldest = group.missing_states.iter().map(|(at, time)| (*time, *at)).min();
+                    oldest.and_then(|(_, at)| group.missing_states.remove(&at));
+                }
             }
             groups.remove_partition(&task);
         });

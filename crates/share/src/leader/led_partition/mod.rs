@@ -3,6 +3,7 @@
 //! Its lock is held for changes of the state alone, never while a file is read or a response is awaited.
 
 mod copies;
+mod idle;
 mod load;
 mod read;
 mod task;
@@ -18,6 +19,8 @@ use crate::{
 use common::config::ShareGroupSettings;
 use common::seam::SteadyClock;
 use common::types::{ErrorCode, LeaderEpoch, Mono, Offset, SharePartitionKey, TopicPartition};
+use idle::IdleSessions;
+pub(super) use idle::IdleWatch;
 pub(super) use read::FetchOutcome;
 pub use read::{DeliveredBatches, DeliveredRecords, FetchRoom};
 use replication::partition::changes::PartitionOffsets;
@@ -94,6 +97,7 @@ struct Inner {
     /// Only one ShareFetch at a time reads the log. Others would find the same records.
     is_reading: bool,
     waiting: WaitingFetches,
+    idle: IdleSessions,
     /// The end of the readable records for which the last ShareFetch had no use: the log had no batch, or fewer bytes
     /// than MinBytes. Nobody is woken for them again until the end or the state changes.
     unused_end: Offset,
@@ -134,6 +138,7 @@ impl LedPartition {
                 next_look: Mono::MIN,
                 is_reading: false,
                 waiting: WaitingFetches::default(),
+                idle: IdleSessions::default(),
                 unused_end: NO_END,
             }),
         })
@@ -214,6 +219,7 @@ impl LedPartition {
             state.set_limits(limits(&settings));
         }
         inner.settings = settings;
+        inner.idle.notify();
         // The group may no longer wait for its topic for dead letters.
         self.work.notify_one();
         self.changed(&mut inner, self.clock.mono());
@@ -286,6 +292,7 @@ impl LedPartition {
         inner.fail_acknowledgements(code);
         inner.redrives.drain(..).for_each(|(_, outcome)| _ = outcome.send(Err(code)));
         inner.waiting.wake_all();
+        inner.idle.notify();
         self.work.notify_one();
     }
 

@@ -68,6 +68,7 @@ impl LedPartition {
 
     /// Wakes the first waiting ShareFetch if there are records for it. Otherwise, the next committed records wake it.
     pub(super) fn serve_next(&self, inner: &mut Inner, now: Mono) {
+        self.notify_idle_of_records(inner, now);
         // A paused member would take the wake-up and no records. Its request waits until its deadline.
         while let (Some(state), Some(first)) = (&inner.state, inner.waiting.queue.front())
             && state.is_paused(&first.session.member, now)

@@ -76,7 +76,7 @@ impl Runner {
         let leader = ShareLeader::new(Clock::start(), store.clone(), letters.clone(), defaults, newest);
         Runner {
             leader: Arc::new(leader),
-            logs: (0..2).map(|partition| Arc::new(MemoryLog::new(partition))).collect(),
+            logs: (0..20).map(|partition| Arc::new(MemoryLog::new(partition))).collect(),
             store,
             letters,
             image,
@@ -214,6 +214,9 @@ impl Runner {
                 Ok(led) => partitions.push(led),
                 Err(code) => failed.push((at, code)),
             }
+        }
+        if words.has("counting") {
+            self.say(format!("{name} visits {}", partitions.len()));
         }
         let mut fetch = ShareFetch::new(session, partitions, failed, room);
         let max_wait = Duration::from_millis(words.number("wait").unwrap_or(500));

@@ -7,7 +7,7 @@ use crate::leader::{
 use crate::{Acknowledgement, AcquireMode, OffsetRange};
 use common::config::BrokerConfig;
 use common::seam::Clock;
-use common::types::{ErrorCode, Offset};
+use common::types::{ErrorCode, Offset, TopicPartition};
 use metadata::MetadataImage;
 use metadata::change::{Change, ConfigResource, ConfigSet};
 use std::collections::{BTreeMap, BTreeSet};
@@ -105,7 +105,11 @@ impl World {
             let sessions = ConnectionSessions::default();
             let id = SessionMember { group: GROUP, member: &member.to_string() };
             let session = self.leader.open_session(id, connection, &sessions).unwrap();
-            session.update([PARTITION], []).unwrap();
+            // In a large session, the partition becomes idle.
+            let partitions = 0..if random.below(4) > 0 { 20 } else { 1 };
+            session
+                .update(partitions.map(|partition| TopicPartition { partition, ..PARTITION }), [])
+                .unwrap();
             while self.take_records(member, &session, &mut random).await {}
             self.records.lock().held.retain(|_, holder| *holder != member);
         }
@@ -116,7 +120,8 @@ impl World {
         let led = self.leader.open_partition(session, self.log.clone()).unwrap();
         let records = 1 + random.below(4) as i32;
         let room = FetchRoom { records, bytes: usize::MAX, min_bytes: 1, mode: AcquireMode::RecordLimit };
-        let mut fetch = ShareFetch::new(session.clone(), vec![led.clone()], vec![], room);
+        let active = session.fetched(true).contains(&PARTITION).then(|| led.clone());
+        let mut fetch = ShareFetch::new(session.clone(), Vec::from_iter(active), vec![], room);
         fetch.read().await;
         if !fetch.is_complete() {
             fetch.wait(Instant::now() + FOR_EVER).await;
