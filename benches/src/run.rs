@@ -3,8 +3,8 @@
 use crate::Options;
 use crate::record::{Found, Machine, Record, Round};
 use crate::report;
-use crate::system::{Build, Kind, Programs, System, kafka_home};
-use crate::work::{BEDS, Bed, DRAVE, Run, Scale, Work, warm_up};
+use crate::system::{Build, Kind, Programs, Setup, System, kafka_home};
+use crate::work::{BEDS, Bed, DRAVE, JIT_SHARE, Run, Scale, Work, warm_round};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -26,9 +26,12 @@ pub fn run(options: &Options) -> Result<()> {
     if options.keep {
         record.rounds = others(&out, &record, &options.only)?;
     }
-    let mut session = Session { programs, scale, record, out };
+    let mut session = Session { programs, scale, record, out, kafka: None };
     let begun = Instant::now();
-    for bed in BEDS {
+    let mut beds: Vec<&Bed> = BEDS.iter().collect();
+    // Beds that can share a warm Kafka follow each other.
+    beds.sort_by_key(|bed| (!bed.works.iter().any(is_shared), bed.has_tls, bed.has_share_groups, bed.nodes));
+    for bed in beds {
         let works: Vec<&Work> = bed.works.iter().filter(|work| is_wanted(work, &options.only)).collect();
         if !works.is_empty() {
             session.in_bed(bed, &works)?;
@@ -44,6 +47,10 @@ pub fn run(options: &Options) -> Result<()> {
 
 fn is_wanted(work: &Work, only: &[String]) -> bool {
     is_named(work.id, only)
+}
+
+fn is_shared(work: &Work) -> bool {
+    matches!(work.run, Run::Shared(_) | Run::Client(..))
 }
 
 fn is_named(id: &str, only: &[String]) -> bool {
@@ -67,6 +74,8 @@ struct Session {
     scale: Scale,
     record: Record,
     out: PathBuf,
+    /// Still running from the last bed.
+    kafka: Option<(Setup, System)>,
 }
 
 impl Session {
@@ -76,17 +85,25 @@ impl Session {
         eprintln!("{}", bed.title);
         let works = self.possible(works);
         let kinds = self.taking_part(bed);
-        let start = |kind| started(kind, bed, &self.programs, &self.scale);
-        let is_shared = works.iter().any(|work| !matches!(work.run, Run::Alone(_) | Run::Confined(_)));
-        let systems: Vec<Result<System>> = if is_shared { kinds.iter().map(start).collect() } else { vec![] };
+        let needs_systems = works.iter().copied().any(is_shared);
+        // Only the floor takes `syncs` from the setup.
+        let kafka_setup = Setup { syncs: false, ..bed.setup() };
+        let mut warm =
+            self.kafka.take().filter(|(setup, _)| needs_systems && bed.kafka && *setup == kafka_setup);
+        let start = |kind| match warm.take_if(|(_, kafka)| &kafka.kind == kind) {
+            Some((_, kafka)) => Ok(kafka),
+            None => System::start(kind, &self.programs, &bed.setup()),
+        };
+        let systems: Vec<Result<System>> =
+            if needs_systems { kinds.iter().map(start).collect() } else { vec![] };
         for work in works {
             eprintln!("  {}", work.title);
             for round in 0..work.rounds(&self.scale) {
                 for nth in in_turn(kinds.len(), round) {
                     let found = match work.run {
-                        Run::Shared(run) | Run::Client(_, run) => {
-                            running(&systems[nth]).and_then(|system| run(system, &self.scale, round))
-                        }
+                        Run::Shared(run) | Run::Client(_, run) => running(&systems[nth]).and_then(|system| {
+                            warm_round(system, &self.scale, round, |number| run(system, &self.scale, number))
+                        }),
                         Run::Alone(run) | Run::Confined(run) => run(&self.programs, &kinds[nth], &self.scale),
                     };
                     self.record.rounds.push(noted(work, &kinds[nth], round, found));
@@ -94,6 +111,8 @@ impl Session {
             }
             write(&self.record, &self.out)?;
         }
+        let kafka = systems.into_iter().flatten().find(|system| system.kind == Kind::Kafka);
+        self.kafka = kafka.map(|kafka| (kafka_setup, kafka));
         Ok(())
     }
 
@@ -123,12 +142,6 @@ fn in_turn(count: usize, round: usize) -> impl Iterator<Item = usize> {
     (0..count).map(move |nth| (round + nth) % count)
 }
 
-fn started(kind: &Kind, bed: &Bed, programs: &Programs, scale: &Scale) -> Result<System> {
-    let system = System::start(kind, programs, &bed.setup())?;
-    warm_up(&system, scale).context("in its warm-up")?;
-    Ok(system)
-}
-
 /// A system that did not start fails in all its work.
 fn running(system: &Result<System>) -> Result<&System> {
     system.as_ref().map_err(|error| anyhow!("{error:#}"))
@@ -142,7 +155,7 @@ fn noted(work: &Work, kind: &Kind, round: usize, found: Result<Found>) -> Round 
         Err(error) => (Found::default(), Some(format!("{error:#}"))),
     };
     let figure = |column: &&str| Some(format!("{column} {:.1}", found.figures.get(*column)?));
-    let shown: Vec<String> = work.columns.iter().filter_map(figure).collect();
+    let shown: Vec<String> = work.columns.iter().chain([&JIT_SHARE]).filter_map(figure).collect();
     let shown = failed.as_ref().map_or(shown.join("  "), |why| format!("FAILED: {why}"));
     eprintln!("    {round} {name:<13} {shown}");
     Round {

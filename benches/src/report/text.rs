@@ -4,7 +4,7 @@ use super::compare::{Rounds, is_met, reached};
 use super::plots::Image;
 use super::table::{Table, factor, number, spread};
 use crate::record::Record;
-use crate::work::{Bed, Bound, DRAVE, Goal, Work};
+use crate::work::{Bed, Bound, DRAVE, Goal, JIT_SHARE, Work};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
@@ -65,6 +65,9 @@ fn of_bed(record: &Record, bed: &Bed, images: &[Image]) -> String {
             let _ = writeln!(text, "\n### {}", bed.title);
         }
         let _ = write!(text, "\n#### {}\n\n{}{}", work.title, figures(work, &rounds), failures(&rounds));
+        if let Some(share) = rounds.systems().iter().find_map(|system| rounds.figure(system, JIT_SHARE)) {
+            let _ = writeln!(text, "\nJIT compilation: {} % of Kafka's CPU time.", spread(Some(share)));
+        }
         for image in images.iter().filter(|image| image.work == Some(work.id)) {
             let _ = write!(text, "\n{}", shown(image));
         }

@@ -81,7 +81,7 @@ impl Kind {
 }
 
 /// Configuration of a system.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Setup {
     /// Number of nodes. With three, everything has three replicas.
     pub nodes: usize,

@@ -26,7 +26,7 @@ use crate::record::Found;
 use crate::system::{Confined, Kind, Programs, Setup, System};
 use anyhow::Result;
 use std::time::{Duration, Instant};
-pub use warm_up::warm_up;
+pub use warm_up::{JIT_SHARE, warm_round};
 
 /// Amounts of work.
 #[derive(Clone, Copy, Debug)]
@@ -38,7 +38,8 @@ pub struct Scale {
     pub rounds: usize,
     /// For slow work, and work that starts programs.
     pub few_rounds: usize,
-    pub warm_up_bytes: usize,
+    /// For each workload.
+    pub max_warm_up: Duration,
     /// Whether to reduce numbers of things too.
     pub is_quick: bool,
 }
@@ -50,7 +51,7 @@ impl Scale {
         duration: Duration::from_secs(10),
         rounds: 5,
         few_rounds: 3,
-        warm_up_bytes: 2 << 30,
+        max_warm_up: Duration::from_secs(90),
         is_quick: false,
     };
     /// To check that everything works.
@@ -59,7 +60,7 @@ impl Scale {
         duration: Duration::from_secs(1),
         rounds: 1,
         few_rounds: 1,
-        warm_up_bytes: 256 << 20,
+        max_warm_up: Duration::ZERO,
         is_quick: true,
     };
 }
@@ -77,6 +78,7 @@ pub struct Work {
 }
 
 /// The way to run a piece of work.
+#[derive(Clone, Copy)]
 pub enum Run {
     /// With the running systems of its bed, in rounds; the number is the round.
     Shared(fn(&System, &Scale, usize) -> Result<Found>),
@@ -270,6 +272,14 @@ pub const BEDS: &[Bed] = &[
     },
     Bed { title: "Group heartbeats on one node", others: false, works: groups::HEARTBEATS, ..Bed::ONE_NODE },
     Bed { title: "Standard tools", floor: false, works: tools::WORKS, ..Bed::ONE_NODE },
+    Bed {
+        title: "Standard tools on three nodes",
+        nodes: 3,
+        floor: false,
+        others: false,
+        works: tools::THREE_NODES,
+        ..Bed::ONE_NODE
+    },
     Bed::alone("Sustained write throughput", &[produce::SUSTAINED]),
     Bed::alone("Cold reads", cold::WORKS),
     Bed::alone("Compaction", &[compaction::WORK]),

@@ -4,7 +4,7 @@ use super::{FLOOR, Goal, Run, Scale, Work, at_most, with_topic};
 use crate::load::spread::SpreadLoad;
 use crate::measure::spent;
 use crate::record::Found;
-use crate::system::{Kind, System};
+use crate::system::System;
 use anyhow::Result;
 use std::time::Instant;
 
@@ -69,9 +69,8 @@ fn run(system: &System, scale: &Scale, round: usize, partitions: i32, consumers:
     with_topic(system, &topic, partitions, |leaders| {
         let leaders: Vec<_> = leaders.iter().map(|leader| system.client_address(leader)).collect();
         let mut load = SpreadLoad::connect(system.topic_id(&topic)?, &leaders, consumers)?;
-        // Brokers open their files and start to replicate. A JVM also compiles these paths.
-        let is_cold = system.kind == Kind::Kafka && round == 0;
-        let warm = Instant::now() + if is_cold { 6 * scale.duration } else { scale.duration / 5 };
+        // Brokers open their files and start to replicate.
+        let warm = Instant::now() + scale.duration / 5;
         while Instant::now() < warm {
             load.pass(1)?;
         }

@@ -60,6 +60,29 @@ pub const WORKS: &[Work] = &[
     },
 ];
 
+/// As in the cluster of `docker compose up`.
+pub const THREE_NODES: &[Work] = &[
+    Work {
+        id: "replicated-tools-producer-perf",
+        title: "kafka-producer-perf-test.sh, 1 KiB records, 3 replicas, acks=all",
+        ..WORKS[0]
+    },
+    Work {
+        id: "replicated-tools-consumer-perf",
+        title: "kafka-consumer-perf-test.sh, 1 KiB records in 16 KiB batches, 3 replicas",
+        ..WORKS[1]
+    },
+    Work {
+        id: "replicated-tools-e2e-latency",
+        title: "kafka-e2e-latency.sh, one 1 KiB record at a time, 3 replicas, acks=all",
+        ..WORKS[2]
+    },
+];
+
+fn acks(system: &System) -> &'static str {
+    if system.nodes() > 1 { "all" } else { "1" }
+}
+
 fn producer_perf(system: &System, scale: &Scale, round: usize) -> Result<Found> {
     let topic = format!("producer-perf-{round}");
     let records = scale.bytes / FRACTION / RECORD;
@@ -67,7 +90,7 @@ fn producer_perf(system: &System, scale: &Scale, round: usize) -> Result<Found> 
         let mut tool = system.kafka_tool("kafka-producer-perf-test.sh")?;
         tool.args(["--bootstrap-server", system.address(), "--topic", &topic, "--throughput", "-1"]);
         tool.args(["--num-records", &records.to_string(), "--record-size", &RECORD.to_string()]);
-        tool.args(["--command-property", "acks=1"]);
+        tool.args(["--command-property", &format!("acks={}", acks(system))]);
         let (said, spent) = spent(&system.pids(), || said_by(&mut tool, Stdio::null()))?;
         has_all(&leaders[0], &topic, records)?;
         let said = said.lines().rfind(|line| line.contains("99.9th")).context("no summary")?;
@@ -98,7 +121,7 @@ fn e2e_latency(system: &System, scale: &Scale, round: usize) -> Result<Found> {
     let records = 500 * scale.duration.as_secs() as usize;
     with_topic(system, &topic, 1, |leaders| {
         let mut tool = system.kafka_tool("kafka-e2e-latency.sh")?;
-        tool.args([system.address(), &topic, &records.to_string(), "1", &RECORD.to_string()]);
+        tool.args([system.address(), &topic, &records.to_string(), acks(system), &RECORD.to_string()]);
         let (said, spent) = spent(&system.pids(), || said_by(&mut tool, Stdio::null()))?;
         has_all(&leaders[0], &topic, records)?;
         let found = Found::default()
@@ -146,7 +169,7 @@ fn with_records(
     let batch = batch::of(BATCH);
     let requests = scale.bytes / FRACTION / batch.len();
     with_topic(system, topic, 1, |leaders| {
-        let fill = Produce { topic, partition: 0, acks: 1, batch: &batch, requests, depth: 5 };
+        let fill = Produce { topic, partition: 0, acks: -1, batch: &batch, requests, depth: 5 };
         closed::produce(&leaders[0], &fill)?;
         let records = usize::try_from(topics::end(&leaders[0], topic)?)?;
         work(topic, records, requests * batch.len())
