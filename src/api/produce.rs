@@ -5,7 +5,7 @@ mod response;
 mod single;
 
 pub(super) use group::serve_group;
-pub(super) use single::serve_single;
+pub(super) use single::{serve_single, serve_singles};
 
 use super::authorizer::Resource;
 use super::context::{Context, TopicLookup};

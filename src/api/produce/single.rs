@@ -4,7 +4,7 @@
 
 use super::{TOPIC_ID_SINCE, TopicOutcome, first_header};
 use crate::api::ApiReply;
-use crate::api::context::Context;
+use crate::api::context::{Context, Envelope};
 use crate::api::fetch::session::TopicKey;
 use crate::api::metadata::is_internal;
 use crate::api::reply::parked_frame;
@@ -17,8 +17,8 @@ use replication::partition::replica::{Acks, AppendOutcome, AppendRejected, Leade
 use std::sync::Arc;
 use storage::compress::Codec;
 use tokio::time::timeout;
-use transport::wire::Outgoing;
 use transport::wire::single_produce::{AppendedOffsets, SingleProduce};
+use transport::wire::{Outgoing, RequestFrame};
 
 /// `None` if the request is left to the general path. It has had no effect then.
 pub fn serve_single(cx: &Context, body: &Bytes) -> Option<Outgoing> {
@@ -27,7 +27,27 @@ pub fn serve_single(cx: &Context, body: &Bytes) -> Option<Outgoing> {
     let replica = led_replica(cx, &request)?;
     let records = std::mem::take(&mut request.records);
     let outcome = replica.append(LeaderAppend { records, acks }, cx.now());
-    Some(outgoing(cx, request, &replica, outcome))
+    Some(outgoing(cx, cx.envelope(), request, &replica, outcome))
+}
+
+/// Serves a group of usual requests ([`transport::wire::produce_group`]) like [`serve_single`], with one write.
+pub fn serve_singles(cx: &Context, body: &Bytes, following: &[RequestFrame]) -> Option<Outgoing> {
+    let bodies = std::iter::once(body).chain(following.iter().map(|frame| &frame.body));
+    let mut requests = Vec::with_capacity(1 + following.len());
+    for body in bodies {
+        requests.push(read(cx, body)?);
+    }
+    // Except for their records, all requests of a group are equal.
+    let acks = acks_of(&requests[0])?;
+    let replica = led_replica(cx, &requests[0])?;
+    let records = requests.iter_mut().map(|request| Ok(std::mem::take(&mut request.records))).collect();
+    let outcomes = replica.append_group(records, None, acks, cx.now());
+    let headers = std::iter::once(&cx.header).chain(following.iter().map(|frame| &frame.header));
+    let responses = requests.into_iter().zip(outcomes).zip(headers).map(|((request, outcome), header)| {
+        let envelope = Envelope { correlation_id: header.correlation_id, ..cx.envelope() };
+        outgoing(cx, envelope, request, &replica, outcome)
+    });
+    Some(Outgoing::Group(responses.collect()))
 }
 
 /// `None` if the request does not have the usual form.
@@ -45,11 +65,11 @@ fn acks_of(request: &SingleProduce) -> Option<Acks> {
 /// Responds to a request, whose records were taken out, once they have the acknowledgement that it wants.
 fn outgoing(
     cx: &Context,
+    envelope: Envelope,
     request: SingleProduce,
     replica: &Replica,
     outcome: Result<AppendOutcome, AppendRejected>,
 ) -> Outgoing {
-    let envelope = cx.envelope();
     let mut appended = match outcome {
         Ok(appended) => appended,
         Err(rejected) => {
