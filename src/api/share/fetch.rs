@@ -2,7 +2,7 @@
 
 use super::{
     AcknowledgeOutcome, PartitionAcknowledgements, StagedAcknowledgements, authorize_member, leader_hint,
-    led_replica,
+    led_replica, readable_topic,
 };
 use crate::api::context::Context;
 use crate::api::fetch::{pause, respond_later};
@@ -13,6 +13,7 @@ use crate::api::{Api, ApiReply, Handled};
 use common::quota::QuotaBucket;
 use common::types::{ErrorCode, TopicPartition, millis};
 use coordinator::group::consumer::records::by_topic;
+use replication::partition::replica::Replica;
 use share::AcquireMode;
 use share::leader::{
     ConnectionSessions, DeliveredBatches, DeliveredRecords, FINAL_EPOCH, FetchResult, FetchRoom,
@@ -53,7 +54,8 @@ impl Api for ShareFetchRequest {
         let room = room(&cx, &self, mode, quota.as_ref());
         let mut fetch = if self.share_session_epoch == FINAL_EPOCH {
             cx.node.services.share_leader.end_session(&session);
-            ShareFetch::new(session, vec![], vec![], room)
+            let turn = session.without_turn();
+            ShareFetch::new(session, &turn, vec![], vec![], room)
         } else {
             fetch(&cx, session, room)
         };
@@ -153,22 +155,27 @@ fn room(
 /// A fetch of the partitions of a session.
 fn fetch(cx: &Context, session: Arc<ShareSession>, room: FetchRoom) -> ShareFetch {
     let image = cx.image();
-    session.authorize_with(image.applied.index, cx.peer.id);
     let has_room = room.records > 0 && room.bytes > 0;
+    let turn =
+        if has_room { session.next_turn(image.applied.index, cx.peer.id) } else { session.without_turn() };
+    let open = |replica: Arc<Replica>| {
+        has_room.then(|| cx.node.services.share_leader.open_partition(&session, replica)).transpose()
+    };
     let (mut partitions, mut failed) = (vec![], vec![]);
-    for at in session.fetched(has_room) {
-        let led = led_replica(cx, &image, at).and_then(|replica| {
-            has_room.then(|| cx.node.services.share_leader.open_partition(&session, replica)).transpose()
-        });
-        match led {
-            Ok(led) => partitions.extend(led),
-            Err(code) => failed.push((at, code)),
+    for of_topic in turn.partitions.chunk_by(|a, b| a.topic == b.topic) {
+        let topic = readable_topic(cx, &image, of_topic[0].topic);
+        for at in of_topic {
+            let topic = topic.as_ref().map_err(|code| *code);
+            match topic.and_then(|topic| led_replica(cx, topic, at.partition)).and_then(open) {
+                Ok(led) => partitions.extend(led),
+                Err(code) => failed.push((*at, code)),
+            }
         }
     }
     if !failed.is_empty() {
         session.limit_unknown(|at| image.topics.partition(at).is_some());
     }
-    ShareFetch::new(session, partitions, failed, room)
+    ShareFetch::new(session, &turn, partitions, failed, room)
 }
 
 /// A ShareFetch whose response may have to wait for records, and for the write of acknowledgements.

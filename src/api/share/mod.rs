@@ -7,6 +7,7 @@ use super::authorizer::Resource;
 use super::context::Context;
 use super::fetch::session::TopicKey;
 use super::leaders::CurrentLeaders;
+use super::local_topic::LocalTopic;
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, TopicPartition, Uuid};
 use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;
@@ -40,10 +41,13 @@ fn authorize_member<'a>(
     Ok(SessionMember { group, member })
 }
 
-/// The replica of a partition that this broker leads and the client may read.
-fn led_replica(cx: &Context, image: &MetadataImage, at: TopicPartition) -> Result<Arc<Replica>, ErrorCode> {
-    let topic = cx.topic(image, &TopicKey::Id(at.topic), Operation::Read)?;
-    let replica = cx.replica(topic, at.partition)?;
+fn readable_topic(cx: &Context, image: &MetadataImage, id: Uuid) -> Result<LocalTopic, ErrorCode> {
+    Ok(LocalTopic::new(cx, cx.topic(image, &TopicKey::Id(id), Operation::Read)?))
+}
+
+/// The replica of a partition that this broker leads.
+fn led_replica(cx: &Context, topic: &LocalTopic, partition: i32) -> Result<Arc<Replica>, ErrorCode> {
+    let replica = topic.replica(cx, partition)?;
     replica.check_leader(LeaderEpoch::NONE)?;
     Ok(replica)
 }
@@ -103,8 +107,8 @@ impl StagedAcknowledgements {
         is_renewal: bool,
     ) -> StagedAcknowledgements {
         let image = cx.image();
-        let stage = |at, acknowledgements: &[Acknowledgement<'_>]| {
-            let replica = led_replica(cx, &image, at)?;
+        let stage = |at: TopicPartition, acknowledgements: &[Acknowledgement<'_>]| {
+            let replica = led_replica(cx, &readable_topic(cx, &image, at.topic)?, at.partition)?;
             if let Some(request) = Redrive::of(acknowledgements) {
                 if !features::has_redrive(&image) {
                     return Err(ErrorCode::UnsupportedVersion);

@@ -27,8 +27,7 @@ impl ActivePartitions {
         self.idle.clear();
     }
 
-    pub fn list(&mut self) -> Vec<TopicPartition> {
-        self.activate_changed();
+    pub fn list(&self) -> Vec<TopicPartition> {
         self.active.iter().copied().collect()
     }
 

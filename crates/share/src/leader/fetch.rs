@@ -1,7 +1,7 @@
 //! A ShareFetch: takes records from several partitions, or waits for them.
 
 use super::led_partition::{DeliveredRecords, FetchOutcome, FetchRoom, LedPartition};
-use super::session::ShareSession;
+use super::session::{FetchTurn, ShareSession};
 use common::types::{ErrorCode, TopicPartition, Uuid};
 use peer::SessionTurns;
 use replication::partition::changes::ChangeNotifier;
@@ -35,6 +35,7 @@ impl ShareFetch {
     /// repeat it without a pause.
     pub fn new(
         session: Arc<ShareSession>,
+        turn: &FetchTurn,
         partitions: Vec<Arc<LedPartition>>,
         failed: Vec<(TopicPartition, ErrorCode)>,
         room: FetchRoom,
@@ -43,7 +44,7 @@ impl ShareFetch {
         let results = failed.into_iter().map(|(at, code)| (at, Err(code))).collect();
         let partitions = partitions.into_iter().map(Some).collect();
         ShareFetch {
-            turn: session.turn(),
+            turn: turn.number,
             session,
             partitions,
             room,
@@ -97,7 +98,7 @@ impl ShareFetch {
     /// Takes the records that are available now.
     pub async fn read(&mut self) {
         self.read_partitions(0..self.partitions.len()).await;
-        self.skip_idle();
+        self.session.take_idle(self.turn, &mut self.partitions);
         self.count_turn();
     }
 
@@ -126,13 +127,6 @@ impl ShareFetch {
             self.read_partitions(notifier.take_dirty()).await;
         }
         self.count_turn();
-    }
-
-    /// Leaves partitions without records to the session, which watches them.
-    fn skip_idle(&mut self) {
-        for partition in &mut self.partitions {
-            partition.take_if(|led| self.session.set_idle(self.turn, led));
-        }
     }
 
     /// Waits for a partition of this request, or an idle one of its session.

@@ -35,6 +35,6 @@ pub use led_partition::{
     DeliveredBatches, DeliveredRecords, FetchRoom, LedPartition, ShareProblem, WriteOutcome,
 };
 pub use log::ShareLog;
-pub use session::{FINAL_EPOCH, INITIAL_EPOCH, MAX_PARTITIONS, ShareSession};
+pub use session::{FINAL_EPOCH, FetchTurn, INITIAL_EPOCH, MAX_PARTITIONS, ShareSession};
 pub use share_leader::{ConnectionSessions, SessionMember, ShareLeader};
 pub use store::ShareStateStore;

@@ -31,6 +31,15 @@ pub(super) const SESSION_BYTES: usize = 1024;
 const PARTITION_BYTES: usize = 256;
 /// A smaller session has no idle partitions. It often shares them with many members, and a record should wake only one.
 const MIN_PARTITIONS_FOR_IDLE: usize = 16;
+/// The turn of a new session, which has no idle partitions.
+const NO_TURN: usize = 0;
+
+/// The place of a ShareFetch in its session.
+pub struct FetchTurn {
+    pub(super) number: usize,
+    /// Excludes idle partitions. A full response has records of the first ones only, so each turn rotates them.
+    pub partitions: Vec<TopicPartition>,
+}
 
 /// The partitions that one member of a share group fetches from this broker.
 pub struct ShareSession {
@@ -105,7 +114,7 @@ impl ShareSession {
         let memory = SessionCharge::new(budget, SESSION_BYTES + 2 * (group.len() + member.len()))?;
         let inner = SessionInner {
             next_epoch: Some(INITIAL_EPOCH + 1),
-            turn: 0,
+            turn: NO_TURN,
             partitions: BTreeMap::new(),
             active: ActivePartitions::default(),
             authorized_with: (0, connection),
@@ -174,24 +183,14 @@ impl ShareSession {
         }
     }
 
-    /// No partition remains idle if the permissions of a request may differ from those of the last one.
-    pub fn authorize_with(&self, metadata_index: u64, connection: u64) {
+    /// Takes the partitions that requests skip from now on, until they change.
+    pub(super) fn take_idle(&self, turn: usize, partitions: &mut [Option<Arc<LedPartition>>]) {
         let mut inner = self.inner.lock();
-        if inner.authorized_with != (metadata_index, connection) {
-            inner.authorized_with = (metadata_index, connection);
-            inner.activate_all();
+        if inner.turn == turn && inner.partitions.len() >= MIN_PARTITIONS_FOR_IDLE {
+            for partition in partitions {
+                partition.take_if(|led| inner.active.set_idle(led));
+            }
         }
-    }
-
-    /// The number of the latest request for records.
-    pub(super) fn turn(&self) -> usize {
-        self.inner.lock().turn
-    }
-
-    /// Returns whether requests skip the partition from now on, until it changes.
-    pub(super) fn set_idle(&self, turn: usize, led: &Arc<LedPartition>) -> bool {
-        let mut inner = self.inner.lock();
-        inner.turn == turn && inner.partitions.len() >= MIN_PARTITIONS_FOR_IDLE && inner.active.set_idle(led)
     }
 
     /// `None` without idle partitions.
@@ -206,15 +205,25 @@ impl ShareSession {
         if inner.turn == turn { inner.active.activate_changed() } else { vec![] }
     }
 
-    /// The partitions to fetch, except idle ones. A full response has records of the first ones only, so each request
-    /// that takes records begins with another one.
-    pub fn fetched(&self, takes_records: bool) -> Vec<TopicPartition> {
+    /// Starts a request for records, which takes over the idle partitions from any earlier one. None remains idle if
+    /// its permissions may differ. Both happen under one lock: requests on two connections must not share a turn.
+    pub fn next_turn(&self, metadata_index: u64, connection: u64) -> FetchTurn {
         let mut inner = self.inner.lock();
-        inner.turn = inner.turn.wrapping_add(takes_records.into());
-        let mut fetched = inner.active.list();
-        let first = inner.turn % fetched.len().max(1);
-        fetched.rotate_left(first);
-        fetched
+        if inner.authorized_with != (metadata_index, connection) {
+            inner.authorized_with = (metadata_index, connection);
+            inner.activate_all();
+        }
+        inner.turn = inner.turn.wrapping_add(1);
+        inner.active.activate_changed();
+        let mut partitions = inner.active.list();
+        let first = inner.turn % partitions.len().max(1);
+        partitions.rotate_left(first);
+        FetchTurn { number: inner.turn, partitions }
+    }
+
+    /// For a request that takes no records. It leaves the idle partitions to an earlier one, which may still wait.
+    pub fn without_turn(&self) -> FetchTurn {
+        FetchTurn { number: NO_TURN, partitions: self.inner.lock().active.list() }
     }
 
     /// The topics in which the member would find records now.
@@ -294,8 +303,8 @@ mod tests {
     #[test]
     fn each_partition_is_the_first_one_in_its_turn() {
         let three = session(3);
-        assert_eq!([true, false, true, true].map(|takes| three.fetched(takes)[0].partition), [1, 1, 2, 0]);
-        assert!(session(0).fetched(true).is_empty());
+        assert_eq!([(); 3].map(|()| three.next_turn(0, 1).partitions[0].partition), [1, 2, 0]);
+        assert!(session(0).next_turn(0, 1).partitions.is_empty());
     }
 
     #[test]
@@ -318,10 +327,13 @@ mod tests {
     fn a_session_keeps_few_partitions_that_do_not_exist() {
         let session = session(MAX_UNKNOWN_PARTITIONS + 2);
         session.limit_unknown(|at| at.partition < 2);
-        assert_eq!((session.fetched(true).len(), session.advance(1)), (MAX_UNKNOWN_PARTITIONS + 2, Ok(())));
+        assert_eq!(
+            (session.next_turn(0, 1).partitions.len(), session.advance(1)),
+            (MAX_UNKNOWN_PARTITIONS + 2, Ok(()))
+        );
         session.limit_unknown(|at| at.partition < 1);
         assert_eq!(
-            (session.fetched(true).len(), session.advance(2)),
+            (session.next_turn(0, 1).partitions.len(), session.advance(2)),
             (1, Err(ErrorCode::InvalidShareSessionEpoch))
         );
     }

@@ -209,7 +209,15 @@ impl Runner {
             mode: AcquireMode::from_code(words.number("mode").unwrap_or(1)).expect("a mode"),
         };
         let (mut partitions, mut failed) = (vec![], vec![]);
-        for at in session.fetched(true) {
+        let turn = match room.records {
+            0 => session.without_turn(),
+            _ => session.next_turn(words.number("metadata").unwrap_or(0), self.members[name].connection),
+        };
+        for &at in &turn.partitions {
+            if words.number("denied") == Some(at.partition) {
+                failed.push((at, ErrorCode::TopicAuthorizationFailed));
+                continue;
+            }
             match self.leader.open_partition(&session, self.logs[at.partition as usize].clone()) {
                 Ok(led) => partitions.push(led),
                 Err(code) => failed.push((at, code)),
@@ -218,7 +226,7 @@ impl Runner {
         if words.has("counting") {
             self.say(format!("{name} visits {}", partitions.len()));
         }
-        let mut fetch = ShareFetch::new(session, partitions, failed, room);
+        let mut fetch = ShareFetch::new(session, &turn, partitions, failed, room);
         let max_wait = Duration::from_millis(words.number("wait").unwrap_or(500));
         let (name, said) = (name.to_owned(), self.said.clone());
         tokio::spawn(async move {

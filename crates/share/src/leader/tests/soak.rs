@@ -120,8 +120,9 @@ impl World {
         let led = self.leader.open_partition(session, self.log.clone()).unwrap();
         let records = 1 + random.below(4) as i32;
         let room = FetchRoom { records, bytes: usize::MAX, min_bytes: 1, mode: AcquireMode::RecordLimit };
-        let active = session.fetched(true).contains(&PARTITION).then(|| led.clone());
-        let mut fetch = ShareFetch::new(session.clone(), Vec::from_iter(active), vec![], room);
+        let turn = session.next_turn(0, member);
+        let active = turn.partitions.contains(&PARTITION).then(|| led.clone());
+        let mut fetch = ShareFetch::new(session.clone(), &turn, Vec::from_iter(active), vec![], room);
         fetch.read().await;
         if !fetch.is_complete() {
             fetch.wait(Instant::now() + FOR_EVER).await;
