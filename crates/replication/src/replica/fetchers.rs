@@ -33,7 +33,7 @@ pub struct Fetchers<L> {
     assigned: HashMap<TopicPartition, FetcherKey>,
 }
 
-/// A log directory that hangs, on either side, blocks the connections of its partitions. No others share them.
+/// A log directory that hangs, on either side, blocks the connections of its partitions, so others use their own.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct FetcherKey {
     leader: BrokerId,
@@ -63,8 +63,17 @@ impl<L: LeaderConnections> Fetchers<L> {
         }
         if let Some((replica, key)) = next {
             self.assigned.insert(*id, key);
+            if !self.fetchers.contains_key(&key) {
+                self.stop_unused(key.leader);
+            }
             self.send(key, FetcherCommand::Follow { replica, epoch: *epoch });
         }
+    }
+
+    /// A fetcher without partitions is kept for the return of its leader. If the leader needs a new one, a disk may
+    /// have been replaced.
+    fn stop_unused(&mut self, leader: BrokerId) {
+        self.fetchers.retain(|key, _| key.leader != leader || self.assigned.values().any(|used| used == key));
     }
 
     fn fetcher_of(&self, leader: &ReplicaPlacement, replica: &Replica) -> FetcherKey {

@@ -265,6 +265,25 @@ async fn a_hanging_log_directory_delays_only_its_own_partitions() {
     reaches(&follower, 1).await;
 }
 
+#[tokio::test]
+async fn replaced_disks_of_a_leader_leave_no_fetchers_behind() {
+    let [life, mut follower] = [1, 2].map(|id| broker(id, &[truth(1, 0, &[1, 2])]));
+    let (leader, _inbox) = lead(&life);
+    let mut fetchers = follow(2, &mut follower, &leader);
+    let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
+    let before = tasks();
+    for epoch in 1..4 {
+        let mut image = (*truth(1, epoch, &[1, 2]).image(epoch as usize)).clone();
+        let mut partition = PartitionImage::clone(image.topics.by_id(TOPIC).unwrap().partition(0).unwrap());
+        partition.replicas[0].directory = Uuid::from_u128(10 + epoch as u128);
+        image.apply_all(&[Change::PartitionChanged(PartitionChanged { topic: TOPIC, partition })]).unwrap();
+        follower.reconciler.reconcile(Arc::new(image), NOW);
+        fetchers.role_changed(&follower.roles.try_recv().unwrap());
+        assert_eq!(tasks(), before + 1);
+        until(|| tasks() == before).await;
+    }
+}
+
 /// Adds a second partition, in the second log directory of each broker.
 fn with_second_partition(truth: &DecidedPartition) -> Arc<MetadataImage> {
     let mut image = (*truth.image(0)).clone();

@@ -126,10 +126,6 @@ impl Replica {
         }
         let from = read.wanted.offset;
         let below = offsets.readable_end(read.isolation).max(offsets.log_start);
-        if from == below {
-            found.aborted = (read.isolation == Isolation::ReadCommitted).then(Vec::new);
-            return Ok(found);
-        }
         let max_bytes = read.max_bytes as u64;
         let batches = match read.isolation {
             Isolation::ReadUncommitted => self.reader.read(from, below, max_bytes, read.at_least_one),
