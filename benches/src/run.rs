@@ -88,8 +88,10 @@ impl Session {
         let needs_systems = works.iter().copied().any(is_shared);
         // Only the floor takes `syncs` from the setup.
         let kafka_setup = Setup { syncs: false, ..bed.setup() };
-        let mut warm =
-            self.kafka.take().filter(|(setup, _)| needs_systems && bed.kafka && *setup == kafka_setup);
+        // A JVM keeps the memory that earlier beds have used.
+        let measures_memory = works.iter().any(|work| work.columns.contains(&"MiB"));
+        let reuses_kafka = needs_systems && bed.kafka && !measures_memory;
+        let mut warm = self.kafka.take().filter(|(setup, _)| reuses_kafka && *setup == kafka_setup);
         let start = |kind| match warm.take_if(|(_, kafka)| &kafka.kind == kind) {
             Some((_, kafka)) => Ok(kafka),
             None => System::start(kind, &self.programs, &bed.setup()),
@@ -130,7 +132,7 @@ impl Session {
         let (taking_part, left_out): (Vec<Kind>, Vec<Kind>) =
             kinds(&self.programs).into_iter().partition(|kind| bed.takes(kind));
         for kind in left_out.iter().filter(|kind| matches!(kind, Kind::Other { .. })) {
-            eprintln!("  {} is left out: this is of brokers that are started for it", kind.name());
+            eprintln!("  {} is left out: these workloads start their own brokers", kind.name());
         }
         taking_part
     }

@@ -21,6 +21,7 @@ use process::Process;
 use sampler::Sampler;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Instant;
 use tempfile::TempDir;
 
 /// Between the ports of a node's listeners for clients, without and with TLS.
@@ -96,6 +97,7 @@ pub struct Setup {
 /// A running system.
 pub struct System {
     pub kind: Kind,
+    pub started: Instant,
     addresses: Vec<String>,
     processes: Vec<Process>,
     sampler: Option<Sampler>,
@@ -110,6 +112,7 @@ impl System {
         let dir = tempfile::Builder::new().prefix("drave-bench-").tempdir_in(&programs.scratch)?;
         let mut system = System {
             kind: kind.clone(),
+            started: Instant::now(),
             addresses: vec![],
             processes: vec![],
             sampler: None,

@@ -23,7 +23,9 @@ pub fn warm_round(
     if system.kind != Kind::Kafka {
         return run(round);
     }
-    let (pids, deadline) = (system.pids(), Instant::now() + scale.max_warm_up);
+    // A new cluster takes longer: each node compiles the code that all workloads use, on the same cores.
+    let first_deadline = system.started + scale.max_warm_up * (1 + system.nodes() as u32);
+    let (pids, deadline) = (system.pids(), first_deadline.max(Instant::now() + scale.max_warm_up));
     let mut number = round;
     loop {
         let (compiling, total) = (compiler_time(&pids)?, cpu_of(&pids)?);
