@@ -105,6 +105,19 @@ fn records_that_vanish_during_a_transfer_are_reported() {
 }
 
 #[test]
+fn a_running_consumer_reads_added_partitions_from_their_start() {
+    let broker = Broker::start(&[]);
+    let user = User::of(&broker.address());
+    for (topic, group) in [("alone", ""), ("grouped", "--group readers")] {
+        shell(&user, &format!("echo old | drave produce {topic}")).ok();
+        let grow =
+            format!("drave topic set {topic} --partitions 2; seq 2 | drave produce {topic} --partition 1");
+        let script = format!("drave consume {topic} {group} --from -1 -n 3 | (read; ({grow}) >&2; cat)");
+        assert_eq!(shell(&user, &script).ok().trim(), "1\n2");
+    }
+}
+
+#[test]
 fn selections_that_omit_records_are_explained() {
     let broker = Broker::start(&[]);
     let user = User::of(&broker.address());

@@ -317,7 +317,9 @@ impl ClusterClient {
             for topic in &response.topics {
                 for partition in &topic.partitions {
                     let name = format!("partition {}-{}", topic.name.as_str(), partition.partition_index);
-                    outcomes.add(name, ClientError::check(&subject(group), partition.error_code, None));
+                    let is_missing = partition.error_code == ErrorCode::UnknownTopicOrPartition.code();
+                    let subject = if is_missing { name.clone() } else { subject(group) };
+                    outcomes.add(name, ClientError::check(&subject, partition.error_code, None));
                 }
             }
             outcomes.finish("committed").map(drop)

@@ -9,13 +9,13 @@ use crate::output::warn;
 use crate::position::{Position, shift};
 use crate::topic_identity::TopicIdentity;
 use common::types::ErrorCode;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// The longest time without a look at the other leaders.
 const WAIT: Duration = Duration::from_millis(500);
-/// As in Java clients.
+/// As in Java clients. Added partitions are detected at the same interval.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 /// After the loss of a leader.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -42,6 +42,8 @@ pub async fn consume(
         cluster,
         selection,
         member,
+        initial: BTreeSet::new(),
+        partition_count: 0,
         leaders: BTreeMap::new(),
         positions: BTreeMap::new(),
         written: BTreeMap::new(),
@@ -71,6 +73,10 @@ struct Consumption<'a> {
     cluster: &'a mut ClusterClient,
     selection: &'a RecordSelection<'a>,
     member: Option<GroupMembership>,
+    /// The partitions that existed at the start. All records of later ones are new, so they are read from offset 0.
+    initial: BTreeSet<PartitionPlace>,
+    /// Includes the partitions of other group members.
+    partition_count: usize,
     leaders: BTreeMap<i32, Vec<PartitionPlace>>,
     /// The next offsets to fetch.
     positions: BTreeMap<PartitionPlace, i64>,
@@ -164,6 +170,9 @@ impl Consumption<'_> {
         }
         if self.last_commit.elapsed() >= COMMIT_INTERVAL {
             self.commit().await?;
+            if self.selection.until.is_none() {
+                self.include_added_partitions().await?;
+            }
             self.last_commit = Instant::now();
         }
         match self.read().await {
@@ -188,15 +197,41 @@ impl Consumption<'_> {
         }
     }
 
+    async fn include_added_partitions(&mut self) -> Result<(), CommandError> {
+        // A new partition may still lack a leader. The next fetch reports any other failure.
+        let Ok(partitions) = partitions(self.cluster, self.selection).await else { return Ok(()) };
+        if partitions.len() <= self.partition_count {
+            return Ok(());
+        }
+        if self.member.is_some() {
+            return self.begin().await;
+        }
+        for (place, _) in &partitions {
+            self.positions.entry(place.clone()).or_insert(0);
+        }
+        self.written.clone_from(&self.positions);
+        self.partition_count = partitions.len();
+        self.leaders = by_leader(&partitions);
+        Ok(())
+    }
+
     /// Finds the partitions to read, and the offsets to begin at.
     async fn begin(&mut self) -> Result<(), CommandError> {
         let mut partitions = partitions(self.cluster, self.selection).await?;
+        self.partition_count = partitions.len();
+        if self.initial.is_empty() {
+            self.initial = partitions.iter().map(|(place, _)| place.clone()).collect();
+        }
         let mut committed = BTreeMap::new();
         if let Some(member) = &mut self.member {
             self.cluster.join(member).await?;
             let all = partitions.len();
             partitions.retain(|(place, _)| member.partitions.contains(place));
             committed = self.cluster.committed_by(member).await?;
+            if !self.selection.commits {
+                let kept = partitions.iter().filter_map(|(place, _)| self.written.get_key_value(place));
+                committed.extend(kept.map(|(place, next)| (place.clone(), *next)));
+            }
             if partitions.len() < all && self.selection.until.is_some() {
                 let others = all - partitions.len();
                 self.miss(format!("{others} of {all} partitions are assigned to other group members"), false);
@@ -204,6 +239,8 @@ impl Consumption<'_> {
         }
         self.positions =
             self.resolve(self.since.map_or(self.selection.from, Position::Time), &partitions).await?;
+        let added = self.positions.iter_mut().filter(|(place, _)| !self.initial.contains(*place));
+        added.for_each(|(_, position)| *position = 0);
         self.report_late_start(&committed);
         if !committed.is_empty() {
             self.positions.extend(committed);
