@@ -146,7 +146,8 @@ impl<E: IndexEntry> Index<E> {
 
     /// Appends missing entries to the file and truncates removed ones. Does not sync.
     pub fn flush(&self, file: &dyn File) -> io::Result<()> {
-        let (from, bytes) = self.unwritten();
+        let written = self.state.read().written;
+        let (from, bytes) = (written * E::SIZE, self.encode_from(written));
         if file.len()? > from as u64 {
             file.set_len(from as u64)?;
         }
@@ -157,23 +158,21 @@ impl<E: IndexEntry> Index<E> {
         Ok(())
     }
 
-    /// The length to truncate the file to, and the bytes to append.
-    fn unwritten(&self) -> (usize, Vec<u8>) {
-        let state = self.state.read();
-        let from = state.written;
-        let mut bytes = Vec::with_capacity((state.entries.len() - from) * E::SIZE);
-        for entry in &state.entries[from..] {
-            entry.put(self.base, &mut bytes);
-        }
-        (from * E::SIZE, bytes)
+    /// The entries after the first `skipped`, in the format of the file.
+    pub(crate) fn encode_from(&self, skipped: usize) -> Vec<u8> {
+        encode(self.state.read().entries.get(skipped..).unwrap_or_default(), self.base)
     }
+}
+
+fn encode<E: IndexEntry>(entries: &[E], base_offset: i64) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(entries.len() * E::SIZE);
+    entries.iter().for_each(|entry| entry.put(base_offset, &mut bytes));
+    bytes
 }
 
 /// The CRC of an index file with these entries.
 pub(crate) fn checksum<E: IndexEntry>(entries: &[E], base_offset: i64) -> u32 {
-    let mut bytes = Vec::with_capacity(entries.len() * E::SIZE);
-    entries.iter().for_each(|entry| entry.put(base_offset, &mut bytes));
-    crc32c::crc32c(&bytes)
+    crc32c::crc32c(&encode(entries, base_offset))
 }
 
 /// Size limit for loading an index, in bytes: several times the default of `segment.index.bytes`. The log can rebuild

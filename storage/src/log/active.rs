@@ -9,6 +9,7 @@ use crate::segment::Segment;
 use crate::segment::scan::ScanError;
 use crate::time::Wall;
 
+use super::resume_point::SavedPoints;
 use super::{LogConfig, Offset};
 
 #[derive(Debug)]
@@ -20,7 +21,10 @@ pub(super) struct Active {
     first_timestamp: Option<i64>,
     created: Wall,
     /// Log bytes since the last index entry.
-    bytes_since_index: u64,
+    pub bytes_since_index: u64,
+    /// The position and the CRC of the last batch that this process has appended.
+    pub last_batch: Option<(u64, u32)>,
+    pub saved: SavedPoints,
 }
 
 /// The size and range of an append.
@@ -34,7 +38,15 @@ pub(super) struct Addition {
 impl Active {
     /// The indexes of `segment` must be in memory. For `bytes_since_index` see [`Segment::add_batch`].
     pub fn new(segment: Arc<Segment>, bytes_since_index: u64, created: Wall) -> Active {
-        Active { segment, file: None, first_timestamp: None, created, bytes_since_index }
+        Active {
+            segment,
+            file: None,
+            first_timestamp: None,
+            created,
+            bytes_since_index,
+            last_batch: None,
+            saved: SavedPoints::default(),
+        }
     }
 
     pub fn len(&self) -> u64 {
@@ -80,6 +92,7 @@ impl Active {
     /// Registers a written batch.
     pub fn apply(&mut self, header: &BatchHeader, config: &LogConfig) {
         self.first_timestamp.get_or_insert(header.max_timestamp);
+        self.last_batch = Some((self.segment.len(), header.crc));
         self.segment.add_batch(
             header,
             self.segment.len(),

@@ -16,6 +16,8 @@ pub struct LogConfig {
     pub index_interval_bytes: u32,
     /// Maximum size of an offset index. A full index closes its segment.
     pub segment_index_bytes: u32,
+    /// Minimum log bytes between two points from which recovery can resume. It has no topic key.
+    pub resume_interval_bytes: u64,
     pub retention_ms: Option<u64>,
     pub retention_bytes: Option<u64>,
     /// `cleanup.policy` contains `delete`. Otherwise only records below the log start offset are removed.
@@ -32,6 +34,8 @@ pub struct LogConfig {
 }
 
 impl LogConfig {
+    pub const RESUME_INTERVAL_BYTES: u64 = 8 << 20;
+
     /// Whether `retention.ms` has passed for a segment whose newest record has this time, in milliseconds.
     pub(crate) fn has_expired(&self, newest: i64, now: Wall) -> bool {
         let limit = self.retention_ms.filter(|_| self.delete);
@@ -49,6 +53,7 @@ impl Default for LogConfig {
             segment_jitter_ms: 0,
             index_interval_bytes: 4096,
             segment_index_bytes: 10 << 20,
+            resume_interval_bytes: LogConfig::RESUME_INTERVAL_BYTES,
             retention_ms: Some(7 * DAY_MS),
             retention_bytes: None,
             delete: true,

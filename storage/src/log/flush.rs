@@ -21,6 +21,7 @@ impl LogWriter {
     }
 
     fn take_unsynced(&mut self) -> Unsynced {
+        self.save_resume_point_if_due();
         let active = self.active.unsynced_file();
         self.pending.start_sync(&self.shared, active, &self.epochs, self.log_end_offset)
     }

@@ -26,7 +26,7 @@ use super::error::LogError;
 use super::recover::{Durability, rebuild, replay, resume, snapshots_in};
 use super::roll::new_segment;
 use super::writer::LogWriter;
-use super::{DamageEvent, LogConfig, Offset};
+use super::{DamageEvent, LogConfig, Offset, RESUME_POINTS};
 
 /// The position at which a log is truncated.
 #[derive(Clone, Copy, Debug)]
@@ -155,6 +155,7 @@ impl LogWriter {
 
     /// Removes the segments from the nth on and starts an empty one at `offset`, the new log end offset.
     pub(super) fn start_segment_at(&mut self, offset: Offset, nth: usize, now: Now) -> Result<(), LogError> {
+        if_exists(self.shared.dir.remove_file(RESUME_POINTS))?;
         self.remove_segments_from(nth, now)?;
         let fresh = new_segment(&self.shared.dir, offset, &self.config)?;
         Arc::make_mut(&mut self.segments).push(fresh.clone());
@@ -229,7 +230,7 @@ fn truncated_segment(
     let was_full = closed.index_is_full();
     closed.truncate_indexes(offset);
     if !is_valid || resume(&closed, config)?.is_none() || (was_full && observe_timestamps(&closed).is_err()) {
-        rebuild(&closed, expected, Durability::COMPLETE, config)?;
+        rebuild(&closed, None, expected, Durability::COMPLETE, config)?;
         match segment.aborted_txns() {
             Ok(aborted) => aborted.into_iter().for_each(|txn| closed.add_aborted(txn)),
             Err(_) => closed.health.lock().traits.aborted = AbortedIndex::Invalid,

@@ -53,6 +53,10 @@ impl Inspection {
         Inspection { batches, false_starts: 0, unreadable_blocks: 0 }
     }
 
+    pub fn seek(&mut self, cursor: Cursor) {
+        self.batches.seek(cursor);
+    }
+
     /// The number of inspected bytes.
     pub fn position(&self) -> u64 {
         self.batches.cursor().at

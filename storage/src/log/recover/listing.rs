@@ -10,7 +10,7 @@ use crate::disk::{DirEntry, Disk, File, Open};
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
 use crate::log::error::LogError;
 use crate::log::segment_list::{SEGMENT_LIST, SegmentList};
-use crate::log::{LogCheckpoint, Offset};
+use crate::log::{LogCheckpoint, Offset, RESUME_POINTS};
 use crate::segment::directory::{Directory, if_exists};
 use crate::segment::names::{
     CLEANED, DELETED, LOG, OFFSET_INDEX, SNAPSHOT, SWAP, TIME_INDEX, TXN_INDEX, file_name, parse_name,
@@ -22,6 +22,7 @@ use crate::segment::scan::Scan;
 pub struct Listing {
     files: BTreeMap<(String, Offset), u64>,
     is_marked: bool,
+    pub has_resume_points: bool,
     list: SegmentList,
     /// The CRC of the list as it is stored. `u64::MAX` if the file is damaged.
     list_crc: u64,
@@ -136,14 +137,16 @@ impl Listing {
 
     fn new(entries: Vec<DirEntry>) -> Listing {
         let mut files = BTreeMap::new();
-        let mut is_marked = false;
+        let (mut is_marked, mut has_resume_points) = (false, false);
         for entry in entries.into_iter().filter(|entry| !entry.is_dir && entry.name != SEGMENT_LIST) {
             is_marked |= entry.name == MARKER_FILE;
-            if let Some((offset, kind)) = parse_name(&entry.name) {
+            if entry.name == RESUME_POINTS {
+                has_resume_points = true;
+            } else if let Some((offset, kind)) = parse_name(&entry.name) {
                 files.insert((kind.to_owned(), offset), entry.len);
             }
         }
-        Listing { files, is_marked, ..Listing::default() }
+        Listing { files, is_marked, has_resume_points, ..Listing::default() }
     }
 
     /// Marks a directory without segments as created by Drave.

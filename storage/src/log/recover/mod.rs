@@ -9,7 +9,8 @@
 //! Batches above the recovery point are written again, so that the next sync really writes them to the device.
 //! Below it, bad and missing batches are damage: their offsets stay in the log until they are repaired. If only the
 //! process has crashed, the same holds above it, except for an incomplete last batch. The segment that contains the
-//! recovery point is scanned from its start. After a clean shutdown only the batches after the last index entry are.
+//! recovery point is scanned from its last resume point. After a clean shutdown only the batches after the last index
+//! entry are.
 
 mod listing;
 mod replay;
@@ -30,6 +31,7 @@ use crate::time::Now;
 
 use super::active::Active;
 use super::error::LogError;
+use super::resume_point::{RESUME_POINTS, ResumePoint};
 use super::roll::new_segment;
 use super::unsynced::Pending;
 use super::view::LogView;
@@ -114,6 +116,8 @@ struct Load<'a> {
     bytes_since_index: u64,
     /// Base offset of the first segment with rebuilt indexes.
     first_rebuilt: Option<Offset>,
+    /// Where the scan of that segment began.
+    resume_point: Option<ResumePoint>,
     pending: Pending,
 }
 
@@ -138,6 +142,7 @@ impl Load<'_> {
             log_end_offset: start.log_start_offset,
             bytes_since_index: 0,
             first_rebuilt: None,
+            resume_point: None,
             pending: Pending::default(),
         }
     }
@@ -150,7 +155,7 @@ impl Load<'_> {
             // An empty segment holds the offsets. Otherwise the log start offset would rise.
             let segment = new_segment(&self.dir, missing.start, &self.config)?;
             let expected = Expected::new(&segment, 0, missing.end, self.stored_epochs.clone());
-            rebuild(&segment, expected, Durability::COMPLETE, &self.config)?;
+            rebuild(&segment, None, expected, Durability::COMPLETE, &self.config)?;
             self.segments.push(segment);
             (self.log_end_offset, self.first_rebuilt) =
                 (missing.end, found.is_empty().then_some(missing.start));
@@ -266,19 +271,44 @@ impl Load<'_> {
         let (len, is_last) = (expected.len, expected.max_end == Offset::MAX);
         let recovery_point = self.start.recovery_point;
         let durability = Durability { recovery_point, has_all_writes: self.start.has_all_writes() };
-        let scanned = rebuild(segment, expected, durability, &self.config)?;
+        let from = self.find_resume_point(segment, &expected);
+        let scanned = rebuild(segment, from.as_ref(), expected, durability, &self.config)?;
+        let first_scanned = from.as_ref().map_or(segment.base_offset(), ResumePoint::end_offset);
+        self.resume_point = self.resume_point.take().or(from);
         self.first_rebuilt.get_or_insert(segment.base_offset());
         self.has_stale_epochs |= self.lacks_epochs(&scanned);
         if segment.len() < len {
             self.truncate(segment, len, &scanned)?;
         }
         if to_the_end {
-            self.replace_epochs(segment.base_offset(), &scanned.epochs);
+            self.replace_epochs(first_scanned, &scanned.epochs);
         }
         if scanned.end_offset > recovery_point {
             self.schedule_sync(segment.open(Open::Write)?, is_last)?;
         }
         Ok(scanned)
+    }
+
+    fn find_resume_point(&self, segment: &Arc<Segment>, expected: &Expected) -> Option<ResumePoint> {
+        // After a clean shutdown, only damage causes a scan.
+        let is_suspect = self.start.clean || self.must_scan_epochs || segment.needs_repair();
+        if !self.listing.has_resume_points || is_suspect || self.first_rebuilt.is_some() {
+            return None;
+        }
+        ResumePoint::find(segment, expected, self.start.recovery_point)
+    }
+
+    /// Points above the recovery point may describe lost batches. Their removal is durable before it advances.
+    fn remove_unused_resume_points(&mut self) -> Result<(), LogError> {
+        if let Some(point) = &self.resume_point {
+            let file = self.dir.open_file(RESUME_POINTS, Open::Write)?;
+            file.set_len(point.file_len)?;
+            self.pending.file(file);
+        } else if self.listing.has_resume_points && (!self.start.clean || self.first_rebuilt.is_some()) {
+            if_exists(self.dir.remove_file(RESUME_POINTS))?;
+            self.pending.names_changed();
+        }
+        Ok(())
     }
 
     /// Syncs sealed segments at once, because there may be more of them than descriptors. The last one is synced with
@@ -339,7 +369,12 @@ impl Load<'_> {
         self.epochs.truncate_from_start(log_start_offset);
         let snapshots = self.remove_stray_snapshots()?;
         let newest = self.first_rebuilt.unwrap_or(self.log_end_offset);
-        let replayed = replay(&self.dir, &snapshots, &self.segments, newest, self.log_end_offset)?;
+        self.remove_unused_resume_points()?;
+        let (dir, segments, end) = (&self.dir, &self.segments, self.log_end_offset);
+        let replayed = match self.resume_point.take() {
+            Some(point) => replay::replay_onto(point.producers, dir, &snapshots, segments, end)?,
+            None => replay(dir, &snapshots, segments, newest, end)?,
+        };
         self.close_segments()?;
         if !self.start.clean {
             // A killed process may have left file names that are not durable yet.
@@ -371,7 +406,7 @@ impl Load<'_> {
         self.segments.clear();
         self.remove_segments(&self.listing.segments())?;
         // The scanned segments are gone, so a snapshot at the new start is valid.
-        self.first_rebuilt = None;
+        (self.first_rebuilt, self.resume_point) = (None, None);
         self.start_segment(start)
     }
 

@@ -41,6 +41,17 @@ pub fn replay(
     let mut usable = snapshots.iter().rev().filter(|offset| **offset <= newest);
     let producers =
         usable.find_map(|offset| load(dir, *offset)).unwrap_or_else(|| Producers::starting_at(first));
+    replay_onto(producers, dir, snapshots, segments, end)
+}
+
+/// Like [`replay`], from a known state.
+pub fn replay_onto(
+    producers: Producers,
+    dir: &Directory,
+    snapshots: &[Offset],
+    segments: &[Arc<Segment>],
+    end: Offset,
+) -> Result<ReplayedProducers, LogError> {
     let from = producers.end();
     let mut state = ReplayedProducers { producers, is_complete: true };
     let skipped = segments.partition_point(|s| s.base_offset() <= from).saturating_sub(1);

@@ -7,12 +7,13 @@ use crate::batch::BatchError;
 use crate::disk::{File, Open, is_unreadable};
 use crate::epochs::EpochEntry;
 use crate::log::error::LogError;
+use crate::log::resume_point::ResumePoint;
 use crate::log::{LogConfig, Offset};
 use crate::segment::Segment;
 use crate::segment::health::{AbortedIndex, Damage};
 use crate::segment::inspect::{Found, Inspection};
 use crate::segment::scan::{Scan, ScanError, ScannedBatch};
-use crate::segment::verify::{Expected, IndexUse};
+use crate::segment::verify::{Cursor, Expected, IndexUse};
 use crate::segment::window::ReadPath;
 
 /// Distinguishes damage from a torn write.
@@ -64,9 +65,10 @@ impl ScannedSegment {
 }
 
 /// Verifies `segment`, records its damage, and rebuilds its offset and time indexes in memory. Its length excludes a
-/// torn end. The file is not truncated.
+/// torn end. The file is not truncated. The batches before `from` are verified when they are first read.
 pub fn rebuild(
     segment: &Arc<Segment>,
+    from: Option<&ResumePoint>,
     expected: Expected,
     durability: Durability,
     config: &LogConfig,
@@ -78,6 +80,12 @@ pub fn rebuild(
     segment.reset(0);
     let mut scanned = ScannedSegment::empty(segment);
     let mut inspection = Inspection::new(segment, expected.clone(), ReadPath::Buffered, IndexUse::None);
+    if let Some(point) = from {
+        point.restore(segment);
+        (scanned.end_offset, scanned.bytes_since_index) = (point.end_offset(), point.bytes_since_index());
+        inspection.seek(Cursor::new(segment.len(), Some(scanned.end_offset)));
+    }
+    let start = inspection.position();
     while scanned.torn.is_none()
         && let Some(found) = inspection.advance()?
     {
@@ -100,7 +108,7 @@ pub fn rebuild(
         }
     }
     if !segment.needs_repair() {
-        segment.health.lock().trust(0..expected.len);
+        segment.health.lock().trust(start..expected.len);
     }
     Ok(scanned)
 }

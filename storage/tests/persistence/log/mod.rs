@@ -11,6 +11,7 @@ mod lookup;
 mod model;
 mod race;
 mod recover;
+mod resume_points;
 mod retain;
 mod transactions;
 mod truncate;

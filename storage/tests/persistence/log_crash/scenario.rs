@@ -53,6 +53,7 @@ impl Scenario {
         let disk = FaultDisk::new(seed ^ 0x5eed);
         create_dir_durably(&disk, Path::new("/data")).unwrap();
         let config = LogConfig {
+            resume_interval_bytes: 300,
             segment_bytes: [400, 1500, 20_000][rng.below(3)],
             segment_ms: [500, 1 << 40][rng.below(2)],
             index_interval_bytes: [0, 200, 4096][rng.below(3)],

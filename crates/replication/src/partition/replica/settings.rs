@@ -97,6 +97,7 @@ fn log_config(topic: &TopicConfig, producer_id_expiration: Duration) -> LogConfi
         segment_jitter_ms: positive(topic.segment_jitter_ms),
         index_interval_bytes: topic.index_interval_bytes.max(0) as u32,
         segment_index_bytes: topic.segment_index_bytes.max(0) as u32,
+        resume_interval_bytes: LogConfig::RESUME_INTERVAL_BYTES,
         retention_ms: limit(topic.retention_ms),
         retention_bytes: limit(topic.retention_bytes),
         delete: topic.cleanup.delete,

@@ -1,0 +1,66 @@
+//! Recovery from a point within a segment.
+
+use std::fs;
+
+use storage::batch::Outcome::Abort;
+use storage::log::{LogCheckpoint, LogConfig, RESUME_POINTS};
+
+use super::fixture::*;
+
+const LOG: &str = "00000000000000000000.log";
+
+/// Twelve offsets with a resume point after every third, each within a transaction that is then aborted.
+fn crashed_log() -> Fixture {
+    let fixture = Fixture::new(LogConfig { resume_interval_bytes: 1, segment_bytes: 1 << 20, ..small() });
+    let mut log = fixture.open(CLEAN);
+    for round in 0..4 {
+        end_txn(&mut log, 7, Abort);
+        append(&mut log, batch(1, 100, [5, 9, 2, 3][round as usize]), 1);
+        append(&mut log, from_producer(7, round, true), 1);
+        sync(&mut log);
+    }
+    fixture
+}
+
+/// The indexes, the producer snapshot and the epochs that result from a recovery.
+fn recovered_files(fixture: &Fixture, recovery_point: i64) -> Vec<(Vec<u8>, String)> {
+    fixture.open(LogCheckpoint { recovery_point, ..CRASHED }).close().unwrap();
+    let names = fixture.names().into_iter().filter(|name| name != RESUME_POINTS);
+    names.map(|name| (fs::read(fixture.dir.join(&name)).unwrap(), name)).collect()
+}
+
+#[test]
+fn a_resumed_recovery_has_the_result_of_a_full_scan() {
+    let scanned = recovered_files(&crashed_log(), 0);
+    for recovery_point in [2, 3, 7, 12] {
+        assert_eq!(recovered_files(&crashed_log(), recovery_point), scanned, "{recovery_point}");
+    }
+    for damaged_byte in [0, 5, 40, 200, 400] {
+        let fixture = crashed_log();
+        flip(&fixture.dir.join(RESUME_POINTS), damaged_byte);
+        assert_eq!(recovered_files(&fixture, 12), scanned, "{damaged_byte}");
+    }
+}
+
+#[test]
+fn batches_before_the_resume_point_are_verified_by_their_first_read() {
+    let fixture = crashed_log();
+    flip(&fixture.dir.join(LOG), 70);
+    for _crash in 0..2 {
+        let log = fixture.open(LogCheckpoint { recovery_point: 10, ..CRASHED });
+        assert_eq!((log.log_end_offset(), log.view().needs_repair()), (12, false));
+        assert!(log.reader().read(0, 12, 1000, true).is_err());
+    }
+}
+
+#[test]
+fn resume_points_do_not_outlive_their_batches() {
+    let truncated = crashed_log();
+    truncated.open(LogCheckpoint { recovery_point: 12, ..CRASHED }).truncate_to(0, at(0)).unwrap();
+    let torn = crashed_log();
+    flip(&torn.dir.join(LOG), 70);
+    assert_eq!(torn.open(CRASHED).log_end_offset(), 0);
+    for fixture in [truncated, torn] {
+        assert!(!fixture.dir.join(RESUME_POINTS).exists());
+    }
+}
