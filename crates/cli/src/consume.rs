@@ -1,5 +1,6 @@
 //! `drave consume`
 
+mod leaders;
 mod printer;
 mod reader;
 mod transactions;
@@ -91,7 +92,7 @@ impl RecordSelection<'_> {
         // A generous upper bound is harmless unless it looks like a time.
         let until = self.until.filter(|until| matches!(until, Position::Offset(SMALLEST_DATE..)));
         for position in until.into_iter().chain([self.from]).filter(|at| matches!(at, Position::Offset(_))) {
-            let partitions = reader::partitions(cluster, self).await?;
+            let partitions = leaders::partitions(cluster, self).await?;
             position.check(cluster, &partitions).await?;
         }
         if self.until.is_some_and(|until| is_reversed(self.from, until)) {

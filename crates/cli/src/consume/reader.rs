@@ -1,5 +1,6 @@
 //! Reads a selection of records, alone or as a member of a consumer group.
 
+use super::leaders::{by_leader, has_moved, partitions};
 use super::transactions::limit_to_stable;
 use super::{RecordSelection, RecordSink};
 use crate::client::{ClientError, ClusterClient, ConsumedRecord, GroupMembership, OffsetAt, PartitionPlace};
@@ -8,7 +9,6 @@ use crate::interruption::Interruption;
 use crate::output::warn;
 use crate::position::{Position, shift};
 use crate::topic_identity::TopicIdentity;
-use common::types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -198,8 +198,10 @@ impl Consumption<'_> {
     }
 
     async fn include_added_partitions(&mut self) -> Result<(), CommandError> {
-        // A new partition may still lack a leader. The next fetch reports any other failure.
-        let Ok(partitions) = partitions(self.cluster, self.selection).await else { return Ok(()) };
+        // A new partition may still lack a leader, which must not stop the others.
+        let found = partitions(self.cluster, self.selection).await;
+        let found = found.inspect_err(|error| warn(&format!("cannot check for added partitions: {error}")));
+        let Ok(partitions) = found else { return Ok(()) };
         if partitions.len() <= self.partition_count {
             return Ok(());
         }
@@ -243,6 +245,7 @@ impl Consumption<'_> {
         added.for_each(|(_, position)| *position = 0);
         self.report_late_start(&committed);
         if !committed.is_empty() {
+            self.report_uncommitted(&committed);
             self.positions.extend(committed);
             self.enter_range(&partitions).await?;
         }
@@ -291,6 +294,20 @@ impl Consumption<'_> {
                 warn(&why);
             } else {
                 self.miss(why, true);
+            }
+        }
+    }
+
+    /// A partition that was added while the group was stopped has no committed offset, so `--from` applies to it.
+    fn report_uncommitted(&self, committed: &BTreeMap<PartitionPlace, i64>) {
+        let topics: BTreeSet<_> = committed.keys().map(|(topic, _)| topic).collect();
+        for (place @ (topic, index), position) in &self.positions {
+            let skips = *position > 0 && self.selection.from == Position::End;
+            if skips && topics.contains(topic) && !committed.contains_key(place) {
+                warn(&format!(
+                    "the group has no committed offset for {topic}-{index}: starting at its end, offset \
+                     {position}; to read the earlier records, use `drave group seek`"
+                ));
             }
         }
     }
@@ -400,32 +417,4 @@ impl Consumption<'_> {
             None => Ok(()),
         }
     }
-}
-
-/// The partitions with their leaders.
-pub async fn partitions(
-    cluster: &mut ClusterClient,
-    reading: &RecordSelection<'_>,
-) -> Result<Vec<(PartitionPlace, i32)>, CommandError> {
-    let mut partitions = vec![];
-    for topic in cluster.topics(reading.topics).await? {
-        partitions.extend(topic.leaders_of(|index| reading.partition.is_none_or(|wanted| wanted == index))?);
-    }
-    match (partitions.is_empty(), reading.partition) {
-        (true, Some(wanted)) => Err(CommandError::NotFound(format!("partition {wanted} does not exist"))),
-        _ => Ok(partitions),
-    }
-}
-
-/// Whether a partition may have another leader or another start.
-fn has_moved(error: &ClientError) -> bool {
-    error.is_transient() || error.code() == Some(ErrorCode::OffsetOutOfRange) || error.is_outage()
-}
-
-fn by_leader(partitions: &[(PartitionPlace, i32)]) -> BTreeMap<i32, Vec<PartitionPlace>> {
-    let mut leaders: BTreeMap<i32, Vec<PartitionPlace>> = BTreeMap::new();
-    for (place, leader) in partitions {
-        leaders.entry(*leader).or_default().push(place.clone());
-    }
-    leaders
 }
