@@ -107,8 +107,12 @@ impl StagedAcknowledgements {
         is_renewal: bool,
     ) -> StagedAcknowledgements {
         let image = cx.image();
-        let stage = |at: TopicPartition, acknowledgements: &[Acknowledgement<'_>]| {
-            let replica = led_replica(cx, &readable_topic(cx, &image, at.topic)?, at.partition)?;
+        // The partitions are sorted, so each topic is looked up and authorized once.
+        let mut current = None;
+        let mut stage = |at: TopicPartition, acknowledgements: &[Acknowledgement<'_>]| {
+            current.take_if(|(id, _)| *id != at.topic);
+            let (_, topic) = current.get_or_insert_with(|| (at.topic, readable_topic(cx, &image, at.topic)));
+            let replica = led_replica(cx, topic.as_ref().map_err(|code| *code)?, at.partition)?;
             if let Some(request) = Redrive::of(acknowledgements) {
                 if !features::has_redrive(&image) {
                     return Err(ErrorCode::UnsupportedVersion);

@@ -304,6 +304,8 @@ mod tests {
     fn each_partition_is_the_first_one_in_its_turn() {
         let three = session(3);
         assert_eq!([(); 3].map(|()| three.next_turn(0, 1).partitions[0].partition), [1, 2, 0]);
+        assert_eq!(three.without_turn().partitions.len(), 3);
+        assert_eq!(three.next_turn(0, 1).partitions[0].partition, 1);
         assert!(session(0).next_turn(0, 1).partitions.is_empty());
     }
 
