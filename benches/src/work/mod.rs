@@ -51,7 +51,7 @@ impl Scale {
         duration: Duration::from_secs(10),
         rounds: 5,
         few_rounds: 3,
-        max_warm_up: Duration::from_secs(60),
+        max_warm_up: Duration::from_secs(120),
         is_quick: false,
     };
     /// To check that everything works.

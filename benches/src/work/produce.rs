@@ -42,9 +42,7 @@ pub fn pipelined(
         let work = Produce { topic: &topic, partition: 0, acks, batch: &batch, requests, depth: DEPTH };
         // The first request opens files and connections.
         closed::produce_all(leaders, &Produce { requests: 1, ..work })?;
-        // A virtual machine returns free memory to its host, and the next use of such a page takes longer than writing
-        // it. A deleted file leaves pages that are ready for the round.
-        bare_write(system.dir(), scale.bytes + scale.bytes / 4, &batch)?;
+        prepare_free_pages(system, scale.bytes)?;
         let (latencies, spent) = spent(&system.pids(), || closed::produce_all(leaders, &work))?;
         let all = requests * partitions;
         Ok(costs(&spent, all * batch.len(), all).with_latency(&latencies))
@@ -65,6 +63,12 @@ fn sustained(programs: &Programs, kind: &Kind, scale: &Scale) -> Result<Found> {
     let found = costs(&spent, requests * batch.len(), requests).with_latency(&latencies);
     let times = found.figures["MB/s"] / bare;
     Ok(found.with("raw disk MB/s", bare).with("broker ÷ raw disk", times))
+}
+
+/// A virtual machine returns free memory to its host, and the next use of such a page takes longer than writing it. A
+/// deleted file leaves pages that are ready for a round that writes `bytes`.
+pub fn prepare_free_pages(system: &System, bytes: usize) -> Result<()> {
+    bare_write(system.dir(), bytes + bytes / 4, &[0; 16 << 10]).map(drop)
 }
 
 /// Throughput in MB/s of writing a file like a log, as fast as the kernel allows.

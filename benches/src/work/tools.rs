@@ -1,5 +1,6 @@
 //! External programs that measure brokers or are built on: their own figures, and what they cost the brokers.
 
+use super::produce::prepare_free_pages;
 use super::{Client, Run, Scale, Work, with_topic};
 use crate::load::closed::{self, Produce};
 use crate::load::{batch, topics};
@@ -91,6 +92,7 @@ fn producer_perf(system: &System, scale: &Scale, round: usize) -> Result<Found> 
         tool.args(["--bootstrap-server", system.address(), "--topic", &topic, "--throughput", "-1"]);
         tool.args(["--num-records", &records.to_string(), "--record-size", &RECORD.to_string()]);
         tool.args(["--command-property", &format!("acks={}", acks(system))]);
+        prepare_free_pages(system, scale.bytes)?;
         let (said, spent) = spent(&system.pids(), || said_by(&mut tool, Stdio::null()))?;
         has_all(&leaders[0], &topic, records)?;
         let said = said.lines().rfind(|line| line.contains("99.9th")).context("no summary")?;
@@ -140,6 +142,7 @@ fn kcat_producer(system: &System, scale: &Scale, round: usize) -> Result<Found> 
     with_topic(system, &topic, 1, |leaders| {
         let mut kcat = system.kcat()?;
         kcat.args(["-P", "-b", system.address(), "-t", &topic, "-p", "0", "-X", "acks=1"]);
+        prepare_free_pages(system, scale.bytes)?;
         let (_, spent) = spent(&system.pids(), || said_by(&mut kcat, lines.into()))?;
         has_all(&leaders[0], &topic, records)?;
         let bytes = records * RECORD;
