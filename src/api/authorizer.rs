@@ -60,7 +60,7 @@ impl Resource<'_> {
     }
 
     /// The operations that this type of resource has.
-    fn operations(&self) -> &'static [Operation] {
+    pub fn operations(&self) -> &'static [Operation] {
         use Operation::*;
         match self {
             Resource::Topic(_) => {
@@ -154,18 +154,17 @@ impl<N: ServingNode> Context<N> {
         (Authorized(()), permitted, denied)
     }
 
-    /// Whether the client may write to at least one topic. Idempotent producers need no more (KIP-679).
-    pub fn may_write_anywhere(&self) -> bool {
+    /// Whether the client may perform the operation on at least one topic.
+    pub fn may_on_any_topic(&self, operation: Operation) -> bool {
         let node = self.node.controller();
         let image = node.metadata.image();
         let client = &self.peer;
         // No topic has this name: it stands for topics without ACLs.
-        if self.may(&image, Operation::Write, Resource::Topic("")) {
+        if self.may(&image, operation, Resource::Topic("")) {
             return true;
         }
         let principal = client.principal();
-        let requester =
-            AclRequester { principal: &principal, host: client.host(), operation: Operation::Write };
+        let requester = AclRequester { principal: &principal, host: client.host(), operation };
         image.acls.allows_any(AclResourceType::Topic, requester)
     }
 

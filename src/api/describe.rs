@@ -7,7 +7,7 @@ use super::fetch::session::TopicKey;
 use super::metadata::{
     broker_ids, cluster_operations, controller, is_internal, leader_of, offline_replicas, topic_name,
 };
-use super::{Api, ApiReply, Handled, integrity, problems};
+use super::{Api, ApiReply, Handled, activity, integrity, problems};
 use bytes::Bytes;
 use common::seam;
 use common::types::ErrorCode;
@@ -58,6 +58,10 @@ impl Api<Node> for DescribeClusterRequest {
             // Boxed, because other requests need no memory for it.
             let clients = Box::pin(busiest(&cx.peer, count)).await;
             described.unknown_tagged_fields.insert(tagged::CLIENTS, clients);
+        }
+        if let Some(query) = self.unknown_tagged_fields.get(&tagged::ACTIVITY) {
+            let report = Box::pin(activity::report(&cx, query)).await?;
+            described.unknown_tagged_fields.insert(tagged::ACTIVITY, report);
         }
         if let Some(name) = self.unknown_tagged_fields.get(&tagged::REPORT) {
             cx.authorize(Operation::Describe, Resource::Cluster)?;

@@ -259,7 +259,7 @@ pub(super) fn topic_name(name: &str) -> TopicName {
 }
 
 /// Whether the name is that of a topic in which coordinators keep their state.
-pub(super) fn is_internal(name: &str) -> bool {
+pub fn is_internal(name: &str) -> bool {
     [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC].contains(&name)
 }
 

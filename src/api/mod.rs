@@ -4,6 +4,7 @@
 //! [`ROUTES`], so that a node serves exactly the versions that it advertises.
 
 mod acls;
+mod activity;
 pub mod authorizer;
 mod auto_create;
 mod brokers;
@@ -47,6 +48,7 @@ mod transactions;
 mod versions;
 mod voters;
 
+pub use self::metadata::is_internal;
 pub use context::{BrokerContext, Context, ControllerContext, Node, ServingNode};
 pub use fetch::serve_stream;
 pub use reply::{ApiReply, Handled};

@@ -145,15 +145,9 @@ pub async fn log_in(cx: &Context<Node>, user: String, password: Secret) -> bool 
         })
     };
     // Never closed.
-    let turn = PASSWORD_CHECKS.acquire().await;
+    let _turn = PASSWORD_CHECKS.acquire().await;
     // SCRAM hashes the password thousands of times.
-    let has_succeeded = seam::run_blocking(try_mechanisms).await;
-    drop(turn);
-    CONNECTIONS.login(&cx.peer.listener, has_succeeded);
-    if !has_succeeded {
-        delay_refusal(cx).await;
-    }
-    has_succeeded
+    seam::run_blocking(try_mechanisms).await
 }
 
 /// Both sides of one SASL exchange.

@@ -9,9 +9,7 @@ use super::error::BrokerError;
 use super::metadata_runtime::MetadataRuntime;
 use super::registration::Registration;
 use crate::api::BrokerContext;
-use crate::services::{
-    Services, events, group_lag, group_progress, queues, scrub, share_figures, share_state,
-};
+use crate::services::{Services, activity, events, group_lag, queues, scrub, share_figures, share_state};
 use common::seam;
 use common::types::{BrokerEpoch, BrokerId, ErrorCode};
 use futures_util::future::join_all;
@@ -107,12 +105,13 @@ pub fn spawn(
             context.id,
             epoch,
         )),
-        seam::spawn(make_room(dirs, metadata.clone(), context.id)),
+        seam::spawn(make_room(dirs.clone(), metadata.clone(), context.id)),
         // Queues and share groups.
         seam::spawn(queues::delete_finished_records(services.clone())),
         seam::spawn(share_state::prune_share_state(services.clone())),
         // Data for metrics and the console.
-        seam::spawn(group_progress::run(services.clone())),
+        seam::spawn(activity::run(services.clone(), dirs)),
+        seam::spawn(activity::follow_share_groups(services.clone())),
         seam::spawn(group_lag::run(services.clone())),
         seam::spawn(share_figures::run(services.clone())),
     ];

@@ -3,6 +3,7 @@
 //! Anyone who may write to a topic chooses these bytes. Nested values, long lists and false lengths must not use up the
 //! stack, the memory or the time of the broker, so that the decoder has limits for all of them.
 
+use super::avro_logical::LogicalType;
 use serde_json::Value;
 use std::collections::HashMap;
 use std::fmt::Write;
@@ -39,6 +40,7 @@ enum AvroType {
     Record(Vec<(String, AvroType)>),
     /// A place in [`AvroSchema::named`].
     Named(usize),
+    Logical(LogicalType, Box<AvroType>),
 }
 
 /// Reads a schema in JSON.
@@ -87,6 +89,21 @@ impl AvroSchema {
             AvroType::Union(kinds) => {
                 let kind = kinds.get(usize::try_from(long(input)?).ok()?)?;
                 self.write(kind, input, out, depth)?;
+            }
+            AvroType::Logical(logical, stored) => {
+                let before = *input;
+                let text = match **stored {
+                    AvroType::Long => logical.of_number(long(input)?),
+                    AvroType::Bytes => logical.of_bytes(sized(input)?),
+                    AvroType::Fixed(len) => logical.of_bytes(take(input, len)?),
+                    _ => None,
+                };
+                if let Some(text) = text {
+                    out.push_str(&text);
+                } else {
+                    *input = before;
+                    self.write(stored, input, out, depth)?;
+                }
             }
             AvroType::Named(place) => self.write(self.named.get(*place)?, input, out, depth)?,
             AvroType::Array(items) => {
@@ -187,7 +204,9 @@ impl SchemaReader {
                         let symbols = symbols.map(|symbol| symbol.as_str().map(str::to_owned));
                         AvroType::Enum(symbols.collect::<Option<_>>()?)
                     }
-                    "fixed" => AvroType::Fixed(usize::try_from(json.get("size")?.as_u64()?).ok()?),
+                    "fixed" => {
+                        annotated(AvroType::Fixed(usize::try_from(json.get("size")?.as_u64()?).ok()?), json)
+                    }
                     _ => {
                         let fields = json.get("fields")?.as_array()?.iter();
                         let fields = fields.map(|field| {
@@ -199,8 +218,15 @@ impl SchemaReader {
                 };
                 Some(AvroType::Named(place))
             }
-            name => self.by_name(name, namespace),
+            name => Some(annotated(self.by_name(name, namespace)?, json)),
         }
+    }
+}
+
+fn annotated(stored: AvroType, json: &Value) -> AvroType {
+    match LogicalType::of(json) {
+        Some(logical) => AvroType::Logical(logical, Box::new(stored)),
+        None => stored,
     }
 }
 
@@ -245,7 +271,7 @@ mod tests {
         {"name": "id", "type": "long"},
         {"name": "note", "type": ["null", "string"]},
         {"name": "state", "type": {"type": "enum", "name": "State", "symbols": ["NEW", "PAID"]}},
-        {"name": "sizes", "type": {"type": "array", "items": {"type": "int", "logicalType": "date"}}},
+        {"name": "sizes", "type": {"type": "array", "items": {"type": "int", "logicalType": "size"}}},
         {"name": "tags", "type": {"type": "map", "values": "boolean"}},
         {"name": "next", "type": ["null", "Order"]}
     ]}"#;

@@ -1,6 +1,7 @@
 //! The overview: nodes, partitions and traffic.
 
 use crate::api::Context;
+use crate::api::authorizer::Resource;
 use common::metrics::TopicCount;
 use common::types::BrokerId;
 use metadata::change::Operation;
@@ -32,7 +33,7 @@ struct NodeRow {
     leading: usize,
 }
 
-/// The traffic of the responding node since its start.
+/// The traffic of the responding node since its start, in the topics that the user may describe.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct NodeTraffic {
@@ -71,8 +72,9 @@ pub fn show(cx: &Context) -> impl Serialize {
             leading,
         }
     };
-    let (_, traffic) = cx.node.replicas.traffic().read(|topic| image.topics.by_name(topic).is_some());
-    let total = |count| traffic.get(count).to_string();
+    let (mut traffic, _) = cx.node.replicas.traffic().read(|topic| image.topics.by_name(topic).is_some());
+    traffic.retain(|(topic, _)| cx.may(&image, Operation::Describe, Resource::Topic(topic)));
+    let total = |count| traffic.iter().map(|(_, counts)| counts.get(count)).sum::<u64>().to_string();
     Overview {
         node: cx.node.id,
         controller: image.controller,

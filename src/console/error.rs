@@ -15,8 +15,8 @@ pub enum ConsoleError {
     )]
     OtherMachine,
     #[error(
-        "{0:?} is not a host name of this node: use its address, localhost, or a name in \
-         advertised.listeners"
+        "{0:?} is not a host name of this node: use its address, or add the name to \
+         drave.console.host.names"
     )]
     UnknownHost(String),
     #[error("the request did not originate from this console")]
@@ -29,8 +29,23 @@ pub enum ConsoleError {
     Starting,
     #[error("this is a controller-only node: open the console on a broker")]
     NoBroker,
-    #[error("the request timed out")]
+    #[error("the request timed out: a node is not responding, or a quota is throttling your requests")]
     Slow,
+    #[error("the change timed out, and may be partly applied: check the result before you retry")]
+    Unfinished,
+    #[error(
+        "the reassignment has started, but too many are in progress for this node to follow: elect the \
+         preferred leaders when it is complete"
+    )]
+    UnfollowedReassignment,
+    #[error("the console is busy with other requests: try again")]
+    Busy,
+    #[error("the request exceeds {0} KiB: use the command line for larger input")]
+    TooLarge(usize),
+    #[error("the proxy sent an X-Forwarded-For header that is not a list of IP addresses")]
+    ForwardedFor,
+    #[error("{0}")]
+    Missing(String),
     #[error("page not found")]
     NotFound,
     #[error("this method is not supported here")]
@@ -60,12 +75,16 @@ impl ConsoleError {
             | ConsoleError::ForeignPage => StatusCode::FORBIDDEN,
             ConsoleError::LoggedOut => StatusCode::UNAUTHORIZED,
             ConsoleError::Login(error) => error.status(),
-            ConsoleError::Starting | ConsoleError::NoBroker | ConsoleError::Slow => {
-                StatusCode::SERVICE_UNAVAILABLE
-            }
-            ConsoleError::NotFound => StatusCode::NOT_FOUND,
+            ConsoleError::Starting
+            | ConsoleError::NoBroker
+            | ConsoleError::Slow
+            | ConsoleError::Unfinished
+            | ConsoleError::UnfollowedReassignment
+            | ConsoleError::Busy => StatusCode::SERVICE_UNAVAILABLE,
+            ConsoleError::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
+            ConsoleError::NotFound | ConsoleError::Missing(_) => StatusCode::NOT_FOUND,
             ConsoleError::Method => StatusCode::METHOD_NOT_ALLOWED,
-            ConsoleError::Malformed => StatusCode::BAD_REQUEST,
+            ConsoleError::Malformed | ConsoleError::ForwardedFor => StatusCode::BAD_REQUEST,
             ConsoleError::Unreadable(_) | ConsoleError::Bug => StatusCode::INTERNAL_SERVER_ERROR,
             ConsoleError::Command(error) => status_of(error),
         }

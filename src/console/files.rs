@@ -24,24 +24,43 @@ const FILES: &[PageFile] = &[
     PageFile { path: "icon.svg", kind: "image/svg+xml", text: include_str!("page/icon.svg") },
     PageFile { path: "access.js", kind: SCRIPT, text: include_str!("page/access.js") },
     PageFile { path: "api.js", kind: SCRIPT, text: include_str!("page/api.js") },
+    PageFile { path: "changes.js", kind: SCRIPT, text: include_str!("page/changes.js") },
     PageFile { path: "chart.js", kind: SCRIPT, text: include_str!("page/chart.js") },
+    PageFile { path: "conditions.js", kind: SCRIPT, text: include_str!("page/conditions.js") },
     PageFile { path: "console.js", kind: SCRIPT, text: include_str!("page/console.js") },
+    PageFile { path: "content.js", kind: SCRIPT, text: include_str!("page/content.js") },
     PageFile { path: "dom.js", kind: SCRIPT, text: include_str!("page/dom.js") },
+    PageFile { path: "editor.js", kind: SCRIPT, text: include_str!("page/editor.js") },
+    PageFile { path: "format.js", kind: SCRIPT, text: include_str!("page/format.js") },
+    PageFile { path: "group.js", kind: SCRIPT, text: include_str!("page/group.js") },
     PageFile { path: "groups.js", kind: SCRIPT, text: include_str!("page/groups.js") },
-    PageFile { path: "lists.js", kind: SCRIPT, text: include_str!("page/lists.js") },
     PageFile { path: "nodes.js", kind: SCRIPT, text: include_str!("page/nodes.js") },
+    PageFile { path: "overview.js", kind: SCRIPT, text: include_str!("page/overview.js") },
+    PageFile { path: "queues.js", kind: SCRIPT, text: include_str!("page/queues.js") },
     PageFile { path: "records.js", kind: SCRIPT, text: include_str!("page/records.js") },
     PageFile { path: "search.js", kind: SCRIPT, text: include_str!("page/search.js") },
+    PageFile { path: "settings.js", kind: SCRIPT, text: include_str!("page/settings.js") },
+    PageFile { path: "table.js", kind: SCRIPT, text: include_str!("page/table.js") },
+    PageFile { path: "topic.js", kind: SCRIPT, text: include_str!("page/topic.js") },
     PageFile { path: "topics.js", kind: SCRIPT, text: include_str!("page/topics.js") },
 ];
 
-pub fn serve(head: &Parts) -> Result<HttpResponse, ConsoleError> {
+/// `path` follows the `prefix` in the browser's address bar.
+pub fn serve(head: &Parts, prefix: &str, path: &str) -> Result<HttpResponse, ConsoleError> {
     if ![Method::GET, Method::HEAD].contains(&head.method) {
         return Err(ConsoleError::Method);
     }
-    let Some(path) = head.uri.path().strip_prefix(PAGES) else {
+    let Some(path) = path.strip_prefix(PAGES) else {
+        let target = match path {
+            "" => format!("{prefix}{PAGES}"),
+            // Relative, so that it also works behind a proxy that this node does not know.
+            "/" | "/console" => format!(".{PAGES}"),
+            _ => return Err(ConsoleError::NotFound),
+        };
         let mut redirect = with_type(HTML, StatusCode::PERMANENT_REDIRECT, "");
-        redirect.headers_mut().insert(LOCATION, HeaderValue::from_static(PAGES));
+        redirect
+            .headers_mut()
+            .insert(LOCATION, HeaderValue::try_from(target).map_err(|_| ConsoleError::Bug)?);
         return Ok(redirect);
     };
     let file = FILES.iter().find(|file| file.path == path).ok_or(ConsoleError::NotFound)?;

@@ -15,7 +15,7 @@ pub fn check_machine(access: ConsoleAccess, remote: IpAddr) -> Result<(), Consol
 }
 
 /// The host and port in the browser's address bar.
-pub fn host(headers: &HeaderMap) -> Option<Uri> {
+fn host(headers: &HeaderMap) -> Option<Uri> {
     text(headers, "host")?.parse().ok()
 }
 
@@ -30,7 +30,8 @@ fn is_own_name(name: &str, config: &BrokerConfig) -> bool {
     // An address belongs to nobody's page but that of the server there.
     let is_address = name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
     let advertised = config.advertised_listeners.iter().map(|listener| &*listener.address.host);
-    let mut own = advertised.chain(["localhost", config.host_name()]);
+    let configured = config.monitoring.remote_console.host_names.0.iter().map(String::as_str);
+    let mut own = advertised.chain(configured).chain(["localhost", config.host_name()]);
     is_address || own.any(|own| own.eq_ignore_ascii_case(name))
 }
 

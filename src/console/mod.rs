@@ -3,53 +3,58 @@
 //! ```text
 //!   browser ──► guard ──► files                                        on the thread for metrics
 //!                  └────► sessions ──► cluster, topics                 from the metadata of this node
-//!                                 └──► records, `drave` commands …     on a thread for each request
+//!                                 └──► activity, records, commands …   on a thread for each request
 //!                                         └──► ConsoleClient ──► UserConnection ──► api
 //! ```
 //! The console is a Kafka client within the broker, with the rights of the user who has logged in. Its changes are
-//! `drave` commands. Numbers of 64 bits are texts in JSON, because browsers would round them.
+//! `drave` commands. Offsets and timestamps are texts in JSON, because browsers would round them.
 
+mod activity;
 mod avro;
+mod avro_logical;
+mod changes;
 mod cluster;
+mod cookie;
 mod error;
 mod files;
 mod guard;
+mod permissions;
 mod progress;
-mod record_rows;
+mod proxy;
 mod records;
 mod schemas;
+mod settings;
 mod topics;
 mod user_connection;
+mod workers;
 
-use crate::api::{BrokerContext, Node};
+use crate::api::{BrokerContext, Context, Node};
 use crate::http::{
     self, HttpRequest, HttpResponse, HttpRoutes, LoginMethod, Sessions, Visitor, context, with_type,
 };
 use cli::{ConsoleClient, ConsoleCommand};
-use common::config::{ConsoleAccess, MonitoringSettings};
-use common::seam::{self, CatchPanic};
+use common::config::{ConsoleAccess, MonitoringSettings, RemoteConsoleSettings};
+use common::seam::CatchPanic;
+use cookie::SessionCookie;
 use error::ConsoleError;
-use http_body_util::{BodyExt, Limited};
+use http_body_util::{BodyExt, LengthLimitError, Limited};
+use hyper::body::{Bytes, Incoming};
 use hyper::header::{CACHE_CONTROL, HeaderName, HeaderValue, SET_COOKIE};
-use hyper::http::request::Parts;
-use hyper::{HeaderMap, StatusCode, Uri};
+use hyper::{Method, StatusCode};
 use kafka_protocol::messages::ApiKey;
-use progress::WantedProgress;
-use records::{RecordQuery, WantedContent};
 use schemas::SchemaCache;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, oneshot};
-use tokio::time::timeout;
+use tokio::sync::oneshot;
 use transport::http::HttpError;
 use transport::sasl::nonce;
 use transport::wire::ClientInfo;
 use user_connection::UserConnection;
+use workers::ConsoleWorkers;
 
 /// The address of the pages, and that of their data.
 const PAGES: &str = "/console/";
@@ -58,10 +63,7 @@ const DATA: &str = "/api/v1/";
 const MAX_LOGIN_BYTES: usize = 4 << 10;
 /// Enough for the offsets of 10,000 partitions, or for records to write.
 const MAX_BODY_BYTES: usize = 1 << 20;
-/// Requests that use a thread and memory at the same time.
-const MAX_WORKERS: usize = 4;
-/// Less than the time after which the connection closes. A change that has begun is not interrupted before.
-const TIMEOUT: Duration = Duration::from_secs(25);
+const MAX_DISCARDED_BYTES: usize = 32 << 20;
 
 /// Sent with every response. Nothing is loaded from elsewhere, and no text of a user becomes a part of the page.
 const PROTECTION: [(&str, &str); 4] = [
@@ -81,6 +83,7 @@ pub struct Console(Arc<Shared>);
 
 struct Shared {
     access: ConsoleAccess,
+    remote: RemoteConsoleSettings,
     /// The first address of `drave.http.listeners` that this node has bound.
     address: Option<SocketAddr>,
     /// Serves the clients of the broker.
@@ -91,15 +94,15 @@ struct Shared {
     key: String,
     sessions: Sessions,
     schemas: SchemaCache,
-    workers: Semaphore,
+    workers: ConsoleWorkers,
 }
 
 /// A request below [`DATA`].
-struct DataRequest<'a> {
-    method: &'a str,
-    path: Vec<&'a str>,
-    query: &'a str,
-    body: &'a [u8],
+struct DataRequest {
+    method: Method,
+    path: String,
+    query: String,
+    body: Bytes,
 }
 
 /// The user of the console.
@@ -115,19 +118,25 @@ impl Console {
     pub fn new(config: &MonitoringSettings, address: Option<SocketAddr>) -> Result<Console, HttpError> {
         Ok(Console(Arc::new(Shared {
             access: config.console,
+            remote: config.remote_console.clone(),
             address,
             runtime: Handle::current(),
             node: OnceLock::new(),
             key: nonce(),
             sessions: Sessions::default(),
             schemas: SchemaCache::new(&config.schema_registry)?,
-            workers: Semaphore::new(MAX_WORKERS),
+            workers: ConsoleWorkers::default(),
         })))
     }
 
     pub fn add_routes(&self, routes: &mut HttpRoutes) {
         let console = self.clone();
-        let paths = [PAGES, PAGES.trim_end_matches('/'), DATA];
+        let prefix = &self.0.remote.path_prefix.0;
+        let root = format!("{prefix}/");
+        let mut paths = vec![PAGES, PAGES.trim_end_matches('/'), DATA];
+        if self.0.access != ConsoleAccess::None {
+            paths.extend(["/", prefix, &root]);
+        }
         routes.mount(&paths, move |visitor, request| console.clone().respond(visitor, request));
     }
 
@@ -164,147 +173,147 @@ impl Console {
         response
     }
 
-    async fn answer(&self, visitor: Visitor, request: HttpRequest) -> Result<HttpResponse, ConsoleError> {
-        guard::check_machine(self.0.access, visitor.remote.ip())?;
-        let (head, body) = request.into_parts();
-        if !head.uri.path().starts_with(DATA) {
-            return files::serve(&head);
+    async fn answer(&self, peer: Visitor, request: HttpRequest) -> Result<HttpResponse, ConsoleError> {
+        let Shared { access, remote, sessions, .. } = &*self.0;
+        guard::check_machine(*access, peer.remote.ip())?;
+        let (mut head, body) = request.into_parts();
+        let forwarded = proxy::forwarded(&remote.trusted_proxies, &peer, &mut head.headers)?;
+        // A proxy may pass the prefix on, or strip it.
+        let stripped = head.uri.path().strip_prefix(&remote.path_prefix.0);
+        let stripped = stripped.filter(|rest| rest.is_empty() || rest.starts_with('/'));
+        let prefix = if stripped.is_some() || forwarded.is_some() { &remote.path_prefix.0 } else { "" };
+        let direct = forwarded.is_none().then(|| peer.clone());
+        let (path, visitor) = (stripped.unwrap_or(head.uri.path()), forwarded.unwrap_or(peer));
+        guard::check_machine(*access, visitor.remote.ip())?;
+        let Some(path) = path.strip_prefix(DATA) else { return files::serve(&head, prefix, path) };
+        let Node::Broker(node) = self.0.node.get().ok_or(ConsoleError::Starting)?.clone() else {
+            return Err(ConsoleError::NoBroker);
+        };
+        let host = guard::check_host(&head.headers, &node.config)?;
+        if head.method != Method::GET {
+            guard::check_change(&head.headers)?;
+        }
+        let cookie = SessionCookie::new(&host, prefix, visitor.is_encrypted);
+        let token = cookie.token(&head.headers).unwrap_or_default();
+        let mut user = sessions.user(token, visitor.remote.ip());
+        if user.take_if(|user| user.is_revoked(&node)).is_some() {
+            sessions.end(token);
         }
         // Strangers must not fill the memory.
-        let is_known = self.0.client(&head, &visitor).is_some();
-        let limit = if is_known { MAX_BODY_BYTES } else { MAX_LOGIN_BYTES };
-        let body = Limited::new(body, limit).collect().await;
-        let body = body.map_err(|_| ConsoleError::Malformed)?.to_bytes();
-        let (sender, response) = oneshot::channel();
+        let body = read_body(body, if user.is_some() { MAX_BODY_BYTES } else { MAX_LOGIN_BYTES }).await;
+        let query = head.uri.query().unwrap_or_default().to_owned();
+        let request =
+            body.map(|body| DataRequest { method: head.method.clone(), path: path.into(), query, body });
         let shared = self.0.clone();
-        let work = async move {
-            // The browser may have gone.
-            let _ = sender.send(shared.call(&visitor, &head, &body).await);
-        };
-        self.0.runtime.spawn(CatchPanic(Box::pin(work)));
+        match (head.method.as_str(), path) {
+            ("POST", "session") => {
+                let credentials = request?.parse()?;
+                // Not cancelled with the connection, which would evade the log and the limit on password checks.
+                let (sender, user) = oneshot::channel();
+                let login = async move {
+                    _ = sender.send(http::log_in(&node, &visitor, credentials, &shared.key).await)
+                };
+                self.0.runtime.spawn(CatchPanic(Box::pin(login)));
+                let user = user.await.map_err(|_| ConsoleError::Bug)??;
+                direct.inspect(|peer| proxy::warn_if_ignored(peer, &head.headers));
+                with_cookie(cookie.header(Some(&sessions.open(user))))
+            }
+            ("DELETE", "session") => {
+                sessions.end(token);
+                with_cookie(cookie.header(None))
+            }
+            ("GET", "session") => {
+                let user = user.map(|user| user.client.principal().to_string());
+                data(&SessionState { user, login: LoginMethod::for_visitor(&node.config, &visitor) })
+            }
+            _ => {
+                self.in_runtime(shared.show(node, user.ok_or(ConsoleError::LoggedOut)?.client, request?))
+                    .await
+            }
+        }
+    }
+
+    /// Runs `work` in the runtime that serves clients, until it ends or the browser has gone.
+    async fn in_runtime(
+        &self,
+        work: impl Future<Output = Result<HttpResponse, ConsoleError>> + Send + 'static,
+    ) -> Result<HttpResponse, ConsoleError> {
+        let (mut sender, response) = oneshot::channel();
+        self.0.runtime.spawn(CatchPanic(Box::pin(async move {
+            tokio::select! {
+                outcome = work => drop(sender.send(outcome)),
+                () = sender.closed() => {}
+            }
+        })));
         response.await.unwrap_or(Err(ConsoleError::Bug))
     }
 }
 
 impl Shared {
-    /// The user who has logged in with this browser.
-    fn client(&self, head: &Parts, visitor: &Visitor) -> Option<Arc<ClientInfo>> {
-        let token = cookie_value(&head.headers, &cookie_name(&guard::host(&head.headers)?, visitor))?;
-        self.sessions.client(token, visitor.remote.ip())
-    }
-
-    /// Responds to a request for data, or to a login.
-    async fn call(
-        self: Arc<Shared>,
-        visitor: &Visitor,
-        head: &Parts,
-        body: &[u8],
-    ) -> Result<HttpResponse, ConsoleError> {
-        let Node::Broker(node) = self.node.get().ok_or(ConsoleError::Starting)? else {
-            return Err(ConsoleError::NoBroker);
-        };
-        let host = guard::check_host(&head.headers, &node.config)?;
-        let method = head.method.as_str();
-        if method != "GET" {
-            guard::check_change(&head.headers)?;
-        }
-        let request = DataRequest {
-            method,
-            path: head.uri.path()[DATA.len()..].split('/').collect(),
-            query: head.uri.query().unwrap_or_default(),
-            body,
-        };
-        let cookie = cookie_name(&host, visitor);
-        let client = self.client(head, visitor);
-        match (method, &request.path[..]) {
-            ("POST", ["session"]) => {
-                let client = http::log_in(node, visitor, request.parse()?, &self.key).await?;
-                let token = self.sessions.open(client);
-                with_cookie(&format!("{cookie}={token}"), visitor)
-            }
-            ("DELETE", ["session"]) => {
-                self.sessions.end(cookie_value(&head.headers, &cookie).unwrap_or_default());
-                with_cookie(&format!("{cookie}=; Max-Age=0"), visitor)
-            }
-            ("GET", ["session"]) => {
-                let user = client.map(|client| client.principal().to_string());
-                data(&SessionState { user, login: LoginMethod::for_visitor(&node.config, visitor) })
-            }
-            _ => self.show(node, &client.ok_or(ConsoleError::LoggedOut)?, &request).await,
-        }
-    }
-
     async fn show(
-        self: &Arc<Shared>,
-        node: &Arc<BrokerContext>,
-        client: &Arc<ClientInfo>,
-        request: &DataRequest<'_>,
+        self: Arc<Shared>,
+        node: Arc<BrokerContext>,
+        client: Arc<ClientInfo>,
+        request: DataRequest,
     ) -> Result<HttpResponse, ConsoleError> {
-        let cx = |api| context(node.clone(), client, api);
-        let connection = || UserConnection::new(node.clone(), client.clone());
-        match (request.method, &request.path[..]) {
-            ("GET", ["cluster"]) => data(&cluster::show(&cx(ApiKey::DescribeCluster))),
-            ("GET", ["topics"]) => data(&topics::list(&cx(ApiKey::Metadata), request.query)),
-            ("POST", ["command"]) => {
-                let command: ConsoleCommand = request.parse()?;
-                self.run(connection(), async move |cluster| data(&cluster.run(command).await?)).await
+        let cx = context(node.clone(), &client, ApiKey::DescribeCluster);
+        let connection = Arc::new(UserConnection::new(node, client.clone()));
+        match (request.method.as_str(), &*request.path) {
+            ("GET", "cluster") => data(&cluster::show(&cx)),
+            ("GET", "topics") => data(&topics::list(&cx, &request.query)),
+            ("POST", "command") if request.parse::<ConsoleCommand>()?.is_confirmed => {
+                let change =
+                    async move || data(&changes::perform(connection, &cx.peer, request.parse()?).await?);
+                self.workers.run(&client, change).await
             }
-            ("POST", ["progress"]) => {
-                let wanted: WantedProgress = request.parse()?;
-                self.run(connection(), async move |cluster| data(&progress::read(cluster, wanted).await?))
-                    .await
-            }
-            ("POST", ["records"]) => {
-                let query: RecordQuery = request.parse()?;
+            ("POST", _) => {
                 let shared = self.clone();
-                self.run(connection(), async move |cluster| {
-                    data(&records::find(cluster, &shared.schemas, query).await?)
-                })
-                .await
-            }
-            ("POST", ["content"]) => {
-                let wanted: WantedContent = request.parse()?;
-                self.run(connection(), async move |cluster| {
-                    let content = records::content(cluster, wanted).await?;
-                    Ok(private(with_type("application/octet-stream", StatusCode::OK, content)))
-                })
-                .await
+                self.workers.read(&client, async move || shared.read(&cx, connection, &request).await).await
             }
             _ => Err(ConsoleError::NotFound),
         }
     }
 
-    /// Runs the work of a client on a thread of its own: it may search long logs.
-    #[expect(clippy::disallowed_methods, reason = "simulated nodes have no console")]
-    async fn run(
+    async fn read(
         &self,
-        connection: UserConnection,
-        work: impl AsyncFnOnce(&mut ConsoleClient) -> Result<HttpResponse, ConsoleError> + Send + 'static,
+        cx: &Context,
+        connection: Arc<UserConnection>,
+        request: &DataRequest,
     ) -> Result<HttpResponse, ConsoleError> {
-        let worker = timeout(TIMEOUT, self.workers.acquire()).await;
-        let _worker = worker.map_err(|_| ConsoleError::Slow)?;
-        let runtime = self.runtime.clone();
-        let attempt = move || {
-            runtime.block_on(async move {
-                let attempt = async move {
-                    let mut cluster = ConsoleClient::within(Arc::new(connection)).await?;
-                    work(&mut cluster).await
-                };
-                timeout(TIMEOUT, attempt).await.unwrap_or(Err(ConsoleError::Slow))
-            })
-        };
-        // Not one of the threads for blocking work: each of them would keep the memory of its last response.
-        let (sender, done) = oneshot::channel();
-        let thread = std::thread::Builder::new().name("console".into());
-        // The browser may have gone.
-        thread.spawn(move || _ = sender.send(seam::catch_panic(attempt))).map_err(|_| ConsoleError::Slow)?;
-        done.await.ok().flatten().unwrap_or(Err(ConsoleError::Bug))
+        let cluster = ConsoleClient::within(connection);
+        match &*request.path {
+            "activity" => data(&activity::read(cx, request.parse()?).await?),
+            "permissions" => data(&permissions::read(cx, &request.parse()?)),
+            "command" => data(&cluster.await?.run(request.parse()?).await?.0),
+            "progress" => data(&progress::read(&mut cluster.await?, request.parse()?).await?),
+            "settings" => data(&settings::read(&mut cluster.await?, request.parse()?).await?),
+            "records" => data(&records::find(&mut cluster.await?, &self.schemas, request.parse()?).await?),
+            "record" => data(&records::whole(&mut cluster.await?, &self.schemas, request.parse()?).await?),
+            "content" => {
+                let content = records::content(&mut cluster.await?, request.parse()?).await?;
+                Ok(private(with_type("application/octet-stream", StatusCode::OK, content)))
+            }
+            _ => Err(ConsoleError::NotFound),
+        }
     }
 }
 
-impl DataRequest<'_> {
+async fn read_body(mut body: Incoming, limit: usize) -> Result<Bytes, ConsoleError> {
+    match Limited::new(&mut body, limit).collect().await {
+        Ok(body) => Ok(body.to_bytes()),
+        Err(error) if error.is::<LengthLimitError>() => {
+            // A browser reads the response only after it has sent the whole request.
+            let mut rest = Limited::new(body, MAX_DISCARDED_BYTES);
+            while let Some(Ok(_)) = rest.frame().await {}
+            Err(ConsoleError::TooLarge(limit >> 10))
+        }
+        Err(_) => Err(ConsoleError::Malformed),
+    }
+}
+
+impl DataRequest {
     fn parse<T: DeserializeOwned>(&self) -> Result<T, ConsoleError> {
-        serde_json::from_slice(self.body).map_err(|_| ConsoleError::Malformed)
+        serde_json::from_slice(&self.body).map_err(|_| ConsoleError::Malformed)
     }
 }
 
@@ -317,23 +326,9 @@ fn link_host(access: ConsoleAccess, address: IpAddr) -> Option<String> {
     (access == ConsoleAccess::All).then_some(host)
 }
 
-/// Cookies belong to a host, whatever the port, and several nodes may run on one machine. Browsers accept the prefix
-/// `__Host-` only with TLS.
-fn cookie_name(host: &Uri, visitor: &Visitor) -> String {
-    let prefix = if visitor.is_encrypted { "__Host-" } else { "" };
-    format!("{prefix}drave-{}", host.port_u16().unwrap_or_default())
-}
-
-fn cookie_value<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
-    let cookies = headers.get("cookie")?.to_str().ok()?;
-    cookies.split("; ").find_map(|cookie| cookie.strip_prefix(name)?.strip_prefix('='))
-}
-
-/// Pages of other sites cannot use the cookie, and scripts cannot read it.
-fn with_cookie(cookie: &str, visitor: &Visitor) -> Result<HttpResponse, ConsoleError> {
+fn with_cookie(cookie: String) -> Result<HttpResponse, ConsoleError> {
     let mut response = data(&json!({}))?;
-    let secure = if visitor.is_encrypted { "; Secure" } else { "" };
-    let cookie = HeaderValue::try_from(format!("{cookie}; Path=/; HttpOnly{secure}; SameSite=Strict"));
+    let cookie = HeaderValue::try_from(cookie);
     response.headers_mut().insert(SET_COOKIE, cookie.map_err(|_| ConsoleError::Bug)?);
     Ok(response)
 }

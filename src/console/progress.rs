@@ -1,4 +1,4 @@
-//! The progress of a group over the last hour, for its charts.
+//! The progress of a group over the last hour, as sums over its topics.
 
 use super::error::ConsoleError;
 use cli::{ConsoleClient, ProgressSample};

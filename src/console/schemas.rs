@@ -17,8 +17,8 @@ const LIMITS: HttpLimits = HttpLimits { timeout: Duration::from_secs(2), max_res
 const SCHEMA_TYPES: &str = "application/vnd.schemaregistry.v1+json, application/json, */*;q=0.1";
 /// Schemas in memory.
 const MAX_KNOWN: usize = 200;
-/// New schemas for one response. Other binary values can look like ids.
-const MAX_NEW: usize = 10;
+/// New schemas for one batch. Other binary values can look like ids.
+const MAX_NEW: usize = MAX_KNOWN / 2;
 /// An id without a schema is looked up again after this time.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -42,8 +42,8 @@ enum RegistryError {
 }
 
 struct KnownSchema {
-    /// `None` if the registry has no Avro schema with this id, or does not respond.
-    schema: Option<Arc<AvroSchema>>,
+    /// The error is a reason for the user.
+    schema: Result<Arc<AvroSchema>, &'static str>,
     read_at: Instant,
 }
 
@@ -86,7 +86,7 @@ impl SchemaCache {
     pub async fn learn<'a>(&self, values: impl Iterator<Item = &'a [u8]>) {
         let Some(registry) = &self.registry else { return };
         let is_unknown = |id: &u32| match self.known.lock().get(id) {
-            Some(known) => known.schema.is_none() && known.read_at.elapsed() > RETRY_INTERVAL,
+            Some(known) => known.schema.is_err() && known.read_at.elapsed() > RETRY_INTERVAL,
             None => true,
         };
         let ids: BTreeSet<u32> = values.filter_map(split_id).map(|(id, _)| id).collect();
@@ -98,20 +98,34 @@ impl SchemaCache {
                     "the console cannot read schema {id} from {registry}: {error}; check drave.schema.registry.*"
                 );
             }
-            let schema = schema.ok().flatten().map(Arc::new);
+            let has_failed = schema.is_err();
+            let schema = match schema {
+                Ok(found) => {
+                    found.map(Arc::new).ok_or("the registry has no supported Avro schema with this id")
+                }
+                Err(_) => Err("the request to the schema registry failed; see the node's log"),
+            };
             let mut known = self.known.lock();
-            if known.len() >= MAX_KNOWN {
-                known.clear();
+            if known.len() >= MAX_KNOWN
+                && let Some((&oldest, _)) = known.iter().min_by_key(|(_, known)| known.read_at)
+            {
+                known.remove(&oldest);
             }
             known.insert(id, KnownSchema { schema, read_at: Instant::now() });
+            if has_failed {
+                return;
+            }
         }
     }
 
-    /// The value as JSON. `None` if its schema is not known.
-    pub fn decode(&self, value: &[u8]) -> Option<String> {
-        let (id, content) = split_id(value)?;
-        let schema = self.known.lock().get(&id)?.schema.clone()?;
-        schema.decode(content)
+    /// The value as JSON, or the reason why it cannot be decoded. `None` without a registry or a schema id.
+    pub fn decode(&self, value: &[u8]) -> Option<Result<String, String>> {
+        let (id, content) = split_id(value).filter(|_| self.has_registry())?;
+        let schema = self.known.lock().get(&id).map(|known| known.schema.clone());
+        let schema = schema.unwrap_or(Err("it has not been read from the registry yet; search again"));
+        let text = schema
+            .and_then(|schema| schema.decode(content).ok_or("the bytes do not match it, or are too many"));
+        Some(text.map_err(|why| format!("schema {id}: {why}")))
     }
 }
 
@@ -178,7 +192,8 @@ mod tests {
         assert!(request.contains("authorization: Basic YWw6cHc="), "{request}");
         drop(listener);
         schemas.learn([&value[..], b"\0", b"text"].into_iter()).await;
-        assert_eq!(schemas.decode(&value).as_deref(), Some("7"));
-        assert_eq!(schemas.decode(&[0, 0, 0, 1, 3, 14]), None);
+        assert_eq!(schemas.decode(&value), Some(Ok("7".into())));
+        assert!(schemas.decode(&[0, 0, 0, 1, 3, 14]).unwrap().unwrap_err().starts_with("schema 259: "));
+        assert_eq!(schemas.decode(b"text"), None);
     }
 }

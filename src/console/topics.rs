@@ -1,6 +1,7 @@
 //! The list of topics.
 
 use crate::api::Context;
+use common::config::{CLEANUP_POLICY, Overrides, is_queue, schedule_target};
 use metadata::MetadataImage;
 use metadata::change::Operation;
 use metadata::image::{ConfigResource, PartitionImage, TopicImage};
@@ -17,7 +18,7 @@ struct TopicPage {
 }
 
 #[derive(Serialize)]
-struct TopicRow {
+pub struct TopicRow {
     name: String,
     partitions: i32,
     replicas: usize,
@@ -53,7 +54,7 @@ impl PartitionProblem {
 }
 
 impl TopicRow {
-    fn new(image: &MetadataImage, topic: &TopicImage) -> TopicRow {
+    pub fn new(image: &MetadataImage, topic: &TopicImage) -> TopicRow {
         let min_insync = min_insync(image, topic);
         let problems = topic.partitions().filter_map(|partition| PartitionProblem::of(partition, min_insync));
         TopicRow {
@@ -63,6 +64,23 @@ impl TopicRow {
             problem: problems.min(),
         }
     }
+}
+
+/// The features that a topic with its own values `own` uses.
+pub fn kinds(own: &Overrides, compacts_by_default: bool) -> Vec<&'static str> {
+    let (is_queue, is_schedule) = (is_queue(own), schedule_target(own).is_some());
+    let inherits_compaction = compacts_by_default && !is_queue && !is_schedule;
+    let takes_dead_letters = own.get("errors.deadletterqueue.group.enable");
+    let kinds = [
+        (
+            "compacted",
+            own.get(CLEANUP_POLICY).map_or(inherits_compaction, |policy| policy.contains("compact")),
+        ),
+        ("queue", is_queue),
+        ("schedule", is_schedule),
+        ("dead letters", takes_dead_letters.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))),
+    ];
+    kinds.into_iter().filter_map(|(kind, applies)| applies.then_some(kind)).collect()
 }
 
 fn min_insync(image: &MetadataImage, topic: &TopicImage) -> usize {

@@ -1,20 +1,23 @@
 //! Logins over HTTP. A user has the permissions of a Kafka client with the same principal and address.
 
+use super::sessions::{HttpUser, PasswordState};
 use crate::api::{self, BrokerContext, Context, Node};
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use common::config::security::{ClientAuth, ListenerSecurity, Mechanism};
 use common::config::{BrokerConfig, Secret};
+use common::metrics::{CONNECTIONS, LogThrottle};
 use hyper::StatusCode;
 use kafka_protocol::messages::ApiKey;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 use tokio::time::Instant;
 use transport::wire::{ClientInfo, RequestHeader};
 
 /// The id of the next client. It counts down, because the ids of Kafka connections count up.
 static NEXT_ID: AtomicU64 = AtomicU64::new(u64::MAX);
+static FAILED_LOGINS: LazyLock<LogThrottle> = LazyLock::new(LogThrottle::default);
 
 #[derive(Debug, thiserror::Error)]
 pub enum HttpLoginError {
@@ -22,7 +25,10 @@ pub enum HttpLoginError {
     WrongKey,
     #[error("incorrect user name or password")]
     WrongPassword,
-    #[error("passwords from remote machines are only accepted over an encrypted connection")]
+    #[error(
+        "passwords from remote machines are only accepted over HTTPS, unless \
+         drave.console.plaintext.passwords.enable is true"
+    )]
     Unencrypted,
     #[error("the browser did not present a client certificate")]
     NoCertificate,
@@ -115,6 +121,17 @@ impl UserListener {
     /// If any listener for clients requires a login, HTTP does so too. The listener between brokers counts only
     /// if there is no other.
     fn of(config: &BrokerConfig, visitor: &Visitor) -> UserListener {
+        let none = || UserListener { method: LoginMethod::Unsupported, name: String::new() };
+        UserListener::all(config, visitor)
+            .into_iter()
+            .min_by_key(|listener| listener.method)
+            .unwrap_or_else(none)
+    }
+
+    fn all(config: &BrokerConfig, visitor: &Visitor) -> Vec<UserListener> {
+        let may_send_password = visitor.is_encrypted
+            || visitor.remote.ip().is_loopback()
+            || config.monitoring.remote_console.accepts_plaintext_passwords;
         let of_controllers = &config.controller_listener_names;
         let names = config.listeners.iter().map(|listener| &listener.name);
         let (between_brokers, for_clients): (Vec<_>, Vec<_>) = names
@@ -124,10 +141,12 @@ impl UserListener {
         let with_method = |name: &String| {
             let security = config.security.listeners.get(name).cloned().unwrap_or_default();
             let has_certificate = visitor.certificate_for(name).is_some();
-            UserListener { method: LoginMethod::of(&security, visitor, has_certificate), name: name.clone() }
+            UserListener {
+                method: LoginMethod::of(&security, may_send_password, has_certificate),
+                name: name.clone(),
+            }
         };
-        let none = || UserListener { method: LoginMethod::Unsupported, name: String::new() };
-        candidates.into_iter().map(with_method).min_by_key(|listener| listener.method).unwrap_or_else(none)
+        candidates.into_iter().map(with_method).collect()
     }
 }
 
@@ -136,7 +155,7 @@ impl LoginMethod {
         UserListener::of(config, visitor).method
     }
 
-    fn of(listener: &ListenerSecurity, visitor: &Visitor, has_certificate: bool) -> LoginMethod {
+    fn of(listener: &ListenerSecurity, may_send_password: bool, has_certificate: bool) -> LoginMethod {
         let needs_certificate = client_auth(listener) == Some(ClientAuth::Required);
         let mut mechanisms = listener.mechanisms.iter().map(|enabled| enabled.mechanism);
         if listener.mechanisms.is_empty() {
@@ -145,7 +164,7 @@ impl LoginMethod {
             LoginMethod::Certificate
         } else if mechanisms.all(|mechanism| mechanism == Mechanism::OauthBearer) {
             LoginMethod::Unsupported
-        } else if visitor.is_encrypted || visitor.remote.ip().is_loopback() {
+        } else if may_send_password {
             LoginMethod::Password
         } else {
             LoginMethod::Unencrypted
@@ -174,20 +193,42 @@ pub async fn log_in(
     visitor: &Visitor,
     credentials: HttpCredentials,
     expected_key: &str,
-) -> Result<Arc<ClientInfo>, HttpLoginError> {
+) -> Result<HttpUser, HttpLoginError> {
+    let outcome = check(node, visitor, &credentials, expected_key).await;
+    let address = visitor.remote.ip();
+    match (&outcome, &credentials) {
+        (Ok(user), _) => tracing::info!("console login of {:?} from {address}", user.client.principal()),
+        (Err(error), HttpCredentials::Password { user, .. }) => {
+            let user = &user[..user.floor_char_boundary(100)];
+            FAILED_LOGINS.warn(format_args!("console login of {user:?} from {address} failed: {error}"));
+        }
+        (Err(error), _) => FAILED_LOGINS.warn(format_args!("console login from {address} failed: {error}")),
+    }
+    outcome
+}
+
+async fn check(
+    node: &Arc<BrokerContext>,
+    visitor: &Visitor,
+    credentials: &HttpCredentials,
+    expected_key: &str,
+) -> Result<HttpUser, HttpLoginError> {
     let UserListener { method, name } = UserListener::of(&node.config, visitor);
-    let sasl = node.protections.of(&name).sasl();
-    let certificate = visitor.certificate_for(&name);
-    let has_certificate = certificate.is_some();
-    let id = NEXT_ID.fetch_sub(1, Ordering::Relaxed);
-    let client = ClientInfo::new(id, visitor.remote, name.into()).identified_by(sasl, certificate);
-    let client = Arc::new(client);
-    let cx = context(Node::Broker(node.clone()), &client, ApiKey::SaslAuthenticate);
+    let cx = connect(node, visitor, &name);
     match (method, credentials) {
         (LoginMethod::Password, HttpCredentials::Password { user, password }) => {
-            if !api::log_in(&cx, user, Secret::new(&password)).await {
-                return Err(HttpLoginError::WrongPassword);
+            for listener in UserListener::all(&node.config, visitor) {
+                // Before the check, so that a concurrent change of the password ends the session.
+                let state = PasswordState::of(node, &listener.name, user);
+                let cx = connect(node, visitor, &listener.name);
+                if listener.method == method && api::log_in(&cx, user.clone(), Secret::new(password)).await {
+                    CONNECTIONS.login(&cx.peer.listener, true);
+                    return Ok(HttpUser { client: cx.peer, password: Some(Arc::new(state)) });
+                }
             }
+            CONNECTIONS.login(&cx.peer.listener, false);
+            api::delay_refusal(&cx).await;
+            return Err(HttpLoginError::WrongPassword);
         }
         (LoginMethod::Key, HttpCredentials::Key { key }) => {
             if verify_slices_are_equal(key.as_bytes(), expected_key.as_bytes()).is_err() {
@@ -197,14 +238,22 @@ pub async fn log_in(
         }
         (LoginMethod::Certificate, HttpCredentials::Certificate { certificate: true }) => {
             // The password of a listener that wants both is still missing.
-            if !has_certificate || !client.is_identified() {
+            if visitor.certificate_for(&name).is_none() || !cx.peer.is_identified() {
                 return Err(HttpLoginError::NoCertificate);
             }
         }
         (LoginMethod::Unencrypted, _) => return Err(HttpLoginError::Unencrypted),
         _ => return Err(HttpLoginError::WrongMethod),
     }
-    Ok(client)
+    Ok(HttpUser { client: cx.peer, password: None })
+}
+
+/// The visitor as a new client of `listener`.
+fn connect(node: &Arc<BrokerContext>, visitor: &Visitor, listener: &str) -> Context<Node> {
+    let client = ClientInfo::new(NEXT_ID.fetch_sub(1, Ordering::Relaxed), visitor.remote, listener.into());
+    let client =
+        client.identified_by(node.protections.of(listener).sasl(), visitor.certificate_for(listener));
+    context(Node::Broker(node.clone()), &Arc::new(client), ApiKey::SaslAuthenticate)
 }
 
 /// The context of a request, as if a Kafka client had called `api`, which the log names if a permission is missing.
@@ -265,8 +314,8 @@ mod tests {
     }
 
     #[test]
-    fn passwords_cross_the_network_only_with_tls() {
-        let users = config("B:PLAINTEXT,C:SASL_PLAINTEXT", "none");
+    fn passwords_cross_the_network_only_with_tls_or_consent() {
+        let mut users = config("B:PLAINTEXT,C:SASL_PLAINTEXT", "none");
         for (address, is_encrypted, expected) in [
             ([127, 0, 0, 1], false, LoginMethod::Password),
             ([10, 0, 0, 1], false, LoginMethod::Unencrypted),
@@ -275,6 +324,11 @@ mod tests {
             let method = LoginMethod::for_visitor(&users, &visitor(address, is_encrypted, None));
             assert_eq!(method, expected, "{address:?} {is_encrypted}");
         }
+        users.monitoring.remote_console.accepts_plaintext_passwords = true;
+        assert_eq!(
+            LoginMethod::for_visitor(&users, &visitor([10, 0, 0, 1], false, None)),
+            LoginMethod::Password
+        );
     }
 
     #[test]

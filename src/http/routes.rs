@@ -12,12 +12,13 @@ pub type HttpResponse = Response<Full<Bytes>>;
 
 type Handler = dyn Fn(Visitor, HttpRequest) -> BoxFuture<'static, HttpResponse> + Send + Sync;
 
-/// The first route that matches serves a request. A path that ends with a slash also matches everything below it.
+/// The first route that matches serves a request. A path that ends with a slash, except `/`, also matches everything
+/// below it.
 #[derive(Default)]
 pub struct HttpRoutes(Vec<Route>);
 
 struct Route {
-    paths: Vec<&'static str>,
+    paths: Vec<String>,
     is_read_only: bool,
     handler: Box<Handler>,
 }
@@ -30,18 +31,22 @@ impl HttpRoutes {
         handler: impl Fn(HttpRequest) -> F + Send + Sync + 'static,
     ) {
         let handler: Box<Handler> = Box::new(move |_, request| Box::pin(handler(request)));
-        self.0.push(Route { paths: vec![path], is_read_only: true, handler });
+        self.0.push(Route { paths: vec![path.to_owned()], is_read_only: true, handler });
     }
 
     /// Serves all methods at `paths`. The handler checks the login, and limits the body that it reads. The response to
     /// an unknown path suggests the first of them.
     pub fn mount<F: Future<Output = HttpResponse> + Send + 'static>(
         &mut self,
-        paths: &[&'static str],
+        paths: &[&str],
         handler: impl Fn(Visitor, HttpRequest) -> F + Send + Sync + 'static,
     ) {
         let handler: Box<Handler> = Box::new(move |visitor, request| Box::pin(handler(visitor, request)));
-        self.0.push(Route { paths: paths.to_vec(), is_read_only: false, handler });
+        self.0.push(Route {
+            paths: paths.iter().map(ToString::to_string).collect(),
+            is_read_only: false,
+            handler,
+        });
     }
 
     pub(super) async fn respond(&self, visitor: Visitor, request: HttpRequest) -> HttpResponse {
@@ -50,7 +55,7 @@ impl HttpRoutes {
             Some(route) if is_read || !route.is_read_only => (route.handler)(visitor, request).await,
             None if is_read => {
                 let paths = self.0.iter().filter_map(|route| route.paths.first());
-                plain_text(StatusCode::NOT_FOUND, paths.flat_map(|path| [*path, "\n"]).collect::<String>())
+                plain_text(StatusCode::NOT_FOUND, paths.flat_map(|path| [path, "\n"]).collect::<String>())
             }
             _ => {
                 let mut refusal = plain_text(StatusCode::METHOD_NOT_ALLOWED, "only GET is supported\n");
@@ -63,7 +68,9 @@ impl HttpRoutes {
 
 impl Route {
     fn matches(&self, path: &str) -> bool {
-        self.paths.iter().any(|own| if own.ends_with('/') { path.starts_with(own) } else { path == *own })
+        self.paths
+            .iter()
+            .any(|own| path == own || (own.len() > 1 && own.ends_with('/') && path.starts_with(own)))
     }
 }
 

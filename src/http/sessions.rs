@@ -1,12 +1,13 @@
 //! The sessions of users who have logged in.
 
+use crate::api::ControllerContext;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::sync::Mutex;
 use tokio::time::Instant;
-use transport::sasl::nonce;
+use transport::sasl::{SaslServer, ScramCredential, nonce};
 use transport::wire::ClientInfo;
 
 /// The time after which a user has to log in again.
@@ -21,13 +22,46 @@ pub struct Sessions {
 }
 
 struct Session {
-    client: Arc<ClientInfo>,
+    user: HttpUser,
     begun: Instant,
+}
+
+#[derive(Clone)]
+pub struct HttpUser {
+    pub client: Arc<ClientInfo>,
+    /// `None` after a login with the key or a certificate.
+    pub(super) password: Option<Arc<PasswordState>>,
+}
+
+/// The stored credentials of a user at one moment.
+pub(super) struct PasswordState {
+    name: String,
+    scram: Vec<ScramCredential>,
+    plain: Option<Arc<SaslServer>>,
+}
+
+impl PasswordState {
+    pub fn of(node: &ControllerContext, listener: &str, name: &str) -> PasswordState {
+        let image = node.metadata.image();
+        let scram = image.users.of(name).into_iter().flat_map(|all| all.values().cloned()).collect();
+        PasswordState { name: name.to_owned(), scram, plain: node.protections.of(listener).sasl() }
+    }
+}
+
+impl HttpUser {
+    /// Whether the user was deleted, or has a new password.
+    pub fn is_revoked(&self, node: &ControllerContext) -> bool {
+        let Some(then) = &self.password else { return false };
+        let now = PasswordState::of(node, &self.client.listener, &then.name);
+        let servers = now.plain.as_ref().zip(then.plain.as_ref());
+        now.scram != then.scram
+            || !servers.is_some_and(|(now, before)| now.has_same_password(before, &then.name))
+    }
 }
 
 impl Sessions {
     /// Returns the token of a new session.
-    pub fn open(&self, client: Arc<ClientInfo>) -> String {
+    pub fn open(&self, user: HttpUser) -> String {
         let token = nonce();
         let mut open = self.open.lock();
         open.retain(|_, session| session.begun.elapsed() < MAX_AGE);
@@ -37,16 +71,16 @@ impl Sessions {
             let oldest = oldest.0.clone();
             open.remove(&oldest);
         }
-        open.insert(token.clone(), Session { client, begun: Instant::now() });
+        open.insert(token.clone(), Session { user, begun: Instant::now() });
         token
     }
 
-    /// The client to which a token belongs. `None` if the session has ended or has another address.
-    pub fn client(&self, token: &str, remote: IpAddr) -> Option<Arc<ClientInfo>> {
+    /// The user to whom a token belongs. `None` if the session has ended or has another address.
+    pub fn user(&self, token: &str, remote: IpAddr) -> Option<HttpUser> {
         let open = self.open.lock();
-        let Session { client, begun } = open.get(token)?;
+        let Session { user: user @ HttpUser { client, .. }, begun } = open.get(token)?;
         let is_valid = client.remote.ip() == remote && begun.elapsed() < MAX_AGE && client.permits_requests();
-        is_valid.then(|| client.clone())
+        is_valid.then(|| user.clone())
     }
 
     pub fn end(&self, token: &str) {
@@ -62,13 +96,14 @@ mod tests {
     fn a_session_belongs_to_one_address_and_ends_with_the_login() {
         let sessions = Sessions::default();
         let client = |id| Arc::new(ClientInfo::new(id, "10.0.0.1:5000".parse().unwrap(), "C".into()));
+        let client = |id| HttpUser { client: client(id), password: None };
         let [here, there] = ["10.0.0.1", "10.0.0.2"].map(|address| address.parse::<IpAddr>().unwrap());
         let first = sessions.open(client(0));
-        assert!(sessions.client(&first, here).is_some());
-        assert!(sessions.client(&first, there).is_none() && sessions.client("", here).is_none());
+        assert!(sessions.user(&first, here).is_some());
+        assert!(sessions.user(&first, there).is_none() && sessions.user("", here).is_none());
         let others: Vec<String> = (0..MAX_SESSIONS as u64).map(|id| sessions.open(client(id))).collect();
-        assert!(sessions.client(&first, here).is_none(), "the oldest of too many sessions has ended");
+        assert!(sessions.user(&first, here).is_none(), "the oldest of too many sessions has ended");
         sessions.end(&others[0]);
-        assert!(sessions.client(&others[0], here).is_none() && sessions.client(&others[1], here).is_some());
+        assert!(sessions.user(&others[0], here).is_none() && sessions.user(&others[1], here).is_some());
     }
 }

@@ -9,13 +9,13 @@
 //! | call the leader of a partition | [`LeaderClient::route`] and `leader_calls::send` |
 
 pub mod acls;
+pub mod activity;
 pub mod auto_create;
 pub mod configs;
 mod copy_permission;
 mod dead_letters;
 pub mod events;
 pub mod group_lag;
-pub mod group_progress;
 mod internal_producer;
 mod leader_calls;
 mod leader_tasks;
@@ -33,6 +33,7 @@ pub mod share_state;
 mod share_work;
 pub mod transaction_client;
 
+use activity::ActivityHistory;
 use common::config::BrokerConfig;
 use common::seam::Clock;
 use common::types::BrokerId;
@@ -44,7 +45,6 @@ use coordinator::transaction::config::TransactionConfig;
 use coordinator::transaction::coordinator::TransactionCoordinator;
 use dead_letters::DeadLetterProducer;
 use group_lag::GroupLags;
-use group_progress::ProgressHistory;
 use internal_producer::InternalProducer;
 use leader_tasks::LeaderTasks;
 use metadata::Metadata;
@@ -57,7 +57,8 @@ use share::leader::ShareLeader;
 use share_figures::SharedPartitions;
 use share_state::LocalShareCoordinator;
 use std::sync::Arc;
-use tokio::sync::watch;
+use storage::sync::Mutex;
+use tokio::sync::{Notify, watch};
 use transport::dialer::Dialer;
 
 /// The parts of this broker on which all services build.
@@ -85,7 +86,11 @@ pub struct Services {
     pub scrubber: Scrubber,
     pub group_lags: watch::Sender<GroupLags>,
     pub shared_partitions: watch::Sender<SharedPartitions>,
-    pub progress: ProgressHistory,
+    /// For share groups, `committed` is the number of finished records.
+    share_lags: watch::Sender<GroupLags>,
+    /// A console shows the lag of groups.
+    lag_wanted: Notify,
+    pub activity: Mutex<ActivityHistory>,
     /// The shared connections to other brokers.
     pub brokers: Arc<BrokerConnector>,
     leaders: LeaderClient,
@@ -129,7 +134,9 @@ impl Services {
             scrubber: Scrubber::default(),
             group_lags: watch::Sender::default(),
             shared_partitions: watch::Sender::default(),
-            progress: ProgressHistory::default(),
+            share_lags: watch::Sender::default(),
+            lag_wanted: Notify::new(),
+            activity: Mutex::default(),
             leaders: leaders(brokers.clone()),
             brokers,
             coordinator_tasks: LeaderTasks::default(),

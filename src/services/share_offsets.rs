@@ -1,10 +1,10 @@
 //! The offsets and the lag of share groups, collected from the share coordinators and the partition leaders.
 
 use super::Services;
-use super::group_progress::{GroupPosition, MAX_GROUPS};
+use super::group_lag::{GroupLag, PartitionLag};
 use super::partition_ends::{PartitionEnds, Question, find_ends};
 use common::types::{ErrorCode, Offset, SharePartitionKey, ShareStateSummary, TopicPartition};
-use coordinator::group::command::ListGroups;
+use coordinator::group::command::{ListGroups, ListedGroup};
 use coordinator::group::share::states::ShareGroupStates;
 use futures_util::stream::{self, StreamExt};
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,40 +70,46 @@ pub async fn ends(services: &Arc<Services>, summaries: &Summaries) -> BTreeMap<T
     found.into_iter().filter_map(|(name, found)| Some((*names.get(&name)?, found.end))).collect()
 }
 
-/// The positions of the share groups that this broker coordinates, as far as they are known.
-pub async fn share_positions(services: &Arc<Services>) -> Vec<GroupPosition> {
+/// The lag of the share groups that this broker coordinates. `None` while a shard is loading.
+pub async fn share_lags(services: &Arc<Services>) -> Option<Vec<GroupLag>> {
     let list = ListGroups { states: vec![], types: vec!["share".into()] };
-    let mut positions = vec![];
-    for listed in services.groups.list(list).await.unwrap_or_default().into_iter().take(MAX_GROUPS) {
-        positions.extend(share_position(services, listed.group).await);
+    let mut lags = vec![];
+    for ListedGroup { group, state, .. } in services.groups.list(list).await.ok()? {
+        let partitions = partition_lags(services, &group).await.unwrap_or_default();
+        lags.push(GroupLag { group, state, members: 0, partitions });
     }
-    positions
+    Some(lags)
 }
 
-/// `None` if the position in a partition is unknown.
-async fn share_position(services: &Arc<Services>, group: String) -> Option<GroupPosition> {
+async fn partition_lags(services: &Arc<Services>, group: &str) -> Option<Vec<PartitionLag>> {
     let states =
-        services.groups.query(&group, |machine| machine.share_group_states(&group)).await.flatten().ok()?;
+        services.groups.query(group, |machine| machine.share_group_states(group)).await.flatten().ok()?;
     let listed = states.initialized.iter().flat_map(|(id, topic)| {
         topic.partitions.iter().map(|&partition| TopicPartition { topic: *id, partition })
     });
     let listed = listed.collect();
-    let summaries = summaries(services, &group, &states, listed).await;
-    let ends = ends(services, &summaries).await;
-    let mut position = GroupPosition { group, consumed: 0, end: 0 };
-    for (at, summary) in &summaries {
-        let summary = summary.as_ref().ok()?;
-        // The group reads the other partitions later.
-        if summary.start_offset.is_some() {
-            let end = *ends.get(at)?;
-            match lag(summary, Some(end)) {
-                UNKNOWN => return None,
-                lag => position.consumed += end - lag,
-            }
-            position.end += end;
+    let summaries = summaries(services, group, &states, listed).await;
+    let image = services.broker.metadata.image();
+    let name = |at: TopicPartition| Some((image.topics.by_id(at.topic)?.name.clone(), at.partition));
+    let named: Vec<_> =
+        summaries.into_iter().filter_map(|(at, found)| Some((name(at)?, found.ok()))).collect();
+    let starts =
+        named.iter().filter_map(|(name, found)| Some((name.clone(), [found.as_ref()?.start_offset?].into())));
+    let question: Question = starts.collect();
+    let ends = find_ends(services, question, &PartitionEnds::new()).await;
+    let lags = named.into_iter().map(|(name, summary)| {
+        let found = ends.get(&name);
+        let end = found.map(|found| found.end);
+        let lag = summary.map_or(UNKNOWN, |summary| lag(&summary, end));
+        PartitionLag {
+            committed: end.map_or(0, |end| end - lag),
+            records: lag.try_into().ok(),
+            unread_since: found.and_then(|found| found.times.values().next().copied()).filter(|_| lag > 0),
+            topic: name.0,
+            partition: name.1,
         }
-    }
-    (!summaries.is_empty()).then_some(position)
+    });
+    Some(lags.collect())
 }
 
 /// The number of unfinished records before the high watermark.

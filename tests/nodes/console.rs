@@ -22,11 +22,16 @@ const TIMEOUT: Duration = Duration::from_millis(60_000);
 const TOPIC: &str = "orders";
 const RECORDS: &str = "POST /api/v1/records";
 const COMMAND: &str = "POST /api/v1/command";
+const ACTIVITY: &str = "POST /api/v1/activity";
+pub const AUTHORIZER: [(&str, &str); 2] = [
+    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+    ("super.users", "User:ANONYMOUS;User:node"),
+];
 
 /// A page of the console in a browser.
 #[derive(Clone)]
 pub struct Visitor {
-    port: Port,
+    pub port: Port,
     headers: String,
     /// For TLS: a configuration file of a Kafka client, which can name a certificate.
     tls: Option<PathBuf>,
@@ -90,14 +95,14 @@ impl Visitor {
     }
 
     /// Waits until the node serves the console.
-    fn wait(&self) {
+    pub fn wait(&self) {
         wait_until("the console is open", TIMEOUT, || {
             let found = self.try_ask("GET /api/v1/session", "");
             found.is_some_and(|(head, _)| head.starts_with("HTTP/1.1 200 "))
         });
     }
 
-    fn log_in(&self, credentials: &Value) -> Visitor {
+    pub fn log_in(&self, credentials: &Value) -> Visitor {
         let (head, body) = self.ask("POST /api/v1/session", &credentials.to_string());
         let cookie = head.lines().find_map(|line| line.strip_prefix("set-cookie: "));
         let cookie = cookie.unwrap_or_else(|| panic!("{head}\n{body}"));
@@ -154,6 +159,12 @@ pub fn with_console(nodes: usize, own: &[(&str, &str)]) -> (Cluster, Visitor) {
     (cluster, Visitor::new(port))
 }
 
+pub fn add_password_listener(cluster: &mut Cluster, id: i32) {
+    cluster.add_listener(id, "USERS", "SASL_PLAINTEXT");
+    cluster.node(id).set("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256");
+    cluster.node(id).set("listener.name.users.plain.sasl.jaas.config", PLAIN);
+}
+
 #[test]
 fn only_the_key_in_the_log_opens_the_console() {
     let (mut cluster, page) = with_console(1, &[]);
@@ -165,7 +176,7 @@ fn only_the_key_in_the_log_opens_the_console() {
         ("", "", r#"{"user":"al","password":"a"}"#, 400),
         ("", "", r#"{"certificate":true}"#, 400),
         ("", "", "{", 400),
-        ("", "", &format!("{right}{}", " ".repeat(5_000)), 400),
+        ("", "", &format!("{right}{}", " ".repeat(5_000)), 413),
         ("localhost", "evil.example", &right, 403),
         ("same-origin", "cross-site", &right, 403),
         ("application/json", "text/plain", &right, 403),
@@ -175,9 +186,10 @@ fn only_the_key_in_the_log_opens_the_console() {
         assert_eq!(found, status, "{new} {}", credentials.trim());
     }
     let user = page.with_link(cluster.node(1));
-    let paths = ["GET /api/v1/cluster", "GET /api/v1/topics", RECORDS, COMMAND, "POST /api/v1/progress"];
+    let paths =
+        ["GET /api/v1/cluster", "GET /api/v1/topics", RECORDS, COMMAND, ACTIVITY, "POST /api/v1/progress"];
     for request in paths {
-        assert_eq!(page.status(request, "{}"), 401, "{request}");
+        assert_eq!(page.status(request, &" ".repeat(5_000)), 401, "{request}");
         assert_eq!(user.with("localhost", "evil.example").status(request, "{}"), 403, "{request}");
     }
     for request in &paths[2..] {
@@ -189,6 +201,8 @@ fn only_the_key_in_the_log_opens_the_console() {
         (RECORDS, r#"{"topic":"nothing","filter":["--grep=("]}"#, 400),
         (RECORDS, r#"{"file":"/etc/passwd"}"#, 400),
         (COMMAND, r#"{"words":["import","/etc"]}"#, 400),
+        (COMMAND, &" ".repeat(2 << 20), 413),
+        ("GET /", "", 308),
         ("GET /api/v1/nothing", "", 404),
         ("GET /console/nothing.js", "", 404),
     ] {
@@ -214,9 +228,7 @@ fn users_have_the_rights_of_their_kafka_clients() {
         ],
     );
     for id in [1, 2] {
-        cluster.add_listener(id, "USERS", "SASL_PLAINTEXT");
-        cluster.node(id).set("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256");
-        cluster.node(id).set("listener.name.users.plain.sasl.jaas.config", PLAIN);
+        add_password_listener(&mut cluster, id);
     }
     cluster.begin();
     let mut admin = Wire::connect(&cluster.node(1).address());
@@ -246,6 +258,73 @@ fn users_have_the_rights_of_their_kafka_clients() {
             assert_eq!(user.answer(RECORDS, &json!({ "topic": TOPIC }))["unread"], json!([]));
         }
     }
+}
+
+#[test]
+fn sessions_end_with_their_password_and_everything_is_logged() {
+    let (mut cluster, page) =
+        with_console(1, &[("drave.console.enable", "true"), ("drave.console.trusted.proxies", "127.0.0.1")]);
+    cluster.add_listener(1, "APPS", "SASL_PLAINTEXT");
+    cluster.node(1).set("listener.name.apps.sasl.enabled.mechanisms", "SCRAM-SHA-512");
+    add_password_listener(&mut cluster, 1);
+    cluster.begin();
+    page.wait();
+    let admin = page.log_in(&json!({ "user": "node", "password": "n" }));
+    admin.drave("user set sam", "first-secret", true);
+    let jaas =
+        format!("listener.name.users.plain.sasl.jaas.config={}", PLAIN.replace("\"a\"", "\"new-secret\""));
+    for (name, password, change) in [
+        ("sam", "first-secret", json!(["user", "set", "sam"])),
+        ("sam", "next-secret", json!(["user", "delete", "sam"])),
+        ("al", "a", json!(["config", "set", "node", "1", jaas])),
+    ] {
+        let user = page.log_in(&json!({ "user": name, "password": password }));
+        assert_eq!(user.status("GET /api/v1/cluster", ""), 200);
+        admin.answer(COMMAND, &json!({ "words": change, "input": "next-secret", "isConfirmed": true }));
+        wait_until("the session has ended", TIMEOUT, || user.status("GET /api/v1/cluster", "") == 401);
+    }
+    assert_eq!(admin.data("session")["user"], "User:node");
+    for (scheme, status) in [("http", 403), ("https", 401)] {
+        let proxy =
+            page.with("Host", &format!("X-Forwarded-For: 192.0.2.7\r\nX-Forwarded-Proto: {scheme}\r\nHost"));
+        assert_eq!(proxy.status("POST /api/v1/session", r#"{"user":"al","password":"bad-secret"}"#), status);
+    }
+    let node = cluster.node(1);
+    node.await_log(r#"change by "User:node" from 127.0.0.1 succeeded: drave user delete sam"#);
+    node.await_log(r#"console login of "al" from 192.0.2.7 failed: incorrect"#);
+    assert!(!node.log().contains("-secret"), "{}", node.log());
+}
+
+#[test]
+#[ignore = "slow"]
+fn lists_and_charts_include_only_what_the_user_may_describe() {
+    let (mut cluster, page) = with_console(2, &AUTHORIZER);
+    [1, 2].into_iter().for_each(|id| add_password_listener(&mut cluster, id));
+    cluster.begin();
+    page.wait();
+    let [admin, user] = [("node", "n"), ("al", "a")]
+        .map(|(name, password)| page.log_in(&json!({ "user": name, "password": password })));
+    admin.drave("topic create orders --partitions 2", "", true);
+    admin.drave("acl add User:al --operation describe --group readers", "", true);
+    for partition in 0..2 {
+        admin.drave(&format!("produce orders --partition {partition}"), "a\nb\n", true);
+    }
+    admin.answer(RECORDS, &json!({ "topic": TOPIC }));
+    ["readers", "hidden"].into_iter().for_each(|group| super::metrics::commit(&mut cluster, group, 0));
+    let read = |user: &Visitor, part: &str| user.answer(ACTIVITY, &json!({ "part": part }))[part].take();
+    let figures =
+        ["/lag", "/rates/recordsIn", "/rates/recordsOut", "/rates/bytesOut", "/freeBytes", "/produceMs"];
+    let charted = |user: &Visitor| {
+        let history = read(user, "history");
+        let points = history.as_object().unwrap();
+        figures.map(|figure| points.values().any(|point| point.pointer(figure).unwrap().as_f64() > Some(0.0)))
+    };
+    wait_until("the charts have all figures", TIMEOUT, || charted(&admin) == [true; 6]);
+    assert_eq!((charted(&user), read(&user, "topics")), ([false; 6], json!([])));
+    let groups = read(&user, "groups");
+    assert_eq!((&groups[0]["topics"], &groups[1]), (&json!({}), &Value::Null), "{groups}");
+    assert_eq!(user.answer("POST /api/v1/progress", &json!({ "group": "readers" })), json!([]));
+    assert_eq!(user.data("cluster")["traffic"]["recordsIn"], "0");
 }
 
 /// The certificate for browsers is that of the listener for clients, and so are its logins.
@@ -405,6 +484,10 @@ fn partitions_move_to_another_node() {
     wait_until("the partition has moved", TIMEOUT, || {
         let moving = user.drave("partition moving", "", false);
         moving["tables"][0]["rows"] == json!([]) && replicas() == json!([new])
+    });
+    user.drave(&format!("partition move orders 0 --to {},{new}", old[0].as_str().unwrap()), "", true);
+    wait_until("the preferred replica leads", TIMEOUT, || {
+        user.drave("topic show orders", "", false)["tables"][0]["rows"][0][2] == old[0]
     });
 }
 

@@ -12,7 +12,7 @@ use super::disk::DiskArgs;
 use super::error::CommandError;
 use super::group::GroupArgs;
 use super::node::NodeArgs;
-use super::partition::PartitionArgs;
+use super::partition::{PartitionArgs, elect_when_moved};
 use super::produce::ProduceArgs;
 use super::quota::QuotaArgs;
 use super::screen::{CommandPage, Screen};
@@ -20,8 +20,10 @@ use super::status::StatusArgs;
 use super::topic::TopicArgs;
 use super::user::UserArgs;
 use crate::client::{
-    ClientError, ClusterClient, ClusterTopic, HostBroker, OffsetAt, PartitionPlace, ProgressSample,
+    BatchTransaction, ClientError, ClusterClient, ClusterTopic, ConfigOwner, DescribedConfig, HostBroker,
+    OffsetAt, PartitionPlace, ProgressSample,
 };
+use bytes::Bytes;
 use clap::{Parser, Subcommand};
 use serde::Deserialize;
 use serde_json::Value;
@@ -32,6 +34,9 @@ use storage::batch::RawBatch;
 
 type Boxed<'a, T, E = ClientError> = Pin<Box<dyn Future<Output = Result<T, E>> + 'a>>;
 
+/// The output for the page, and the partitions for [`ConsoleClient::elect_when_moved`].
+type CommandOutcome = (Value, Vec<PartitionPlace>);
+
 /// The methods of [`ClusterClient`] that the console uses.
 pub struct ConsoleClient(ClusterClient);
 
@@ -40,11 +45,11 @@ pub struct ConsoleClient(ClusterClient);
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct ConsoleCommand {
     /// The words after `drave`.
-    words: Vec<String>,
+    pub words: Vec<String>,
     /// Stands for standard input.
     input: String,
     /// The user has seen the plan of the change, and wants it.
-    is_confirmed: bool,
+    pub is_confirmed: bool,
 }
 
 #[derive(Debug, Parser)]
@@ -75,7 +80,7 @@ impl ConsoleClient {
         Box::pin(async move { ClusterClient::within(host).await.map(ConsoleClient) })
     }
 
-    pub fn run(&mut self, command: ConsoleCommand) -> Boxed<'_, Value, CommandError> {
+    pub fn run(&mut self, command: ConsoleCommand) -> Boxed<'_, CommandOutcome, CommandError> {
         command.run(&mut self.0)
     }
 
@@ -94,13 +99,33 @@ impl ConsoleClient {
     }
 
     #[inline(never)]
-    pub fn fetch_batches<'a>(
+    pub fn fetch_marked<'a>(
         &'a mut self,
         leader: i32,
         place: &'a PartitionPlace,
         offset: i64,
-    ) -> Boxed<'a, Vec<RawBatch>> {
-        Box::pin(self.0.fetch_batches(leader, place, offset))
+    ) -> Boxed<'a, Vec<(RawBatch, Option<BatchTransaction>)>> {
+        Box::pin(self.0.fetch_marked(leader, place, offset))
+    }
+
+    #[inline(never)]
+    pub fn configs<'a>(
+        &'a mut self,
+        owner: ConfigOwner,
+        names: &'a [String],
+    ) -> Boxed<'a, Vec<(String, Vec<DescribedConfig>)>> {
+        Box::pin(self.0.configs(owner, names))
+    }
+
+    #[inline(never)]
+    pub fn activity(&mut self, broker: i32, query: Bytes) -> Boxed<'_, Option<Bytes>> {
+        Box::pin(self.0.activity(broker, query))
+    }
+
+    /// Waits for the reassignment of these partitions, and elects their preferred leaders.
+    #[inline(never)]
+    pub fn elect_when_moved<'a>(&'a mut self, moved: &'a [PartitionPlace]) -> Boxed<'a, ()> {
+        Box::pin(elect_when_moved(&mut self.0, moved))
     }
 
     #[inline(never)]
@@ -112,13 +137,13 @@ impl ConsoleClient {
 impl ConsoleCommand {
     /// Runs the command, or returns the plan of a change that is not confirmed. Numbers in the result are texts.
     #[inline(never)]
-    pub fn run(self, cluster: &mut ClusterClient) -> Boxed<'_, Value, CommandError> {
+    pub fn run(self, cluster: &mut ClusterClient) -> Boxed<'_, CommandOutcome, CommandError> {
         Box::pin(self.perform(cluster))
     }
 
-    async fn perform(self, cluster: &mut ClusterClient) -> Result<Value, CommandError> {
+    async fn perform(self, cluster: &mut ClusterClient) -> Result<CommandOutcome, CommandError> {
         let program = ConsoleProgram::try_parse_from(self.words);
-        let command = program.map_err(|error| CommandError::Usage(error.to_string()))?.command;
+        let command = program.map_err(CommandError::from_parser)?.command;
         let page =
             CommandPage { is_confirmed: self.is_confirmed, input: self.input, ..CommandPage::default() };
         let mut screen = Screen::Page(page);
@@ -128,8 +153,11 @@ impl ConsoleCommand {
             Err(error) => return Err(error),
         };
         Ok(match screen {
-            Screen::Page(page) => page.into_json(is_plan),
-            Screen::Terminal(_) => Value::Null,
+            Screen::Page(mut page) => {
+                let reassigned = std::mem::take(&mut page.reassigned);
+                (page.into_json(is_plan), reassigned)
+            }
+            Screen::Terminal(_) => (Value::Null, vec![]),
         })
     }
 }

@@ -6,6 +6,7 @@
 use super::error::CommandError;
 use super::group::{PartitionChoice, leaders};
 use super::output::Table;
+use super::screen::Screen;
 use crate::client::{ClientError, ClusterClient, ConfigOwner, ConsumedRecord, OffsetAt, PartitionPlace};
 use bytes::Bytes;
 use common::types::{ErrorCode, Uuid};
@@ -64,6 +65,20 @@ pub(super) struct ShownLetters {
     pub count: u32,
     /// Bytes of a key or value.
     pub max_bytes: usize,
+    /// Records of topics that the user may not read appear without their content, instead of failing the command.
+    pub omits_forbidden: bool,
+}
+
+impl ShownLetters {
+    pub fn on(screen: &Screen, count: u32) -> ShownLetters {
+        match screen {
+            Screen::Terminal(_) => ShownLetters { count, max_bytes: usize::MAX, omits_forbidden: false },
+            // The broker holds them in memory.
+            Screen::Page(_) => {
+                ShownLetters { count: count.min(100), max_bytes: 1_000, omits_forbidden: true }
+            }
+        }
+    }
 }
 
 /// Reads a partition of a dead-letter topic, up to its current end.
@@ -126,9 +141,14 @@ pub(super) async fn dead_letters(
     }
     let mut originals = BTreeMap::new();
     for (place, offsets) in places {
-        if let Some(id) = topic_id(cluster, place).await? {
-            originals
-                .insert(place.clone(), (id, records_at(cluster, place, &offsets, shown.max_bytes).await?));
+        let read = async {
+            let Some(id) = topic_id(cluster, place).await? else { return Ok(None) };
+            Ok(Some((place.clone(), (id, records_at(cluster, place, &offsets, shown.max_bytes).await?))))
+        };
+        match read.await {
+            Err(CommandError::Client(error))
+                if shown.omits_forbidden && error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {}
+            read => originals.extend(read?),
         }
     }
     let mut table = Table::new(&["topic", "partition", "offset", "deliveries", "reason", "key", "value"]);

@@ -31,6 +31,14 @@ pub enum CommandError {
 }
 
 impl CommandError {
+    /// For the console: the first paragraph, without the usage and the advice to try `--help`.
+    pub(crate) fn from_parser(error: clap::Error) -> CommandError {
+        let text = error.to_string();
+        CommandError::Usage(
+            text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ").into(),
+        )
+    }
+
     /// Adds what was done, and how to continue.
     pub fn with_advice(self, advice: String) -> CommandError {
         CommandError::Incomplete { cause: Box::new(self), advice }

@@ -143,11 +143,7 @@ impl GroupArgs {
                 seek(cluster, screen, &group, plan, create, yes).await?;
             }
             GroupAction::DeadLetters { group, count } => {
-                let part = match screen {
-                    Screen::Terminal(_) => ShownLetters { count, max_bytes: usize::MAX },
-                    // The broker holds them in memory.
-                    Screen::Page(_) => ShownLetters { count: count.min(100), max_bytes: 1_000 },
-                };
+                let part = ShownLetters::on(screen, count);
                 screen.show(dead_letters(cluster, &group, part).await?)?;
             }
             GroupAction::Redrive { group, record, all } => {

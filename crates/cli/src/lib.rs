@@ -56,8 +56,8 @@ mod waiting;
 
 pub use check::MetadataLogCheck;
 pub use client::{
-    ClientError, ClusterClient, ClusterTopic, HostAnswer, HostBroker, OffsetAt, PartitionPlace,
-    ProgressSample,
+    BatchTransaction, ClientError, ClusterClient, ClusterTopic, ConfigOwner, DescribedConfig, HostAnswer,
+    HostBroker, OffsetAt, PartitionPlace, ProgressSample,
 };
 pub use completion::complete;
 pub use console::{ConsoleClient, ConsoleCommand};

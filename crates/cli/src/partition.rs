@@ -286,16 +286,31 @@ async fn move_partitions(
     drained: &[i32],
 ) -> Result<(), CommandError> {
     cluster.reassign(moves, true).await?;
-    if matches!(screen, Screen::Page(_)) {
-        return Ok(screen.tell("The reassignment has started.".into())?);
+    let moved: Vec<PartitionPlace> = moves.iter().map(|planned| planned.place.clone()).collect();
+    if let Screen::Page(page) = screen {
+        page.reassigned = moved;
+        let next = "When it is complete, this node elects the preferred leaders, unless it restarts first.";
+        return Ok(screen.tell(format!("The reassignment has started. {next}"))?);
     }
     screen.on_interrupt(
         "the reassignment continues: follow it with drave partition watch, then run drave partition elect",
     );
     watch(cluster).await?;
     verify(cluster, moves, drained).await?;
-    let moved: Vec<PartitionPlace> = moves.iter().map(|planned| planned.place.clone()).collect();
     Ok(cluster.elect_preferred_leaders(Some(&moved)).await?)
+}
+
+pub(super) async fn elect_when_moved(
+    cluster: &mut ClusterClient,
+    moved: &[PartitionPlace],
+) -> Result<(), ClientError> {
+    loop {
+        let moving = cluster.moving().await?;
+        if !moved.iter().any(|place| moving.contains_key(place)) {
+            return cluster.elect_preferred_leaders(Some(moved)).await;
+        }
+        sleep(INTERVAL).await;
+    }
 }
 
 /// Shows the progress until no partition moves any more.

@@ -109,7 +109,10 @@ impl ProduceArgs {
             // A copy in the same topic goes to the same partition.
             let own = Some(place.place.1).filter(|_| place.place.0 == self.topic);
             options.partition = self.partition.or(own);
-            return LineProducer::open(cluster, &self.topic, options).await?.send(&vec![(1, record)]).await;
+            let mut producer = LineProducer::open(cluster, &self.topic, options).await?;
+            producer.send(&vec![(1, record)]).await?;
+            producer.report_offsets(screen);
+            return Ok(());
         }
         let has_line_options = self.key.is_some() || self.separator.is_some() || self.null.is_some();
         let headers =
@@ -124,16 +127,16 @@ impl ProduceArgs {
         let mut typed = None;
         if let Screen::Page(page) = screen {
             let input = typed.insert(std::mem::take(&mut page.input));
-            screen.announce(&format!(
-                "Produce {} records to topic {}?",
-                input.lines().count(),
-                self.topic
-            ))?;
+            let count = input.lines().count();
+            let plural = if count == 1 { "" } else { "s" };
+            screen.announce(&format!("Produce {count} record{plural} to topic {}?", self.topic))?;
         }
         let input = self.input.or((has_line_options || typed.is_some()).then_some(InputFormat::Lines));
         let mut producer = LineProducer::open(cluster, &self.topic, options).await?;
         if let Some(typed) = typed {
-            return producer.write_lines(format, input, Box::new(Cursor::new(typed))).await;
+            producer.write_lines(format, input, Box::new(Cursor::new(typed))).await?;
+            producer.report_offsets(screen);
+            return Ok(());
         }
         producer.stop = Interruption::listen()?;
         producer.write_lines(format, input, Box::new(stdin())).await

@@ -4,6 +4,7 @@ use super::error::CommandError;
 use super::output::{OutputFormat, Table, stderr};
 use super::stop_signals::on_interrupt;
 use super::target::confirm;
+use crate::client::PartitionPlace;
 use serde_json::{Value, json};
 use std::io::{self, IsTerminal, Write};
 
@@ -22,6 +23,10 @@ pub struct CommandPage {
     pub input: String,
     pub lines: Vec<String>,
     pub tables: Vec<Table>,
+    /// A terminal would ask before this change too.
+    pub is_dangerous: bool,
+    /// Partitions whose preferred leaders must be elected once they have moved.
+    pub reassigned: Vec<PartitionPlace>,
 }
 
 impl Screen {
@@ -61,7 +66,10 @@ impl Screen {
     pub fn confirm(&mut self, question: &str, yes: bool) -> Result<(), CommandError> {
         match self {
             Screen::Terminal(_) => confirm(question, yes),
-            Screen::Page(_) => self.announce(question),
+            Screen::Page(page) => {
+                page.is_dangerous = true;
+                self.announce(question)
+            }
         }
     }
 
@@ -76,7 +84,11 @@ impl Screen {
         losses.iter().try_for_each(|loss| self.warn(format!("warning: {loss}")))?;
         match self {
             Screen::Terminal(_) if !losses.is_empty() && io::stdin().is_terminal() => confirm(question, yes),
-            _ => Ok(()),
+            Screen::Terminal(_) => Ok(()),
+            Screen::Page(page) => {
+                page.is_dangerous |= !losses.is_empty();
+                Ok(())
+            }
         }
     }
 
@@ -134,7 +146,7 @@ impl CommandPage {
     /// `is_plan`: the change waits for the consent of the user.
     pub fn into_json(self, is_plan: bool) -> Value {
         let tables: Vec<Value> = self.tables.into_iter().map(Table::into_json).collect();
-        json!({ "isPlan": is_plan, "lines": self.lines, "tables": tables })
+        json!({ "isPlan": is_plan, "isDangerous": self.is_dangerous, "lines": self.lines, "tables": tables })
     }
 }
 

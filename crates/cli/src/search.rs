@@ -60,10 +60,10 @@ impl RecordFilter {
     /// Parses options such as `--key k1`.
     pub fn parse(options: &[String]) -> Result<RecordFilter, CommandError> {
         let parsed = FilterOptions::try_parse_from(options);
-        parsed.map(|options| options.filter).map_err(|error| CommandError::Usage(error.to_string()))
+        parsed.map(|options| options.filter).map_err(CommandError::from_parser)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.key.is_none() && self.grep.is_none() && self.headers.is_empty() && self.fields.is_empty()
     }
 

@@ -37,6 +37,8 @@ pub(super) const TIMEOUT_MS: i32 = 30_000;
 const HIGH_WATERMARK: i64 = -1;
 /// The newest version that names topics in a plain list.
 const DELETE_TOPICS: i16 = 5;
+const RESTORE_HINT: &str = "`drave topic restore` can undo the deletion within drave.topic.restore.ms (one hour \
+    by default), unless the disk space is needed earlier.";
 
 #[derive(Clone, Debug, Args)]
 pub struct TopicArgs {
@@ -212,15 +214,7 @@ impl TopicArgs {
                 empty(cluster, &found).await?;
             }
             TopicAction::Delete { topics, now, yes } => {
-                let found = if now {
-                    let mut existing = cluster.all_topics().await?;
-                    existing.retain(|topic| topics.contains(&topic.name));
-                    existing
-                } else {
-                    cluster.topics(&topics).await?
-                };
-                plan(cluster, screen, &found).await?;
-                screen.confirm("Delete these topics and their records?", yes)?;
+                confirm_deletion(cluster, screen, &topics, now, yes).await?;
                 delete(cluster, &topics, now).await?;
             }
             TopicAction::Restore { topic, id, replace, yes } => {
@@ -229,6 +223,27 @@ impl TopicArgs {
         }
         Ok(())
     }
+}
+
+async fn confirm_deletion(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    topics: &[String],
+    now: bool,
+    yes: bool,
+) -> Result<(), CommandError> {
+    let found = if now {
+        let mut existing = cluster.all_topics().await?;
+        existing.retain(|topic| topics.contains(&topic.name));
+        existing
+    } else {
+        cluster.topics(topics).await?
+    };
+    plan(cluster, screen, &found).await?;
+    if screen.wants_plan() && !now {
+        screen.tell(RESTORE_HINT.into())?;
+    }
+    screen.confirm("Delete these topics and their records?", yes)
 }
 
 async fn describe(

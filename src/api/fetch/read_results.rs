@@ -48,6 +48,8 @@ struct ReadResult {
     reply: PartitionReply,
     /// Bytes of records in the reply.
     bytes: usize,
+    /// The number of offsets by which a consumer advances.
+    consumed: u64,
     /// Bytes that count towards `min_bytes`: also those of a batch that the partition's limit cuts off.
     readable: usize,
     /// The response must not wait: the client needs this reply, or more records are in the next segment, which waiting
@@ -147,10 +149,13 @@ impl ReadResults {
     /// Counts the partitions that were read, the bytes of their records, and the failures.
     pub fn count(&self, reader: Reader) {
         let sent = if reader.is_consumer() { TopicCount::BytesOut } else { TopicCount::ReplicationBytesOut };
-        for ReadResult { source, bytes, .. } in &self.partitions {
+        for ReadResult { source, bytes, consumed, .. } in &self.partitions {
             let Some((replica, _)) = source else { continue };
             replica.counters().add(TopicCount::FetchRequests, 1);
             replica.counters().add(sent, *bytes as u64);
+            if *consumed > 0 {
+                replica.counters().add(TopicCount::RecordsOut, *consumed);
+            }
         }
         for replica in &self.failures {
             replica.counters().add(TopicCount::FailedFetchRequests, 1);
@@ -285,6 +290,7 @@ impl ReadResults {
             key: key.clone(),
             reply,
             bytes: 0,
+            consumed: 0,
             readable: 0,
             is_urgent: true,
             is_idle: false,
@@ -350,6 +356,7 @@ fn result_of(key: &PartitionKey, replica: Arc<Replica>, found: ReadRecords, max_
         key: key.clone(),
         reply,
         bytes,
+        consumed: found.consumed,
         readable: bytes.max(cut_off),
         is_urgent,
         is_idle: false,

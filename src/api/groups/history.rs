@@ -1,9 +1,11 @@
 //! The history of a group, in tagged fields of OffsetFetch.
 
-use crate::api::context::BrokerContext;
+use crate::api::authorizer::Resource;
+use crate::api::context::Context;
 use bytes::Bytes;
 use common::types::Wall;
 use coordinator::group::history::{GroupHistory, Rebalance};
+use metadata::change::Operation;
 use transport::messages::OffsetFetchResponse;
 use transport::wire::tagged;
 
@@ -15,9 +17,14 @@ pub(super) struct ReportedHistory {
 }
 
 /// `None` if this broker does not coordinate the group.
-pub(super) async fn read_history(node: &BrokerContext, group: &str) -> Option<ReportedHistory> {
-    let history = node.services.groups.query(group, |machine| machine.history(group)).await.ok()?;
-    Some(ReportedHistory { history, progress: node.services.progress.encoded(group) })
+pub(super) async fn read_history(cx: &Context, group: &str) -> Option<ReportedHistory> {
+    let history = cx.node.services.groups.query(group, |machine| machine.history(group)).await.ok()?;
+    let image = cx.image();
+    let is_visible = |topic: &str| cx.may(&image, Operation::Describe, Resource::Topic(topic));
+    Some(ReportedHistory {
+        history,
+        progress: cx.node.services.activity.lock().lags.progress(group, is_visible),
+    })
 }
 
 /// Adds the history of the partitions that the response has.

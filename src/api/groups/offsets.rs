@@ -255,13 +255,16 @@ impl Api for OffsetFetchRequest {
             Err(code) => return Ok(ApiReply::Now(group_response(version, fetch, Err(code)))),
         };
         let client = cx.clone();
-        let asks_for_history = self.unknown_tagged_fields.contains_key(&tagged::REBALANCES);
+        let history_reader = self.unknown_tagged_fields.contains_key(&tagged::REBALANCES).then(|| cx.clone());
         let response = move |((fetch, reply), history)| {
             let (fetch, reply) = visible_offsets(&client, fetch, reply);
             with_history(group_response(version, fetch, reply), history, client.now().wall)
         };
         let fetch = move |_: Arc<GroupCoordinator>| async move {
-            let history = if asks_for_history { read_history(&node, &fetch.group).await } else { None };
+            let history = match &history_reader {
+                Some(cx) => read_history(cx, &fetch.group).await,
+                None => None,
+            };
             (fetch_one(node, fetch).await, history)
         };
         Ok(call(&cx, right, fetch, response).await)

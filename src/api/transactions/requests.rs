@@ -55,7 +55,8 @@ impl Api for InitProducerIdRequest {
 async fn init(cx: &Context, request: InitProducerIdRequest) -> Result<ProducerIdAndEpoch, ErrorCode> {
     let right = match &request.transactional_id {
         Some(id) => Some(authorize(cx, id)?),
-        None if cx.may_write_anywhere() => None,
+        // Idempotent producers need no more (KIP-679).
+        None if cx.may_on_any_topic(Operation::Write) => None,
         None => Some(cx.authorize(Operation::IdempotentWrite, Resource::Cluster)?),
     };
     let known = match (request.producer_id.0, request.producer_epoch) {

@@ -1,8 +1,9 @@
 // ACLs, users and quotas.
 
-import { attempt, command, run } from "./api.js";
-import { choice, element, field, resultTable } from "./dom.js";
-import { changeButton, changeForm, refreshed, wordsOf } from "./lists.js";
+import { command, permissions } from "./api.js";
+import { changeButton, changeForm, given, wordsOf } from "./changes.js";
+import { actions, choice, field, note, pageHead, section } from "./dom.js";
+import { commandTable } from "./table.js";
 
 /** The resources of ACLs as `drave acl` lists them, with their options. */
 const RESOURCES = {
@@ -25,11 +26,27 @@ function aclOptions({ operation, on, name, pattern, host, permission }) {
   ];
 }
 
+/** Kafka accepts these ACLs, but they hardly ever match a request. */
+function aclMistakes({ user, host, name, pattern, on, operation }) {
+  return [
+    !user.startsWith("User:") && "principals begin with “User:”, in this spelling",
+    user !== user.trim() && "the principal begins or ends with a space",
+    !/^(\*?|[\d.]+|[\da-f]*:[\da-f:.]*)$/i.test(host) &&
+      "a host matches only as one IP address, not as a name or range",
+    name.includes("*") && (name !== "*" || pattern === "prefix") && "* is a wildcard only as the whole literal name",
+    on === "group" && /write|create/i.test(operation) && "Write and Create do not apply to groups: consumers need Read",
+  ];
+}
+
+function nameMistakes(name) {
+  return [
+    name.startsWith("User:") && "enter the name without “User:”",
+    name !== name.trim() && "the name begins or ends with a space",
+  ];
+}
+
 function acls() {
   const remove = (row) => command(["acl", "delete"], aclOptions(row), row.user);
-  const actions = (row) => [changeButton("Delete", remove(row), list.fill)];
-  const build = ({ tables }) => [resultTable("ACLs", tables[0], {}, actions)];
-  const list = refreshed(() => run(["acl", "list"]), build);
   const fields = [
     field("User", "user", { required: true, placeholder: "User:alice" }),
     choice("Permission", "permission", { allow: "allow", deny: "deny" }),
@@ -46,33 +63,36 @@ function acls() {
   ];
   const add = ({ user, operation, host, ...acl }) => {
     const options = aclOptions({ ...acl, operation: wordsOf(operation).join(","), host: host || "*" });
-    return command(["acl", "add"], options, user);
+    return {
+      words: command(["acl", "add"], options, user),
+      warnings: () => aclMistakes({ user, operation, host, ...acl }),
+    };
   };
-  return [changeForm("Add an ACL", fields, add, list.fill), list];
+  return { title: "ACLs", noun: "acl", form: changeForm("Add an ACL", fields, add), remove };
 }
 
 function users() {
-  const actions = ({ user }) => [changeButton("Delete", command(["user", "delete"], [], user), list.fill)];
-  const build = ({ tables }) => [resultTable("SCRAM users", tables[0], {}, actions)];
-  const list = refreshed(() => run(["user", "list"]), build);
+  const remove = ({ user }) => command(["user", "delete"], [], user);
   const fields = [
     field("Name", "name", { required: true }),
     field("Password", "password", { type: "password", required: true, autocomplete: "new-password" }),
+    note("This sets a SCRAM password. A PLAIN password of the same user, in sasl.jaas.config, remains valid."),
   ];
-  const set = ({ name, password }) => ({ words: command(["user", "set"], [], name), input: password });
-  return [changeForm("Add a user, or set a password", fields, set, list.fill), list];
+  const set = ({ name, password }) => ({
+    words: command(["user", "set"], [], name),
+    input: password,
+    warnings: () => nameMistakes(name),
+  });
+  return { title: "SCRAM users", noun: "user", form: changeForm("Add a user, or set a password", fields, set), remove };
 }
 
 /** The options that name the owner of a quota. */
 function owner({ user, client, ip }) {
-  return Object.entries({ user, client, ip }).flatMap(([kind, name]) => (name ? [`--${kind}=${name}`] : []));
+  return given({ user, client, ip });
 }
 
 function quotas() {
   const remove = (row) => command(["quota", "set"], [...owner(row), `--reset=${row.quota}`]);
-  const actions = (row) => [changeButton("Remove", remove(row), list.fill)];
-  const build = ({ tables }) => [resultTable("Quotas", tables[0], {}, actions)];
-  const list = refreshed(() => run(["quota", "list"]), build);
   const kinds = {
     producer_byte_rate: "bytes produced per second",
     consumer_byte_rate: "bytes consumed per second",
@@ -87,16 +107,30 @@ function quotas() {
     choice("Quota", "quota", kinds),
     field("Limit", "limit", { required: true, placeholder: "10MB" }),
   ];
-  const set = ({ quota, limit, ...names }) => command(["quota", "set"], owner(names), `${quota}=${limit}`);
-  return [changeForm("Set a quota", fields, set, list.fill), list];
+  const set = ({ quota, limit, ...names }) => ({
+    words: command(["quota", "set"], owner(names), `${quota}=${limit}`),
+    warnings: () => nameMistakes(names.user),
+  });
+  return { title: "Quotas", noun: "quota", form: changeForm("Set a quota", fields, set), remove };
 }
 
-/** Each part can be forbidden to the user. */
 export async function access(view) {
-  view.append(element("h1", {}, "Access"));
-  for (const [form, list] of [acls(), users(), quotas()]) {
-    const part = element("section", {}, form, list.part);
-    view.append(part);
-    await attempt(part, list.fill);
+  const may = await permissions();
+  view.append(pageHead("Access"));
+  if (!may.hasAuthorizer) {
+    view.append(note("Every user has all permissions. To use ACLs, set authorizer.class.name on all nodes."));
+  }
+  const parts = [
+    may.cluster("Describe") && may.hasAuthorizer && [acls(), may.cluster("Alter")],
+    may.cluster("Describe") && [users(), may.cluster("Alter")],
+    may.cluster("DescribeConfigs") && [quotas(), may.cluster("AlterConfigs")],
+  ].filter(Boolean);
+  if (parts.length === 0) {
+    view.append(note("Viewing users and ACLs requires the Describe permission on the cluster."));
+  }
+  for (const [{ title, noun, form, remove }, mayChange] of parts) {
+    const buttons = mayChange && ((row) => [changeButton("Delete", remove(row), { isDangerous: true })]);
+    const empty = mayChange ? `None yet. Choose “${form.textContent}” to create one.` : "None.";
+    view.append(section(title, mayChange && actions(form), commandTable([noun, "list"], { buttons, empty })));
   }
 }

@@ -1,32 +1,71 @@
 // Requests to the node, and the `drave` commands that the pages run.
 
-import { button, element, resultTable } from "./dom.js";
+import { element, notice, replace } from "./dom.js";
 
-export class LoggedOut extends Error {}
+/** Milliseconds between two updates of a page. */
+const INTERVAL = 5000;
+/** Milliseconds after which a page reports a late update. */
+const PATIENCE = 6000;
+
+class LoggedOut extends Error {}
+
+let page = new AbortController();
+
+/** Cancels the requests of the current page, which frees their workers on the node. */
+export function leavePage() {
+  page.abort();
+  page = new AbortController();
+}
 
 /** Requests something below /api/v1/. The error of the node becomes an exception. */
-export async function request(path, method = "GET", body = undefined) {
+export async function request(path, body, { method = body ? "POST" : "GET", signal = page.signal } = {}) {
   const headers = { "content-type": "application/json" };
-  const sent = { method, headers, body: body === undefined ? undefined : JSON.stringify(body) };
-  const response = await fetch(`../api/v1/${path}`, sent).catch(() => {
-    throw new Error("The node is not responding.");
+  const sent = { method, headers, body: JSON.stringify(body), signal: AbortSignal.any([signal, page.signal]) };
+  const response = await fetch(`../api/v1/${path}`, sent).catch((error) => {
+    throw error.name === "AbortError" ? error : new Error("The node is not responding.");
   });
   if (response.status === 401 && path !== "session") {
-    throw new LoggedOut();
+    throw new LoggedOut("the session has ended");
   }
   if (!response.ok) {
-    throw new Error((await response.json()).error);
+    const { error } = await response.json().catch(() => ({}));
+    throw new Error(error ?? `The request failed with HTTP status ${response.status}.`);
   }
   return response;
 }
 
-export async function call(path, method, body) {
-  return (await request(path, method, body)).json();
+export async function call(path, body, options) {
+  return (await request(path, body, options)).json();
+}
+
+/** The topics, groups or history of all nodes. `scope` can name `topics` and a `group`. */
+export async function activity(part, scope = {}) {
+  const found = await call("activity", { part, ...scope });
+  if (found.isUpgrading && part === "groups" && !scope.topics) {
+    const known = new Set(found.groups.map(({ name }) => name));
+    for (const [name, state, , protocol] of (await run(["group", "list"])).tables[0].rows) {
+      if (!known.has(name) && name === (scope.group ?? name)) {
+        found.groups.push({ name, state, kind: protocol || "classic", topics: {} });
+      }
+    }
+  }
+  return found;
+}
+
+/** Functions that tell whether the user may perform an operation on the cluster, or on a resource in `scope`. */
+export async function permissions(scope = {}) {
+  const all = await call("permissions", scope);
+  return {
+    ...all,
+    cluster: (operation) => all.cluster.includes(operation),
+    group: (operation) => all.group.includes(operation),
+    topic: (operation, name = scope.topics[0]) => all.topics[name].includes(operation),
+  };
 }
 
 /** Runs a command, and returns its lines and tables. A change that is not confirmed returns its plan. */
 export function run(words, options = {}) {
-  return call("command", "POST", { words, ...options });
+  return call("command", { words, ...options });
 }
 
 /** The words of a command. Names come last, so that a name that begins with - is no option. */
@@ -62,49 +101,45 @@ export async function attempt(part, work) {
       dispatchEvent(new Event("logged-out"));
       return;
     }
-    alert = [element("p", { role: "alert" }, error.message)];
+    if (error.name !== "AbortError") {
+      alert = [element("p", { role: "alert" }, error.message)];
+    }
   }
   part.querySelector(":scope > [role=alert]")?.remove();
   part.prepend(...alert);
 }
 
-function shown({ lines, tables }) {
-  const texts = lines.map((line) => element("p", {}, line));
-  return [...tables.flatMap((table) => [...heading(table), resultTable("", table)]), ...texts];
-}
-
-/** The lines above a table. */
-export function heading(table) {
-  return table.heading.map((line) => element("p", {}, line));
+export function pause(ms) {
+  return new Promise((resolve) => setTimeout(resolve, ms));
 }
 
 /**
- * Shows what a change would do, and the command for the same, with a button that performs it. `input` is a secret, and
- * `records` are lines for standard input. Calls `done` after the change.
+ * Calls `update` now, after each change, and periodically while `part` is shown. It may return sentences about missing
+ * data, which appear at the top of the part. Selected text stays selected.
  */
-export async function change(part, title, words, { input = "", records = "", done = () => {} } = {}) {
-  const options = { input: input || records };
-  const plan = await run(words, options);
-  const text = element("pre", { tabIndex: 0 }, commandText(words, records));
-  const section = element("section", { className: "plan", ariaLabel: title }, ...shown(plan), text);
-  part.querySelector(":scope > .plan")?.remove();
-  part.append(section);
-  if (!plan.isPlan) {
-    return;
+export async function keepCurrent(part, update, interval = INTERVAL) {
+  const notices = element("div");
+  part.prepend(notices);
+  const show = (texts) => {
+    replace(notices);
+    // Several parts of a page can lack the same data.
+    const shown = [...document.querySelectorAll(".notice")].map(({ textContent }) => textContent);
+    replace(notices, ...[...new Set(texts)].filter((text) => !shown.includes(text)).map((text) => notice(text)));
+  };
+  const refresh = async () => {
+    const late = setTimeout(
+      () => show(["Waiting for the node. The figures on this page may be out of date."]),
+      PATIENCE,
+    );
+    await attempt(part, async () => show(await update()));
+    clearTimeout(late);
+  };
+  const isIdle = () => !document.hidden && (getSelection().isCollapsed || !getSelection().containsNode(part, true));
+  addEventListener("changed", refresh, { signal: page.signal });
+  await refresh();
+  for (await pause(interval); part.isConnected; await pause(interval)) {
+    if (isIdle()) {
+      await refresh();
+    }
   }
-  const confirm = button(title, () => {
-    confirm.disabled = true;
-    return attempt(section, async () => {
-      try {
-        const outcome = await run(words, { ...options, isConfirmed: true });
-        const report = [element("p", { role: "status" }, "✓ Done"), ...shown(outcome)];
-        section.replaceChildren(...report, text);
-        await done();
-      } finally {
-        confirm.disabled = false;
-      }
-    });
-  });
-  section.append(confirm, " ", button("Cancel", () => section.remove()));
-  confirm.focus();
 }

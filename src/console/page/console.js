@@ -1,17 +1,22 @@
 // The address of a page is the part behind `#`: its name, and that of a topic, group or node.
 
 import { access } from "./access.js";
-import { attempt, call } from "./api.js";
-import { button, element, field, values } from "./dom.js";
-import { group, groups } from "./groups.js";
-import { node, nodeList, overview } from "./nodes.js";
-import { topic, topics } from "./topics.js";
+import { attempt, call, leavePage, permissions } from "./api.js";
+import { button, element, field, notice, values } from "./dom.js";
+import { group } from "./group.js";
+import { groups } from "./groups.js";
+import { node, nodeList } from "./nodes.js";
+import { overview } from "./overview.js";
+import { queues } from "./queues.js";
+import { topic } from "./topic.js";
+import { topics } from "./topics.js";
 
 /** The list and the single page behind each part of the address. */
 const PAGES = {
   "": [overview],
   topics: [topics, topic],
   groups: [groups, group],
+  queues: [queues],
   nodes: [nodeList, node],
   access: [access],
 };
@@ -21,12 +26,15 @@ const LOGINS = {
   password: "Log in with your Kafka (SASL) user name and password.",
   key: "Open the link in this node's log, or enter the key at the end of that link. The key changes at every startup.",
   unencrypted:
-    "This connection is not encrypted, so passwords are not accepted. Use https:// if the broker has a certificate, or a tunnel: ssh -L 9404:localhost:9404 NODE",
+    "This connection is not encrypted, so passwords are not accepted. Use https:// if the broker or your proxy has a certificate, or a tunnel: ssh -L 9404:localhost:9404 NODE. For a container whose port is published only on localhost, set drave.console.plaintext.passwords.enable=true.",
   certificate: "Log in with a Kafka client certificate (mTLS). Use https:// and let the browser present it.",
   unsupported:
     "This broker authenticates clients with tokens. The console only supports passwords and client certificates.",
 };
 
+const LOGIN_KEY = /[#?]key=(\w+)/;
+
+const navigation = document.querySelector("header nav");
 const main = document.querySelector("main");
 
 function decoded(part) {
@@ -39,14 +47,20 @@ function decoded(part) {
 
 /** Shows the page that the address names. */
 async function show() {
-  const [page, name, section] = location.hash.replace(/^#\/?/, "").split("/").map(decoded);
+  const [page, name, section] = location.hash
+    .replace(/^#\/?|\?.*/g, "")
+    .split("/")
+    .map(decoded);
+  leavePage();
   const view = element("div");
   main.replaceChildren(view);
-  for (const link of document.querySelectorAll("header nav a")) {
+  for (const link of navigation.children) {
     link.ariaCurrent = link.hash === `#/${page}` ? "page" : null;
   }
-  const [list, single] = PAGES[page] ?? PAGES[""];
-  document.title = [name, "Drave"].filter(Boolean).join(" · ");
+  const [list, single] = PAGES[Object.hasOwn(PAGES, page) ? page : ""];
+  document.title = [name || navigation.querySelector("[aria-current]")?.textContent, "Drave"]
+    .filter(Boolean)
+    .join(" · ");
   await attempt(view, () => (name && single ? single(view, name, section) : list(view)));
 }
 
@@ -62,12 +76,12 @@ function loginForm(method) {
   }[method];
   const form = element("form", { className: "login" }, element("h1", {}, "Log in"), element("p", {}, LOGINS[method]));
   if (fields !== undefined) {
-    form.append(...fields, element("button", {}, "Log in"));
+    form.append(...fields, element("button", { className: "primary" }, "Log in"));
   }
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
     await attempt(form, async () => {
-      await call("session", "POST", method === "certificate" ? { certificate: true } : values(form));
+      await call("session", method === "certificate" ? { certificate: true } : values(form));
       await start();
     });
   });
@@ -77,15 +91,20 @@ function loginForm(method) {
 /** Logs in with the key in the address, if there is one. Shows the page or the login. */
 async function start() {
   const user = document.querySelector("#user");
+  leavePage();
+  navigation.hidden = true;
   user.replaceChildren();
   main.replaceChildren();
   await attempt(main, async () => {
-    const key = location.hash.match(/[#?]key=(\w+)/)?.[1];
+    const key = location.hash.match(LOGIN_KEY)?.[1];
     let failure = null;
     if (key !== undefined) {
       // The key must not stay in the history.
-      history.replaceState(null, "", location.hash.replace(/[#?]key=\w+/, "") || "#/");
-      failure = await call("session", "POST", { key }).then(() => null, (error) => error);
+      history.replaceState(null, "", location.hash.replace(LOGIN_KEY, "") || "#/");
+      failure = await call("session", { key }).then(
+        () => null,
+        (error) => error,
+      );
     }
     const session = await call("session");
     if (session.user === null) {
@@ -95,19 +114,33 @@ async function start() {
       }
       return;
     }
-    const end = button("Log out", () => attempt(main, () => call("session", "DELETE").then(start)));
-    user.append(session.user.replace("User:", ""), end);
+    const end = button("Log out", () =>
+      attempt(main, () => call("session", undefined, { method: "DELETE" }).then(start)),
+    );
+    const may = await permissions();
+    user.append(session.login === "key" ? "" : session.user.replace("User:", ""), end);
+    navigation.querySelector("[href='#/access']").hidden = !may.cluster("Describe") && !may.cluster("DescribeConfigs");
+    navigation.hidden = false;
     await show();
   });
 }
 
 addEventListener("hashchange", () => {
-  main.focus();
-  return location.hash.includes("key=") ? start() : show();
+  main.focus({ preventScroll: true });
+  return navigation.hidden || LOGIN_KEY.test(location.hash) ? start() : show();
 });
-addEventListener("logged-out", start);
+addEventListener("logged-out", async () => {
+  await start();
+  main
+    .querySelector(".login h1")
+    ?.after(notice("Your session has ended: it expired, your password changed, or the node restarted."));
+});
 addEventListener("keydown", (event) => {
   const isText = event.target.closest("input, textarea, select");
+  // A held key must not press the next button that receives the focus.
+  if (event.repeat && event.key === "Enter" && !event.target.closest("textarea")) {
+    event.preventDefault();
+  }
   if (event.key === "/" && !isText) {
     event.preventDefault();
     document.querySelector("input[type=search]")?.focus();

@@ -13,7 +13,7 @@ pub async fn run(client: &Client, line: &str) -> Result<Value, CommandError> {
     let mut cluster = ClusterClient::connect(&ClientConfig { bootstrap, ..ClientConfig::default() }).await?;
     let command = json!({ "words": line.split_whitespace().collect::<Vec<_>>(), "isConfirmed": true });
     let command: ConsoleCommand = serde_json::from_value(command).expect("a valid command");
-    Box::pin(command.run(&mut cluster)).await
+    Ok(command.run(&mut cluster).await?.0)
 }
 
 /// A column of the first table in the output.

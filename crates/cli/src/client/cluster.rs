@@ -3,7 +3,6 @@
 use super::connection::ClientConnection;
 use super::error::ClientError;
 use super::link::{Connector, HostBroker};
-use super::records::{MAX_BATCH_BYTES, PARTITION_BYTES};
 use common::config::{ClientConfig, HostPort};
 use common::types::{ErrorCode, Wall};
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
@@ -110,14 +109,8 @@ impl ClusterClient {
         ClusterClient::of(connector, id, first).await
     }
 
-    /// The decompressed bytes of one batch. A broker has less memory for the clients within its process.
-    pub(super) fn max_batch_bytes(&self) -> usize {
-        if self.connector.host().is_some() { MAX_BATCH_BYTES / 16 } else { MAX_BATCH_BYTES }
-    }
-
-    /// The bytes of a partition in a response, unless its first batch is larger.
-    pub(super) fn max_partition_bytes(&self) -> i32 {
-        if self.connector.host().is_some() { PARTITION_BYTES / 16 } else { PARTITION_BYTES }
+    pub(super) fn is_within_broker(&self) -> bool {
+        self.connector.host().is_some()
     }
 
     /// `id` is that of the first broker, if it is known.

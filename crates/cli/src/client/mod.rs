@@ -51,7 +51,7 @@ pub use offsets::OffsetAt;
 pub use outcomes::ItemOutcomes;
 pub use quorum::{ControllerListener, DescribedQuorum, QuorumMember};
 pub use quotas::{ListedQuotas, OwnerFilter, OwnerName, QuotaOwner};
-pub use records::{ConsumedRecord, partition_of, read_batch};
+pub use records::{BatchTransaction, ConsumedRecord, partition_of, read_batch};
 pub use reopen::RedriveOutcome;
 pub use share_groups::{DescribedShareGroup, SharedOffsets};
 pub use share_membership::ShareMembership;

@@ -6,7 +6,7 @@ use super::error::ClientError;
 use bytes::Bytes;
 use common::types::ErrorCode;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::fetch_response::AbortedTransaction;
+use kafka_protocol::messages::fetch_response::{AbortedTransaction, PartitionData};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
     BrokerId, FetchRequest, FetchResponse, InitProducerIdRequest, ProduceRequest, TopicName,
@@ -42,6 +42,15 @@ pub struct ConsumedRecord {
     pub is_transactional: bool,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum BatchTransaction {
+    Committed,
+    Aborted,
+    /// The batch is at or above the last stable offset, where brokers do not report outcomes.
+    Unstable,
+}
+
 impl ConsumedRecord {
     pub fn raw_headers(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> + Clone {
         self.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref()))
@@ -49,6 +58,16 @@ impl ConsumedRecord {
 }
 
 impl ClusterClient {
+    /// The decompressed bytes of one batch. A broker has less memory for the clients within its process.
+    pub(super) fn max_batch_bytes(&self) -> usize {
+        if self.is_within_broker() { MAX_BATCH_BYTES / 16 } else { MAX_BATCH_BYTES }
+    }
+
+    /// The bytes of a partition in a response, unless its first batch is larger.
+    pub(super) fn max_partition_bytes(&self) -> i32 {
+        if self.is_within_broker() { PARTITION_BYTES / 16 } else { PARTITION_BYTES }
+    }
+
     /// Reads the next records of partitions that `leader` leads, and advances their positions. Waits for up to `wait`
     /// if there are none. `committed` leaves out the records of open and aborted transactions.
     pub async fn fetch(
@@ -93,18 +112,54 @@ impl ClusterClient {
         place: &PartitionPlace,
         offset: i64,
     ) -> Result<Vec<RawBatch>, ClientError> {
-        let positions = BTreeMap::from([(place.clone(), offset)]);
-        let response = self.send_fetch(leader, &positions, Duration::ZERO, false).await?;
-        let subject = format!("partition {}-{}", place.0, place.1);
-        let mut read = vec![];
-        for partition in response.responses.into_iter().flat_map(|topic| topic.partitions) {
-            ClientError::check(&subject, partition.error_code, None)?;
-            for batch in whole_batches(&partition.records.unwrap_or_default()) {
-                let batch = batch.and_then(|batch| batch.check_crc().map(|()| batch));
-                read.push(batch.map_err(|error| malformed_fetch(&subject, error.to_string()))?);
-            }
+        Ok(self.fetch_partition(leader, place, offset, false).await?.0)
+    }
+
+    /// Like [`Self::fetch_batches`] for an offset below the high watermark, with the outcome of each transaction.
+    pub async fn fetch_marked(
+        &mut self,
+        leader: i32,
+        place: &PartitionPlace,
+        offset: i64,
+    ) -> Result<Vec<(RawBatch, Option<BatchTransaction>)>, ClientError> {
+        let (mut batches, mut response) = self.fetch_partition(leader, place, offset, true).await?;
+        let mut aborted = AbortedTransactions::new(response.aborted_transactions.as_deref());
+        let mut otherwise = BatchTransaction::Committed;
+        if batches.is_empty() {
+            (batches, response) = self.fetch_partition(leader, place, offset, false).await?;
+            otherwise = BatchTransaction::Unstable;
         }
-        Ok(read)
+        if batches.is_empty() && response.high_watermark <= offset {
+            let subject = format!("offset {offset} of {}-{}", place.0, place.1);
+            ClientError::check(&subject, ErrorCode::OffsetOutOfRange.code(), None)?;
+        }
+        let mark = |batch: RawBatch| {
+            let state = if aborted.contain(&batch.header) { BatchTransaction::Aborted } else { otherwise };
+            let state = batch.header.attributes.is_transactional().then_some(state);
+            (batch, state)
+        };
+        Ok(batches.into_iter().map(mark).collect())
+    }
+
+    async fn fetch_partition(
+        &mut self,
+        leader: i32,
+        place: &PartitionPlace,
+        offset: i64,
+        committed: bool,
+    ) -> Result<(Vec<RawBatch>, PartitionData), ClientError> {
+        let positions = BTreeMap::from([(place.clone(), offset)]);
+        let response = self.send_fetch(leader, &positions, Duration::ZERO, committed).await?;
+        let subject = format!("partition {}-{}", place.0, place.1);
+        let mut partition =
+            response.responses.into_iter().flat_map(|topic| topic.partitions).next().unwrap_or_default();
+        ClientError::check(&subject, partition.error_code, None)?;
+        let mut read = vec![];
+        for batch in whole_batches(&partition.records.take().unwrap_or_default()) {
+            let batch = batch.and_then(|batch| batch.check_crc().map(|()| batch));
+            read.push(batch.map_err(|error| malformed_fetch(&subject, error.to_string()))?);
+        }
+        Ok((read, partition))
     }
 
     async fn send_fetch(
@@ -133,20 +188,23 @@ impl ClusterClient {
             .with_max_bytes(FETCH_BYTES)
             .with_isolation_level(i8::from(committed))
             .with_topics(topics.into_iter().map(topic).collect());
-        for _ in 1..REPAIR_ATTEMPTS {
+        let mut attempts = 1;
+        loop {
             let response = self.call(Destination::Broker(leader), FETCH, &request).await?;
-            let is_refused = |code| code == ErrorCode::KafkaStorageError.code();
-            if !response
-                .responses
-                .iter()
-                .flat_map(|topic| &topic.partitions)
-                .any(|read| is_refused(read.error_code))
+            let partitions = || response.responses.iter().flat_map(|topic| &topic.partitions);
+            let is_empty = partitions().all(|read| read.records.as_ref().is_none_or(Bytes::is_empty));
+            // A throttled response is empty (KIP-219). The console limits the time of the whole request.
+            if response.throttle_time_ms > 0 && is_empty && self.is_within_broker() {
+                sleep(Duration::from_millis(response.throttle_time_ms as u64)).await;
+            } else if attempts < REPAIR_ATTEMPTS
+                && partitions().any(|read| read.error_code == ErrorCode::KafkaStorageError.code())
             {
+                attempts += 1;
+                sleep(ATTEMPT_INTERVAL).await;
+            } else {
                 return Ok(response);
             }
-            sleep(ATTEMPT_INTERVAL).await;
         }
-        self.call(Destination::Broker(leader), FETCH, &request).await
     }
 
     /// A new producer id for idempotent batches.

@@ -2,6 +2,7 @@
 
 use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
+use bytes::Bytes;
 use kafka_protocol::messages::DescribeClusterRequest;
 use transport::wire::tagged;
 
@@ -35,9 +36,15 @@ impl ClusterClient {
         let lines = response.unknown_tagged_fields.get(&tagged::CLIENTS);
         Ok(lines.map(|lines| String::from_utf8_lossy(lines).lines().filter_map(BusyClient::parse).collect()))
     }
-}
 
-impl ClusterClient {
+    /// See [`tagged::ACTIVITY`]. `None` if the broker does not know that field.
+    pub async fn activity(&mut self, broker: i32, query: Bytes) -> Result<Option<Bytes>, ClientError> {
+        let request = DescribeClusterRequest::default().with_unknown_tagged_field(tagged::ACTIVITY, query);
+        let mut response = self.call(Destination::Broker(broker), i16::MAX, &request).await?;
+        ClientError::check("the report", response.error_code, response.error_message.as_deref())?;
+        Ok(response.unknown_tagged_fields.remove(&tagged::ACTIVITY))
+    }
+
     /// A report of a broker by its name. `None` if it does not have it, such as Kafka's.
     pub async fn report(&mut self, broker: i32, name: &'static str) -> Result<Option<String>, ClientError> {
         let request =

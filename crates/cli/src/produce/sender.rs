@@ -8,6 +8,7 @@ use crate::error::CommandError;
 use crate::interruption::Interruption;
 use crate::output::warn;
 use crate::record_lines::{InputRecord, LineFormat};
+use crate::screen::Screen;
 use crate::topic_identity::TopicIdentity;
 use crate::topic_limits::{RecordExtent, TopicLimits, set_command};
 use crate::waiting::{ScheduleRole, schedule_role};
@@ -43,6 +44,8 @@ pub struct LineProducer<'a> {
     imported: BTreeMap<usize, u64>,
     import_warning: ImportWarning,
     written: WrittenLines,
+    /// The first and the last written offset, by partition.
+    offsets: BTreeMap<i32, (i64, i64)>,
 }
 
 pub struct SendOptions {
@@ -117,6 +120,7 @@ impl<'a> LineProducer<'a> {
             imported: BTreeMap::new(),
             import_warning: ImportWarning::None,
             written: WrittenLines::default(),
+            offsets: BTreeMap::new(),
         })
     }
 
@@ -168,6 +172,15 @@ impl<'a> LineProducer<'a> {
         self.written.records += gap + self.written.ahead;
         self.written.last_line = records[..gap].last().map_or(self.written.last_line, |(line, _)| *line);
         outcome
+    }
+
+    /// Tells the user of a page where the records are.
+    pub fn report_offsets(&self, screen: &mut Screen) {
+        let Screen::Page(page) = screen else { return };
+        page.lines.extend(self.offsets.iter().map(|(partition, (first, last))| match last - first {
+            0 => format!("Produced to partition {partition} at offset {first}."),
+            _ => format!("Produced to partition {partition} at offsets {first} to {last}."),
+        }));
     }
 
     /// Refuses exported records that the topic would delete or reject because of their age or volume.
@@ -282,7 +295,14 @@ impl<'a> LineProducer<'a> {
                 self.written.is_in_doubt = true;
                 break;
             };
-            let Err(error) = outcome else { return Ok(()) };
+            let error = match outcome {
+                Ok(first) => {
+                    self.offsets.entry(place.1).or_insert((first, first)).1 =
+                        first + records.len() as i64 - 1;
+                    return Ok(());
+                }
+                Err(error) => error,
+            };
             match error.code() {
                 // The broker has appended nothing, so a retry cannot duplicate records.
                 Some(ErrorCode::NotEnoughReplicas) if begun.elapsed() < self.options.wait => {

@@ -52,11 +52,11 @@ pub use priorities::TopicPriorities;
 pub use read::QuorumVoter;
 pub use security::{Secret, SecurityConfig};
 pub use settings::{
-    ClassicGroupSettings, CleanerSettings, CompactionConfig, CompressionConfig, ConsoleAccess,
+    AddressRanges, ClassicGroupSettings, CleanerSettings, CompactionConfig, CompressionConfig, ConsoleAccess,
     ConsumerGroupSettings, GroupDeadLetters, GroupMigration, LogMaintenanceSettings, MonitoringSettings,
-    OffsetSettings, ReplicaSelector, ReplicationSettings, SchemaRegistrySettings, ShareGroupDefaults,
-    ShareGroupSettings, ShareStateSettings, StreamsGroupDefaults, StreamsGroupSettings, Temporality,
-    TopicConfig,
+    OffsetSettings, RemoteConsoleSettings, ReplicaSelector, ReplicationSettings, SchemaRegistrySettings,
+    ShareGroupDefaults, ShareGroupSettings, ShareStateSettings, StreamsGroupDefaults, StreamsGroupSettings,
+    Temporality, TopicConfig,
 };
 pub use share_filter::ShareFilter;
 pub use topic::{

@@ -14,6 +14,8 @@ pub enum TopicCount {
     BytesIn,
     /// Bytes sent to consumers.
     BytesOut,
+    /// The offsets that those bytes span.
+    RecordsOut,
     /// Bytes received from leaders.
     ReplicationBytesIn,
     /// Bytes sent to followers.

@@ -45,6 +45,14 @@ impl GroupMachine {
         self.groups.iter().map(|(name, entry)| self.summary(name, &entry.group)).collect()
     }
 
+    pub fn subscribers(&self, topic: &str) -> Vec<String> {
+        let active = self.groups.iter().filter(|(_, entry)| !entry.group.is_empty());
+        active
+            .filter(|(_, entry)| entry.group.is_subscribed_to(topic))
+            .map(|(name, _)| name.to_string())
+            .collect()
+    }
+
     fn summary(&self, name: &str, group: &AnyGroup) -> GroupSummary {
         let topics = self.offsets.of(name).into_iter().flatten();
         let offsets = topics.flat_map(|(topic, partitions)| {

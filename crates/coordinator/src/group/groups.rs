@@ -12,6 +12,7 @@ use common::seam::Clock;
 use common::types::{ErrorCode, LeaderEpoch, Now, Uuid};
 use metadata::MetadataImage;
 use replication::partition::replica::TransactionMarker;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
@@ -176,6 +177,17 @@ impl GroupCoordinator {
     /// loading.
     pub async fn summaries(&self) -> Result<Vec<GroupSummary>, ErrorCode> {
         Ok(self.shards.query_all(|machine, _| machine.summaries()).await?.concat())
+    }
+
+    /// The groups of this broker whose members subscribe to `topic`.
+    pub async fn subscribers(&self, topic: &str) -> Result<BTreeSet<String>, ErrorCode> {
+        Ok(self
+            .shards
+            .query_all(|machine, _| machine.subscribers(topic))
+            .await?
+            .into_iter()
+            .flatten()
+            .collect())
     }
 
     /// See [`GroupMachine::await_share_work`].

@@ -1,5 +1,6 @@
 //! The log of a partition, as share groups use it.
 
+use crate::partition::AcquiredRange;
 use common::config::AutoOffsetReset;
 use common::metrics::TopicCount;
 use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Wall};
@@ -32,8 +33,8 @@ pub trait ShareLog: Send + Sync + 'static {
     /// `drave.record.ttl.enable`: records can have a time to live of their own.
     fn has_record_ttl(&self) -> bool;
 
-    /// Counts the bytes that a member receives.
-    fn count_sent(&self, bytes: usize);
+    /// Counts the bytes and records that a member receives.
+    fn count_sent(&self, bytes: usize, acquired: &[AcquiredRange]);
 }
 
 impl ShareLog for Replica {
@@ -76,7 +77,9 @@ impl ShareLog for Replica {
         Replica::has_record_ttl(self)
     }
 
-    fn count_sent(&self, bytes: usize) {
+    fn count_sent(&self, bytes: usize, acquired: &[AcquiredRange]) {
+        self.counters()
+            .add(TopicCount::RecordsOut, acquired.iter().map(|range| range.offsets.count() as u64).sum());
         self.counters().add(TopicCount::BytesOut, bytes as u64);
     }
 }

@@ -32,7 +32,7 @@ mod withheld;
 pub use dead_letters::{DeadLetterTopics, GivenUpRecords};
 pub use fetch::{FetchResult, ShareFetch};
 pub use led_partition::{
-    DeliveredBatches, DeliveredRecords, FetchRoom, LedPartition, ShareProblem, WriteOutcome,
+    DeliveredBatches, DeliveredRecords, FailureCounts, FetchRoom, LedPartition, ShareProblem, WriteOutcome,
 };
 pub use log::ShareLog;
 pub use session::{FINAL_EPOCH, FetchTurn, INITIAL_EPOCH, MAX_PARTITIONS, ShareSession};

@@ -2,7 +2,7 @@
 
 use super::dead_letters::DeadLetterTopics;
 use super::fetch::ShareFetch;
-use super::led_partition::{LedPartition, ShareProblem};
+use super::led_partition::{FailureCounts, LedPartition, ShareProblem};
 use super::log::ShareLog;
 use super::session::{FINAL_EPOCH, INITIAL_EPOCH, SESSION_BYTES, ShareSession};
 use super::store::ShareStateStore;
@@ -41,6 +41,8 @@ struct LedGroups {
     by_name: HashMap<String, LedGroup>,
     /// The number of sessions in all groups.
     sessions: usize,
+    /// Of the partitions that were unloaded since the last [`ShareLeader::take_failures`].
+    failures: Vec<(SharePartitionKey, FailureCounts)>,
 }
 
 /// A group with a session or a share partition on this broker.
@@ -247,6 +249,15 @@ impl ShareLeader {
         led.filter_map(|led| Some((led.key().clone(), led.figures()?))).collect()
     }
 
+    /// The failures since the last call. A partition can occur several times.
+    pub fn take_failures(&self) -> Vec<(SharePartitionKey, FailureCounts)> {
+        let mut groups = self.groups.lock();
+        let mut failures = std::mem::take(&mut groups.failures);
+        let led = groups.by_name.values().flat_map(|group| group.partitions.values());
+        failures.extend(led.filter_map(|led| failures_of(led)));
+        failures
+    }
+
     /// The reasons for which groups receive no records, or few.
     pub fn problems(&self) -> Vec<(SharePartitionKey, ShareProblem)> {
         let groups = self.groups.lock();
@@ -315,6 +326,11 @@ impl ShareLeader {
     }
 }
 
+fn failures_of(led: &LedPartition) -> Option<(SharePartitionKey, FailureCounts)> {
+    let counts = led.take_failures();
+    (counts != [0; 2]).then(|| (led.key().clone(), counts))
+}
+
 impl LedGroups {
     fn session(&self, group: &str, member: &str) -> Option<Arc<ShareSession>> {
         self.by_name.get(group)?.sessions.get(member).cloned()
@@ -331,6 +347,7 @@ impl LedGroups {
     }
 
     fn remove_partition(&mut self, led: &Arc<LedPartition>) {
+        self.failures.extend(failures_of(led));
         let Some(group) = self.by_name.get_mut(led.group()) else { return };
         // Another one may have taken its place.
         if group.partitions.get(&led.partition()).is_some_and(|known| Arc::ptr_eq(known, led)) {

@@ -143,6 +143,11 @@ enum Step {
 }
 
 impl SaslServer {
+    /// Whether a PLAIN user has the same password for both servers, or is unknown to both.
+    pub fn has_same_password(&self, other: &SaslServer, user: &str) -> bool {
+        self.users.password_digest(user) == other.users.password_digest(user)
+    }
+
     /// `keys` are those of the issuer of tokens.
     pub fn new(settings: &ListenerSecurity, keys: Arc<TokenKeys>) -> SaslServer {
         let all = settings.mechanisms.iter();

@@ -11,6 +11,10 @@ use std::collections::BTreeMap;
 pub(super) struct PlainUsers(BTreeMap<String, Digest>);
 
 impl PlainUsers {
+    pub fn password_digest(&self, user: &str) -> Option<&[u8]> {
+        self.0.get(user).map(Digest::as_ref)
+    }
+
     pub fn new(users: &BTreeMap<String, Secret>) -> PlainUsers {
         let hashed = |(name, password): (&String, &Secret)| (name.clone(), hash(password.expose()));
         PlainUsers(users.iter().map(hashed).collect())

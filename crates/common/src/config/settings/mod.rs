@@ -10,6 +10,7 @@
 //! `keys` has the keys that are read in another way, or have no effect.
 
 mod connections;
+mod console;
 mod controllers;
 mod groups;
 mod logs;
@@ -22,6 +23,7 @@ mod topics;
 mod transactions;
 
 pub use connections::{FetchSettings, ReplicaSelector, SocketSettings};
+pub use console::{AddressRanges, RemoteConsoleSettings};
 pub use controllers::ControllerSettings;
 pub use groups::{ClassicGroupSettings, ConsumerGroupSettings, GroupMigration, OffsetSettings};
 pub use logs::{CleanerSettings, LogMaintenanceSettings, ScrubSettings};
@@ -60,6 +62,7 @@ pub(super) const BROKER_KEYS: &[&[Key]] = &[
     TransactionSettings::KEYS,
     ShareStateSettings::KEYS,
     MonitoringSettings::KEYS,
+    RemoteConsoleSettings::KEYS,
     SchemaRegistrySettings::KEYS,
     TelemetrySettings::KEYS,
 ];

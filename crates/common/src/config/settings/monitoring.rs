@@ -1,6 +1,6 @@
 //! Settings of metrics, health checks and the console.
 
-use super::{SchemaRegistrySettings, SettingType, settings};
+use super::{RemoteConsoleSettings, SchemaRegistrySettings, SettingType, settings};
 use crate::config::key::{Key, int, list, text};
 use crate::config::read::{ConfigReader, dialable, invalid};
 use crate::config::{HostPort, HttpAddress, InvalidSetting};
@@ -20,6 +20,7 @@ settings! {
         ready_message: Option<String> = text("drave.ready.message"),
     }
     with {
+        remote_console: RemoteConsoleSettings,
         schema_registry: SchemaRegistrySettings,
     }
 }

@@ -71,6 +71,8 @@ pub struct ReadRecords {
     /// Producer id and first offset of each aborted transaction. `None` unless read committed.
     pub aborted: Option<Vec<(i64, Offset)>>,
     pub slices: Vec<FileSlice>,
+    /// The number of offsets by which a consumer advances.
+    pub consumed: u64,
     /// The reason why the read ended.
     pub stop: ReadEnd,
     /// The offsets under which the records were read.
@@ -94,6 +96,7 @@ impl ReadRecords {
             diverging_epoch,
             aborted: None,
             slices: vec![],
+            consumed: 0,
             stop: ReadEnd::Range,
             seen: *offsets,
         }
@@ -140,6 +143,7 @@ impl Replica {
         };
         let batches = batches.map_err(|error| self.read_error(&error))?;
         found.stop = batches.stop;
+        found.consumed = (batches.end_offset - from).max(0) as u64;
         found.slices.extend(batches.slice);
         Ok(found)
     }

@@ -60,7 +60,7 @@ impl LedPartition {
         if acquired.is_empty() {
             return Ok(FetchOutcome::Nothing);
         }
-        self.log.count_sent(bytes.len());
+        self.log.count_sent(bytes.len(), &acquired);
         Ok(FetchOutcome::Records(DeliveredRecords {
             batches: DeliveredBatches::Copies(bytes.into()),
             acquired,

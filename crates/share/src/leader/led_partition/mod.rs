@@ -41,6 +41,9 @@ const NO_END: Offset = -1;
 pub type WriteOutcome = oneshot::Receiver<Result<Option<RedriveReply>, ErrorCode>>;
 type OutcomeSender = oneshot::Sender<Result<Option<RedriveReply>, ErrorCode>>;
 
+/// The numbers of redelivered and of dead-lettered records.
+pub type FailureCounts = [u64; 2];
+
 /// A reason for which a group receives no records of a partition, or few.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShareProblem {
@@ -88,6 +91,9 @@ struct Inner {
     read_failure: Option<String>,
     /// Redriven records whose dead letters were deleted before their delivery.
     lost_copies: u64,
+    /// The failures of unloaded states, and the part of all failures that has been taken.
+    unloaded_failures: FailureCounts,
+    taken_failures: FailureCounts,
     /// The stuck members that the log has named.
     logged_members: Vec<String>,
     /// The attempts to write dead letters that have failed since the last success.
@@ -133,6 +139,8 @@ impl LedPartition {
                 write_failure: None,
                 read_failure: None,
                 lost_copies: 0,
+                unloaded_failures: [0; 2],
+                taken_failures: [0; 2],
                 logged_members: vec![],
                 dead_letter_failures: 0,
                 next_look: Mono::MIN,
@@ -159,6 +167,14 @@ impl LedPartition {
     /// `None` until the state is loaded, and after the end.
     pub fn figures(&self) -> Option<ShareFigures> {
         self.inner.lock().state.as_ref().map(SharePartition::figures)
+    }
+
+    /// The failures since the last call.
+    pub fn take_failures(&self) -> FailureCounts {
+        let mut inner = self.inner.lock();
+        let all = inner.failures();
+        let taken = std::mem::replace(&mut inner.taken_failures, all);
+        [0, 1].map(|kind| all[kind].saturating_sub(taken[kind]))
     }
 
     pub fn problems(&self) -> Vec<ShareProblem> {
@@ -288,7 +304,7 @@ impl LedPartition {
             return;
         }
         inner.ended = Some(code);
-        inner.state = None;
+        inner.unload();
         inner.fail_acknowledgements(code);
         inner.redrives.drain(..).for_each(|(_, outcome)| _ = outcome.send(Err(code)));
         inner.waiting.wake_all();
@@ -313,6 +329,17 @@ impl LedPartition {
 }
 
 impl Inner {
+    fn failures(&self) -> FailureCounts {
+        let figures = self.state.as_ref().map(SharePartition::figures);
+        let loaded = figures.map_or([0; 2], |figures| [figures.redelivered, figures.dead_letters]);
+        [0, 1].map(|kind| self.unloaded_failures[kind] + loaded[kind])
+    }
+
+    fn unload(&mut self) {
+        self.unloaded_failures = self.failures();
+        self.state = None;
+    }
+
     /// The available records up to the readable end of the log.
     fn next_read(&mut self, offsets: &PartitionOffsets, now: Mono) -> Option<OffsetRange> {
         let end = offsets.readable_end(self.isolation());
@@ -333,7 +360,7 @@ impl Inner {
     /// The start offset was set, or the group was deleted: nobody holds locks any more, and the task loads the state
     /// again.
     fn drop_outdated_state(&mut self) {
-        self.state = None;
+        self.unload();
         self.fail_acknowledgements(ErrorCode::InvalidRecordState);
     }
 }

@@ -169,7 +169,7 @@ impl Reading<'_> {
             return Ok(FetchOutcome::Nothing);
         };
         let batches = part_with(slice, &batches, first.offsets.first, last.offsets.last);
-        self.partition.log.count_sent(batches.len);
+        self.partition.log.count_sent(batches.len, &acquired);
         Ok(FetchOutcome::Records(DeliveredRecords { batches: DeliveredBatches::Log(batches), acquired }))
     }
 

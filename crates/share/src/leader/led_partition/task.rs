@@ -143,7 +143,7 @@ impl LedPartition {
             // A redrive may have changed nothing.
             inner.acknowledged.drain(..).for_each(|(_, reply, outcome)| _ = outcome.send(Ok(reply)));
             if inner.sessions == 0 && !state.has_work() && inner.redrives.is_empty() {
-                inner.state = None;
+                inner.unload();
                 inner.ended = Some(ErrorCode::ShareSessionNotFound);
                 return Err(WriteEnd::Ended);
             }

@@ -147,7 +147,7 @@ impl ShareLog for MemoryLog {
         false
     }
 
-    fn count_sent(&self, _: usize) {}
+    fn count_sent(&self, _: usize, _: &[crate::partition::AcquiredRange]) {}
 }
 
 /// Writes succeed at once, except while they are held.

@@ -1,20 +1,34 @@
 //! Records as the console shows them, from the batches of a log.
 
-use super::error::ConsoleError;
-use super::schemas::SchemaCache;
-use cli::RecordFilter;
+use crate::console::error::ConsoleError;
+use crate::console::schemas::SchemaCache;
+use cli::{BatchTransaction, RecordFilter};
+use common::timing::{is_cancellation, stored_due};
 use common::types::Offset;
 use serde::Serialize;
-use std::ops::Range;
+use std::cell::Cell;
+use std::collections::VecDeque;
+use std::ops::{Range, RangeInclusive};
 use storage::batch::{RawBatch, Record, RecordError, records};
 
 /// Decompressed bytes of a batch.
 pub const MAX_BATCH_BYTES: usize = 16 << 20;
-/// Bytes of a record in a response, and the number of its headers.
-const MAX_RECORD_BYTES: usize = 64 << 10;
-const MAX_HEADERS: usize = 100;
 
-#[derive(Serialize)]
+/// The part of a record that a response contains.
+#[derive(Clone, Copy)]
+pub struct RowLimits {
+    /// For the key, for the value, and for all headers together.
+    bytes: usize,
+    headers: usize,
+}
+
+impl RowLimits {
+    pub const LIST: RowLimits = RowLimits { bytes: 64 << 10, headers: 100 };
+    pub const WHOLE: RowLimits = RowLimits { bytes: MAX_BATCH_BYTES, headers: 50_000 };
+}
+
+#[derive(Default, Serialize)]
+#[serde(rename_all = "camelCase")]
 pub struct RecordRow {
     pub partition: i32,
     #[serde(serialize_with = "as_text")]
@@ -25,6 +39,13 @@ pub struct RecordRow {
     key: Option<Content>,
     value: Option<Content>,
     headers: Vec<HeaderRow>,
+    header_count: usize,
+    /// Of the key, the value and the headers, uncompressed.
+    bytes: usize,
+    compression: &'static str,
+    transaction: Option<BatchTransaction>,
+    /// The due time, if the topic is a schedule.
+    due: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -41,6 +62,9 @@ struct Content {
     hex: Option<String>,
     /// An Avro value as JSON.
     avro: Option<String>,
+    /// The reason why content with a schema id has no `avro`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    undecoded: Option<String>,
     /// The length of the whole content.
     bytes: usize,
 }
@@ -58,41 +82,83 @@ pub enum ReadOrder {
 /// Selects the records of a partition that a page shows.
 pub struct RowReader<'a> {
     pub partition: i32,
-    pub filter: &'a RecordFilter,
+    pub filter: RecordFilter,
+    pub timestamps: RangeInclusive<i64>,
     pub schemas: &'a SchemaCache,
     pub order: ReadOrder,
+    pub limits: RowLimits,
+    /// The number of keys and values that the filter saw as bytes, although they have a schema id.
+    pub undecoded: Cell<u64>,
 }
 
 impl RowReader<'_> {
-    /// Adds the matching records of a batch in a range of offsets, until there are `count` rows.
-    pub fn read_into(
+    /// Selects all records.
+    pub fn new(schemas: &SchemaCache) -> RowReader<'_> {
+        RowReader {
+            partition: 0,
+            filter: RecordFilter::default(),
+            timestamps: i64::MIN..=i64::MAX,
+            schemas,
+            order: ReadOrder::OldestFirst,
+            limits: RowLimits::LIST,
+            undecoded: Cell::new(0),
+        }
+    }
+
+    pub async fn learn_schemas(&self, batch: &RawBatch, range: &Range<Offset>) {
+        if self.schemas.has_registry()
+            && !batch.header.attributes.is_control()
+            && let Ok(all) = records(batch, MAX_BATCH_BYTES)
+        {
+            let wanted = all.iter().flatten().filter(|record| range.contains(&record.offset));
+            self.schemas.learn(wanted.flat_map(|record| [record.key, record.value]).flatten()).await;
+        }
+    }
+
+    /// The first `count` matching records of a batch in a range of offsets.
+    pub fn read(
         &self,
-        rows: &mut Vec<RecordRow>,
         batch: &RawBatch,
+        transaction: Option<BatchTransaction>,
         range: &Range<Offset>,
         count: usize,
-    ) -> Result<(), ConsoleError> {
-        if rows.len() >= count || batch.header.attributes.is_control() {
-            return Ok(());
+    ) -> Result<Vec<RecordRow>, ConsoleError> {
+        if batch.header.attributes.is_control() {
+            return Ok(vec![]);
         }
         let unreadable = |error: RecordError| ConsoleError::Unreadable(error.to_string());
         let all = records(batch, MAX_BATCH_BYTES).map_err(unreadable)?;
-        let mut found = vec![];
+        let mut found = VecDeque::new();
         for record in &all {
             let record = record.map_err(unreadable)?;
-            if range.contains(&record.offset) && self.matches(&record) {
-                found.push(record);
+            if range.contains(&record.offset)
+                && self.timestamps.contains(&record.timestamp)
+                && self.matches(&record)
+            {
+                match self.order {
+                    ReadOrder::NewestFirst => found.push_front(record),
+                    ReadOrder::OldestFirst => found.push_back(record),
+                }
+                found.truncate(count);
             }
         }
-        if self.order == ReadOrder::NewestFirst {
-            found.reverse();
-        }
-        rows.extend(found.iter().take(count - rows.len()).map(|record| self.row(record)));
-        Ok(())
+        let compression = batch.header.attributes.codec().unwrap_or_default().name();
+        Ok(found.iter().map(|record| RecordRow { compression, transaction, ..self.row(record) }).collect())
     }
 
     fn matches(&self, record: &Record<'_>) -> bool {
-        let avro = |content: Option<&[u8]>| self.schemas.decode(content?);
+        if self.filter.is_empty() {
+            return true;
+        }
+        let avro = |content: Option<&[u8]>| {
+            let json = self
+                .schemas
+                .decode(content?)?
+                .inspect_err(|_| self.undecoded.update(|count| count + 1))
+                .ok()?;
+            // Users type a string without its quotes.
+            Some(serde_json::from_str::<String>(&json).unwrap_or(json))
+        };
         let (key, value) = (avro(record.key), avro(record.value));
         let key = key.as_deref().map(str::as_bytes).or(record.key);
         let value = value.as_deref().map(str::as_bytes).or(record.value);
@@ -100,21 +166,35 @@ impl RowReader<'_> {
     }
 
     fn row(&self, record: &Record<'_>) -> RecordRow {
-        let mut left = MAX_RECORD_BYTES;
+        let mut left = self.limits.bytes;
         let mut content = |bytes: &[u8]| Content::new(bytes, &mut left);
-        let avro = |bytes: &[u8]| self.schemas.decode(bytes).filter(|text| text.len() <= MAX_RECORD_BYTES);
-        let key = record.key.map(|key| Content { avro: avro(key), ..content(key) });
-        let value = record.value.map(|value| Content { avro: avro(value), ..content(value) });
-        let headers = record.headers.take(MAX_HEADERS);
+        let headers = record.headers.take(self.limits.headers);
         let headers =
             headers.map(|(name, value)| HeaderRow { name: content(name), value: value.map(&mut content) });
+        let parts =
+            record.headers.flat_map(|(name, value)| [Some(name), value]).chain([record.key, record.value]);
+        let due = stored_due(record.timestamp, record.headers).unwrap_or(record.timestamp);
         RecordRow {
             partition: self.partition,
             offset: record.offset,
             timestamp: record.timestamp,
-            key,
-            value,
+            key: record.key.map(|key| self.decoded(key)),
+            value: record.value.map(|value| self.decoded(value)),
             headers: headers.collect(),
+            header_count: record.headers.count(),
+            bytes: parts.flatten().map(<[u8]>::len).sum(),
+            due: (!is_cancellation(record.key, record.value, record.headers)).then(|| due.to_string()),
+            ..RecordRow::default()
+        }
+    }
+
+    fn decoded(&self, bytes: &[u8]) -> Content {
+        let content = Content::new(bytes, &mut { self.limits.bytes });
+        match self.schemas.decode(bytes) {
+            Some(Ok(text)) if text.len() <= self.limits.bytes => Content { avro: Some(text), ..content },
+            Some(Ok(_)) => Content { undecoded: Some("it is too large for the list".into()), ..content },
+            Some(Err(why)) => Content { undecoded: Some(why), ..content },
+            None => content,
         }
     }
 }
@@ -125,7 +205,7 @@ impl Content {
         let text = str::from_utf8(bytes).ok().map(|text| text[..text.floor_char_boundary(*left)].to_owned());
         let hex = text.is_none().then(|| hex(&bytes[..bytes.len().min(*left)]));
         *left = left.saturating_sub(bytes.len());
-        Content { text, hex, avro: None, bytes: bytes.len() }
+        Content { text, hex, avro: None, undecoded: None, bytes: bytes.len() }
     }
 }
 
@@ -136,9 +216,8 @@ fn hex(bytes: &[u8]) -> String {
 
 #[cfg(test)]
 impl RecordRow {
-    /// An empty record whose time is its offset.
-    pub fn at(partition: i32, offset: Offset) -> RecordRow {
-        RecordRow { partition, offset, timestamp: offset, key: None, value: None, headers: vec![] }
+    pub fn at(partition: i32, offset: Offset, timestamp: i64) -> RecordRow {
+        RecordRow { partition, offset, timestamp, ..RecordRow::default() }
     }
 }
 
@@ -163,10 +242,9 @@ mod tests {
     fn read(order: ReadOrder, range: Range<Offset>, options: &[&str], count: usize) -> Vec<RecordRow> {
         let options: Vec<String> = options.iter().map(|option| (*option).to_owned()).collect();
         let filter = RecordFilter::parse(&options).unwrap();
-        let reader = RowReader { partition: 0, filter: &filter, schemas: &SchemaCache::default(), order };
-        let mut rows = vec![];
-        reader.read_into(&mut rows, &batch(&[5, 6, 7, 8]), &range, count).unwrap();
-        rows
+        let schemas = SchemaCache::default();
+        let reader = RowReader { filter, order, ..RowReader::new(&schemas) };
+        reader.read(&batch(&[5, 6, 7, 8]), None, &range, count).unwrap()
     }
 
     #[test]

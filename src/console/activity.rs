@@ -1,0 +1,151 @@
+//! The lists of topics and groups, and the charts: the merged reports of all brokers.
+
+use super::error::ConsoleError;
+use super::topics::{TopicRow, kinds};
+use super::user_connection::UserConnection;
+use crate::api::authorizer::Resource;
+use crate::api::{Context, is_internal};
+use crate::services::activity::report::{
+    ActivityPart, ActivityQuery, ActivityReport, DeliveryCounts, GroupActivity, HistoryPoint, TopicActivity,
+};
+use crate::services::configs::effective;
+use cli::ConsoleClient;
+use common::config::{Overrides, TopicConfig, schedule_target};
+use common::types::BrokerId;
+use futures_util::future::join_all;
+use hyper::body::Bytes;
+use metadata::change::Operation;
+use metadata::controller::OFFSETS_TOPIC;
+use metadata::image::{ConfigResource, TopicImage};
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+const EARLIER_RELEASE: &str = "it runs an earlier release";
+
+#[derive(Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ActivityPage {
+    topics: Vec<ActiveTopic>,
+    groups: Vec<ActiveGroup>,
+    history: BTreeMap<i64, HistoryPoint>,
+    /// The first minute of each node. A restart clears its history.
+    history_starts: BTreeMap<i32, i64>,
+    /// Sentences that say what is missing.
+    omissions: Vec<String>,
+    /// A node runs a release without these reports, whose groups only `drave group list` finds.
+    is_upgrading: bool,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ActiveTopic {
+    id: String,
+    #[serde(flatten)]
+    row: TopicRow,
+    #[serde(flatten)]
+    activity: TopicActivity,
+    kinds: Vec<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    target: Option<String>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ActiveGroup {
+    name: String,
+    #[serde(flatten)]
+    activity: GroupActivity,
+    #[serde(flatten)]
+    deliveries: Option<DeliveryCounts>,
+    dead_letter_topic: Option<String>,
+}
+
+pub async fn read(cx: &Context, query: ActivityQuery) -> Result<ActivityPage, ConsoleError> {
+    let image = cx.image();
+    let encoded = Bytes::from(serde_json::to_vec(&query).map_err(|_| ConsoleError::Bug)?);
+    let reports = image.brokers.iter().map(async |broker| {
+        let report =
+            if broker.fenced { Err("it is fenced".into()) } else { ask(cx, broker.id, &encoded).await };
+        (broker.id, report)
+    });
+    let (mut page, mut all, mut last_minute) = (ActivityPage::default(), ActivityReport::default(), i64::MAX);
+    for (node, report) in join_all(reports).await {
+        let report = report.unwrap_or_else(|why| {
+            page.is_upgrading |= why == EARLIER_RELEASE;
+            page.omissions.push(format!("Data from node {node} is missing: {why}."));
+            ActivityReport::default()
+        });
+        if report.lacks_groups {
+            page.omissions.push(format!("The groups of node {node} are missing: it has not loaded them."));
+        }
+        page.history_starts.extend(report.history_start.map(|first| (node.0, first)));
+        last_minute = last_minute.min(report.history.keys().next_back().copied().unwrap_or(i64::MAX));
+        all.merge(report);
+    }
+    match query.part {
+        ActivityPart::Topics => page.topics = topics(cx, &query, all),
+        ActivityPart::Groups => {
+            let mut shards =
+                image.topics.by_name(OFFSETS_TOPIC).into_iter().flat_map(|topic| topic.partitions());
+            if shards.any(|shard| shard.leader.is_none()) {
+                page.omissions
+                    .push(format!("Groups may be missing: partitions of {OFFSETS_TOPIC} have no leader."));
+            }
+            page.groups = groups(cx, all);
+        }
+        // A minute that some brokers have not sampled yet would look like a drop.
+        ActivityPart::History => {
+            page.history.extend(all.history.into_iter().filter(|(at, _)| *at <= last_minute))
+        }
+    }
+    Ok(page)
+}
+
+/// The error is the reason for an omission.
+async fn ask(cx: &Context, node: BrokerId, query: &Bytes) -> Result<ActivityReport, String> {
+    let connection = Arc::new(UserConnection::new(cx.node.clone(), cx.peer.clone()));
+    let request = async { ConsoleClient::within(connection).await?.activity(node.0, query.clone()).await };
+    let response = timeout(RESPONSE_TIMEOUT, request).await;
+    let response = response.map_err(|_| "it is not responding, or a quota is throttling your requests")?;
+    let report = response.map_err(|error| error.to_string())?.ok_or(EARLIER_RELEASE)?;
+    serde_json::from_slice(&report).map_err(|error| error.to_string())
+}
+
+fn topics(cx: &Context, query: &ActivityQuery, mut all: ActivityReport) -> Vec<ActiveTopic> {
+    let (image, none) = (cx.image(), Overrides::new());
+    let compacts_by_default =
+        TopicConfig::resolve(&effective(&cx.node.config, &image), &none).cleanup.compact;
+    let row = |topic: &Arc<TopicImage>| {
+        let own = image.configs.of(&ConfigResource::topic(&topic.name)).map_or(&none, |own| own);
+        let target =
+            schedule_target(own).filter(|name| cx.may(&image, Operation::Describe, Resource::Topic(name)));
+        ActiveTopic {
+            id: topic.id.to_string(),
+            row: TopicRow::new(&image, topic),
+            activity: all.topics.remove(&topic.name).unwrap_or_default(),
+            kinds: if is_internal(&topic.name) { vec!["internal"] } else { kinds(own, compacts_by_default) },
+            target: target.map(str::to_owned),
+        }
+    };
+    let is_wanted = |name: &str| query.topics.as_ref().is_none_or(|wanted| wanted.contains(name));
+    cx.topics(&image, "", Operation::Describe).filter(|topic| is_wanted(&topic.name)).map(row).collect()
+}
+
+fn groups(cx: &Context, mut all: ActivityReport) -> Vec<ActiveGroup> {
+    let image = cx.image();
+    let row = |(name, activity): (String, GroupActivity)| {
+        let topic = image.configs.dead_letters(&name).map(|letters| letters.topic);
+        ActiveGroup {
+            deliveries: (activity.kind == "share").then(|| all.deliveries.remove(&name).unwrap_or_default()),
+            dead_letter_topic: topic
+                .filter(|name| cx.may(&image, Operation::Describe, Resource::Topic(name))),
+            name,
+            activity,
+        }
+    };
+    all.groups.into_iter().map(row).collect()
+}

@@ -1,0 +1,50 @@
+// Produces one record.
+
+import { command } from "./api.js";
+import { change, given, submitted } from "./changes.js";
+import { actions, button, checkbox, element, field, note } from "./dom.js";
+
+function headerRow() {
+  const row = actions(
+    field("Header name", "", { required: true }),
+    field("Header value", ""),
+    button("Remove", () => row.remove()),
+  );
+  return row;
+}
+
+export function recordEditor(view, { name, isSchedule }) {
+  const value = field("Value", "", { rows: 10 }, "textarea");
+  const onchange = ({ target }) => {
+    value.control.disabled = target.checked;
+  };
+  const tombstone = checkbox("Tombstone (null value)", { onchange });
+  const headers = element("div", { className: "fields" });
+  const plan = ({ key, partition }) => {
+    const pairs = [...headers.children].map((row) => row.querySelectorAll("input"));
+    const record = {
+      key: key || null,
+      value: tombstone.control.checked ? null : value.control.value,
+      headers: pairs.map(([name, value]) => ({ key: name.value, value: value.value })),
+    };
+    return change("Produce the record", command(["produce"], given({ input: "json", partition }), name), {
+      records: JSON.stringify(record),
+    });
+  };
+  const addHeader = () => headers.appendChild(headerRow()).querySelector("input").focus();
+  const form = submitted(
+    "fields editor",
+    plan,
+    actions(
+      field("Key", "key", { placeholder: "null" }),
+      field("Partition", "partition", { type: "number", min: 0, placeholder: "by key" }),
+    ),
+    value,
+    tombstone,
+    isSchedule &&
+      note("To delay delivery, add the header drave.delay.ms with a value such as 1h. A tombstone cancels a key."),
+    headers,
+    actions(button("Add a header", addHeader), element("button", { className: "primary" }, "Show the plan")),
+  );
+  view.append(form);
+}

@@ -1,0 +1,145 @@
+// The pages of one topic.
+
+import { activity, attempt, command, keepCurrent, permissions, run } from "./api.js";
+import { changeButton, changeForm, wordsOf } from "./changes.js";
+import { CHARTS, charts } from "./chart.js";
+import { actions, element, field, figures, link, note, pageHead, replace, section, tabs } from "./dom.js";
+import { recordEditor } from "./editor.js";
+import { byteRate, count, rate, size } from "./format.js";
+import { groupTable } from "./groups.js";
+import { problemList } from "./overview.js";
+import { dueIn, scheduleBadge } from "./queues.js";
+import { recordSearch } from "./search.js";
+import { settings } from "./settings.js";
+import { commandTable } from "./table.js";
+import { isInternal, kindBadges, measured, stateBadge } from "./topics.js";
+
+function summary(topic) {
+  const { rates, schedule, target } = topic;
+  const all = figures(
+    ["Partitions", count(topic.partitions), `replication factor ${topic.replicas}`],
+    ["Records", measured(count)(topic.records, topic), measured(size)(topic.bytes, topic)],
+    ["Produced", rate(rates.recordsIn), byteRate(rates.bytesIn)],
+    !schedule && ["Consumed", rate(rates.recordsOut), byteRate(rates.bytesOut)],
+    schedule && [
+      "Pending",
+      measured(count)(schedule.pending, topic),
+      schedule.nextDue !== null && `next due ${dueIn(schedule.nextDue)}`,
+    ],
+    schedule && ["Target", target ? link(target, "topics", target) : "–", scheduleBadge(schedule)],
+  );
+  all.classList.add("strip");
+  return all;
+}
+
+function reassignment(topic) {
+  const fields = [
+    field("Partition", "partition", { type: "number", min: 0, required: true }),
+    field("Replicas, preferred leader first", "nodes", { required: true, placeholder: "1, 2, 3" }),
+  ];
+  const build = ({ partition, nodes }) =>
+    command(["partition", "move"], [`--to=${wordsOf(nodes).join(",")}`], topic, partition);
+  return changeForm("Reassign a partition", fields, build);
+}
+
+async function partitions(view, topic, may) {
+  const fields = [field("New partition count", "partitions", { type: "number", min: 2, required: true })];
+  const grow = ({ partitions }) => command(["topic", "set"], [`--partitions=${partitions}`], topic);
+  const damage = element("div");
+  view.append(
+    damage,
+    actions(
+      may.topic("Alter") && changeForm("Add partitions", fields, grow),
+      may.cluster("Alter") && reassignment(topic),
+    ),
+    commandTable(command(["topic", "show"], [], topic), { without: ["topic"] }),
+  );
+  if (may.cluster("Describe")) {
+    await attempt(damage, async () => {
+      const { rows } = (await run(["status"])).tables[0];
+      replace(
+        damage,
+        problemList(rows.filter(([problem]) => problem.match(/damaged replica of (\S+)-\d+[ :]/)?.[1] === topic)),
+      );
+    });
+  }
+}
+
+/** The groups and schedules that need the topic or its records. */
+async function dependents(name) {
+  const [{ topics }, { groups }] = await Promise.all([activity("topics"), activity("groups")]);
+  const names = (rows) => rows.map((row) => row.name).join(", ");
+  const pending = topics.find((topic) => topic.name === name)?.schedule?.pending;
+  return Object.entries({
+    "these schedules deliver to the topic": names(topics.filter(({ target }) => target === name)),
+    "it is the dead-letter topic of these groups": names(groups.filter((group) => group.deadLetterTopic === name)),
+    "these groups have unread records in it": names(groups.filter(({ topics }) => topics[name]?.lag > 0)),
+    "pending deliveries that will be cancelled": pending,
+  }).map(([text, value]) => value && `${text}: ${value}`);
+}
+
+function deletion(view, name) {
+  const subject = async () => (await activity("topics", { topics: [name] })).topics[0]?.id;
+  const options = { isDangerous: true, name, subject, warnings: () => dependents(name) };
+  const done = () => link("", "topics").click();
+  view.append(
+    section(
+      "Empty the topic",
+      note(
+        "The topic and its settings remain. All records that exist when you confirm are deleted, and cannot be restored.",
+      ),
+      changeButton("Delete all records", command(["topic", "empty"], [], name), options),
+    ),
+    section(
+      "Remove the topic",
+      note("Producers and consumers can no longer use it."),
+      changeButton("Delete the topic", command(["topic", "delete"], [], name), { ...options, done }),
+    ),
+  );
+}
+
+export async function topic(view, name, chosen) {
+  const scope = { topics: [name] };
+  const [
+    may,
+    {
+      topics: [found],
+    },
+  ] = await Promise.all([permissions(scope), activity("topics", scope)]);
+  const missing = "This topic does not exist, or you may not describe it.";
+  if (found === undefined) {
+    return view.append(pageHead(name), element("p", { className: "empty" }, missing));
+  }
+  const [head, numbers] = [pageHead(name), element("div")];
+  const show = (topic) => {
+    replace(head.lastChild, ...kindBadges(topic), stateBadge(topic));
+    replace(numbers, summary(topic));
+  };
+  show(found);
+  view.append(head, element("div", {}, numbers));
+  keepCurrent(view.lastChild, async () => {
+    const { topics, omissions } = await activity("topics", scope);
+    topics.forEach(show);
+    head.lastChild.hidden = numbers.hidden = topics.length === 0;
+    return topics.length === 0 ? [missing] : omissions;
+  });
+  const source = {
+    name,
+    isSchedule: found.kinds.includes("schedule"),
+    mayWrite: may.topic("Write") && !isInternal(found),
+  };
+  const empty = "No group that you may describe reads this topic. Consumers without a group are not listed.";
+  return tabs(view, ["topics", name], chosen, [
+    may.topic("Read") && ["records", "Records", (part) => recordSearch(part, source)],
+    source.mayWrite && ["produce", "Produce", (part) => recordEditor(part, source)],
+    ["consumers", "Consumers", (part) => part.append(groupTable(scope, empty))],
+    ["traffic", "Traffic", (part) => part.append(charts([CHARTS.bytes, CHARTS.records, CHARTS.lag], () => scope))],
+    ["partitions", "Partitions", (part) => partitions(part, name, may)],
+    may.topic("DescribeConfigs") && [
+      "settings",
+      "Settings",
+      (part) => settings(part, "topic", name, may.topic("AlterConfigs")),
+    ],
+    may.topic("Delete") && !isInternal(found) && ["change", "Delete", (part) => deletion(part, name)],
+  ]);
+}

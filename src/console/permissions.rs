@@ -1,0 +1,43 @@
+//! The permissions of the user, so that pages offer only usable forms. The request handlers enforce them.
+
+use crate::api::Context;
+use crate::api::authorizer::Resource;
+use metadata::change::Operation;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PermissionQuery {
+    #[serde(default)]
+    topics: Vec<String>,
+    group: Option<String>,
+}
+
+/// The names of the permitted operations.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct UserPermissions {
+    cluster: Vec<String>,
+    topics: BTreeMap<String, Vec<String>>,
+    group: Vec<String>,
+    creates_topics: bool,
+    has_authorizer: bool,
+}
+
+pub fn read(cx: &Context, query: &PermissionQuery) -> UserPermissions {
+    let image = cx.image();
+    let on = |resource: Resource<'_>| -> Vec<String> {
+        let permitted =
+            resource.operations().iter().filter(|operation| cx.may(&image, **operation, resource));
+        permitted.map(|operation| format!("{operation:?}")).collect()
+    };
+    UserPermissions {
+        cluster: on(Resource::Cluster),
+        topics: query.topics.iter().map(|name| (name.clone(), on(Resource::Topic(name)))).collect(),
+        group: query.group.as_ref().map_or(vec![], |name| on(Resource::Group(name))),
+        creates_topics: cx.may(&image, Operation::Create, Resource::Cluster)
+            || cx.may_on_any_topic(Operation::Create),
+        has_authorizer: cx.node.config.security.authorizer.is_some(),
+    }
+}

@@ -1,0 +1,321 @@
+//! One broker's part of the console's lists and charts. Queries and reports travel as JSON, in which later releases
+//! may add fields.
+
+use super::{ActivityHistory, MINUTE_MS};
+use crate::services::Services;
+use coordinator::group::command::{ListGroups, ListedGroup};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ActivityPart {
+    Topics,
+    Groups,
+    History,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub struct ActivityQuery {
+    pub part: ActivityPart,
+    /// `None` selects all.
+    pub topics: Option<BTreeSet<String>>,
+    pub group: Option<String>,
+}
+
+/// The resources that a query selects and its sender may describe.
+pub trait ActivityScope: Sync {
+    fn has_topic(&self, topic: &str) -> bool;
+    fn has_group(&self, group: &str) -> bool;
+    fn has_cluster(&self) -> bool;
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct ActivityReport {
+    pub topics: BTreeMap<String, TopicActivity>,
+    pub groups: BTreeMap<String, GroupActivity>,
+    /// By share group, for the partitions that this broker leads.
+    pub deliveries: BTreeMap<String, DeliveryCounts>,
+    /// By the start of the minute, in milliseconds since the epoch.
+    pub history: BTreeMap<i64, HistoryPoint>,
+    /// The first minute of the history, in any kind of report.
+    pub history_start: Option<i64>,
+    /// The coordinator cannot list its groups.
+    pub lacks_groups: bool,
+}
+
+/// Per second.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct TrafficRates {
+    records_in: f64,
+    records_out: f64,
+    bytes_in: f64,
+    bytes_out: f64,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct TopicActivity {
+    /// The number of leader replicas to which `bytes` and `records` apply.
+    measured: u32,
+    bytes: u64,
+    /// Offsets, including those of compacted records and transaction markers.
+    records: i64,
+    rates: TrafficRates,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schedule: Option<ScheduleActivity>,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ScheduleActivity {
+    pending: usize,
+    set_aside: usize,
+    next_due: Option<i64>,
+    is_paused: bool,
+    is_stopped: bool,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct GroupActivity {
+    pub kind: String,
+    state: String,
+    /// `None` until the first sample.
+    members: Option<usize>,
+    topics: BTreeMap<String, TopicLag>,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+struct TopicLag {
+    lag: Option<i64>,
+    /// Partitions without a committed offset or a responding leader.
+    unknown: u32,
+    /// Records per minute.
+    trend: Option<f64>,
+    age_ms: Option<i64>,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct DeliveryCounts {
+    in_flight: i64,
+    /// Unwritten dead letters or an open circuit breaker hold up the deliveries of a partition.
+    is_blocked: bool,
+    /// Both in the last hour.
+    redelivered: u64,
+    dead_lettered: u64,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct HistoryPoint {
+    rates: TrafficRates,
+    lag: Option<f64>,
+    /// The advance of committed offsets per second.
+    consumed: Option<f64>,
+    /// The remaining fields need the Describe permission on the cluster.
+    produce_ms: Option<f64>,
+    fetch_ms: Option<f64>,
+    log_bytes: Option<u64>,
+    free_bytes: Option<u64>,
+}
+
+fn combine<T>(own: &mut Option<T>, other: Option<T>, both: impl FnMut(T, T) -> T) {
+    *own = own.take().into_iter().chain(other).reduce(both);
+}
+
+impl TrafficRates {
+    fn of(counts: [u64; 4], seconds: f64) -> TrafficRates {
+        let [records_in, records_out, bytes_in, bytes_out] = counts.map(|count| count as f64 / seconds);
+        TrafficRates { records_in, records_out, bytes_in, bytes_out }
+    }
+
+    fn add(&mut self, other: TrafficRates) {
+        self.records_in += other.records_in;
+        self.records_out += other.records_out;
+        self.bytes_in += other.bytes_in;
+        self.bytes_out += other.bytes_out;
+    }
+}
+
+impl ScheduleActivity {
+    fn plus(self, other: ScheduleActivity) -> ScheduleActivity {
+        ScheduleActivity {
+            pending: self.pending + other.pending,
+            set_aside: self.set_aside + other.set_aside,
+            next_due: self.next_due.into_iter().chain(other.next_due).min(),
+            is_paused: self.is_paused || other.is_paused,
+            is_stopped: self.is_stopped || other.is_stopped,
+        }
+    }
+}
+
+impl ActivityReport {
+    pub async fn of(
+        services: &Services,
+        query: &ActivityQuery,
+        scope: &impl ActivityScope,
+    ) -> ActivityReport {
+        let history_start = services.activity.lock().minutes.keys().next().map(|minute| minute * MINUTE_MS);
+        let mut report = ActivityReport { history_start, ..ActivityReport::default() };
+        match query.part {
+            ActivityPart::Topics => report.add_topics(services, scope),
+            ActivityPart::History => report.add_history(&services.activity.lock(), scope),
+            ActivityPart::Groups => {
+                services.lag_wanted.notify_one();
+                let listed = services.groups.list(ListGroups { states: vec![], types: vec![] }).await;
+                report.lacks_groups = listed.is_err();
+                report.add_groups(services, listed.unwrap_or_default(), scope);
+                report.add_deliveries(services, scope);
+                if let Some(topics) = &query.topics {
+                    let subscribers = match topics.iter().find(|topic| scope.has_topic(topic)) {
+                        Some(topic) => services.groups.subscribers(topic).await.unwrap_or_default(),
+                        None => BTreeSet::new(),
+                    };
+                    report
+                        .groups
+                        .retain(|name, group| !group.topics.is_empty() || subscribers.contains(name));
+                }
+            }
+        }
+        report
+    }
+
+    fn add_topics(&mut self, services: &Services, scope: &impl ActivityScope) {
+        for replica in services.broker.replicas.all() {
+            let offsets = replica.published_offsets();
+            if offsets.leads {
+                let topic = self.topics.entry(replica.topic().to_string()).or_default();
+                topic.measured += 1;
+                topic.bytes += replica.size();
+                topic.records += (offsets.high_watermark - offsets.log_start).max(0);
+            }
+        }
+        for observed in services.scheduler.observe() {
+            let schedule = ScheduleActivity {
+                pending: observed.figures.waiting,
+                set_aside: observed.figures.set_aside,
+                next_due: observed.figures.next_due,
+                is_paused: observed.is_paused,
+                is_stopped: observed.is_stopped,
+            };
+            let topic = self.topics.entry(observed.topic.to_string()).or_default();
+            combine(&mut topic.schedule, Some(schedule), ScheduleActivity::plus);
+        }
+        let history = services.activity.lock();
+        let (time, traffic) = history.traffic.last_minute();
+        for (name, counts) in traffic {
+            self.topics
+                .entry(name.to_string())
+                .or_default()
+                .rates
+                .add(TrafficRates::of(*counts, time.as_secs_f64()));
+        }
+        drop(history);
+        self.topics.retain(|name, _| scope.has_topic(name));
+    }
+
+    fn add_groups(&mut self, services: &Services, listed: Vec<ListedGroup>, scope: &impl ActivityScope) {
+        let (image, sampled) = (services.broker.metadata.image(), services.group_lags.borrow().clone());
+        let history = services.activity.lock();
+        for ListedGroup { group, state, kind, .. } in
+            listed.into_iter().filter(|at| scope.has_group(&at.group))
+        {
+            let topics = history.lags.current(&group).filter_map(|(name, series, sample)| {
+                let partitions =
+                    image.topics.by_name(name).filter(|_| scope.has_topic(name))?.partition_count();
+                let lag = TopicLag {
+                    lag: (sample.partitions > 0).then_some(sample.lag),
+                    unknown: (partitions as u32).saturating_sub(sample.partitions),
+                    trend: series.trend().filter(|_| sample.partitions > 0),
+                    age_ms: series.unread_since.map(|since| sample.at_ms.saturating_sub(since).max(0)),
+                };
+                Some((name.clone(), lag))
+            });
+            let topics = topics.collect();
+            let members =
+                sampled.binary_search_by(|lag| lag.group.cmp(&group)).ok().map(|at| sampled[at].members);
+            self.groups
+                .insert(group, GroupActivity { kind: kind.into(), state: state.into(), members, topics });
+        }
+    }
+
+    fn add_deliveries(&mut self, services: &Services, scope: &impl ActivityScope) {
+        let partitions = services.shared_partitions.borrow().clone();
+        for partition in partitions.iter().filter(|partition| scope.has_topic(&partition.topic)) {
+            let counts = self.deliveries.entry(partition.group.clone()).or_default();
+            counts.in_flight += partition.figures.locked;
+            counts.is_blocked |=
+                partition.figures.waits_for_dead_letters || partition.figures.is_breaker_open;
+        }
+        for ((group, topic), series) in &services.activity.lock().failures.0 {
+            if scope.has_topic(topic) {
+                let counts = self.deliveries.entry(group.clone()).or_default();
+                for (_, [redelivered, dead_lettered]) in series {
+                    counts.redelivered += redelivered;
+                    counts.dead_lettered += dead_lettered;
+                }
+            }
+        }
+        self.deliveries.retain(|group, _| scope.has_group(group));
+    }
+
+    fn add_history(&mut self, history: &ActivityHistory, scope: &impl ActivityScope) {
+        let has_cluster = scope.has_cluster();
+        for (minute, node) in &history.minutes {
+            let point = self.history.entry(minute * MINUTE_MS).or_default();
+            if has_cluster {
+                [point.produce_ms, point.fetch_ms] = node.latency_ms;
+                (point.log_bytes, point.free_bytes) = (Some(node.log_bytes), node.free_bytes);
+            }
+        }
+        let topics = history.traffic.counts.0.iter().filter(|(topic, _)| scope.has_topic(topic));
+        for (minute, counts) in topics.flat_map(|(_, series)| series) {
+            if let Some(node) = history.minutes.get(minute) {
+                let point = self.history.entry(minute * MINUTE_MS).or_default();
+                point.rates.add(TrafficRates::of(*counts, node.seconds));
+            }
+        }
+        let groups = history.lags.groups.iter().filter(|(group, _)| scope.has_group(group));
+        let topics = groups.flat_map(|(_, topics)| topics).filter(|(topic, _)| scope.has_topic(topic));
+        for (minute, sample, consumed) in topics.flat_map(|(_, series)| series.minutes()) {
+            let point = self.history.entry(minute * MINUTE_MS).or_default();
+            combine(&mut point.lag, (sample.partitions > 0).then_some(sample.lag as f64), |a, b| a + b);
+            combine(&mut point.consumed, consumed, |a, b| a + b);
+        }
+    }
+
+    /// Adds the report of another broker.
+    pub fn merge(&mut self, other: ActivityReport) {
+        for (name, other) in other.topics {
+            let topic = self.topics.entry(name).or_default();
+            topic.measured += other.measured;
+            topic.bytes += other.bytes;
+            topic.records += other.records;
+            topic.rates.add(other.rates);
+            combine(&mut topic.schedule, other.schedule, ScheduleActivity::plus);
+        }
+        self.groups.extend(other.groups);
+        for (group, other) in other.deliveries {
+            let counts = self.deliveries.entry(group).or_default();
+            counts.in_flight += other.in_flight;
+            counts.is_blocked |= other.is_blocked;
+            counts.redelivered += other.redelivered;
+            counts.dead_lettered += other.dead_lettered;
+        }
+        for (at, other) in other.history {
+            let point = self.history.entry(at).or_default();
+            point.rates.add(other.rates);
+            combine(&mut point.lag, other.lag, |a, b| a + b);
+            combine(&mut point.consumed, other.consumed, |a, b| a + b);
+            combine(&mut point.produce_ms, other.produce_ms, f64::max);
+            combine(&mut point.fetch_ms, other.fetch_ms, f64::max);
+            combine(&mut point.log_bytes, other.log_bytes, |a, b| a + b);
+            combine(&mut point.free_bytes, other.free_bytes, u64::min);
+        }
+    }
+}
