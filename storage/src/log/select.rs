@@ -90,8 +90,9 @@ impl SegmentRead<'_> {
         let is_trusted =
             |at, end| wanted.verify == Verify::IfSuspect || at >= end || segment.is_trusted(at..end);
         let near = segment.locate(wanted.from)?;
+        let max_bytes = self.useful_bytes(near.at)?;
         // Before any header is read, which would bring unverified bytes into the page cache.
-        let checked = len.min((near.at + LOOKUP_BYTES).saturating_add(wanted.max_bytes));
+        let checked = len.min((near.at + LOOKUP_BYTES).saturating_add(max_bytes));
         if !is_trusted(near.at, checked) {
             return Ok(None);
         }
@@ -99,8 +100,8 @@ impl SegmentRead<'_> {
         let is_to_end = wanted.below >= self.view.end_offset_of(self.nth);
         let mut end = if is_to_end { len } else { segment.find(wanted.below, len)?.unwrap_or(len) };
         let (mut end_offset, mut stop) = (self.end_offset(), self.stop(ReadEnd::Range));
-        if end.saturating_sub(start) > wanted.max_bytes
-            && let Some(excess) = self.first_excess(start, end)?
+        if end.saturating_sub(start) > max_bytes
+            && let Some(excess) = self.first_excess(start, end, start + max_bytes)?
         {
             ((end, end_offset), stop) = (excess, self.stop(ReadEnd::Bytes));
         }
@@ -114,9 +115,16 @@ impl SegmentRead<'_> {
         Ok(Some(Selection { slice, end_offset, stop }))
     }
 
-    /// The position and base offset of the first batch above the size limit.
-    fn first_excess(&self, start: u64, end: u64) -> Result<Option<(u64, Offset)>, ScanError> {
-        let limit = start + self.wanted.max_bytes;
+    /// The size limit for a read from byte `at`. A share consumer allows many megabytes and takes a few records, and a
+    /// check of the page cache takes time for each page.
+    fn useful_bytes(&self, at: u64) -> Result<u64, ScanError> {
+        let Wanted { last, max_bytes, verify, .. } = self.wanted;
+        let Some(last) = last.filter(|_| verify == Verify::UnlessTrusted) else { return Ok(max_bytes) };
+        Ok(self.segment.position_after(last)?.map_or(max_bytes, |end| max_bytes.min(end.saturating_sub(at))))
+    }
+
+    /// The position and base offset of the first batch that ends after byte `limit`.
+    fn first_excess(&self, start: u64, end: u64, limit: u64) -> Result<Option<(u64, Offset)>, ScanError> {
         let known = self.segment.boundary(limit)?.filter(|at| *at > start).unwrap_or(start);
         for found in Scan::new(self.segment.file()?, known, end) {
             let found = self.segment.check_found(found?, self.wanted.below)?;

@@ -66,6 +66,13 @@ impl Segment {
         Ok(entry.map_or(0, |e| u64::from(e.position)))
     }
 
+    /// A batch boundary after the batch that contains `offset`, from the index. `None` near the end.
+    pub(crate) fn position_after(&self, offset: Offset) -> Result<Option<u64>, ScanError> {
+        let later = self.unless_corrupt(self.offsets.entries_after(&self.dir, |e| e.offset < offset))?;
+        // The first entry may be that of the batch itself.
+        Ok(later.get(1).map(|e| u64::from(e.position)))
+    }
+
     /// The first index entries from byte `at` on.
     pub(super) fn entries_from(&self, at: u64) -> Result<Vec<OffsetEntry>, ScanError> {
         self.unless_corrupt(self.offsets.entries_after(&self.dir, |e| u64::from(e.position) < at))

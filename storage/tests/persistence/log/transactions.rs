@@ -121,3 +121,14 @@ fn aborted_transactions_below_the_log_start_are_out_of_range() {
     let found = reader.aborted_transactions(0, 2);
     assert!(matches!(found, Err(ReadError::OutOfRange { .. })), "{found:?}");
 }
+
+#[test]
+fn a_read_of_older_batches_ends_where_that_of_new_ones_does() {
+    let fixture = Fixture::new(small());
+    let log = filled(&fixture);
+    let ranges = || (0..10).flat_map(|from| (from..11).map(move |last| (from, last)));
+    let read_all = || ranges().map(|(from, last)| batches(&log, from, last, 1 << 20)).collect::<Vec<_>>();
+    let new = read_all();
+    log.reader().age_records();
+    assert_eq!(read_all(), new);
+}
