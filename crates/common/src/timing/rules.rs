@@ -87,13 +87,20 @@ impl TimingRules {
         let records = records(&RawBatch { header: batch.header, bytes }, limit)?;
         let codec = batch.header.attributes.codec().unwrap_or_default();
         let (mut faults, mut needs_rewrite, mut adds_records) = (vec![], false, false);
+        // Parsed once for all checks.
+        let mut headers = vec![];
         for (index, record) in (0..).zip(&records) {
             let record = record?;
             if self.is_schedule && is_cancellation(record.key, record.value, record.headers) {
                 continue;
             }
             adds_records = true;
-            match self.check_target(&record, codec).and_then(|()| self.rewrites(&record)) {
+            headers.clear();
+            headers.extend(record.headers);
+            match self
+                .check_target(&record, &headers, codec)
+                .and_then(|()| self.rewrites(headers.iter().copied()))
+            {
                 Ok(rewrites) => needs_rewrite |= !rewrites.is_empty(),
                 Err(_) if faults.len() == MAX_FAULTS => break,
                 Err(fault) => faults.push((index, fault)),
@@ -109,18 +116,31 @@ impl TimingRules {
         Ok(adds_records)
     }
 
-    fn check_target(&self, record: &Record<'_>, codec: Codec) -> Result<(), RecordFault> {
+    fn check_target(
+        &self,
+        record: &Record<'_>,
+        headers: &[Header<'_>],
+        codec: Codec,
+    ) -> Result<(), RecordFault> {
         let Some(target) = &self.target else { return Ok(()) };
-        target.check(record.key, record.value, record.headers.filter(|(name, _)| !is_due_header(name)), codec)
+        target.check(
+            record.key,
+            record.value,
+            headers.iter().copied().filter(|(name, _)| !is_due_header(name)),
+            codec,
+        )
     }
 
-    fn rewrites<'a>(&self, record: &Record<'a>) -> Result<Vec<Rewrite<'a>>, RecordFault> {
+    fn rewrites<'a>(
+        &self,
+        headers: impl Iterator<Item = Header<'a>> + Clone,
+    ) -> Result<Vec<Rewrite<'a>>, RecordFault> {
         let mut rewrites = vec![];
         if self.is_schedule {
-            rewrites.extend(rewrite(DUE_HEADERS, &record.headers, self.may_rewrite)?);
+            rewrites.extend(rewrite(DUE_HEADERS, &headers, self.may_rewrite)?);
         }
         if self.has_ttl {
-            rewrites.extend(rewrite(&[TTL], &record.headers, self.may_rewrite)?);
+            rewrites.extend(rewrite(&[TTL], &headers, self.may_rewrite)?);
         }
         Ok(rewrites)
     }
@@ -129,7 +149,7 @@ impl TimingRules {
         let mut batch = BatchBuilder::new(compression);
         for record in records {
             let record = record?;
-            let rewrites = self.rewrites(&record).unwrap_or_default();
+            let rewrites = self.rewrites(record.headers).unwrap_or_default();
             let kept =
                 record.headers.filter(|(name, _)| !rewrites.iter().any(|new| new.replaces.contains(name)));
             let mut headers: Vec<Header<'_>> = kept.collect();
