@@ -133,6 +133,11 @@ impl Runner {
             "close" => self.letters.is_closed.store(true, Ordering::Relaxed),
             "open" => self.letters.is_closed.store(false, Ordering::Relaxed),
             "letters" => self.say_letters(),
+            "failures" => {
+                for (_, [redelivered, dead]) in self.leader.take_failures() {
+                    self.say(format!("{redelivered} redelivered, {dead} dead-lettered"));
+                }
+            }
             "disconnect" => _ = self.members.remove(&first),
             "fetch" => self.fetch(&first, words).await,
             "queue" => log.is_queue.store(true, Ordering::Relaxed),
