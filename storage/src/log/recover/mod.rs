@@ -197,7 +197,9 @@ impl Load<'_> {
         self.listing.list().apply(&segment, next);
         let mut expected =
             Expected::new(&segment, len, next.unwrap_or(Offset::MAX), self.stored_epochs.clone());
-        expected.epochs_end = self.start.recovery_point;
+        // A clean shutdown has stored all epochs, even if the recovery point is lost.
+        let is_point_lost = self.start.clean && self.start.recovery_point == 0;
+        expected.epochs_end = if is_point_lost { Offset::MAX } else { self.start.recovery_point };
         if later.is_empty() || expected.min_end == Offset::MAX {
             expected.min_end = self.start.durable_end();
         }

@@ -67,6 +67,15 @@ fn corrupt_batches_above_the_recovery_point_are_truncated() {
 }
 
 #[test]
+fn a_wrong_epoch_in_the_last_batch_is_damage_even_if_the_recovery_point_is_lost() {
+    let (fixture, _) = filled();
+    flip(&segment(&fixture, 10, "log"), batch(1, 100, 0).size() as u64 + 14);
+    fs::remove_file(segment(&fixture, 10, "index")).unwrap();
+    let log = fixture.open(CLEAN);
+    assert_eq!((log.view().lost_tail(), log.epochs().latest().unwrap().epoch.0), (Some(11..12), 3));
+}
+
+#[test]
 fn corrupt_batches_below_the_recovery_point_are_reported_not_removed() {
     let size = batch(1, 100, 0).size() as u64;
     // (segment, its index is missing, start)
