@@ -158,7 +158,7 @@ fn other_names_are_served_on_request() {
     ] {
         wait_until(&format!("{path}: {series}"), TIMEOUT, || monitored.scrape(1, path).contains_key(series));
     }
-    for (path, status) in [("/metrics?names=x", "400"), ("/", "404"), ("/health/live", "200")] {
+    for (path, status) in [("/metrics?names=x", "400"), ("/nothing", "404"), ("/health/live", "200")] {
         let answer = poll(TIMEOUT, || monitored.get(1, path)).expect("an answer");
         assert!(answer.0.contains(status), "{path}: {answer:?}");
     }
