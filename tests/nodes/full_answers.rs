@@ -287,7 +287,8 @@ fn group_members() {
         let request = DescribeGroupsRequest::default()
             .with_groups(groups.to_vec())
             .with_include_authorized_operations(version >= 3);
-        let answer = wire.call(version, &request);
+        // The second group belongs to another shard, which may still be loading.
+        let answer = coordinated(|| wire.call(version, &request), |answer| answer.groups[1].error_code);
         let stable = &answer.groups[0];
         let nobody = &answer.groups[1];
         assert_eq!((&*stable.group_state, &*stable.protocol_data), ("Stable", "range"));
