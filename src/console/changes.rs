@@ -13,6 +13,7 @@ use transport::wire::ClientInfo;
 
 /// Each reassignment is followed by a thread until it is complete.
 static REASSIGNMENTS: Semaphore = Semaphore::const_new(32);
+const LINE_BYTES: usize = 2_000;
 
 pub async fn perform(
     connection: Arc<UserConnection>,
@@ -20,6 +21,10 @@ pub async fn perform(
     command: ConsoleCommand,
 ) -> Result<Value, ConsoleError> {
     let (user, words) = (client.principal(), without_secrets(&command.words));
+    // Beforehand and in full, so that neither a crash nor padding hides a change.
+    for part in parts(&words) {
+        tracing::info!("change by {user:?} from {} begins: {part}", client.host());
+    }
     let attempt = async { ConsoleClient::within(connection.clone()).await?.run(command).await };
     let outcome = timeout(TIMEOUT, attempt).await.map_err(|_| ConsoleError::Unfinished);
     let outcome = outcome.and_then(|outcome| Ok(outcome?));
@@ -29,7 +34,7 @@ pub async fn perform(
         Err(ConsoleError::Unfinished) => "timed out".into(),
         Err(error) => format!("failed ({})", error.status()),
     };
-    tracing::info!("change by {user:?} from {} {result}: drave {words:.2000}", client.host());
+    tracing::info!("change by {user:?} from {} {result}: drave {words:.LINE_BYTES$}", client.host());
     let (shown, reassigned) = outcome?;
     if !reassigned.is_empty() {
         elect_when_moved(connection, reassigned).map_err(|_| ConsoleError::UnfollowedReassignment)?;
@@ -50,7 +55,15 @@ fn elect_when_moved(connection: Arc<UserConnection>, moved: Vec<PartitionPlace>)
     })
 }
 
-/// Passwords of users and the content of records are not among the words.
+fn parts(mut text: &str) -> impl Iterator<Item = &str> {
+    std::iter::from_fn(move || {
+        let part;
+        (part, text) = text.split_at(text.floor_char_boundary(LINE_BYTES));
+        Some(part).filter(|part| !part.is_empty())
+    })
+}
+
+/// Pages send the passwords of users, and records, as input instead of words.
 fn without_secrets(words: &[String]) -> String {
     let is_public = |name: &str| {
         let known = keys::find(Scope::Broker, name).is_some_and(|key| key.kind != ValueType::Password);
@@ -68,6 +81,13 @@ fn without_secrets(words: &[String]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_command_is_logged_in_full() {
+        let command = format!("group delete {} payroll", "ö".repeat(LINE_BYTES));
+        assert!(parts(&command).all(|part| part.len() <= LINE_BYTES));
+        assert_eq!(parts(&command).collect::<String>(), command);
+    }
 
     #[test]
     fn the_log_contains_neither_secrets_nor_forged_lines() {
