@@ -32,9 +32,18 @@ pub fn read(cx: &Context, query: &PermissionQuery) -> UserPermissions {
             resource.operations().iter().filter(|operation| cx.may(&image, **operation, resource));
         permitted.map(|operation| format!("{operation:?}")).collect()
     };
+    // Made-up names must not multiply the size of the response.
+    let exists = |name: &&String| {
+        image.topics.by_name(name).is_some() && cx.may(&image, Operation::Describe, Resource::Topic(name))
+    };
     UserPermissions {
         cluster: on(Resource::Cluster),
-        topics: query.topics.iter().map(|name| (name.clone(), on(Resource::Topic(name)))).collect(),
+        topics: query
+            .topics
+            .iter()
+            .filter(exists)
+            .map(|name| (name.clone(), on(Resource::Topic(name))))
+            .collect(),
         group: query.group.as_ref().map_or(vec![], |name| on(Resource::Group(name))),
         creates_topics: cx.may(&image, Operation::Create, Resource::Cluster)
             || cx.may_on_any_topic(Operation::Create),

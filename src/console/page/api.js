@@ -59,7 +59,8 @@ export async function permissions(scope = {}) {
     ...all,
     cluster: (operation) => all.cluster.includes(operation),
     group: (operation) => all.group.includes(operation),
-    topic: (operation, name = scope.topics[0]) => all.topics[name].includes(operation),
+    topic: (operation, name = scope.topics[0]) =>
+      Object.hasOwn(all.topics, name) && all.topics[name].includes(operation),
   };
 }
 

@@ -9,6 +9,8 @@ use transport::wire::tagged;
 
 /// The time over which the trend is measured.
 const TREND_MS: i64 = 5 * MINUTE_MS;
+/// Bounds the memory for deleted and moved groups, of which a client can leave any number within an hour.
+const MAX_FORMER_GROUPS: usize = 2_000;
 
 /// Sums over the partitions whose lag is known.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -91,9 +93,20 @@ impl LagHistory {
         }
         // The new coordinator of a group reports the current minute.
         let is_superseded = |last: &mut LagSample| last.at_ms != at_ms && last.minute() == at_ms / MINUTE_MS;
-        for series in self.groups.values_mut().flat_map(BTreeMap::values_mut) {
-            while series.samples.pop_if(is_superseded).is_some() {}
-        }
+        let mut former = 0;
+        self.groups.retain(|_, topics| {
+            topics.retain(|_, series| {
+                while series.samples.pop_if(is_superseded).is_some() {}
+                !series.samples.is_empty()
+            });
+            match topics.values().filter_map(|series| Some(series.samples.last()?.at_ms == at_ms)).max() {
+                None => false,
+                Some(is_current) => {
+                    former += usize::from(!is_current);
+                    is_current || former <= MAX_FORMER_GROUPS
+                }
+            }
+        });
     }
 
     pub fn retain(&mut self, kept: &RangeInclusive<Minute>) {
@@ -168,6 +181,30 @@ mod tests {
         let history = history(&[(0, &[(0, 5)]), (60, &[(0, 5), (1_000_000, 70)])]);
         assert_eq!(history.groups["g"]["t"].trend(), None);
         assert_eq!(minutes(&history), [(0, 5, None), (1, 75, None)]);
+    }
+
+    #[test]
+    fn short_lived_groups_do_not_accumulate() {
+        let (mut history, live) = (LagHistory::default(), MAX_FORMER_GROUPS + 1);
+        let partition = PartitionLag {
+            topic: "t".into(),
+            partition: 0,
+            committed: 0,
+            records: Some(1),
+            unread_since: None,
+        };
+        for second in [0, 5, 60, 120] {
+            let group = |nth| GroupLag {
+                group: format!("{second}-{nth}"),
+                state: "Empty",
+                members: 0,
+                partitions: vec![partition.clone()],
+            };
+            let groups: Vec<_> = (0..live).map(group).collect();
+            history.add(second * 1000, groups.iter());
+            assert!(groups.iter().all(|group| history.current(&group.group).count() == 1));
+            assert!(history.groups.len() <= live + MAX_FORMER_GROUPS);
+        }
     }
 
     #[test]
