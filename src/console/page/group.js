@@ -62,19 +62,21 @@ async function deadLetters(view, { name, deadLetterTopic }, mayRedrive) {
       element("p", { className: "empty" }, `This group has no dead-letter topic that you may describe. ${advice}`),
     );
   }
+  const { rows } = (await run(command(["group", "show"], [], name))).tables[0];
+  // That group stores the position of the last redrive.
+  const may = await permissions({ group: `${name}.redrive`, topics: [...new Set(rows.map(([topic]) => topic))] });
   const redrive = ({ topic, partition, offset }) => [
-    changeButton("Redrive", command(["group", "redrive"], [`--record=${topic}:${partition}:${offset}`], name)),
+    may.topic("Read", topic) &&
+      changeButton("Redrive", command(["group", "redrive"], [`--record=${topic}:${partition}:${offset}`], name)),
   ];
   const options = { buttons: mayRedrive && redrive, empty: "None of these records is a dead letter of this group." };
-  // That group stores the position of the last redrive.
-  const mayRedriveAll = (await permissions({ group: `${name}.redrive` })).group("Read");
   const words = command(["group", "discard"], [], name);
   const subject = async () => (await run(words)).lines.join();
   const discard = changeButton("Discard all", words, { isDangerous: true, subject });
   view.append(
     mayRedrive
       ? actions(
-          mayRedriveAll && changeButton("Redrive all new records", command(["group", "redrive"], [], name)),
+          may.group("Read") && changeButton("Redrive all new records", command(["group", "redrive"], [], name)),
           discard,
         )
       : "",

@@ -22,6 +22,8 @@ const LATE_RECORDS =
 class Results {
   scanned = 0;
   remaining = 0;
+  /** The search has reached the end of every partition. `remaining` lacks those without a leader. */
+  isFinished = false;
   notJson = 0;
   undecoded = 0;
   /** Sentences about missing records. Those about partitions that can be retried are by partition. */
@@ -39,7 +41,7 @@ class Results {
 
   /** Whether `next` can find further records. */
   get hasMore() {
-    return this.positions === undefined || this.remaining > 0 || this.unread.size > 0;
+    return !this.isFinished || this.unread.size > 0;
   }
 
   async read(start, signal) {
@@ -76,6 +78,7 @@ class Results {
     this.partitions ??= page.partitions;
     this.scanned += page.scanned;
     this.remaining = page.remaining;
+    this.isFinished = !page.hasMore && this.unread.size === 0;
     this.table.append(page.records);
     return page.records.length;
   }
