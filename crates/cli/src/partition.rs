@@ -305,9 +305,10 @@ pub(super) async fn elect_when_moved(
     moved: &[PartitionPlace],
 ) -> Result<(), ClientError> {
     loop {
-        let moving = cluster.moving().await?;
+        // A long reassignment may outlast a controller.
+        let moving = cluster.retry(async |cluster| cluster.moving().await).await?;
         if !moved.iter().any(|place| moving.contains_key(place)) {
-            return cluster.elect_preferred_leaders(Some(moved)).await;
+            return cluster.retry(async |cluster| cluster.elect_preferred_leaders(Some(moved)).await).await;
         }
         sleep(INTERVAL).await;
     }
