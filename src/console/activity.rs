@@ -9,7 +9,7 @@ use crate::services::activity::report::{
     ActivityPart, ActivityQuery, ActivityReport, DeliveryCounts, GroupActivity, HistoryPoint, TopicActivity,
 };
 use crate::services::configs::effective;
-use cli::ConsoleClient;
+use cli::{ClientError, ConsoleClient};
 use common::config::{Overrides, TopicConfig, schedule_target};
 use common::types::BrokerId;
 use futures_util::future::join_all;
@@ -24,7 +24,20 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
-const EARLIER_RELEASE: &str = "it runs an earlier release";
+
+#[derive(Debug, thiserror::Error)]
+enum MissingReport {
+    #[error("it is fenced")]
+    Fenced,
+    #[error("it is not responding, or a quota is throttling your requests")]
+    Late,
+    #[error("it runs an earlier release")]
+    EarlierRelease,
+    #[error(transparent)]
+    Failed(#[from] ClientError),
+    #[error(transparent)]
+    Malformed(#[from] serde_json::Error),
+}
 
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -69,13 +82,13 @@ pub async fn read(cx: &Context, query: ActivityQuery) -> Result<ActivityPage, Co
     let encoded = Bytes::from(serde_json::to_vec(&query).map_err(|_| ConsoleError::Bug)?);
     let reports = image.brokers.iter().map(async |broker| {
         let report =
-            if broker.fenced { Err("it is fenced".into()) } else { ask(cx, broker.id, &encoded).await };
+            if broker.fenced { Err(MissingReport::Fenced) } else { ask(cx, broker.id, &encoded).await };
         (broker.id, report)
     });
     let (mut page, mut all, mut last_minute) = (ActivityPage::default(), ActivityReport::default(), i64::MAX);
     for (node, report) in join_all(reports).await {
         let report = report.unwrap_or_else(|why| {
-            page.is_upgrading |= why == EARLIER_RELEASE;
+            page.is_upgrading |= matches!(why, MissingReport::EarlierRelease);
             page.omissions.push(format!("Data from node {node} is missing: {why}."));
             ActivityReport::default()
         });
@@ -105,14 +118,11 @@ pub async fn read(cx: &Context, query: ActivityQuery) -> Result<ActivityPage, Co
     Ok(page)
 }
 
-/// The error is the reason for an omission.
-async fn ask(cx: &Context, node: BrokerId, query: &Bytes) -> Result<ActivityReport, String> {
+async fn ask(cx: &Context, node: BrokerId, query: &Bytes) -> Result<ActivityReport, MissingReport> {
     let connection = Arc::new(UserConnection::new(cx.node.clone(), cx.peer.clone()));
     let request = async { ConsoleClient::within(connection).await?.activity(node.0, query.clone()).await };
-    let response = timeout(RESPONSE_TIMEOUT, request).await;
-    let response = response.map_err(|_| "it is not responding, or a quota is throttling your requests")?;
-    let report = response.map_err(|error| error.to_string())?.ok_or(EARLIER_RELEASE)?;
-    serde_json::from_slice(&report).map_err(|error| error.to_string())
+    let response = timeout(RESPONSE_TIMEOUT, request).await.map_err(|_| MissingReport::Late)??;
+    Ok(serde_json::from_slice(&response.ok_or(MissingReport::EarlierRelease)?)?)
 }
 
 fn topics(cx: &Context, query: &ActivityQuery, mut all: ActivityReport) -> Vec<ActiveTopic> {
