@@ -305,10 +305,9 @@ pub(super) async fn elect_when_moved(
     moved: &[PartitionPlace],
 ) -> Result<(), ClientError> {
     loop {
-        // A long reassignment may outlast a controller.
-        let moving = cluster.retry(async |cluster| cluster.moving().await).await?;
+        let moving = cluster.moving().await?;
         if !moved.iter().any(|place| moving.contains_key(place)) {
-            return cluster.retry(async |cluster| cluster.elect_preferred_leaders(Some(moved)).await).await;
+            return cluster.elect_preferred_leaders(Some(moved)).await;
         }
         sleep(INTERVAL).await;
     }
