@@ -10,7 +10,7 @@
 use bytes::Bytes;
 use thiserror::Error;
 
-use super::{BatchHeader, RawBatch};
+use super::{BatchHeader, Prepared, RawBatch};
 use crate::compress::{self, CompressError};
 use crate::varint::{VarintError, zigzag};
 
@@ -186,9 +186,16 @@ pub struct Records {
 
 /// Decompresses the records of a batch, up to `limit` bytes.
 pub fn records(batch: &RawBatch, limit: usize) -> Result<Records, RecordError> {
-    let header = batch.header;
-    let codec = header.attributes.codec().ok_or(RecordError::Codec(header.attributes.0 & 7))?;
-    Ok(Records { header, data: compress::decompress(codec, batch.body(), limit)? })
+    Prepared::from_raw(batch).records(limit)
+}
+
+impl Prepared {
+    /// Decompresses the records, up to `limit` bytes.
+    pub fn records(self, limit: usize) -> Result<Records, RecordError> {
+        let Prepared { header, body } = self;
+        let codec = header.attributes.codec().ok_or(RecordError::Codec(header.attributes.0 & 7))?;
+        Ok(Records { header, data: compress::decompress(codec, body, limit)? })
+    }
 }
 
 impl Records {

@@ -3,9 +3,7 @@
 use super::{
     DELIVER_AT, DUE_HEADERS, TTL, is_cancellation, is_due_header, stored_header, stored_number, text,
 };
-use storage::batch::{
-    BatchBuilder, BuildError, HEADER_LEN, Header, Prepared, RawBatch, Record, RecordError, Records, records,
-};
+use storage::batch::{BatchBuilder, BuildError, HEADER_LEN, Header, Prepared, Record, RecordError, Records};
 use storage::compress::{Codec, Compression};
 use storage::validate::ValidationRules;
 use thiserror::Error;
@@ -16,6 +14,8 @@ const MAX_DECOMPRESSED_BYTES: usize = 32 << 20;
 const MAX_FAULTS: usize = 100;
 /// The most bytes of a header that a message quotes.
 const MAX_QUOTED_BYTES: usize = 64;
+/// Any number with so many digits fits into an `i64`, so it is valid without being parsed.
+const MAX_SAFE_DIGITS: usize = i64::MAX.ilog10() as usize;
 /// An upper bound for the bytes of a record or a header beside its content.
 const OVERHEAD: usize = 40;
 
@@ -82,9 +82,8 @@ impl TimingRules {
     /// Checks a batch that has passed `validation`, and rewrites its times in the stored form where necessary. Returns
     /// whether it has any record other than a cancellation.
     pub fn apply(&self, batch: &mut Prepared, validation: &ValidationRules) -> Result<bool, TimingError> {
-        let bytes = batch.to_bytes();
         let limit = validation.max_message_bytes.max(MAX_DECOMPRESSED_BYTES);
-        let records = records(&RawBatch { header: batch.header, bytes }, limit)?;
+        let records = batch.clone().records(limit)?;
         let codec = batch.header.attributes.codec().unwrap_or_default();
         let (mut faults, mut needs_rewrite, mut adds_records) = (vec![], false, false);
         // Parsed once for all checks.
@@ -208,10 +207,12 @@ fn rewrite<'a>(
     headers: &(impl Iterator<Item = Header<'a>> + Clone),
     is_allowed: bool,
 ) -> Result<Option<Rewrite<'a>>, RecordFault> {
-    let Some((name, value)) = headers.clone().filter(|(name, _)| names.contains(name)).last() else {
-        return Ok(None);
-    };
+    let matching = headers.clone().filter(|(name, _)| names.contains(name));
+    let Some((earlier, (name, value))) = matching.enumerate().last() else { return Ok(None) };
     let value = value.unwrap_or_default();
+    if earlier == 0 && (1..=MAX_SAFE_DIGITS).contains(&value.len()) && value.iter().all(u8::is_ascii_digit) {
+        return Ok(None);
+    }
     let written = std::str::from_utf8(value).unwrap_or_default().trim();
     let quoted =
         || format!("{}='{}'", name.escape_ascii(), value[..value.len().min(MAX_QUOTED_BYTES)].escape_ascii());
