@@ -65,6 +65,9 @@ pub struct Options {
     /// Number of rounds per workload.
     #[arg(long)]
     rounds: Option<usize>,
+    /// Overrides --rounds for the slow workloads that start a new broker in each round.
+    #[arg(long)]
+    slow_rounds: Option<usize>,
     /// Directory for the data of the measured systems.
     #[arg(long, default_value = "target")]
     scratch: PathBuf,

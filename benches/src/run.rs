@@ -19,8 +19,9 @@ pub fn run(options: &Options) -> Result<()> {
     let programs = programs(options)?;
     let mut scale = if options.quick { Scale::QUICK } else { Scale::FULL };
     if let Some(rounds) = options.rounds {
-        (scale.rounds, scale.few_rounds) = (rounds, rounds);
+        (scale.rounds, scale.client_rounds) = (rounds, rounds);
     }
+    scale.slow_rounds = options.slow_rounds.or(options.rounds).unwrap_or(scale.slow_rounds);
     let out = options.out();
     let mut record = Record { machine: machine(&programs), quick: options.quick, rounds: vec![] };
     if options.keep {

@@ -36,8 +36,10 @@ pub struct Scale {
     pub bytes: usize,
     pub duration: Duration,
     pub rounds: usize,
-    /// For slow work, and work that starts programs.
-    pub few_rounds: usize,
+    /// For workloads with an external client.
+    pub client_rounds: usize,
+    /// For workloads that start a new broker in each round.
+    pub slow_rounds: usize,
     /// For each workload.
     pub max_warm_up: Duration,
     /// Whether to reduce numbers of things too.
@@ -50,7 +52,8 @@ impl Scale {
         bytes: 1 << 30,
         duration: Duration::from_secs(10),
         rounds: 5,
-        few_rounds: 3,
+        client_rounds: 3,
+        slow_rounds: 3,
         max_warm_up: Duration::from_secs(120),
         is_quick: false,
     };
@@ -59,7 +62,8 @@ impl Scale {
         bytes: 128 << 20,
         duration: Duration::from_secs(1),
         rounds: 1,
-        few_rounds: 1,
+        client_rounds: 1,
+        slow_rounds: 1,
         max_warm_up: Duration::ZERO,
         is_quick: true,
     };
@@ -115,7 +119,8 @@ impl Work {
     pub fn rounds(&self, scale: &Scale) -> usize {
         match self.run {
             Run::Shared(_) => scale.rounds,
-            Run::Client(..) | Run::Alone(_) | Run::Confined(_) => scale.few_rounds,
+            Run::Client(..) => scale.client_rounds,
+            Run::Alone(_) | Run::Confined(_) => scale.slow_rounds,
         }
     }
 }
