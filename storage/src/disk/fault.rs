@@ -90,6 +90,7 @@ struct State {
     crashes: u64,
     /// The modification time of written files.
     time: Wall,
+    caches_reads: bool,
 }
 
 impl fmt::Debug for FaultDisk {
@@ -115,6 +116,7 @@ impl FaultDisk {
             power_fails_at: u64::MAX,
             crashes: 0,
             time: Wall::default(),
+            caches_reads: false,
         };
         FaultDisk { state: Arc::new(Mutex::new(state)), gate: Arc::default() }
     }
@@ -422,12 +424,15 @@ impl Handle {
 
 impl File for Handle {
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
-        self.call(Op::Read, |_| {
-            let contents = self.contents.lock();
+        self.call(Op::Read, |state| {
+            let mut contents = self.contents.lock();
             let from = contents.live.len().min(at as usize);
             let len = buf.len().min(contents.live.len() - from);
             if contents.unreadable.overlaps(at, len) {
                 return Err(Errno::IO);
+            }
+            if state.caches_reads {
+                contents.uncached.remove(at..at + len as u64);
             }
             buf[..len].copy_from_slice(&contents.live[from..from + len]);
             Ok(len)

@@ -197,7 +197,9 @@ impl LogCopy {
         let end = len.min(part.copied.saturating_add(max_bytes));
         if end > part.copied {
             let to = self.dir.open_file(&file_name(base, LOG), Open::Write)?;
-            copy_bytes(&*segment.file().map_err(CopyError::Source)?, &*to, part.copied, end)?;
+            let from = segment.file().map_err(CopyError::Source)?;
+            segment.check_cached(&*from, part.copied..end);
+            copy_bytes(&*from, &*to, part.copied, end)?;
             part.copied = end;
         }
         let is_complete = nth + 1 < view.segments.len() && part.copied == len;

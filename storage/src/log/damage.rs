@@ -13,8 +13,8 @@ use super::{Finding, LogView, Offset};
 use crate::batch::RawBatch;
 use crate::checkpoint::write_topic_id;
 use crate::disk::{MOST_LOADED, create_dir_durably, parent};
+use crate::epochs::LeaderEpoch;
 use crate::index::AbortedTxn;
-use crate::segment::scan::Scan;
 use crate::time::Now;
 
 /// A notification for the owner of a log. It comes from any thread, which may hold the writer's lock.
@@ -143,6 +143,23 @@ impl LogWriter {
         self.lacks_producer_state
     }
 
+    /// Requests a repair if the last batch, and no other, has an epoch after `current`, which no leader has had yet.
+    /// Recovery accepts any epoch in that batch if the history may be outdated there. Blocks.
+    pub fn check_last_epoch(&mut self, current: LeaderEpoch) -> Result<(), LogError> {
+        let &[.., previous, last] = self.epochs.entries() else { return Ok(()) };
+        let segment = self.segments[self.view().segment_of(last.start_offset)].clone();
+        if (previous.epoch..last.epoch).contains(&current)
+            && let Some(header) = segment.header_at(last.start_offset)?
+            && header.next_offset() == self.log_end_offset
+        {
+            Arc::make_mut(&mut self.epochs).truncate_from_end(last.start_offset);
+            self.pending.epochs_changed();
+            self.publish();
+            segment.suspect();
+        }
+        Ok(())
+    }
+
     /// Creates the directory again if it was deleted while the log was open. Blocks.
     pub fn restore_directory(&mut self, topic: Uuid) -> Result<(), LogError> {
         let (disk, path) = (self.shared.dir.disk(), self.dir());
@@ -178,7 +195,7 @@ impl LogWriter {
         self.check_alive()?;
         self.compacted_end = 0;
         let (segment, mut records) = (&self.active.segment, 0);
-        for found in Scan::new(segment.file()?, 0, segment.len()) {
+        for found in segment.scan(0, segment.len())? {
             records += i64::from(found.inspect_err(|error| segment.note_error(error))?.header.count);
         }
         if segment.base_offset() + records < self.log_end_offset { self.roll(now) } else { Ok(()) }

@@ -7,7 +7,7 @@ use super::view::LogView;
 use crate::batch::HEADER_LEN;
 use crate::disk::{FileSlice, MOST_LOADED};
 use crate::segment::Segment;
-use crate::segment::scan::{Scan, ScanError};
+use crate::segment::scan::ScanError;
 use crate::segment::verify::{Cursor, Verifier};
 use crate::segment::window::ReadPath;
 
@@ -126,7 +126,7 @@ impl SegmentRead<'_> {
     /// The position and base offset of the first batch that ends after byte `limit`.
     fn first_excess(&self, start: u64, end: u64, limit: u64) -> Result<Option<(u64, Offset)>, ScanError> {
         let known = self.segment.boundary(limit)?.filter(|at| *at > start).unwrap_or(start);
-        for found in Scan::new(self.segment.file()?, known, end) {
+        for found in self.segment.scan(known, end)? {
             let found = self.segment.check_found(found?, self.wanted.below)?;
             if found.end() > limit && !(self.wanted.at_least_one && found.at == start) {
                 return Ok(Some((found.at, found.header.base_offset)));

@@ -17,7 +17,6 @@ use crate::segment::Segment;
 use crate::segment::directory::if_exists;
 use crate::segment::health::{AbortedIndex, Traits};
 use crate::segment::names::{SNAPSHOT, file_name};
-use crate::segment::scan::Scan;
 use crate::segment::verify::Expected;
 use crate::time::Now;
 
@@ -244,7 +243,7 @@ fn truncated_segment(
 
 /// A full time index has skipped entries. After a truncation it may lack the latest remaining timestamp.
 fn observe_timestamps(segment: &Segment) -> Result<(), LogError> {
-    for found in Scan::new(segment.file()?, 0, segment.len()) {
+    for found in segment.scan(0, segment.len())? {
         let header = found?.header;
         segment
             .observe_timestamp(TimeEntry { timestamp: header.max_timestamp, offset: header.last_offset() });

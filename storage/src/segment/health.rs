@@ -7,6 +7,8 @@
 
 use std::ops::Range;
 
+use rustix::param::page_size;
+
 use super::Segment;
 use super::scan::ScanError;
 use super::verify::Cursor;
@@ -170,20 +172,23 @@ impl Segment {
 
     /// Whether the bytes can be used without a checksum: they are verified, and have not left the page cache since.
     pub(crate) fn is_trusted(&self, bytes: Range<u64>) -> bool {
-        if !self.health.lock().is_verified(bytes.clone()) {
+        let is_verified = || self.health.lock().is_verified(bytes.clone());
+        if !is_verified() {
             return false;
         }
         let Ok(file) = self.file() else { return false };
         // A file that has lost less than a page still has all its pages.
         let is_whole = || bytes.end < self.len() || file.len().is_ok_and(|len| len >= bytes.end);
-        self.check_cached(&*file, bytes.clone()) && is_whole()
+        // Another reader may have brought the bytes back since the first check.
+        self.check_cached(&*file, bytes.clone()) && is_verified() && is_whole()
     }
 
     /// Whether the bytes are in the page cache. If not, a read may bring them and later ones back from the device.
-    pub(super) fn check_cached(&self, file: &dyn File, bytes: Range<u64>) -> bool {
+    pub(crate) fn check_cached(&self, file: &dyn File, bytes: Range<u64>) -> bool {
         let is_cached = file.is_cached(bytes.start, (bytes.end - bytes.start) as usize);
         if !is_cached {
-            self.health.lock().distrust(bytes.start..self.len().min(bytes.end + READAHEAD_BYTES));
+            let page_start = bytes.start - bytes.start % page_size() as u64;
+            self.health.lock().distrust(page_start..self.len().min(bytes.end + READAHEAD_BYTES));
         }
         is_cached
     }

@@ -1,7 +1,7 @@
 //! Lookups in the indexes of a segment. An entry is used only if it matches its batch.
 
 use super::health::AbortedIndex;
-use super::scan::{Scan, ScanError, ScannedBatch};
+use super::scan::{ScanError, ScannedBatch};
 use super::{LatestTimestamp, Segment};
 use crate::batch::BatchHeader;
 use crate::disk::is_damaged;
@@ -40,7 +40,7 @@ impl Segment {
                 cause: "an index entry is beyond the end of the file",
             });
         }
-        for found in Scan::new(self.file()?, near.at, end) {
+        for found in self.scan(near.at, end)? {
             let found = found?;
             if found.at == near.at && near.at > 0 {
                 self.check_found(found, offset)?;
@@ -133,7 +133,7 @@ impl Segment {
     /// The unverified header of the batch that contains `offset` or follows it.
     pub(crate) fn header_at(&self, offset: Offset) -> Result<Option<BatchHeader>, ScanError> {
         let len = self.len();
-        let read = |at: Option<u64>| Scan::new(self.file()?, at.unwrap_or(len), len).next().transpose();
+        let read = |at: Option<u64>| self.scan(at.unwrap_or(len), len)?.next().transpose();
         let found = self.find(offset, len).and_then(read).inspect_err(|error| self.note_error(error))?;
         Ok(found.map(|found| found.header))
     }
@@ -160,7 +160,7 @@ impl Segment {
         if latest.is_some() || !self.health.lock().damage.is_empty() {
             return Ok(latest);
         }
-        for found in Scan::new(self.file()?, 0, self.len()) {
+        for found in self.scan(0, self.len())? {
             let header = found?.header;
             if header.count > 0 && latest.is_none_or(|l| header.max_timestamp > l.timestamp) {
                 latest = Some(TimeEntry { timestamp: header.max_timestamp, offset: header.last_offset() });

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use thiserror::Error;
 
+use super::Segment;
 use crate::batch::{BatchError, BatchHeader, HEADER_LEN};
 use crate::disk::{File, is_damaged};
 
@@ -48,8 +49,10 @@ impl ScanError {
 
 /// Iterates over the batches from byte `at` to byte `end`. Stops after the first error.
 #[derive(Debug)]
-pub(crate) struct Scan {
+pub(crate) struct Scan<'a> {
     file: Arc<dyn File>,
+    /// Must learn of each read that brings unverified bytes back into the page cache.
+    segment: Option<&'a Segment>,
     at: u64,
     end: u64,
     buf: Vec<u8>,
@@ -57,9 +60,16 @@ pub(crate) struct Scan {
     buf_at: u64,
 }
 
-impl Scan {
-    pub fn new(file: Arc<dyn File>, at: u64, end: u64) -> Scan {
-        Scan { file, at, end, buf: Vec::new(), buf_at: at }
+impl Segment {
+    pub(crate) fn scan(&self, at: u64, end: u64) -> io::Result<Scan<'_>> {
+        Ok(Scan { segment: Some(self), ..Scan::new(self.file()?, at, end) })
+    }
+}
+
+impl Scan<'_> {
+    /// For bytes that have just been found in the page cache, or that are not trusted. Others need [`Segment::scan`].
+    pub fn new(file: Arc<dyn File>, at: u64, end: u64) -> Self {
+        Scan { file, segment: None, at, end, buf: Vec::new(), buf_at: at }
     }
 
     fn step(&mut self) -> Result<ScannedBatch, ScanError> {
@@ -80,6 +90,9 @@ impl Scan {
         let want = (self.end - self.at).min(HEADER_LEN as u64);
         if self.at < self.buf_at || self.at + want > self.buf_at + self.buf.len() as u64 {
             self.buf.resize((self.end - self.at).min(HEADER_READ_BYTES as u64) as usize, 0);
+            if let Some(segment) = self.segment {
+                segment.check_cached(&*self.file, self.at..self.at + self.buf.len() as u64);
+            }
             self.file.read_exact_at(&mut self.buf, self.at)?;
             self.buf_at = self.at;
         }
@@ -87,7 +100,7 @@ impl Scan {
     }
 }
 
-impl Iterator for Scan {
+impl Iterator for Scan<'_> {
     type Item = Result<ScannedBatch, ScanError>;
 
     fn next(&mut self) -> Option<Self::Item> {

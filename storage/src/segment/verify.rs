@@ -247,6 +247,10 @@ impl Verifier {
                 .flatten()
                 .any(|(other, offset)| other == epoch && self.expected.epoch_at(offset) != Some(epoch)),
             (None, Some((before, _)), Some((after, _))) => before != after || epoch == before,
+            // Even an outdated history is right about the start of an epoch that the next batch has.
+            (None, None, Some((after, _))) if epoch != after && epoch != LeaderEpoch::NONE => {
+                self.expected.epochs.epoch_at(header.base_offset) != Some(after)
+            }
             (None, ..) => true,
         }
     }

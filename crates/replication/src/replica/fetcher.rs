@@ -472,6 +472,7 @@ impl<L: LeaderConnections> FetcherContext<L> {
         let offsets = replica.published_offsets();
         let is_empty = offsets.log_start == offsets.log_end;
         if log_start < 0 || !(is_empty || fetched_at.offset <= log_start) {
+            self.blocking(replica, move |_, replica| replica.check_last_epoch(fetched_at)).await?;
             return Err(ErrorCode::OffsetOutOfRange);
         }
         tracing::info!(partition = %replica.name(), log_start, "log reset to the leader's log start offset");
@@ -480,16 +481,16 @@ impl<L: LeaderConnections> FetcherContext<L> {
         self.blocking(replica, restart).await
     }
 
-    async fn blocking(
+    async fn blocking<T: Send + 'static>(
         &self,
         replica: &Arc<Replica>,
-        truncate: impl FnOnce(&crate::partition::table::PartitionTable, &Replica) -> Result<i64, ErrorCode>
+        change: impl FnOnce(&crate::partition::table::PartitionTable, &Replica) -> Result<T, ErrorCode>
         + Send
         + 'static,
     ) -> Result<(), ErrorCode> {
         let table = self.table.clone();
         let replica = replica.clone();
-        let result = seam::blocking(move || truncate(&table, &replica)).await;
+        let result = seam::blocking(move || change(&table, &replica)).await;
         // The task itself fails only when the process ends.
         result.unwrap_or(Err(ErrorCode::UnknownServerError)).map(drop)
     }

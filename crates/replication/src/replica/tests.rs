@@ -232,6 +232,26 @@ async fn records_are_acknowledged_after_all_isr_members_fetch_them() {
 }
 
 #[tokio::test]
+async fn a_damaged_epoch_in_the_last_batch_does_not_stop_a_follower() {
+    let truths = [truth(1, 0, &[1, 2])];
+    let mut brokers = [1, 2].map(|id| broker(id, &truths));
+    let (leader, _inbox) = lead(&brokers[0]);
+    let follower = brokers[1].replica(TOPIC);
+    for (offset, epoch) in [(0, 0), (1, 1 << 20)] {
+        append(&leader.replica, "a").unwrap();
+        let mut stored = batch("a");
+        stored.assign(offset, LeaderEpoch(epoch));
+        let fetched_at = FetchedAt { epoch: LeaderEpoch(0), offset };
+        let offsets = LeaderOffsets { high_watermark: 0, log_start: 0 };
+        follower.append_fetched(fetched_at, &stored.to_bytes(), offsets, NOW).unwrap();
+    }
+    append(&leader.replica, "b").unwrap();
+    let _fetchers = follow(2, &mut brokers[1], &leader);
+    reaches(&brokers[1], 3).await;
+    assert!(follower.needs_repair());
+}
+
+#[tokio::test]
 async fn a_silent_leader_is_unreachable_until_it_answers() {
     let truths = [truth(1, 0, &[1, 2])];
     let mut brokers = [1, 2].map(|id| broker(id, &truths));

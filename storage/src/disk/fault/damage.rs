@@ -49,6 +49,11 @@ impl FaultDisk {
         contents.replace(bytes);
     }
 
+    /// Makes reads bring damaged bytes into the page cache, including the reads of the test itself.
+    pub fn cache_reads(&self) {
+        self.state.lock().caches_reads = true;
+    }
+
     /// Makes reads that touch `bytes` of a file fail with EIO, until these are overwritten or truncated. The range is
     /// not in the page cache. It outlasts renames, crashes and [`FaultDisk::heal`].
     ///

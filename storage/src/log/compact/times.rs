@@ -2,7 +2,7 @@
 
 use crate::log::LogConfig;
 use crate::segment::Segment;
-use crate::segment::scan::{Scan, ScanError};
+use crate::segment::scan::ScanError;
 use crate::time::Wall;
 
 /// The times of a segment, by which its records expire.
@@ -28,7 +28,7 @@ impl SegmentTimes {
         let Some(newest) = segment.retention_time()? else {
             return Ok(SegmentTimes { records: None, modified });
         };
-        let mut batches = Scan::new(segment.file()?, 0, segment.len());
+        let mut batches = segment.scan(0, segment.len())?;
         // Compaction leaves batches without records.
         let first = batches.find(|batch| batch.as_ref().map_or(true, |batch| batch.header.count > 0));
         let first = first.transpose()?.map_or(newest, |batch| batch.header.max_timestamp);

@@ -9,6 +9,7 @@ mod group;
 mod kafka;
 mod lookup;
 mod model;
+mod page_cache;
 mod race;
 mod recover;
 mod resume_points;

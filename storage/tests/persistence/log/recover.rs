@@ -76,6 +76,14 @@ fn a_wrong_epoch_in_the_last_batch_is_damage_even_if_the_recovery_point_is_lost(
 }
 
 #[test]
+fn a_wrong_epoch_in_the_first_batch_of_a_segment_is_damage_above_the_recovery_point() {
+    let (fixture, _) = filled();
+    flip(&segment(&fixture, 5, "log"), 14);
+    let log = fixture.open(LogCheckpoint { written_end: Some(12), ..CRASHED });
+    assert_eq!(log.view().damaged_ranges().pop().map(|damaged| damaged.offsets), Some(5..6));
+}
+
+#[test]
 fn corrupt_batches_below_the_recovery_point_are_reported_not_removed() {
     let size = batch(1, 100, 0).size() as u64;
     // (segment, its index is missing, start)

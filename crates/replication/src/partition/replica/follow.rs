@@ -145,6 +145,13 @@ impl Replica {
         Ok(())
     }
 
+    /// A leader rejects fetches that name a later epoch than its own, so such damage would stop replication. Blocks.
+    pub fn check_last_epoch(&self, rejected: FetchedAt) -> Result<(), ErrorCode> {
+        let mut inner = self.inner.lock();
+        inner.check_position(rejected)?;
+        inner.log.check_last_epoch(rejected.epoch).map_err(|error| self.storage_error(&mut inner, &error))
+    }
+
     /// Makes all records durable, so that the next fetch may acknowledge them. Blocks.
     pub fn sync(&self) -> Result<(), ErrorCode> {
         self.sync_once().map_err(|error| {
