@@ -11,7 +11,7 @@ use super::pending::PendingRecord;
 use super::record::DueRecord;
 use super::state::{MAX_BATCH_BYTES, Schedule};
 use common::types::{ErrorCode, Offset};
-use foldhash::HashMap;
+use std::collections::HashMap;
 use storage::batch::records;
 use storage::sync::Mutex;
 
@@ -64,7 +64,7 @@ impl<'a, H: ScheduleHost> ReadAhead<'a, H> {
     pub fn new(host: &'a H) -> ReadAhead<'a, H> {
         ReadAhead {
             host,
-            loaded: HashMap::default(),
+            loaded: HashMap::new(),
             bytes: 0,
             reserved: 0,
             window_bytes: MIN_WINDOW_BYTES,
