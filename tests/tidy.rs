@@ -19,6 +19,7 @@ const PACKAGES: &[&str] = &[
     "crates/schedule",
     "crates/share",
     "storage",
+    "crates/tiered",
     "crates/transport",
 ];
 

@@ -12,7 +12,9 @@ use common::types::{ErrorCode, LeaderEpoch, TopicPartition};
 use metadata::change::Operation;
 use replication::partition::replica::Isolation;
 use std::collections::{HashMap, HashSet};
+use std::time::Duration;
 use storage::log::TimestampedOffset;
+use tokio::time::Instant;
 use transport::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use transport::messages::list_offsets_response::*;
 use transport::messages::{ListOffsetsRequest, ListOffsetsResponse, TopicName};
@@ -30,21 +32,45 @@ const MAX_RECORD_TIMES: usize = 1_000;
 const NOT_AVAILABLE_SINCE: i16 = 5;
 /// First version with the leader epoch of the offset.
 const EPOCH_SINCE: i16 = 4;
+/// For searches by time in the object store. Below the request timeout of clients.
+const MAX_DOWNLOAD_WAIT: Duration = Duration::from_secs(20);
 
 impl Api for ListOffsetsRequest {
     async fn handle(self, cx: Context) -> Handled<ListOffsetsResponse> {
-        let read = seam::read_file_data((self, cx), |(request, cx)| topic_responses(request, cx)).await;
-        Ok(match read {
-            Some((_, topics)) => ApiReply::Now(ListOffsetsResponse::default().with_topics(topics)),
-            None => ApiReply::Close("failed to read the logs"),
-        })
+        let limit = u64::try_from(self.timeout_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
+        let deadline = Instant::now() + limit.unwrap_or(Duration::MAX).min(MAX_DOWNLOAD_WAIT);
+        let mut downloads = cx.node.services.tiering.downloads();
+        let mut question = (self, cx, vec![]);
+        loop {
+            let read =
+                seam::read_file_data(question, |(request, cx, known)| topic_responses(request, cx, known));
+            let Some(((request, cx, _), topics)) = read.await else {
+                return Ok(ApiReply::Close("failed to read the logs"));
+            };
+            let is_complete = !topics.iter().flat_map(|topic| &topic.partitions).any(awaits_download);
+            match &mut downloads {
+                Some(downloads) if !is_complete && Instant::now() < deadline => downloads.progress().await,
+                _ => return Ok(ApiReply::Now(ListOffsetsResponse::default().with_topics(topics))),
+            }
+            question = (request, cx, topics);
+        }
     }
 }
 
-fn topic_responses(request: &ListOffsetsRequest, cx: &Context) -> Vec<ListOffsetsTopicResponse> {
+fn awaits_download(partition: &ListOffsetsPartitionResponse) -> bool {
+    partition.error_code == ErrorCode::RequestTimedOut.code()
+}
+
+/// Keeps the `known` results of an earlier pass, whose blocks may have left the cache.
+fn topic_responses(
+    request: &ListOffsetsRequest,
+    cx: &Context,
+    known: &[ListOffsetsTopicResponse],
+) -> Vec<ListOffsetsTopicResponse> {
     let isolation = Isolation::from_wire(request.isolation_level);
     let duplicates = duplicates(&request.topics);
-    request.topics.iter().map(|topic| topic_response(cx, topic, isolation, &duplicates)).collect()
+    let topics = request.topics.iter().enumerate();
+    topics.map(|(nth, topic)| topic_response(cx, topic, isolation, &duplicates, known.get(nth))).collect()
 }
 
 /// Partitions that a request names more than once. As in Kafka, they are refused.
@@ -65,11 +91,16 @@ fn topic_response(
     topic: &ListOffsetsTopic,
     isolation: Isolation,
     duplicates: &HashMap<TopicName, HashSet<i32>>,
+    known: Option<&ListOffsetsTopicResponse>,
 ) -> ListOffsetsTopicResponse {
     let image = cx.image();
     let found = cx.topic(&image, &by_name(&topic.name), Operation::Describe);
     let duplicates = duplicates.get(&topic.name);
-    let partitions = topic.partitions.iter().map(|requested| {
+    let partitions = topic.partitions.iter().enumerate().map(|(nth, requested)| {
+        if let Some(known) = known.map(|known| &known.partitions[nth]).filter(|known| !awaits_download(known))
+        {
+            return known.clone();
+        }
         let is_duplicate = duplicates.is_some_and(|indexes| indexes.contains(&requested.partition_index));
         let outcome = if is_duplicate {
             Err(ErrorCode::InvalidRequest)
@@ -128,10 +159,12 @@ fn offset(
     match requested.timestamp {
         LATEST => replica.latest(isolation).map(Some),
         EARLIEST => Ok(Some(replica.earliest())),
-        t if t == EARLIEST_LOCAL.0 && has(EARLIEST_LOCAL) => Ok(Some(replica.earliest())),
+        t if t == EARLIEST_LOCAL.0 && has(EARLIEST_LOCAL) => Ok(Some(replica.earliest_local())),
         t if t == MAX_TIMESTAMP.0 && has(MAX_TIMESTAMP) => replica.at_max_timestamp(isolation),
-        t if t == LATEST_TIERED.0 && has(LATEST_TIERED) => Ok(Some(NOTHING_TIERED)),
-        t if t == EARLIEST_PENDING_UPLOAD.0 && has(EARLIEST_PENDING_UPLOAD) => Ok(Some(NOTHING_TIERED)),
+        t if t == LATEST_TIERED.0 && has(LATEST_TIERED) => Ok(Some(replica.latest_tiered())),
+        t if t == EARLIEST_PENDING_UPLOAD.0 && has(EARLIEST_PENDING_UPLOAD) => {
+            Ok(Some(replica.earliest_pending_upload()))
+        }
         t if t < 0 => Err(ErrorCode::UnsupportedVersion),
         t => replica.at_time(t, isolation),
     }
@@ -156,13 +189,10 @@ fn records_in_flight(cx: &Context, topic: &TopicLookup<'_>, partition: i32, grou
     Some(tagged::encode_numbers([figures.in_flight]))
 }
 
-/// There is no tiered storage.
-const NOTHING_TIERED: TimestampedOffset =
-    TimestampedOffset { offset: -1, timestamp: -1, leader_epoch: LeaderEpoch::NONE };
-
 fn error_in(version: i16, code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::OffsetNotAvailable if version < NOT_AVAILABLE_SINCE => ErrorCode::LeaderNotAvailable,
+        ErrorCode::OffsetMovedToTieredStorage => ErrorCode::RequestTimedOut,
         code => code,
     }
 }

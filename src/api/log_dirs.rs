@@ -44,7 +44,18 @@ impl Api for DescribeLogDirsRequest {
             replicas.map(|replica| (replica.dir().id(), replica)).collect();
         let mut futures = cx.node.replicas.moves().futures();
         futures.retain(|future| is_requested(&future.replica));
-        let dirs = cx.node.dirs.all().iter().map(|dir| dir_response(dir, &replicas, &futures));
+        let services = &cx.node.services;
+        let forecast =
+            services.tiering.store.as_ref().and_then(|_| services.activity.lock().forecast(&cx.node.dirs));
+        let dirs = cx.node.dirs.all().iter().map(|dir| {
+            let mut response = dir_response(dir, &replicas, &futures);
+            if let Some((_, time)) = forecast.filter(|(fullest, _)| fullest.id() == dir.id()) {
+                response
+                    .unknown_tagged_fields
+                    .insert(tagged::FULL_IN_MS, tagged::encode_numbers([time.as_millis() as i64]));
+            }
+            response
+        });
         let failed = cx.node.dirs.broken_at_start().iter().map(|(path, _)| offline(path));
         let clock = tagged::encode_numbers([cx.now().wall.unix_ms()]);
         let response = DescribeLogDirsResponse::default()
@@ -99,10 +110,16 @@ fn dir_response(
 
 fn partition(replica: &Replica) -> DescribeLogDirsPartition {
     let marks = replica.published_offsets();
-    DescribeLogDirsPartition::default()
+    let response = DescribeLogDirsPartition::default()
         .with_partition_index(replica.id().partition)
         .with_partition_size(i64::try_from(replica.size()).unwrap_or(i64::MAX))
-        .with_offset_lag((marks.high_watermark - marks.log_end).max(0))
+        .with_offset_lag((marks.high_watermark - marks.log_end).max(0));
+    if !marks.leads || !replica.is_tiered() {
+        return response;
+    }
+    let usage = replica.tier_usage();
+    let bytes = tagged::encode_numbers([usage.remote_bytes as i64, usage.lag_bytes as i64]);
+    response.with_unknown_tagged_field(tagged::REMOTE_BYTES, bytes)
 }
 
 /// A future replica: the copy in another log directory that will replace the replica.

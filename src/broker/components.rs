@@ -5,6 +5,7 @@ use crate::api::fetch::session::FetchSessionCache;
 use crate::api::{BrokerContext, ControllerContext};
 use crate::services::metadata_wait::{MetadataWait, UNKNOWN_TOPIC_INTERVAL};
 use crate::services::protections::Protections;
+use crate::services::tiering::Tiering;
 use crate::services::{LocalBroker, Services};
 use common::config::BrokerConfig;
 use common::quota::ClientQuotas;
@@ -32,6 +33,7 @@ use storage::disk::{Disk, ReservingDisk};
 use storage::files::FileCache;
 use storage::kafka_uuid;
 use storage::log::LogEnv;
+use tiered::RemoteStore;
 use tokio::sync::watch;
 use transport::dialer::Dialers;
 use transport::tls::report_own_certificates;
@@ -57,11 +59,13 @@ pub struct BrokerComponents {
     pub protections: Protections,
     pub client_quotas: Arc<ClientQuotas>,
     failures: watch::Receiver<usize>,
+    remote_store: Option<Arc<RemoteStore>>,
 }
 
 impl BrokerComponents {
     /// Locks and reads the log directories; formats empty ones.
     pub fn open(config: Arc<BrokerConfig>) -> Result<BrokerComponents, BrokerError> {
+        let remote_store = RemoteStore::open(&config.remote_storage)?;
         let descriptors = raise_descriptor_limit();
         // The metadata directory is usually one of the log directories, or in one.
         let metadata_dir = Some(&config.metadata_log_dir);
@@ -95,6 +99,7 @@ impl BrokerComponents {
             contact: Arc::default(),
             boot_id: seam::boot_id(),
             failures,
+            remote_store,
             config,
         })
     }
@@ -290,13 +295,14 @@ impl BrokerComponents {
             replicas: self.table.clone(),
         };
         let session_bytes = MIN_SHARE_SESSION_BYTES.max(memory_budget(&config) / 4);
+        let tiering = Tiering::new(self.remote_store.clone());
         Arc::new(BrokerContext {
             id: config.node_id,
             clock: self.clock,
             controller,
             replicas: self.table.clone(),
             contact: self.contact.clone(),
-            services: Arc::new(Services::new(broker, &self.dialers.to_brokers, session_bytes)),
+            services: Arc::new(Services::new(broker, &self.dialers.to_brokers, session_bytes, tiering)),
             dirs: self.dirs.clone(),
             fetch_sessions: FetchSessionCache::new(config.fetch.max_sessions),
             follower_sessions: FetchSessionCache::new(FOLLOWER_SESSIONS),

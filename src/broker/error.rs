@@ -10,6 +10,7 @@ use std::io;
 use std::path::PathBuf;
 use storage::dirs::DirsError;
 use thiserror::Error;
+use tiered::TierError;
 use transport::tls::TlsError;
 
 #[derive(Debug, Error)]
@@ -22,6 +23,8 @@ pub enum BrokerError {
     Bind(#[from] BindError),
     #[error(transparent)]
     Protection(#[from] ProtectionError),
+    #[error(transparent)]
+    RemoteStore(#[from] TierError),
     #[error("connections to other nodes: {0}")]
     Tls(#[from] TlsError),
     #[error(transparent)]

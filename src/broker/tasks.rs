@@ -9,7 +9,9 @@ use super::error::BrokerError;
 use super::metadata_runtime::MetadataRuntime;
 use super::registration::Registration;
 use crate::api::BrokerContext;
-use crate::services::{Services, activity, events, group_lag, queues, scrub, share_figures, share_state};
+use crate::services::{
+    Services, activity, events, group_lag, queues, scrub, share_figures, share_state, tiering,
+};
 use common::seam;
 use common::types::{BrokerEpoch, BrokerId, ErrorCode};
 use futures_util::future::join_all;
@@ -106,6 +108,8 @@ pub fn spawn(
             epoch,
         )),
         seam::spawn(make_room(dirs.clone(), metadata.clone(), context.id)),
+        // The object store.
+        seam::spawn(tiering::run(services.clone())),
         // Queues and share groups.
         seam::spawn(queues::delete_finished_records(services.clone())),
         seam::spawn(share_state::prune_share_state(services.clone())),

@@ -17,7 +17,7 @@ use metadata::MetadataImage;
 use metadata::image::{PartitionImage, ReplicaPlacement};
 use raft::QuorumStatus;
 use replication::partition::changes::PartitionOffsets;
-use replication::partition::replica::Replica;
+use replication::partition::replica::{Replica, TierUsage};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use storage::dirs::DirHandle;
@@ -92,6 +92,7 @@ pub struct Observation {
     pub schedules: Vec<ObservedSchedule>,
     /// The queues whose partitions this broker leads.
     pub queues: Vec<ObservedQueue>,
+    pub tiered_topics: BTreeMap<Arc<str>, TierUsage>,
     /// The number of problems by kind and severity.
     pub problems: BTreeMap<(&'static str, Severity), usize>,
     pub fetch_sessions: usize,
@@ -204,6 +205,7 @@ impl Observation {
                 .unwrap_or_default(),
             schedules: broker.map_or(vec![], |broker| broker.services.scheduler.observe()),
             queues: broker.map_or(vec![], |broker| broker.services.queues.observe()),
+            tiered_topics: broker.map(|broker| broker.services.broker.tier_usage()).unwrap_or_default(),
             waiting_clients: broker.map_or(vec![], |broker| broker.quotas.waiting()),
             fetch_sessions: broker
                 .map_or(0, |broker| broker.fetch_sessions.count() + broker.follower_sessions.count()),

@@ -16,6 +16,7 @@ pub fn role_changed(services: &Arc<Services>, change: &RoleChange) {
     // The partition of a group, transactional id or share partition depends on their number.
     set_partition_counts(services, &services.broker.metadata.image());
     services.share_leader.role_changed(change.id);
+    services.tiering.replicas_changed();
     services.scheduler.role_changed(change.id, &services.broker.metadata.image());
     let led_in = matches!(change.role, Role::Leads(_)).then_some(change.epoch);
     services.coordinator_tasks.role_changed(change.id, led_in);
@@ -57,10 +58,12 @@ pub fn topics_changed(services: &Services, older: &MetadataImage, newer: &Metada
     services.share_leader.metadata_changed(newer);
     if older.configs != newer.configs {
         services.scheduler.settings_changed(newer);
+        services.tiering.replicas_changed();
     }
     // A topic that can be restored keeps its offsets.
     let topics = newer.topics.lost_since(&older.topics);
     if !topics.is_empty() {
+        services.tiering.topics_deleted(topics.iter().map(|(_, id)| *id));
         services.groups.topics_deleted(TopicsDeleted { topics });
     }
 }

@@ -31,6 +31,7 @@ pub mod share_figures;
 pub mod share_offsets;
 pub mod share_state;
 mod share_work;
+pub mod tiering;
 pub mod transaction_client;
 
 use activity::ActivityHistory;
@@ -58,6 +59,7 @@ use share_figures::SharedPartitions;
 use share_state::LocalShareCoordinator;
 use std::sync::Arc;
 use storage::sync::Mutex;
+use tiering::Tiering;
 use tokio::sync::{Notify, watch};
 use transport::dialer::Dialer;
 
@@ -84,6 +86,7 @@ pub struct Services {
     pub scheduler: Scheduler,
     pub queues: Queues,
     pub scrubber: Scrubber,
+    pub tiering: Tiering,
     pub group_lags: watch::Sender<GroupLags>,
     pub shared_partitions: watch::Sender<SharedPartitions>,
     /// For share groups, `committed` is the number of finished records.
@@ -99,7 +102,7 @@ pub struct Services {
 
 impl Services {
     /// `dialer` connects to other brokers. Share sessions may use up to `session_bytes` of memory.
-    pub fn new(broker: LocalBroker, dialer: &Dialer, session_bytes: usize) -> Services {
+    pub fn new(broker: LocalBroker, dialer: &Dialer, session_bytes: usize, tiering: Tiering) -> Services {
         let LocalBroker { id, config, clock, metadata, .. } = broker.clone();
         let connector = || {
             BrokerConnector::new(metadata.clone(), config.inter_broker_listener_name.clone(), dialer.clone())
@@ -132,6 +135,7 @@ impl Services {
             scheduler: Scheduler::new(producer()),
             queues: Queues::default(),
             scrubber: Scrubber::default(),
+            tiering,
             group_lags: watch::Sender::default(),
             shared_partitions: watch::Sender::default(),
             share_lags: watch::Sender::default(),

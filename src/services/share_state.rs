@@ -93,12 +93,18 @@ impl LocalShareCoordinator {
         }
         let (epoch, isolation) = (offsets.leader_epoch, Isolation::ReadUncommitted);
         let wanted = BatchSelection { epoch, first, last, max_bytes: READ_BYTES, isolation };
-        seam::run_blocking(move || {
+        let mut downloads = replica.downloads();
+        let read = move || {
             // A new leader may not know yet that they are committed.
             let slice = replica.read_batches(&wanted)?.slice.filter(|slice| slice.len > 0);
             slice.ok_or(ErrorCode::OffsetNotAvailable)?.read().map_err(|_| ErrorCode::KafkaStorageError)
-        })
-        .await
+        };
+        loop {
+            match (seam::run_blocking(read.clone()).await, &mut downloads) {
+                (Err(ErrorCode::OffsetMovedToTieredStorage), Some(downloads)) => downloads.progress().await,
+                (found, _) => return found,
+            }
+        }
     }
 }
 

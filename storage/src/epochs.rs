@@ -16,7 +16,7 @@ impl LeaderEpoch {
 }
 
 /// An epoch and the offset of its first record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct EpochEntry {
     pub epoch: LeaderEpoch,
     pub start_offset: i64,

@@ -87,6 +87,7 @@ mod support;
 mod telemetry;
 mod three_nodes;
 mod throttle;
+mod tiered_storage;
 mod tokens;
 mod transaction_requests;
 mod transactions;

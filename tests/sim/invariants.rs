@@ -15,5 +15,6 @@ pub mod share_states;
 pub mod shares;
 pub mod shown;
 pub mod terms;
+pub mod tiers;
 pub mod transactions;
 pub mod watermark;

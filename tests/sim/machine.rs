@@ -3,7 +3,9 @@
 use crate::disk::{DiskSpeed, Liveness, ProcessDisk};
 use crate::net::{Machine, Net};
 use common::config::Loaded;
+use common::seam::bucket::Bucket;
 use common::seam::simulation::{self, Host, SimulatedListener, SimulatedStream};
+use common::testing::MemoryBucket;
 use common::types::{Mono, Wall};
 use drave::broker::Broker;
 use futures_util::future::BoxFuture;
@@ -59,6 +61,8 @@ fn days(seed: u64, longest: usize) -> Duration {
 
 thread_local! {
     static CURRENT: Cell<(u64, Machine)> = const { Cell::new((0, 0)) };
+    /// The object store that all machines share.
+    pub static BUCKET: MemoryBucket = MemoryBucket::default();
 }
 
 /// Machine whose process runs now.
@@ -104,6 +108,10 @@ impl Host for ProcessHost {
 
     fn disk(&self) -> Arc<dyn Disk> {
         self.disk.clone()
+    }
+
+    fn bucket(&self) -> Arc<dyn Bucket> {
+        Arc::new(BUCKET.with(Clone::clone))
     }
 
     fn data_turn(&self) -> BoxFuture<'static, ()> {

@@ -14,6 +14,7 @@ mod silent_broker;
 mod slow_links;
 mod stalled_disk;
 mod stops;
+mod tiering;
 mod trouble;
 mod two_stops;
 mod wiped_voters;
@@ -76,7 +77,7 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 16] = [
+pub const SCENARIOS: [Scenario; 17] = [
     ("trouble", trouble::run),
     ("combined", combined::run),
     ("stalled_disk", stalled_disk::run),
@@ -91,6 +92,7 @@ pub const SCENARIOS: [Scenario; 16] = [
     ("lost_log", lost_log::run),
     ("restored_disks", restored_disks::run),
     ("damaged_files", damaged_files::run),
+    ("tiering", tiering::run),
     ("slow_links", slow_links::run),
     ("silent_broker", silent_broker::run),
 ];

@@ -28,6 +28,7 @@ const MINIMUM: &[(&str, u64)] = &[
     (GENERAL, 10),
     ("restored_disks", 12),
     ("damaged_files", 3),
+    ("tiering", 2),
     ("stops", 4),
     ("two_stops", 2),
     ("lost_log", 4),

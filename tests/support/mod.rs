@@ -11,6 +11,7 @@ pub mod port;
 pub mod process;
 pub mod quorum;
 pub mod quorum_table;
+pub mod s3;
 pub mod script_cluster;
 pub mod small_disk;
 pub mod survivors;

@@ -1,5 +1,6 @@
 //! `drave disk`
 
+use super::duration::duration_text;
 use super::error::CommandError;
 use super::output::Table;
 use super::progress::bytes;
@@ -12,6 +13,10 @@ use clap::Args;
 use common::seam::Clock;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+
+/// The last two appear only with tiered topics.
+const COLUMNS: &[&str] =
+    &["topic", "size_bytes", "oldest_record_ms", "retention_ms", "remote_bytes", "upload_lag_bytes"];
 
 #[derive(Clone, Debug, Args)]
 pub struct DiskArgs {
@@ -38,22 +43,27 @@ impl DiskArgs {
         if let (Some(node), []) = (self.node, &*nodes) {
             return Err(CommandError::NotFound(format!("node {node} does not exist or is not running")));
         }
-        let mut table = Table::new(&["topic", "size_bytes", "oldest_record_ms", "retention_ms"]);
+        let mut headings = vec![];
+        let mut remote: BTreeMap<String, [u64; 2]> = BTreeMap::new();
         let mut sizes: BTreeMap<String, u64> = BTreeMap::new();
         let mut silent = vec![];
         for node in nodes {
             let dirs = match cluster.log_dirs(node).await {
                 // The other nodes do not know it yet.
                 Err(error) if error.is_outage() && self.node.is_none() => {
-                    table.add_heading(format!("node {node} is not responding"));
+                    headings.push(format!("node {node} is not responding"));
                     silent.push(node.to_string());
                     continue;
                 }
                 dirs => dirs?,
             };
             for dir in dirs {
-                table.add_heading(format!("node {node}, {}: {}", dir.path, space(&dir)));
+                headings.push(format!("node {node}, {}: {}", dir.path, space(&dir)));
                 for replica in dir.replicas {
+                    if let Some((uploaded, waiting)) = replica.remote {
+                        let sums = remote.entry(replica.place.0.clone()).or_default();
+                        *sums = [sums[0].saturating_add(uploaded), sums[1].saturating_add(waiting)];
+                    }
                     *sizes.entry(replica.place.0).or_default() += replica.size.max(0) as u64;
                 }
             }
@@ -64,9 +74,18 @@ impl DiskArgs {
         topics.truncate(self.count);
         let ages = oldest_records(cluster, &topics).await?;
         let names: Vec<String> = topics.into_iter().map(|topic| topic.name).collect();
+        let mut table = Table::new(if remote.is_empty() { &COLUMNS[..4] } else { COLUMNS });
+        headings.into_iter().for_each(|heading| table.add_heading(heading));
         for (name, configs) in cluster.configs(ConfigOwner::Topic, &names).await? {
             let (size, age) = (sizes.get(&name).copied(), ages.get(&name).copied());
-            table.push([name.into(), size.into(), age.into(), retention(&configs).into()]);
+            let [uploaded, waiting] = [0, 1].map(|nth| remote.get(&name).map(|sums| sums[nth]).into());
+            let [name, size, age, retention] =
+                [name.into(), size.into(), age.into(), retention(&configs).into()];
+            if remote.is_empty() {
+                table.push([name, size, age, retention]);
+            } else {
+                table.push([name, size, age, retention, uploaded, waiting]);
+            }
         }
         screen.show(table)?;
         if silent.is_empty() {
@@ -86,7 +105,15 @@ fn space(dir: &DescribedLogDir) -> String {
         Some(min) if volume.free < min => {
             format!("{free}; records are rejected until free space reaches {}", bytes(min))
         }
-        Some(min) => format!("{free}; records are rejected if free space falls below {}", bytes(min)),
+        Some(min) => {
+            let when =
+                dir.full_in_ms.map(|ms| format!(", in about {} at the recent rate", duration_text(ms)));
+            format!(
+                "{free}; records are rejected if free space falls below {}{}",
+                bytes(min),
+                when.unwrap_or_default()
+            )
+        }
         None => free,
     }
 }

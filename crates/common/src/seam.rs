@@ -1,10 +1,11 @@
-//! The interface to clocks, sockets, disks and threads, which a simulation replaces.
+//! The interface to clocks, sockets, disks, object stores and threads, which a simulation replaces.
 //!
 //! Without the feature `simulation`, this is only a thin layer over the operating system. With it, one thread can
 //! simulate the machines of a whole cluster (`simulation`). All other threads still use the operating system.
 
 #![expect(clippy::disallowed_methods, reason = "the seam makes these calls for all other code")]
 
+pub mod bucket;
 mod clock;
 mod dedicated;
 mod isolated;
@@ -17,7 +18,7 @@ mod steady_clock;
 mod work;
 
 pub use clock::Clock;
-pub use dedicated::spawn_dedicated;
+pub use dedicated::{run_dedicated, spawn_dedicated};
 pub use isolated::IsolatingDisk;
 pub use machine::{boot_id, disk};
 pub use panics::{CatchPanic, catch_panic, end_process_on_panic};

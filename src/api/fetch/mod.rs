@@ -206,10 +206,10 @@ impl Fetch {
         let subscribe = |nth| results.subscribe(nth, interest, &notifier);
         let mut subscriptions: Vec<_> = (0..self.partitions.len()).map(subscribe).collect();
         while !self.is_complete(results)
-            && tokio::time::timeout_at(deadline, notifier.changed()).await.is_ok()
+            && let Ok(downloaded) = tokio::time::timeout_at(deadline, results.changed(&notifier)).await
         {
             let mut lookup = ReplicaLookup::new(cx);
-            for nth in notifier.take_dirty() {
+            for nth in notifier.take_dirty().into_iter().chain(downloaded) {
                 results.read_again(cx, &mut lookup, nth, self.partitions[nth].request, self.reader);
                 self.track(cx, results, nth);
                 // The partition may have been opened again as another replica.
@@ -234,9 +234,14 @@ impl Fetch {
         let mut positions: BTreeMap<usize, usize> = positions.collect();
         let mut is_timed_out = false;
         while !is_timed_out && !self.is_complete(results) {
-            is_timed_out = tokio::time::timeout_at(deadline, notifier.changed()).await.is_err();
+            let downloaded = tokio::time::timeout_at(deadline, results.changed(&notifier)).await;
+            is_timed_out = downloaded.is_err();
             let Some(changed) = session.lock().take_changed(self.epoch) else { return };
             let mut lookup = ReplicaLookup::new(cx);
+            for nth in downloaded.unwrap_or_default() {
+                results.read_again(cx, &mut lookup, nth, self.partitions[nth].request, self.reader);
+                self.track(cx, results, nth);
+            }
             for partition in changed {
                 let nth = *positions.entry(partition.number).or_insert(self.partitions.len());
                 if nth < self.partitions.len() {

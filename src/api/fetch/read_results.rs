@@ -6,10 +6,12 @@ use crate::api::context::Context;
 use crate::api::leaders::CurrentLeaders;
 use common::metrics::TopicCount;
 use common::types::{BrokerId, ErrorCode, Offset};
+use futures_util::future::select;
 use metadata::MetadataImage;
 use replication::partition::changes::{ChangeNotifier, Interest, PartitionOffsets, Subscription};
-use replication::partition::replica::{ConsumerRead, FollowerRead, ReadRecords, Replica};
+use replication::partition::replica::{ConsumerRead, Downloads, FollowerRead, ReadRecords, Replica};
 use replication::partition::session_changes::SessionChanges;
+use std::pin::pin;
 use std::sync::Arc;
 use storage::log::ReadEnd;
 use transport::wire::fetch_response::{Endpoint, PartitionReply, TopicReply};
@@ -31,6 +33,8 @@ pub(super) struct ReadResults {
     /// The replicas whose read has failed. They count only with the response: after a miss in the page cache, these
     /// results are discarded and the read is repeated.
     failures: Vec<Arc<Replica>>,
+    /// Set by the first partition whose records are being downloaded.
+    downloads: Option<Downloads>,
 }
 
 /// Sums over all partitions.
@@ -57,8 +61,9 @@ struct ReadResult {
     is_urgent: bool,
     /// A consumer is at the end of the partition, and only a change of its offsets can alter the reply.
     is_idle: bool,
-    /// The records occupy a buffer for direct reads.
+    /// The records occupy a buffer for direct reads, or a downloaded block.
     is_loaded: bool,
+    awaits_download: bool,
     /// The replica and the offsets under which it was read. `None` after an error.
     source: Option<(Arc<Replica>, PartitionOffsets)>,
 }
@@ -90,6 +95,7 @@ impl ReadResults {
             leaders,
             partitions: Vec::with_capacity(partitions),
             failures: vec![],
+            downloads: None,
         }
     }
 
@@ -130,6 +136,17 @@ impl ReadResults {
         let result = self.read_partition(cx, lookup, &key, request, reader);
         self.totals.add(&result);
         self.partitions[nth] = result;
+    }
+
+    /// Waits for the notifier, or for a download. Returns the partitions that the download may have made readable.
+    pub async fn changed(&mut self, notifier: &ChangeNotifier) -> Vec<usize> {
+        let Some(mut downloads) = self.downloads.take() else {
+            notifier.changed().await;
+            return vec![];
+        };
+        // Boxed, so that other waiting fetches stay small.
+        Box::pin(async { _ = select(pin!(notifier.changed()), pin!(downloads.progress())).await }).await;
+        (0..self.partitions.len()).filter(|nth| self.partitions[*nth].awaits_download).collect()
     }
 
     /// Makes the nth partition urgent if its high watermark meets the condition.
@@ -247,6 +264,9 @@ impl ReadResults {
         };
         match found {
             Ok(found) => {
+                if self.downloads.is_none() {
+                    self.downloads.clone_from(&found.awaited);
+                }
                 let end = reader.isolation().map(|isolation| found.seen.readable_end(isolation));
                 let mut result = result_of(key, replica, found, max_bytes);
                 // A follower can become the preferred replica while the offsets stay the same.
@@ -263,7 +283,7 @@ impl ReadResults {
             }
             Err(code) => {
                 self.failures.push(replica.clone());
-                let log_start = needs_log_start(reader, code).then(|| replica.published_offsets().log_start);
+                let log_start = restart_offset(&replica, code).filter(|_| !reader.is_consumer());
                 self.failed(cx, image, key, code, log_start)
             }
         }
@@ -295,6 +315,7 @@ impl ReadResults {
             is_urgent: true,
             is_idle: false,
             is_loaded: false,
+            awaits_download: false,
             source: None,
         }
     }
@@ -361,13 +382,18 @@ fn result_of(key: &PartitionKey, replica: Arc<Replica>, found: ReadRecords, max_
         is_urgent,
         is_idle: false,
         is_loaded,
+        awaits_download: found.awaited.is_some(),
         source,
     }
 }
 
-/// A follower below the log start continues there.
-fn needs_log_start(reader: Reader, code: ErrorCode) -> bool {
-    !reader.is_consumer() && code == ErrorCode::OffsetOutOfRange
+/// A follower below the log start, or below the local one, continues there.
+fn restart_offset(replica: &Replica, code: ErrorCode) -> Option<Offset> {
+    match code {
+        ErrorCode::OffsetOutOfRange => Some(replica.published_offsets().log_start),
+        ErrorCode::OffsetMovedToTieredStorage => Some(replica.local_log_start()),
+        _ => None,
+    }
 }
 
 fn needs_leader(version: i16, code: ErrorCode) -> bool {

@@ -12,6 +12,7 @@ mod queues;
 mod requests;
 mod schedules;
 mod share_groups;
+mod tiering;
 mod topics;
 
 use super::names::MetricName;
@@ -52,6 +53,7 @@ pub const SECTIONS: &[(&str, &[Metric])] = &[
     ("Requests", requests::METRICS),
     ("Connections", connections::METRICS),
     ("Logs", logs::METRICS),
+    ("Tiered storage", tiering::METRICS),
     ("Damage and repair", damage::METRICS),
     ("Process", process::METRICS),
 ];

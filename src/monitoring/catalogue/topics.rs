@@ -6,14 +6,14 @@ use crate::monitoring::observation::Observation;
 use crate::monitoring::page::Samples;
 use common::metrics::TopicCount;
 
-const fn traffic(name: &'static str) -> MetricName {
+pub(super) const fn traffic(name: &'static str) -> MetricName {
     server("BrokerTopicMetrics", name)
 }
 
-const TOPIC: &[&str] = &["topic"];
+pub(super) const TOPIC: &[&str] = &["topic"];
 
 /// One series for all topics, without a label, and one for each topic that had traffic.
-fn each(at: &Observation, out: &mut Samples<'_>, count: TopicCount) {
+pub(super) fn each(at: &Observation, out: &mut Samples<'_>, count: TopicCount) {
     out.counter(&[], at.traffic(count));
     at.each_topic(count, |topic, counted| out.counter(&[topic], counted));
 }

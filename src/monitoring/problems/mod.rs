@@ -5,6 +5,7 @@ mod damage;
 mod node;
 mod replicas;
 mod stalls;
+mod tiering;
 
 use crate::api::{BrokerContext, ControllerContext, Node};
 use crate::services::share_figures;
@@ -42,6 +43,8 @@ const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     ("schedule", |node| node.services.scheduler.problems()),
     ("setting", |node| node.setting_problems()),
     ("share_group", |node| share_figures::problems(&node.services)),
+    ("tiered_storage", tiering::store),
+    ("tiered_storage", tiering::topics),
 ];
 
 pub(super) fn register(node: &Node) {

@@ -14,7 +14,7 @@ use lag::LagHistory;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::dirs::LogDirs;
+use storage::dirs::{DirHandle, LogDirs};
 use tokio::time::{sleep_until, timeout};
 use traffic::{MinuteCounts, TrafficHistory};
 
@@ -23,6 +23,9 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const UNWATCHED_INTERVAL: Duration = Duration::from_secs(55);
 const MINUTE_MS: i64 = 60_000;
 const HOUR: Minute = 60;
+/// Covers several retention checks.
+const TREND_MINUTES: usize = 16;
+const MAX_FORECAST: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// Minutes since the epoch. The histories of all brokers are merged by them.
 type Minute = i64;
@@ -109,6 +112,24 @@ impl ActivityHistory {
         });
     }
 
+    /// The time in which the fullest log directory uses up so many bytes, at its recent rate. `None` if that is
+    /// unknown, or longer than a month.
+    fn time_to_fill(&self, bytes: u64) -> Option<Duration> {
+        let recent: Vec<_> = self.minutes.values().rev().take(TREND_MINUTES).collect();
+        let (first, later) = recent.split_last()?;
+        let used = first.free_bytes?.checked_sub(later.first()?.free_bytes?)?;
+        let seconds: f64 = later.iter().map(|minute| minute.seconds).sum();
+        let time = Duration::try_from_secs_f64(bytes as f64 * seconds / used as f64).ok()?;
+        (seconds >= 60.0 && time < MAX_FORECAST).then_some(time)
+    }
+
+    /// The log directory with the least free space, and the estimated time until it rejects records.
+    pub fn forecast<'a>(&self, dirs: &'a LogDirs) -> Option<(&'a Arc<DirHandle>, Duration)> {
+        let measured = dirs.all().iter().filter_map(|dir| Some((dir, dir.space().measured()?.volume.free)));
+        let (dir, _) = measured.min_by_key(|(_, free)| *free)?;
+        Some((dir, self.time_to_fill(dir.space().left())?))
+    }
+
     /// Also removes later minutes, which remain after the clock was set back.
     fn expire(&mut self, now: Minute) {
         let kept = now - HOUR..=now;
@@ -116,5 +137,25 @@ impl ActivityHistory {
         self.traffic.counts.retain(&kept);
         self.failures.retain(&kept);
         self.lags.retain(&kept);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_disk_that_keeps_filling_has_a_forecast() {
+        let minutes_left = |free: &[u64]| {
+            let minute =
+                |free: &u64| NodeMinute { seconds: 60.0, free_bytes: Some(*free), ..NodeMinute::default() };
+            let history = ActivityHistory {
+                minutes: (0..).zip(free.iter().map(minute)).collect(),
+                ..ActivityHistory::default()
+            };
+            history.time_to_fill(500).map(|time| time.as_secs() / 60)
+        };
+        assert_eq!(minutes_left(&[900, 850, 700]), Some(5));
+        assert_eq!([&[900][..], &[900, 900], &[900, 700, 950]].map(minutes_left), [None; 3]);
     }
 }

@@ -16,8 +16,8 @@ struct Loaded {
 }
 
 impl FileSlice {
-    /// The result of a direct read.
-    pub(crate) fn loaded(bytes: Bytes) -> FileSlice {
+    /// The result of a direct read or a download.
+    pub fn loaded(bytes: Bytes) -> FileSlice {
         FileSlice { at: 0, len: bytes.len(), file: Arc::new(Loaded { bytes, holds_read_buffer: true }) }
     }
 

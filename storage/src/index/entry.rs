@@ -83,7 +83,7 @@ impl IndexEntry for TimeEntry {
 }
 
 /// `.txnindex`: version i16 = 0, producer id, first, last and last stable offset i64. Offsets are absolute.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct AbortedTxn {
     pub producer_id: i64,
     pub first_offset: i64,

@@ -235,7 +235,7 @@ fn count_within(batches: &[AppendedBatch], limit: u64) -> usize {
 const MARKER_MAX_BYTES: usize = 4096;
 
 /// The transaction marker in a control batch. `None` for data and for other control records.
-pub(super) fn marker_of(batch: &RawBatch) -> Option<EndTxn> {
+pub fn marker_of(batch: &RawBatch) -> Option<EndTxn> {
     if !batch.header.attributes.is_control() {
         return None;
     }

@@ -1,16 +1,14 @@
 //! Reads that also return the offsets of each batch, for readers that select single records.
 
-use std::sync::Arc;
-
 use crate::batch::Attributes;
 use crate::disk::FileSlice;
-use crate::segment::scan::Scan;
+use crate::index::AbortedTxn;
+use crate::segment::scan::{Scan, ScanError};
 
 use super::Offset;
 use super::error::ReadError;
 use super::reader::{LogReader, ViewError, read};
 use super::select::Wanted;
-use super::view::LogView;
 
 /// Whole batches of one segment.
 #[derive(Clone, Debug, Default)]
@@ -55,13 +53,25 @@ impl LogReader {
         };
         self.with_view(|view| {
             let found = read(view, wanted)?;
-            found.slice.map_or_else(|| Ok(BatchRead::default()), |slice| up_to(view, slice, last))
+            let aborted = |from, below| view.aborted_transactions(from, below);
+            found.slice.map_or_else(|| Ok(BatchRead::default()), |slice| up_to(slice, last, &aborted))
         })
     }
 }
 
+impl BatchRead {
+    /// Like [`LogReader::read_batches`], for batches from object storage.
+    pub fn of(slice: FileSlice, last: Offset, aborted: &[AbortedTxn]) -> Result<BatchRead, ReadError> {
+        Ok(up_to(slice, last, &|_, _| Ok(aborted.to_vec()))?)
+    }
+}
+
 /// Shortens the slice to the batches up to `last`.
-fn up_to(view: &Arc<LogView>, mut slice: FileSlice, last: Offset) -> Result<BatchRead, ViewError> {
+fn up_to(
+    mut slice: FileSlice,
+    last: Offset,
+    aborted_in: &dyn Fn(Offset, Offset) -> Result<Vec<AbortedTxn>, ScanError>,
+) -> Result<BatchRead, ViewError> {
     let mut batches = vec![];
     let mut transactional = vec![];
     for found in Scan::new(slice.file.clone(), slice.at, slice.at + slice.len as u64) {
@@ -87,7 +97,7 @@ fn up_to(view: &Arc<LogView>, mut slice: FileSlice, last: Offset) -> Result<Batc
         }
     }
     if let (Some((_, first)), Some((_, last))) = (transactional.first(), transactional.last()) {
-        let aborted = view.aborted_transactions(first.base_offset, last.next_offset())?;
+        let aborted = aborted_in(first.base_offset, last.next_offset())?;
         for (nth, header) in transactional {
             batches[nth].is_aborted = aborted.iter().any(|transaction| transaction.includes(&header));
         }

@@ -20,6 +20,9 @@ pub struct LogConfig {
     pub resume_interval_bytes: u64,
     pub retention_ms: Option<u64>,
     pub retention_bytes: Option<u64>,
+    /// `remote.storage.enable`: records before the first segment are in object storage. The two retention limits then
+    /// apply to the local copies of uploaded records, and leave the log start offset unchanged.
+    pub is_tiered: bool,
     /// `cleanup.policy` contains `delete`. Otherwise only records below the log start offset are removed.
     pub delete: bool,
     /// `cleanup.policy` contains `compact`.
@@ -56,6 +59,7 @@ impl Default for LogConfig {
             resume_interval_bytes: LogConfig::RESUME_INTERVAL_BYTES,
             retention_ms: Some(7 * DAY_MS),
             retention_bytes: None,
+            is_tiered: false,
             delete: true,
             compact: false,
             delete_retention_ms: DAY_MS,

@@ -73,6 +73,9 @@ pub enum ReadError {
     /// The offset is below the log start offset or above the log end offset.
     #[error("offset {offset} is out of range: the log spans offsets {start} to {end}")]
     OutOfRange { offset: Offset, start: Offset, end: Offset },
+    /// The offset belongs to the log, but is below the local log start offset.
+    #[error("the records below offset {local_start} are in object storage")]
+    NotLocal { local_start: Offset },
     /// The read can be repeated after the repair.
     #[error("a segment is damaged: {0}")]
     Damaged(String),

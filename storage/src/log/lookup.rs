@@ -25,7 +25,7 @@ pub struct TimestampedOffset {
 }
 
 impl LogReader {
-    /// The first record below offset `below` with at least `timestamp`.
+    /// The first local record below offset `below` with at least `timestamp`.
     pub fn offset_for_timestamp(
         &self,
         timestamp: i64,
@@ -99,12 +99,13 @@ fn may_be_missing(view: &LogView, nth: usize, timestamp: i64) -> bool {
     view.segments[nth].lacks_records() && !is_next_earlier()
 }
 
-fn first_record(
+/// The first record of a batch whose timestamp and offset are `wanted`.
+pub fn first_record(
     batch: &RawBatch,
     wanted: impl Fn(i64, Offset) -> bool,
-) -> Result<Option<TimestampedOffset>, ViewError> {
-    for record in record_times(batch, DECOMPRESSED_LIMIT).map_err(ReadError::from)? {
-        let (timestamp, offset) = record.map_err(ReadError::from)?;
+) -> Result<Option<TimestampedOffset>, ReadError> {
+    for record in record_times(batch, DECOMPRESSED_LIMIT)? {
+        let (timestamp, offset) = record?;
         if wanted(timestamp, offset) {
             let leader_epoch = batch.header.partition_leader_epoch;
             return Ok(Some(TimestampedOffset { timestamp, offset, leader_epoch }));

@@ -212,6 +212,9 @@ pub(super) fn check_range(view: &LogView, offset: Offset) -> Result<(), ReadErro
     if offset < start || offset > end {
         return Err(ReadError::OutOfRange { offset, start, end });
     }
+    if offset < view.local_log_start_offset() {
+        return Err(ReadError::NotLocal { local_start: view.local_log_start_offset() });
+    }
     Ok(())
 }
 

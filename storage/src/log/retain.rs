@@ -29,9 +29,45 @@ impl LogWriter {
     /// Removes segments from the front whose records are all durable and below the high watermark, and raises the log
     /// start offset. If that covers all segments, a new one is started first. Also expires idle producers.
     pub fn retain(&mut self, now: Now, high_watermark: Offset) -> Result<Retained, LogError> {
+        self.retain_uploaded(now, high_watermark, 0)
+    }
+
+    /// Like [`Self::retain`]. A tiered log removes the local copies of records below `uploaded_end`.
+    pub fn retain_uploaded(
+        &mut self,
+        now: Now,
+        high_watermark: Offset,
+        uploaded_end: Offset,
+    ) -> Result<Retained, LogError> {
+        let retained = self.remove_old(now, high_watermark, uploaded_end)?;
+        // Only sealed segments are uploaded. This comes last, because it needs disk space.
+        if self.config.is_tiered
+            && self.active.len() > 0
+            && (self.config.retention_bytes == Some(0) || self.is_expired(self.segments.len() - 1, now)?)
+        {
+            self.roll(now)?;
+        }
+        Ok(retained)
+    }
+
+    /// The offset up to which local retention would remove segments if they were uploaded and synced.
+    pub fn removal_due_end(&self, now: Now) -> Result<Offset, LogError> {
+        let (count, awaits_sync) = self.removable(now, Offset::MAX, Offset::MAX)?;
+        Ok(self
+            .segments
+            .get(count + usize::from(awaits_sync))
+            .map_or(self.log_end_offset, |next| next.base_offset()))
+    }
+
+    fn remove_old(
+        &mut self,
+        now: Now,
+        high_watermark: Offset,
+        uploaded_end: Offset,
+    ) -> Result<Retained, LogError> {
         self.check_alive()?;
         self.producers.expire(now.wall, self.config.producer_id_expiration_ms as i64);
-        let (count, awaits_sync) = self.removable(now, high_watermark)?;
+        let (count, awaits_sync) = self.removable(now, high_watermark, uploaded_end)?;
         if count == 0 {
             let log_start_offset = self.log_start_offset;
             return Ok(Retained { log_start_offset, awaits_sync, ..Retained::default() });
@@ -61,7 +97,9 @@ impl LogWriter {
         now: Now,
         snapshots: &[Offset],
     ) -> Result<(), LogError> {
-        self.raise_log_start(start);
+        if !self.config.is_tiered {
+            self.raise_log_start(start);
+        }
         let removed: Vec<Arc<Segment>> = Arc::make_mut(&mut self.segments).drain(..count).collect();
         for segment in &removed {
             self.remove_files(segment, now)?;
@@ -70,17 +108,23 @@ impl LogWriter {
     }
 
     /// The number of removable segments at the front, and whether the next one only waits for a sync.
-    fn removable(&self, now: Now, high_watermark: Offset) -> Result<(usize, bool), LogError> {
+    fn removable(
+        &self,
+        now: Now,
+        high_watermark: Offset,
+        uploaded_end: Offset,
+    ) -> Result<(usize, bool), LogError> {
+        let (limit, damaged_end) = self.removal_limits(uploaded_end);
         let mut count = 0;
         let mut excess = self.excess_bytes();
         for (nth, segment) in self.segments.iter().enumerate() {
             let next = self.segments.get(nth + 1).map_or(self.log_end_offset, |s| s.base_offset());
             let is_empty_last = nth + 1 == self.segments.len() && segment.is_empty();
             let too_much = excess.is_some_and(|excess| excess >= segment.len());
-            if next > high_watermark || is_empty_last {
+            if next > high_watermark.min(limit) || is_empty_last {
                 break;
             }
-            if next > self.log_start_offset && !too_much && !self.is_expired(nth, now)? {
+            if next > self.log_start_offset.max(damaged_end) && !too_much && !self.is_expired(nth, now)? {
                 break;
             }
             if !self.is_anchored(next) {
@@ -96,7 +140,10 @@ impl LogWriter {
     /// beginning. A sync exactly up to `base` may have happened before the segment existed; rolling the first segment
     /// syncs the directory for that case.
     fn is_anchored(&self, base: Offset) -> bool {
-        base < self.synced_end_offset || (base == self.synced_end_offset && base == self.log_end_offset)
+        // Without a segment, a tiered log would restart at its log start offset.
+        let has_name = !self.config.is_tiered || base <= self.log_start_offset || self.pending.is_empty();
+        base < self.synced_end_offset
+            || (base == self.synced_end_offset && base == self.log_end_offset && has_name)
     }
 
     /// Bytes above `retention.bytes`. `None` without an excess or a limit.

@@ -39,11 +39,11 @@ struct CutPoint {
 
 impl LogWriter {
     /// Removes `offset` and everything above it, durably. Only whole batches are removed or kept. Returns the new log
-    /// end offset.
+    /// end offset. A tiered log cannot end among its remote records, and restarts at its log start offset instead.
     pub fn truncate_to(&mut self, offset: Offset, now: Now) -> Result<Offset, LogError> {
         self.check_alive()?;
-        if offset < self.log_start_offset {
-            self.truncate_fully_and_start_at(offset, now)?;
+        if offset < self.local_log_start_offset() {
+            self.truncate_fully_and_start_at(offset.min(self.log_start_offset), now)?;
         } else if offset < self.log_end_offset {
             let cut = self.cut_before(offset)?;
             self.change_files(|log| log.truncate_segment(cut, now))?;
@@ -54,12 +54,12 @@ impl LogWriter {
     /// The highest recovery point that stays valid during `truncate_to(offset)`. A log that ends below its recovery
     /// point counts as damaged.
     pub fn recovery_point_for_truncation(&self, offset: Offset) -> Result<Offset, LogError> {
-        if offset <= self.log_start_offset {
+        if offset <= self.local_log_start_offset() {
             return Ok(0);
         }
         let end = self.cut_before(offset.min(self.log_end_offset))?.end_offset;
         // For a moment, a log that loses all records has no segment.
-        Ok(if end <= self.log_start_offset { 0 } else { end })
+        Ok(if end <= self.local_log_start_offset() { 0 } else { end })
     }
 
     /// The end of the last batch that is completely below `offset`. Damage below it remains.
@@ -155,6 +155,7 @@ impl LogWriter {
     /// Removes the segments from the nth on and starts an empty one at `offset`, the new log end offset.
     pub(super) fn start_segment_at(&mut self, offset: Offset, nth: usize, now: Now) -> Result<(), LogError> {
         if_exists(self.shared.dir.remove_file(RESUME_POINTS))?;
+        let marker = if nth == 0 { self.mark_local_start(offset)? } else { None };
         self.remove_segments_from(nth, now)?;
         let fresh = new_segment(&self.shared.dir, offset, &self.config)?;
         Arc::make_mut(&mut self.segments).push(fresh.clone());
@@ -166,6 +167,10 @@ impl LogWriter {
         self.forget_epochs(|epochs| epochs.truncate_from_end(offset));
         self.restore_producers_at(offset)?;
         self.shared.dir.sync()?;
+        if let Some(marker) = marker {
+            self.shared.dir.remove_file(&marker)?;
+            self.shared.dir.sync()?;
+        }
         self.pending.names_changed();
         Ok(())
     }

@@ -28,12 +28,14 @@ pub struct LogView {
     pub(crate) active_len: u64,
     /// Number of changes that removed or truncated files.
     pub(crate) file_changes: u64,
+    pub(crate) is_tiered: bool,
 }
 
 impl LogView {
-    /// The first offset on this disk.
+    /// The first offset that is not only in object storage.
     pub fn local_log_start_offset(&self) -> Offset {
-        self.segments.first().map_or(self.log_start_offset, |s| s.base_offset().max(self.log_start_offset))
+        let first = self.is_tiered.then(|| self.segments.first()).flatten();
+        first.map_or(self.log_start_offset, |s| s.base_offset().max(self.log_start_offset))
     }
 
     pub fn segment_count(&self) -> usize {

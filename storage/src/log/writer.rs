@@ -90,9 +90,14 @@ impl LogWriter {
         &self.config
     }
 
-    /// Applies from the next append, roll or retention run on.
+    /// Applies from the next append, roll or retention run on. The end of tiering deletes the records that are not
+    /// local.
     pub fn set_config(&mut self, config: LogConfig) {
+        if config.is_tiered != self.config.is_tiered {
+            self.raise_log_start(self.segments[0].base_offset());
+        }
         self.config = config;
+        self.publish();
     }
 
     pub fn dir(&self) -> PathBuf {
@@ -207,6 +212,7 @@ impl LogWriter {
             segments: self.segments.clone(),
             active_len: self.active.len(),
             file_changes: self.file_changes,
+            is_tiered: self.config.is_tiered,
         }
     }
 }

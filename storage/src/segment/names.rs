@@ -8,6 +8,8 @@ pub(crate) const TIME_INDEX: &str = "timeindex";
 pub(crate) const TXN_INDEX: &str = "txnindex";
 /// Producer state up to the offset in the name.
 pub(crate) const SNAPSHOT: &str = "snapshot";
+/// An empty file that holds the local log start offset of a tiered log while it has no segment.
+pub(crate) const LOCAL_START: &str = "local-start";
 /// Suffix of removed files, which are unlinked after `file.delete.delay.ms`.
 pub(crate) const DELETED: &str = ".deleted";
 /// Suffix of files that compaction is writing.

@@ -69,11 +69,11 @@ fn keep_later(last: &mut Last, key: Vec<u8>, found: (i64, Option<Vec<u8>>)) {
     }
 }
 
-/// Compares the replicas of one partition up to the lowest high watermark. A replica may not know the newest
+/// Compares the local logs of one partition up to the lowest high watermark. A replica may not know the newest
 /// log start offset yet.
 pub fn compare(replicas: &[(Machine, Arc<Replica>)]) -> Option<String> {
     let end = replicas.iter().map(|(_, replica)| replica.published_offsets().high_watermark).min()?;
-    let start = replicas.iter().map(|(_, replica)| replica.published_offsets().log_start).max()?;
+    let start = replicas.iter().map(|(_, replica)| replica.local_log_start()).max()?;
     let topic = replicas.first()?.1.topic();
     if COMPACTED_TOPICS.contains(&&**topic) {
         let logs = replicas.iter().map(|(node, replica)| (*node, last_records(replica, start)));

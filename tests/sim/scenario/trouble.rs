@@ -24,7 +24,7 @@ pub fn run(seed: u64) -> Outcome {
 }
 
 /// Moves leaders and replicas, deletes records, and creates, deletes and restores topics.
-fn administer(client: &Client) -> Work {
+pub fn administer(client: &Client) -> Work {
     vec![
         admin::create_and_delete_topics(client.clone()).boxed(),
         restorer::run(client.clone()).boxed(),

@@ -78,7 +78,9 @@ impl ClientError {
             ) => "does not exist".to_owned(),
             (_, Some(message)) if !message.is_empty() => message.to_owned(),
             (ErrorCode::KafkaStorageError, _) => {
-                format!("{code} (damaged records, or a full or failed disk: see drave status)")
+                format!(
+                    "{code} (damaged records, a full or failed disk, or the object store: see drave status)"
+                )
             }
             _ => code.to_string(),
         };

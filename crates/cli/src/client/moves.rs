@@ -43,6 +43,8 @@ pub struct DescribedLogDir {
     pub min_free: Option<u64>,
     /// For how long the disk has not responded, in milliseconds. 0 if it does, and for brokers of Kafka.
     pub unresponsive_ms: u64,
+    /// The estimated time until it rejects records.
+    pub full_in_ms: Option<u64>,
     pub replicas: Vec<LogDirReplica>,
 }
 
@@ -55,6 +57,8 @@ pub struct LogDirReplica {
     pub lag: i64,
     /// The replica is moving into this directory.
     pub is_future: bool,
+    /// For the leader of a tiered partition: the bytes in the object store, and those that await their upload.
+    pub remote: Option<(u64, u64)>,
 }
 
 /// A partition with its new replicas, the preferred leader first.
@@ -234,6 +238,10 @@ impl DescribedLogDir {
                 size: partition.partition_size,
                 lag: partition.offset_lag,
                 is_future: partition.is_future_key,
+                remote: partition.unknown_tagged_fields.get(&tagged::REMOTE_BYTES).and_then(|field| {
+                    let mut sizes = tagged::decode_numbers(field).map(i64::unsigned_abs);
+                    sizes.next().zip(sizes.next())
+                }),
             })
         });
         let size = |bytes: i64| u64::try_from(bytes).ok();
@@ -245,6 +253,7 @@ impl DescribedLogDir {
             volume: volume.map(|(total, free)| Volume { total, free }),
             min_free: number(tagged::MIN_FREE_BYTES),
             unresponsive_ms: number(tagged::UNRESPONSIVE_MS).unwrap_or(0),
+            full_in_ms: number(tagged::FULL_IN_MS),
             replicas: replicas.collect(),
         }
     }

@@ -6,7 +6,7 @@ use crate::duration::duration_text;
 use crate::partition::ReplicaSizes;
 use crate::progress::bytes;
 use crate::topic::records_before;
-use common::config::{CLEANUP_POLICY, SCHEDULE_TARGET, SHARE_FILTER};
+use common::config::{CLEANUP_POLICY, REMOTE_STORAGE, SCHEDULE_TARGET, SHARE_FILTER};
 use common::seam::Clock;
 use common::types::ErrorCode;
 use std::collections::BTreeSet;
@@ -18,7 +18,8 @@ const RETENTION_MS: &str = "retention.ms";
 const RETENTION_BYTES: &str = "retention.bytes";
 const TAKES_DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
 pub const QUEUE_GROUPS: &str = "drave.queue.groups";
-const TOPIC_KEYS: [&str; 5] = [RETENTION_MS, RETENTION_BYTES, CLEANUP_POLICY, QUEUE_GROUPS, SCHEDULE_TARGET];
+const TOPIC_KEYS: [&str; 6] =
+    [REMOTE_STORAGE, RETENTION_MS, RETENTION_BYTES, CLEANUP_POLICY, QUEUE_GROUPS, SCHEDULE_TARGET];
 /// With these settings, a share group finishes records without delivering them.
 const GROUP_KEYS: [&str; 2] = [SHARE_FILTER, "drave.share.ttl.ms"];
 /// Kafka lists no synonym for this default.
@@ -32,6 +33,7 @@ struct DeletionRules {
     max_age_ms: Option<u64>,
     max_bytes: Option<u64>,
     is_compacted: bool,
+    is_tiered: bool,
     queue_groups: BTreeSet<String>,
     /// Empty unless the topic is a schedule.
     target: String,
@@ -49,6 +51,7 @@ enum LossCause {
     Unscheduled,
     /// A queue becomes an ordinary topic.
     Unqueued,
+    Untiered,
 }
 
 /// A line for each topic and cause.
@@ -112,7 +115,7 @@ impl SettingChanges<'_> {
             find(TAKES_DEAD_LETTERS).is_some_and(|config| config.value.as_deref() == Some("true"));
         let keeps_pending = !after.target.is_empty() || !after.queue_groups.is_empty();
         // These topics never inherit compaction, and brokers reject it as their own setting.
-        after.is_compacted &= !(takes_dead_letters || keeps_pending);
+        after.is_compacted &= !(takes_dead_letters || keeps_pending || after.is_tiered);
         after.stricter_than(&before)
     }
 
@@ -175,6 +178,7 @@ impl DeletionRules {
             max_age_ms: limit(RETENTION_MS),
             max_bytes: limit(RETENTION_BYTES),
             is_compacted: policy.contains("compact"),
+            is_tiered: text(REMOTE_STORAGE).eq_ignore_ascii_case("true"),
             queue_groups: groups.map(str::to_owned).collect(),
             target,
         }
@@ -196,6 +200,7 @@ impl DeletionRules {
             lowered(self.max_age_ms, before.max_age_ms).map(LossCause::Age),
             lowered(self.max_bytes, before.max_bytes).map(LossCause::Size),
             (self.is_compacted && !before.is_compacted).then_some(LossCause::Compaction),
+            (before.is_tiered && !self.is_tiered).then_some(LossCause::Untiered),
             awaits_fewer_groups.then(|| LossCause::Queue(Vec::from_iter(self.queue_groups).join(", "))),
             (!self.target.is_empty() && self.target != before.target)
                 .then_some(LossCause::Schedule(self.target)),
@@ -212,6 +217,8 @@ impl LossCause {
             partitions.extend(topic.leaders()?);
         }
         if let LossCause::Size(limit) = self
+            // The sizes omit remote records. Brokers without tiered storage may reject this question.
+            && !matches!(records_before(cluster, &partitions, OffsetAt::LocalStart).await, Ok(1..))
             && let Ok(sizes) = ReplicaSizes::read(cluster).await
         {
             partitions.retain(|(place, _)| sizes.largest(place) as u64 > *limit);
@@ -244,6 +251,7 @@ impl fmt::Display for LossCause {
             LossCause::Unqueued => {
                 write!(f, "without queue groups, the cleanup policy also deletes unprocessed records")
             }
+            LossCause::Untiered => write!(f, "records that are only in the object store are deleted"),
             LossCause::Skipped(group) => write!(f, "the queue deletes records that group {group} skips"),
         }
     }
@@ -265,6 +273,7 @@ mod tests {
         for (before, after, cause) in [
             ("", "retention.ms=99", Some(LossCause::Age(99))),
             ("", "retention.ms=101", None),
+            ("remote.storage.enable=true", "", Some(LossCause::Untiered)),
             ("", "retention.ms=-1", None),
             ("retention.ms=-1", "", Some(LossCause::Age(100))),
             ("", "retention.bytes=5", Some(LossCause::Size(5))),

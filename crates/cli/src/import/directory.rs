@@ -6,10 +6,12 @@ use crate::client::PartitionPlace;
 use crate::error::CommandError;
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 use std::path::Path;
-use storage::checkpoint::{OffsetFile, read_deletion_offsets, read_topic_id};
+use storage::checkpoint::{OffsetFile, read_deletion_offsets, read_epochs, read_topic_id};
 use storage::dirs::{DirKind, LOCK, PartitionName};
 use storage::disk::{Disk, RealDisk, at_path};
+use storage::log::stored_segments;
 use uuid::Uuid;
 
 /// Topics of the cluster itself. Their records have no meaning in another one.
@@ -74,12 +76,25 @@ pub fn partitions(
     let mut found = BTreeMap::new();
     for (place, name) in chosen {
         let start = starts.get(&PartitionName { topic: place.0.clone(), partition: place.1 });
-        match PartitionFiles::open(&dir.join(name), start.copied().unwrap_or(0)) {
+        let (path, start) = (dir.join(name), start.copied().unwrap_or(0));
+        if let Some(Range { start, end }) = missing_front(&path, start) {
+            let advice = "if they are in tiered storage, start the node and use drave topic copy";
+            not_copied.add(&place, format!("offsets {start} to {} are not on this disk; {advice}", end - 1));
+        }
+        match PartitionFiles::open(&path, start) {
             Ok(files) => drop(found.insert(place, files)),
             Err(why) => not_copied.add(&place, why),
         }
     }
     Ok(found)
+}
+
+/// The offsets before the first segment that neither the log start offset nor the epoch history shows as deleted.
+fn missing_front(dir: &Path, start: i64) -> Option<Range<i64>> {
+    let first: i64 = stored_segments(&RealDisk, dir).ok()?.first()?.file_stem()?.to_str()?.parse().ok()?;
+    // The history may begin with the last deleted record.
+    let earliest = read_epochs(&RealDisk, dir).ok()?.first()?.start_offset;
+    (start < first && earliest < first - 1).then_some(start.max(earliest)..first)
 }
 
 /// The name of a partition's directory, with its kind.

@@ -72,7 +72,15 @@ fn a_disk_is_a_problem_before_it_is_full() {
 fn log_dir() -> DescribedLogDir {
     let volume = Some(Volume { total: 100, free: 50 });
     let path = "/data".into();
-    DescribedLogDir { path, error: None, volume, min_free: None, unresponsive_ms: 0, replicas: vec![] }
+    DescribedLogDir {
+        path,
+        error: None,
+        volume,
+        min_free: None,
+        unresponsive_ms: 0,
+        full_in_ms: None,
+        replicas: vec![],
+    }
 }
 
 #[test]

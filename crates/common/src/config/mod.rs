@@ -54,14 +54,14 @@ pub use security::{Secret, SecurityConfig};
 pub use settings::{
     AddressRanges, ClassicGroupSettings, CleanerSettings, CompactionConfig, CompressionConfig, ConsoleAccess,
     ConsumerGroupSettings, GroupDeadLetters, GroupMigration, LogMaintenanceSettings, MonitoringSettings,
-    OffsetSettings, RemoteConsoleSettings, ReplicaSelector, ReplicationSettings, SchemaRegistrySettings,
-    ShareGroupDefaults, ShareGroupSettings, ShareStateSettings, StreamsGroupDefaults, StreamsGroupSettings,
-    Temporality, TopicConfig,
+    OffsetSettings, RemoteConsoleSettings, RemoteStorageSettings, ReplicaSelector, ReplicationSettings,
+    SchemaRegistrySettings, ShareGroupDefaults, ShareGroupSettings, ShareStateSettings, StreamsGroupDefaults,
+    StreamsGroupSettings, Temporality, TieringConfig, TopicConfig,
 };
 pub use share_filter::ShareFilter;
 pub use topic::{
-    CLEANUP_POLICY, CleanupPolicy, CompressionType, MessageTimestampType, SCHEDULE_TARGET, ThrottledReplicas,
-    is_queue, schedule_target,
+    CLEANUP_POLICY, CleanupPolicy, CompressionType, MessageTimestampType, REMOTE_STORAGE, SCHEDULE_TARGET,
+    ThrottledReplicas, is_queue, is_tiered, may_have_remote_segments, schedule_target,
 };
 pub use validate::{ListChange, change_list, validate, validate_all, validate_dynamic};
 

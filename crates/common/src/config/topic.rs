@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 /// The key with the target of a schedule topic.
 pub const SCHEDULE_TARGET: &str = "drave.schedule.target";
+pub const REMOTE_STORAGE: &str = "remote.storage.enable";
 pub const CLEANUP_POLICY: &str = "cleanup.policy";
 
 /// The target of a topic with its own values `own`, if it is a schedule topic.
@@ -22,16 +23,28 @@ pub fn is_queue(own: &Overrides) -> bool {
     own.get("drave.queue.groups").is_some_and(|groups| !groups.trim().is_empty())
 }
 
+/// Whether a topic with its own values `own` uses tiered storage.
+pub fn is_tiered(own: &Overrides) -> bool {
+    is_true(own, REMOTE_STORAGE)
+}
+
+/// Like [`is_tiered`], but also true after tiering was disabled.
+pub fn may_have_remote_segments(own: &Overrides) -> bool {
+    is_tiered(own) || is_true(own, "remote.log.delete.on.disable")
+}
+
+fn is_true(own: &Overrides, key: &str) -> bool {
+    own.get(key).is_some_and(|flag| flag.trim().eq_ignore_ascii_case("true"))
+}
+
 /// The cleanup policy that a topic with its own values `own` inherits from the broker's `default`. The default can
 /// change at any time and on any broker, so it must never make compaction remove records that are still needed.
 pub(super) fn inherited_cleanup(own: &Overrides, default: Value) -> Value {
-    let takes_dead_letters = own
-        .get("errors.deadletterqueue.group.enable")
-        .is_some_and(|flag| flag.trim().eq_ignore_ascii_case("true"));
+    let takes_dead_letters = is_true(own, "errors.deadletterqueue.group.enable");
     match default {
         _ if is_queue(own) || schedule_target(own).is_some() => Value::List(vec!["delete".into()]),
-        // Adding `delete` would expire dead letters that the default has kept so far.
-        Value::List(policies) if takes_dead_letters => {
+        // Adding `delete` would expire records that the default has kept so far.
+        Value::List(policies) if takes_dead_letters || is_tiered(own) => {
             Value::List(policies.into_iter().filter(|policy| policy != "compact").collect())
         }
         default => default,

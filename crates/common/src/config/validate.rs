@@ -108,22 +108,12 @@ pub fn validate_all(
 ) -> Result<(), InvalidSetting> {
     overrides.iter().try_for_each(|(name, value)| validate(scope, name, value))?;
     match scope {
-        Scope::Topic => validate_topic(overrides, broker),
+        Scope::Topic => {
+            ordered(Scope::Topic, "min.compaction.lag.ms", "max.compaction.lag.ms", overrides, broker)
+        }
         Scope::Group => validate_group(overrides, broker),
         Scope::ClientMetrics => validate_match(overrides),
         Scope::Broker => Ok(()),
-    }
-}
-
-fn validate_topic(overrides: &Overrides, broker: &BrokerConfig) -> Result<(), InvalidSetting> {
-    ordered(Scope::Topic, "min.compaction.lag.ms", "max.compaction.lag.ms", overrides, broker)?;
-    let remote = keys::find(Scope::Topic, "remote.storage.enable");
-    match remote.and_then(|key| effective(&broker.layers, key, overrides)) {
-        Some(Value::Bool(true)) => Err(InvalidSetting::Conflict {
-            name: "remote.storage.enable",
-            why: "remote.storage.enable: tiered storage is not supported".into(),
-        }),
-        _ => Ok(()),
     }
 }
 

@@ -36,6 +36,16 @@ pub enum TopicCount {
     /// Partitions in fetch requests.
     FetchRequests,
     FailedFetchRequests,
+    /// Segment uploads.
+    RemoteCopyRequests,
+    RemoteCopyErrors,
+    RemoteCopyBytes,
+    /// Downloads for clients.
+    RemoteFetchRequests,
+    RemoteFetchErrors,
+    RemoteFetchBytes,
+    RemoteDeleteRequests,
+    RemoteDeleteErrors,
     /// Replicas that left the ISR.
     IsrShrinks,
     IsrExpands,

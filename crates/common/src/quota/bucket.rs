@@ -23,7 +23,7 @@ pub struct BucketLimits {
 
 /// Units that may be taken at a rate, such as bytes.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Bucket {
+pub struct TokenBucket {
     limits: BucketLimits,
     /// Units per second. `None` for no limit.
     rate: Option<f64>,
@@ -31,10 +31,10 @@ pub struct Bucket {
     paid_at: f64,
 }
 
-impl Bucket {
+impl TokenBucket {
     /// Starts with a full bucket.
-    pub fn new(limits: BucketLimits, rate: Option<f64>, now: Mono) -> Bucket {
-        Bucket { limits, rate, paid_at: seconds(now) - limits.burst }
+    pub fn new(limits: BucketLimits, rate: Option<f64>, now: Mono) -> TokenBucket {
+        TokenBucket { limits, rate, paid_at: seconds(now) - limits.burst }
     }
 
     /// Changes the rate. The bucket is full if it had no limit before. A debt remains.
@@ -97,8 +97,8 @@ mod tests {
     const MS: fn(u64) -> Option<Duration> = |ms| Some(Duration::from_millis(ms));
     const LIMITS: BucketLimits = BucketLimits { burst: 1.0, max_debt: 10.0 };
 
-    fn bucket(rate: f64) -> Bucket {
-        Bucket::new(LIMITS, Some(rate), time(0))
+    fn bucket(rate: f64) -> TokenBucket {
+        TokenBucket::new(LIMITS, Some(rate), time(0))
     }
 
     #[test]
@@ -133,7 +133,7 @@ mod tests {
 
     #[test]
     fn a_bucket_without_limit_has_no_wait_and_no_debt() {
-        let mut bucket = Bucket::new(LIMITS, None, time(0));
+        let mut bucket = TokenBucket::new(LIMITS, None, time(0));
         bucket.take(1e18, time(0));
         assert_eq!(bucket.wait(time(0)), MS(0));
         bucket.set_rate(Some(1000.0), time(5));

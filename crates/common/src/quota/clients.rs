@@ -1,6 +1,6 @@
 //! The quotas of the clients of this node. Each quota applies to each broker by itself, as in Kafka.
 
-use super::bucket::{Bucket, BucketLimits};
+use super::bucket::{BucketLimits, TokenBucket};
 use super::pace::ClientPace;
 use super::rules::{QuotaKind, QuotaRules, QuotaShare};
 use crate::types::Mono;
@@ -27,7 +27,7 @@ const FOREVER: Duration = Duration::from_secs(3600 * 24 * 365);
 #[derive(Debug)]
 pub struct QuotaBucket {
     since: Instant,
-    bucket: Mutex<Bucket>,
+    bucket: Mutex<TokenBucket>,
 }
 
 /// The quotas of one client.
@@ -67,7 +67,7 @@ pub struct WaitingClients {
 
 impl QuotaBucket {
     fn new(kind: QuotaKind, quota: f64) -> QuotaBucket {
-        let bucket = Bucket::new(limits(kind), Some(rate(kind, quota)), Mono::MIN);
+        let bucket = TokenBucket::new(limits(kind), Some(rate(kind, quota)), Mono::MIN);
         QuotaBucket { since: Instant::now(), bucket: Mutex::new(bucket) }
     }
 

@@ -1,7 +1,7 @@
 //! Replication throttles (KIP-73). Only replicas outside the ISR wait, so that reassignments leave bandwidth for the
 //! others.
 
-use super::bucket::{Bucket, BucketLimits};
+use super::bucket::{BucketLimits, TokenBucket};
 use crate::types::Mono;
 use std::time::Duration;
 use storage::sync::Mutex;
@@ -18,12 +18,12 @@ pub struct Throttles {
 
 /// One limit, shared by all throttled replicas.
 #[derive(Debug)]
-pub struct Throttle(Mutex<Bucket>);
+pub struct Throttle(Mutex<TokenBucket>);
 
 impl Default for Throttle {
     /// No limit.
     fn default() -> Throttle {
-        Throttle(Mutex::new(Bucket::new(LIMITS, None, Mono::default())))
+        Throttle(Mutex::new(TokenBucket::new(LIMITS, None, Mono::default())))
     }
 }
 

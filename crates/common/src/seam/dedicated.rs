@@ -13,16 +13,15 @@ thread_local! {
 /// Spawns a task on a thread of its own. Like any task, it ends with the present runtime. It is an ordinary task if
 /// that runtime has only one thread, as in simulations, or if the process cannot start another one.
 pub fn spawn_dedicated(name: &'static str, work: impl Future<Output = ()> + Send + 'static) {
-    if Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
-        super::spawn(work);
-    } else {
-        super::spawn(run_dedicated(name, work));
-    }
+    super::spawn(run_dedicated(name, work));
 }
 
 /// Runs `work` on a new thread until it ends, or this future is dropped.
-async fn run_dedicated<F: Future<Output = ()> + Send + 'static>(name: &'static str, work: F) {
+pub async fn run_dedicated<F: Future<Output = ()> + Send + 'static>(name: &'static str, work: F) {
     let parent = Handle::current();
+    if parent.runtime_flavor() == RuntimeFlavor::CurrentThread {
+        return work.await;
+    }
     // The work is handed over once the thread exists.
     let (handover, handed_over) = oneshot::channel::<F>();
     let (_running, dropped) = oneshot::channel::<()>();

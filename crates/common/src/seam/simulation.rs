@@ -1,5 +1,6 @@
 //! The interface of a simulated machine. It replaces the operating system for everything on the simulation's thread.
 
+use super::bucket::Bucket;
 use crate::types::{Mono, Wall};
 use futures_util::future::BoxFuture;
 use std::cell::RefCell;
@@ -17,6 +18,7 @@ pub trait Host: Send + Sync {
     fn wall(&self) -> Wall;
     fn boot_id(&self) -> String;
     fn disk(&self) -> Arc<dyn Disk>;
+    fn bucket(&self) -> Arc<dyn Bucket>;
     /// Simulates the latency of data disks. Blocking work waits for it first.
     fn data_turn(&self) -> BoxFuture<'static, ()>;
     /// The same for the disk of the metadata log, which may be another one.

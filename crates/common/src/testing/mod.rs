@@ -1,10 +1,12 @@
 //! Helpers for the tests of all packages.
 
+mod bucket;
 mod clock;
 mod private_messages;
 mod scenarios;
 mod until;
 
+pub use bucket::{BucketFault, MemoryBucket};
 pub use clock::{START, time};
 pub use private_messages::{bytes, private_message, private_messages};
 pub use scenarios::{Words, come_out_as_written, replay_lines};

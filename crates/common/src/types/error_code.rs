@@ -131,6 +131,7 @@ error_codes! {
     106  FetchSessionTopicIdError;
     107  IneligibleReplica;
     108  NewLeaderElected;
+    109  OffsetMovedToTieredStorage;
     110  FencedMemberEpoch;
     111  UnreleasedInstanceId;
     112  UnsupportedAssignor;

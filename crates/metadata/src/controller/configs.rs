@@ -5,7 +5,7 @@ use super::leadership::settle_topics;
 use super::names::topic_name_error;
 use super::{
     ApiError, Command, Decision, Inputs, ItemResult, Policy, dead_letters, internal_topics, isr_policy,
-    queues, schedules, setting_levels,
+    queues, schedules, setting_levels, tiering,
 };
 use crate::change::{Change, ConfigRemoved, ConfigSet};
 use crate::image::{ConfigResource, MetadataImage, ResourceKind};
@@ -268,6 +268,7 @@ fn check_values(
             schedules::check(&resource.name, image, &policy.config, values)?;
             queues::check(&resource.name, &policy.config, values)?;
             queues::check_default_cleanup(image, &policy.config, present, values)?;
+            tiering::check(&resource.name, image, &policy.config, present, values)?;
             dead_letters::check_topic(&resource.name, image, present, values)?;
             internal_topics::check_configs(&resource.name, present, values)
         }

@@ -7,7 +7,7 @@ use super::placement::{AssignedReplicas, Placer};
 use super::replicas::{Directories, check_brokers, new_partition};
 use super::{
     ApiError, Command, Decision, Inputs, ItemResult, dead_letters, internal_topics, queues, schedules,
-    setting_levels,
+    setting_levels, tiering,
 };
 use crate::change::{Change, ConfigSet, PartitionChanged, TopicCreated};
 use crate::image::{ConfigResource, MetadataImage};
@@ -197,6 +197,7 @@ fn check_configs(topic: &NewTopic, image: &MetadataImage, inputs: &Inputs<'_>) -
     schedules::check(&topic.name, image, &inputs.policy.config, &configs)?;
     queues::check(&topic.name, &inputs.policy.config, &configs)?;
     queues::check_default_cleanup(image, &inputs.policy.config, &Overrides::new(), &configs)?;
+    tiering::check(&topic.name, image, &inputs.policy.config, &Overrides::new(), &configs)?;
     dead_letters::check_topic(&topic.name, image, &Overrides::new(), &configs)?;
     Ok(configs)
 }

@@ -38,6 +38,7 @@ pub mod scenarios;
 mod schedules;
 mod scram_users;
 mod setting_levels;
+mod tiering;
 mod update_features;
 
 pub use acls::{AclFilter, AclPatternFilter, CLUSTER_NAME, CreateAcls, DeleteAcls};

@@ -179,16 +179,17 @@ impl DirMaintenance {
         flush_due(&replicas, now);
         self.note_changes(&replicas);
         self.checkpoint_synced();
+        // The producers of a queue may wait for the room.
+        let is_urgent = |replica: &&Arc<Replica>| replica.take_retention_request() || replica.is_queue();
+        let urgent: Vec<_> = replicas.iter().filter(is_urgent).cloned().collect();
         // Room on a nearly full disk is needed at once, also if somebody has just shortened the retention of a topic.
         let is_low = self.dir.space().is_low();
         if is_due(&mut self.retention_due, now, self.config.log_maintenance.retention_check_interval)
             || is_low
         {
             self.apply_retention(&self.replicas(), now);
-        } else if replicas.iter().any(|replica| replica.is_queue()) {
-            // Producers may wait for the room.
-            let queues = replicas.iter().filter(|replica| replica.is_queue()).cloned();
-            self.apply_retention(&queues.collect::<Vec<_>>(), now);
+        } else if !urgent.is_empty() {
+            self.apply_retention(&urgent, now);
         }
         self.checkpoint_due(now);
         if is_low {
@@ -261,6 +262,11 @@ impl DirMaintenance {
 
     fn apply_retention(&mut self, replicas: &[Arc<Replica>], now: Now) {
         let now = Now { wall: self.retention_time(replicas, now), ..now };
+        let mut tiered: Vec<_> = replicas.iter().filter(|replica| replica.is_tiered()).cloned().collect();
+        tiered.iter().for_each(|replica| replica.expire_tiered(now.wall));
+        // With an older log start offset, recovery would take deleted segments for remote ones.
+        tiered.retain(|replica| !replica.is_log_start_checkpointed());
+        checkpoint::write_starts(&self.table, &tiered);
         replicas.iter().for_each(|replica| retain(replica, now));
     }
 
@@ -311,6 +317,10 @@ fn retain(replica: &Replica, now: Now) {
     }
     replica.set_fault(LogFault::Retention, retained.as_ref().err().map(ToString::to_string));
     match retained {
+        Ok(retained) if retained.segments > 0 && replica.is_tiered() => {
+            let local_start = replica.local_log_start();
+            tracing::info!(partition = %replica.name(), ?retained, local_start, "retention removed local segments");
+        }
         Ok(retained) if retained.segments > 0 => {
             tracing::info!(partition = %replica.name(), ?retained, "retention deleted old segments");
         }

@@ -9,6 +9,7 @@
 //! - `log_maintenance`: once a second, syncs, retention, checkpoints and deletions
 //! - `cleaner`: compacts logs by key
 //! - `repair`: replaces damaged records by those of other replicas
+//! - `tiering`: uploads segments to the object store, and lets followers skip them
 //! - `moves`: replicas on their way to another log directory
 
 pub mod changes;
@@ -26,6 +27,7 @@ pub mod replica;
 pub mod session_changes;
 pub mod state;
 pub mod table;
+pub mod tiering;
 pub mod topic_replicas;
 pub mod truncation;
 

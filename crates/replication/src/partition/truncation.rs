@@ -49,7 +49,7 @@ pub(super) fn drop_lost_tail(
     truncate(table, replica, position, Truncation::LostTail(offset), now)
 }
 
-fn truncate(
+pub(super) fn truncate(
     table: &PartitionTable,
     replica: &Replica,
     asked: FetchedAt,
@@ -66,12 +66,22 @@ fn truncate(
     }
     lower(table, replica, &[OffsetFile::RecoveryPoint])?;
     let log_end = replica.truncate(asked, cut, now)?;
-    if log_end < committed && !matches!(cut, Truncation::LostTail(_)) {
+    let first_lost = match cut {
+        Truncation::LostTail(_) => committed,
+        // Such a log may have restarted, although the leader has the records below `end`.
+        Truncation::ByEpoch { end, .. }
+            if replica.is_tiered() && log_end == replica.published_offsets().log_start =>
+        {
+            end.min(committed - 1).max(log_end)
+        }
+        _ => log_end,
+    };
+    if first_lost < committed {
         tracing::warn!(
             partition = %replica.name(), log_end, high_watermark = committed,
             "the log was truncated below its high watermark: the leader is missing committed records"
         );
-        let loss = DataLoss { partition: replica.id(), offsets: log_end..committed, time: now.wall };
+        let loss = DataLoss { partition: replica.id(), offsets: first_lost..committed, time: now.wall };
         table.data_losses().record(&replica.dir(), loss);
     }
     // Where committed records are lost, the old high watermark and log start must not apply to the records that replace

@@ -35,6 +35,8 @@ use transport::wire::replica_fetch::{
 const RESPONSE_GRACE: Duration = Duration::from_secs(1);
 /// A new partition interrupts a fetch only after this time, so that fetches complete under a stream of commands.
 const MIN_FETCH_TIME: Duration = Duration::from_millis(20);
+/// A follower that has skipped remote records must resume before the leader removes its next segment.
+const MAX_SKIP_BACKOFF: Duration = Duration::from_millis(100);
 /// Changes never wake a fetcher: it takes the dirty partitions before each request.
 const INTEREST: Interest = Interest { appended: false, committed: false, other: true, once: false };
 
@@ -366,7 +368,12 @@ impl<L: LeaderConnections> Fetcher<L> {
         if matches!(code, ErrorCode::CorruptMessage | ErrorCode::UnknownServerError) {
             self.context.table.repairs().report_rejected_batch(id);
         }
-        followed.backoff.failed(self.context.settings.fetch_backoff_max);
+        let is_skipping = code == ErrorCode::OffsetMovedToTieredStorage;
+        followed.backoff.failed(if is_skipping {
+            MAX_SKIP_BACKOFF
+        } else {
+            self.context.settings.fetch_backoff_max
+        });
         self.to_check.insert(id);
     }
 }
@@ -443,6 +450,11 @@ impl<L: LeaderConnections> FetcherContext<L> {
             (Some(ErrorCode::OffsetOutOfRange), _) => {
                 self.restart(replica, fetched_at, partition.log_start, now).await
             }
+            (Some(code @ ErrorCode::OffsetMovedToTieredStorage), _) => {
+                // Another task waits for the object store, so that the other partitions are not delayed.
+                replica.skip_remote_records(fetched_at, partition.log_start);
+                Err(code)
+            }
             (Some(code), _) => Err(code),
             (None, Some(diverging @ (epoch, end))) => {
                 tracing::info!(partition = %replica.name(), ?diverging, "the leader's log diverges");
@@ -461,7 +473,7 @@ impl<L: LeaderConnections> FetcherContext<L> {
     }
 
     /// Removes all records and continues at `log_start`, the leader's log start. Only for a log that is empty or ends
-    /// at or below it.
+    /// at or below it. Any other log was rejected for its last leader epoch, which may be damaged.
     async fn restart(
         &self,
         replica: &Arc<Replica>,

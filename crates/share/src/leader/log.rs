@@ -5,7 +5,7 @@ use common::config::AutoOffsetReset;
 use common::metrics::TopicCount;
 use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Wall};
 use replication::partition::changes::PublishedOffsets;
-use replication::partition::replica::{BatchSelection, Isolation, Replica};
+use replication::partition::replica::{BatchSelection, Downloads, Isolation, Replica};
 use std::sync::Arc;
 use storage::log::BatchRead;
 
@@ -19,6 +19,11 @@ pub trait ShareLog: Send + Sync + 'static {
     fn published(&self) -> &Arc<PublishedOffsets>;
 
     fn read(&self, wanted: &BatchSelection) -> Result<BatchRead, ErrorCode>;
+
+    /// See [`Replica::downloads`].
+    fn downloads(&self) -> Option<Downloads> {
+        None
+    }
 
     /// The first record for a group without progress. Fails with OFFSET_NOT_AVAILABLE until a new leader knows the
     /// committed records.
@@ -52,6 +57,10 @@ impl ShareLog for Replica {
 
     fn read(&self, wanted: &BatchSelection) -> Result<BatchRead, ErrorCode> {
         self.read_batches(wanted)
+    }
+
+    fn downloads(&self) -> Option<Downloads> {
+        Replica::downloads(self)
     }
 
     fn first_offset(&self, reset: AutoOffsetReset, now: Wall) -> Result<Offset, ErrorCode> {

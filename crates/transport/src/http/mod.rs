@@ -1,4 +1,4 @@
-//! The client for other HTTP servers: identity providers, schema registries and receivers of metrics.
+//! The client for other HTTP servers: identity providers, schema registries, object stores and receivers of metrics.
 
 mod pool;
 #[cfg(test)]
@@ -128,6 +128,15 @@ impl HttpClient {
     pub async fn post(&self, content_type: &str, body: Bytes) -> Result<Response<Bytes>, HttpError> {
         let request = self.request(Method::POST, &self.base).header(CONTENT_TYPE, content_type);
         self.in_time(self.exchange(&self.base, request.body(Full::new(body))?)).await
+    }
+
+    /// Sends a request with its own path and headers to the client's server. Does not follow redirects.
+    pub async fn send(&self, head: request::Parts, body: Bytes) -> Result<Response<Bytes>, HttpError> {
+        // The path stays unchanged, because a signature may cover it.
+        let path = head.uri.path_and_query().map_or("/", |path| path.as_str());
+        let mut request = self.request(head.method, &self.base).uri(path).body(Full::new(body))?;
+        request.headers_mut().extend(head.headers);
+        self.in_time(self.exchange(&self.base, request)).await
     }
 
     fn request(&self, method: Method, url: &Url) -> request::Builder {

@@ -22,7 +22,8 @@ use url::Url;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Firewalls drop idle connections silently, and a request on such a connection would time out.
 const MAX_IDLE_TIME: Duration = Duration::from_secs(30);
-const MAX_IDLE_CONNECTIONS: usize = 4;
+/// Enough for the parallel downloads from an object store.
+const MAX_IDLE_CONNECTIONS: usize = 32;
 
 #[derive(Debug)]
 pub(super) struct HttpPool {

@@ -16,6 +16,13 @@ pub const MIN_FREE_BYTES: i32 = 10_000;
 /// A field of a log directory in that response: for how long its disk has not responded, in milliseconds.
 pub const UNRESPONSIVE_MS: i32 = 10_001;
 
+/// A third field of a log directory: the estimated time until it rejects records, in milliseconds.
+pub const FULL_IN_MS: i32 = 10_002;
+
+/// A field of a tiered partition in that response, from its leader: the bytes in the object store, and those that await
+/// their upload.
+pub const REMOTE_BYTES: i32 = 10_000;
+
 /// A field of the response to DescribeLogDirs: the wall clock of the broker, in milliseconds since the epoch.
 pub const CLOCK: i32 = 10_000;
 

@@ -13,7 +13,8 @@ use crate::log::segment_list::{SEGMENT_LIST, SegmentList};
 use crate::log::{LogCheckpoint, Offset, RESUME_POINTS};
 use crate::segment::directory::{Directory, if_exists};
 use crate::segment::names::{
-    CLEANED, DELETED, LOG, OFFSET_INDEX, SNAPSHOT, SWAP, TIME_INDEX, TXN_INDEX, file_name, parse_name,
+    CLEANED, DELETED, LOCAL_START, LOG, OFFSET_INDEX, SNAPSHOT, SWAP, TIME_INDEX, TXN_INDEX, file_name,
+    parse_name,
 };
 use crate::segment::scan::Scan;
 
@@ -167,6 +168,11 @@ impl Listing {
     /// Base offsets and lengths of the segments.
     pub fn segments(&self) -> Vec<(Offset, u64)> {
         self.of_kind(LOG).collect()
+    }
+
+    /// The offset at which a tiered log was about to replace its first segment.
+    pub fn local_start(&self) -> Option<Offset> {
+        self.of_kind(LOCAL_START).map(|(offset, _)| offset).next()
     }
 
     /// Offsets of the producer snapshots, ascending.

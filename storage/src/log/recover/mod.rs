@@ -25,7 +25,7 @@ use crate::disk::{File, Open, is_damaged};
 use crate::epochs::{EpochCache, EpochEntry, LeaderEpoch};
 use crate::segment::Segment;
 use crate::segment::directory::{Directory, if_exists};
-use crate::segment::names::{SNAPSHOT, file_name};
+use crate::segment::names::{LOCAL_START, SNAPSHOT, file_name};
 use crate::segment::verify::Expected;
 use crate::time::Now;
 
@@ -366,7 +366,13 @@ impl Load<'_> {
         if self.segments.last().is_some_and(|last| last.lacks_records()) {
             self.start_segment(self.log_end_offset)?;
         }
-        let log_start_offset = self.start.log_start_offset.max(self.segments[0].base_offset());
+        if let Some(offset) = self.listing.local_start() {
+            self.dir.sync()?;
+            self.dir.remove_file(&file_name(offset, LOCAL_START))?;
+            self.dir.sync()?;
+        }
+        let deleted_end = if self.config.is_tiered { 0 } else { self.segments[0].base_offset() };
+        let log_start_offset = self.start.log_start_offset.max(deleted_end);
         self.epochs.truncate_from_end(self.log_end_offset);
         self.epochs.truncate_from_start(log_start_offset);
         let snapshots = self.remove_stray_snapshots()?;
@@ -394,6 +400,7 @@ impl Load<'_> {
             segments: Arc::new(self.segments),
             active_len: active.len(),
             file_changes: 0,
+            is_tiered: self.config.is_tiered,
         };
         let snapshot_at = snapshots.last().copied();
         Ok(LogWriter::new(self.dir, self.config, view, active, replayed, self.pending, snapshot_at))
@@ -401,11 +408,14 @@ impl Load<'_> {
 
     /// Starts an empty segment at the log start offset if the log has no segments or ends below it.
     fn start_new_if_empty(&mut self) -> Result<(), LogError> {
-        let start = self.start.log_start_offset;
+        let start = self.start.log_start_offset.max(self.listing.local_start().unwrap_or(0));
         if !self.segments.is_empty() && self.log_end_offset >= start {
             return Ok(());
         }
         self.segments.clear();
+        if self.listing.local_start().is_some() {
+            self.epochs = EpochCache::clone(&self.stored_epochs);
+        }
         self.remove_segments(&self.listing.segments())?;
         // The scanned segments are gone, so a snapshot at the new start is valid.
         (self.first_rebuilt, self.resume_point) = (None, None);

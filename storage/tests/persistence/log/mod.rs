@@ -14,5 +14,6 @@ mod race;
 mod recover;
 mod resume_points;
 mod retain;
+mod tiered;
 mod transactions;
 mod truncate;

@@ -70,6 +70,16 @@ pub(super) const KEYS: &[Key] = &[
         .at_least(0)
         .cluster_wide()
         .doc("How far in the future a record timestamp can be."),
+    long("log.local.retention.bytes")
+        .default("-2")
+        .at_least(-2)
+        .cluster_wide()
+        .doc("The local size of a tiered partition above which uploaded segments are removed from disk."),
+    long("log.local.retention.ms")
+        .default("-2")
+        .at_least(-2)
+        .cluster_wide()
+        .doc("How long the uploaded records of a tiered topic also remain on disk."),
     long("log.retention.bytes")
         .default("-1")
         .cluster_wide()

@@ -19,6 +19,7 @@ mod replication;
 mod schema_registry;
 mod share;
 mod streams;
+mod tiering;
 mod topics;
 mod transactions;
 
@@ -34,6 +35,7 @@ pub use share::{
     DeadLetterTopicSettings, GroupDeadLetters, ShareGroupDefaults, ShareGroupSettings, ShareStateSettings,
 };
 pub use streams::{StreamsGroupDefaults, StreamsGroupSettings};
+pub use tiering::{RemoteStorageSettings, TieringConfig};
 pub use topics::{CompactionConfig, CompressionConfig, TopicConfig, TopicManagement};
 pub use transactions::TransactionSettings;
 
@@ -53,6 +55,7 @@ pub(super) const BROKER_KEYS: &[&[Key]] = &[
     LogMaintenanceSettings::KEYS,
     CleanerSettings::KEYS,
     ScrubSettings::KEYS,
+    RemoteStorageSettings::KEYS,
     ClassicGroupSettings::KEYS,
     ConsumerGroupSettings::KEYS,
     ShareGroupDefaults::KEYS,
@@ -69,7 +72,7 @@ pub(super) const BROKER_KEYS: &[&[Key]] = &[
 
 /// The rows of all topics' settings.
 pub(super) const TOPIC_KEYS: &[&[Key]] =
-    &[TopicConfig::KEYS, CompactionConfig::KEYS, CompressionConfig::KEYS];
+    &[TopicConfig::KEYS, CompactionConfig::KEYS, CompressionConfig::KEYS, TieringConfig::KEYS];
 
 /// A type that a setting can have in the configuration. The value was checked against the rule of its key.
 pub(super) trait SettingType: Sized {

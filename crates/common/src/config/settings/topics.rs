@@ -1,6 +1,6 @@
 //! Settings for the topics of this broker, and those that each topic can set for itself.
 
-use super::settings;
+use super::{TieringConfig, settings};
 use crate::config::key::{Key, double, flag, int, list, long, text};
 use crate::config::topic::{CleanupPolicy, CompressionType, MessageTimestampType, ThrottledReplicas};
 use std::time::Duration;
@@ -134,6 +134,7 @@ settings! {
     with {
         compaction: CompactionConfig,
         compression: CompressionConfig,
+        tiering: TieringConfig,
     }
 }
 

@@ -29,7 +29,6 @@ const TOPIC: &[(&str, &str)] = &[
         "min.compaction.lag.ms=5;max.compaction.lag.ms=1",
         "min.compaction.lag.ms is 5, more than max.compaction.lag.ms, which is 1",
     ),
-    ("remote.storage.enable=true", "remote.storage.enable: tiered storage is not supported"),
 ];
 
 const GROUP: &[(&str, &str)] = &[

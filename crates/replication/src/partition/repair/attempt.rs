@@ -152,7 +152,7 @@ impl Attempt {
     async fn repair_range(&self, damaged: &DamagedRange) -> Result<Option<RepairState>, RepairError> {
         let offsets = &damaged.offsets;
         let deleted = Offset::MIN..self.replica.published_offsets().log_start;
-        let state = if offsets.end <= deleted.end || self.others.is_empty() {
+        let mut state = if offsets.end <= deleted.end || self.others.is_empty() {
             RepairState::Lost
         } else if !self.is_upgraded {
             RepairState::NeedsUpgrade
@@ -160,6 +160,11 @@ impl Attempt {
             let Some(state) = self.copy_from_any(damaged).await? else { return Ok(None) };
             state
         };
+        self.replica.request_local_retention();
+        if state == RepairState::Lost && self.replica.may_be_uploaded(offsets.end) {
+            // Retention removes the segment once its remote copy is verified.
+            state = RepairState::Repairing;
+        }
         let accepted = self.table.repairs().state.lock().accepted.get(&self.replica.id()).cloned();
         let lost = offsets.start.max(deleted.end)..offsets.end;
         let is_accepted = accepted.is_some_and(|consent| {

@@ -2,7 +2,8 @@
 
 use super::{Isolation, Replica};
 use common::types::{ErrorCode, LeaderEpoch, Offset};
-use storage::log::BatchRead;
+use storage::disk::FileSlice;
+use storage::log::{BatchRead, ReadError};
 
 /// The committed batches that a share group wants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +26,17 @@ impl Replica {
         offsets.check_leader(wanted.epoch)?;
         let below = offsets.readable_end(wanted.isolation);
         let read = self.reader.read_batches(wanted.first, wanted.last, below, wanted.max_bytes as u64);
+        let read = match read {
+            Err(ReadError::NotLocal { .. }) if wanted.first >= below => Ok(BatchRead::default()),
+            Err(ReadError::NotLocal { local_start }) => {
+                let end = below.min(local_start);
+                match self.with_remote(|remote| remote.read(wanted.first..end, wanted.max_bytes))? {
+                    Some(found) => BatchRead::of(FileSlice::loaded(found.bytes), wanted.last, &found.aborted),
+                    None => return self.read_batches(&BatchSelection { first: end, ..*wanted }),
+                }
+            }
+            read => read,
+        };
         read.map_err(|error| self.read_error(&error))
     }
 }

@@ -132,8 +132,9 @@ impl Replica {
         let (offsets, view, compacted_end) =
             (self.published_offsets(), self.reader.view(), self.compacted_end());
         let log = view.log_start_offset..view.log_end_offset;
+        let local_start = view.local_log_start_offset();
         let StoredRange { end, batches } = match wanted.start {
-            start if start < log.start => StoredRange { end: log.start.min(wanted.end), batches: None },
+            start if start < local_start => StoredRange { end: local_start.min(wanted.end), batches: None },
             start if start >= log.end.min(wanted.end) => StoredRange { end: wanted.end, batches: None },
             start => {
                 self.reader.read_stored(start..wanted.end.min(log.end)).map_err(|error| match error {

@@ -11,6 +11,7 @@ use common::types::{ErrorCode, LeaderEpoch, Now, Offset};
 use metadata::change::LogEnd;
 use std::ops::Range;
 use std::sync::Arc;
+use storage::log::RemoteStart;
 
 /// The leader's offsets in a fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,12 +43,14 @@ pub struct FetchedAt {
 }
 
 /// The records that a truncation removes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::partition) enum Truncation {
+#[derive(Clone, Copy, Debug)]
+pub(in crate::partition) enum Truncation<'a> {
     /// Records above `end`, where the leader's `epoch` ends, or above the end of that epoch in this log.
     ByEpoch { epoch: LeaderEpoch, end: Offset },
     /// All records: the leader's log starts at this offset, above the end of this one.
     RestartAt(Offset),
+    /// All local records: the log continues after those in the object store.
+    SkipRemote(&'a RemoteStart),
     /// The damaged offsets from this one to the log end.
     LostTail(Offset),
 }
@@ -177,7 +180,7 @@ impl Replica {
             return Ok(false);
         }
         inner.max_recovery_point = match cut {
-            Truncation::RestartAt(_) => 0,
+            Truncation::RestartAt(_) | Truncation::SkipRemote(_) => 0,
             _ => inner
                 .log
                 .recovery_point_for_truncation(to)
@@ -202,6 +205,7 @@ impl Replica {
         let to = inner.truncation_offset(cut);
         let done = match cut {
             Truncation::ByEpoch { .. } | Truncation::LostTail(_) => inner.log.truncate_to(to, now).map(drop),
+            Truncation::SkipRemote(start) => inner.log.restart_after_remote(start, now),
             Truncation::RestartAt(offset) => inner.log.truncate_fully_and_start_at(offset, now),
         };
         inner.checkpointed_log_start = inner.checkpointed_log_start.min(inner.log.log_start_offset());
@@ -234,6 +238,7 @@ impl Inner {
                 let own = self.log.view().end_offset_for_epoch(epoch).map_or(log_end, |(_, own)| own);
                 own.min(end).min(log_end)
             }
+            Truncation::SkipRemote(start) => start.producers.end(),
             Truncation::RestartAt(offset) | Truncation::LostTail(offset) => offset,
         }
     }

@@ -136,7 +136,11 @@ impl Replica {
             return Ok(Retained { log_start_offset: inner.log.log_start_offset(), ..Retained::default() });
         }
         let high_watermark = inner.state.high_watermark();
-        let retained = inner.log.retain(now, high_watermark);
+        let uploaded_end = self.verified_end().min(inner.offsets().last_stable);
+        let retained = inner.log.retain_uploaded(now, high_watermark, uploaded_end);
+        if let Some(tier) = self.tier.get().filter(|_| self.is_tiered()) {
+            *tier.due_end.lock() = inner.log.removal_due_end(now).unwrap_or(0);
+        }
         match &retained {
             Ok(retained) if retained.segments == 0 => {}
             Ok(_) => self.log_changed(&mut inner),

@@ -18,10 +18,12 @@ mod mirror;
 mod offsets;
 mod queue;
 mod read;
+mod remote_read;
 mod schedule;
 mod settings;
 mod stream;
 mod throttled;
+mod tier;
 mod transactions;
 mod unsent;
 
@@ -35,6 +37,9 @@ pub use mirror::SharedCopy;
 pub use read::{ConsumerRead, FollowerRead, FollowerReadResult, Isolation, ReadPosition, ReadRecords};
 pub use settings::{ReplicaSettings, target_rules};
 pub(crate) use stream::FollowerEnd;
+pub(super) use tier::ReplicaTier;
+pub use tier::TierUsage;
+pub use tiered::Downloads;
 pub use transactions::{TransactionMarker, VerificationGuard};
 pub use unsent::UnsentAppends;
 
@@ -46,7 +51,7 @@ use lock::ReplicaLock;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use mirror::Mirror;
 pub use queue::QueueBacklog;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use storage::dirs::{DirHandle, PartitionName};
 use storage::log::{LogError, LogReader, LogWriter};
@@ -72,6 +77,8 @@ pub struct Replica {
     /// See `damage`.
     has_blocked_client: AtomicBool,
     had_lost_tail: bool,
+    /// Set by `partition::tiering`.
+    tier: OnceLock<Arc<ReplicaTier>>,
     marker: DirtyMarker,
     inner: ReplicaLock,
 }
@@ -158,6 +165,7 @@ impl Replica {
             has_blocked_client: AtomicBool::new(false),
             had_lost_tail: inner.has_unclaimed_tail,
             settled_records: AtomicI64::new(0),
+            tier: OnceLock::new(),
             marker,
             inner: ReplicaLock::new(inner),
         }
@@ -194,7 +202,7 @@ impl Replica {
         self.published.current()
     }
 
-    /// The size of the log in bytes.
+    /// The size of the local log in bytes.
     pub fn size(&self) -> u64 {
         self.reader.view().size()
     }

@@ -11,9 +11,27 @@ const HIGH_WATERMARK: Offset = -1;
 impl Replica {
     /// The first offset that a consumer can read.
     pub fn earliest(&self) -> TimestampedOffset {
-        let start = self.published_offsets().log_start;
-        let leader_epoch = self.reader.view().epochs.epoch_at(start).unwrap_or(LeaderEpoch::NONE);
-        TimestampedOffset { offset: start, timestamp: -1, leader_epoch }
+        self.with_epoch(self.published_offsets().log_start)
+    }
+
+    pub fn earliest_local(&self) -> TimestampedOffset {
+        self.with_epoch(self.local_log_start())
+    }
+
+    /// The last offset in the object store, or -1 (KIP-1005).
+    pub fn latest_tiered(&self) -> TimestampedOffset {
+        let end = self.uploaded_end().filter(|end| *end > self.published_offsets().log_start);
+        self.with_epoch(end.unwrap_or(0) - 1)
+    }
+
+    /// The first offset that is not in the object store, or -1 if that is unknown (KIP-1023).
+    pub fn earliest_pending_upload(&self) -> TimestampedOffset {
+        self.with_epoch(self.uploaded_end().map_or(-1, |end| end.max(self.published_offsets().log_start)))
+    }
+
+    fn with_epoch(&self, offset: Offset) -> TimestampedOffset {
+        let leader_epoch = self.reader.view().epochs.epoch_at(offset).unwrap_or(LeaderEpoch::NONE);
+        TimestampedOffset { offset, timestamp: -1, leader_epoch }
     }
 
     /// The offset after the last one that a consumer can read. Fails with OFFSET_NOT_AVAILABLE until a new leader's
@@ -34,14 +52,19 @@ impl Replica {
         let below = self.latest(isolation)?.offset;
         let found =
             self.reader.offset_for_timestamp(timestamp, below).map_err(|error| self.read_error(&error))?;
-        Ok(found.map(timestamped_offset))
+        // Second, so that a segment that leaves the disk meanwhile is not missed.
+        let view = self.reader.view();
+        let offsets = view.log_start_offset..view.local_log_start_offset().min(below);
+        if offsets.is_empty() {
+            return Ok(found);
+        }
+        Ok(self.with_remote(|remote| remote.at_time(offsets, timestamp))?.or(found))
     }
 
-    /// The first record with the largest timestamp that a consumer can read.
+    /// The first record with the largest timestamp that a consumer can read. As in Kafka, only local ones count.
     pub fn at_max_timestamp(&self, isolation: Isolation) -> Result<Option<TimestampedOffset>, ErrorCode> {
         let below = self.latest(isolation)?.offset;
-        let found = self.reader.offset_of_max_timestamp(below).map_err(|error| self.read_error(&error))?;
-        Ok(found.map(timestamped_offset))
+        self.reader.offset_of_max_timestamp(below).map_err(|error| self.read_error(&error))
     }
 
     /// The largest leader epoch up to `epoch`, and its end offset.
@@ -74,8 +97,4 @@ impl Replica {
         let epoch_start = self.reader.view().epochs.latest().map_or(0, |latest| latest.start_offset);
         if high_watermark < epoch_start { Err(ErrorCode::OffsetNotAvailable) } else { Ok(()) }
     }
-}
-
-fn timestamped_offset(found: storage::log::TimestampedOffset) -> TimestampedOffset {
-    TimestampedOffset { offset: found.offset, timestamp: found.timestamp, leader_epoch: found.leader_epoch }
 }

@@ -100,6 +100,6 @@ impl Replica {
         } else {
             self.size()
         };
-        (records, bytes)
+        (records, bytes + self.remote_bytes(bytes_from.max(offsets.log_start), self.local_log_start()))
     }
 }

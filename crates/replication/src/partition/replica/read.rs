@@ -1,7 +1,7 @@
 //! Reads for consumers without the lock, up to the published high watermark, and for followers up to the log end.
 //! Followers fetch records before the leader has synced them.
 
-use super::{Inner, Replica};
+use super::{Downloads, Inner, Replica};
 use crate::partition::changes::PartitionOffsets;
 use crate::partition::state::{FollowerFetch, IsrChange};
 use common::types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Mono, Offset};
@@ -77,6 +77,8 @@ pub struct ReadRecords {
     pub stop: ReadEnd,
     /// The offsets under which the records were read.
     pub seen: PartitionOffsets,
+    /// Set while the records are downloaded from the object store.
+    pub awaited: Option<Downloads>,
 }
 
 /// The result of checking a follower's position, before the read.
@@ -99,6 +101,7 @@ impl ReadRecords {
             consumed: 0,
             stop: ReadEnd::Range,
             seen: *offsets,
+            awaited: None,
         }
     }
 }
@@ -141,6 +144,9 @@ impl Replica {
                 })
             }
         };
+        if let Err(ReadError::NotLocal { local_start }) = batches {
+            return self.read_remote(read, from..below.min(local_start), found);
+        }
         let batches = batches.map_err(|error| self.read_error(&error))?;
         found.stop = batches.stop;
         found.consumed = (batches.end_offset - from).max(0) as u64;
@@ -249,6 +255,9 @@ impl Replica {
         {
             return Err(ErrorCode::OffsetOutOfRange);
         }
+        if offset < inner.log.local_log_start_offset() {
+            return Err(ErrorCode::OffsetMovedToTieredStorage);
+        }
         let FollowerRead { from, broker_epoch, log_start, .. } = *read;
         let fetch = FollowerFetch { broker_epoch, offset, log_start };
         let moved = inner.state.follower_fetched(from, fetch, now)?;
@@ -287,6 +296,7 @@ impl Replica {
     pub(super) fn read_error(&self, error: &ReadError) -> ErrorCode {
         match error {
             ReadError::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
+            ReadError::NotLocal { .. } => ErrorCode::OffsetMovedToTieredStorage,
             ReadError::Damaged(_) => self.block_client(),
             ReadError::Records(_) => {
                 tracing::error!(partition = %self.name(), %error, "a record batch on disk cannot be read");
@@ -314,12 +324,15 @@ impl Replica {
     }
 
     /// The latest timestamp in the batch with the record at `offset`, in milliseconds since the epoch. `None` if there
-    /// is no committed record from there on.
+    /// is no committed record from there on. For a remote record, it is the latest one of its block.
     pub fn timestamp_at(&self, offset: Offset) -> Result<Option<i64>, ErrorCode> {
         let offsets = self.published_offsets();
         let from = offset.max(offsets.log_start);
         if from >= offsets.high_watermark {
             return Ok(None);
+        }
+        if from < self.local_log_start() {
+            return self.with_remote(|remote| remote.timestamp_near(from));
         }
         let Some(batch) = self.read_as_coordinator(from, offsets.high_watermark, 1)? else { return Ok(None) };
         let mut header = [0; HEADER_LEN];

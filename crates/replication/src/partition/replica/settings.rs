@@ -1,6 +1,7 @@
 //! The parts of a topic's configuration that a replica uses.
 
 use super::queue::QueueSettings;
+use super::tier::TierSettings;
 use common::config::{
     CompactionConfig, CompressionConfig, CompressionType, MessageTimestampType, ThrottledReplicas,
     TopicConfig,
@@ -37,6 +38,8 @@ pub struct ReplicaSettings {
     pub max_pending: Option<i64>,
     /// `None` if no group has to finish the records.
     pub queue: Option<QueueSettings>,
+    /// `None` without `remote.storage.enable`.
+    pub tier: Option<TierSettings>,
     /// Replicas that replication throttles limit (KIP-73), as leaders and as followers.
     pub leader_throttled: ThrottledReplicas,
     pub follower_throttled: ThrottledReplicas,
@@ -60,6 +63,11 @@ impl ReplicaSettings {
             timing: (is_schedule || has_ttl).then_some(timing),
             max_pending: Some(topic.schedule_max_records).filter(|limit| is_schedule && *limit >= 0),
             queue: QueueSettings::of(topic),
+            tier: topic.tiering.is_enabled.then(|| TierSettings {
+                uploads: !topic.tiering.is_copy_disabled,
+                retention_ms: total_limit(topic, topic.retention_ms).filter(|_| topic.cleanup.delete),
+                retention_bytes: total_limit(topic, topic.retention_bytes).filter(|_| topic.cleanup.delete),
+            }),
             leader_throttled: topic.leader_throttled_replicas.clone(),
             follower_throttled: topic.follower_throttled_replicas.clone(),
         }
@@ -83,11 +91,20 @@ fn segment_bytes(topic: &TopicConfig) -> i32 {
     i32::try_from(most).map_or(wanted, |most| most.min(wanted))
 }
 
-fn log_config(topic: &TopicConfig, producer_id_expiration: Duration) -> LogConfig {
+fn total_limit(topic: &TopicConfig, value: i64) -> Option<u64> {
     // The leader of a schedule topic deletes records that are delivered, and that of a queue those that are finished.
     // Replicas do not know which.
     let has_retention = topic.schedule_target.is_none() && topic.queue_groups.is_empty();
-    let limit = |value: i64| u64::try_from(value).ok().filter(|_| has_retention);
+    u64::try_from(value).ok().filter(|_| has_retention)
+}
+
+fn log_config(topic: &TopicConfig, producer_id_expiration: Duration) -> LogConfig {
+    let tiering = &topic.tiering;
+    // The special values of the local limits are negative, and leave only the total limit.
+    let limit = |total: i64, local: i64| {
+        let local = u64::try_from(local).ok().filter(|_| tiering.is_enabled);
+        total_limit(topic, total).into_iter().chain(local).min()
+    };
     let positive = |value: i64| value.max(0) as u64;
     // Records must leave the active segment before they reach the maximum lag (KIP-354).
     let max_segment_ms = if topic.cleanup.compact { topic.compaction.max_lag_ms } else { i64::MAX };
@@ -98,9 +115,10 @@ fn log_config(topic: &TopicConfig, producer_id_expiration: Duration) -> LogConfi
         index_interval_bytes: topic.index_interval_bytes.max(0) as u32,
         segment_index_bytes: topic.segment_index_bytes.max(0) as u32,
         resume_interval_bytes: LogConfig::RESUME_INTERVAL_BYTES,
-        retention_ms: limit(topic.retention_ms),
-        retention_bytes: limit(topic.retention_bytes),
-        delete: topic.cleanup.delete,
+        retention_ms: limit(topic.retention_ms, tiering.local_retention_ms),
+        retention_bytes: limit(topic.retention_bytes, tiering.local_retention_bytes),
+        is_tiered: tiering.is_enabled,
+        delete: topic.cleanup.delete || tiering.is_enabled,
         compact: topic.cleanup.compact,
         delete_retention_ms: positive(topic.delete_retention_ms),
         file_delete_delay_ms: positive(topic.file_delete_delay_ms),

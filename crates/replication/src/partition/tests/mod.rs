@@ -14,6 +14,7 @@ mod restored_topics;
 mod scenarios;
 mod schedules;
 mod startup;
+mod tiering;
 mod transactions;
 pub(crate) mod trio;
 #[cfg(feature = "shuttle")]

@@ -8,7 +8,8 @@ use crate::{AcquireMode, AcquiredRange, Acquisition, CopiedRecords, OffsetRange}
 use bytes::Bytes;
 use common::seam;
 use common::types::{ErrorCode, Now, Offset};
-use replication::partition::replica::BatchSelection;
+use replication::partition::replica::{BatchSelection, Downloads};
+use std::sync::Arc;
 use storage::disk::FileSlice;
 use storage::log::{BatchRead, ReadBatch};
 use storage::sync::MutexGuard;
@@ -62,20 +63,25 @@ pub enum FetchOutcome {
 
 /// The only read of a share partition at this time.
 struct Reading<'a> {
-    partition: &'a LedPartition,
+    partition: &'a Arc<LedPartition>,
     wanted: BatchSelection,
     /// The end of the readable records.
     end: Offset,
     checks: RecordChecks,
     /// Set if the records are in dead letters instead of the log.
     copies: Option<CopiedRecords>,
+    /// Set if the records are being downloaded. The read then lasts beyond its request, and its end wakes a member.
+    awaited: Option<Downloads>,
 }
 
 impl Drop for Reading<'_> {
     fn drop(&mut self) {
-        let mut inner = self.partition.inner.lock();
-        inner.is_reading = false;
-        self.partition.serve_next(&mut inner, self.partition.clock.mono());
+        let Some(mut downloads) = self.awaited.take() else { return self.partition.end_read() };
+        let partition = self.partition.clone();
+        seam::spawn(async move {
+            downloads.progress().await;
+            partition.end_read();
+        });
     }
 }
 
@@ -88,18 +94,26 @@ impl DeliveredRecords {
 
 impl LedPartition {
     /// Locks the next available records for the member of a session.
-    pub async fn fetch(&self, session: &ShareSession, room: FetchRoom) -> Result<FetchOutcome, ErrorCode> {
+    pub async fn fetch(
+        self: &Arc<Self>,
+        session: &ShareSession,
+        room: FetchRoom,
+    ) -> Result<FetchOutcome, ErrorCode> {
         self.check_leader()?;
-        let Some(reading) = self.begin_read(session, room)? else { return Ok(FetchOutcome::Nothing) };
+        let Some(mut reading) = self.begin_read(session, room)? else { return Ok(FetchOutcome::Nothing) };
         if let Some(copies) = &reading.copies {
             return Box::pin(self.fetch_copies(session, room, copies, &reading.checks)).await;
         }
-        let question = (self.log.clone(), reading.wanted);
+        let (question, downloads) = ((self.log.clone(), reading.wanted), self.log.downloads());
         let read = seam::read_file_data(question, |(log, wanted)| log.read(wanted)).await;
         match read.map_or(Err(ErrorCode::KafkaStorageError), |(_, found)| found) {
             Ok(found) => {
                 let withheld = reading.checks.clone().withheld(&found).await;
                 reading.acquire(session, room, found, withheld)
+            }
+            Err(ErrorCode::OffsetMovedToTieredStorage) => {
+                reading.awaited = downloads;
+                Ok(FetchOutcome::Nothing)
             }
             // Retention has deleted the records meanwhile.
             Err(ErrorCode::OffsetOutOfRange) => Ok(FetchOutcome::Nothing),
@@ -108,8 +122,18 @@ impl LedPartition {
         }
     }
 
+    fn end_read(&self) {
+        let mut inner = self.inner.lock();
+        inner.is_reading = false;
+        self.serve_next(&mut inner, self.clock.mono());
+    }
+
     /// `None` if there is nothing to read now.
-    fn begin_read(&self, session: &ShareSession, room: FetchRoom) -> Result<Option<Reading<'_>>, ErrorCode> {
+    fn begin_read(
+        self: &Arc<Self>,
+        session: &ShareSession,
+        room: FetchRoom,
+    ) -> Result<Option<Reading<'_>>, ErrorCode> {
         let Now { mono: now, wall } = self.clock.now();
         let offsets = self.log.published().current();
         let mut inner = self.inner.lock();
@@ -139,7 +163,14 @@ impl LedPartition {
             reads_headers: self.log.has_record_ttl(),
         };
         let checks = RecordChecks { expiry, filter: inner.settings.filter.clone(), is_probe };
-        Ok(Some(Reading { partition: self, wanted, end: offsets.readable_end(isolation), checks, copies }))
+        Ok(Some(Reading {
+            partition: self,
+            wanted,
+            end: offsets.readable_end(isolation),
+            checks,
+            copies,
+            awaited: None,
+        }))
     }
 }
 

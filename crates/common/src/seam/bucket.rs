@@ -1,0 +1,72 @@
+//! The interface to an object store. Names are relative to the cluster's prefix.
+//!
+//! Each call makes one attempt, without a timeout. A write that failed or was cancelled may still take effect, at any
+//! later time.
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use std::ops::Range;
+use std::sync::Arc;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BucketError {
+    #[error("the object {0} does not exist")]
+    NotFound(String),
+    #[error("another writer has changed the object {0}")]
+    Conflict(String),
+    #[error("{0}")]
+    Failed(String),
+}
+
+pub type BucketResult<T> = Result<T, BucketError>;
+
+/// Identifies one content of an object. GCS compares generations, and other stores ETags.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ObjectVersion {
+    pub e_tag: Option<String>,
+    pub generation: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PutCondition {
+    Always,
+    IfAbsent,
+    IfUnchanged(ObjectVersion),
+}
+
+impl PutCondition {
+    pub fn is_met_by(&self, current: Option<&ObjectVersion>) -> bool {
+        match self {
+            PutCondition::Always => true,
+            PutCondition::IfAbsent => current.is_none(),
+            PutCondition::IfUnchanged(expected) => current == Some(expected),
+        }
+    }
+}
+
+#[async_trait]
+pub trait Bucket: Send + Sync {
+    async fn get(&self, name: &str) -> BucketResult<(Bytes, ObjectVersion)>;
+    async fn get_range(&self, name: &str, range: Range<u64>) -> BucketResult<Bytes>;
+    async fn put(&self, name: &str, bytes: Bytes, condition: PutCondition) -> BucketResult<()>;
+    async fn begin_upload(&self, name: &str) -> BucketResult<Box<dyn MultipartUpload>>;
+    /// The names that begin with `prefix` and a slash, in any order.
+    async fn list(&self, prefix: &str) -> BucketResult<Vec<String>>;
+    async fn delete(&self, name: &str) -> BucketResult<()>;
+}
+
+/// An object that becomes visible when it is complete. All parts but the last must have the same size.
+#[async_trait]
+pub trait MultipartUpload: Send {
+    async fn put_part(&mut self, bytes: Bytes) -> BucketResult<()>;
+    async fn complete(&mut self) -> BucketResult<()>;
+    async fn abort(&mut self) -> BucketResult<()>;
+}
+
+/// The bucket that replaces the configured one in a simulation.
+pub fn simulated() -> Option<Arc<dyn Bucket>> {
+    #[cfg(feature = "simulation")]
+    return super::simulation::host().map(|host| host.bucket());
+    #[cfg(not(feature = "simulation"))]
+    None
+}

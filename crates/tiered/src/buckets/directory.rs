@@ -1,0 +1,194 @@
+//! A directory as an object store. An object is written to a temporary file, fsynced, and renamed. Conditional writes
+//! compare and rename under a file lock.
+
+use crate::store::random;
+use async_trait::async_trait;
+use bytes::Bytes;
+use common::seam;
+use common::seam::bucket::{Bucket, BucketError, BucketResult, MultipartUpload, ObjectVersion, PutCondition};
+use std::fs::{self, File};
+use std::hash::{DefaultHasher, Hasher};
+use std::io::{self, ErrorKind, Write};
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use storage::disk::{RealDisk, create_dir_durably, parent};
+use tokio::sync::Semaphore;
+
+/// A network file system that hangs must not occupy the threads that local logs need.
+const MAX_THREADS: usize = 8;
+const LOCK_FILE: &str = ".lock";
+
+#[derive(Clone)]
+pub(super) struct DirectoryBucket {
+    root: Arc<Path>,
+    threads: Arc<Semaphore>,
+}
+
+struct FileUpload {
+    bucket: DirectoryBucket,
+    name: String,
+    temporary: String,
+}
+
+impl DirectoryBucket {
+    pub fn new(root: PathBuf) -> DirectoryBucket {
+        DirectoryBucket { root: root.into(), threads: Arc::new(Semaphore::new(MAX_THREADS)) }
+    }
+
+    async fn run<T: Send + 'static>(
+        &self,
+        name: &str,
+        work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+    ) -> BucketResult<T> {
+        let (permit, path) = (self.threads.clone().acquire_owned().await, self.root.join(name));
+        let (done, _) = seam::run_blocking(move || (work(&path), permit)).await;
+        done.map_err(|error| match error.kind() {
+            ErrorKind::NotFound => BucketError::NotFound(name.into()),
+            _ => BucketError::Failed(format!("{}: {error}", self.root.join(name).display())),
+        })
+    }
+
+    async fn create(&self, name: &str) -> BucketResult<FileUpload> {
+        let temporary = format!("{name}.{:016x}.tmp", random());
+        self.run(&temporary, |path| {
+            create_dir_durably(&RealDisk, parent(path)).and_then(|()| File::create_new(path))
+        })
+        .await?;
+        Ok(FileUpload { bucket: self.clone(), name: name.into(), temporary })
+    }
+}
+
+#[async_trait]
+impl Bucket for DirectoryBucket {
+    async fn get(&self, name: &str) -> BucketResult<(Bytes, ObjectVersion)> {
+        self.run(name, |path| {
+            let found = read(path)?;
+            // Readers act on the content, so it must be durable even if its writer has not got that far.
+            File::open(parent(path))?.sync_all().map(|()| found)
+        })
+        .await
+    }
+
+    async fn get_range(&self, name: &str, range: Range<u64>) -> BucketResult<Bytes> {
+        self.run(name, move |path| {
+            let file = File::open(path)?;
+            let mut bytes =
+                vec![0; range.end.min(file.metadata()?.len()).saturating_sub(range.start) as usize];
+            file.read_exact_at(&mut bytes, range.start).map(|()| bytes.into())
+        })
+        .await
+    }
+
+    async fn put(&self, name: &str, bytes: Bytes, condition: PutCondition) -> BucketResult<()> {
+        let mut upload = self.create(name).await?;
+        let mut written = upload.put_part(bytes).await;
+        if written.is_ok() {
+            written = upload.rename_if(condition).await;
+        }
+        if written.is_err() { written.and(upload.abort().await) } else { written }
+    }
+
+    async fn begin_upload(&self, name: &str) -> BucketResult<Box<dyn MultipartUpload>> {
+        Ok(Box::new(self.create(name).await?))
+    }
+
+    async fn list(&self, prefix: &str) -> BucketResult<Vec<String>> {
+        let owned = prefix.to_owned();
+        self.run(prefix, move |path| list(path, &owned)).await
+    }
+
+    async fn delete(&self, name: &str) -> BucketResult<()> {
+        // Top-level directories remain, because other brokers are about to use them.
+        let depth = name.matches('/').count().saturating_sub(1);
+        self.run(name, move |path| {
+            fs::remove_file(path)?;
+            // Fails at the first directory that is not empty.
+            let _ = path.ancestors().skip(1).take(depth).try_for_each(fs::remove_dir);
+            Ok(())
+        })
+        .await
+    }
+}
+
+impl FileUpload {
+    async fn rename_if(&self, condition: PutCondition) -> BucketResult<()> {
+        let temporary = self.bucket.root.join(&self.temporary);
+        let renamed = self.bucket.run(&self.name, move |path| {
+            let lock;
+            if condition != PutCondition::Always {
+                lock = File::create(path.with_file_name(LOCK_FILE))?;
+                lock.lock()?;
+                let current = if path.try_exists()? { Some(read(path)?.1) } else { None };
+                if !condition.is_met_by(current.as_ref()) {
+                    return Ok(false);
+                }
+            }
+            fs::rename(temporary, path)?;
+            File::open(parent(path))?.sync_all().map(|()| true)
+        });
+        if renamed.await? { Ok(()) } else { Err(BucketError::Conflict(self.name.clone())) }
+    }
+}
+
+#[async_trait]
+impl MultipartUpload for FileUpload {
+    async fn put_part(&mut self, bytes: Bytes) -> BucketResult<()> {
+        let append = move |path: &Path| {
+            let mut file = File::options().append(true).open(path)?;
+            file.write_all(&bytes)?;
+            file.sync_data()
+        };
+        self.bucket.run(&self.temporary, append).await
+    }
+
+    async fn complete(&mut self) -> BucketResult<()> {
+        self.rename_if(PutCondition::Always).await
+    }
+
+    async fn abort(&mut self) -> BucketResult<()> {
+        self.bucket.delete(&self.temporary).await
+    }
+}
+
+/// The version is a hash of the content, as an ETag is. It never leaves the process.
+fn read(path: &Path) -> io::Result<(Bytes, ObjectVersion)> {
+    let (bytes, mut hasher) = (fs::read(path)?, DefaultHasher::new());
+    hasher.write(&bytes);
+    Ok((bytes.into(), ObjectVersion { e_tag: Some(hasher.finish().to_string()), generation: None }))
+}
+
+fn list(dir: &Path, prefix: &str) -> io::Result<Vec<String>> {
+    let mut names = vec![];
+    if !dir.try_exists()? {
+        return Ok(names);
+    }
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        let name = format!("{prefix}/{}", entry.file_name().to_string_lossy());
+        if entry.file_type()?.is_dir() { names.extend(list(&entry.path(), &name)?) } else { names.push(name) }
+    }
+    Ok(names)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::future::join_all;
+
+    #[tokio::test]
+    async fn exactly_one_of_several_writers_wins() {
+        let dir = tempfile::tempdir().unwrap();
+        let (bucket, mut condition) = (DirectoryBucket::new(dir.path().into()), PutCondition::IfAbsent);
+        for round in 0..10 {
+            let write = |writer| bucket.put("a/head", vec![round, writer].into(), condition.clone());
+            let outcomes = join_all((0..8).map(write)).await;
+            let winners: Vec<u8> = (0..8).filter(|writer| outcomes[usize::from(*writer)].is_ok()).collect();
+            let (stored, version) = bucket.get("a/head").await.unwrap();
+            assert_eq!(winners, stored[1..]);
+            condition = PutCondition::IfUnchanged(version);
+        }
+        assert!(bucket.list("a").await.unwrap().iter().all(|name| !name.ends_with(".tmp")));
+    }
+}

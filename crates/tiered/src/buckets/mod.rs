@@ -1,0 +1,117 @@
+//! The kinds of object stores.
+
+mod cloud;
+mod connector;
+mod directory;
+
+use crate::error::TierError;
+use cloud::CloudBucket;
+use common::config::RemoteStorageSettings;
+use common::seam::bucket::Bucket;
+use connector::StoreConnector;
+use directory::DirectoryBucket;
+use object_store::aws::AmazonS3Builder;
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::path::Path;
+use object_store::{ClientConfigKey, ObjectStore, RetryConfig};
+use std::fmt::Display;
+use std::str::FromStr;
+use std::sync::Arc;
+use url::Url;
+
+const FORMS: &str =
+    "expected s3://bucket/prefix, gs://bucket/prefix, az://container/prefix or file:///directory";
+
+pub(crate) fn open(url: &str, settings: &RemoteStorageSettings) -> Result<Arc<dyn Bucket>, TierError> {
+    let url = Url::parse(url).map_err(|_| invalid("url", FORMS))?;
+    if !url.username().is_empty() || url.password().is_some() || url.query().is_some() || url.port().is_some()
+    {
+        return Err(invalid("url", "the endpoint and credentials belong in drave.remote.storage.options"));
+    }
+    if url.scheme() != "file" && !url.has_host() {
+        return Err(invalid("url", FORMS));
+    }
+    // The three builders have the same methods, but no common trait.
+    macro_rules! build {
+        ($builder:ty) => {{
+            let builder = <$builder>::from_env()
+                .with_url(url.as_str())
+                .with_http_connector(StoreConnector { allows_metadata: settings.uses_instance_credentials })
+                // A retry of a conditional write would report its own success as a conflict.
+                .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() });
+            let options = options(settings)?.into_iter();
+            let builder = options.fold(builder, |builder, (key, value)| builder.with_config(key, value));
+            Box::new(builder.build().map_err(|error| invalid("options", error))?)
+        }};
+    }
+    let store: Box<dyn ObjectStore> = match url.scheme() {
+        "s3" => build!(AmazonS3Builder),
+        "gs" => build!(GoogleCloudStorageBuilder),
+        "az" => build!(MicrosoftAzureBuilder),
+        "file" if settings.options.is_some() => {
+            return Err(invalid("options", "a directory takes no options"));
+        }
+        "file" => {
+            return Ok(Arc::new(DirectoryBucket::new(
+                url.to_file_path().map_err(|()| invalid("url", FORMS))?,
+            )));
+        }
+        _ => return Err(invalid("url", FORMS)),
+    };
+    let prefix = Path::from_url_path(url.path()).map_err(|error| invalid("url", error))?;
+    Ok(Arc::new(CloudBucket { store, prefix }))
+}
+
+/// Errors name only the position of an option, because any part of the text may be a secret.
+fn options<K: FromStr>(settings: &RemoteStorageSettings) -> Result<Vec<(K, String)>, TierError> {
+    let parse = |(pair, number): (&str, usize)| {
+        let known = pair.split_once('=').and_then(|(name, value)| {
+            let name = name.trim().to_ascii_lowercase();
+            // These configure the library's own HTTP client, and would have no effect.
+            let plain = ["aws_", "google_", "azure_"].iter().find_map(|cloud| name.strip_prefix(cloud));
+            let client_key = plain.unwrap_or(&name).parse::<ClientConfigKey>();
+            let is_ignored = client_key.is_ok_and(|key| key != ClientConfigKey::AllowHttp);
+            Some((name.parse().ok().filter(|_| !is_ignored)?, value.trim().to_owned()))
+        });
+        if pair.trim().starts_with("endpoint=") && !pair.contains("://") {
+            return Err(invalid("options", "the endpoint must begin with https:// or http://"));
+        }
+        known.ok_or_else(|| invalid("options", format!("option {number} is not a supported name=value pair")))
+    };
+    settings.options.iter().flat_map(|options| options.expose().split(',')).zip(1..).map(parse).collect()
+}
+
+fn invalid(setting: &str, why: impl Display) -> TierError {
+    TierError::Setting(format!("drave.remote.storage.{setting}: {why}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use common::config::{BrokerConfig, Secret};
+
+    #[test]
+    fn mistakes_are_refused_without_showing_secrets() {
+        for (url, options, expected) in [
+            ("s3://bucket/prefix", "endpoint=http://127.0.0.1:1, access_key_id=a,secret_access_key=hush", ""),
+            ("az://container", "account_name=a,access_key=aHVzaA==", ""),
+            ("gs://bucket", "skip_signature=true", ""),
+            ("s3:/bucket", "", "expected s3://"),
+            ("s3://bucket", "endpoint=127.0.0.1:1", "must begin with"),
+            ("/var/bucket", "", "expected s3://"),
+            ("file://relative/path", "", "expected s3://"),
+            ("s3://key:hush@bucket", "", "belong in"),
+            ("s3://bucket", "region=a,hush", "option 2"),
+            ("s3://bucket", "aws_proxy_url=hush", "option 1"),
+            ("s3://bucket", "hush=", "option 1"),
+        ] {
+            let options = (!options.is_empty()).then(|| Secret::new(options));
+            let opened =
+                open(url, &RemoteStorageSettings { options, ..BrokerConfig::default().remote_storage });
+            let error = opened.err().map(|error| error.to_string()).unwrap_or_default();
+            assert!(error.contains(expected) && error.is_empty() == expected.is_empty(), "{url}: {error}");
+            assert!(!error.contains("hush"), "{error}");
+        }
+    }
+}

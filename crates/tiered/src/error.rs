@@ -1,0 +1,81 @@
+//! Errors of tiered storage.
+
+use common::seam::bucket::BucketError;
+use common::types::{BrokerId, LeaderEpoch, Offset};
+use std::ops::Range;
+use std::time::Duration;
+use storage::sync::Mutex;
+use tokio::time::Instant;
+
+/// Shorter failures are normal for an object store, and during a leader change.
+const TOLERATED: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TierError {
+    #[error("{0}")]
+    Setting(String),
+    #[error(transparent)]
+    Bucket(#[from] BucketError),
+    #[error("the object store did not respond within {} s", .0.as_secs())]
+    Timeout(Duration),
+    #[error("the object {0} is corrupt, or was written by a later release")]
+    Corrupt(String),
+    #[error("the object store ignores conditional writes")]
+    IgnoresConditions,
+    #[error("the prefix belongs to another cluster, with id {0}")]
+    OtherCluster(String),
+    #[error("broker {0} does not use the same object store")]
+    NotShared(BrokerId),
+    #[error("the check of the object store has not passed")]
+    Unchecked,
+    #[error("it lacks the records that this broker has uploaded")]
+    OtherStore,
+    #[error("this follower needs the object store, which the leader has not reached")]
+    Unclaimed,
+    #[error("the object store has seen the later leader epoch {0}")]
+    Fenced(LeaderEpoch),
+    #[error("the replica's role has changed")]
+    RoleChanged,
+    #[error("offsets {} to {} are neither on disk nor in the object store", .0.start, .0.end - 1)]
+    Gap(Range<Offset>),
+    #[error("the object store has another record at offset {0} than this replica")]
+    Diverged(Offset),
+    #[error("the local log is unavailable: {0}")]
+    Local(String),
+}
+
+impl TierError {
+    pub fn is_lost_object(&self) -> bool {
+        matches!(self, TierError::Corrupt(_) | TierError::Bucket(BucketError::NotFound(_)))
+    }
+}
+
+/// The reason why a read of remote records has no result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RemoteMiss {
+    /// Repeat the read after [`crate::Downloads::progress`].
+    Pending,
+    /// The [`crate::RemoteLog`] reports the cause.
+    Failed,
+}
+
+/// The latest error of an operation that is retried, and the time of the first one.
+#[derive(Debug, Default)]
+pub struct TierFailure(Mutex<Option<(TierError, Instant)>>);
+
+impl TierFailure {
+    pub fn record(&self, outcome: &Result<(), TierError>) {
+        let mut failure = self.0.lock();
+        let since = failure.as_ref().map_or_else(Instant::now, |(_, since)| *since);
+        *failure = outcome.clone().err().map(|error| (error, since));
+    }
+
+    /// The error and its duration, unless it may still be transient.
+    pub fn lasting(&self) -> Option<(TierError, Duration)> {
+        self.0
+            .lock()
+            .clone()
+            .map(|(error, since)| (error, since.elapsed()))
+            .filter(|(_, time)| *time >= TOLERATED)
+    }
+}

@@ -1,0 +1,218 @@
+//! The list of a partition's remote segments, without I/O.
+
+use crate::encoding;
+use crate::object::{ObjectId, Section};
+use common::types::{LeaderEpoch, Offset};
+use serde::{Deserialize, Serialize};
+use std::ops::Range;
+use storage::epochs::{EpochCache, EpochEntry};
+use storage::log::SegmentExtent;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoteSegment {
+    pub(crate) id: ObjectId,
+    /// After an unclean election, the object may contain later batches, which no longer belong to the log.
+    pub end: Offset,
+    /// The size of its batches.
+    pub bytes: u64,
+    pub(crate) max_timestamp: i64,
+    /// In milliseconds since the epoch.
+    pub(crate) uploaded_at: i64,
+    pub(crate) footer: Section,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionHead {
+    /// The epoch of the last writer.
+    pub leader_epoch: LeaderEpoch,
+    /// Makes the content of each write unique, and with it the ETag.
+    pub(crate) nonce: u64,
+    pub log_start: Offset,
+    /// Contiguous, from the one that contains `log_start`.
+    pub segments: Vec<RemoteSegment>,
+    /// Segments that an unclean election removed from the log. They may be the last copy of acknowledged records, so
+    /// their objects remain until the log start offset passes them.
+    pub detached: Vec<RemoteSegment>,
+    epochs: Vec<EpochEntry>,
+}
+
+impl RemoteSegment {
+    pub fn offsets(&self) -> Range<Offset> {
+        self.id.start..self.end
+    }
+
+    /// The name of its object, beside the head.
+    pub fn name(&self) -> String {
+        self.id.to_string()
+    }
+
+    pub fn extent(&self) -> SegmentExtent {
+        let newest = if self.max_timestamp < 0 { self.uploaded_at } else { self.max_timestamp };
+        SegmentExtent { offsets: self.offsets(), bytes: self.bytes, newest: Some(newest) }
+    }
+}
+
+impl PartitionHead {
+    pub fn decode(bytes: &[u8]) -> Option<PartitionHead> {
+        let mut head: PartitionHead = encoding::decode(bytes)?;
+        head.segments.shrink_to_fit();
+        let is_valid = head.log_start >= 0
+            && head.segments.first().is_none_or(|first| first.offsets().contains(&head.log_start))
+            && head.segments.is_sorted_by(|a, b| a.end == b.id.start && a.end < b.end)
+            && EpochCache::from_entries(head.epochs.clone()).is_ok();
+        is_valid.then_some(head)
+    }
+
+    /// The first offset that is not uploaded.
+    pub fn end(&self) -> Offset {
+        self.segments.last().map_or(self.log_start, |last| last.end)
+    }
+
+    /// The segments with offsets in the range.
+    pub fn within(&self, offsets: Range<Offset>) -> &[RemoteSegment] {
+        let later = &self.segments[self.segments.partition_point(|segment| segment.end <= offsets.start)..];
+        &later[..later.partition_point(|segment| segment.id.start.max(offsets.start) < offsets.end)]
+    }
+
+    pub(crate) fn epochs(&self) -> EpochCache {
+        EpochCache::from_entries(self.epochs.clone()).unwrap_or_default()
+    }
+
+    pub(crate) fn objects(&self) -> impl Iterator<Item = ObjectId> {
+        self.segments.iter().chain(&self.detached).map(|segment| segment.id)
+    }
+
+    /// The offset up to which a log has the same records. Logs that agree in the epoch of one offset agree in all
+    /// earlier records (KIP-279).
+    pub fn matching_end(&self, own: &EpochCache, log_end: Offset) -> Offset {
+        let (remote, end) = (self.epochs(), self.end());
+        let shared_end = |entry: &EpochEntry| {
+            let (_, remote_end) = remote.end_offset_for(entry.epoch, end)?;
+            let last = remote_end.min(own.end_offset_for(entry.epoch, log_end)?.1) - 1;
+            (last >= entry.start_offset && own.epoch_at(last) == Some(entry.epoch)).then_some(last + 1)
+        };
+        // A history that was rebuilt from local batches begins after the remote ones, and cannot contradict them.
+        let begins_later = end <= log_end && own.epoch_at(end - 1).is_none();
+        if begins_later { end } else { self.epochs.iter().rev().find_map(shared_end).unwrap_or(0) }
+    }
+
+    /// Removes the records from `end` on. Uploads continue there, or at `local_start` if that is below all segments.
+    pub(crate) fn detach_from(&mut self, end: Offset, local_start: Offset) {
+        let kept = self.within(self.log_start..end).len();
+        self.detached.extend(self.segments.drain(kept..));
+        if let Some(last) = self.segments.last_mut() {
+            last.end = last.end.min(end);
+        }
+        if end < self.log_start {
+            self.log_start = self.log_start.min(local_start);
+        }
+        let end = end.min(self.end());
+        self.epochs.retain(|entry| entry.start_offset < end);
+    }
+
+    /// Adopts the log start offset and the newer epochs of the leader's log.
+    pub(crate) fn follow(&mut self, log_start: Offset, own: &EpochCache) {
+        self.log_start = self.log_start.max(log_start);
+        self.segments.retain(|segment| segment.end > self.log_start);
+        self.detached.retain(|segment| segment.end > self.log_start);
+        let mut epochs = self.epochs();
+        for entry in own.entries().iter().filter(|entry| entry.start_offset < self.end()) {
+            if epochs.latest().is_none_or(|latest| latest.epoch < entry.epoch) {
+                epochs.assign(entry.epoch, entry.start_offset);
+            }
+        }
+        epochs.truncate_from_start(self.log_start);
+        self.epochs = epochs.entries().to_vec();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    /// The history of a log whose records have these epochs.
+    fn history(records: &[i32]) -> EpochCache {
+        let mut epochs = EpochCache::default();
+        records.iter().zip(0..).for_each(|(epoch, offset)| epochs.assign(LeaderEpoch(*epoch), offset));
+        epochs
+    }
+
+    /// Segments of three records.
+    fn head(records: &[i32]) -> PartitionHead {
+        let segment = |start: Offset| RemoteSegment {
+            id: ObjectId { start, epoch: LeaderEpoch(1), random: 7 },
+            end: (start + 3).min(records.len() as Offset),
+            bytes: 300,
+            max_timestamp: 5,
+            uploaded_at: 6,
+            footer: Section { at: 300, len: 20, crc: 9 },
+        };
+        let segments = (0..records.len() as Offset).step_by(3).map(segment).collect();
+        let mut head = PartitionHead { segments, ..PartitionHead::default() };
+        head.follow(0, &history(records));
+        head
+    }
+
+    fn epochs(choices: &'static [i32]) -> impl Strategy<Value = Vec<i32>> {
+        prop::collection::vec(prop::sample::select(choices), 0..8).prop_map(|mut epochs| {
+            epochs.sort_unstable();
+            epochs
+        })
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: prop::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn a_new_leader_keeps_exactly_the_shared_records(
+            shared in epochs(&[0, 1, 2]), remote in epochs(&[2, 4, 6]), own in epochs(&[3, 5, 7]),
+        ) {
+            let (mut head, own) = (head(&[shared.clone(), remote].concat()), [shared.clone(), own].concat());
+            let objects = head.objects().count();
+            head.detach_from(head.matching_end(&history(&own), own.len() as Offset), 0);
+            prop_assert_eq!((head.end(), head.objects().count()), (shared.len() as Offset, objects));
+            prop_assert_eq!(PartitionHead::decode(&encoding::encode(&head)), Some(head));
+        }
+
+        #[test]
+        fn arbitrary_fields_with_a_valid_crc_cause_no_panic(fields in prop::array::uniform32(0..4_u8)) {
+            if let Some(head) = PartitionHead::decode(&encoding::encode(&fields)) {
+                prop_assert!(head.within(0..head.matching_end(&history(&[0, 1]), 2)).len() <= head.segments.len());
+            }
+        }
+    }
+
+    #[test]
+    fn a_history_that_was_rebuilt_from_local_batches_matches() {
+        for local_start in [4, 6] {
+            let own = EpochCache::from_entries(vec![EpochEntry {
+                epoch: LeaderEpoch(2),
+                start_offset: local_start,
+            }]);
+            assert_eq!(head(&[1, 1, 1, 2, 2, 2]).matching_end(&own.unwrap(), 9), 6);
+        }
+    }
+
+    #[test]
+    fn the_stored_form_is_stable_and_reveals_every_flipped_bit() {
+        let bytes = encoding::encode(&head(&[1, 2]));
+        assert_eq!(
+            bytes[..bytes.len() - 4],
+            [1, 0, 0, 0, 1, 0, 2, 7, 4, 172, 2, 10, 12, 172, 2, 20, 9, 0, 2, 2, 0, 4, 2]
+        );
+        for bit in 0..8 * bytes.len() {
+            let mut flipped = bytes.to_vec();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(
+                (PartitionHead::decode(&flipped), PartitionHead::decode(&bytes[..bit / 8])),
+                (None, None)
+            );
+        }
+    }
+
+    #[test]
+    fn a_segment_takes_little_memory() {
+        assert!(size_of::<RemoteSegment>() <= 72);
+    }
+}

@@ -1,0 +1,131 @@
+//! The leader's changes of a head, and the deletion of the objects that it no longer names.
+
+use crate::encoding::encode;
+use crate::error::TierError;
+use crate::head::{PartitionHead, RemoteSegment};
+use crate::object::ObjectId;
+use crate::remote_log::RemoteLog;
+use crate::store::random;
+use common::metrics::TopicCount;
+use common::seam::bucket::{BucketError, ObjectVersion, PutCondition};
+use common::types::LeaderEpoch;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use storage::log::LogView;
+use tokio::time::Instant;
+
+/// Deletions must not delay uploads for long.
+const MAX_DELETES_PER_PASS: usize = 200;
+
+/// The right to change a head. A failed write consumes it, because the outcome is unknown.
+pub struct HeadWriter {
+    log: Arc<RemoteLog>,
+    head: Arc<PartitionHead>,
+    version: ObjectVersion,
+    /// The store may have objects that neither the head nor [`UnusedObjects`] names.
+    needs_listing: bool,
+}
+
+/// The objects that no head can name again, with the time at which they were found.
+#[derive(Default)]
+pub struct UnusedObjects(BTreeMap<String, Instant>);
+
+impl HeadWriter {
+    /// Fences all earlier writers. `local` is the log of the leader in `epoch`.
+    pub async fn claim(
+        log: &Arc<RemoteLog>,
+        stored: Option<(Arc<PartitionHead>, ObjectVersion)>,
+        epoch: LeaderEpoch,
+        local: &LogView,
+    ) -> Result<HeadWriter, TierError> {
+        let (head, version) = stored.unzip();
+        let head = head.unwrap_or_default();
+        let (matching_end, local_start) = (log.publish(&head, local), local.local_log_start_offset());
+        if head.leader_epoch > epoch {
+            return Err(TierError::Fenced(head.leader_epoch));
+        }
+        let mut next = PartitionHead::clone(&head);
+        next.leader_epoch = epoch;
+        next.detach_from(matching_end, local_start);
+        next.follow(local.log_start_offset, &local.epochs);
+        if next.end() < local_start {
+            // The URL may be wrong. Further uploads would spread the log over two stores.
+            return Err(TierError::Gap(next.end()..local_start));
+        }
+        let condition = version.map_or(PutCondition::IfAbsent, PutCondition::IfUnchanged);
+        let writer = HeadWriter::write(log.clone(), next, condition, local).await?;
+        if matching_end < head.end() && !head.segments.is_empty() {
+            tracing::warn!(
+                topic = %log.counters.topic, prefix = log.prefix, from = matching_end, end = head.end(),
+                "the new leader lacks records that were uploaded; they no longer belong to the partition"
+            );
+        }
+        Ok(writer)
+    }
+
+    pub fn head(&self) -> &Arc<PartitionHead> {
+        &self.head
+    }
+
+    /// Adds the next segment, or replaces the one with the same end. Adopts the leader's log start offset.
+    pub async fn update(
+        self,
+        added: Option<RemoteSegment>,
+        local: &LogView,
+    ) -> Result<HeadWriter, TierError> {
+        let mut next = PartitionHead::clone(&self.head);
+        let objects = next.objects().count() + added.iter().count();
+        if let Some(added) = added {
+            match next.segments.binary_search_by_key(&added.end, |segment| segment.end) {
+                Ok(lost) => next.segments[lost] = added,
+                Err(_) => next.segments.push(added),
+            }
+        }
+        next.follow(local.log_start_offset, &local.epochs);
+        let needs_listing = self.needs_listing || next.objects().count() < objects;
+        let written =
+            HeadWriter::write(self.log, next, PutCondition::IfUnchanged(self.version), local).await?;
+        Ok(HeadWriter { needs_listing, ..written })
+    }
+
+    async fn write(
+        log: Arc<RemoteLog>,
+        mut next: PartitionHead,
+        condition: PutCondition,
+        local: &LogView,
+    ) -> Result<HeadWriter, TierError> {
+        log.store.check_writable()?;
+        next.nonce = random();
+        let response = log.store.put(&log.head_name(), encode(&next), condition).await;
+        let Some((head, version)) = log.load_head().await?.filter(|(head, _)| head.nonce == next.nonce)
+        else {
+            return response.and(Err(BucketError::Conflict(log.head_name()).into()));
+        };
+        log.publish(&head, local);
+        Ok(HeadWriter { log, head, version, needs_listing: true })
+    }
+
+    /// Deletes dropped segments and the remains of failed uploads. Must not run during an upload.
+    ///
+    /// Later heads add only objects of later epochs, so this is safe even if the leader has been deposed.
+    pub async fn sweep(&mut self, UnusedObjects(unused): &mut UnusedObjects) -> Result<(), TierError> {
+        let (store, counters) = (&self.log.store, &self.log.counters);
+        if self.needs_listing {
+            let used: BTreeSet<ObjectId> = self.head.objects().collect();
+            let is_unused = |id: ObjectId| id.epoch <= self.head.leader_epoch && !used.contains(&id);
+            let names = store.list(&self.log.prefix).await?.into_iter();
+            let found = names.filter(|name| ObjectId::parse(name).is_some_and(is_unused));
+            let since = |name: &String| unused.get(name).copied().unwrap_or_else(Instant::now);
+            *unused = found.map(|name| (name.clone(), since(&name))).collect();
+            self.needs_listing = false;
+        }
+        let due = unused.iter().filter(|(_, since)| since.elapsed() >= store.settings.delete_delay);
+        let due: Vec<String> = due.take(MAX_DELETES_PER_PASS).map(|(name, _)| name.clone()).collect();
+        for name in due {
+            counters.add(TopicCount::RemoteDeleteRequests, 1);
+            store.delete(&name).await.inspect_err(|_| counters.add(TopicCount::RemoteDeleteErrors, 1))?;
+            unused.remove(&name);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,42 @@
+//! Tiered storage: the closed segments of partitions in an object store.
+//!
+//! ```text
+//!   cluster                                      the id of the cluster that owns the prefix
+//!   nodes/<id>                                   shows that a broker uses this store
+//!   topics/<topic id>/<partition>/head           the list of segments; changes only by conditional writes
+//!                                /<offset>-<leader epoch>-<random>     batches, producer state, footer
+//!   deleted/<topic id>                           the objects of this topic are to be deleted
+//! ```
+//! These rules keep acknowledged records safe:
+//!
+//! 1. Only records below the last stable offset are uploaded, so an upload by a deposed leader does no harm.
+//! 2. No segment name is used twice. A retry is a new object.
+//! 3. A leader writes its epoch to `head` before any other change, and again after each failure. That fences earlier
+//!    leaders and its own delayed requests. Only reading `head` back proves that a write has succeeded.
+//! 4. A replica removes a local segment only after it has itself read the current leader's `head`, compared the epoch
+//!    histories, and compared the last batch of each object with its own.
+//! 5. The log start offset rises first. Then the segment leaves `head`, and after a delay its object is deleted.
+//! 6. Replicas use `head` only as far as it matches their epoch history. A new leader detaches the rest.
+
+#![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
+mod buckets;
+mod cache;
+mod cluster;
+mod encoding;
+mod error;
+mod head;
+mod head_writer;
+mod object;
+mod read;
+mod remote_log;
+mod store;
+mod upload;
+
+pub use cache::Downloads;
+pub use error::{RemoteMiss, TierError, TierFailure};
+pub use head::{PartitionHead, RemoteSegment};
+pub use head_writer::{HeadWriter, UnusedObjects};
+pub use read::{RemoteBatches, RemoteView};
+pub use remote_log::RemoteLog;
+pub use store::RemoteStore;

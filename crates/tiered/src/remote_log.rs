@@ -1,0 +1,171 @@
+//! The remote segments of one partition, as one replica knows them.
+
+use crate::cluster::partition_prefix;
+use crate::encoding::decode;
+use crate::error::{RemoteMiss, TierError, TierFailure};
+use crate::head::{PartitionHead, RemoteSegment};
+use crate::object::{Footer, ObjectId};
+use crate::read::RemoteView;
+use crate::store::RemoteStore;
+use common::metrics::TopicCounters;
+use common::seam;
+use common::seam::bucket::ObjectVersion;
+use common::types::{Offset, TopicPartition};
+use std::sync::Arc;
+use std::time::Duration;
+use storage::batch::{RawBatch, batches};
+use storage::log::{LogReader, LogView, RemoteStart, marker_of};
+use storage::producers::Producers;
+use storage::sync::Mutex;
+use tokio::time::Instant;
+
+/// A failed download is reported for this time, unless the object is read successfully before.
+const READ_FAILURE_TIME: Duration = Duration::from_secs(300);
+
+#[derive(Debug)]
+pub struct RemoteLog {
+    pub store: Arc<RemoteStore>,
+    pub(crate) prefix: String,
+    pub(crate) counters: Arc<TopicCounters>,
+    /// The last known head, and the offset up to which it matches the local log.
+    known: Mutex<Option<(Arc<PartitionHead>, Offset)>>,
+    /// The failure of the task that maintains this state.
+    pub failure: TierFailure,
+    read_failure: Mutex<Option<FailedRead>>,
+}
+
+#[derive(Debug)]
+struct FailedRead {
+    /// The object, and a position in it.
+    place: (ObjectId, u64),
+    /// The end offset of the segment.
+    end: Offset,
+    error: TierError,
+    time: Instant,
+}
+
+impl RemoteLog {
+    pub fn new(store: Arc<RemoteStore>, id: TopicPartition, counters: Arc<TopicCounters>) -> Arc<RemoteLog> {
+        let prefix = partition_prefix(id);
+        let (known, failure, read_failure) = Default::default();
+        Arc::new(RemoteLog { store, prefix, counters, known, failure, read_failure })
+    }
+
+    pub(crate) fn head_name(&self) -> String {
+        format!("{}/head", self.prefix)
+    }
+
+    pub(crate) fn object_name(&self, id: ObjectId) -> String {
+        format!("{}/{id}", self.prefix)
+    }
+
+    pub async fn load_head(&self) -> Result<Option<(Arc<PartitionHead>, ObjectVersion)>, TierError> {
+        let Some((bytes, version)) = self.store.get(&self.head_name()).await? else { return Ok(None) };
+        let head = PartitionHead::decode(&bytes).ok_or_else(|| TierError::Corrupt(self.head_name()))?;
+        Ok(Some((Arc::new(head), version)))
+    }
+
+    /// Lets reads use the head. Returns the offset up to which it matches the local log.
+    pub fn publish(&self, head: &Arc<PartitionHead>, local: &LogView) -> Offset {
+        let end = head.matching_end(&local.epochs, local.log_end_offset);
+        *self.known.lock() = Some((head.clone(), end));
+        end
+    }
+
+    /// Must precede the replacement of the local epoch history.
+    pub fn forget(&self) {
+        *self.known.lock() = None;
+    }
+
+    pub fn view(self: &Arc<Self>) -> Result<RemoteView<'_>, RemoteMiss> {
+        let (head, end) = self.known.lock().clone().ok_or_else(|| self.unknown())?;
+        Ok(RemoteView { log: self, head, end })
+    }
+
+    /// The result for offsets that the known head does not cover.
+    pub(crate) fn unknown(&self) -> RemoteMiss {
+        if self.failure.lasting().is_some() { RemoteMiss::Failed } else { RemoteMiss::Pending }
+    }
+
+    pub(crate) async fn load_footer(&self, segment: &RemoteSegment) -> Result<Footer, TierError> {
+        let name = self.object_name(segment.id);
+        decode(&self.store.get_section(&name, segment.footer).await?).ok_or(TierError::Corrupt(name))
+    }
+
+    /// Checks that the store has the object, and the same batch at `offset` as the local log. The epochs alone do not
+    /// prove that in a cluster that was restored from backups, which uses them again.
+    pub async fn verify(
+        &self,
+        segment: &RemoteSegment,
+        local: LogReader,
+        offset: Offset,
+    ) -> Result<(), TierError> {
+        let footer = self.load_footer(segment).await?;
+        let Some(block) = footer.blocks.iter().find(|block| block.end > offset) else { return Ok(()) };
+        let bytes = self.store.get_section(&self.object_name(segment.id), block.section).await?;
+        let stored = seam::run_blocking(move || local.read_stored(offset..offset + 1)).await;
+        let stored = stored.map_err(|error| TierError::Local(error.to_string()))?;
+        // An earlier compaction may have changed batches differently on each replica.
+        let is_comparable = |RawBatch { header, .. }: &RawBatch| {
+            (header.base_offset..header.next_offset()).contains(&offset)
+                && header.base_offset + Offset::from(header.count) == header.next_offset()
+                && header.delete_horizon().is_none()
+        };
+        let own = stored.batches.into_iter().flatten().find(is_comparable);
+        match own.zip(batches(&bytes).flatten().find(is_comparable)) {
+            Some((own, remote)) if own != remote => Err(TierError::Diverged(offset)),
+            _ => Ok(()),
+        }
+    }
+
+    /// The state at the first segment boundary from `offset` on.
+    pub async fn start_at(&self, head: &PartitionHead, offset: Offset) -> Result<RemoteStart, TierError> {
+        if head.end() < offset {
+            return Err(TierError::Gap(head.end()..offset));
+        }
+        // The last footer has the state, unless the segment was cut short or its leader lacked a snapshot.
+        let (mut producers, mut to_replay) = (Producers::starting_at(head.log_start), vec![]);
+        for segment in head.within(0..offset).iter().rev() {
+            let (name, footer) = (self.object_name(segment.id), self.load_footer(segment).await?);
+            if let Some((section, end)) = footer.producers.filter(|(_, end)| *end == segment.end) {
+                let bytes = self.store.get_section(&name, section).await?;
+                producers = Producers::decode_snapshot(&bytes, end).map_err(|_| TierError::Corrupt(name))?;
+                break;
+            }
+            to_replay.push((name, footer.blocks, segment.end));
+        }
+        for (name, blocks, end) in to_replay.into_iter().rev() {
+            for block in blocks {
+                for batch in batches(&self.store.get_section(&name, block.section).await?) {
+                    let batch = batch.map_err(|_| TierError::Corrupt(name.clone()))?;
+                    if batch.header.base_offset < end {
+                        producers.apply(&batch.header, marker_of(&batch));
+                    }
+                }
+            }
+            producers.advance_to(end);
+        }
+        Ok(RemoteStart { log_start_offset: head.log_start, producers, epochs: head.epochs() })
+    }
+
+    pub(crate) fn record_download(&self, segment: &RemoteSegment, at: u64, error: Option<TierError>) {
+        let (place, mut failure) = ((segment.id, at), self.read_failure.lock());
+        match error {
+            Some(error) => {
+                *failure = Some(FailedRead { place, end: segment.end, error, time: Instant::now() })
+            }
+            None => _ = failure.take_if(|failed| failed.place == place),
+        }
+    }
+
+    pub(crate) fn has_failed_download(&self, place: (ObjectId, u64)) -> bool {
+        self.read_failure.lock().as_ref().is_some_and(|failed| failed.place == place)
+    }
+
+    /// A recent failure of a download for a client, and the end offset of that segment.
+    pub fn read_failure(&self) -> Option<(TierError, Offset)> {
+        let failure = self.read_failure.lock();
+        let recent = failure.as_ref().filter(|failed| failed.time.elapsed() < READ_FAILURE_TIME)?;
+        Some((recent.error.clone(), recent.end))
+    }
+}

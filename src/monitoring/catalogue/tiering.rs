@@ -1,0 +1,64 @@
+//! Tiered storage. Sizes are reported by the leaders of the partitions.
+
+use super::topics::{TOPIC, each, traffic};
+use super::{Metric, counter, gauge};
+use crate::monitoring::observation::Observation;
+use crate::monitoring::page::Samples;
+use common::metrics::TopicCount;
+use replication::partition::replica::TierUsage;
+
+fn usage(at: &Observation, out: &mut Samples<'_>, value: fn(&TierUsage) -> u64) {
+    out.gauge(&[], at.tiered_topics.values().map(value).sum::<u64>());
+    at.tiered_topics.iter().for_each(|(topic, usage)| out.gauge(&[topic], value(usage)));
+}
+
+pub(super) const METRICS: &[Metric] = &[
+    counter(traffic("RemoteCopyRequestsPerSec"), "Segment uploads.", |at, out| {
+        each(at, out, TopicCount::RemoteCopyRequests);
+    })
+    .by(TOPIC),
+    counter(traffic("RemoteCopyErrorsPerSec"), "Failed segment uploads.", |at, out| {
+        each(at, out, TopicCount::RemoteCopyErrors);
+    })
+    .by(TOPIC),
+    counter(traffic("RemoteCopyBytesPerSec"), "Bytes of records uploaded.", |at, out| {
+        each(at, out, TopicCount::RemoteCopyBytes);
+    })
+    .by(TOPIC),
+    counter(
+        traffic("RemoteFetchRequestsPerSec"),
+        "Downloads of blocks and indexes for clients.",
+        |at, out| {
+            each(at, out, TopicCount::RemoteFetchRequests);
+        },
+    )
+    .by(TOPIC),
+    counter(traffic("RemoteFetchErrorsPerSec"), "Downloads that failed after their retries.", |at, out| {
+        each(at, out, TopicCount::RemoteFetchErrors);
+    })
+    .by(TOPIC),
+    counter(traffic("RemoteFetchBytesPerSec"), "Bytes downloaded for clients.", |at, out| {
+        each(at, out, TopicCount::RemoteFetchBytes);
+    })
+    .by(TOPIC),
+    counter(traffic("RemoteDeleteRequestsPerSec"), "Deletions of remote segments.", |at, out| {
+        each(at, out, TopicCount::RemoteDeleteRequests);
+    })
+    .by(TOPIC),
+    counter(traffic("RemoteDeleteErrorsPerSec"), "Failed deletions of remote segments.", |at, out| {
+        each(at, out, TopicCount::RemoteDeleteErrors);
+    })
+    .by(TOPIC),
+    gauge(traffic("RemoteCopyLagBytes"), "Bytes of closed segments that await their upload.", |at, out| {
+        usage(at, out, |usage| usage.lag_bytes);
+    })
+    .by(TOPIC),
+    gauge(traffic("RemoteCopyLagSegments"), "Closed segments that await their upload.", |at, out| {
+        usage(at, out, |usage| usage.lag_segments);
+    })
+    .by(TOPIC),
+    gauge(traffic("RemoteLogSizeBytes"), "Bytes of records in the object store.", |at, out| {
+        usage(at, out, |usage| usage.remote_bytes);
+    })
+    .by(TOPIC),
+];

@@ -1,0 +1,121 @@
+//! Problems of tiered storage.
+
+use crate::api::BrokerContext;
+use common::problems::Problem;
+use common::types::{BrokerId, Offset};
+use replication::partition::replica::Replica;
+use std::collections::BTreeMap;
+use tiered::TierError;
+
+const NO_UPLOADS: &str = "segments of tiered topics stay on disk until total retention deletes them";
+
+pub(super) fn store(node: &BrokerContext) -> Vec<Problem> {
+    let tiering = &node.services.tiering;
+    let unusable = tiering.check_failure.lasting().map(|(error, _)| {
+        Problem::new(
+            format!("node {} cannot use the object store: {error}{}", node.id, backlog(node)),
+            NO_UPLOADS,
+            remedy(&error),
+        )
+    });
+    let undeleted = tiering.deletion_failure.lasting().filter(|(error, _)| *error != TierError::Unchecked);
+    let undeleted = undeleted.map(|(error, _)| {
+        let summary = format!("the object store cannot be cleaned up: {error}");
+        Problem::new(summary, "objects of deleted topics remain", remedy(&error)).warning()
+    });
+    unusable.or(undeleted).into_iter().collect()
+}
+
+/// The first problem of each kind in each topic: an outage affects all partitions alike.
+pub(super) fn topics(node: &BrokerContext) -> Vec<Problem> {
+    let (mut first, backlog) = (BTreeMap::new(), backlog(node));
+    for replica in node.services.broker.tiered_replicas() {
+        let no_store = (replica.is_tiered() && node.services.tiering.store.is_none()).then(|| {
+            Problem::new(
+                format!("{} uses tiered storage, but node {} has no object store", replica.topic(), node.id),
+                "it can neither upload its records nor read the uploaded ones",
+                "set drave.remote.storage.url and restart the broker",
+            )
+        });
+        for problem in [no_store, failed_task(node.id, &replica, &backlog), failed_read(node.id, &replica)]
+            .into_iter()
+            .flatten()
+        {
+            first.entry((replica.topic().clone(), problem.consequence.clone())).or_insert(problem);
+        }
+    }
+    first.into_iter().map(|((topic, _), problem)| problem.topic(&topic)).collect()
+}
+
+/// The end of a summary, with the urgency of failed uploads.
+fn backlog(node: &BrokerContext) -> String {
+    let bytes: u64 = node.services.broker.tier_usage().values().map(|usage| usage.lag_bytes).sum();
+    if bytes == 0 {
+        return String::new();
+    }
+    let forecast = node.services.activity.lock().forecast(&node.dirs);
+    let full =
+        forecast.map(|(_, time)| format!(", and its disk will be full in about {} min", time.as_secs() / 60));
+    format!("; the node has {} MiB to upload{}", bytes.div_ceil(1 << 20), full.unwrap_or_default())
+}
+
+fn failed_task(node: BrokerId, replica: &Replica, backlog: &str) -> Option<Problem> {
+    let (error, time) = replica.remote_log()?.failure.lasting()?;
+    let summary = format!(
+        "tiering of {} has been failing on node {node} for {} s: {error}{backlog}",
+        replica.name(),
+        time.as_secs()
+    );
+    match &error {
+        TierError::Unchecked => None,
+        TierError::Gap(offsets) => Some(Problem::new(
+            summary,
+            "consumers stop at these offsets, and uploads have stopped",
+            loss_remedy(replica, offsets.end),
+        )),
+        _ => Some(Problem::new(summary, NO_UPLOADS, remedy(&error))),
+    }
+}
+
+fn failed_read(node: BrokerId, replica: &Replica) -> Option<Problem> {
+    let (error, end) = replica
+        .remote_log()?
+        .read_failure()
+        .filter(|(_, end)| *end > replica.published_offsets().log_start)?;
+    let remedy = if error.is_lost_object() { loss_remedy(replica, end) } else { remedy(&error).into() };
+    let summary =
+        format!("node {node} cannot read records of {} from the object store: {error}", replica.name());
+    Some(Problem::new(summary, "consumers of these records receive KAFKA_STORAGE_ERROR and retry", remedy))
+}
+
+fn loss_remedy(replica: &Replica, end: Offset) -> String {
+    format!(
+        "check drave.remote.storage.url and the bucket's lifecycle rules, and restore the objects; to give up these \
+         and all earlier records, delete the records of {} before offset {end} with kafka-delete-records",
+        replica.name()
+    )
+}
+
+fn remedy(error: &TierError) -> &'static str {
+    match error {
+        TierError::IgnoresConditions => {
+            "use a store that supports If-Match and If-None-Match, and restart the broker"
+        }
+        TierError::OtherCluster(_) => "give each cluster its own prefix in drave.remote.storage.url",
+        TierError::OtherStore => {
+            "correct drave.remote.storage.url, or copy all objects of the earlier store there"
+        }
+        TierError::NotShared(_) => {
+            "set the same drave.remote.storage.url on all nodes; a directory must be on a shared file system"
+        }
+        TierError::Fenced(_) => {
+            "check that this broker reaches the controller, and that no copy of the cluster runs"
+        }
+        TierError::Diverged(_) => "copy the topic to a new one with `drave topic copy`",
+        TierError::Local(_) | TierError::RoleChanged => "check the problems of this replica and its disk",
+        _ if error.is_lost_object() => "restore the object, and check the bucket's lifecycle rules",
+        _ => {
+            "check the object store, the network, and the credentials and their permissions; the broker retries"
+        }
+    }
+}

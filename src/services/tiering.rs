@@ -1,0 +1,194 @@
+//! Tiered storage on this broker: checks the object store, runs a task for each tiered replica, and deletes the objects
+//! of deleted topics.
+//!
+//! All of it shares one thread, so that signing and encrypting large requests does not delay clients.
+
+use super::{LocalBroker, Services};
+use common::config::may_have_remote_segments;
+use common::seam;
+use common::types::{BrokerId, LeaderEpoch, TopicPartition, Uuid};
+use futures_util::future::join4;
+use metadata::MetadataImage;
+use replication::partition::replica::{Replica, TierUsage};
+use replication::partition::tiering::TieringTask;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use storage::sync::Mutex;
+use tiered::{Downloads, RemoteStore, TierError, TierFailure};
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The number of task intervals between two looks for the deletions that a restart has interrupted.
+const DELETION_INTERVALS: u32 = 10;
+/// The number of partitions by which a broker recognises its store.
+const SAMPLED_PARTITIONS: usize = 10;
+
+#[derive(Default)]
+pub struct Tiering {
+    pub store: Option<Arc<RemoteStore>>,
+    pub check_failure: TierFailure,
+    pub deletion_failure: TierFailure,
+    /// Topics that were deleted for good, and are not yet marked in the store.
+    deleted: Mutex<BTreeSet<Uuid>>,
+    has_deletions: Notify,
+    has_changes: Notify,
+}
+
+impl Tiering {
+    pub fn new(store: Option<Arc<RemoteStore>>) -> Tiering {
+        Tiering { store, ..Tiering::default() }
+    }
+
+    pub fn downloads(&self) -> Option<Downloads> {
+        self.store.as_ref().map(|store| store.downloads())
+    }
+
+    /// Roles or topic settings have changed.
+    pub(super) fn replicas_changed(&self) {
+        self.has_changes.notify_one();
+    }
+
+    pub(super) fn topics_deleted(&self, topics: impl Iterator<Item = Uuid>) {
+        if self.store.is_some() {
+            self.deleted.lock().extend(topics);
+            self.has_deletions.notify_one();
+        }
+    }
+}
+
+impl LocalBroker {
+    /// The replicas whose topics use the object store, or have used it.
+    pub fn tiered_replicas(&self) -> Vec<Arc<Replica>> {
+        let image = self.metadata.image();
+        image.partitions_with(may_have_remote_segments).filter_map(|at| self.replicas.get(at).ok()).collect()
+    }
+
+    /// The sums over the partitions that this broker leads, by topic.
+    pub fn tier_usage(&self) -> BTreeMap<Arc<str>, TierUsage> {
+        let mut topics = BTreeMap::<_, TierUsage>::new();
+        for replica in self.tiered_replicas().iter().filter(|replica| replica.published_offsets().leads) {
+            let (sum, usage) = (topics.entry(replica.topic().clone()).or_default(), replica.tier_usage());
+            sum.remote_bytes += usage.remote_bytes;
+            sum.lag_bytes += usage.lag_bytes;
+            sum.lag_segments += usage.lag_segments;
+        }
+        topics
+    }
+}
+
+pub async fn run(services: Arc<Services>) {
+    let Some(store) = services.tiering.store.clone() else { return };
+    let all = async move {
+        let (services, store) = (&*services, &store);
+        join4(
+            store.run_downloads(),
+            check_store(services, store),
+            run_replicas(services, store),
+            delete_topics(services, store),
+        )
+        .await;
+    };
+    seam::run_dedicated("tiering", Box::pin(all)).await;
+}
+
+fn alive_brokers(image: &MetadataImage) -> Vec<BrokerId> {
+    image.brokers.alive().map(|broker| broker.id).collect()
+}
+
+async fn register(broker: &LocalBroker, store: &RemoteStore) -> Result<(), TierError> {
+    let mut replicas = broker.tiered_replicas();
+    replicas.retain(|replica| replica.local_log_start() > replica.published_offsets().log_start);
+    let sample: Vec<_> = replicas.iter().take(SAMPLED_PARTITIONS).map(|replica| replica.id()).collect();
+    store.check_has_any(&sample).await?;
+    store.register(broker.metadata.image().cluster_id.as_deref().unwrap_or_default(), broker.id).await
+}
+
+/// Repeats the check whenever the set of brokers changes.
+async fn check_store(Services { broker, tiering, .. }: &Services, store: &RemoteStore) {
+    broker.replicas.caught_up(1).await;
+    let mut backoff = CHECK_INTERVAL;
+    while let failed @ Err(_) = register(broker, store).await {
+        tiering.check_failure.record(&failed);
+        // A later pass could succeed by luck: in some stores only the race fails, and only sometimes.
+        if failed == Err(TierError::IgnoresConditions) {
+            return;
+        }
+        sleep(backoff).await;
+        backoff = (2 * backoff).min(store.settings.task_interval).max(CHECK_INTERVAL);
+    }
+    tracing::info!(url = store.settings.url.as_deref(), "connected to the object store");
+    let mut checked = None;
+    loop {
+        let brokers = alive_brokers(&broker.metadata.image());
+        if checked.as_ref() != Some(&brokers) {
+            let outcome = store.check(&brokers).await;
+            tiering.check_failure.record(&outcome);
+            checked = outcome.ok().map(|()| brokers);
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+async fn run_replicas(Services { broker, tiering, .. }: &Services, store: &Arc<RemoteStore>) {
+    // The last known leader epoch, and whether the topic was tiered.
+    let mut running: BTreeMap<TopicPartition, (Arc<Replica>, (LeaderEpoch, bool))> = BTreeMap::new();
+    let mut tasks = JoinSet::new();
+    loop {
+        // The table may not have caught up with the metadata yet.
+        let is_settled = broker.replicas.applied() >= broker.metadata.image().applied.index;
+        running
+            .retain(|id, (replica, _)| broker.replicas.get(*id).is_ok_and(|now| Arc::ptr_eq(&now, replica)));
+        while tasks.try_join_next().is_some() {}
+        for replica in broker.tiered_replicas() {
+            let state = (replica.published_offsets().leader_epoch, replica.is_tiered());
+            match running.insert(replica.id(), (replica.clone(), state)) {
+                Some((known, before)) if Arc::ptr_eq(&known, &replica) => {
+                    if before != state {
+                        TieringTask::wake(&replica, store);
+                    }
+                }
+                _ => {
+                    _ = tasks
+                        .spawn(TieringTask::new(replica, store, broker.replicas.clone(), broker.clock).run())
+                }
+            }
+        }
+        let wait = if is_settled { store.settings.task_interval } else { CHECK_INTERVAL };
+        let _ = timeout(wait, tiering.has_changes.notified()).await;
+    }
+}
+
+async fn delete_topics(services: &Services, store: &RemoteStore) {
+    let (tiering, interval) = (&services.tiering, store.settings.task_interval);
+    loop {
+        let outcome = delete_topics_once(services, store).await;
+        let wait = match outcome {
+            Ok(()) => interval.saturating_mul(DELETION_INTERVALS),
+            Err(TierError::Unchecked) => CHECK_INTERVAL,
+            Err(_) => interval,
+        };
+        tiering.deletion_failure.record(&outcome);
+        let _ = timeout(wait, tiering.has_deletions.notified()).await;
+    }
+}
+
+/// Every broker marks the topics, in case the others stop first. One deletes their objects.
+async fn delete_topics_once(
+    Services { broker, tiering, .. }: &Services,
+    store: &RemoteStore,
+) -> Result<(), TierError> {
+    store.check_writable()?;
+    let deleted = tiering.deleted.lock().clone();
+    for topic in deleted {
+        store.mark_deleted(topic).await?;
+        tiering.deleted.lock().remove(&topic);
+    }
+    let image = broker.metadata.image();
+    if alive_brokers(&image).into_iter().min() != Some(broker.id) {
+        return Ok(());
+    }
+    store.delete_marked_topics(|topic| image.topics.is_kept(topic)).await
+}
