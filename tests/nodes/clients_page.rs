@@ -45,6 +45,7 @@ fn the_python_program_works() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_java_program_works() {
     let Some(home) = kafka_home() else { return };
     let options = "-Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1";

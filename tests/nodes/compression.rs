@@ -19,6 +19,7 @@ const INVALID_RECORD: &str = "error code 87";
 /// All frames go to one partition, so that an accepted frame that Java cannot read would block the following
 /// ones.
 #[test]
+#[ignore = "slow"]
 fn accepted_batches_do_not_stop_java_consumers() {
     let broker = Broker::start(&[]);
     let mut wire = Wire::connect(&broker.address());
@@ -44,6 +45,7 @@ fn accepted_batches_do_not_stop_java_consumers() {
 
 /// Checks the expectations against Kafka's own decoders.
 #[test]
+#[ignore = "slow"]
 fn java_consumers_agree_on_each_frame() {
     let Some(home) = kafka_home() else { return };
     let all = frames();

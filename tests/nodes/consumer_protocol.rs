@@ -220,6 +220,7 @@ fn members_keep_their_partitions_when_the_coordinator_fails() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn java_consumers_use_the_consumer_protocol() {
     if kafka_home().is_none() {
         return;

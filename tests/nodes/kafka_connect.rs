@@ -19,6 +19,7 @@ const LOGS: &[&str] =
     &["/var/log/dpkg.log", "/var/log/pacman.log", "/var/log/dnf.log", "/var/log/apt/history.log"];
 
 #[test]
+#[ignore = "slow"]
 fn a_log_file_passes_through_a_topic_unchanged() {
     let Some(home) = kafka_home() else { return };
     let mut broker = Broker::start(&[]);

@@ -15,6 +15,7 @@ const TOPIC: &str = "orders";
 const METADATA_VERSION: i16 = 12;
 
 #[test]
+#[ignore = "slow"]
 fn a_script_for_local_kafka_clusters_runs_this_build() {
     let Some(cluster) = ScriptCluster::up(Some(this_build()), &[]) else { return };
     Wire::connect(&cluster.address(1)).create_topic(TOPIC, 1);

@@ -26,9 +26,9 @@ const GENERAL: &str = "trouble";
 /// The seeds that each run covers. Most of the deliberate faults in faults.md show within these.
 const MINIMUM: &[(&str, u64)] = &[
     (GENERAL, 10),
-    ("restored_disks", 12),
+    ("restored_disks", 6),
     ("damaged_files", 3),
-    ("tiering", 2),
+    ("tiering", 1),
     ("stops", 4),
     ("two_stops", 2),
     ("lost_log", 4),

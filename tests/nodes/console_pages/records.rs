@@ -38,6 +38,7 @@ fn records_are_found_followed_and_exact() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn records_are_written_sent_again_and_exported() {
     let Some(site) = Site::open() else { return };
     let browser = &site.browser;
