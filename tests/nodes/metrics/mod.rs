@@ -2,6 +2,7 @@
 
 mod damage;
 mod story;
+mod tiering;
 
 pub use story::place;
 

@@ -54,6 +54,19 @@ const UNCHANGED: &[&str] = &[
     "drave_repair_lost_offsets_total",
     "drave_scrub_bytes_total",
     "drave_scrub_last_pass_timestamp_seconds",
+    // Need an object store: see `metrics::tiering`.
+    "kafka_server_brokertopicmetrics_remotecopyrequests_total",
+    "kafka_server_brokertopicmetrics_remotecopyerrors_total",
+    "kafka_server_brokertopicmetrics_remotecopybytes_total",
+    "kafka_server_brokertopicmetrics_remotefetchrequests_total",
+    "kafka_server_brokertopicmetrics_remotefetcherrors_total",
+    "kafka_server_brokertopicmetrics_remotefetchbytes_total",
+    "kafka_server_brokertopicmetrics_remotedeleterequests_total",
+    "kafka_server_brokertopicmetrics_remotecopylagbytes",
+    "kafka_server_brokertopicmetrics_remotecopylagsegments",
+    "kafka_server_brokertopicmetrics_remotelogsizebytes",
+    // Needs an object store that lists objects, but refuses to delete them.
+    "kafka_server_brokertopicmetrics_remotedeleteerrors_total",
     // Need a topic with `drave.queue.groups`: see `full_queue`.
     "drave_queue_unfinished_records",
     "drave_queue_full",
