@@ -26,6 +26,9 @@ const NODES: [i32; 3] = [1, 2, 3];
 static PORTS: Mutex<()> = Mutex::new(());
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docker-compose.yml");
 const SECURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docker-compose.secure.yml");
+const TIERED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docker-compose.tiered.yml");
+/// Built locally, so that no image has to be pulled.
+const STORE_IMAGE: &str = "drave-test-store";
 const SMALL_DISKS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compose/small-disks.yml");
 
 /// The command that runs Compose, if the tests are enabled and the machine can run them.
@@ -120,6 +123,33 @@ fn a_cluster_with_certificates_and_users_survives_the_loss_of_a_node() {
         cluster.docker("start", LOST);
     });
     survivors.end();
+}
+
+#[test]
+fn the_cluster_with_an_object_store_is_restored_after_the_loss_of_all_volumes() {
+    let _alone = PORTS.lock();
+    let Some(compose) = compose() else { return };
+    let Some(weed) = support::s3::find("weed") else { return };
+    let root = tempfile::tempdir().unwrap();
+    let build = r#"cd "$0"; mkdir -p usr/bin tmp; cp "$1" usr/bin; tar c . | docker import - "$2""#;
+    ok("sh", &["-ec", build, root.path().to_str().unwrap(), weed.to_str().unwrap(), STORE_IMAGE]);
+    let cluster = Compose::up(compose, &[FILE, TIERED]);
+    let drave = |words: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_drave"));
+        run(command.args(words.split(' ')).args(["--bootstrap", &address(1)]), b"", LIMIT)
+    };
+    cluster.create_topic(KEPT);
+    cluster.produce();
+    wait_until("the store has started", LIMIT / 5, || drave("backup create").status.success());
+    cluster.compose(&["rm", "--force", "--stop", "node1", "node2", "node3"]);
+    for node in NODES {
+        ok("docker", &["volume", "rm", &format!("{}_{}", cluster.project, service(node))]);
+    }
+    cluster.compose(&["up", "--detach"]);
+    drave("ready --nodes 3 --wait 2m").ok();
+    drave("backup restore --yes").ok();
+    assert_eq!(cluster.produce(), 1);
+    assert_eq!(drave(&format!("consume {KEPT} --from start --exit")).ok().lines().count(), 2);
 }
 
 /// Starts processes with the lowest priority. All containers together may get only the CPU share of one process outside
@@ -321,7 +351,7 @@ impl Compose {
         let line = self.command_line(args);
         let mut command = Command::new(&line[0]);
         command.env("CERTIFICATES", self.certificates.path()).env("ADMIN_PASSWORD", ADMIN_PASSWORD);
-        run(command.args(&line[1..]), b"", LIMIT)
+        run(command.env("STORE_IMAGE", STORE_IMAGE).args(&line[1..]), b"", LIMIT)
     }
 
     /// A Compose command for this project.

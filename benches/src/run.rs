@@ -197,6 +197,7 @@ fn programs(options: &Options) -> Result<Programs> {
             .collect(),
         kafka: kafka.map(|home| home.canonicalize()).transpose()?,
         kcat: on_path("kcat"),
+        minio: on_path("minio"),
         others: options.also.clone(),
         scratch: options.scratch.canonicalize()?,
     })

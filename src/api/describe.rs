@@ -1,6 +1,7 @@
 //! DescribeCluster and DescribeTopicPartitions: the metadata for administrators' tools.
 
 use super::authorizer::Resource;
+use super::backup;
 use super::clients::busiest;
 use super::context::{Context, ControllerContext, Node};
 use super::fetch::session::TopicKey;
@@ -38,6 +39,11 @@ impl Api<Node> for DescribeClusterRequest {
     async fn handle(self, cx: Context<Node>) -> Handled<DescribeClusterResponse> {
         if let Some(field) = self.unknown_tagged_fields.get(&tagged::INTEGRITY) {
             return Ok(ApiReply::Now(Box::pin(integrity::respond(cx, field)).await));
+        }
+        if let Some((tag, field)) =
+            self.unknown_tagged_fields.range(tagged::BACKUP..=tagged::BACKUP_STEP).next()
+        {
+            return Ok(ApiReply::Now(Box::pin(backup::respond(cx, *tag, field)).await));
         }
         let is_controller = matches!(cx.node, Node::Controller(_));
         if is_controller && let Err(code) = cx.authorize(Operation::Alter, Resource::Cluster) {

@@ -7,6 +7,7 @@ mod acls;
 mod activity;
 pub mod authorizer;
 mod auto_create;
+mod backup;
 mod brokers;
 mod clients;
 mod configs;

@@ -93,6 +93,7 @@ pub struct Observation {
     /// The queues whose partitions this broker leads.
     pub queues: Vec<ObservedQueue>,
     pub tiered_topics: BTreeMap<Arc<str>, TierUsage>,
+    pub last_backup: Option<Wall>,
     /// The number of problems by kind and severity.
     pub problems: BTreeMap<(&'static str, Severity), usize>,
     pub fetch_sessions: usize,
@@ -205,6 +206,7 @@ impl Observation {
                 .unwrap_or_default(),
             schedules: broker.map_or(vec![], |broker| broker.services.scheduler.observe()),
             queues: broker.map_or(vec![], |broker| broker.services.queues.observe()),
+            last_backup: broker.and_then(|broker| broker.services.backups.health.lock().last_complete),
             tiered_topics: broker.map(|broker| broker.services.broker.tier_usage()).unwrap_or_default(),
             waiting_clients: broker.map_or(vec![], |broker| broker.quotas.waiting()),
             fetch_sessions: broker

@@ -11,6 +11,7 @@
 pub mod acls;
 pub mod activity;
 pub mod auto_create;
+pub mod backup;
 pub mod configs;
 mod copy_permission;
 mod dead_letters;
@@ -35,6 +36,7 @@ pub mod tiering;
 pub mod transaction_client;
 
 use activity::ActivityHistory;
+use backup::Backups;
 use common::config::BrokerConfig;
 use common::seam::Clock;
 use common::types::BrokerId;
@@ -87,6 +89,7 @@ pub struct Services {
     pub queues: Queues,
     pub scrubber: Scrubber,
     pub tiering: Tiering,
+    pub backups: Backups,
     pub group_lags: watch::Sender<GroupLags>,
     pub shared_partitions: watch::Sender<SharedPartitions>,
     /// For share groups, `committed` is the number of finished records.
@@ -136,6 +139,7 @@ impl Services {
             queues: Queues::default(),
             scrubber: Scrubber::default(),
             tiering,
+            backups: Backups::default(),
             group_lags: watch::Sender::default(),
             shared_partitions: watch::Sender::default(),
             share_lags: watch::Sender::default(),

@@ -25,6 +25,17 @@ pub fn fresh() -> Uuid {
     }
 }
 
+/// The id for a topic that is restored from a backup. It keeps half of the original id, by which dead letters still
+/// identify their topic after any number of restores.
+pub fn descendant(original: Uuid) -> Uuid {
+    Uuid::from_u64_pair(fresh().as_u64_pair().0, original.as_u64_pair().1)
+}
+
+/// Whether the ids are equal, or [descend](descendant) from the same one.
+pub fn are_related(a: Uuid, b: Uuid) -> bool {
+    a.as_u64_pair().1 == b.as_u64_pair().1
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

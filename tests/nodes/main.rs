@@ -3,6 +3,7 @@
 //! `cargo test --test nodes start_stop::` runs the tests of one module.
 
 mod answers;
+mod backups;
 mod bad_days_page;
 mod check_command;
 mod clean_stops;

@@ -5,11 +5,12 @@ use crate::support::broker::Broker;
 use crate::support::cluster::Cluster;
 use crate::support::process::wait_until;
 use crate::support::s3::S3Server;
+use std::path::{Path, PathBuf};
 
 const PAGE: &str = include_str!("../../docs/tiered-storage.md");
 const CREATE: &str = "topic create events --config remote.storage.enable=true";
 
-fn settings<'a>(url: &'a str, options: &'a str) -> [(&'a str, &'a str); 4] {
+pub fn settings<'a>(url: &'a str, options: &'a str) -> [(&'a str, &'a str); 4] {
     [
         ("drave.remote.storage.url", url),
         ("drave.remote.storage.options", options),
@@ -25,7 +26,12 @@ fn await_local_start(user: &User, offset: usize) {
     });
 }
 
-fn await_problem(user: &User, text: &str) {
+/// The directory of the only cluster in a store.
+pub fn cluster_dir(store: &Path) -> PathBuf {
+    store.join(store.join("clusters").read_dir().unwrap().next().unwrap().unwrap().file_name())
+}
+
+pub fn await_problem(user: &User, text: &str) {
     wait_until(text, TIMEOUT, || user.drave("status").out.contains(text));
 }
 
@@ -39,6 +45,7 @@ fn the_documented_topic_is_consumed_shared_restored_and_deleted() {
         // `follow` has said why it skipped the commands.
         return;
     }
+    user.drave("topic delete copy --yes").ok();
     user.drave("topic set events local.retention.ms=1").ok();
     await_local_start(&user, 3);
     let disk = user.drave("disk --output json").ok();
@@ -67,7 +74,7 @@ fn the_documented_topic_is_consumed_shared_restored_and_deleted() {
     broker.restart();
     user.drave("topic delete events --yes").ok();
     wait_until("the objects are deleted", TIMEOUT, || {
-        dir.path().join("topics").read_dir().unwrap().count() == 0
+        cluster_dir(dir.path()).join("topics").read_dir().unwrap().count() == 0
     });
 }
 
@@ -79,7 +86,7 @@ fn a_directory_that_the_nodes_do_not_share_is_refused() {
     let user = User::of(&cluster.bootstrap());
     user.drave(CREATE).ok();
     await_problem(&user, "does not use the same object store");
-    assert!(["1/topics", "2/topics"].iter().all(|topics| !dir.path().join(topics).exists()));
+    assert!(["1", "2"].iter().all(|node| !cluster_dir(&dir.path().join(node)).join("topics").exists()));
 }
 
 #[test]

@@ -77,7 +77,7 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 17] = [
+pub const SCENARIOS: [Scenario; 18] = [
     ("trouble", trouble::run),
     ("combined", combined::run),
     ("stalled_disk", stalled_disk::run),
@@ -93,6 +93,7 @@ pub const SCENARIOS: [Scenario; 17] = [
     ("restored_disks", restored_disks::run),
     ("damaged_files", damaged_files::run),
     ("tiering", tiering::run),
+    ("unclean_tiering", tiering::run_unclean),
     ("slow_links", slow_links::run),
     ("silent_broker", silent_broker::run),
 ];

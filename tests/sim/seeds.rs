@@ -29,6 +29,7 @@ const MINIMUM: &[(&str, u64)] = &[
     ("restored_disks", 6),
     ("damaged_files", 3),
     ("tiering", 1),
+    ("unclean_tiering", 2),
     ("stops", 4),
     ("two_stops", 2),
     ("lost_log", 4),

@@ -22,17 +22,20 @@ pub struct S3Server {
     ports: Vec<Port>,
 }
 
+pub fn find(program: &str) -> Option<PathBuf> {
+    let programs = std::env::var_os(PROGRAMS);
+    if programs.is_none() {
+        skipped(format!("{PROGRAMS} is not set"));
+    }
+    Some(PathBuf::from(programs?).join(program))
+}
+
 impl S3Server {
     pub const URL: &str = "s3://records/some/prefix";
 
     /// Returns once the bucket accepts objects.
     pub fn start(program: &str) -> Option<S3Server> {
-        let Some(programs) = std::env::var_os(PROGRAMS) else {
-            skipped(format!("{PROGRAMS} is not set"));
-            return None;
-        };
-        let (program, ports) =
-            (PathBuf::from(programs).join(program), (0..8).map(|_| Port::reserve()).collect());
+        let (program, ports) = (find(program)?, (0..8).map(|_| Port::reserve()).collect());
         let mut server = S3Server { process: None, program, dir: tempfile::tempdir().unwrap(), ports };
         server.restart();
         Some(server)

@@ -82,11 +82,22 @@ pub fn await_logs(topic: &str, leaders: &[String], deadline: Instant) -> Result<
 
 /// Log end offset of the only partition of a topic.
 pub fn end(leader: &str, topic: &str) -> Result<i64> {
-    let partition = ListOffsetsPartition::default().with_timestamp(LATEST);
+    offset_at(leader, topic, LATEST, LIST_OFFSETS)
+}
+
+/// The first offset on the leader's disk, in a tiered topic with one partition.
+pub fn local_start(leader: &str, topic: &str) -> Result<i64> {
+    const EARLIEST_LOCAL: i64 = -4;
+    const VERSION: i16 = 8;
+    offset_at(leader, topic, EARLIEST_LOCAL, VERSION)
+}
+
+fn offset_at(leader: &str, topic: &str, timestamp: i64, version: i16) -> Result<i64> {
+    let partition = ListOffsetsPartition::default().with_timestamp(timestamp);
     let asked = ListOffsetsTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
     let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![asked]);
-    let answer = Wire::connect(leader)?.ask(LIST_OFFSETS, &request)?;
-    ensure!(all_found(&answer), "{topic} returns no log end offset");
+    let answer = Wire::connect(leader)?.ask(version, &request)?;
+    ensure!(all_found(&answer), "{topic} returns no offset");
     let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
     Ok(partition.context("no answer about the partition")?.offset)
 }

@@ -4,12 +4,14 @@ mod confined;
 mod drave;
 mod floor;
 mod kafka;
+mod object_store;
 mod process;
 mod sampler;
 
 pub use confined::Confined;
 pub use drave::Build;
 pub use kafka::home as kafka_home;
+pub use object_store::{Minio, StoreProxy};
 pub use process::said_by;
 
 use crate::load::wire::Wire;
@@ -36,6 +38,7 @@ pub struct Programs {
     /// Directory of Apache Kafka.
     pub kafka: Option<PathBuf>,
     pub kcat: Option<PathBuf>,
+    pub minio: Option<PathBuf>,
     /// Running brokers: name and address.
     pub others: Vec<(String, String)>,
     /// Directory for the data of the systems.
@@ -230,6 +233,17 @@ impl System {
     pub fn kill(&mut self, node: usize) -> Result<String> {
         self.processes.remove(node).end(true)?;
         Ok(self.addresses.remove(node))
+    }
+
+    /// Starts the last node of Drave, which was killed, with an empty disk. Returns the time of that start.
+    pub fn replace_last(&mut self, address: String) -> Result<Instant> {
+        let Kind::Drave(build) = &self.kind else { anyhow::bail!("only nodes of Drave are replaced") };
+        self.addresses.push(address.clone());
+        std::fs::remove_dir_all(self.log_dir(&address)?)?;
+        rustix::fs::sync();
+        let begun = Instant::now();
+        self.processes.push(build.spawn(self.dir(), self.setup.nodes)?);
+        Ok(begun)
     }
 
     /// Stops or kills all processes. Their data remains.

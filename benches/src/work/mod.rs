@@ -15,6 +15,7 @@ mod schedule;
 mod spread;
 mod start;
 mod three_nodes;
+mod tiered;
 mod tls;
 mod tools;
 mod transactions;
@@ -109,6 +110,7 @@ impl Work {
                 Some("there is no Apache Kafka")
             }
             Run::Client(Client::Kcat, _) if programs.kcat.is_none() => Some("there is no kcat"),
+            Run::Alone(_) if self.row == tiered::ROW && programs.minio.is_none() => Some("there is no minio"),
             Run::Confined(_) if Confined::to(1 << 30).is_err() => {
                 Some("it takes root, to make a control group")
             }
@@ -295,6 +297,7 @@ pub const BEDS: &[Bed] = &[
     // Kafka has no such topics.
     Bed { kafka: false, ..Bed::alone("Scheduled delivery", schedule::WORKS) },
     Bed { kafka: false, ..Bed::alone("Detection and repair of damage", repair::WORKS) },
+    Bed { kafka: false, ..Bed::alone("Tiered storage", tiered::WORKS) },
 ];
 
 const THROUGHPUT: &[&str] = &["MB/s", "CPU s/GB", "p50 µs", "p99 µs"];

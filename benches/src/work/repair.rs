@@ -70,7 +70,12 @@ fn can_repair(kind: &Kind) -> Result<bool> {
     Ok(help?.contains("accept-loss"))
 }
 
-fn start(programs: &Programs, kind: &Kind, nodes: usize, settings: &[(&str, &str)]) -> Result<System> {
+pub(super) fn start(
+    programs: &Programs,
+    kind: &Kind,
+    nodes: usize,
+    settings: &[(&str, &str)],
+) -> Result<System> {
     let overrides = settings.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
     System::start(kind, programs, &Setup { nodes, overrides, ..Setup::default() })
 }

@@ -7,6 +7,7 @@
 //! gets boxed futures from functions that are never inlined.
 
 use super::acl::AclArgs;
+use super::backup::BackupArgs;
 use super::config::ConfigArgs;
 use super::disk::DiskArgs;
 use super::error::CommandError;
@@ -72,6 +73,7 @@ enum PageCommand {
     Node(NodeArgs),
     Status(StatusArgs),
     Disk(DiskArgs),
+    Backup(BackupArgs),
 }
 
 impl ConsoleClient {
@@ -175,6 +177,7 @@ impl PageCommand {
             PageCommand::Partition(args) => args.perform(cluster, screen).await,
             PageCommand::Node(args) => args.perform(cluster, screen).await,
             PageCommand::Status(args) => args.perform(cluster, screen).await,
+            PageCommand::Backup(args) => args.perform(cluster, screen).await,
             PageCommand::Disk(args) => args.perform(cluster, screen).await,
         }
     }

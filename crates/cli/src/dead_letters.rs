@@ -54,7 +54,7 @@ impl DeadLetter {
 
     /// Whether its topic is the one with this id, and not an earlier one of the same name.
     pub fn is_of(&self, topic: Option<Uuid>) -> bool {
-        topic.is_some() && (self.topic_id.is_none() || self.topic_id == topic)
+        topic.is_some_and(|topic| self.topic_id.is_none_or(|own| kafka_uuid::are_related(own, topic)))
     }
 }
 

@@ -4,6 +4,7 @@
 
 mod acl;
 mod acl_resources;
+mod backup;
 mod balance;
 mod check;
 mod client;
@@ -113,6 +114,8 @@ pub enum ProgramCommand {
     Check(check::CheckArgs),
     /// Shows the free space in each log directory, and the largest topics
     Disk(disk::DiskArgs),
+    /// Lists and creates backups in the object store, and restores a cluster or a topic from them
+    Backup(backup::BackupArgs),
     /// Lists the clients with the most traffic
     Client(client_list::ClientArgs),
     /// Lists, drains and decommissions brokers
@@ -171,6 +174,7 @@ impl ProgramCommand {
                 ProgramCommand::Status(args) => args.run().await,
                 ProgramCommand::Check(args) => args.run(check_metadata_log).await,
                 ProgramCommand::Disk(args) => args.run().await,
+                ProgramCommand::Backup(args) => args.run().await,
                 ProgramCommand::Client(args) => args.run().await,
                 ProgramCommand::Node(args) => args.run().await,
                 ProgramCommand::Feature(args) => args.run().await,

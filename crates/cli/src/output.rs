@@ -189,7 +189,7 @@ fn text(value: &Value) -> String {
 }
 
 /// The text without characters that would end a column or control the terminal.
-fn visible(text: &str) -> String {
+pub fn visible(text: &str) -> String {
     let escape = |c: char| if c.is_control() { c.escape_default().collect() } else { c.to_string() };
     text.chars().map(escape).collect()
 }

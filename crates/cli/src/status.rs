@@ -1,6 +1,7 @@
 //! `drave status`
 
 use super::delays::delays;
+use super::disk::tier_summary;
 use super::duration::{duration_text, parse_duration};
 use super::error::CommandError;
 use super::output::Table;
@@ -81,6 +82,7 @@ impl StatusRow {
 struct NodeReport {
     problems: Vec<StatusRow>,
     clock_ahead_ms: Option<i64>,
+    tiers: Option<String>,
 }
 
 impl StatusArgs {
@@ -90,25 +92,24 @@ impl StatusArgs {
             return delays(&mut self.cluster.connect().await?, &mut screen).await;
         }
         let end = Instant::now() + self.wait;
-        loop {
+        let (found, tiers) = loop {
             let found = self.find_problems().await;
-            if matches!(&found, Ok(problems) if problems.is_empty()) {
-                return Ok(writeln!(stderr(), "no problems found")?);
-            }
-            if let Ok(warnings) = &found
-                && warnings.iter().all(StatusRow::is_warning)
-            {
-                table(warnings).print(self.cluster.output)?;
-                return Ok(writeln!(stderr(), "warnings: {}", warnings.len())?);
-            }
-            if Instant::now() >= end {
-                let found = found?;
-                // The problems decide the exit status, even if the reader has closed the pipe.
-                let _ = table(&found).print(self.cluster.output);
-                let count = found.iter().filter(|problem| !problem.is_warning()).count();
-                return Err(CommandError::Refused(format!("problems: {count}")));
+            let is_healthy =
+                matches!(&found, Ok((problems, _)) if problems.iter().all(StatusRow::is_warning));
+            if is_healthy || Instant::now() >= end {
+                break found?;
             }
             sleep(INTERVAL).await;
+        };
+        tiers.iter().try_for_each(|line| writeln!(stderr(), "{line}"))?;
+        if found.is_empty() {
+            return Ok(writeln!(stderr(), "no problems found")?);
+        }
+        let printed = table(&found).print(self.cluster.output);
+        match found.iter().filter(|problem| !problem.is_warning()).count() {
+            0 => Ok(printed.and_then(|()| writeln!(stderr(), "warnings: {}", found.len()))?),
+            // The problems decide the exit status, even if the reader has closed the pipe.
+            count => Err(CommandError::Refused(format!("problems: {count}"))),
         }
     }
 
@@ -120,18 +121,24 @@ impl StatusArgs {
         Ok(screen.show(table(&problems(cluster).await?))?)
     }
 
-    async fn find_problems(&self) -> Result<Vec<StatusRow>, CommandError> {
-        Ok(problems(&mut self.cluster.connect().await?).await?)
+    async fn find_problems(&self) -> Result<(Vec<StatusRow>, Vec<String>), CommandError> {
+        Ok(survey(&mut self.cluster.connect().await?).await?)
     }
 }
 
 pub(super) async fn problems(cluster: &mut ClusterClient) -> Result<Vec<StatusRow>, ClientError> {
+    Ok(survey(cluster).await?.0)
+}
+
+/// The problems, and a line for each node that leads tiered partitions.
+async fn survey(cluster: &mut ClusterClient) -> Result<(Vec<StatusRow>, Vec<String>), ClientError> {
     let mut problems = duplicate_addresses(cluster);
     problems.extend(missing_replicas(cluster).await?);
-    let mut clocks = vec![];
+    let (mut clocks, mut tiers) = (vec![], vec![]);
     for node in cluster.brokers.keys().copied().collect::<Vec<_>>() {
         let report = check_node(cluster, node).await?;
         problems.extend(report.problems);
+        tiers.extend(report.tiers);
         clocks.extend(report.clock_ahead_ms.map(|ahead_ms| (ahead_ms, node)));
     }
     problems.extend(different_clocks(&clocks));
@@ -144,7 +151,7 @@ pub(super) async fn problems(cluster: &mut ClusterClient) -> Result<Vec<StatusRo
         }
     }
     problems.extend(low_levels(cluster).await?);
-    Ok(merged(problems))
+    Ok((merged(problems), tiers))
 }
 
 fn duplicate_addresses(cluster: &ClusterClient) -> Vec<StatusRow> {
@@ -196,21 +203,25 @@ async fn check_node(cluster: &mut ClusterClient, node: i32) -> Result<NodeReport
         }
         Ok(report) => return report,
     };
-    Ok(NodeReport { problems: vec![problem], clock_ahead_ms: None })
+    Ok(NodeReport { problems: vec![problem], clock_ahead_ms: None, tiers: None })
 }
 
 async fn ask_node(cluster: &mut ClusterClient, node: i32) -> Result<NodeReport, ClientError> {
     if let Some(wrong) = wrong_address(cluster, node).await? {
-        return Ok(NodeReport { problems: vec![wrong], clock_ahead_ms: None });
+        return Ok(NodeReport { problems: vec![wrong], clock_ahead_ms: None, tiers: None });
     }
-    let mut problems: Vec<StatusRow> =
-        cluster.log_dirs(node).await?.iter().filter_map(|dir| disk_problem(node, dir)).collect();
+    let dirs = cluster.log_dirs(node).await?;
+    let mut problems: Vec<StatusRow> = dirs.iter().filter_map(|dir| disk_problem(node, dir)).collect();
     match cluster.report(node, tagged::PROBLEMS).await {
         // Apache Kafka before 2.8 has no DescribeCluster.
         Err(ClientError::Unsupported { .. }) => {}
         report => problems.extend(report?.unwrap_or_default().lines().filter_map(StatusRow::parse)),
     }
-    Ok(NodeReport { problems, clock_ahead_ms: cluster.clock_ahead(node).await? })
+    Ok(NodeReport {
+        problems,
+        clock_ahead_ms: cluster.clock_ahead(node).await?,
+        tiers: tier_summary(node, &dirs),
+    })
 }
 
 /// Missing nodes, and replicas that are not in sync. While there are some, no other node should stop.

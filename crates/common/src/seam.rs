@@ -24,5 +24,5 @@ pub use machine::{boot_id, disk};
 pub use panics::{CatchPanic, catch_panic, end_process_on_panic};
 pub use steady_clock::SteadyClock;
 pub use work::{
-    BlockingHandle, Thread, background, blocking, can_block, read_file_data, run_blocking, spawn,
+    BlockingHandle, Thread, YIELD_BYTES, background, blocking, can_block, read_file_data, run_blocking, spawn,
 };

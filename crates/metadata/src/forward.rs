@@ -122,6 +122,8 @@ commands! {
     32, 1, RecordMissedCommit;
     33, 1, ReportLogEnds;
     34, 1, ReportLostTails;
+    35, 1, RenewStoreToken;
+    36, 1, CreateFromBackup;
 }
 
 pub(super) fn encode_request<C: Command>(command: &C) -> Bytes {

@@ -302,6 +302,28 @@ fn a_missed_commit_keeps_its_bytes() {
     assert_eq!(Change::decode(&mut &pinned[..]), Ok(missed_commit()));
 }
 
+fn object_store() -> [Change; 2] {
+    let [a, b] = [8, 9].map(|byte| Uuid::from_bytes([byte; 16]));
+    [
+        Change::StoreTokenSet(StoreToken { store_id: a, broker: BrokerId(1), current: b, previous: None }),
+        Change::TopicOriginSet(TopicOrigin {
+            topic: a,
+            source: b,
+            offsets: vec![1..2, 3..4],
+            backup_time: 7,
+        }),
+    ]
+}
+
+#[test]
+fn changes_for_the_object_store_keep_their_bytes() {
+    let pinned = [
+        [&[0, 26, 1, 0, 0, 0, 36, 16][..], &[8; 16], &[2, 16], &[9; 16], &[0]].concat(),
+        [&[0, 27, 1, 0, 0, 0, 40, 16][..], &[8; 16], &[16], &[9; 16], &[2, 2, 4, 6, 8, 14]].concat(),
+    ];
+    assert_eq!(pinned.map(|bytes| Change::decode(&mut &bytes[..])), object_store().map(Ok));
+}
+
 fn recovering_partition() -> Change {
     let report = LogEndReport {
         broker: BrokerId(2),
@@ -329,7 +351,13 @@ fn a_recovering_partition_keeps_its_bytes() {
 fn the_newest_version_of_every_change_is_pinned() {
     let mut kinds = BTreeMap::new();
     let all = [changes(), moves(), blanks(), failures(), raised(), access(), quotas_and_tokens(), restores()];
-    for change in all.concat().iter().flatten().chain([&missed_commit(), &recovering_partition()]) {
+    for change in all
+        .concat()
+        .iter()
+        .flatten()
+        .chain([&missed_commit(), &recovering_partition()])
+        .chain(&object_store())
+    {
         let (kind, version) = kind(change);
         let newest: &mut u8 = kinds.entry(kind).or_default();
         *newest = version.max(*newest);
@@ -365,7 +393,7 @@ const LEVEL_3: &[(u16, u8)] = &[(19, 1), (20, 1), (21, 1), (22, 1)];
 const LEVEL_5: &[(u16, u8)] = &[(23, 1), (24, 1)];
 
 /// The kinds and versions that are written from `drave.version` 6 on.
-const LEVEL_6: &[(u16, u8)] = &[(7, 4), (25, 1)];
+const LEVEL_6: &[(u16, u8)] = &[(7, 4), (25, 1), (26, 1), (27, 1)];
 
 #[test]
 fn every_change_belongs_to_a_level() {

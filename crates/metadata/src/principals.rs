@@ -19,7 +19,7 @@ const PRINCIPAL_KEYS: [&str; 2] = [TARGET_PRINCIPAL, TTL_PRINCIPAL];
 pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 const TARGET_KEYS: [&str; 3] =
     [SCHEDULE_TARGET, DEAD_LETTER_TOPIC, "errors.deadletterqueue.copy.record.enable"];
-const TTL: &str = "drave.share.ttl.ms";
+pub const TTL: &str = "drave.share.ttl.ms";
 
 /// The client that changes settings, as ACLs identify it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,7 +67,7 @@ fn is_limited(ttl: &str) -> bool {
 }
 
 /// The values that clients can see and change.
-pub(crate) fn without_principals(values: &Overrides) -> Overrides {
+pub fn without_principals(values: &Overrides) -> Overrides {
     let mut values = values.clone();
     values.retain(|key, _| !PRINCIPAL_KEYS.contains(&key.as_str()));
     values

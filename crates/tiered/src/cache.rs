@@ -4,7 +4,7 @@
 //! before the download.
 
 use crate::error::{RemoteMiss, TierError};
-use crate::object::{Footer, ObjectId, Section};
+use crate::object::{Footer, ObjectId};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -20,26 +20,27 @@ const MIN_CHARGE: usize = 64 << 10;
 /// An entry that nobody has read is not evicted for this time. Otherwise many readers could evict each other's blocks
 /// for ever.
 const UNREAD_TIME: Duration = Duration::from_secs(3);
+const FIRST_READ_AHEAD: usize = 8 << 20;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 const MAX_IDLE_TIME: Duration = Duration::from_secs(60);
 /// A read that found no room tries again after this time.
 const ROOM_INTERVAL: Duration = Duration::from_millis(100);
 
-/// An object, and a position in it.
-type Key = (ObjectId, u64);
+/// An object, and the position and length of a range in it.
+pub(crate) type CacheKey = (ObjectId, u64, u32);
 pub(crate) type Download = BoxFuture<'static, Result<Content, TierError>>;
 
 #[derive(Clone)]
 pub(crate) enum Content {
     Footer(Arc<Footer>),
-    Block(Bytes),
+    Blocks(Bytes),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Need {
-    /// Leaves a quarter of the cache to entries that have been read, such as the footers that lead to the blocks.
+    /// Leaves an eighth of the cache to entries that have been read, such as the footers that lead to the blocks.
     Now,
-    /// Read-ahead, which may occupy only half of the cache.
+    /// Read-ahead, which may occupy only three quarters of the cache.
     Soon,
 }
 
@@ -52,8 +53,10 @@ pub(crate) struct DownloadCache {
 
 #[derive(Default)]
 struct State {
-    entries: BTreeMap<Key, Entry>,
-    requests: Vec<(Key, Download)>,
+    entries: BTreeMap<CacheKey, Entry>,
+    requests: Vec<(CacheKey, Download)>,
+    /// The partitions that are being read, each with the time and size of its last read-ahead.
+    readers: BTreeMap<String, (Instant, usize)>,
 }
 
 struct Entry {
@@ -102,21 +105,43 @@ impl DownloadCache {
         Downloads(self.progress.subscribe())
     }
 
+    fn read_ahead_capacity(&self) -> usize {
+        self.capacity / 4 * 3
+    }
+
+    /// The bytes to read ahead in a partition. They double with each call, up to a fair share of the cache.
+    pub fn read_ahead_bytes(&self, partition: &str) -> usize {
+        let (now, readers) = (Instant::now(), &mut self.state.lock().readers);
+        readers.retain(|_, (time, _)| now < *time + UNREAD_TIME);
+        let wanted = readers.remove(partition).map_or(FIRST_READ_AHEAD, |(_, bytes)| bytes.saturating_mul(2));
+        let bytes = wanted.min(self.read_ahead_capacity() / (readers.len() + 1));
+        readers.insert(partition.to_owned(), (now, bytes));
+        bytes
+    }
+
+    /// Whether the range is cached or on its way.
+    pub fn contains(&self, key: CacheKey) -> bool {
+        self.state
+            .lock()
+            .entries
+            .get(&key)
+            .is_some_and(|entry| !matches!(entry.content, Err(RemoteMiss::Failed)))
+    }
+
     pub fn get(
         &self,
-        object: ObjectId,
-        section: Section,
+        key @ (_, _, len): CacheKey,
         need: Need,
         download: impl FnOnce() -> Download,
     ) -> Result<Content, RemoteMiss> {
-        let (key, now, mut state) = ((object, section.at), Instant::now(), self.state.lock());
+        let (now, mut state) = (Instant::now(), self.state.lock());
         if let Some(entry) = state.entries.get_mut(&key).filter(|entry| !entry.is_due_for_retry(now)) {
             if need == Need::Now && entry.content.is_ok() {
                 (entry.is_read, entry.used_at) = (true, now);
             }
             return entry.content.clone();
         }
-        let charge = MIN_CHARGE.max(section.len as usize);
+        let charge = MIN_CHARGE.max(len as usize);
         if self.make_room(&mut state, charge, need, now) {
             state.entries.insert(
                 key,
@@ -134,8 +159,8 @@ impl DownloadCache {
         let pinned: usize =
             entries.values().filter(|entry| entry.is_pinned(now)).map(|entry| entry.charge).sum();
         let fits = match need {
-            Need::Now => pinned == 0 || pinned + charge <= self.capacity / 4 * 3,
-            Need::Soon => pinned + charge <= self.capacity / 2,
+            Need::Now => pinned == 0 || pinned + charge <= self.capacity / 8 * 7,
+            Need::Soon => pinned + charge <= self.read_ahead_capacity(),
         };
         let mut total = charge + entries.values().map(|entry| entry.charge).sum::<usize>();
         while fits && total > self.capacity {
@@ -165,7 +190,7 @@ impl DownloadCache {
         }
     }
 
-    fn finish(&self, key: Key, content: Result<Content, TierError>) {
+    fn finish(&self, key: CacheKey, content: Result<Content, TierError>) {
         if let Some(entry) = self.state.lock().entries.get_mut(&key) {
             (entry.content, entry.used_at) = (content.map_err(|_| RemoteMiss::Failed), Instant::now());
         }
@@ -188,12 +213,9 @@ mod tests {
                 (ObjectId { start: 0, epoch: LeaderEpoch(0), random }, cache.subscribe());
             let download = || -> Download {
                 started.set(started.get() + 1);
-                Box::pin(async { Ok(Content::Block(Bytes::new())) })
+                Box::pin(async { Ok(Content::Blocks(Bytes::new())) })
             };
-            while cache
-                .get(object, Section { len: 1 << 20, ..Section::default() }, Need::Now, download)
-                .is_err()
-            {
+            while cache.get((object, 0, 1 << 20), Need::Now, download).is_err() {
                 assert!(cache.state.lock().entries.len() <= 4);
                 downloads.progress().await;
             }

@@ -1,5 +1,6 @@
-//! The objects that concern the whole cluster: its claim to the prefix, its brokers, and deleted topics.
+//! The objects that concern the whole cluster: its announcement, its brokers, and deleted topics.
 
+use crate::encoding::encode;
 use crate::error::TierError;
 use crate::store::{RemoteStore, random, with_retries};
 use bytes::Bytes;
@@ -9,7 +10,7 @@ use futures_util::future::{join, try_join_all};
 use std::sync::atomic::Ordering;
 use storage::kafka_uuid;
 
-const OWNER: &str = "cluster";
+const CLUSTERS: &str = "clusters";
 const NODES: &str = "nodes";
 const DELETED: &str = "deleted";
 const PARALLEL_DELETES: usize = 8;
@@ -23,19 +24,44 @@ fn topic_prefix(topic: Uuid) -> String {
 }
 
 impl RemoteStore {
-    /// Claims the prefix, tests conditional writes, and announces this broker.
-    pub async fn register(&self, cluster_id: &str, me: BrokerId) -> Result<(), TierError> {
-        if self.get(OWNER).await?.is_none() {
-            self.try_put(OWNER, cluster_id, PutCondition::IfAbsent).await?;
-        }
-        let (owner, _) = self.get(OWNER).await?.ok_or(BucketError::NotFound(OWNER.into()))?;
-        if owner != cluster_id {
-            return Err(TierError::OtherCluster(String::from_utf8_lossy(&owner).chars().take(64).collect()));
-        }
+    /// Tests conditional writes, and announces the cluster.
+    pub async fn register(&self, me: BrokerId) -> Result<(), TierError> {
         let name = format!("checks/{me}-{:016x}", random());
         let tested = self.test_conditions(&name).await;
         tested.and(with_retries(|| self.delete(&name)).await)?;
-        self.put(&format!("{NODES}/{me}"), Bytes::from(cluster_id.to_owned()), PutCondition::Always).await
+        let root = self.root()?;
+        self.call(
+            0,
+            self.bucket.put(&format!("{CLUSTERS}/{root}"), root.to_owned().into(), PutCondition::Always),
+        )
+        .await
+    }
+
+    /// The store ids of all clusters that have used this URL.
+    pub async fn clusters(&self) -> Result<Vec<Uuid>, TierError> {
+        let names = with_retries(|| self.call(0, self.bucket.list(CLUSTERS))).await?;
+        Ok(names.iter().filter_map(|name| kafka_uuid::decode(name.rsplit('/').next()?)).collect())
+    }
+
+    /// Replaces this broker's token. `next` returns its successor, or `None` if the metadata does not know it.
+    ///
+    /// Of two clusters that were started from the same disks, only the one that does this first can repeat it.
+    pub async fn renew_token<F>(
+        &self,
+        me: BrokerId,
+        next: impl FnOnce(Option<Uuid>) -> F,
+    ) -> Result<(), TierError>
+    where
+        F: Future<Output = Result<Option<Uuid>, TierError>>,
+    {
+        let name = format!("{NODES}/{me}");
+        let (stored, version) = self.get_decoded(&name).await?.unzip();
+        let Some(token) = next(stored).await? else {
+            self.is_writable.store(false, Ordering::Relaxed);
+            return Err(TierError::OtherCluster(self.path(&name)?));
+        };
+        self.put(&name, encode(&token), version.map_or(PutCondition::IfAbsent, PutCondition::IfUnchanged))
+            .await
     }
 
     /// Fails if the store has none of these partitions, whose first records are remote: the URL is probably wrong.
@@ -114,31 +140,37 @@ mod tests {
 
     fn store(bucket: &MemoryBucket) -> Arc<RemoteStore> {
         RemoteStore::new(Arc::new(bucket.clone()), BrokerConfig::default().remote_storage)
+            .of_cluster(Uuid::max())
+    }
+
+    async fn renew(store: &RemoteStore, broker: i32, next: Option<Uuid>) -> Result<(), TierError> {
+        store.renew_token(BrokerId(broker), |_| async { Ok(next) }).await
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_store_that_ignores_conditions_is_refused() {
         let bucket = MemoryBucket::default();
         bucket.set_faults(&[BucketFault::IgnoredCondition], 1);
-        assert_eq!(store(&bucket).register("a", BrokerId(1)).await, Err(TierError::IgnoresConditions));
+        assert_eq!(store(&bucket).register(BrokerId(1)).await, Err(TierError::IgnoresConditions));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_second_cluster_writes_nothing() {
+    async fn a_broker_with_an_unknown_token_stops_writing() {
         let bucket = MemoryBucket::default();
-        store(&bucket).register("a", BrokerId(1)).await.unwrap();
+        let store = store(&bucket);
+        renew(&store, 1, Some(Uuid::max())).await.and(store.check(&[]).await).unwrap();
         let before = bucket.objects();
-        assert_eq!(store(&bucket).register("b", BrokerId(2)).await, Err(TierError::OtherCluster("a".into())));
-        assert_eq!(bucket.objects(), before);
+        assert!(matches!(renew(&store, 1, None).await, Err(TierError::OtherCluster(_))));
+        assert_eq!((bucket.objects(), store.check_writable()), (before, Err(TierError::Unchecked)));
     }
 
     #[tokio::test(start_paused = true)]
     async fn writes_wait_until_all_brokers_use_the_store() {
         let (store, brokers) = (store(&MemoryBucket::default()), [1, 2].map(BrokerId));
-        store.register("a", brokers[0]).await.unwrap();
+        renew(&store, 1, Some(Uuid::max())).await.unwrap();
         assert_eq!(store.check(&brokers).await, Err(TierError::NotShared(brokers[1])));
         assert!(store.check_writable().is_err());
-        store.register("a", brokers[1]).await.unwrap();
+        renew(&store, 2, Some(Uuid::max())).await.unwrap();
         assert_eq!(store.check(&brokers).await.and(store.check_writable()), Ok(()));
     }
 
@@ -154,6 +186,9 @@ mod tests {
             store.mark_deleted(*topic).await.unwrap();
         }
         store.delete_marked_topics(|topic| topic == topics[1]).await.unwrap();
-        assert_eq!(heads.map(|head| bucket.objects().contains_key(&head)), [true, true, false]);
+        assert_eq!(
+            heads.map(|head| bucket.objects().contains_key(&store.path(&head).unwrap())),
+            [true, true, false]
+        );
     }
 }

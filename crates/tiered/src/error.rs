@@ -1,7 +1,7 @@
 //! Errors of tiered storage.
 
 use common::seam::bucket::BucketError;
-use common::types::{BrokerId, LeaderEpoch, Offset};
+use common::types::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 use std::ops::Range;
 use std::time::Duration;
 use storage::sync::Mutex;
@@ -22,8 +22,12 @@ pub enum TierError {
     Corrupt(String),
     #[error("the object store ignores conditional writes")]
     IgnoresConditions,
-    #[error("the prefix belongs to another cluster, with id {0}")]
+    #[error("a copy of this cluster, or a later state of it, has written the object {0}")]
     OtherCluster(String),
+    #[error("the controller is unavailable: {0}")]
+    Controller(ErrorCode),
+    #[error("{0}")]
+    Compaction(String),
     #[error("broker {0} does not use the same object store")]
     NotShared(BrokerId),
     #[error("the check of the object store has not passed")]

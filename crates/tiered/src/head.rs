@@ -1,7 +1,7 @@
 //! The list of a partition's remote segments, without I/O.
 
 use crate::encoding;
-use crate::object::{ObjectId, Section};
+use crate::object::{ObjectId, PART_BYTES, Section};
 use common::types::{LeaderEpoch, Offset};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
@@ -34,6 +34,8 @@ pub struct PartitionHead {
     /// their objects remain until the log start offset passes them.
     pub detached: Vec<RemoteSegment>,
     epochs: Vec<EpochEntry>,
+    /// The records below this offset are compacted.
+    pub compacted_end: Offset,
 }
 
 impl RemoteSegment {
@@ -46,9 +48,13 @@ impl RemoteSegment {
         self.id.to_string()
     }
 
+    /// The time from which its age runs, in milliseconds since the epoch.
+    pub(crate) fn newest(&self) -> i64 {
+        if self.max_timestamp < 0 { self.uploaded_at } else { self.max_timestamp }
+    }
+
     pub fn extent(&self) -> SegmentExtent {
-        let newest = if self.max_timestamp < 0 { self.uploaded_at } else { self.max_timestamp };
-        SegmentExtent { offsets: self.offsets(), bytes: self.bytes, newest: Some(newest) }
+        SegmentExtent { offsets: self.offsets(), bytes: self.bytes, newest: Some(self.newest()) }
     }
 }
 
@@ -91,9 +97,9 @@ impl PartitionHead {
             let last = remote_end.min(own.end_offset_for(entry.epoch, log_end)?.1) - 1;
             (last >= entry.start_offset && own.epoch_at(last) == Some(entry.epoch)).then_some(last + 1)
         };
-        // A history that was rebuilt from local batches begins after the remote ones, and cannot contradict them.
-        let begins_later = end <= log_end && own.epoch_at(end - 1).is_none();
-        if begins_later { end } else { self.epochs.iter().rev().find_map(shared_end).unwrap_or(0) }
+        // After a restore, or if it was rebuilt from local batches, a history cannot contradict the earliest records.
+        let history_start = own.entries().first().map_or(log_end, |first| first.start_offset);
+        self.epochs.iter().rev().find_map(shared_end).unwrap_or(history_start.min(end))
     }
 
     /// Removes the records from `end` on. Uploads continue there, or at `local_start` if that is below all segments.
@@ -108,6 +114,28 @@ impl PartitionHead {
         }
         let end = end.min(self.end());
         self.epochs.retain(|entry| entry.start_offset < end);
+        self.compacted_end = self.compacted_end.min(end);
+    }
+
+    /// Adds the next segment, or replaces those with its offsets.
+    pub(crate) fn insert(&mut self, added: RemoteSegment) {
+        let first = self.segments.partition_point(|segment| segment.end <= added.id.start);
+        let count = self.within(added.offsets()).len();
+        self.segments.splice(first..first + count, [added]);
+    }
+
+    /// The start of the next upload from a local segment.
+    ///
+    /// Each backup uploads a part of the active segment. An upload replaces the small parts before it unless they are
+    /// much longer, so that their number, and the number of uploads of each record, grow only logarithmically.
+    pub fn upload_start(&self, local: &Range<Offset>, is_sealed: bool) -> Offset {
+        let start = |part: &RemoteSegment| part.id.start.max(self.log_start);
+        let is_replaced = |part: &&RemoteSegment| {
+            start(part) >= local.start.max(self.compacted_end)
+                && part.bytes < PART_BYTES as u64
+                && (is_sealed || part.end - start(part) < 2 * (local.end - part.end))
+        };
+        self.segments.iter().rev().take_while(is_replaced).last().map_or(self.end(), start)
     }
 
     /// Adopts the log start offset and the newer epochs of the leader's log.
@@ -199,7 +227,7 @@ mod tests {
         let bytes = encoding::encode(&head(&[1, 2]));
         assert_eq!(
             bytes[..bytes.len() - 4],
-            [1, 0, 0, 0, 1, 0, 2, 7, 4, 172, 2, 10, 12, 172, 2, 20, 9, 0, 2, 2, 0, 4, 2]
+            [1, 0, 0, 0, 1, 0, 2, 7, 4, 172, 2, 10, 12, 172, 2, 20, 9, 0, 2, 2, 0, 4, 2, 0]
         );
         for bit in 0..8 * bytes.len() {
             let mut flipped = bytes.to_vec();

@@ -1,14 +1,12 @@
 //! The leader's changes of a head, and the deletion of the objects that it no longer names.
 
-use crate::encoding::encode;
 use crate::error::TierError;
 use crate::head::{PartitionHead, RemoteSegment};
 use crate::object::ObjectId;
 use crate::remote_log::RemoteLog;
-use crate::store::random;
 use common::metrics::TopicCount;
-use common::seam::bucket::{BucketError, ObjectVersion, PutCondition};
-use common::types::LeaderEpoch;
+use common::seam::bucket::{ObjectVersion, PutCondition};
+use common::types::{LeaderEpoch, Offset};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use storage::log::LogView;
@@ -22,8 +20,8 @@ pub struct HeadWriter {
     log: Arc<RemoteLog>,
     head: Arc<PartitionHead>,
     version: ObjectVersion,
-    /// The store may have objects that neither the head nor [`UnusedObjects`] names.
-    needs_listing: bool,
+    /// The objects that neither the head nor [`UnusedObjects`] names. `None` if only a listing can find them.
+    dropped: Option<Vec<ObjectId>>,
 }
 
 /// The objects that no head can name again, with the time at which they were found.
@@ -67,42 +65,46 @@ impl HeadWriter {
         &self.head
     }
 
-    /// Adds the next segment, or replaces the one with the same end. Adopts the leader's log start offset.
+    /// Adds the next segment, or replaces those with its offsets. Adopts the leader's log start offset.
     pub async fn update(
         self,
         added: Option<RemoteSegment>,
         local: &LogView,
     ) -> Result<HeadWriter, TierError> {
+        self.update_compacted(added, 0, local).await
+    }
+
+    /// Like [`HeadWriter::update`]. Afterwards at least the records below `compacted_end` are compacted.
+    pub async fn update_compacted(
+        mut self,
+        added: Option<RemoteSegment>,
+        compacted_end: Offset,
+        local: &LogView,
+    ) -> Result<HeadWriter, TierError> {
         let mut next = PartitionHead::clone(&self.head);
-        let objects = next.objects().count() + added.iter().count();
-        if let Some(added) = added {
-            match next.segments.binary_search_by_key(&added.end, |segment| segment.end) {
-                Ok(lost) => next.segments[lost] = added,
-                Err(_) => next.segments.push(added),
-            }
-        }
+        added.into_iter().for_each(|added| next.insert(added));
+        next.compacted_end = next.compacted_end.max(compacted_end);
         next.follow(local.log_start_offset, &local.epochs);
-        let needs_listing = self.needs_listing || next.objects().count() < objects;
+        if let Some(dropped) = &mut self.dropped {
+            let used: BTreeSet<ObjectId> = next.objects().collect();
+            dropped.extend(
+                self.head.objects().chain(added.map(|added| added.id)).filter(|id| !used.contains(id)),
+            );
+        }
         let written =
             HeadWriter::write(self.log, next, PutCondition::IfUnchanged(self.version), local).await?;
-        Ok(HeadWriter { needs_listing, ..written })
+        Ok(HeadWriter { dropped: self.dropped, ..written })
     }
 
     async fn write(
         log: Arc<RemoteLog>,
-        mut next: PartitionHead,
+        next: PartitionHead,
         condition: PutCondition,
         local: &LogView,
     ) -> Result<HeadWriter, TierError> {
-        log.store.check_writable()?;
-        next.nonce = random();
-        let response = log.store.put(&log.head_name(), encode(&next), condition).await;
-        let Some((head, version)) = log.load_head().await?.filter(|(head, _)| head.nonce == next.nonce)
-        else {
-            return response.and(Err(BucketError::Conflict(log.head_name()).into()));
-        };
+        let (head, version) = log.write_head(next, condition).await?;
         log.publish(&head, local);
-        Ok(HeadWriter { log, head, version, needs_listing: true })
+        Ok(HeadWriter { log, head, version, dropped: None })
     }
 
     /// Deletes dropped segments and the remains of failed uploads. Must not run during an upload.
@@ -110,14 +112,16 @@ impl HeadWriter {
     /// Later heads add only objects of later epochs, so this is safe even if the leader has been deposed.
     pub async fn sweep(&mut self, UnusedObjects(unused): &mut UnusedObjects) -> Result<(), TierError> {
         let (store, counters) = (&self.log.store, &self.log.counters);
-        if self.needs_listing {
+        if let Some(dropped) = &mut self.dropped {
+            unused.extend(dropped.drain(..).map(|id| (self.log.object_name(id), Instant::now())));
+        } else {
             let used: BTreeSet<ObjectId> = self.head.objects().collect();
             let is_unused = |id: ObjectId| id.epoch <= self.head.leader_epoch && !used.contains(&id);
             let names = store.list(&self.log.prefix).await?.into_iter();
             let found = names.filter(|name| ObjectId::parse(name).is_some_and(is_unused));
             let since = |name: &String| unused.get(name).copied().unwrap_or_else(Instant::now);
             *unused = found.map(|name| (name.clone(), since(&name))).collect();
-            self.needs_listing = false;
+            self.dropped = Some(vec![]);
         }
         let due = unused.iter().filter(|(_, since)| since.elapsed() >= store.settings.delete_delay);
         let due: Vec<String> = due.take(MAX_DELETES_PER_PASS).map(|(name, _)| name.clone()).collect();

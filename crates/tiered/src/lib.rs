@@ -1,11 +1,12 @@
 //! Tiered storage: the closed segments of partitions in an object store.
 //!
 //! ```text
-//!   cluster                                      the id of the cluster that owns the prefix
-//!   nodes/<id>                                   shows that a broker uses this store
-//!   topics/<topic id>/<partition>/head           the list of segments; changes only by conditional writes
-//!                                /<offset>-<leader epoch>-<random>     batches, producer state, footer
-//!   deleted/<topic id>                           the objects of this topic are to be deleted
+//!   clusters/<store id>                  announces a cluster; the id is random, and stored in its metadata
+//!   <store id>/nodes/<id>                a token that shows that this broker uses the store, and no copy of it
+//!             /topics/<topic id>/<partition>/head      the list of segments; changes only by conditional writes
+//!                                           /<offset>-<leader epoch>-<random>      batches, producer state, footer
+//!             /deleted/<topic id>        the objects of this topic are to be deleted
+//!             /backups/<number>          metadata and the progress of groups
 //! ```
 //! These rules keep acknowledged records safe:
 //!
@@ -20,9 +21,11 @@
 
 #![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 
+mod backups;
 mod buckets;
 mod cache;
 mod cluster;
+mod compact;
 mod encoding;
 mod error;
 mod head;
@@ -30,13 +33,16 @@ mod head_writer;
 mod object;
 mod read;
 mod remote_log;
+mod restore;
 mod store;
 mod upload;
 
 pub use cache::Downloads;
+pub use compact::{CompactionPolicy, RemoteCompaction};
 pub use error::{RemoteMiss, TierError, TierFailure};
 pub use head::{PartitionHead, RemoteSegment};
 pub use head_writer::{HeadWriter, UnusedObjects};
 pub use read::{RemoteBatches, RemoteView};
 pub use remote_log::RemoteLog;
+pub use restore::PartitionRestore;
 pub use store::RemoteStore;

@@ -55,6 +55,16 @@ pub(crate) struct Footer {
     pub producers: Option<(Section, Offset)>,
 }
 
+impl Section {
+    /// The position and length of adjacent sections.
+    pub fn span(sections: &[Section]) -> (u64, u32) {
+        (
+            sections.first().map_or(0, |first| first.at),
+            sections.iter().map(|section| section.len).fold(0, u32::saturating_add),
+        )
+    }
+}
+
 impl fmt::Display for ObjectId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:020}-{}-{:016x}", self.start, self.epoch, self.random)

@@ -1,6 +1,6 @@
 //! Reads of remote records. They use only the cache, and request the downloads that they lack.
 
-use crate::cache::{Content, Download, Need};
+use crate::cache::{CacheKey, Content, Download, Need};
 use crate::error::RemoteMiss;
 use crate::head::{PartitionHead, RemoteSegment};
 use crate::object::{Block, Footer, Section};
@@ -14,8 +14,9 @@ use storage::batch::batches;
 use storage::index::{AbortedTxn, collect_aborted};
 use storage::log::{TimestampedOffset, first_record};
 
-/// With a latency of 30 ms, enough for 500 MB/s.
-const READ_AHEAD_BLOCKS: usize = 16;
+const READ_AHEAD_SEGMENTS: usize = 16;
+/// The blocks that one request reads ahead. Stores serve larger ranges more cheaply, and charge for each request.
+const RUN_BLOCKS: usize = 8;
 
 pub struct RemoteView<'a> {
     pub(crate) log: &'a Arc<RemoteLog>,
@@ -42,7 +43,7 @@ impl RemoteView<'_> {
         for segment in self.segments(&offsets)? {
             let footer = self.footer(segment, Need::Now)?;
             let Some(block) = blocks_from(&footer, offsets.start).first() else { continue };
-            let bytes = self.block(segment, block, Need::Now)?;
+            let bytes = self.block(segment, &footer, block)?;
             let Some((range, end_offset)) =
                 select(&bytes, offsets.start..offsets.end.min(segment.end), max_bytes)?
             else {
@@ -70,7 +71,7 @@ impl RemoteView<'_> {
             for block in
                 blocks_from(&footer, offsets.start).iter().filter(|block| block.max_timestamp >= timestamp)
             {
-                for batch in batches(&self.block(segment, block, Need::Now)?) {
+                for batch in batches(&self.block(segment, &footer, block)?) {
                     let batch = batch.map_err(|_| RemoteMiss::Failed)?;
                     if batch.header.max_timestamp >= timestamp
                         && let Some(found) =
@@ -109,57 +110,98 @@ impl RemoteView<'_> {
     }
 
     fn read_ahead(&self, offsets: Range<Offset>) {
-        let mut left = READ_AHEAD_BLOCKS;
-        for segment in self.head.within(offsets.clone()).iter().take(READ_AHEAD_BLOCKS) {
-            let count = match self.footer(segment, Need::Soon) {
-                Ok(footer) => {
-                    let blocks = blocks_from(&footer, offsets.start);
-                    blocks.iter().take(left).for_each(|block| _ = self.block(segment, block, Need::Soon));
-                    blocks.len()
-                }
-                Err(_) => 1 + (segment.bytes >> 20) as usize,
+        let cache = &self.log.store.cache;
+        let window = cache.read_ahead_bytes(&self.log.prefix);
+        let mut ahead = 0;
+        for segment in self.head.within(offsets.clone()).iter().take(READ_AHEAD_SEGMENTS) {
+            if ahead >= window {
+                return;
+            }
+            let Ok(footer) = self.footer(segment, Need::Soon) else {
+                ahead += segment.bytes as usize;
+                continue;
             };
-            let Some(rest) = left.checked_sub(count) else { return };
-            left = rest;
+            let mut blocks = blocks_from(&footer, offsets.start);
+            while let Some(block) = blocks.first().filter(|_| ahead < window) {
+                let (run, place) = run_of(&footer, block);
+                let is_whole = cache.contains(key(segment, &run))
+                    || (place == 0
+                        && 2 * Section::span(&run).1 as usize <= window
+                        && !cache.contains(key(segment, &run[..1])));
+                let (wanted, new) = if is_whole {
+                    (&run[..], &run[place..])
+                } else {
+                    (&run[place..=place], &run[place..=place])
+                };
+                let _ = self.sections(segment, wanted, Need::Soon);
+                (ahead, blocks) = (ahead + Section::span(new).1 as usize, &blocks[new.len()..]);
+            }
         }
     }
 
     fn footer(&self, segment: &RemoteSegment, need: Need) -> Result<Arc<Footer>, RemoteMiss> {
-        let Content::Footer(footer) = self.section(segment, segment.footer, need)? else {
+        let Content::Footer(footer) = self.sections(segment, &[segment.footer], need)? else {
             return Err(RemoteMiss::Failed);
         };
         Ok(footer)
     }
 
-    fn block(&self, segment: &RemoteSegment, block: &Block, need: Need) -> Result<Bytes, RemoteMiss> {
-        let Content::Block(bytes) = self.section(segment, block.section, need)? else {
+    fn block(&self, segment: &RemoteSegment, footer: &Footer, block: &Block) -> Result<Bytes, RemoteMiss> {
+        let (run, place) = run_of(footer, block);
+        let (sections, before) = if self.log.store.cache.contains(key(segment, &run)) {
+            (&run[..], Section::span(&run[..place]).1 as usize)
+        } else {
+            (&run[place..=place], 0)
+        };
+        let Content::Blocks(bytes) = self.sections(segment, sections, Need::Now)? else {
             return Err(RemoteMiss::Failed);
         };
-        Ok(bytes)
+        Ok(bytes.slice(before..before + run[place].len as usize))
     }
 
-    fn section(&self, segment: &RemoteSegment, section: Section, need: Need) -> Result<Content, RemoteMiss> {
-        let download = || download(self.log.clone(), *segment, section);
+    fn sections(
+        &self,
+        segment: &RemoteSegment,
+        sections: &[Section],
+        need: Need,
+    ) -> Result<Content, RemoteMiss> {
+        let download = || download(self.log.clone(), *segment, sections.to_vec());
         // The retry of a failed download must not look like progress to clients, which would wait for ever.
-        let is_retry = || self.log.has_failed_download((segment.id, section.at));
-        let found = self.log.store.cache.get(segment.id, section, need, download);
+        let is_retry = || self.log.has_failed_download((segment.id, sections[0].at));
+        let found = self.log.store.cache.get(key(segment, sections), need, download);
         found.map_err(|miss| if is_retry() { RemoteMiss::Failed } else { miss })
     }
 }
 
-fn download(log: Arc<RemoteLog>, segment: RemoteSegment, section: Section) -> Download {
+fn key(segment: &RemoteSegment, sections: &[Section]) -> CacheKey {
+    let (at, len) = Section::span(sections);
+    (segment.id, at, len)
+}
+
+/// The blocks that are read ahead together with this one, and its place among them.
+fn run_of(footer: &Footer, block: &Block) -> (Vec<Section>, usize) {
+    let nth = footer.blocks.element_offset(block).unwrap_or_default();
+    let run = footer.blocks[nth - nth % RUN_BLOCKS..].iter().take(RUN_BLOCKS);
+    (run.map(|block| block.section).collect(), nth % RUN_BLOCKS)
+}
+
+fn download(log: Arc<RemoteLog>, segment: RemoteSegment, sections: Vec<Section>) -> Download {
     Box::pin(async move {
         log.counters.add(TopicCount::RemoteFetchRequests, 1);
-        let content = if section == segment.footer {
+        let content = if sections == [segment.footer] {
             log.load_footer(&segment).await.map(|footer| Content::Footer(Arc::new(footer)))
         } else {
-            log.store.get_section(&log.object_name(segment.id), section).await.map(Content::Block)
+            log.store.get_sections(&log.object_name(segment.id), &sections).await.map(Content::Blocks)
         };
+        let (at, len) = Section::span(&sections);
         match content {
-            Ok(_) => log.counters.add(TopicCount::RemoteFetchBytes, section.len.into()),
+            Ok(_) => log.counters.add(TopicCount::RemoteFetchBytes, len.into()),
             Err(_) => log.counters.add(TopicCount::RemoteFetchErrors, 1),
         }
-        log.record_download(&segment, section.at, content.as_ref().err().cloned());
+        // After a failed run, readers request its blocks one by one.
+        if sections.len() == 1 {
+            log.record_download(&segment, at, content.as_ref().err().cloned());
+        }
         content
     })
 }

@@ -1,16 +1,17 @@
 //! The remote segments of one partition, as one replica knows them.
 
 use crate::cluster::partition_prefix;
-use crate::encoding::decode;
+use crate::encoding::{decode, encode};
 use crate::error::{RemoteMiss, TierError, TierFailure};
 use crate::head::{PartitionHead, RemoteSegment};
-use crate::object::{Footer, ObjectId};
+use crate::object::{Block, Footer, ObjectId};
 use crate::read::RemoteView;
-use crate::store::RemoteStore;
+use crate::store::{RemoteStore, random};
 use common::metrics::TopicCounters;
 use common::seam;
-use common::seam::bucket::ObjectVersion;
+use common::seam::bucket::{BucketError, ObjectVersion, PutCondition};
 use common::types::{Offset, TopicPartition};
+use futures_util::stream::{self, BoxStream, StreamExt};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::batch::{RawBatch, batches};
@@ -21,6 +22,8 @@ use tokio::time::Instant;
 
 /// A failed download is reported for this time, unless the object is read successfully before.
 const READ_FAILURE_TIME: Duration = Duration::from_secs(300);
+/// The parallel downloads of a scan.
+const SCANNED_BLOCKS: usize = 4;
 
 #[derive(Debug)]
 pub struct RemoteLog {
@@ -31,6 +34,7 @@ pub struct RemoteLog {
     known: Mutex<Option<(Arc<PartitionHead>, Offset)>>,
     /// The failure of the task that maintains this state.
     pub failure: TierFailure,
+    pub compaction_failure: TierFailure,
     read_failure: Mutex<Option<FailedRead>>,
 }
 
@@ -47,8 +51,8 @@ struct FailedRead {
 impl RemoteLog {
     pub fn new(store: Arc<RemoteStore>, id: TopicPartition, counters: Arc<TopicCounters>) -> Arc<RemoteLog> {
         let prefix = partition_prefix(id);
-        let (known, failure, read_failure) = Default::default();
-        Arc::new(RemoteLog { store, prefix, counters, known, failure, read_failure })
+        let (known, failure, compaction_failure, read_failure) = Default::default();
+        Arc::new(RemoteLog { store, prefix, counters, known, failure, compaction_failure, read_failure })
     }
 
     pub(crate) fn head_name(&self) -> String {
@@ -65,10 +69,25 @@ impl RemoteLog {
         Ok(Some((Arc::new(head), version)))
     }
 
+    pub(crate) async fn write_head(
+        &self,
+        mut next: PartitionHead,
+        condition: PutCondition,
+    ) -> Result<(Arc<PartitionHead>, ObjectVersion), TierError> {
+        self.store.check_writable()?;
+        next.nonce = random();
+        let response = self.store.put(&self.head_name(), encode(&next), condition).await;
+        match self.load_head().await?.filter(|(head, _)| head.nonce == next.nonce) {
+            Some(written) => Ok(written),
+            None => response.and(Err(BucketError::Conflict(self.head_name()).into())),
+        }
+    }
+
     /// Lets reads use the head. Returns the offset up to which it matches the local log.
     pub fn publish(&self, head: &Arc<PartitionHead>, local: &LogView) -> Offset {
         let end = head.matching_end(&local.epochs, local.log_end_offset);
         *self.known.lock() = Some((head.clone(), end));
+        self.read_failure.lock().take_if(|failed| head.objects().all(|id| id != failed.place.0));
         end
     }
 
@@ -89,7 +108,7 @@ impl RemoteLog {
 
     pub(crate) async fn load_footer(&self, segment: &RemoteSegment) -> Result<Footer, TierError> {
         let name = self.object_name(segment.id);
-        decode(&self.store.get_section(&name, segment.footer).await?).ok_or(TierError::Corrupt(name))
+        decode(&self.store.get_sections(&name, &[segment.footer]).await?).ok_or(TierError::Corrupt(name))
     }
 
     /// Checks that the store has the object, and the same batch at `offset` as the local log. The epochs alone do not
@@ -102,7 +121,7 @@ impl RemoteLog {
     ) -> Result<(), TierError> {
         let footer = self.load_footer(segment).await?;
         let Some(block) = footer.blocks.iter().find(|block| block.end > offset) else { return Ok(()) };
-        let bytes = self.store.get_section(&self.object_name(segment.id), block.section).await?;
+        let bytes = self.store.get_sections(&self.object_name(segment.id), &[block.section]).await?;
         let stored = seam::run_blocking(move || local.read_stored(offset..offset + 1)).await;
         let stored = stored.map_err(|error| TierError::Local(error.to_string()))?;
         // An earlier compaction may have changed batches differently on each replica.
@@ -118,6 +137,23 @@ impl RemoteLog {
         }
     }
 
+    /// The batches of each block, without the cache.
+    pub(crate) fn scan(
+        &self,
+        segment: RemoteSegment,
+        blocks: Vec<Block>,
+    ) -> BoxStream<'_, Result<Vec<RawBatch>, TierError>> {
+        let load = move |block: Block| async move {
+            let name = self.object_name(segment.id);
+            let found: Result<Vec<_>, _> =
+                batches(&self.store.get_sections(&name, &[block.section]).await?).collect();
+            let mut found = found.map_err(|_| TierError::Corrupt(name))?;
+            found.retain(|batch| batch.header.base_offset < segment.end);
+            Ok(found)
+        };
+        stream::iter(blocks).map(load).buffered(SCANNED_BLOCKS).boxed()
+    }
+
     /// The state at the first segment boundary from `offset` on.
     pub async fn start_at(&self, head: &PartitionHead, offset: Offset) -> Result<RemoteStart, TierError> {
         if head.end() < offset {
@@ -126,26 +162,35 @@ impl RemoteLog {
         // The last footer has the state, unless the segment was cut short or its leader lacked a snapshot.
         let (mut producers, mut to_replay) = (Producers::starting_at(head.log_start), vec![]);
         for segment in head.within(0..offset).iter().rev() {
-            let (name, footer) = (self.object_name(segment.id), self.load_footer(segment).await?);
-            if let Some((section, end)) = footer.producers.filter(|(_, end)| *end == segment.end) {
-                let bytes = self.store.get_section(&name, section).await?;
-                producers = Producers::decode_snapshot(&bytes, end).map_err(|_| TierError::Corrupt(name))?;
+            let footer = self.load_footer(segment).await?;
+            if let Some(stored) = self.load_producers(segment, &footer).await? {
+                producers = stored;
                 break;
             }
-            to_replay.push((name, footer.blocks, segment.end));
+            to_replay.push((*segment, footer.blocks));
         }
-        for (name, blocks, end) in to_replay.into_iter().rev() {
-            for block in blocks {
-                for batch in batches(&self.store.get_section(&name, block.section).await?) {
-                    let batch = batch.map_err(|_| TierError::Corrupt(name.clone()))?;
-                    if batch.header.base_offset < end {
-                        producers.apply(&batch.header, marker_of(&batch));
-                    }
-                }
+        for (segment, blocks) in to_replay.into_iter().rev() {
+            let mut blocks = self.scan(segment, blocks);
+            while let Some(block) = blocks.next().await {
+                block?.iter().for_each(|batch| _ = producers.apply(&batch.header, marker_of(batch)));
             }
-            producers.advance_to(end);
+            producers.advance_to(segment.end);
         }
         Ok(RemoteStart { log_start_offset: head.log_start, producers, epochs: head.epochs() })
+    }
+
+    /// The producer state at the end of the segment, if its object has it.
+    pub(crate) async fn load_producers(
+        &self,
+        segment: &RemoteSegment,
+        footer: &Footer,
+    ) -> Result<Option<Producers>, TierError> {
+        let Some((section, end)) = footer.producers.filter(|(_, end)| *end == segment.end) else {
+            return Ok(None);
+        };
+        let name = self.object_name(segment.id);
+        let bytes = self.store.get_sections(&name, &[section]).await?;
+        Producers::decode_snapshot(&bytes, end).map(Some).map_err(|_| TierError::Corrupt(name))
     }
 
     pub(crate) fn record_download(&self, segment: &RemoteSegment, at: u64, error: Option<TierError>) {

@@ -1,17 +1,20 @@
 //! The object store of a broker, with timeouts, retries of reads, and limits for memory and parallel requests.
 
-use crate::buckets;
 use crate::cache::{DownloadCache, Downloads};
+use crate::encoding::decode;
 use crate::error::TierError;
 use crate::object::{Section, UPLOAD_BUFFER_BYTES};
+use crate::{backups, buckets};
 use bytes::Bytes;
 use common::config::RemoteStorageSettings;
 use common::seam::bucket::{self, Bucket, BucketError, BucketResult, ObjectVersion, PutCondition};
 use common::types::Uuid;
+use serde::de::DeserializeOwned;
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use storage::kafka_uuid;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
@@ -26,6 +29,10 @@ const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(20), Duration::from_m
 
 pub struct RemoteStore {
     pub(crate) bucket: Arc<dyn Bucket>,
+    /// The directory of the cluster's objects. Unknown until the metadata has a store id.
+    root: OnceLock<String>,
+    /// One permit, because each compaction needs an offset map.
+    pub(crate) compactions: Arc<Semaphore>,
     pub(crate) cache: DownloadCache,
     /// A permit for each upload buffer.
     pub(crate) uploads: Semaphore,
@@ -44,7 +51,11 @@ impl fmt::Debug for RemoteStore {
 impl RemoteStore {
     /// Sends no request, so that an outage does not prevent a start. `None` if no store is configured.
     pub fn open(settings: &RemoteStorageSettings) -> Result<Option<Arc<RemoteStore>>, TierError> {
-        let Some(url) = &settings.url else { return Ok(None) };
+        backups::check_key(settings)?;
+        let Some(url) = &settings.url else {
+            let why = "drave.remote.storage.new.topics.enable requires drave.remote.storage.url";
+            return if settings.tiers_new_topics { Err(TierError::Setting(why.into())) } else { Ok(None) };
+        };
         let bucket = bucket::simulated().map_or_else(|| buckets::open(url, settings), Ok)?;
         Ok(Some(RemoteStore::new(bucket, settings.clone())))
     }
@@ -53,12 +64,35 @@ impl RemoteStore {
         let half = settings.buffer_bytes / 2;
         Arc::new(RemoteStore {
             bucket,
+            root: OnceLock::new(),
+            compactions: Arc::new(Semaphore::new(1)),
             cache: DownloadCache::new(half),
             uploads: Semaphore::new((half / UPLOAD_BUFFER_BYTES).clamp(1, MAX_PARALLEL_REQUESTS / 2)),
             requests: Semaphore::new(MAX_PARALLEL_REQUESTS),
             is_writable: AtomicBool::new(false),
             settings,
         })
+    }
+
+    /// Only the first call has an effect.
+    pub fn set_id(&self, id: Uuid) {
+        self.root.get_or_init(|| kafka_uuid::encode(id));
+    }
+
+    /// The objects of another cluster with the same URL. They are only read.
+    pub fn of_cluster(&self, id: Uuid) -> Arc<RemoteStore> {
+        let other = RemoteStore::new(self.bucket.clone(), self.settings.clone());
+        other.set_id(id);
+        other
+    }
+
+    pub(crate) fn root(&self) -> Result<&str, TierError> {
+        self.root.get().map(String::as_str).ok_or(TierError::Unchecked)
+    }
+
+    /// The name in the bucket of one of this cluster's objects.
+    pub(crate) fn path(&self, name: &str) -> Result<String, TierError> {
+        Ok(format!("{}/{name}", self.root()?))
     }
 
     /// Carries out the downloads that reads request. Never returns.
@@ -83,20 +117,29 @@ impl RemoteStore {
     }
 
     pub(crate) async fn get(&self, name: &str) -> Result<Option<(Bytes, ObjectVersion)>, TierError> {
-        with_retries(|| async { if_found(self.call(0, self.bucket.get(name)).await) }).await
+        with_retries(|| async { if_found(self.call(0, self.bucket.get(&self.path(name)?)).await) }).await
     }
 
-    pub(crate) async fn get_section(
+    pub(crate) async fn get_decoded<T: DeserializeOwned>(
         &self,
         name: &str,
-        Section { at, len, crc }: Section,
-    ) -> Result<Bytes, TierError> {
+    ) -> Result<Option<(T, ObjectVersion)>, TierError> {
+        let Some((bytes, version)) = self.get(name).await? else { return Ok(None) };
+        Ok(Some((decode(&bytes).ok_or(TierError::Corrupt(self.path(name)?))?, version)))
+    }
+
+    /// Downloads adjacent sections with one request, and verifies each.
+    pub(crate) async fn get_sections(&self, name: &str, sections: &[Section]) -> Result<Bytes, TierError> {
+        let (name, (at, len)) = (&self.path(name)?, Section::span(sections));
         with_retries(|| async {
             let bytes = self
                 .call(len as usize, self.bucket.get_range(name, at..at.saturating_add(len.into())))
                 .await?;
-            let is_intact = bytes.len() == len as usize && crc32c::crc32c(&bytes) == crc;
-            if is_intact { Ok(bytes) } else { Err(TierError::Corrupt(name.into())) }
+            let rest = sections.iter().try_fold(&bytes[..], |rest, section| {
+                let (part, rest) = rest.split_at_checked(section.len as usize)?;
+                (crc32c::crc32c(part) == section.crc).then_some(rest)
+            });
+            if rest == Some(&[]) { Ok(bytes) } else { Err(TierError::Corrupt(name.into())) }
         })
         .await
     }
@@ -107,15 +150,16 @@ impl RemoteStore {
         bytes: Bytes,
         condition: PutCondition,
     ) -> Result<(), TierError> {
-        self.call(bytes.len(), self.bucket.put(name, bytes, condition)).await
+        self.call(bytes.len(), self.bucket.put(&self.path(name)?, bytes, condition)).await
     }
 
     pub(crate) async fn list(&self, prefix: &str) -> Result<Vec<String>, TierError> {
-        self.call(LISTING_BYTES, self.bucket.list(prefix)).await
+        let names = self.call(LISTING_BYTES, self.bucket.list(&self.path(prefix)?)).await?;
+        Ok(names.iter().filter_map(|name| Some(name.split_once('/')?.1.to_owned())).collect())
     }
 
     pub(crate) async fn delete(&self, name: &str) -> Result<(), TierError> {
-        if_found(self.call(0, self.bucket.delete(name)).await).map(drop)
+        if_found(self.call(0, self.bucket.delete(&self.path(name)?)).await).map(drop)
     }
 }
 

@@ -1,46 +1,134 @@
-//! Uploads one segment. Every batch is verified on the way.
+//! Writes the object of one segment. Every batch from the local log is verified on the way.
 
 use crate::error::TierError;
-use crate::head::RemoteSegment;
+use crate::head::{PartitionHead, RemoteSegment};
 use crate::object::{ObjectEncoder, ObjectId, PART_BYTES};
 use crate::remote_log::RemoteLog;
 use crate::store::random;
 use common::metrics::TopicCount;
 use common::seam::bucket::{MultipartUpload, PutCondition};
-use common::seam::{self, Clock};
+use common::seam::{self, Clock, YIELD_BYTES};
 use common::types::{LeaderEpoch, Offset};
 use std::ops::Range;
-use storage::log::{LogReader, ReadError, StoredRange};
+use storage::index::AbortedTxn;
+use storage::log::{LogReader, ReadError, StoredRange, marker_of};
+use storage::producers::Producers;
+use tokio::sync::SemaphorePermit;
 
 /// Fails once the upload is no longer wanted.
-type Guard<'a> = &'a (dyn Fn() -> Result<(), TierError> + Sync);
+pub(crate) type Guard<'a> = &'a (dyn Fn() -> Result<(), TierError> + Sync);
+
+/// An upload in progress. It ends with [`NewObject::finish`], also after an error.
+pub(crate) struct NewObject<'a> {
+    log: &'a RemoteLog,
+    id: ObjectId,
+    pub encoder: ObjectEncoder,
+    multipart: Option<Box<dyn MultipartUpload>>,
+    _buffer: Option<SemaphorePermit<'a>>,
+}
+
+/// The contents of an object after its batches.
+pub(crate) struct ObjectEnd {
+    pub offset: Offset,
+    pub aborted: Vec<AbortedTxn>,
+    pub producers: Option<Producers>,
+}
+
+impl<'a> NewObject<'a> {
+    /// Waits for a buffer.
+    pub async fn begin(log: &'a RemoteLog, start: Offset, epoch: LeaderEpoch) -> NewObject<'a> {
+        let _buffer = log.store.uploads.acquire().await.ok();
+        log.counters.add(TopicCount::RemoteCopyRequests, 1);
+        let id = ObjectId { start, epoch, random: random() };
+        NewObject { log, id, encoder: ObjectEncoder::default(), multipart: None, _buffer }
+    }
+
+    pub async fn send_full_parts(&mut self) -> Result<(), TierError> {
+        let store = &self.log.store;
+        while self.encoder.buffered() > PART_BYTES {
+            let multipart = match &mut self.multipart {
+                Some(multipart) => multipart,
+                none => {
+                    let path = store.path(&self.log.object_name(self.id))?;
+                    none.insert(store.call(0, store.bucket.begin_upload(&path)).await?)
+                }
+            };
+            store.call(PART_BYTES, multipart.put_part(self.encoder.take_part())).await?;
+        }
+        Ok(())
+    }
+
+    pub async fn finish(mut self, end: Result<ObjectEnd, TierError>) -> Result<RemoteSegment, TierError> {
+        let uploaded = async { self.complete(end?).await }.await;
+        match &uploaded {
+            Ok(segment) => self.log.counters.add(TopicCount::RemoteCopyBytes, segment.bytes),
+            Err(_) => self.log.counters.add(TopicCount::RemoteCopyErrors, 1),
+        }
+        if let Some(mut multipart) = self.multipart.filter(|_| uploaded.is_err()) {
+            // The first error is the one to report.
+            let _ = self.log.store.call(0, multipart.abort()).await;
+        }
+        uploaded
+    }
+
+    async fn complete(&mut self, end: ObjectEnd) -> Result<RemoteSegment, TierError> {
+        let segment = self.encoder.finish(self.id, end.offset, end.aborted, end.producers, Clock::wall());
+        self.send_full_parts().await?;
+        let (store, rest) = (&self.log.store, self.encoder.take_part());
+        match &mut self.multipart {
+            Some(multipart) => {
+                store.call(rest.len(), multipart.put_part(rest)).await?;
+                store.call(PART_BYTES, multipart.complete()).await?;
+            }
+            None => store.put(&self.log.object_name(self.id), rest, PutCondition::Always).await?,
+        }
+        // The head must not name an object that the store has only confirmed.
+        self.log.load_footer(&segment).await.map(|_| segment)
+    }
+}
 
 struct Source {
     log: LogReader,
-    id: ObjectId,
     unread: Range<Offset>,
-    encoder: ObjectEncoder,
-    /// Set when the whole object is encoded.
-    segment: Option<RemoteSegment>,
+    /// The state before the unread batches, or already after them.
+    producers: Option<Producers>,
 }
 
 impl Source {
-    /// Encodes a full part, or the rest of the object. Blocks.
-    fn fill(mut self) -> Result<Source, ReadError> {
-        while !self.unread.is_empty() && self.encoder.buffered() < PART_BYTES {
+    /// Encodes a full part, or all remaining batches. Blocks.
+    fn fill(mut self, mut encoder: ObjectEncoder) -> Result<(Source, ObjectEncoder), ReadError> {
+        while !self.unread.is_empty() && encoder.buffered() <= PART_BYTES {
             let StoredRange { end, batches } = self.log.read_stored(self.unread.clone())?;
-            let batches = batches.ok_or_else(|| ReadError::Damaged("it awaits its repair".into()))?;
-            batches.iter().for_each(|batch| self.encoder.push(batch));
+            for batch in batches.ok_or_else(|| ReadError::Damaged("it awaits its repair".into()))? {
+                if let Some(producers) =
+                    self.producers.as_mut().filter(|state| state.end() <= batch.header.last_offset())
+                {
+                    producers.apply(&batch.header, marker_of(&batch));
+                }
+                let before = encoder.buffered();
+                encoder.push(&batch);
+                if before / YIELD_BYTES != encoder.buffered() / YIELD_BYTES {
+                    std::thread::yield_now();
+                }
+            }
             self.unread.start = end;
         }
-        if self.unread.is_empty() && self.segment.is_none() {
-            // A queue deletes records all the time.
-            let (start, end) = (self.id.start.max(self.log.view().log_start_offset), self.unread.end);
-            let (aborted, producers) =
-                (self.log.aborted_transactions(start, end)?, self.log.producers_at(end));
-            self.segment = Some(self.encoder.finish(self.id, end, aborted, producers, Clock::wall()));
+        Ok((self, encoder))
+    }
+
+    async fn send(mut self, object: &mut NewObject<'_>, guard: Guard<'_>) -> Result<ObjectEnd, TierError> {
+        let Range { start, end } = self.unread;
+        while !self.unread.is_empty() {
+            let encoder = std::mem::take(&mut object.encoder);
+            let filled = seam::background(move || self.fill(encoder)).await;
+            guard()?;
+            (self, object.encoder) = filled.map_err(local)?.map_err(local)?;
+            object.send_full_parts().await?;
         }
-        Ok(self)
+        // A queue deletes records all the time.
+        let aborted = move || self.log.aborted_transactions(start.max(self.log.view().log_start_offset), end);
+        let aborted = seam::run_blocking(aborted).await.map_err(local)?;
+        guard().map(|()| ObjectEnd { offset: end, aborted, producers: self.producers })
     }
 }
 
@@ -50,62 +138,31 @@ impl RemoteLog {
         &self,
         log: &LogReader,
         offsets: Range<Offset>,
-        epoch: LeaderEpoch,
+        head: &PartitionHead,
         guard: Guard<'_>,
     ) -> Result<RemoteSegment, TierError> {
-        let _buffer = self.store.uploads.acquire().await;
-        guard()?;
-        self.counters.add(TopicCount::RemoteCopyRequests, 1);
-        let id = ObjectId { start: offsets.start, epoch, random: random() };
-        let source = Source {
-            log: log.clone(),
-            id,
-            unread: offsets,
-            encoder: ObjectEncoder::default(),
-            segment: None,
-        };
-        let mut multipart = None;
-        let uploaded = self.send(source, &mut multipart, guard).await;
-        match &uploaded {
-            Ok(segment) => self.counters.add(TopicCount::RemoteCopyBytes, segment.bytes),
-            Err(_) => self.counters.add(TopicCount::RemoteCopyErrors, 1),
-        }
-        if let Some(mut multipart) = multipart.filter(|_| uploaded.is_err()) {
-            // The first error is the one to report.
-            let _ = self.store.call(0, multipart.abort()).await;
-        }
-        uploaded
+        let mut object = NewObject::begin(self, offsets.start, head.leader_epoch).await;
+        let producers = self.producers_for(log.clone(), offsets.clone(), head).await;
+        let end = Source { log: log.clone(), unread: offsets, producers }.send(&mut object, guard).await;
+        object.finish(end).await
     }
 
-    async fn send(
+    /// The producer state at either end of an upload. The log has snapshots only between its segments.
+    async fn producers_for(
         &self,
-        mut source: Source,
-        multipart: &mut Option<Box<dyn MultipartUpload>>,
-        guard: Guard<'_>,
-    ) -> Result<RemoteSegment, TierError> {
-        let (store, name) = (&self.store, self.object_name(source.id));
-        let segment = loop {
-            let filled = seam::background(move || source.fill()).await;
-            guard()?;
-            source = filled.map_err(local)?.map_err(local)?;
-            let part = source.encoder.take_part();
-            let finished = source.segment.filter(|_| source.encoder.buffered() == 0);
-            if multipart.is_none() && finished.is_none() {
-                *multipart = Some(store.call(0, store.bucket.begin_upload(&name)).await?);
+        log: LogReader,
+        Range { start, end }: Range<Offset>,
+        head: &PartitionHead,
+    ) -> Option<Producers> {
+        let snapshot =
+            seam::run_blocking(move || log.producers_at(end).or_else(|| log.producers_at(start))).await;
+        match (snapshot, head.within(head.log_start..start).last()) {
+            (Some(snapshot), _) => Some(snapshot),
+            (None, None) => Some(Producers::starting_at(start)),
+            (None, Some(previous)) => {
+                self.load_producers(previous, &self.load_footer(previous).await.ok()?).await.ok()?
             }
-            match multipart {
-                Some(multipart) => store.call(part.len(), multipart.put_part(part)).await?,
-                None => store.put(&name, part, PutCondition::Always).await?,
-            }
-            if let Some(segment) = finished {
-                break segment;
-            }
-        };
-        if let Some(multipart) = multipart {
-            store.call(PART_BYTES, multipart.complete()).await?;
         }
-        // The head must not name an object that the store has only confirmed.
-        self.load_footer(&segment).await.map(|_| segment)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::topics::{TOPIC, each, traffic};
 use super::{Metric, counter, gauge};
+use crate::monitoring::names::MetricName;
 use crate::monitoring::observation::Observation;
 use crate::monitoring::page::Samples;
 use common::metrics::TopicCount;
@@ -61,4 +62,13 @@ pub(super) const METRICS: &[Metric] = &[
         usage(at, out, |usage| usage.remote_bytes);
     })
     .by(TOPIC),
+    gauge(
+        MetricName::Plain("drave_backup_last_complete_timestamp_seconds"),
+        "The start of the last complete backup. Reported by the running broker with the lowest id.",
+        |at, out| {
+            if let Some(time) = at.last_backup {
+                out.gauge(&[], time.unix_ms() / 1000);
+            }
+        },
+    ),
 ];

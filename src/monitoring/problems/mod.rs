@@ -45,6 +45,7 @@ const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     ("share_group", |node| share_figures::problems(&node.services)),
     ("tiered_storage", tiering::store),
     ("tiered_storage", tiering::topics),
+    ("backup", tiering::backups),
 ];
 
 pub(super) fn register(node: &Node) {

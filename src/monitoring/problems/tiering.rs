@@ -5,8 +5,10 @@ use common::problems::Problem;
 use common::types::{BrokerId, Offset};
 use replication::partition::replica::Replica;
 use std::collections::BTreeMap;
+use std::time::Duration;
 use tiered::TierError;
 
+const MIN_SLOW_BACKUP: Duration = Duration::from_secs(90);
 const NO_UPLOADS: &str = "segments of tiered topics stay on disk until total retention deletes them";
 
 pub(super) fn store(node: &BrokerContext) -> Vec<Problem> {
@@ -26,6 +28,21 @@ pub(super) fn store(node: &BrokerContext) -> Vec<Problem> {
     unusable.or(undeleted).into_iter().collect()
 }
 
+pub(super) fn backups(node: &BrokerContext) -> Vec<Problem> {
+    const LOSS: &str = "a restore would lose more than the changes of one drave.backup.interval.ms";
+    let (health, settings) =
+        (node.services.backups.health.lock().clone(), &node.services.broker.config.remote_storage);
+    let failed = health.failure.map(|summary| {
+        Problem::new(summary, LOSS, "fix the cause, and confirm it with `drave backup create`")
+    });
+    let running = health.running_since.map(|since| since.elapsed());
+    let slow = running.filter(|time| *time > settings.backup_interval.max(MIN_SLOW_BACKUP)).map(|time| {
+        let summary = format!("the current backup has been running for {} s", time.as_secs());
+        Problem::new(summary, LOSS, "see the upload lag in `drave disk`; raise drave.remote.storage.buffer.bytes for more parallel uploads").warning()
+    });
+    failed.or(slow).into_iter().collect()
+}
+
 /// The first problem of each kind in each topic: an outage affects all partitions alike.
 pub(super) fn topics(node: &BrokerContext) -> Vec<Problem> {
     let (mut first, backlog) = (BTreeMap::new(), backlog(node));
@@ -37,9 +54,14 @@ pub(super) fn topics(node: &BrokerContext) -> Vec<Problem> {
                 "set drave.remote.storage.url and restart the broker",
             )
         });
-        for problem in [no_store, failed_task(node.id, &replica, &backlog), failed_read(node.id, &replica)]
-            .into_iter()
-            .flatten()
+        for problem in [
+            no_store,
+            failed_task(node.id, &replica, &backlog),
+            failed_read(node.id, &replica),
+            failed_compaction(&replica),
+        ]
+        .into_iter()
+        .flatten()
         {
             first.entry((replica.topic().clone(), problem.consequence.clone())).or_insert(problem);
         }
@@ -56,7 +78,7 @@ fn backlog(node: &BrokerContext) -> String {
     let forecast = node.services.activity.lock().forecast(&node.dirs);
     let full =
         forecast.map(|(_, time)| format!(", and its disk will be full in about {} min", time.as_secs() / 60));
-    format!("; the node has {} MiB to upload{}", bytes.div_ceil(1 << 20), full.unwrap_or_default())
+    format!("; the node has up to {} MiB to upload{}", bytes.div_ceil(1 << 20), full.unwrap_or_default())
 }
 
 fn failed_task(node: BrokerId, replica: &Replica, backlog: &str) -> Option<Problem> {
@@ -75,6 +97,13 @@ fn failed_task(node: BrokerId, replica: &Replica, backlog: &str) -> Option<Probl
         )),
         _ => Some(Problem::new(summary, NO_UPLOADS, remedy(&error))),
     }
+}
+
+fn failed_compaction(replica: &Replica) -> Option<Problem> {
+    let (error, _) =
+        replica.remote_log()?.compaction_failure.lasting().filter(|_| replica.published_offsets().leads)?;
+    let summary = format!("compaction of {} in the object store has failed: {error}", replica.name());
+    Some(Problem::new(summary, "replaced and deleted values remain readable", remedy(&error)))
 }
 
 fn failed_read(node: BrokerId, replica: &Replica) -> Option<Problem> {
@@ -101,7 +130,12 @@ fn remedy(error: &TierError) -> &'static str {
         TierError::IgnoresConditions => {
             "use a store that supports If-Match and If-None-Match, and restart the broker"
         }
-        TierError::OtherCluster(_) => "give each cluster its own prefix in drave.remote.storage.url",
+        TierError::OtherCluster(_) => {
+            "stop this cluster if it is a copy; if it replaces the original, run `drave backup restore` on empty nodes \
+             instead, or delete that object"
+        }
+        TierError::Controller(_) => "check the controller quorum",
+        TierError::Compaction(_) => "copy the topic to a new one with `drave topic copy`",
         TierError::OtherStore => {
             "correct drave.remote.storage.url, or copy all objects of the earlier store there"
         }

@@ -65,7 +65,7 @@ fn original(key: &SharePartitionKey, offset: Offset, letter: &Record<'_>) -> Opt
         std::str::from_utf8(letter.headers.into_iter().find(|(name, _)| is_wanted(name))?.1?).ok()
     };
     let is_same = own("group")? == key.group
-        && kafka_uuid::decode(own("topic.id")?)? == key.partition.topic
+        && kafka_uuid::are_related(kafka_uuid::decode(own("topic.id")?)?, key.partition.topic)
         && own("partition")?.parse() == Ok(key.partition.partition)
         && own("offset")?.parse() == Ok(offset);
     own(COPY).filter(|_| is_same)?;

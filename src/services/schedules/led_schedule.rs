@@ -246,9 +246,15 @@ impl ScheduleHost for LedSchedule {
     async fn read(&self, from: Offset, below: Offset, max_bytes: u64) -> Result<Vec<RawBatch>, ErrorCode> {
         // A long log in the page cache is read without a wait, but other tasks need this thread too.
         yield_now().await;
-        let question = self.replica.clone();
-        let read = seam::read_file_data(question, move |log| read(log, from, below, max_bytes)).await;
-        read.map_or(Err(ErrorCode::KafkaStorageError), |(_, found)| found)
+        let mut downloads = self.replica.downloads();
+        loop {
+            let question = self.replica.clone();
+            let read = seam::read_file_data(question, move |log| read(log, from, below, max_bytes)).await;
+            match (read.map_or(Err(ErrorCode::KafkaStorageError), |(_, found)| found), &mut downloads) {
+                (Err(ErrorCode::OffsetMovedToTieredStorage), Some(downloads)) => downloads.progress().await,
+                (found, _) => return found,
+            }
+        }
     }
 
     async fn append(&self, batch: Prepared) -> Result<(), ErrorCode> {

@@ -47,7 +47,9 @@ use crate::files::FileCache;
 pub use append::{Append, Appended, marker_of};
 pub use batches::{BatchRead, ReadBatch};
 pub use check::{Finding, LogCheck, check_partition_dir};
-pub use compact::{Compactable, Compacted, CompactionError, CompactionLimits, CompactionRules, OffsetMap};
+pub use compact::{
+    BatchCompactor, Compactable, Compacted, CompactionError, CompactionLimits, CompactionRules, OffsetMap,
+};
 pub use config::LogConfig;
 pub use copy::{Copied, CopyError, LogCopy};
 pub use damage::{DamageEvent, DamagedRange, StoredRange};

@@ -37,6 +37,10 @@ pub struct RemoteStart {
 }
 
 impl LogView {
+    pub fn active_base_offset(&self) -> Offset {
+        self.segments.last().map_or(self.log_end_offset, |active| active.base_offset())
+    }
+
     /// All segments. The active one has no time, because it can still change. Blocks.
     pub fn extents(&self) -> Vec<SegmentExtent> {
         let extent = |nth: usize| {
@@ -83,6 +87,22 @@ impl LogWriter {
             )?;
             log.start_segment_at(offset, 0, now)
         })
+    }
+
+    /// Lets the empty log of a topic that was restored from a backup continue after its remote records. Returns the
+    /// offset up to which that proves the log committed.
+    pub fn skip_restored(&mut self, restored: &Range<Offset>, now: Now) -> Result<Offset, LogError> {
+        if self.config.is_tiered
+            && self.log_start_offset == self.log_end_offset
+            && self.log_end_offset < restored.end
+        {
+            let (producers, epochs) = (Producers::starting_at(restored.end), EpochCache::default());
+            self.restart_after_remote(
+                &RemoteStart { log_start_offset: restored.start, producers, epochs },
+                now,
+            )?;
+        }
+        Ok(restored.end.min(self.local_log_start_offset()))
     }
 
     /// Ensures that recovery continues at `offset` if it finds no segment. Returns the file to remove afterwards.

@@ -55,6 +55,7 @@ const UNCHANGED: &[&str] = &[
     "drave_scrub_bytes_total",
     "drave_scrub_last_pass_timestamp_seconds",
     // Need an object store: see `metrics::tiering`.
+    "drave_backup_last_complete_timestamp_seconds",
     "kafka_server_brokertopicmetrics_remotecopyrequests_total",
     "kafka_server_brokertopicmetrics_remotecopyerrors_total",
     "kafka_server_brokertopicmetrics_remotecopybytes_total",

@@ -3,6 +3,7 @@
 use super::{Monitored, TIMEOUT, place};
 use crate::command_line::User;
 use crate::support::process::wait_until;
+use crate::tiered_storage::cluster_dir;
 use std::fs;
 
 #[test]
@@ -30,7 +31,7 @@ fn metrics_show_uploads_an_outage_downloads_and_deletions() {
         user.drave("disk --output json").out.contains(r#""size_bytes":0"#)
     });
 
-    let (topics, away) = (dir.path().join("topics"), dir.path().join("away"));
+    let (topics, away) = (cluster_dir(dir.path()).join("topics"), dir.path().join("away"));
     fs::rename(&topics, &away).unwrap();
     fs::write(&topics, "").unwrap();
     user.run("drave", &["produce", "t"], "b\n").ok();
@@ -43,6 +44,8 @@ fn metrics_show_uploads_an_outage_downloads_and_deletions() {
     wait_until("all records are read", TIMEOUT, || {
         user.drave("consume t --from start --exit").out == "a\nb\n"
     });
+    user.drave("backup create").ok();
+    monitored.until("drave_backup_last_complete_timestamp_seconds", |time| time > 0.0);
     user.drave("topic empty t --yes").ok();
     await_positive(&["fetchrequests_total", "fetchbytes_total", "deleterequests_total"]);
     monitored.until(&series("logsizebytes"), |value| value == 0.0);

@@ -11,7 +11,7 @@ pub async fn run(client: &Client, line: &str) -> Result<Value, CommandError> {
     let brokers: Vec<_> = client.brokers.iter().map(|broker| address(*broker, PORT).to_string()).collect();
     let bootstrap = ClientConfig::addresses(&brokers.join(",")).expect("valid addresses");
     let mut cluster = ClusterClient::connect(&ClientConfig { bootstrap, ..ClientConfig::default() }).await?;
-    let command = json!({ "words": line.split_whitespace().collect::<Vec<_>>(), "isConfirmed": true });
+    let command = json!({ "words": line.split_whitespace().collect::<Vec<_>>(), "input": "a record", "isConfirmed": true });
     let command: ConsoleCommand = serde_json::from_value(command).expect("a valid command");
     Ok(command.run(&mut cluster).await?.0)
 }

@@ -1,10 +1,14 @@
 //! The object store holds every record that has left a disk, and only stable ones. No segment is written twice, and no
-//! head is turned back.
+//! head is turned back. A head contains only its writer's records.
 
+use crate::net::Machine;
 use crate::world::World;
+use bytes::Bytes;
 use common::testing::MemoryBucket;
 use common::types::{LeaderEpoch, Offset, TopicPartition};
+use replication::partition::replica::Replica;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use storage::kafka_uuid;
 use tiered::PartitionHead;
 
@@ -33,10 +37,8 @@ impl Tiers {
                 seen.log_start = seen.log_start.max(offsets.log_start);
                 seen.last_stable = seen.last_stable.max(offsets.last_stable);
             }
-            let prefix = format!("topics/{}/{}", kafka_uuid::encode(id.topic), id.partition);
-            let head = objects.get(&format!("{prefix}/head"));
-            let head =
-                head.map(|bytes| PartitionHead::decode(bytes).expect("a valid head")).unwrap_or_default();
+            let (prefix, head) = head_of(&objects, id);
+            check_history(&head, &replicas);
             let (name, end) = (replicas[0].1.name(), head.end());
             let (epoch, old_start, old_end) =
                 std::mem::replace(&mut seen.head, (head.leader_epoch, head.log_start, end));
@@ -61,7 +63,32 @@ impl Tiers {
                 self.was_used |= local_start > seen.log_start;
             }
         }
-        let is_segment = |name: &String| name.starts_with("topics/") && !name.ends_with("/head");
+        let is_segment = |name: &String| name.contains("/topics/") && !name.ends_with("/head");
         assert_eq!(bucket.replaced().into_iter().find(is_segment), None, "a segment was written twice");
+    }
+}
+
+/// The prefix of a partition's objects, and its head.
+pub fn head_of(objects: &BTreeMap<String, Bytes>, id: TopicPartition) -> (String, PartitionHead) {
+    let root = objects.keys().find_map(|name| name.strip_prefix("clusters/")).unwrap_or_default();
+    let prefix = format!("{root}/topics/{}/{}", kafka_uuid::encode(id.topic), id.partition);
+    let head = objects.get(&format!("{prefix}/head"));
+    (prefix, head.map(|bytes| PartitionHead::decode(bytes).expect("a valid head")).unwrap_or_default())
+}
+
+/// Holds after unclean elections too.
+pub fn check_history(head: &PartitionHead, replicas: &[(Machine, Arc<Replica>)]) {
+    for (_, leader) in replicas.iter().filter(|(_, replica)| replica.check_leader(head.leader_epoch).is_ok())
+    {
+        for segment in head.within(leader.published_offsets().log_start..Offset::MAX) {
+            let epoch =
+                segment.name().split('-').nth(1).and_then(|epoch| epoch.parse().ok()).expect("an epoch");
+            let is_own = leader.epoch_end(epoch).is_some_and(|(_, end)| segment.end <= end);
+            assert!(
+                is_own,
+                "{}: the head contains records that its leader lacks: {segment:?}",
+                leader.name()
+            );
+        }
     }
 }

@@ -1,9 +1,11 @@
-//! Checks of stored data, and the acceptance of lost records. Only Drave has them.
+//! Checks of stored data, the acceptance of lost records, and backups. Only Drave has them.
 
 use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
+use bytes::Bytes;
 use common::types::ErrorCode;
 use kafka_protocol::messages::DescribeClusterRequest;
+use transport::wire::backup::{BackupReport, BackupRequest};
 use transport::wire::integrity::{CheckReport, IntegrityRequest, IntegrityResponse, UnrepairedDamage};
 use transport::wire::tagged;
 
@@ -41,12 +43,26 @@ impl ClusterClient {
         node: i32,
         request: &IntegrityRequest,
     ) -> Result<IntegrityResponse, ClientError> {
+        IntegrityResponse::decode(&self.exchange_field(node, tagged::INTEGRITY, request.encode()).await?)
+            .ok_or_else(|| malformed(node))
+    }
+
+    pub async fn backup_report(
+        &mut self,
+        node: i32,
+        request: &BackupRequest,
+    ) -> Result<BackupReport, ClientError> {
+        let field = serde_json::to_vec(request).unwrap_or_default().into();
+        serde_json::from_slice(&self.exchange_field(node, tagged::BACKUP, field).await?)
+            .map_err(|_| malformed(node))
+    }
+
+    async fn exchange_field(&mut self, node: i32, tag: i32, field: Bytes) -> Result<Bytes, ClientError> {
         let unsupported = || ClientError::Unsupported {
             address: format!("node {node}"),
             api: "this command, which needs Drave 0.4.0 or later".into(),
         };
-        let request =
-            DescribeClusterRequest::default().with_unknown_tagged_field(tagged::INTEGRITY, request.encode());
+        let request = DescribeClusterRequest::default().with_unknown_tagged_field(tag, field);
         let response = match self.call(Destination::Broker(node), i16::MAX, &request).await {
             Err(ClientError::Unsupported { .. }) => return Err(unsupported()),
             response => response?,
@@ -58,8 +74,7 @@ impl ClusterClient {
             _ => format!("node {node}"),
         };
         ClientError::check(&subject, response.error_code, response.error_message.as_deref())?;
-        let field = response.unknown_tagged_fields.get(&tagged::INTEGRITY).ok_or_else(unsupported)?;
-        IntegrityResponse::decode(field).ok_or_else(|| malformed(node))
+        response.unknown_tagged_fields.get(&tag).cloned().ok_or_else(unsupported)
     }
 }
 

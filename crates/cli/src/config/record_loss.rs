@@ -115,7 +115,7 @@ impl SettingChanges<'_> {
             find(TAKES_DEAD_LETTERS).is_some_and(|config| config.value.as_deref() == Some("true"));
         let keeps_pending = !after.target.is_empty() || !after.queue_groups.is_empty();
         // These topics never inherit compaction, and brokers reject it as their own setting.
-        after.is_compacted &= !(takes_dead_letters || keeps_pending || after.is_tiered);
+        after.is_compacted &= !(takes_dead_letters || keeps_pending);
         after.stricter_than(&before)
     }
 

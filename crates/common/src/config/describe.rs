@@ -163,6 +163,11 @@ fn table_default(key: &Key) -> Option<ConfigSynonym> {
     Some(ConfigSynonym { name: key.name.into(), value, source: ConfigSource::Default })
 }
 
+/// Whether the value of a broker setting is a password, or may be one.
+pub fn is_sensitive(name: &str) -> bool {
+    keys::find(Scope::Broker, name).is_none_or(|key| key.kind == ValueType::Password)
+}
+
 /// Unknown settings, with their values hidden, as they may be secret.
 fn unknown(layers: &Layers) -> impl Iterator<Item = ConfigEntry> {
     let mut sources = BTreeMap::new();

@@ -40,7 +40,7 @@ pub use broker::{BrokerConfig, HostEnvironment, METADATA_DIR, ReplicationFactor,
 pub use check::{InvalidSetting, Value, check, expected};
 pub use client::ClientConfig;
 pub use contradictions::check_dynamic_values;
-pub use describe::{ConfigEntry, ConfigSource, ConfigSynonym};
+pub use describe::{ConfigEntry, ConfigSource, ConfigSynonym, is_sensitive};
 pub use filter_mistakes::{FilterMistake, SHARE_FILTER};
 pub use http_address::HttpAddress;
 pub use key::{Key, Scope, UpdateMode, Validator, ValueType};
@@ -61,7 +61,7 @@ pub use settings::{
 pub use share_filter::ShareFilter;
 pub use topic::{
     CLEANUP_POLICY, CleanupPolicy, CompressionType, MessageTimestampType, REMOTE_STORAGE, SCHEDULE_TARGET,
-    ThrottledReplicas, is_queue, is_tiered, may_have_remote_segments, schedule_target,
+    ThrottledReplicas, is_queue, is_tiered, is_uploaded, may_have_remote_segments, schedule_target,
 };
 pub use validate::{ListChange, change_list, validate, validate_all, validate_dynamic};
 

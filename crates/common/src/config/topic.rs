@@ -28,6 +28,11 @@ pub fn is_tiered(own: &Overrides) -> bool {
     is_true(own, REMOTE_STORAGE)
 }
 
+/// Like [`is_tiered`], but false while uploads are suspended.
+pub fn is_uploaded(own: &Overrides) -> bool {
+    is_tiered(own) && !is_true(own, "remote.log.copy.disable")
+}
+
 /// Like [`is_tiered`], but also true after tiering was disabled.
 pub fn may_have_remote_segments(own: &Overrides) -> bool {
     is_tiered(own) || is_true(own, "remote.log.delete.on.disable")
@@ -44,7 +49,7 @@ pub(super) fn inherited_cleanup(own: &Overrides, default: Value) -> Value {
     match default {
         _ if is_queue(own) || schedule_target(own).is_some() => Value::List(vec!["delete".into()]),
         // Adding `delete` would expire records that the default has kept so far.
-        Value::List(policies) if takes_dead_letters || is_tiered(own) => {
+        Value::List(policies) if takes_dead_letters => {
             Value::List(policies.into_iter().filter(|policy| policy != "compact").collect())
         }
         default => default,

@@ -1,4 +1,4 @@
-//! The interface to an object store. Names are relative to the cluster's prefix.
+//! The interface to an object store. Names are relative to its URL.
 //!
 //! Each call makes one attempt, without a timeout. A write that failed or was cancelled may still take effect, at any
 //! later time.
@@ -52,6 +52,8 @@ pub trait Bucket: Send + Sync {
     async fn begin_upload(&self, name: &str) -> BucketResult<Box<dyn MultipartUpload>>;
     /// The names that begin with `prefix` and a slash, in any order.
     async fn list(&self, prefix: &str) -> BucketResult<Vec<String>>;
+    /// Copies an object that never changes to a new name, within the store.
+    async fn copy(&self, from: &str, to: &str) -> BucketResult<()>;
     async fn delete(&self, name: &str) -> BucketResult<()>;
 }
 

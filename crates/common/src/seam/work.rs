@@ -64,6 +64,10 @@ pub fn background<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
     blocking(move || with_low_priority(work))
 }
 
+/// Bytes after which background work offers its processor to other threads. The kernel would let it run for
+/// milliseconds first, while a request waits.
+pub const YIELD_BYTES: usize = 128 << 10;
+
 /// Runs `work` on a new thread, because only root can raise the priority of this one again.
 fn with_low_priority<T: Send>(work: impl FnOnce() -> T + Send) -> T {
     /// The weight of the thread is a tenth of the normal one.

@@ -175,6 +175,12 @@ impl Bucket for MemoryBucket {
         Ok(names)
     }
 
+    async fn copy(&self, from: &str, to: &str) -> BucketResult<()> {
+        let found = self.0.lock().objects.get(from).cloned();
+        let (bytes, _) = found.ok_or_else(|| BucketError::NotFound(from.into()))?;
+        self.put(to, bytes, PutCondition::Always).await
+    }
+
     async fn delete(&self, name: &str) -> BucketResult<()> {
         let fault = self.request().await?;
         self.0.lock().objects.remove(name);

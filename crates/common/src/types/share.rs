@@ -77,6 +77,22 @@ pub enum StoredDeliveryState {
     Archived,
 }
 
+impl ShareState {
+    /// Forgets the records from `end` on.
+    pub fn truncate(&mut self, end: Offset) {
+        self.start_offset = self.start_offset.map(|start| start.min(end));
+        self.batches.retain(|batch| batch.first < end);
+        let mut finished = 0;
+        for batch in &mut self.batches {
+            batch.last = batch.last.min(end - 1);
+            if matches!(batch.state, StoredDeliveryState::Acknowledged | StoredDeliveryState::Archived) {
+                finished += batch.last - batch.first + 1;
+            }
+        }
+        self.delivery_complete_count = i32::try_from(finished).unwrap_or(i32::MAX);
+    }
+}
+
 impl StoredDeliveryState {
     /// The value in Kafka's records.
     pub fn code(self) -> i8 {

@@ -1,5 +1,6 @@
 //! The interface of the group coordinator for request handlers.
 
+use super::backup::SavedOffset;
 use super::command::*;
 use super::config::GroupConfig;
 use super::hash;
@@ -205,5 +206,12 @@ impl GroupCoordinator {
     /// Schedules the deletion of the offsets of deleted topics.
     pub fn topics_deleted(&self, deleted: TopicsDeleted) {
         self.shards.notify_all(move |machine, _| machine.topics_deleted(deleted));
+    }
+
+    /// The committed offsets in one partition of `__consumer_offsets`, by group.
+    pub async fn saved_offsets(&self, partition: i32) -> Result<Vec<(String, Vec<SavedOffset>)>, ErrorCode> {
+        self.shards
+            .execute(partition, |machine, ticket, _| StepOutput::reply(ticket, machine.saved_offsets()))
+            .await
     }
 }

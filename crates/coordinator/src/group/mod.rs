@@ -5,6 +5,7 @@
 
 mod admin;
 mod any;
+pub mod backup;
 mod classic;
 mod cleanup;
 pub mod command;

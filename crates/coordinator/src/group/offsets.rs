@@ -96,7 +96,6 @@ impl GroupOffsets {
     }
 
     /// The committed offsets of `group`, without their sequence numbers.
-    #[cfg(test)]
     pub fn commits(&self, group: &str) -> Vec<(String, i32, OffsetCommit)> {
         let each = |(topic, partitions): (&String, &BTreeMap<i32, SequencedCommit>)| {
             let commit = |(at, found): (&i32, &SequencedCommit)| (topic.clone(), *at, found.commit.clone());

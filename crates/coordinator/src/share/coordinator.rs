@@ -135,6 +135,14 @@ impl ShareCoordinator {
         self.query(partition, ShareStateMachine::keys).await
     }
 
+    /// All states in one partition of `__share_group_state`, for a backup.
+    pub async fn states(
+        &self,
+        partition: i32,
+    ) -> Result<Vec<(SharePartitionKey, LoadedShareState)>, ErrorCode> {
+        self.query(partition, ShareStateMachine::states).await
+    }
+
     /// The lowest offset of a log partition that any key still needs. A task deletes the records below it.
     pub async fn needed_from(&self, partition: i32) -> Result<Offset, ErrorCode> {
         self.query(partition, ShareStateMachine::needed_from).await

@@ -195,6 +195,14 @@ impl ShareStateMachine {
         Some(QueueProgress { finished: end, epoch: state.log_epoch(history.as_ref()), retained })
     }
 
+    pub fn states(&self) -> Vec<(SharePartitionKey, LoadedShareState)> {
+        let state = |key: &SharePartitionKey| {
+            let ShareStateSnapshot { state, history, .. } = self.partitions.get(key)?.snapshot.clone();
+            Some((key.clone(), LoadedShareState { state, history }))
+        };
+        self.snapshots.values().filter_map(state).collect()
+    }
+
     pub fn keys(&self) -> Vec<SharePartitionKey> {
         self.partitions.keys().cloned().collect()
     }

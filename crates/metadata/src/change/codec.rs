@@ -97,6 +97,8 @@ kinds! {
     23, 1, DeletionBegun;
     24, 1, TopicRestored;
     25, 1, CommitMissed;
+    26, 1, StoreTokenSet;
+    27, 1, TopicOriginSet;
 }
 
 /// Kind and version of a partition for which `is_at_rest` holds. The six lists at the end of version 4 are omitted.

@@ -8,6 +8,7 @@ mod access;
 mod broker;
 mod codec;
 mod config;
+mod object_store;
 mod partition;
 mod quota;
 mod token;
@@ -19,6 +20,7 @@ pub use access::{
 pub use broker::{BrokerEndpoint, BrokerRegistration, SupportedFeature};
 pub use codec::DecodeError;
 pub use config::{ConfigResource, ResourceKind};
+pub use object_store::{StoreToken, TopicOrigin};
 pub use partition::{BackupRecovery, LogEnd, LogEndReport, PartitionImage, ReplicaPlacement};
 pub use quota::{ClientQuota, ClientQuotaRemoved};
 pub use token::{DelegationToken, DelegationTokenRemoved};
@@ -74,6 +76,9 @@ pub enum Change {
     TopicRestored(TopicRestored),
     /// A transaction has committed, but a topic was deleted before it had all markers. Its restore writes them.
     CommitMissed(CommitMissed),
+    StoreTokenSet(StoreToken),
+    /// The topic that this entry creates is restored from a backup.
+    TopicOriginSet(TopicOrigin),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -188,7 +188,8 @@ fn check_configs(topic: &NewTopic, image: &MetadataImage, inputs: &Inputs<'_>) -
     if let Some((key, _)) = topic.configs.iter().find(|(_, value)| value.is_none()) {
         return Err(refuse(format!("Topic config '{key}' has no value.")));
     }
-    let configs = topic.overrides();
+    let mut configs = topic.overrides();
+    tiering::add_default(&topic.name, image, &inputs.policy.config, &mut configs);
     internal_topics::check_configs(&topic.name, &Overrides::new(), &configs)?;
     setting_levels::check(image, &Overrides::new(), &configs)?;
     check_lengths(&configs)?;

@@ -24,6 +24,7 @@ mod leadership;
 mod missed_commits;
 mod missing_logs;
 mod names;
+mod object_store;
 mod placement;
 mod producer_ids;
 #[cfg(test)]
@@ -63,7 +64,8 @@ pub use failed_logs::{FailedLog, LogsFailed};
 pub use internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 pub use missed_commits::RecordMissedCommit;
 pub use missing_logs::{LogsMissing, MissingLog};
-pub use names::{is_reserved, topic_name_error};
+pub use names::{is_internal, is_reserved, topic_name_error};
+pub use object_store::{CreateFromBackup, RenewStoreToken};
 pub use producer_ids::{AllocateProducerIds, ProducerIds};
 pub use reassignments::{AlterReassignments, Reassignment};
 pub use releases::{ConfirmReleases, Released};

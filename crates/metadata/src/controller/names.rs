@@ -25,7 +25,7 @@ pub fn is_reserved(name: &str, image: &MetadataImage) -> bool {
 }
 
 /// Whether internal topics have names like this one.
-pub(super) fn is_internal(name: &str) -> bool {
+pub fn is_internal(name: &str) -> bool {
     name.starts_with("__")
 }
 

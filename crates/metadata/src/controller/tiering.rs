@@ -7,6 +7,18 @@ use crate::image::{ConfigResource, MetadataImage};
 use common::config::{BrokerConfig, Overrides, REMOTE_STORAGE, TieringConfig, TopicConfig, is_tiered};
 use common::types::ErrorCode;
 
+/// Applies `drave.remote.storage.new.topics.enable` to a new topic.
+pub(super) fn add_default(
+    topic: &str,
+    image: &MetadataImage,
+    config: &BrokerConfig,
+    requested: &mut Overrides,
+) {
+    if config.remote_storage.tiers_new_topics && check_enabling(topic, image, config).is_ok() {
+        requested.entry(REMOTE_STORAGE.into()).or_insert_with(|| "true".into());
+    }
+}
+
 pub(super) fn check(
     topic: &str,
     image: &MetadataImage,
@@ -19,12 +31,7 @@ pub(super) fn check(
     }
     let defaults = image.configs.of(&ConfigResource::all_brokers());
     let dynamic = defaults.and_then(|defaults| config.with_dynamic(defaults, &Overrides::new()).ok());
-    let mut own = requested.clone();
-    if !is_tiered(present) {
-        // A tiered topic does not inherit compaction, which must not end unnoticed.
-        own.remove(REMOTE_STORAGE);
-    }
-    let settings = TopicConfig::resolve(dynamic.as_ref().unwrap_or(config), &own);
+    let settings = TopicConfig::resolve(dynamic.as_ref().unwrap_or(config), requested);
     let checked = match (is_tiered(present), is_tiered(requested)) {
         (false, _) => check_enabling(topic, image, config).and_then(|()| check_combination(&settings)),
         (_, false) => check_disabling(topic, image, &settings.tiering),
@@ -61,12 +68,9 @@ fn check_disabling(topic: &str, image: &MetadataImage, tiering: &TieringConfig) 
 }
 
 fn check_combination(topic: &TopicConfig) -> Result<(), String> {
-    if topic.cleanup.compact {
-        return Err("Compacted topics cannot use tiered storage: it requires cleanup.policy=delete.".into());
-    }
-    if topic.schedule_target.is_some() {
+    if topic.cleanup.compact && topic.tiering.is_copy_disabled {
         return Err(
-            "A topic with drave.schedule.target cannot use tiered storage, but its target can.".into()
+            "remote.log.copy.disable=true would stop compaction, which runs in the object store.".into()
         );
     }
     for (key, local, total) in [
@@ -76,7 +80,7 @@ fn check_combination(topic: &TopicConfig) -> Result<(), String> {
         if local == TieringConfig::LIKE_TOTAL || local == total {
             continue;
         }
-        if total >= 0 && !(0..total).contains(&local) {
+        if topic.cleanup.delete && total >= 0 && !(0..total).contains(&local) {
             return Err(format!("local.{key} is {local}, which retains more than {key}, which is {total}."));
         }
         if topic.tiering.is_copy_disabled {

@@ -3,7 +3,7 @@
 use super::*;
 use crate::change::{
     AclBinding, AclPattern, AclPatternType, AclPermission, AclResourceType, AclRule, DelegationToken, LogEnd,
-    Operation, ScramUser, ScramUserRemoved,
+    Operation, ScramUser, ScramUserRemoved, TopicOrigin,
 };
 use crate::image::{BrokerEndpoint, ConfigResource, ResourceKind, SupportedFeature};
 use crate::principals::ConfigRequester;
@@ -254,6 +254,18 @@ fn the_report_of_lost_tails_keeps_its_bytes() {
     let partitions = vec![TopicPartition { topic: TOPIC, partition: 3 }];
     let report = ReportLostTails { broker: BrokerId(1), broker_epoch: BrokerEpoch(2), partitions };
     pin("report_lost_tails", report, ());
+}
+
+#[test]
+fn commands_for_the_object_store_keep_their_bytes() {
+    pin("renew_store_token", RenewStoreToken { broker: BrokerId(1), stored: Some(TOPIC) }, None);
+    let origin = TopicOrigin { topic: TOPIC, source: DIRECTORY, offsets: vec![1..2, 3..4], backup_time: 7 };
+    let (topic, leader_epoch) = (NewTopic::default(), LeaderEpoch(5));
+    pin(
+        "create_from_backup",
+        CreateFromBackup { topic, requester: None, origin, leader_epoch, validate_only: true },
+        Ok(()),
+    );
 }
 
 #[test]

@@ -82,6 +82,8 @@ impl MetadataImage {
             Change::DraveVersion(raised) => self.set_feature(DRAVE_VERSION, raised.level),
             Change::DeletionBegun(begun) => return self.begin_deletion(begun),
             Change::TopicRestored(restored) => return self.restore(restored),
+            Change::StoreTokenSet(token) => self.store_tokens.insert_mut(token.broker, token.clone()),
+            Change::TopicOriginSet(origin) => return self.topics.set_origin(origin),
             Change::CommitMissed(missed) => {
                 return self.topics.add_missed_commit(missed.topic, missed.producer_id);
             }

@@ -28,10 +28,10 @@ pub use super::change::{
     SupportedFeature,
 };
 
-use super::change::DRAVE_VERSION;
+use super::change::{DRAVE_VERSION, StoreToken};
 use common::config::Overrides;
 use common::quota::QuotaRules;
-use common::types::{BrokerId, TopicPartition};
+use common::types::{BrokerId, TopicPartition, Uuid};
 use rpds::RedBlackTreeMapSync;
 use std::sync::Arc;
 
@@ -58,6 +58,7 @@ pub struct MetadataImage {
     /// Shared, so that an unchanged table is recognised at once.
     pub quotas: Arc<QuotaRules>,
     pub tokens: TokensImage,
+    pub store_tokens: RedBlackTreeMapSync<BrokerId, StoreToken>,
 }
 
 impl MetadataImage {
@@ -70,6 +71,11 @@ impl MetadataImage {
     /// The finalised level of a feature, or 0.
     pub fn feature_level(&self, name: &str) -> i16 {
         self.features.get(name).copied().unwrap_or_default()
+    }
+
+    /// The name of the cluster's directory in the object store. `None` until a broker with a store has started.
+    pub fn store_id(&self) -> Option<Uuid> {
+        self.store_tokens.values().next().map(|token| token.store_id)
     }
 
     /// The partitions of the topics whose own settings are `wanted`.

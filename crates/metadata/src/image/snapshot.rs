@@ -94,7 +94,8 @@ impl MetadataImage {
         let controller = self.controller.map(|node| Change::ControllerElected(ControllerElected { node }));
         let ids = Change::ProducerIdsAllocated(ProducerIdsAllocated { next: self.next_producer_id });
         let features = self.features.iter().map(|(name, level)| Change::feature_level(name, *level));
-        cluster.into_iter().chain(controller).chain([ids]).chain(features)
+        let tokens = self.store_tokens.values().cloned().map(Change::StoreTokenSet);
+        cluster.into_iter().chain(controller).chain([ids]).chain(features).chain(tokens)
     }
 
     fn restorable_changes(&self) -> impl Iterator<Item = Change> + '_ {
@@ -145,7 +146,8 @@ fn changes_of(topic: &TopicImage) -> impl Iterator<Item = Change> + '_ {
             .chain(missed_commits(topic))
             .chain([Change::TopicRestored(restored)])
     });
-    std::iter::once(created).chain(partitions).chain(restored.into_iter().flatten())
+    let origin = topic.origin.as_deref().cloned().map(Change::TopicOriginSet);
+    std::iter::once(created).chain(partitions).chain(origin).chain(restored.into_iter().flatten())
 }
 
 fn missed_commits(topic: &TopicImage) -> impl Iterator<Item = Change> + '_ {

@@ -6,7 +6,7 @@
 //!      └────────── TopicRestored ─────┘
 //! ```
 
-use crate::change::PartitionImage;
+use crate::change::{PartitionImage, TopicOrigin};
 use common::types::{BrokerId, LeaderEpoch, TopicPartition, Uuid, coordinator_partition};
 use rpds::{RedBlackTreeMapSync, VectorSync};
 use std::cmp::Ordering;
@@ -35,6 +35,8 @@ pub struct TopicImage {
     restored_in: Arc<[LeaderEpoch]>,
     /// The producers whose transactions committed during the last deletion, and may lack their markers.
     pub missed_commits: Arc<Vec<i64>>,
+    /// `None` unless the topic was restored from a backup.
+    pub origin: Option<Arc<TopicOrigin>>,
 }
 
 /// A deleted topic as it was.
@@ -54,6 +56,7 @@ impl TopicImage {
             partitions: VectorSync::new_sync(),
             restored_in: Arc::default(),
             missed_commits: Arc::default(),
+            origin: None,
         }
     }
 
@@ -193,6 +196,13 @@ impl TopicsImage {
         }
         self.by_id.insert_mut(id, Arc::new(TopicImage::new(id, name.to_owned())));
         self.by_name.insert_mut(name.to_owned(), id);
+        true
+    }
+
+    /// False if the topic is unknown.
+    pub(super) fn set_origin(&mut self, origin: &TopicOrigin) -> bool {
+        let Some(topic) = self.by_id.get_mut(&origin.topic).map(Arc::make_mut) else { return false };
+        topic.origin = Some(Arc::new(origin.clone()));
         true
     }
 

@@ -26,9 +26,6 @@ use tokio::time::{sleep, timeout};
 const MAX_THROTTLE_WAIT: Duration = Duration::from_secs(1);
 /// The shortest pause when no log needs compaction.
 const MIN_BACKOFF: Duration = Duration::from_millis(1);
-/// Bytes after which a round offers its processor to other threads. The kernel would let it run for milliseconds first,
-/// while a request waits.
-const YIELD_BYTES: u64 = 128 << 10;
 
 /// The task that starts the rounds.
 pub struct LogCleaner {
@@ -188,7 +185,7 @@ impl Round {
         let mut since_yield = 0;
         let compacted = segments.compact(&rules, &mut map, &mut |bytes| {
             since_yield += bytes;
-            if since_yield >= YIELD_BYTES {
+            if since_yield >= seam::YIELD_BYTES as u64 {
                 since_yield = 0;
                 std::thread::yield_now();
             }

@@ -406,10 +406,21 @@ impl Reconciler {
             }
             self.with_free_descriptors(|| write_topic_id(disk, &path, wanted.topic.id))?;
         }
+        let restored =
+            wanted.topic.origin.as_ref().and_then(|origin| origin.offsets_of(wanted.partition.index));
+        let committed = restored.map_or(Ok(0), |offsets| log.skip_restored(offsets, now))?;
         let topic = self.parts.table.traffic().of(&wanted.topic.name);
         let dir = wanted.dir.clone();
         let marker = DirtyMarker::new(wanted.id(), self.parts.table.dirty().clone());
-        Ok(Replica::new(marker, topic, self.parts.me, dir, log, settings, marked.high_watermark))
+        Ok(Replica::new(
+            marker,
+            topic,
+            self.parts.me,
+            dir,
+            log,
+            settings,
+            marked.high_watermark.max(committed),
+        ))
     }
 
     /// Whether the directory has the id of the topic. A directory with the id of another topic is an error.

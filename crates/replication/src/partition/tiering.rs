@@ -1,7 +1,7 @@
 //! The task of one tiered replica. The package `tiered` states the safety rules.
 //!
 //! ```text
-//!   leader     claim the head ─► adopt the log start ─► upload sealed segments ─► verify ─► delete unused objects
+//!   leader     claim the head ─► adopt the log start ─► upload ─► verify ─► delete unused objects ─► compact
 //!   follower   read the head ─► skip the records that the leader no longer has ─► verify
 //! ```
 //! Only the segments that local retention is about to remove are verified. An idle partition sends no requests.
@@ -11,17 +11,21 @@ use super::replica::{FetchedAt, Replica, ReplicaTier, Truncation};
 use super::table::PartitionTable;
 use super::truncation::truncate;
 use common::seam::{self, Clock};
-use common::types::{LeaderEpoch, Offset};
+use common::types::{LeaderEpoch, Mono, Offset};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::log::LogView;
-use tiered::{HeadWriter, PartitionHead, RemoteSegment, RemoteStore, TierError, UnusedObjects};
+use tiered::{
+    HeadWriter, PartitionHead, RemoteCompaction, RemoteSegment, RemoteStore, TierError, UnusedObjects,
+};
 use tokio::time::{sleep, timeout};
 
 const MIN_BACKOFF: Duration = Duration::from_millis(250);
 /// The part of a backoff that new work does not end: a fetcher repeats its request to skip records all the time.
 const MAX_FORCED_BACKOFF: Duration = Duration::from_secs(1);
+/// The number of task intervals after a failed compaction, whose retry downloads the dirty segments again.
+const COMPACTION_BACKOFF: u32 = 4;
 
 pub struct TieringTask {
     replica: Arc<Replica>,
@@ -30,6 +34,8 @@ pub struct TieringTask {
     clock: Clock,
     writer: Option<HeadWriter>,
     unused: UnusedObjects,
+    compaction: Option<RemoteCompaction>,
+    next_compaction: Mono,
 }
 
 impl TieringTask {
@@ -40,7 +46,16 @@ impl TieringTask {
         clock: Clock,
     ) -> TieringTask {
         let tier = replica.attach_store(store);
-        TieringTask { replica, tier, table, clock, writer: None, unused: UnusedObjects::default() }
+        TieringTask {
+            replica,
+            tier,
+            table,
+            clock,
+            writer: None,
+            unused: UnusedObjects::default(),
+            compaction: None,
+            next_compaction: Mono::MIN,
+        }
     }
 
     /// Makes the replica's task act on a new role at once.
@@ -74,6 +89,7 @@ impl TieringTask {
         let offsets = self.replica.published_offsets();
         let epoch = offsets.leader_epoch;
         let writer = self.writer.take().filter(|writer| writer.head().leader_epoch == epoch);
+        self.compaction.take_if(|_| writer.is_none() || !offsets.leads);
         if offsets.leads {
             self.lead(writer, epoch).await
         } else if self.replica.is_tiered() {
@@ -107,9 +123,9 @@ impl TieringTask {
         }
         writer = self.verify_or_replace(writer).await?;
         for segment in local.sealed_segments() {
-            let start = writer.head().end();
             let is_stable = segment.end <= self.replica.published_offsets().last_stable;
-            if start < segment.end && is_stable && self.replica.uploads() {
+            if writer.head().end() < segment.end && is_stable && self.replica.uploads() {
+                let start = writer.head().upload_start(&segment, true);
                 writer = self.upload(writer, start..segment.end).await?;
                 writer = self.verify_or_replace(writer).await?;
                 // The backlog of an outage can take hours, and more segments have been sealed by then.
@@ -117,23 +133,94 @@ impl TieringTask {
                 self.tier.has_work.notify_one();
             }
         }
-        self.writer.insert(writer).sweep(&mut self.unused).await
+        writer = self.upload_for_backup(writer, &local).await?;
+        let swept = writer.sweep(&mut self.unused).await;
+        self.writer = self.compact(writer).await;
+        swept
     }
 
-    async fn upload(&self, writer: HeadWriter, offsets: Range<Offset>) -> Result<HeadWriter, TierError> {
+    /// Uploads the stable part of the segment that is still active, or contains an open transaction.
+    async fn upload_for_backup(
+        &mut self,
+        writer: HeadWriter,
+        local: &LogView,
+    ) -> Result<HeadWriter, TierError> {
+        let (uploaded, wanted) = (writer.head().end(), *self.tier.backup_end.lock());
+        let sealed = local.sealed_segments().into_iter().find(|segment| segment.end > uploaded);
+        let mut stable = sealed.unwrap_or(local.active_base_offset()..local.log_end_offset);
+        stable.end = stable.end.min(self.replica.published_offsets().last_stable);
+        if uploaded >= wanted.min(stable.end) || !self.replica.uploads() {
+            return Ok(writer);
+        }
+        let start = writer.head().upload_start(&stable, false);
+        self.upload(writer, start..stable.end).await
+    }
+
+    async fn upload(&mut self, writer: HeadWriter, offsets: Range<Offset>) -> Result<HeadWriter, TierError> {
+        self.compaction.take_if(|round| offsets.start < round.end());
         let epoch = writer.head().leader_epoch;
-        let guard = || self.led_log(epoch).and_then(|_| self.tier.log.store.check_writable());
-        let added = self.tier.log.upload(self.replica.reader(), offsets, epoch, &guard).await?;
+        let added = self
+            .tier
+            .log
+            .upload(self.replica.reader(), offsets, writer.head(), &|| self.may_write(epoch))
+            .await?;
         writer.update(Some(added), &*self.led_log(epoch)?).await
     }
 
+    fn may_write(&self, epoch: LeaderEpoch) -> Result<(), TierError> {
+        self.led_log(epoch).and_then(|_| self.tier.log.store.check_writable())
+    }
+
+    /// Takes one step of a compaction. A failure costs the writer, but does not delay uploads.
+    async fn compact(&mut self, writer: HeadWriter) -> Option<HeadWriter> {
+        if self.clock.mono() < self.next_compaction {
+            return Some(writer);
+        }
+        let (outcome, log) = (self.try_compact(writer).await, &self.tier.log);
+        if self.compaction.is_none() {
+            log.compaction_failure.record(&outcome.as_ref().map(drop).map_err(Clone::clone));
+        }
+        if outcome.is_err() {
+            let backoff = log.store.settings.task_interval.saturating_mul(COMPACTION_BACKOFF);
+            self.next_compaction = self.clock.mono().plus(backoff);
+        }
+        outcome.ok()
+    }
+
+    async fn try_compact(&mut self, mut writer: HeadWriter) -> Result<HeadWriter, TierError> {
+        let (mut round, cleaner) = (self.compaction.take(), self.table.cleaner_config().borrow().clone());
+        let Some(policy) = &self.replica.remote_compaction().filter(|_| cleaner.enabled) else {
+            return Ok(writer);
+        };
+        let (head, now) = (writer.head().clone(), self.clock.now());
+        let (epoch, sealed_end) = (head.leader_epoch, self.replica.reader().view().active_base_offset());
+        let due_below = |limit: Offset| policy.due(&head, limit.min(sealed_end), now.wall);
+        if round.is_none() && due_below(Offset::MAX).is_some() {
+            let rules = self.replica.compaction_rules(now);
+            round =
+                RemoteCompaction::begin(&self.tier.log, &head, due_below, rules, cleaner.map_bytes()).await?;
+        }
+        let Some(mut round) = round else { return Ok(writer) };
+        self.tier.has_work.notify_one();
+        if let Some(segment) = round.step(writer.head(), policy, &|| self.may_write(epoch)).await? {
+            let compacted_end = segment.end.min(round.end());
+            writer = writer.update_compacted(Some(segment), compacted_end, &*self.led_log(epoch)?).await?;
+        }
+        if round.is_done() {
+            tracing::info!(partition = %self.replica.name(), end = round.end(), "compacted a remote log");
+        } else {
+            self.compaction = Some(round);
+        }
+        Ok(writer)
+    }
+
     /// Uploads a segment again if its object is lost while the records are still on disk.
-    async fn verify_or_replace(&self, mut writer: HeadWriter) -> Result<HeadWriter, TierError> {
+    async fn verify_or_replace(&mut self, mut writer: HeadWriter) -> Result<HeadWriter, TierError> {
         let head = writer.head().clone();
         for (segment, end) in self.to_verify(&head, head.end()) {
             let offsets = segment.offsets().start.max(head.log_start)..segment.end;
             let can_upload = self.replica.uploads()
-                && offsets.start >= self.replica.local_log_start()
+                && offsets.start >= self.replica.local_log_start().max(head.compacted_end)
                 && offsets.end <= self.replica.published_offsets().last_stable;
             match self.verify(&segment, end, head.leader_epoch).await {
                 Err(error) if error.is_lost_object() && can_upload => {

@@ -42,10 +42,11 @@ impl Bucket for CloudBucket {
                 PutMode::Update(UpdateVersion { e_tag, version: generation })
             }
         };
-        match self.store.put_opts(&self.path(name), bytes.into(), mode.into()).await {
-            Err(Error::NotFound { .. }) => Err(BucketError::Failed("the bucket does not exist".into())),
-            written => written.map(drop).map_err(convert),
-        }
+        self.store
+            .put_opts(&self.path(name), bytes.into(), mode.into())
+            .await
+            .map(drop)
+            .map_err(convert_for_bucket)
     }
 
     async fn begin_upload(&self, name: &str) -> BucketResult<Box<dyn MultipartUpload>> {
@@ -59,9 +60,13 @@ impl Bucket for CloudBucket {
         self.store
             .list(Some(&self.path(prefix)))
             .map_ok(relative)
-            .map_err(convert)
+            .map_err(convert_for_bucket)
             .try_collect::<Vec<String>>()
             .await
+    }
+
+    async fn copy(&self, from: &str, to: &str) -> BucketResult<()> {
+        self.store.copy(&self.path(from), &self.path(to)).await.map_err(convert)
     }
 
     async fn delete(&self, name: &str) -> BucketResult<()> {
@@ -81,6 +86,14 @@ impl MultipartUpload for CloudUpload {
 
     async fn abort(&mut self) -> BucketResult<()> {
         self.0.abort().await.map_err(convert)
+    }
+}
+
+/// For requests that need no existing object.
+fn convert_for_bucket(error: Error) -> BucketError {
+    match error {
+        Error::NotFound { .. } => BucketError::Failed("the bucket does not exist".into()),
+        error => convert(error),
     }
 }
 

@@ -99,9 +99,20 @@ impl Bucket for DirectoryBucket {
         self.run(prefix, move |path| list(path, &owned)).await
     }
 
+    async fn copy(&self, from: &str, to: &str) -> BucketResult<()> {
+        let mut upload = self.create(to).await?;
+        let temporary = self.root.join(&upload.temporary);
+        let copy =
+            move |path: &Path| fs::copy(path, &temporary).and_then(|_| File::open(temporary)?.sync_data());
+        match self.run(from, copy).await {
+            Ok(()) => upload.complete().await,
+            failed => failed.and(upload.abort().await),
+        }
+    }
+
     async fn delete(&self, name: &str) -> BucketResult<()> {
-        // Top-level directories remain, because other brokers are about to use them.
-        let depth = name.matches('/').count().saturating_sub(1);
+        // A cluster's top-level directories remain, because other brokers are about to use them.
+        let depth = name.matches('/').count().saturating_sub(2);
         self.run(name, move |path| {
             fs::remove_file(path)?;
             // Fails at the first directory that is not empty.

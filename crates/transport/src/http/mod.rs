@@ -10,6 +10,7 @@ use bytes::Bytes;
 use common::config::Secret;
 use common::config::security::StoreSettings;
 use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Body;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue, LOCATION, USER_AGENT};
 use hyper::http::{request, response};
 use hyper::{Method, Request, Response};
@@ -154,10 +155,10 @@ impl HttpClient {
     async fn exchange(&self, url: &Url, request: Request<Full<Bytes>>) -> Result<Response<Bytes>, HttpError> {
         let (connection, response) = self.pool.send(url, request).await?;
         let (head, body) = response.into_parts();
-        match Limited::new(body, self.limits.max_response_bytes).collect().await {
+        match read_body(Limited::new(body, self.limits.max_response_bytes)).await {
             Ok(body) => {
                 self.pool.keep(connection);
-                Ok(Response::from_parts(head, body.to_bytes()))
+                Ok(Response::from_parts(head, body))
             }
             Err(error) => Err(HttpError::Body { head: Box::new(head), why: error.to_string() }),
         }
@@ -166,6 +167,15 @@ impl HttpClient {
     async fn in_time<T>(&self, work: impl Future<Output = Result<T, HttpError>>) -> Result<T, HttpError> {
         timeout(self.limits.timeout, work).await.unwrap_or(Err(HttpError::Timeout(self.limits.timeout)))
     }
+}
+
+/// Copies each frame at once, so that the connection reuses its buffer, and a large body is in memory only once.
+async fn read_body<B: Body<Data = Bytes> + Unpin>(mut body: B) -> Result<Bytes, B::Error> {
+    let mut bytes = Vec::with_capacity(body.size_hint().lower() as usize);
+    while let Some(frame) = body.frame().await {
+        bytes.extend_from_slice(&frame?.into_data().unwrap_or_default());
+    }
+    Ok(bytes.into())
 }
 
 impl fmt::Display for HttpClient {

@@ -85,7 +85,8 @@ impl HttpPool {
             Some(tls) => tls.connect(&server.host, socket).await?,
             None => Stream::Plain(socket),
         };
-        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+        // Otherwise the connection copies each body, and keeps a buffer of that size.
+        let (sender, connection) = http1::Builder::new().writev(true).handshake(TokioIo::new(stream)).await?;
         let mut task = JoinSet::new();
         task.spawn(connection);
         Ok(PooledConnection { server, sender, _task: task })

@@ -1,5 +1,6 @@
 //! Frames, headers, and the codec that converts messages to bytes and back.
 
+pub mod backup;
 pub mod bare_heartbeat;
 mod bounded_body;
 pub mod client_info;

@@ -58,6 +58,10 @@ pub const NODE_ID: i32 = 10_002;
 pub const INTEGRITY: i32 = 10_003;
 /// A fifth field there: a query for the lists and charts of the console, and the broker's report, both in JSON.
 pub const ACTIVITY: i32 = 10_004;
+/// A sixth field there, with a message of [`super::backup`]. The response has only this field, or an error.
+pub const BACKUP: i32 = 10_005;
+/// Likewise, for a broker that needs another one to take part in a backup or a restore.
+pub const BACKUP_STEP: i32 = 10_006;
 
 /// A field of a topic in CreateTopics. With it, a request restores the deleted topic of this name. The value is its id,
 /// or empty if no other deleted topic has the name. Such a request asks for a validation only, so that Kafka and

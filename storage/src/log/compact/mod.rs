@@ -16,6 +16,7 @@
 mod filter;
 mod offset_map;
 mod output;
+mod remote;
 mod round;
 mod swap;
 mod times;
@@ -39,6 +40,7 @@ use super::writer::LogWriter;
 use super::{LogConfig, Offset, ReadError};
 
 pub use offset_map::OffsetMap;
+pub use remote::BatchCompactor;
 pub use swap::Compacted;
 
 /// A compaction round ended without a result. The log is unchanged.

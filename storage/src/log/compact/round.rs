@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::batch::Record;
+use crate::batch::{RawBatch, Record};
 use crate::log::Offset;
 use crate::log::append::marker_of;
 use crate::segment::Segment;
@@ -66,15 +66,8 @@ impl Compactable {
             let mut source = self.view.batches(nth, self.first_dirty)?;
             while let Some(batch) = source.next_batch()? {
                 proceed(pace, batch.bytes.len())?;
-                if batch.header.attributes.is_control() || aborted.contain(&batch.header) {
-                    continue;
-                }
-                let Some(records) = records_of(&batch)? else { continue };
-                for record in &records {
-                    let Record { offset, key, .. } = record?;
-                    if offset >= self.first_dirty && key.is_some_and(|key| !map.insert(key, offset)) {
-                        return Ok(offset);
-                    }
+                if let Some(end) = add_keys(map, &batch, self.first_dirty, aborted)? {
+                    return Ok(end);
                 }
             }
         }
@@ -105,6 +98,26 @@ impl Compactable {
         }
         output.finish()
     }
+}
+
+/// Returns the offset of the first key for which the map has no room.
+pub(super) fn add_keys(
+    map: &mut OffsetMap,
+    batch: &RawBatch,
+    first_dirty: Offset,
+    aborted: &AbortedTxns,
+) -> Result<Option<Offset>, CompactionError> {
+    if batch.header.attributes.is_control() || aborted.contain(&batch.header) {
+        return Ok(None);
+    }
+    let Some(records) = records_of(batch)? else { return Ok(None) };
+    for record in &records {
+        let Record { offset, key, .. } = record?;
+        if offset >= first_dirty && key.is_some_and(|key| !map.insert(key, offset)) {
+            return Ok(Some(offset));
+        }
+    }
+    Ok(None)
 }
 
 fn proceed(pace: Pace<'_>, bytes: usize) -> Result<(), CompactionError> {

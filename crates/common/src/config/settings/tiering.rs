@@ -8,8 +8,8 @@ use std::time::Duration;
 settings! {
     /// The object store of the cluster.
     pub struct RemoteStorageSettings {
-        /// The object store for tiered topics: s3://bucket/prefix, gs://bucket/prefix, az://container/prefix or
-        /// file:///directory. Must be the same on all nodes.
+        /// The object store for tiered topics and backups: s3://bucket/prefix, gs://bucket/prefix,
+        /// az://container/prefix or file:///directory. Must be the same on all nodes.
         url: Option<String> = text("drave.remote.storage.url"),
         /// Comma-separated name=value pairs for the object store client, such as endpoint, region, access_key_id and
         /// secret_access_key. They take precedence over environment variables.
@@ -22,6 +22,15 @@ settings! {
         delete_delay: Duration = long("drave.remote.storage.delete.delay.ms").default("3600000").at_least(0),
         /// How often each tiered partition checks for segments to upload or delete.
         task_interval: Duration = long("remote.log.manager.task.interval.ms").default("30000").at_least(1),
+        /// Whether new topics are created with remote.storage.enable=true unless they set it, so that backups include
+        /// their records.
+        tiers_new_topics: bool = flag("drave.remote.storage.new.topics.enable").default("false"),
+        /// How often the cluster is backed up to the object store. Each backup also uploads the active segments of
+        /// tiered topics, so this bounds the age of records that are only on disk. 0 disables periodic backups.
+        backup_interval: Duration = long("drave.backup.interval.ms").default("300000").at_least(0),
+        /// A random text of at least 32 characters with which backups encrypt SCRAM credentials and passwords. Without
+        /// it, backups omit them. Must be the same on all brokers.
+        backup_key: Option<Secret> = password("drave.backup.encryption.key"),
     }
 }
 

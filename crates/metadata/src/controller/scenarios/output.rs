@@ -145,6 +145,8 @@ pub(super) fn change(change: &Change, before: &MetadataImage, after: &MetadataIm
         }
         Change::DelegationTokenRemoved(gone) => format!("token {} removed", gone.id),
         Change::DeletionBegun(begun) => format!("topic {} deleted for now", topic(&begun.id)),
+        Change::StoreTokenSet(token) => format!("store token of broker {}", token.broker),
+        Change::TopicOriginSet(origin) => format!("restored offsets {:?}", origin.offsets),
         Change::CommitMissed(missed) => format!("missed commit of producer {}", missed.producer_id),
         Change::TopicRestored(restored) => format!("topic {} restored", topic(&restored.id)),
     };

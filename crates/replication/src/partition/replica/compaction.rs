@@ -10,7 +10,8 @@ impl Replica {
     /// The segments to compact, if enough of the log is dirty. May read index files.
     pub(in crate::partition) fn compactable(&self, now: Now) -> Result<Option<Compactable>, ReadError> {
         let settings = self.settings.load();
-        if !settings.log.compact {
+        // The leader compacts a tiered log in the object store. Here, a tombstone could go before a remote record.
+        if !settings.log.compact || settings.tier.is_some() {
             return Ok(None);
         }
         let first_dirty = {

@@ -318,9 +318,16 @@ impl Replica {
         max_bytes: u64,
     ) -> Result<Option<FileSlice>, ErrorCode> {
         self.check_dir()?;
-        let batches =
-            self.reader.read_verified(from, below, max_bytes).map_err(|error| self.read_error(&error))?;
-        Ok(batches.slice)
+        match self.reader.read_verified(from, below, max_bytes) {
+            Err(ReadError::NotLocal { local_start }) => {
+                let end = below.min(local_start);
+                match self.with_remote(|remote| remote.read(from..end, max_bytes as usize))? {
+                    None if end < below => self.read_as_coordinator(end, below, max_bytes),
+                    found => Ok(found.map(|found| FileSlice::loaded(found.bytes))),
+                }
+            }
+            read => read.map(|batches| batches.slice).map_err(|error| self.read_error(&error)),
+        }
     }
 
     /// The latest timestamp in the batch with the record at `offset`, in milliseconds since the epoch. `None` if there

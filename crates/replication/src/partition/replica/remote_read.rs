@@ -20,11 +20,15 @@ impl Replica {
         &self,
         read: impl FnOnce(RemoteView<'_>) -> Result<T, RemoteMiss>,
     ) -> Result<T, ErrorCode> {
-        let log = self.remote_log().ok_or(ErrorCode::KafkaStorageError)?;
-        log.view().and_then(read).map_err(|miss| match miss {
+        let tier = self.tier.get().ok_or(ErrorCode::KafkaStorageError)?;
+        tier.log.view().and_then(read).map_err(|miss| match miss {
             RemoteMiss::Pending => ErrorCode::OffsetMovedToTieredStorage,
-            // Unlike OFFSET_OUT_OF_RANGE, this does not make consumers reset their position.
-            RemoteMiss::Failed => ErrorCode::KafkaStorageError,
+            RemoteMiss::Failed => {
+                // A follower may not know yet that the object has been replaced.
+                tier.has_work.notify_one();
+                // Unlike OFFSET_OUT_OF_RANGE, this does not make consumers reset their position.
+                ErrorCode::KafkaStorageError
+            }
         })
     }
 

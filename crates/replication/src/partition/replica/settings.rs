@@ -4,13 +4,14 @@ use super::queue::QueueSettings;
 use super::tier::TierSettings;
 use common::config::{
     CompactionConfig, CompressionConfig, CompressionType, MessageTimestampType, ThrottledReplicas,
-    TopicConfig,
+    TieringConfig, TopicConfig,
 };
 use common::timing::{TargetRules, TimingRules};
 use std::time::Duration;
 use storage::compress;
 use storage::log::LogConfig;
 use storage::validate::ValidationRules;
+use tiered::CompactionPolicy;
 
 /// The segments of a queue with `drave.queue.max.bytes`.
 const SEGMENTS_OF_QUEUE: i64 = 8;
@@ -67,6 +68,11 @@ impl ReplicaSettings {
                 uploads: !topic.tiering.is_copy_disabled,
                 retention_ms: total_limit(topic, topic.retention_ms).filter(|_| topic.cleanup.delete),
                 retention_bytes: total_limit(topic, topic.retention_bytes).filter(|_| topic.cleanup.delete),
+                compaction: topic.cleanup.compact.then(|| CompactionPolicy {
+                    limits: topic.compaction.clone(),
+                    segment_bytes: segment_bytes(topic).max(0) as u64,
+                    period_ms: topic.cleanup.delete.then_some(topic.segment_ms.unsigned_abs()),
+                }),
             }),
             leader_throttled: topic.leader_throttled_replicas.clone(),
             follower_throttled: topic.follower_throttled_replicas.clone(),
@@ -98,12 +104,25 @@ fn total_limit(topic: &TopicConfig, value: i64) -> Option<u64> {
     u64::try_from(value).ok().filter(|_| has_retention)
 }
 
+/// The limits of time and size, beside those of total retention. The local part of a tiered log is not compacted, so by
+/// default a compacted topic keeps about one uploaded segment.
+fn local_retention(topic: &TopicConfig) -> (Option<u64>, Option<u64>) {
+    let mut limits = [topic.tiering.local_retention_ms, topic.tiering.local_retention_bytes];
+    if topic.cleanup.compact && limits == [TieringConfig::LIKE_TOTAL; 2] {
+        limits = [topic.segment_ms, segment_bytes(topic).into()];
+    }
+    // The special values are negative.
+    let [ms, bytes] = limits.map(|limit| u64::try_from(limit).ok());
+    let max_lag = topic.cleanup.compact.then_some(topic.compaction.max_lag_ms.unsigned_abs());
+    (ms.into_iter().chain(max_lag).min(), bytes)
+}
+
 fn log_config(topic: &TopicConfig, producer_id_expiration: Duration) -> LogConfig {
     let tiering = &topic.tiering;
-    // The special values of the local limits are negative, and leave only the total limit.
-    let limit = |total: i64, local: i64| {
-        let local = u64::try_from(local).ok().filter(|_| tiering.is_enabled);
-        total_limit(topic, total).into_iter().chain(local).min()
+    let (local_ms, local_bytes) = local_retention(topic);
+    let limit = |total: i64, local: Option<u64>| {
+        let total = total_limit(topic, total).filter(|_| topic.cleanup.delete || !tiering.is_enabled);
+        total.into_iter().chain(local.filter(|_| tiering.is_enabled)).min()
     };
     let positive = |value: i64| value.max(0) as u64;
     // Records must leave the active segment before they reach the maximum lag (KIP-354).
@@ -115,8 +134,8 @@ fn log_config(topic: &TopicConfig, producer_id_expiration: Duration) -> LogConfi
         index_interval_bytes: topic.index_interval_bytes.max(0) as u32,
         segment_index_bytes: topic.segment_index_bytes.max(0) as u32,
         resume_interval_bytes: LogConfig::RESUME_INTERVAL_BYTES,
-        retention_ms: limit(topic.retention_ms, tiering.local_retention_ms),
-        retention_bytes: limit(topic.retention_bytes, tiering.local_retention_bytes),
+        retention_ms: limit(topic.retention_ms, local_ms),
+        retention_bytes: limit(topic.retention_bytes, local_bytes),
         is_tiered: tiering.is_enabled,
         delete: topic.cleanup.delete || tiering.is_enabled,
         compact: topic.cleanup.compact,

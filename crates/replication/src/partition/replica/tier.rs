@@ -2,19 +2,21 @@
 
 use super::{FetchedAt, Replica};
 use crate::partition::changes::BackgroundTask;
-use common::types::{LeaderEpoch, Offset, Wall};
+use common::types::{ErrorCode, LeaderEpoch, Offset, Wall};
+use std::ops::Range;
 use std::sync::Arc;
 use storage::log::SegmentExtent;
 use storage::sync::Mutex;
-use tiered::{RemoteLog, RemoteSegment, RemoteStore};
+use tiered::{CompactionPolicy, RemoteLog, RemoteSegment, RemoteStore};
 use tokio::sync::Notify;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct TierSettings {
     pub uploads: bool,
     /// The limits for both tiers together.
     pub retention_ms: Option<u64>,
     pub retention_bytes: Option<u64>,
+    pub compaction: Option<CompactionPolicy>,
 }
 
 #[derive(Debug)]
@@ -30,6 +32,8 @@ pub(in crate::partition) struct ReplicaTier {
     pub verified: Mutex<(LeaderEpoch, Offset)>,
     /// A follower's position, and the leader's local log start offset, which is above it.
     pub skip: Mutex<Option<(FetchedAt, Offset)>>,
+    /// A backup waits for the upload of the records below this offset, even from the active segment.
+    pub backup_end: Mutex<Offset>,
     pub has_work: Notify,
 }
 
@@ -50,6 +54,29 @@ impl Replica {
         self.settings.load().tier.as_ref().is_some_and(|tier| tier.uploads)
     }
 
+    pub(in crate::partition) fn remote_compaction(&self) -> Option<CompactionPolicy> {
+        self.settings.load().tier.as_ref().filter(|tier| tier.uploads)?.compaction.clone()
+    }
+
+    /// Makes the leader bring the start and the end of the remote log up to `wanted`, or else to those of its own log.
+    /// Returns that goal, and the offsets that the remote log has so far.
+    pub fn request_upload(&self, wanted: Option<Range<Offset>>) -> Result<[Range<Offset>; 2], ErrorCode> {
+        let offsets = self.published_offsets();
+        offsets.check_leader(LeaderEpoch::NONE)?;
+        let tier = self.tier.get().ok_or(ErrorCode::KafkaStorageError)?;
+        // The high watermark of a new leader may not cover all acknowledged records yet.
+        let own = offsets.log_start..offsets.log_end;
+        let wanted =
+            wanted.map_or(own.clone(), |wanted| wanted.start.min(own.start)..wanted.end.min(own.end));
+        *tier.backup_end.lock() = wanted.end;
+        let claimed = tier.log.view().ok().filter(|remote| remote.head.leader_epoch == offsets.leader_epoch);
+        let remote = claimed.map_or(0..0, |remote| remote.head.log_start..remote.head.end());
+        if remote != wanted {
+            tier.has_work.notify_one();
+        }
+        Ok([wanted, remote])
+    }
+
     pub(in crate::partition) fn attach_store(&self, store: &Arc<RemoteStore>) -> Arc<ReplicaTier> {
         let create = || {
             let log = RemoteLog::new(store.clone(), self.id, self.topic.clone());
@@ -59,6 +86,7 @@ impl Replica {
                 needs_retention: Mutex::default(),
                 verified: Mutex::default(),
                 skip: Mutex::default(),
+                backup_end: Mutex::default(),
                 has_work: Notify::new(),
             })
         };
@@ -188,7 +216,6 @@ fn retained_start(segments: &[SegmentExtent], limits: &TierSettings, now: Wall) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::ops::Range;
 
     /// Each record has one byte, and its offset as its timestamp. The time is 100.
     fn start(segments: &[Range<Offset>], retention_bytes: Option<u64>, retention_ms: Option<u64>) -> Offset {
@@ -197,7 +224,7 @@ mod tests {
             bytes: (offsets.end - offsets.start) as u64,
             newest: Some(offsets.end - 1),
         };
-        let limits = TierSettings { uploads: true, retention_bytes, retention_ms };
+        let limits = TierSettings { uploads: true, retention_bytes, retention_ms, compaction: None };
         retained_start(&without_overlaps(0, segments.iter().map(extent)), &limits, Wall::from_unix_ms(100))
     }
 

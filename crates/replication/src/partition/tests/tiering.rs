@@ -1,5 +1,8 @@
 //! Tiered partitions on brokers that share a bucket.
 
+mod backup;
+mod compaction;
+
 use super::fetch::{Follower, act, ask, values};
 use super::trio::DecidedPartition;
 use super::*;
@@ -46,13 +49,22 @@ fn led_by(leader: i32, epoch: i32, settings: &str) -> Arc<MetadataImage> {
     Arc::new(image)
 }
 
+async fn store(bucket: &MemoryBucket, id: Uuid) -> Arc<RemoteStore> {
+    let store =
+        RemoteStore::new(Arc::new(bucket.clone()), BrokerConfig::default().remote_storage).of_cluster(id);
+    store.check(&[]).await.unwrap();
+    store
+}
+
 impl Node {
     /// Broker 1 leads in epoch 0.
     async fn start(id: i32, bucket: &MemoryBucket) -> Node {
-        let store = RemoteStore::new(Arc::new(bucket.clone()), BrokerConfig::default().remote_storage);
-        store.check(&[]).await.unwrap();
+        Node::of(id, store(bucket, Uuid::max()).await, led_by(1, 0, ""))
+    }
+
+    fn of(id: i32, store: Arc<RemoteStore>, image: Arc<MetadataImage>) -> Node {
         let mut life = BrokerProcess::of(id, &Arc::new(FaultDisk::new(1)), &["/data"], || {});
-        life.reconciler.reconcile(led_by(1, 0, ""), NOW);
+        life.reconciler.reconcile(image, NOW);
         let replica = life.replica(TOPIC);
         let task = TieringTask::new(replica.clone(), &store, life.table.clone(), Clock::start());
         tokio::spawn(async move { store.run_downloads().await });

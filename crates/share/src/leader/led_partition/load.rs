@@ -9,9 +9,7 @@ use crate::leader::store::ShareStateStore;
 use crate::{OffsetRange, SharePartition};
 use common::config::AutoOffsetReset;
 use common::seam;
-use common::types::{
-    ErrorCode, LeaderEpoch, LoadedShareState, Mono, Offset, ShareState, ShareStateChange, StoredDeliveryState,
-};
+use common::types::{ErrorCode, LeaderEpoch, LoadedShareState, Mono, Offset, ShareStateChange};
 use std::sync::Arc;
 
 impl LedPartition {
@@ -68,7 +66,7 @@ impl LedPartition {
                 end,
                 "the log was truncated; a share group resumes at the new end of the log"
             );
-            truncate(&mut state, end);
+            state.truncate(end);
         }
         if end.is_some() || !given_up.is_empty() {
             let change = ShareStateChange { state: state.clone(), replaces: true, given_up };
@@ -97,17 +95,4 @@ impl LedPartition {
             }
         }
     }
-}
-
-fn truncate(state: &mut ShareState, end: Offset) {
-    state.start_offset = state.start_offset.map(|start| start.min(end));
-    state.batches.retain(|batch| batch.first < end);
-    let mut finished = 0;
-    for batch in &mut state.batches {
-        batch.last = batch.last.min(end - 1);
-        if matches!(batch.state, StoredDeliveryState::Acknowledged | StoredDeliveryState::Archived) {
-            finished += batch.last - batch.first + 1;
-        }
-    }
-    state.delivery_complete_count = i32::try_from(finished).unwrap_or(i32::MAX);
 }

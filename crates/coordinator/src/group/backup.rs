@@ -1,0 +1,85 @@
+//! Committed offsets in backups.
+
+use super::command::{CommitOffsets, CommitPartition, CommitReply, CommitTopic};
+use super::machine::{GroupMachine, GroupOutput};
+use crate::machine::{StepOutput, Ticket};
+use common::types::{ErrorCode, LeaderEpoch, Now, Offset, TopicPartition};
+use serde::{Deserialize, Serialize};
+
+/// Backups store this type, so its fields are final.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedOffset {
+    pub at: TopicPartition,
+    pub offset: Offset,
+    pub metadata: String,
+}
+
+impl GroupMachine {
+    /// The committed offsets, by group.
+    pub fn saved_offsets(&self) -> Vec<(String, Vec<SavedOffset>)> {
+        let image = (self.metadata)();
+        let of_group = |group: &str| {
+            let saved = self.offsets.commits(group).into_iter().filter_map(|(name, partition, commit)| {
+                // The first release stored no topic id.
+                let topic =
+                    if commit.topic_id.is_nil() { image.topics.by_name(&name)?.id } else { commit.topic_id };
+                Some(SavedOffset {
+                    at: TopicPartition { topic, partition },
+                    offset: commit.offset,
+                    metadata: commit.metadata,
+                })
+            });
+            saved.filter(|saved| saved.offset >= 0).collect()
+        };
+        let mut all: Vec<_> = self.offsets.all().map(|(group, _)| (group.clone(), of_group(group))).collect();
+        all.sort_by(|a, b| a.0.cmp(&b.0));
+        all
+    }
+
+    pub fn has_members(&self, group: &str) -> bool {
+        self.group(group).is_some_and(|found| !found.is_empty())
+    }
+
+    pub fn committed_in(&self, group: &str, at: TopicPartition) -> Option<Offset> {
+        let commit =
+            self.offsets.get(group, &(self.metadata)().topics.by_id(at.topic)?.name, at.partition)?;
+        (commit.topic_id == at.topic).then_some(commit.offset)
+    }
+
+    /// Commits the offsets of partitions in which the group has none, so that a repeated restore undoes no progress.
+    pub fn restore_offsets(
+        &mut self,
+        group: &str,
+        offsets: Vec<SavedOffset>,
+        ticket: Ticket<CommitReply>,
+        now: Now,
+    ) -> GroupOutput {
+        let (image, mut topics) = ((self.metadata)(), vec![]);
+        for SavedOffset { at: at @ TopicPartition { topic: id, partition }, offset, metadata } in offsets {
+            let Some(name) = image.topics.by_id(id).map(|topic| topic.name.clone()) else {
+                return StepOutput::reply(ticket, Err(ErrorCode::UnknownTopicId));
+            };
+            if self.committed_in(group, at).is_none() {
+                let (leader_epoch, metadata) = (LeaderEpoch::NONE, Some(metadata));
+                topics.push(CommitTopic {
+                    name,
+                    id,
+                    partitions: vec![CommitPartition { partition, offset, leader_epoch, metadata }],
+                });
+            }
+        }
+        if topics.is_empty() {
+            return StepOutput::reply(ticket, Ok(vec![]));
+        }
+        let commit = CommitOffsets {
+            group: group.to_owned(),
+            member: String::new(),
+            instance: None,
+            generation: -1,
+            knows_member_epoch: false,
+            retention: None,
+            topics,
+        };
+        self.commit(commit, None, ticket, now)
+    }
+}

@@ -1,0 +1,33 @@
+//! The cluster's place in the object store, and topics that were restored from it. Both need `drave.version` 6.
+
+use common::types::{BrokerId, Offset, Uuid};
+use serde::{Deserialize, Serialize};
+use std::ops::Range;
+
+/// The token with which a broker recognises that no copy of the cluster has written to the store.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct StoreToken {
+    /// Names the cluster's directory in the store. Unlike the cluster id, nobody can choose it.
+    pub store_id: Uuid,
+    pub broker: BrokerId,
+    pub current: Uuid,
+    /// The store contains this one until the broker has replaced it.
+    pub previous: Option<Uuid>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct TopicOrigin {
+    pub topic: Uuid,
+    /// The id of the topic in the backup.
+    pub source: Uuid,
+    /// The restored records of each partition. They are only in the object store.
+    pub offsets: Vec<Range<Offset>>,
+    /// In milliseconds since the epoch.
+    pub backup_time: i64,
+}
+
+impl TopicOrigin {
+    pub fn offsets_of(&self, partition: i32) -> Option<&Range<Offset>> {
+        self.offsets.get(usize::try_from(partition).ok()?)
+    }
+}

@@ -1,0 +1,106 @@
+//! The tokens of brokers in the object store, and the creation of topics whose records are there already.
+
+use super::{Command, CreateTopics, Decision, Inputs, ItemResult, NewTopic};
+use crate::change::{Change, StoreToken, TopicOrigin};
+use crate::features::has_format_4;
+use crate::image::MetadataImage;
+use crate::principals::ConfigRequester;
+use common::types::{BrokerId, ErrorCode, LeaderEpoch, Uuid};
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RenewStoreToken {
+    pub broker: BrokerId,
+    /// The broker's token in the store.
+    pub stored: Option<Uuid>,
+}
+
+impl Command for RenewStoreToken {
+    /// The token to store. `None` if this cluster has not issued the stored one.
+    type Answer = Option<Uuid>;
+
+    fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<Option<Uuid>> {
+        if !has_format_4(image) {
+            return Err(ErrorCode::UnsupportedVersion);
+        }
+        let known = image.store_tokens.get(&self.broker);
+        if self.stored != known.map(|known| known.current) {
+            // A write of the current token may still arrive, so it is not replaced before the store has it.
+            let unwritten = known.filter(|known| self.stored.is_none() || self.stored == known.previous);
+            return Ok((vec![], unwritten.map(|known| known.current)));
+        }
+        let (store_id, current) =
+            (image.store_id().unwrap_or_else(&mut inputs.fresh_id), (inputs.fresh_id)());
+        let token = StoreToken { store_id, broker: self.broker, current, previous: self.stored };
+        Ok((vec![Change::StoreTokenSet(token)], Some(current)))
+    }
+}
+
+/// Creates a topic with the id under which its records have been copied. May be repeated.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct CreateFromBackup {
+    pub topic: NewTopic,
+    pub requester: Option<ConfigRequester>,
+    pub origin: TopicOrigin,
+    /// The first one of all partitions. Above those of the restored records.
+    pub leader_epoch: LeaderEpoch,
+    pub validate_only: bool,
+}
+
+impl Command for CreateFromBackup {
+    type Answer = ItemResult<()>;
+
+    fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<ItemResult<()>> {
+        if !has_format_4(image) {
+            return Err(ErrorCode::UnsupportedVersion);
+        }
+        let CreateFromBackup { topic, requester, origin, leader_epoch, validate_only } = self.clone();
+        if image.topics.is_kept(origin.topic) {
+            return Ok((vec![], Ok(())));
+        }
+        let create = CreateTopics { topics: vec![topic], validate_only, requester };
+        let (mut changes, answers) =
+            create.decide(image, &mut Inputs { fresh_id: &mut || origin.topic, ..*inputs })?;
+        for change in &mut changes {
+            if let Change::PartitionChanged(new) = change {
+                new.partition.leader_epoch = leader_epoch;
+            }
+        }
+        if !changes.is_empty() {
+            changes.push(Change::TopicOriginSet(origin));
+        }
+        Ok((changes, answers.into_iter().try_for_each(|(_, outcome)| outcome.map(drop))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Policy;
+    use super::*;
+    use crate::change::DRAVE_VERSION;
+    use common::config::BrokerConfig;
+    use common::types::Now;
+
+    fn renew(image: &mut MetadataImage, stored: Option<Uuid>) -> Option<Uuid> {
+        let policy = Policy { config: BrokerConfig::default(), max_partitions_per_request: 1 };
+        let mut inputs =
+            Inputs { now: Now::default(), index: 1, seed: 0, fresh_id: &mut Uuid::new_v4, policy: &policy };
+        let (changes, next) =
+            RenewStoreToken { broker: BrokerId(1), stored }.decide(image, &mut inputs).unwrap();
+        image.apply_all(&changes).unwrap();
+        next
+    }
+
+    #[test]
+    fn a_copy_of_the_cluster_does_not_know_later_tokens() {
+        let mut image = MetadataImage::default();
+        image.apply_all(&[Change::feature_level(DRAVE_VERSION, 6)]).unwrap();
+        let first = renew(&mut image, None);
+        let mut copy = MetadataImage::default();
+        copy.apply_all(&Vec::from_iter(image.to_changes())).unwrap();
+        let second = renew(&mut image, first);
+        assert_eq!(renew(&mut image, first), second, "the write has failed");
+        assert_eq!((renew(&mut copy, second), copy.store_id()), (None, image.store_id()));
+        assert_eq!(renew(&mut copy, None), first, "an operator has deleted the object");
+    }
+}

@@ -1,0 +1,124 @@
+//! Compaction in the object store.
+
+use super::*;
+use std::collections::BTreeMap;
+use storage::batch::{batches, records};
+use storage::disk::fault::Rng;
+
+const COMPACTED: &str = "cleanup.policy=compact min.cleanable.dirty.ratio=0 delete.retention.ms=0";
+
+type Entry = (u8, Option<u8>);
+
+impl Node {
+    /// `transaction` is the epoch of its producer, and whether it commits.
+    fn put(&self, (key, value): Entry, transaction: Option<(i16, bool)>) {
+        let mut batch = BatchBuilder::new(Compression::NONE);
+        let producer = transaction.map(|(epoch, _)| ProducerIdAndEpoch { id: 7, epoch });
+        if let Some(ProducerIdAndEpoch { id, epoch }) = producer {
+            batch = batch.producer(ProducerFields { id, epoch, base_sequence: 0 }).transactional();
+        }
+        batch.push(NOW.wall.unix_ms(), Some(&[key]), value.as_ref().map(std::slice::from_ref), &[]);
+        let append = LeaderAppend { records: batch.finish().unwrap().to_bytes(), acks: Acks::All };
+        let guard = producer.and_then(|producer| self.replica.begin_verification(producer, 0).unwrap());
+        assert!(self.replica.append_verified(append, guard, NOW, &mut Default::default()).is_ok());
+        if let Some((producer, (_, committed))) = producer.zip(transaction) {
+            let marker = TransactionMarker {
+                producer,
+                committed,
+                coordinator_epoch: LeaderEpoch(0),
+                bumps_epoch: false,
+            };
+            self.replica.append_marker(marker, None, NOW).unwrap();
+        }
+    }
+
+    /// Reads as a client with `read_committed` does.
+    async fn entries(&self) -> Vec<Entry> {
+        let (mut offset, mut found) = (0, vec![]);
+        while offset < self.replica.published_offsets().log_end {
+            let read = self.read(offset).await.unwrap();
+            let (mut aborted, mut is_aborted) = (read.aborted.unwrap(), false);
+            for batch in batches(&read.slices[0].read().unwrap().into()).map(Result::unwrap) {
+                offset = batch.header.next_offset();
+                is_aborted |= aborted.extract_if(.., |(_, first)| *first < offset).count() > 0;
+                if batch.header.attributes.is_control() {
+                    is_aborted &= batch.header.count == 0;
+                } else if !(is_aborted && batch.header.attributes.is_transactional()) {
+                    for record in records(&batch, 1 << 20).unwrap().iter().map(Result::unwrap) {
+                        found.push((record.key.unwrap()[0], record.value.map(|value| value[0])));
+                    }
+                }
+            }
+        }
+        found
+    }
+
+    async fn steps(&mut self, count: usize) {
+        for _ in 0..count {
+            self.task.step().await.unwrap();
+        }
+    }
+}
+
+fn table(entries: &[Entry]) -> BTreeMap<u8, u8> {
+    let last: BTreeMap<_, _> = entries.iter().copied().collect();
+    last.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_key_keeps_its_last_value_while_rounds_are_interrupted() {
+    for seed in 0..8 {
+        let ((bucket, mut leader, mut follower), mut rng, mut written) =
+            (pair().await, Rng::new(seed), vec![]);
+        let (settings, mut epoch) = (format!("{COMPACTED} internal.segment.bytes={}", 160 << (seed % 4)), 0);
+        leader.learn(1, 0, &settings);
+        if seed >= 4 {
+            // Room for a few keys.
+            leader.life.table.cleaner_config().send_modify(|cleaner| cleaner.dedupe_buffer_bytes = 100);
+        }
+        for nth in 0..60 {
+            let entry = (rng.below(6) as u8, (!rng.one_in(4)).then_some(nth));
+            let transaction = rng.one_in(2).then(|| (nth.into(), rng.one_in(2)));
+            leader.put(entry, transaction);
+            written.extend(transaction.is_none_or(|(_, commits)| commits).then_some(entry));
+            match rng.below(8) {
+                0 => {
+                    follower.catch_up(&leader).await;
+                    (leader, follower, epoch) = (follower, leader, epoch + 1);
+                    follower.learn(leader.id, epoch, &settings);
+                    leader.learn(leader.id, epoch, &settings);
+                }
+                1 => {
+                    bucket.set_faults(&[BucketFault::LostResponse, BucketFault::LateWrite], 2);
+                    let _ = leader.tier().await;
+                    bucket.heal();
+                    sleep(HOUR).await;
+                }
+                2 => _ = leader.replica.request_upload(None).unwrap(),
+                3 => _ = leader.tier().await.unwrap(),
+                _ => {}
+            }
+            leader.steps(1 + rng.below(4)).await;
+            assert_eq!(table(&leader.entries().await), table(&written), "seed {seed}, record {nth}");
+        }
+        for _ in 0..2 {
+            leader.put((9, Some(9)), None);
+            leader.tier().await.unwrap();
+            leader.steps(400).await;
+        }
+        let entries = leader.entries().await;
+        assert_eq!(entries.len(), table(&written).len() + 1, "seed {seed}: {entries:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_that_a_restore_would_abort_replaces_no_value() {
+    let (bucket, mut original, _) = pair().await;
+    original.learn(1, 0, COMPACTED);
+    original.put((1, Some(1)), None);
+    original.put((1, Some(2)), Some((0, true)));
+    original.steps(9).await;
+    let (mut restored, _) = original.restored(&bucket).await;
+    restored.steps(1).await;
+    assert_eq!(restored.entries().await, [(1, Some(1))]);
+}

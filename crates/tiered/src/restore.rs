@@ -1,0 +1,133 @@
+//! Copies the remote log of a partition to a new topic. The source is only read.
+
+use crate::error::TierError;
+use crate::head::{PartitionHead, RemoteSegment};
+use crate::object::ObjectId;
+use crate::remote_log::RemoteLog;
+use crate::store::{random, with_retries};
+use crate::upload::{NewObject, ObjectEnd};
+use common::seam::bucket::{BucketError, PutCondition};
+use common::types::{LeaderEpoch, Offset};
+use futures_util::stream::{self, StreamExt, TryStreamExt};
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+use storage::batch::{EndTxn, Outcome, RawBatch};
+use storage::index::AbortedTxn;
+use storage::producers::Producers;
+
+const PARALLEL_COPIES: usize = 4;
+
+pub struct PartitionRestore {
+    source: Arc<RemoteLog>,
+    pub head: Arc<PartitionHead>,
+    /// The transactions without a marker in the source. The copy ends with an abort marker for each.
+    pub aborted: Vec<AbortedTxn>,
+    markers: Vec<RawBatch>,
+    /// The latest activity of a producer that has ended a transaction, in milliseconds since the epoch.
+    pub last_transaction: Option<i64>,
+}
+
+impl PartitionRestore {
+    /// Fails if an object is missing.
+    pub async fn plan(
+        source: Arc<RemoteLog>,
+        head: Arc<PartitionHead>,
+    ) -> Result<PartitionRestore, TierError> {
+        let stored = BTreeSet::from_iter(with_retries(|| source.store.list(&source.prefix)).await?);
+        let mut names = head.segments.iter().map(|segment| source.object_name(segment.id));
+        if let Some(name) = names.find(|name| !stored.contains(name)) {
+            return Err(BucketError::NotFound(source.store.path(&name)?).into());
+        }
+        let mut producers = source.start_at(&head, head.end()).await?.producers;
+        let ended = producers.iter().filter(|(_, state)| state.coordinator_epoch.known().is_some());
+        let last_transaction = ended.map(|(_, state)| state.last_timestamp).max();
+        let open = producers.iter().filter(|(_, state)| state.txn_first_offset.is_some());
+        let open: Vec<_> = open.map(|(id, state)| (id, state.clone())).collect();
+        let (mut aborted, mut markers) = (vec![], vec![]);
+        for ((id, state), offset) in open.into_iter().zip(head.end()..) {
+            let abort = EndTxn { outcome: Outcome::Abort, coordinator_epoch: LeaderEpoch(0) };
+            let marker = abort.batch(id, state.epoch, state.last_timestamp);
+            let mut marker = marker.map_err(|error| TierError::Local(error.to_string()))?;
+            marker.assign(offset, head.epochs().epoch_at(offset).unwrap_or(head.leader_epoch));
+            aborted.extend(producers.apply(&marker.header, Some(abort)));
+            markers.push(RawBatch { header: marker.header, bytes: marker.to_bytes() });
+        }
+        Ok(PartitionRestore { source, head, aborted, markers, last_transaction })
+    }
+
+    /// The offsets of the copy.
+    pub fn offsets(&self) -> Range<Offset> {
+        self.head.log_start..self.head.end() + self.markers.len() as Offset
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.head.segments.iter().map(|segment| segment.bytes).sum()
+    }
+
+    /// The times from which the first and the last segment expire, in milliseconds since the epoch.
+    pub fn times(&self) -> Option<(i64, i64)> {
+        Some((self.head.segments.first()?.newest(), self.head.segments.last()?.newest()))
+    }
+
+    /// `target` must not have a head or a leader yet. `on_copied` receives the size of each segment.
+    pub async fn copy_to(
+        &self,
+        target: &RemoteLog,
+        on_copied: &(dyn Fn(u64) + Sync),
+    ) -> Result<(), TierError> {
+        target.store.check_writable()?;
+        let mut head = PartitionHead::clone(&self.head);
+        let copy = |segment: RemoteSegment| async move {
+            with_retries(|| self.copy_segment(segment, target)).await.inspect(|_| on_copied(segment.bytes))
+        };
+        head.segments = stream::iter(head.segments).map(copy).buffered(PARALLEL_COPIES).try_collect().await?;
+        head.detached.clear();
+        target.write_head(head, PutCondition::IfAbsent).await.map(drop)
+    }
+
+    async fn copy_segment(
+        &self,
+        segment: RemoteSegment,
+        target: &RemoteLog,
+    ) -> Result<RemoteSegment, TierError> {
+        if self.aborted.iter().any(|txn| txn.first_offset < segment.end) {
+            let mut object = NewObject::begin(target, segment.id.start, self.head.leader_epoch).await;
+            let end = self.add_aborts(segment, &mut object).await;
+            return object.finish(end).await;
+        }
+        // Downloads are cached by the id alone, and the source may be a topic of this cluster.
+        let copy = RemoteSegment { id: ObjectId { random: random(), ..segment.id }, ..segment };
+        let (store, from) = (&target.store, self.source.store.path(&self.source.object_name(segment.id))?);
+        store
+            .call(
+                segment.bytes as usize,
+                store.bucket.copy(&from, &store.path(&target.object_name(copy.id))?),
+            )
+            .await?;
+        target.load_footer(&copy).await.map(|_| copy)
+    }
+
+    /// Each footer lists all aborted transactions that overlap its segment, so the object is written again.
+    async fn add_aborts(
+        &self,
+        segment: RemoteSegment,
+        object: &mut NewObject<'_>,
+    ) -> Result<ObjectEnd, TierError> {
+        let footer = self.source.load_footer(&segment).await?;
+        let mut blocks = self.source.scan(segment, footer.blocks);
+        while let Some(block) = blocks.next().await {
+            block?.iter().for_each(|batch| object.encoder.push(batch));
+            object.send_full_parts().await?;
+        }
+        let mut aborted = footer.aborted;
+        aborted.retain(|txn| txn.last_offset < self.head.end());
+        aborted.extend(&self.aborted);
+        if segment.end < self.head.end() {
+            return Ok(ObjectEnd { offset: segment.end, aborted, producers: None });
+        }
+        self.markers.iter().for_each(|marker| object.encoder.push(marker));
+        let offset = self.offsets().end;
+        Ok(ObjectEnd { offset, aborted, producers: Some(Producers::starting_at(offset)) })
+    }
+}

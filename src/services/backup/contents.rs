@@ -1,0 +1,163 @@
+//! The stored form of a backup. Its fields are final. Times are in milliseconds since the epoch.
+
+use super::abridged;
+use crate::services::configs;
+use common::config::{Overrides, is_sensitive, is_tiered, is_uploaded};
+use common::types::{LeaderEpoch, LoadedShareState, SharePartitionKey, Uuid};
+use coordinator::group::backup::SavedOffset;
+use metadata::MetadataImage;
+use metadata::change::{AclBinding, ClientQuota, ScramUser};
+use metadata::controller::is_internal;
+use metadata::image::{ConfigResource, ResourceKind, TopicImage};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use storage::kafka_uuid;
+use tiered::{PartitionHead, RemoteStore};
+use transport::wire::backup::BackupSummary;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct ClusterBackup {
+    /// The start of the backup. All its parts are at least that recent, apart from the gaps.
+    pub time: i64,
+    pub cluster_id: String,
+    pub topics: BTreeMap<Uuid, TopicBackup>,
+    /// The settings of the cluster, of groups and of client metrics.
+    pub configs: Vec<(ConfigResource, Overrides)>,
+    pub acls: Vec<AclBinding>,
+    pub quotas: Vec<ClientQuota>,
+    /// Encrypted [`SavedCredentials`]. `None` without a key.
+    pub credentials: Option<Vec<u8>>,
+    pub credential_names: Vec<String>,
+    /// Other metadata, which is valid only in the original cluster.
+    pub omitted: Vec<String>,
+    /// By partition of `__consumer_offsets`.
+    pub offsets: Vec<Vec<(String, Vec<SavedOffset>)>>,
+    /// By partition of `__share_group_state`.
+    pub share_states: Vec<Vec<(SharePartitionKey, LoadedShareState)>>,
+    /// The parts that are as old as in an earlier backup, with the reasons.
+    pub gaps: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct TopicBackup {
+    pub name: String,
+    pub replicas: i16,
+    pub configs: Overrides,
+    /// The highest one among its partitions.
+    pub leader_epoch: LeaderEpoch,
+    pub partitions: Vec<PartitionBackup>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct PartitionBackup {
+    /// The store has all records that were acknowledged before this time.
+    pub complete_until: Option<i64>,
+    /// Their end offset.
+    pub end: i64,
+    /// For schedule topics and queues. A later head may lack records whose copies in other topics are not uploaded.
+    pub head: Option<PartitionHead>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct SavedCredentials {
+    pub users: Vec<ScramUser>,
+    /// Cluster-wide settings.
+    pub passwords: Overrides,
+}
+
+impl ClusterBackup {
+    /// The partitions are as in the `previous` backup.
+    pub fn add_metadata(&mut self, image: &MetadataImage, store: &RemoteStore, previous: &ClusterBackup) {
+        self.cluster_id = image.cluster_id.clone().unwrap_or_default();
+        for topic in image.topics.iter().filter(|topic| !is_internal(&topic.name)) {
+            self.topics.insert(topic.id, TopicBackup::of(topic, image, previous.topics.get(&topic.id)));
+        }
+        let mut credentials =
+            SavedCredentials { users: image.users.iter().collect(), passwords: Overrides::new() };
+        for (resource, values) in image.configs.iter() {
+            let mut values = Overrides::clone(values);
+            match resource.kind {
+                ResourceKind::Topic => {}
+                ResourceKind::Broker if resource.name.is_empty() => {
+                    credentials.passwords = values.extract_if(.., |key, _| is_sensitive(key)).collect();
+                    self.configs.push((resource.clone(), values));
+                }
+                ResourceKind::Broker => {
+                    self.omitted.extend(values.keys().map(|key| format!("{key} of node {}", resource.name)))
+                }
+                ResourceKind::Group | ResourceKind::ClientMetrics => {
+                    self.configs.push((resource.clone(), values))
+                }
+            }
+        }
+        self.omitted.extend(image.tokens.iter().next().map(|_| "delegation tokens".into()));
+        self.acls = image.acls.iter().collect();
+        for (entity, rates) in image.quotas.iter() {
+            self.quotas.extend(rates.iter().map(|(&kind, &rate)| ClientQuota {
+                entity: entity.clone(),
+                kind,
+                rate,
+            }));
+        }
+        let users = image.users.names().map(|name| format!("user {name}"));
+        self.credential_names = users.chain(credentials.passwords.keys().cloned()).collect();
+        self.credentials = store.encrypt(&credentials).filter(|_| !self.credential_names.is_empty());
+    }
+
+    pub fn summary(&self, store_id: Uuid, image: &MetadataImage) -> BackupSummary {
+        let consumers = self.offsets.iter().flatten().map(|(group, _)| group);
+        let groups: BTreeSet<_> =
+            consumers.chain(self.share_states.iter().flatten().map(|(key, _)| &key.group)).collect();
+        BackupSummary {
+            store_id: kafka_uuid::encode(store_id),
+            cluster_id: self.cluster_id.clone(),
+            is_own: image.store_id() == Some(store_id),
+            time: self.time,
+            topics: self.topics.len(),
+            groups: groups.len(),
+            is_complete: self.gaps.is_empty(),
+        }
+    }
+
+    /// The data that the cluster's settings keep out of its backups.
+    pub fn exclusions(&self) -> Vec<String> {
+        let excluded = self.topics.values().filter(|topic| !is_uploaded(&topic.configs));
+        let mut names: Vec<_> = excluded.map(|topic| topic.name.clone()).collect();
+        names.sort();
+        let records = (!names.is_empty()).then(|| {
+            format!(
+                "backups lack the records of {}: set remote.storage.enable=true, without remote.log.copy.disable",
+                abridged(&names)
+            )
+        });
+        let credentials = (self.credentials.is_none() && !self.credential_names.is_empty()).then(|| {
+            format!(
+                "backups lack the credentials of {}: set drave.backup.encryption.key",
+                abridged(&self.credential_names)
+            )
+        });
+        records.into_iter().chain(credentials).collect()
+    }
+}
+
+impl TopicBackup {
+    fn of(topic: &TopicImage, image: &MetadataImage, previous: Option<&TopicBackup>) -> TopicBackup {
+        let mut configs = configs::overrides(image, &ConfigResource::topic(&topic.name));
+        // They name the brokers of a reassignment.
+        configs.retain(|key, _| !key.ends_with(".throttled.replicas"));
+        let mut partitions =
+            previous.filter(|_| is_tiered(&configs)).map_or(vec![], |topic| topic.partitions.clone());
+        partitions.resize(topic.partitions().len(), PartitionBackup::default());
+        TopicBackup {
+            name: topic.name.clone(),
+            replicas: topic.partition(0).map_or(1, |first| first.settled_replicas().count() as i16),
+            leader_epoch: topic
+                .partitions()
+                .map(|partition| partition.leader_epoch)
+                .max()
+                .unwrap_or_default(),
+            configs,
+            partitions,
+        }
+    }
+}

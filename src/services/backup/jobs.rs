@@ -1,0 +1,164 @@
+//! The operations that `drave backup` starts and polls. They continue if the command is interrupted.
+
+use super::contents::ClusterBackup;
+use super::error::{BackupError, BackupResult, patiently};
+use super::{BackupContext, create, restore};
+use common::types::{ErrorCode, Uuid};
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use metadata::features::has_format_4;
+use std::future::ready;
+use std::sync::Arc;
+use storage::kafka_uuid;
+use storage::sync::Mutex;
+use tokio::sync::Notify;
+use transport::wire::backup::{BackupOperation, BackupReport};
+
+/// Including the finished ones, whose reports remain until their room is needed.
+const MAX_JOBS: usize = 16;
+
+#[derive(Default)]
+pub struct BackupJobs {
+    all: Mutex<Vec<Arc<Job>>>,
+    new: Mutex<Vec<Arc<Job>>>,
+    has_new: Notify,
+}
+
+pub(super) struct Job {
+    operation: BackupOperation,
+    principal: String,
+    pub report: Mutex<BackupReport>,
+}
+
+impl BackupJobs {
+    /// Joins the same operation of this user if it is a restore that is still running.
+    pub fn start(&self, operation: BackupOperation, principal: String) -> Result<BackupReport, ErrorCode> {
+        let mut all = self.all.lock();
+        let is_same =
+            |job: &&Arc<Job>| job.operation == operation && job.principal == principal && !job.is_done();
+        if let (BackupOperation::Restore(_), Some(running)) = (&operation, all.iter().find(is_same)) {
+            return Ok(running.poll());
+        }
+        if all.len() >= MAX_JOBS {
+            let oldest =
+                all.iter().position(|job| job.is_done()).ok_or(ErrorCode::ThrottlingQuotaExceeded)?;
+            all.remove(oldest);
+        }
+        let report = BackupReport {
+            job: Uuid::new_v4(),
+            progress: "reading the object store".into(),
+            ..BackupReport::default()
+        };
+        let job = Arc::new(Job { operation, principal, report: Mutex::new(report.clone()) });
+        all.push(job.clone());
+        self.new.lock().push(job);
+        self.has_new.notify_one();
+        Ok(report)
+    }
+
+    pub fn poll(&self, id: Uuid, principal: &str) -> Option<BackupReport> {
+        let mut all = self.all.lock();
+        let place = all.iter().position(|job| job.report.lock().job == id && job.principal == principal)?;
+        // The report of a long job must not be the first to go when it is done.
+        all[place..].rotate_left(1);
+        all.last().map(|job| job.poll())
+    }
+
+    pub(super) async fn run(&self, cx: BackupContext<'_>) {
+        let mut running = FuturesUnordered::new();
+        loop {
+            tokio::select! {
+                biased;
+                () = self.has_new.notified() => running.extend(self.new.lock().drain(..).map(|job| job.run(cx))),
+                Some(()) = running.next() => {}
+            }
+        }
+    }
+}
+
+impl Job {
+    fn is_done(&self) -> bool {
+        self.report.lock().is_done
+    }
+
+    fn poll(&self) -> BackupReport {
+        match &*self.report.lock() {
+            report if report.is_done => report.clone(),
+            report => {
+                BackupReport { job: report.job, progress: report.progress.clone(), ..BackupReport::default() }
+            }
+        }
+    }
+
+    pub fn set_progress(&self, progress: String) {
+        self.report.lock().progress = progress;
+    }
+
+    pub fn warn(&self, warning: String) {
+        self.report.lock().warnings.push(warning);
+    }
+
+    /// Reports the failure of a part, after which the job continues.
+    pub fn check<T>(&self, part: &str, outcome: BackupResult<T>) -> Option<T> {
+        outcome.map_err(|error| self.report.lock().failures.push(format!("{part}: {error}"))).ok()
+    }
+
+    async fn run(self: Arc<Job>, cx: BackupContext<'_>) {
+        let outcome = match &self.operation {
+            BackupOperation::List => self.list(cx).await,
+            BackupOperation::Create => self.create(cx).await,
+            BackupOperation::Restore(options) => restore::restore(cx, &self, options).await,
+        };
+        let mut report = self.report.lock();
+        (report.error, report.is_done) = (outcome.err().map(|error| error.to_string()), true);
+        if matches!(&self.operation, BackupOperation::Restore(options) if !options.is_dry_run) {
+            let BackupReport { partitions, warnings, failures, error, .. } = &*report;
+            tracing::info!(user = ?self.principal, partitions = partitions.len(), ?warnings, ?failures, ?error, "a restore has ended");
+        }
+    }
+
+    async fn list(&self, cx: BackupContext<'_>) -> BackupResult<()> {
+        for id in cx.store.clusters().await? {
+            let found = cx.store.of_cluster(id).latest_backup().await.map_err(Into::into);
+            if let Some(backup) = self.check(&kafka_uuid::encode(id), found).flatten() {
+                self.describe(cx, id, &backup);
+                let id = kafka_uuid::encode(id);
+                backup
+                    .gaps
+                    .iter()
+                    .for_each(|gap| self.warn(format!("the backup of {id} is incomplete: {gap}")));
+            }
+        }
+        Ok(())
+    }
+
+    async fn create(&self, cx: BackupContext<'_>) -> BackupResult<()> {
+        let id = await_store(cx).await?;
+        let backup = create::create(cx, &|progress| self.set_progress(progress)).await?;
+        self.describe(cx, id, &backup);
+        self.report.lock().failures = backup.gaps;
+        Ok(())
+    }
+
+    fn describe(&self, cx: BackupContext<'_>, id: Uuid, backup: &ClusterBackup) {
+        let (summary, mut report) =
+            (backup.summary(id, &cx.services.broker.metadata.image()), self.report.lock());
+        if summary.is_own {
+            report.warnings.extend(backup.exclusions());
+        }
+        report.backups.push(summary);
+    }
+}
+
+/// Waits until a new cluster has checked its store. Returns its store id.
+pub(super) async fn await_store(cx: BackupContext<'_>) -> BackupResult<Uuid> {
+    let metadata = &cx.services.broker.metadata;
+    if !has_format_4(&metadata.image()) {
+        let why =
+            "backups require drave.version 6: once all nodes run this release, run `drave feature upgrade`";
+        return Err(BackupError::Refused(why.into()));
+    }
+    let id = patiently(|| ready(cx.store.check_writable())).await.ok().and(metadata.image().store_id());
+    id.ok_or_else(|| {
+        BackupError::Refused("the cluster cannot use its object store: see `drave status`".into())
+    })
+}

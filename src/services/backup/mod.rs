@@ -1,0 +1,103 @@
+//! Backups of the cluster in its object store, and restores from them.
+//!
+//! A backup is one object with the metadata and the progress of groups, beside the remote logs of the tiered topics. A
+//! restore copies the remote logs to new topics, so it never changes the backup or disturbs a cluster that still runs.
+
+mod contents;
+mod create;
+mod error;
+mod jobs;
+mod restore;
+pub mod steps;
+
+pub use jobs::BackupJobs;
+
+use super::Services;
+use super::tiering::lowest_broker;
+use common::seam::Clock;
+use common::types::{TopicPartition, Wall};
+use contents::ClusterBackup;
+use futures_util::future::join;
+use std::sync::Arc;
+use std::time::Duration;
+use storage::sync::Mutex;
+use tiered::{RemoteLog, RemoteStore};
+use tokio::time::{Instant, sleep_until};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub struct Backups {
+    pub jobs: BackupJobs,
+    /// Empty unless this broker is responsible for the backups.
+    pub health: Mutex<BackupHealth>,
+    creating: tokio::sync::Mutex<()>,
+    restoring: tokio::sync::Mutex<()>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct BackupHealth {
+    pub last_complete: Option<Wall>,
+    /// The reason why the last backup has failed or is incomplete.
+    pub failure: Option<String>,
+    pub running_since: Option<Instant>,
+}
+
+/// The parts of the broker with which backups and restores work.
+#[derive(Clone, Copy)]
+struct BackupContext<'a> {
+    services: &'a Services,
+    store: &'a Arc<RemoteStore>,
+}
+
+impl BackupContext<'_> {
+    fn remote_log(&self, store: &Arc<RemoteStore>, topic: &str, at: TopicPartition) -> Arc<RemoteLog> {
+        RemoteLog::new(store.clone(), at, self.services.broker.replicas.traffic().of(topic))
+    }
+}
+
+pub(super) async fn run(services: &Services, store: &Arc<RemoteStore>) {
+    let cx = BackupContext { services, store };
+    join(services.backups.jobs.run(cx), back_up_periodically(cx)).await;
+}
+
+async fn back_up_periodically(cx: BackupContext<'_>) {
+    let (Services { broker, backups, .. }, settings) = (cx.services, &cx.store.settings);
+    let mut due = None;
+    loop {
+        sleep_until(broker.clock.next_tick(CHECK_INTERVAL)).await;
+        if lowest_broker(&broker.metadata.image()) != Some(broker.id) {
+            (*backups.health.lock(), due) = Default::default();
+        } else if settings.backup_interval.is_zero() || cx.store.check_writable().is_err() {
+            continue;
+        } else if due.is_none() {
+            due = Some(broker.clock.mono().plus(take_over(cx).await));
+        } else if due <= Some(broker.clock.mono()) {
+            let begun = broker.clock.mono();
+            let is_complete = create::create(cx, &|_| {}).await.is_ok_and(|backup| backup.gaps.is_empty());
+            let retry = settings.backup_interval.min(settings.task_interval);
+            due = Some(begun.plus(if is_complete { settings.backup_interval } else { retry }));
+        }
+    }
+}
+
+/// Continues the schedule of the previous broker. Returns the time until the next backup.
+async fn take_over(cx: BackupContext<'_>) -> Duration {
+    let latest = cx.store.latest_backup::<ClusterBackup>().await.ok().flatten();
+    let Some(time) =
+        latest.filter(|backup| backup.gaps.is_empty()).map(|backup| Wall::from_unix_ms(backup.time))
+    else {
+        return Duration::ZERO;
+    };
+    cx.services.backups.health.lock().last_complete = Some(time);
+    cx.store.settings.backup_interval.saturating_sub(Clock::wall().since(time))
+}
+
+/// `a, b, c and 7 more`
+fn abridged(names: &[String]) -> String {
+    const SHOWN: usize = 10;
+    match names.split_at_checked(SHOWN) {
+        Some((shown, rest @ [_, ..])) => format!("{} and {} more", shown.join(", "), rest.len()),
+        _ => names.join(", "),
+    }
+}

@@ -1,0 +1,192 @@
+//! Restores a cluster or a topic. Every step can be repeated, so a second run completes an interrupted one.
+//!
+//! ```text
+//!   cluster settings, users, ACLs, quotas ─► copy and create topics, schedule topics last ─► groups ─► backup
+//! ```
+
+mod groups;
+mod settings;
+mod topics;
+
+use super::contents::{ClusterBackup, SavedCredentials};
+use super::create::create;
+use super::error::{BackupError, BackupResult, patiently};
+use super::jobs::{Job, await_store};
+use super::{BackupContext, abridged};
+use crate::services::metadata_wait::catch_up;
+use common::config::{REMOTE_STORAGE, schedule_target};
+use common::types::Uuid;
+use metadata::Metadata;
+use metadata::controller::{Command, is_internal};
+use metadata::image::TopicImage;
+use std::sync::Arc;
+use storage::kafka_uuid;
+use tiered::RemoteStore;
+use transport::wire::backup::RestoreOptions;
+
+struct Restore<'a> {
+    cx: BackupContext<'a>,
+    job: &'a Job,
+    options: &'a RestoreOptions,
+    source: Arc<RemoteStore>,
+    backup: ClusterBackup,
+}
+
+fn refuse<T>(why: impl Into<String>) -> BackupResult<T> {
+    Err(BackupError::Refused(why.into()))
+}
+
+pub(super) async fn restore(cx: BackupContext<'_>, job: &Job, options: &RestoreOptions) -> BackupResult<()> {
+    let only = (!options.is_dry_run).then(|| cx.services.backups.restoring.try_lock());
+    if let Some(Err(_)) = only {
+        return refuse("another restore is running: repeat its command to follow it");
+    }
+    if options.configs.iter().any(|(key, _)| key == REMOTE_STORAGE) {
+        return refuse(
+            "--config cannot change remote.storage.enable: restored records are read from the object store",
+        );
+    }
+    let (own, metadata) = (await_store(cx).await?, &cx.services.broker.metadata);
+    patiently(|| catch_up(metadata)).await?;
+    let (id, backup) = choose_backup(cx, own, options).await?;
+    job.report.lock().backups.push(backup.summary(id, &metadata.image()));
+    backup.gaps.iter().for_each(|gap| job.warn(format!("the backup is incomplete: {gap}")));
+    Restore { cx, job, options, source: cx.store.of_cluster(id), backup }.run().await
+}
+
+/// Without `--from`, only one backup may be eligible.
+async fn choose_backup(
+    cx: BackupContext<'_>,
+    own: Uuid,
+    options: &RestoreOptions,
+) -> BackupResult<(Uuid, ClusterBackup)> {
+    let mut found = vec![];
+    for id in cx.store.clusters().await? {
+        let is_chosen = match &options.from {
+            Some(from) => kafka_uuid::decode(from) == Some(id),
+            None => id != own || options.topic.is_some(),
+        };
+        if is_chosen && let Some(backup) = cx.store.of_cluster(id).latest_backup::<ClusterBackup>().await? {
+            let is_eligible = match &options.topic {
+                Some(name) => backup.topics.values().any(|topic| topic.name == *name),
+                None => options.from.is_some() || !backup.topics.is_empty(),
+            };
+            found.extend(is_eligible.then_some((id, backup)));
+        }
+    }
+    let place = match &options.from {
+        Some(from) => format!("with store id {from}"),
+        None => format!("in {}", cx.store.settings.url.as_deref().unwrap_or_default()),
+    };
+    match (found.len(), &options.topic) {
+        (1, _) => Ok(found.remove(0)),
+        (0, Some(topic)) => {
+            refuse(format!("no backup {place} contains topic {topic}: see `drave backup list`"))
+        }
+        (0, None) => {
+            refuse(format!("there is no backup of another cluster {place}: see `drave backup list`"))
+        }
+        (count, _) => {
+            refuse(format!("{count} clusters have backups: choose one from `drave backup list` with --from"))
+        }
+    }
+}
+
+impl Restore<'_> {
+    async fn run(&self) -> BackupResult<()> {
+        let RestoreOptions { topic, is_dry_run, .. } = self.options;
+        let credentials = topic.is_none().then(|| self.check_cluster()).transpose()?.filter(|_| !is_dry_run);
+        if self.options.new_name.is_none() {
+            self.check_no_members().await?;
+        }
+        if let Some(credentials) = &credentials {
+            // Topics must not appear with the wrong default retention, or without their ACLs.
+            self.job.set_progress("restoring settings, users and ACLs".into());
+            self.restore_cluster_settings(credentials).await?;
+            self.restore_users(credentials).await?;
+            self.restore_acls().await?;
+            self.job.check("quotas", self.restore_quotas().await);
+        }
+        let mut topics = Vec::from_iter(&self.backup.topics);
+        topics.retain(|(_, saved)| topic.as_ref().is_none_or(|name| *name == saved.name));
+        topics.sort_by_key(|(_, saved)| (schedule_target(&saved.configs).is_some(), &saved.name));
+        for (nth, &(id, saved)) in topics.iter().enumerate() {
+            let label = format!("topic {} ({} of {})", saved.name, nth + 1, topics.len());
+            self.job.check(&format!("topic {}", saved.name), self.restore_topic(*id, saved, &label).await);
+        }
+        if !is_dry_run && self.options.new_name.is_none() {
+            self.job.set_progress("restoring groups".into());
+            self.restore_groups().await;
+        }
+        if credentials.is_some() {
+            // The operator may delete the source next, and this cluster's last backup is that of its empty state.
+            let own = create(self.cx, &|progress| {
+                self.job.set_progress(format!("backing up this cluster: {progress}"))
+            })
+            .await;
+            self.job.check(
+                "the first backup of this cluster",
+                own.and_then(|own| own.gaps.first().map_or(Ok(()), refuse)),
+            );
+        }
+        Ok(())
+    }
+
+    /// Checks that the whole backup may be restored here, and decrypts its credentials.
+    fn check_cluster(&self) -> BackupResult<SavedCredentials> {
+        let (backup, image) = (&self.backup, self.metadata().image());
+        let is_restored = |topic: &TopicImage| {
+            topic.origin.as_ref().is_some_and(|origin| backup.topics.contains_key(&origin.source))
+        };
+        let others = image.topics.iter().filter(|topic| !is_internal(&topic.name) && !is_restored(topic));
+        let others: Vec<_> = others.map(|topic| topic.name.clone()).collect();
+        if !others.is_empty() {
+            return refuse(format!(
+                "a whole backup is restored only into an empty cluster, and this one contains the topics {}: restore \
+                 single topics with --topic, or use a new cluster",
+                abridged(&others)
+            ));
+        }
+        if image
+            .topics
+            .iter()
+            .filter_map(|topic| topic.origin.as_ref())
+            .any(|origin| origin.backup_time != backup.time)
+        {
+            return refuse(
+                "this cluster contains topics from an earlier backup of the original, and mixing two backups could skip \
+                 records: use an empty cluster, or restore single topics with --topic",
+            );
+        }
+        if !backup.omitted.is_empty() {
+            self.job.warn(format!("backups do not contain {}", backup.omitted.join(", ")));
+        }
+        let Some(encrypted) = backup.credentials.as_ref().filter(|_| !self.options.omits_credentials) else {
+            if !backup.credential_names.is_empty() {
+                self.job.warn(format!(
+                    "these credentials are omitted, and must be set again: {}",
+                    backup.credential_names.join(", ")
+                ));
+            }
+            return Ok(SavedCredentials::default());
+        };
+        let why = "the credentials in the backup cannot be decrypted: start the brokers with the \
+                   drave.backup.encryption.key of the original cluster, or use --without-credentials";
+        self.cx.store.decrypt(encrypted).map_or_else(|| refuse(why), Ok)
+    }
+
+    fn metadata(&self) -> &Metadata {
+        &self.cx.services.broker.metadata
+    }
+
+    async fn submit<C: Command>(&self, command: C) -> BackupResult<C::Answer> {
+        patiently(|| self.metadata().submit(command.clone())).await
+    }
+
+    /// The topic that this or an earlier run has created from a topic of the backup.
+    fn restored(&self, source: Uuid) -> Option<Arc<TopicImage>> {
+        let name = self.options.new_name.as_ref().unwrap_or(&self.backup.topics.get(&source)?.name);
+        let topic = self.metadata().image().topics.by_name(name)?.clone();
+        (topic.origin.as_ref()?.source == source).then_some(topic)
+    }
+}

@@ -1,0 +1,210 @@
+//! Restores one topic. Its objects are copied first, so it appears with all its records or not at all.
+
+use super::{Restore, refuse};
+use crate::services::backup::contents::{PartitionBackup, TopicBackup};
+use crate::services::backup::error::BackupResult;
+use crate::services::configs;
+use common::config::{Overrides, TopicConfig, is_queue, is_tiered, schedule_target};
+use common::seam::Clock;
+use common::types::{TopicPartition, Uuid};
+use futures_util::future::try_join_all;
+use metadata::change::TopicOrigin;
+use metadata::controller::{CreateFromBackup, NewTopic};
+use metadata::image::ConfigResource;
+use metadata::principals;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use storage::kafka_uuid;
+use tiered::PartitionRestore;
+use transport::wire::backup::RestoredPartition;
+
+const PARALLEL_PARTITIONS: usize = 8;
+
+impl Restore<'_> {
+    pub(super) async fn restore_topic(
+        &self,
+        source: Uuid,
+        saved: &TopicBackup,
+        label: &str,
+    ) -> BackupResult<()> {
+        let name = self.options.new_name.as_ref().unwrap_or(&saved.name);
+        if self.restored(source).is_some() {
+            self.job.warn(format!("topic {name} has been restored already, and remains unchanged"));
+            return Ok(());
+        }
+        if self.metadata().image().topics.by_name(name).is_some() {
+            return refuse(format!("topic {name} exists: choose another name with --as"));
+        }
+        self.job.set_progress(format!("checking {label}"));
+        let mut plans = vec![];
+        for some in Vec::from_iter(0..saved.partitions.len() as i32).chunks(PARALLEL_PARTITIONS) {
+            let planned =
+                some.iter().map(|&partition| self.plan(saved, TopicPartition { topic: source, partition }));
+            plans.extend(try_join_all(planned).await?);
+        }
+        let command = self.creation(name, source, saved, &plans);
+        self.submit(command.clone()).await??;
+        let settings = command.topic.overrides();
+        if !self.options.is_dry_run {
+            self.create(command, &plans, label).await?;
+        }
+        self.report(name, saved, &plans);
+        self.check_retention(name, &settings, &plans);
+        Ok(())
+    }
+
+    async fn plan(&self, topic: &TopicBackup, at: TopicPartition) -> BackupResult<PartitionRestore> {
+        let (log, name) =
+            (self.cx.remote_log(&self.source, &topic.name, at), format!("{}-{}", topic.name, at.partition));
+        let PartitionBackup { end, head: saved_head, .. } = &topic.partitions[at.partition as usize];
+        if let Some(head) = saved_head {
+            match PartitionRestore::plan(log.clone(), Arc::new(head.clone())).await {
+                Err(error) if error.is_lost_object() => {}
+                planned => return Ok(planned?),
+            }
+        }
+        let stored = log.load_head().await?.filter(|_| is_tiered(&topic.configs));
+        if stored.is_none() && *end > 0 {
+            return refuse(format!(
+                "the object store lacks {name}; the topic may have been deleted after the backup"
+            ));
+        }
+        let (head, _) = stored.unwrap_or_default();
+        if head.end() < *end {
+            self.job.warn(format!("{name} has lost the offsets from {} on after the backup", head.end()));
+        }
+        let plan = PartitionRestore::plan(log, head).await?;
+        if saved_head.is_some() {
+            self.job
+                .warn(format!("{name} lacks the records that were delivered or finished after the backup"));
+        }
+        Ok(plan)
+    }
+
+    /// The command that only validates the topic.
+    fn creation(
+        &self,
+        name: &str,
+        source: Uuid,
+        saved: &TopicBackup,
+        plans: &[PartitionRestore],
+    ) -> CreateFromBackup {
+        let mut configs = principals::without_principals(&saved.configs);
+        // The original may still be delivering the same records.
+        if self.options.topic.is_some() && schedule_target(&configs).is_some() {
+            configs.insert("drave.schedule.paused".into(), "true".into());
+            self.job.warn(format!(
+                "topic {name} is paused: `drave topic set {name} drave.schedule.paused=false`"
+            ));
+        }
+        configs.extend(self.options.configs.clone());
+        CreateFromBackup {
+            topic: NewTopic {
+                name: name.into(),
+                partitions: plans.len() as i32,
+                replication_factor: self.options.replicas.unwrap_or(saved.replicas),
+                assignments: vec![],
+                configs: configs.into_iter().map(|(key, value)| (key, Some(value))).collect(),
+            },
+            requester: principals::stored(&saved.configs).next(),
+            origin: TopicOrigin {
+                topic: kafka_uuid::descendant(source),
+                backup_time: self.backup.time,
+                source,
+                offsets: plans.iter().map(PartitionRestore::offsets).collect(),
+            },
+            leader_epoch: plans
+                .iter()
+                .map(|plan| plan.head.leader_epoch)
+                .fold(saved.leader_epoch, Ord::max)
+                .next(),
+            validate_only: true,
+        }
+    }
+
+    async fn create(
+        &self,
+        command: CreateFromBackup,
+        plans: &[PartitionRestore],
+        label: &str,
+    ) -> BackupResult<()> {
+        let id = command.origin.topic;
+        let mut outcome = self.copy(&command.topic.name, id, plans, label).await;
+        if outcome.is_ok() {
+            // Without a response, the topic may exist and need its objects.
+            outcome =
+                self.submit(CreateFromBackup { validate_only: false, ..command }).await?.map_err(Into::into);
+        }
+        outcome.inspect_err(|_| self.cx.services.tiering.topics_deleted([id].into_iter()))
+    }
+
+    async fn copy(
+        &self,
+        name: &str,
+        topic: Uuid,
+        plans: &[PartitionRestore],
+        label: &str,
+    ) -> BackupResult<()> {
+        let (total, copied) = (plans.iter().map(PartitionRestore::bytes).sum::<u64>(), AtomicU64::new(0));
+        let on_copied = &|bytes| {
+            let copied = copied.fetch_add(bytes, Ordering::Relaxed) + bytes;
+            self.job.set_progress(format!("copying {label}: {} of {} MiB", copied >> 20, total >> 20));
+        };
+        on_copied(0);
+        let used: Vec<_> = plans.iter().zip(0..).filter(|(plan, _)| plan.offsets().end > 0).collect();
+        for some in used.chunks(PARALLEL_PARTITIONS) {
+            let copies = some.iter().map(|&(plan, partition)| async move {
+                let target = self.cx.remote_log(self.cx.store, name, TopicPartition { topic, partition });
+                plan.copy_to(&target, on_copied).await
+            });
+            try_join_all(copies).await?;
+        }
+        Ok(())
+    }
+
+    fn report(&self, name: &str, saved: &TopicBackup, plans: &[PartitionRestore]) {
+        if !is_tiered(&saved.configs) {
+            self.job.warn(format!("topic {name} is empty, because it did not use tiered storage"));
+        }
+        if plans.iter().any(|plan| plan.last_transaction >= Some(self.backup.time)) {
+            self.job.warn(format!("topic {name} contains transactions from after the backup began; other partitions may lack their parts"));
+        }
+        for (partition, (plan, saved)) in plans.iter().zip(&saved.partitions).enumerate() {
+            for txn in &plan.aborted {
+                self.job.warn(format!(
+                    "{name}-{partition}: the transaction of producer {} from offset {} on is aborted, because the \
+                     backup lacks its end",
+                    txn.producer_id, txn.first_offset
+                ));
+            }
+            self.job.report.lock().partitions.push(RestoredPartition {
+                topic: name.into(),
+                partition,
+                offsets: plan.offsets(),
+                bytes: plan.bytes(),
+                complete_until: saved.complete_until.filter(|_| plan.head.end() >= saved.end),
+                last_record: plan.times().map(|(_, last)| last),
+            });
+        }
+    }
+
+    fn check_retention(&self, name: &str, own: &Overrides, plans: &[PartitionRestore]) {
+        let (fixed, all) = (&self.cx.services.broker.config, ConfigResource::all_brokers());
+        let mut defaults = configs::overrides(&self.metadata().image(), &all);
+        let saved =
+            self.backup.configs.iter().find(|(resource, _)| *resource == all && self.options.topic.is_none());
+        defaults.extend(saved.into_iter().flat_map(|(_, values)| values.clone()));
+        let topic = TopicConfig::resolve(
+            fixed.with_dynamic(&defaults, &Overrides::new()).as_ref().unwrap_or(fixed),
+            own,
+        );
+        let expires = topic.cleanup.delete
+            && topic.retention_ms >= 0
+            && !is_queue(own)
+            && schedule_target(own).is_none();
+        let limit = Clock::wall().unix_ms().saturating_sub(topic.retention_ms);
+        if expires && plans.iter().filter_map(PartitionRestore::times).any(|(first, _)| first < limit) {
+            self.job.warn(format!("topic {name} contains records that retention deletes at once, unless you use --config retention.ms=-1"));
+        }
+    }
+}

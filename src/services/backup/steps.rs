@@ -1,0 +1,135 @@
+//! The steps of a backup or restore that run on coordinators and partition leaders. Brokers exchange them as JSON.
+
+use super::error::BackupResult;
+use crate::services::{Services, leader_calls};
+use bytes::Bytes;
+use common::types::{BrokerId, ErrorCode, Offset, TopicPartition};
+use coordinator::group::backup::SavedOffset;
+use coordinator::group::machine::GroupMachine;
+use coordinator::group::share::command::AlterShareOffsets;
+use kafka_protocol::messages::DescribeClusterRequest;
+use metadata::MetadataImage;
+use peer::{LeaderCallError, LeaderRoute};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::ops::Range;
+use std::time::Duration;
+use transport::wire::tagged::BACKUP_STEP;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BackupStep {
+    ReadOffsets {
+        partition: i32,
+    },
+    ReadShareStates {
+        partition: i32,
+    },
+    /// Each partition with the goal of the previous response, if any.
+    Upload(Vec<(TopicPartition, Option<Range<Offset>>)>),
+    HasMembers {
+        group: String,
+    },
+    /// Returns the offsets that the group had already.
+    RestoreOffsets {
+        group: String,
+        offsets: Vec<SavedOffset>,
+    },
+    CreateShareStates {
+        group: String,
+        starts: Vec<(TopicPartition, Option<Offset>)>,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct UploadProgress {
+    pub goal: Range<Offset>,
+    pub remote: Range<Offset>,
+    /// The reason why waiting will not help soon.
+    pub failure: Option<String>,
+    pub awaits_commit: bool,
+}
+
+pub fn to_json(value: impl Serialize) -> Bytes {
+    serde_json::to_vec(&value).unwrap_or_default().into()
+}
+
+impl BackupStep {
+    /// Makes one attempt on the broker that `leader_of` finds.
+    pub(super) async fn send<T: DeserializeOwned>(
+        self,
+        services: &Services,
+        leader_of: impl Fn(&MetadataImage) -> Option<BrokerId>,
+    ) -> BackupResult<T> {
+        let response = match services.leaders.route(leader_of).ok_or(ErrorCode::LeaderNotAvailable)? {
+            LeaderRoute::Local => self.perform(services).await?,
+            LeaderRoute::Remote(leader) => {
+                let request =
+                    DescribeClusterRequest::default().with_unknown_tagged_field(BACKUP_STEP, to_json(self));
+                let mut response = leader_calls::send(&leader, &request, 0, TIMEOUT).await?;
+                let code = ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnsupportedVersion);
+                response.unknown_tagged_fields.remove(&BACKUP_STEP).ok_or(code)?
+            }
+        };
+        Ok(serde_json::from_slice(&response)
+            .map_err(|error| LeaderCallError::Malformed(error.to_string()))?)
+    }
+
+    pub async fn perform(self, services: &Services) -> Result<Bytes, ErrorCode> {
+        let groups = &services.groups;
+        match self {
+            BackupStep::ReadOffsets { partition } => groups.saved_offsets(partition).await.map(to_json),
+            BackupStep::ReadShareStates { partition } => {
+                services.share_coordinator.states(partition).await.map(to_json)
+            }
+            BackupStep::Upload(partitions) => Ok(to_json(Vec::from_iter(
+                partitions.into_iter().map(|(at, goal)| upload(services, at, goal)),
+            ))),
+            BackupStep::HasMembers { group } => {
+                groups.query(&group, |machine| machine.has_members(&group)).await.map(to_json)
+            }
+            BackupStep::RestoreOffsets { group, offsets } => {
+                let own = |machine: &GroupMachine| {
+                    Vec::from_iter(offsets.iter().map(|saved| machine.committed_in(&group, saved.at)))
+                };
+                let own = groups.query(&group, own).await?;
+                let topics = groups.execute(&group, |machine, ticket, now| {
+                    machine.restore_offsets(&group, offsets, ticket, now)
+                });
+                let error = topics
+                    .await??
+                    .into_iter()
+                    .flat_map(|topic| topic.partitions)
+                    .find_map(|(_, error)| error);
+                error.map_or(Ok(to_json(own)), Err)
+            }
+            BackupStep::CreateShareStates { group, starts } => {
+                let image = services.broker.metadata.image();
+                if starts.iter().any(|(at, _)| image.topics.partition(*at).is_none()) {
+                    return Err(ErrorCode::UnknownTopicId);
+                }
+                let alter =
+                    AlterShareOffsets { group: group.clone(), start_offsets: starts.into_iter().collect() };
+                groups
+                    .execute(&group, |machine, ticket, now| machine.alter_share_offsets(alter, ticket, now))
+                    .await?
+                    .map(to_json)
+            }
+        }
+    }
+}
+
+fn upload(
+    services: &Services,
+    at: TopicPartition,
+    goal: Option<Range<Offset>>,
+) -> Result<UploadProgress, ErrorCode> {
+    let replica = services.broker.replicas.get(at)?;
+    let [goal, remote] = replica.request_upload(goal)?;
+    let failure =
+        replica.remote_log().and_then(|log| log.failure.lasting()).map(|(error, _)| error.to_string());
+    let awaits_commit = replica.published_offsets().last_stable <= remote.end;
+    Ok(UploadProgress { goal, remote, failure, awaits_commit })
+}

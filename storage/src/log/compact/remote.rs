@@ -1,0 +1,74 @@
+//! A round over batches that the caller reads and writes, for logs in object storage.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use crate::batch::RawBatch;
+use crate::index::AbortedTxn;
+use crate::log::Offset;
+
+use super::filter::{AbortedTxns, Filter, Kept, emptied};
+use super::round::add_keys;
+use super::{CompactionError, CompactionRules, OffsetMap};
+
+/// First indexes the dirty batches, and then filters all batches from the start of the log, both in order.
+pub struct BatchCompactor {
+    rules: CompactionRules,
+    latest: OffsetMap,
+    dirty: Range<Offset>,
+    aborted: AbortedTxns,
+    with_data: BTreeSet<i64>,
+    has_unread: bool,
+}
+
+impl BatchCompactor {
+    pub fn new(rules: CompactionRules, latest: OffsetMap, dirty: Range<Offset>) -> BatchCompactor {
+        let aborted = AbortedTxns::new(vec![]);
+        BatchCompactor { rules, latest, dirty, aborted, with_data: BTreeSet::new(), has_unread: false }
+    }
+
+    /// The end of the round. It falls when the map becomes full.
+    pub fn end(&self) -> Offset {
+        self.dirty.end
+    }
+
+    /// Sets the aborted transactions that overlap the next batches.
+    pub fn set_aborted(&mut self, aborted: Vec<AbortedTxn>) {
+        self.aborted = AbortedTxns::new(aborted);
+    }
+
+    pub fn index(&mut self, batch: &RawBatch) -> Result<(), CompactionError> {
+        if batch.header.base_offset < self.dirty.end
+            && let Some(end) = add_keys(&mut self.latest, batch, self.dirty.start, &self.aborted)?
+        {
+            self.dirty.end = end;
+        }
+        Ok(())
+    }
+
+    /// The part of the batch that stays. One that ends at `segment_end` always does, if necessary without records,
+    /// so that consumers reach that offset.
+    pub fn filter(
+        &mut self,
+        batch: RawBatch,
+        segment_end: Offset,
+    ) -> Result<Option<RawBatch>, CompactionError> {
+        let mut filter = Filter {
+            rules: &self.rules,
+            latest: &self.latest,
+            end: self.dirty.end,
+            aborted: &self.aborted,
+            with_data: std::mem::take(&mut self.with_data),
+            has_unread: self.has_unread,
+        };
+        let kept = filter.apply(&batch)?;
+        (self.with_data, self.has_unread) = (filter.with_data, filter.has_unread);
+        let rest = match kept {
+            Kept::All => return Ok(Some(batch)),
+            Kept::Some(rest) => rest,
+            Kept::Nothing if batch.header.next_offset() < segment_end => return Ok(None),
+            Kept::Nothing => emptied(&batch.header)?,
+        };
+        Ok(Some(RawBatch { header: rest.header, bytes: rest.to_bytes() }))
+    }
+}
