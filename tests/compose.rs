@@ -131,7 +131,7 @@ fn the_cluster_with_an_object_store_is_restored_after_the_loss_of_all_volumes() 
     let Some(compose) = compose() else { return };
     let Some(weed) = support::s3::find("weed") else { return };
     let root = tempfile::tempdir().unwrap();
-    let build = r#"cd "$0"; mkdir -p usr/bin tmp; cp "$1" usr/bin; tar c . | docker import - "$2""#;
+    let build = r#"cd "$0"; mkdir -p usr/bin tmp; cp "$1" usr/bin; cp -L --parents /lib*/ld-linux* .; tar c . | docker import - "$2""#;
     ok("sh", &["-ec", build, root.path().to_str().unwrap(), weed.to_str().unwrap(), STORE_IMAGE]);
     let cluster = Compose::up(compose, &[FILE, TIERED]);
     let drave = |words: &str| {
