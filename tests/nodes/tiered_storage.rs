@@ -70,11 +70,14 @@ fn the_documented_topic_is_consumed_shared_restored_and_deleted() {
         User::of(&other.address()).drave(&format!("import {} --yes", broker.data().display())).failed();
     assert!(report.contains("offsets 0 to 2 are not on this disk"), "{report}");
 
+    let topics = cluster_dir(dir.path()).join("topics");
+    assert!(topics.is_dir());
     broker.set("drave.topic.restore.ms", "0");
     broker.restart();
     user.drave("topic delete events --yes").ok();
     wait_until("the objects are deleted", TIMEOUT, || {
-        cluster_dir(dir.path()).join("topics").read_dir().unwrap().count() == 0
+        // The store removes a directory once it is empty.
+        topics.read_dir().into_iter().flatten().count() == 0
     });
 }
 
