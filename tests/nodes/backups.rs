@@ -110,7 +110,10 @@ fn periodic_backups_cover_new_records_and_a_restore_refuses_mistakes() {
     let dir = tempfile::tempdir().unwrap();
     let url = format!("file://{}", dir.path().display());
     let start = |more: &[(&str, &str)]| Broker::start(&[&settings(&url, "")[..], more].concat());
-    let (original, new) = (start(&[KEY, ALL_TOPICS, ("drave.backup.interval.ms", "500")]), start(&[]));
+    let (original, new) = (
+        start(&[KEY, ALL_TOPICS, ("drave.backup.interval.ms", "500")]),
+        start(&[("min.insync.replicas", "2")]),
+    );
     let (first, second) = (User::of(&original.address()), User::of(&new.address()));
     shell(
         &first,
@@ -131,6 +134,10 @@ fn periodic_backups_cover_new_records_and_a_restore_refuses_mistakes() {
     }
     let report = shell(&second, "drave backup restore --yes --without-credentials 2>&1");
     assert!(report.contains("must be set again: user alice"), "{report}");
+    assert!(
+        second.drave("config show node default").ok().contains("min.insync.replicas\t2"),
+        "it is never lowered"
+    );
     shell(
         &first,
         "drave topic create other; echo a | drave produce other; drave consume other -g g --from start --exit; drave backup create",

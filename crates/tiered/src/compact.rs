@@ -129,7 +129,7 @@ impl RemoteCompaction {
     async fn index(&self, segment: &RemoteSegment, guard: Guard<'_>) -> Result<(), TierError> {
         let footer = self.log.load_footer(segment).await?;
         self.compactor.lock().set_aborted(footer.aborted);
-        let mut blocks = self.log.scan(*segment, footer.blocks);
+        let mut blocks = self.log.scan(*segment, footer.blocks).await;
         while let Some(block) = blocks.next().await {
             guard()?;
             self.for_each(block?, |compactor, batch| compactor.index(&batch)).await?;
@@ -150,7 +150,8 @@ impl RemoteCompaction {
                 producers = self.log.load_producers(segment, &footer).await?;
             }
             self.compactor.lock().set_aborted(footer.aborted.clone());
-            let (mut blocks, mut transactional) = (self.log.scan(*segment, footer.blocks), BTreeSet::new());
+            let (mut blocks, mut transactional) =
+                (self.log.scan(*segment, footer.blocks).await, BTreeSet::new());
             while let Some(block) = blocks.next().await {
                 guard()?;
                 let kept =

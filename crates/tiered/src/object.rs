@@ -21,6 +21,9 @@ const BLOCK_BYTES: usize = 1 << 20;
 pub(crate) const PART_BYTES: usize = 16 << 20;
 /// A part, and the usual excess of the last read.
 pub(crate) const UPLOAD_BUFFER_BYTES: usize = PART_BYTES + (2 << 20);
+/// The parallel downloads of a scan.
+pub(crate) const SCANNED_BLOCKS: usize = 4;
+pub(crate) const SCAN_BUFFER_BYTES: usize = (SCANNED_BLOCKS + 1) * BLOCK_BYTES;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct ObjectId {

@@ -4,7 +4,7 @@ use crate::cluster::partition_prefix;
 use crate::encoding::{decode, encode};
 use crate::error::{RemoteMiss, TierError, TierFailure};
 use crate::head::{PartitionHead, RemoteSegment};
-use crate::object::{Block, Footer, ObjectId};
+use crate::object::{Block, Footer, ObjectId, SCANNED_BLOCKS};
 use crate::read::RemoteView;
 use crate::store::{RemoteStore, random};
 use common::metrics::TopicCounters;
@@ -22,8 +22,6 @@ use tokio::time::Instant;
 
 /// A failed download is reported for this time, unless the object is read successfully before.
 const READ_FAILURE_TIME: Duration = Duration::from_secs(300);
-/// The parallel downloads of a scan.
-const SCANNED_BLOCKS: usize = 4;
 
 #[derive(Debug)]
 pub struct RemoteLog {
@@ -137,8 +135,8 @@ impl RemoteLog {
         }
     }
 
-    /// The batches of each block, without the cache.
-    pub(crate) fn scan(
+    /// The batches of each block, without the cache. Waits for a buffer, which the stream holds.
+    pub(crate) async fn scan(
         &self,
         segment: RemoteSegment,
         blocks: Vec<Block>,
@@ -151,7 +149,8 @@ impl RemoteLog {
             found.retain(|batch| batch.header.base_offset < segment.end);
             Ok(found)
         };
-        stream::iter(blocks).map(load).buffered(SCANNED_BLOCKS).boxed()
+        let buffer = self.store.scans.acquire().await;
+        stream::iter(blocks).map(load).buffered(SCANNED_BLOCKS).inspect(move |_| _ = &buffer).boxed()
     }
 
     /// The state at the first segment boundary from `offset` on.
@@ -170,7 +169,7 @@ impl RemoteLog {
             to_replay.push((*segment, footer.blocks));
         }
         for (segment, blocks) in to_replay.into_iter().rev() {
-            let mut blocks = self.scan(segment, blocks);
+            let mut blocks = self.scan(segment, blocks).await;
             while let Some(block) = blocks.next().await {
                 block?.iter().for_each(|batch| _ = producers.apply(&batch.header, marker_of(batch)));
             }

@@ -115,7 +115,7 @@ impl PartitionRestore {
         object: &mut NewObject<'_>,
     ) -> Result<ObjectEnd, TierError> {
         let footer = self.source.load_footer(&segment).await?;
-        let mut blocks = self.source.scan(segment, footer.blocks);
+        let mut blocks = self.source.scan(segment, footer.blocks).await;
         while let Some(block) = blocks.next().await {
             block?.iter().for_each(|batch| object.encoder.push(batch));
             object.send_full_parts().await?;

@@ -3,7 +3,7 @@
 use crate::cache::{DownloadCache, Downloads};
 use crate::encoding::decode;
 use crate::error::TierError;
-use crate::object::{Section, UPLOAD_BUFFER_BYTES};
+use crate::object::{SCAN_BUFFER_BYTES, Section, UPLOAD_BUFFER_BYTES};
 use crate::{backups, buckets};
 use bytes::Bytes;
 use common::config::RemoteStorageSettings;
@@ -23,6 +23,8 @@ const BASE_TIMEOUT: Duration = Duration::from_secs(15);
 const MIN_BYTES_PER_SECOND: usize = 128 << 10;
 /// The timeout of a listing allows for this size.
 const LISTING_BYTES: usize = 64 << 20;
+/// The share of the upload half that is set aside for scans.
+const SCAN_DIVISOR: usize = 6;
 const MAX_PARALLEL_REQUESTS: usize = 64;
 /// MinIO, for one, resets the connection after a failed condition.
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(200)];
@@ -36,6 +38,8 @@ pub struct RemoteStore {
     pub(crate) cache: DownloadCache,
     /// A permit for each upload buffer.
     pub(crate) uploads: Semaphore,
+    /// A permit for each scan buffer. A task that needs both takes the upload buffer first.
+    pub(crate) scans: Arc<Semaphore>,
     requests: Semaphore,
     /// The last [check](RemoteStore::check) has passed. Otherwise the objects of partitions are only read.
     pub(crate) is_writable: AtomicBool,
@@ -61,17 +65,24 @@ impl RemoteStore {
     }
 
     pub fn new(bucket: Arc<dyn Bucket>, settings: RemoteStorageSettings) -> Arc<RemoteStore> {
+        Arc::new(RemoteStore::with_own_buffers(bucket, settings))
+    }
+
+    fn with_own_buffers(bucket: Arc<dyn Bucket>, settings: RemoteStorageSettings) -> RemoteStore {
         let half = settings.buffer_bytes / 2;
-        Arc::new(RemoteStore {
+        let scans = (half / SCAN_DIVISOR / SCAN_BUFFER_BYTES).max(1);
+        let uploads = half.saturating_sub(scans * SCAN_BUFFER_BYTES) / UPLOAD_BUFFER_BYTES;
+        RemoteStore {
             bucket,
             root: OnceLock::new(),
             compactions: Arc::new(Semaphore::new(1)),
             cache: DownloadCache::new(half),
-            uploads: Semaphore::new((half / UPLOAD_BUFFER_BYTES).clamp(1, MAX_PARALLEL_REQUESTS / 2)),
+            uploads: Semaphore::new(uploads.clamp(1, MAX_PARALLEL_REQUESTS / 2)),
+            scans: Arc::new(Semaphore::new(scans)),
             requests: Semaphore::new(MAX_PARALLEL_REQUESTS),
             is_writable: AtomicBool::new(false),
             settings,
-        })
+        }
     }
 
     /// Only the first call has an effect.
@@ -81,9 +92,9 @@ impl RemoteStore {
 
     /// The objects of another cluster with the same URL. They are only read.
     pub fn of_cluster(&self, id: Uuid) -> Arc<RemoteStore> {
-        let other = RemoteStore::new(self.bucket.clone(), self.settings.clone());
+        let other = RemoteStore::with_own_buffers(self.bucket.clone(), self.settings.clone());
         other.set_id(id);
-        other
+        Arc::new(RemoteStore { scans: self.scans.clone(), ..other })
     }
 
     pub(crate) fn root(&self) -> Result<&str, TierError> {

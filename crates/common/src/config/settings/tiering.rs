@@ -17,7 +17,7 @@ settings! {
         /// Whether credentials for the object store may come from the cloud's instance metadata service.
         uses_instance_credentials: bool = flag("drave.remote.storage.instance.credentials.enable").default("false"),
         /// The memory for transfers: half for uploads, and half for downloads and their cache.
-        buffer_bytes: usize = long("drave.remote.storage.buffer.bytes").default("134217728").at_least(41_943_040),
+        buffer_bytes: usize = long("drave.remote.storage.buffer.bytes").default("134217728").at_least(50_331_648),
         /// How long a deleted segment remains in the object store.
         delete_delay: Duration = long("drave.remote.storage.delete.delay.ms").default("3600000").at_least(0),
         /// How often each tiered partition checks for segments to upload or delete.
