@@ -14,6 +14,7 @@ const PACKAGES: &[&str] = &[
     "crates/metadata",
     "crates/net",
     "crates/peer",
+    "crates/placement",
     "raft",
     "crates/replication",
     "crates/schedule",

@@ -2,34 +2,26 @@
 
 use super::authorizer::Resource;
 use super::context::{Context, Node};
-use crate::services::backup::steps::{BackupStep, to_json};
+use crate::services::backup::steps::BackupStep;
+use crate::services::leader_calls::{from_json, to_json};
 use bytes::Bytes;
 use common::types::ErrorCode;
-use kafka_protocol::messages::DescribeClusterResponse;
 use metadata::change::Operation;
-use serde::de::DeserializeOwned;
 use transport::wire::backup::{BackupReport, BackupRequest};
 use transport::wire::tagged;
 
 /// For requests that are parsed before they are authorized.
 const MAX_REQUEST_BYTES: usize = 64 << 10;
 
-pub(super) async fn respond(cx: Context<Node>, tag: i32, field: &[u8]) -> DescribeClusterResponse {
-    match serve(cx, tag, field).await {
-        Ok(answer) => DescribeClusterResponse::default().with_unknown_tagged_field(tag, answer),
-        Err(code) => DescribeClusterResponse::default().with_error_code(code.code()),
-    }
-}
-
-async fn serve(cx: Context<Node>, tag: i32, field: &[u8]) -> Result<Bytes, ErrorCode> {
+pub(super) async fn serve(cx: Context<Node>, tag: i32, field: &[u8]) -> Result<Bytes, ErrorCode> {
     let Node::Broker(node) = &cx.node else { return Err(ErrorCode::MismatchedEndpointType) };
     let services = &node.services;
     if tag == tagged::BACKUP_STEP {
         cx.authorize(Operation::ClusterAction, Resource::Cluster)?;
-        return parse::<BackupStep>(field)?.perform(services).await;
+        return from_json::<BackupStep>(field)?.perform(services).await;
     }
     let (jobs, principal) = (&services.backups.jobs, cx.peer.principal().to_string());
-    let report = match parse(&field[..field.len().min(MAX_REQUEST_BYTES)])? {
+    let report = match from_json(&field[..field.len().min(MAX_REQUEST_BYTES)])? {
         BackupRequest::Start(operation) => {
             // With it, a user can create any ACL and any user anyway.
             cx.authorize(Operation::Alter, Resource::Cluster)?;
@@ -44,10 +36,6 @@ async fn serve(cx: Context<Node>, tag: i32, field: &[u8]) -> Result<Bytes, Error
             .unwrap_or_else(|| ended("the node has restarted: run the command again")),
     };
     Ok(to_json(report))
-}
-
-fn parse<T: DeserializeOwned>(field: &[u8]) -> Result<T, ErrorCode> {
-    serde_json::from_slice(field).map_err(|_| ErrorCode::InvalidRequest)
 }
 
 fn ended(why: &str) -> BackupReport {

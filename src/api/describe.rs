@@ -1,7 +1,6 @@
 //! DescribeCluster and DescribeTopicPartitions: the metadata for administrators' tools.
 
 use super::authorizer::Resource;
-use super::backup;
 use super::clients::busiest;
 use super::context::{Context, ControllerContext, Node};
 use super::fetch::session::TopicKey;
@@ -9,6 +8,7 @@ use super::metadata::{
     broker_ids, cluster_operations, controller, is_internal, leader_of, offline_replicas, topic_name,
 };
 use super::{Api, ApiReply, Handled, activity, integrity, problems};
+use super::{backup, balancer};
 use bytes::Bytes;
 use common::seam;
 use common::types::ErrorCode;
@@ -35,15 +35,31 @@ const FENCED_SINCE: i16 = 2;
 /// `max.request.partition.size.limit` say.
 const MIN_PAGE: i32 = 1;
 
+/// Serves a private request, whose response has only the same field, or an error.
+async fn answer_field(cx: Context<Node>, tag: i32, field: &[u8]) -> DescribeClusterResponse {
+    let answer = match tag {
+        tagged::BACKUP | tagged::BACKUP_STEP => {
+            backup::serve(cx, tag, field).await.map_err(|code| (code, None))
+        }
+        _ => balancer::serve(cx, tag, field).await.map_err(|code| (code, balancer::explain(code))),
+    };
+    match answer {
+        Ok(answer) => DescribeClusterResponse::default().with_unknown_tagged_field(tag, answer),
+        Err((code, why)) => DescribeClusterResponse::default()
+            .with_error_code(code.code())
+            .with_error_message(why.map(Into::into)),
+    }
+}
+
 impl Api<Node> for DescribeClusterRequest {
     async fn handle(self, cx: Context<Node>) -> Handled<DescribeClusterResponse> {
         if let Some(field) = self.unknown_tagged_fields.get(&tagged::INTEGRITY) {
             return Ok(ApiReply::Now(Box::pin(integrity::respond(cx, field)).await));
         }
         if let Some((tag, field)) =
-            self.unknown_tagged_fields.range(tagged::BACKUP..=tagged::BACKUP_STEP).next()
+            self.unknown_tagged_fields.range(tagged::BACKUP..=tagged::BROKER_LOAD).next()
         {
-            return Ok(ApiReply::Now(Box::pin(backup::respond(cx, *tag, field)).await));
+            return Ok(ApiReply::Now(Box::pin(answer_field(cx, *tag, field)).await));
         }
         let is_controller = matches!(cx.node, Node::Controller(_));
         if is_controller && let Err(code) = cx.authorize(Operation::Alter, Resource::Cluster) {

@@ -13,6 +13,7 @@ use replication::partition::replica::Replica;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 use storage::dirs::{DirHandle, PartitionName};
 use storage::disk::MeasuredSpace;
 use transport::messages::alter_replica_log_dirs_response::*;
@@ -47,8 +48,9 @@ impl Api for DescribeLogDirsRequest {
         let services = &cx.node.services;
         let forecast =
             services.tiering.store.as_ref().and_then(|_| services.activity.lock().forecast(&cx.node.dirs));
+        let window = services.activity.lock().traffic_window;
         let dirs = cx.node.dirs.all().iter().map(|dir| {
-            let mut response = dir_response(dir, &replicas, &futures);
+            let mut response = dir_response(dir, &replicas, &futures, window);
             if let Some((_, time)) = forecast.filter(|(fullest, _)| fullest.id() == dir.id()) {
                 response
                     .unknown_tagged_fields
@@ -79,13 +81,14 @@ fn dir_response(
     dir: &DirHandle,
     replicas: &[(Uuid, Arc<Replica>)],
     futures: &[FutureReplica],
+    traffic_window: Duration,
 ) -> DescribeLogDirsResult {
     if !dir.is_online() {
         return offline(dir.path());
     }
     let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for (_, replica) in replicas.iter().filter(|(held_in, _)| *held_in == dir.id()) {
-        topics.entry(replica.topic()).or_default().push(partition(replica));
+        topics.entry(replica.topic()).or_default().push(partition(replica, traffic_window));
     }
     for copy in futures.iter().filter(|copy| copy.dir == dir.id()) {
         topics.entry(copy.replica.topic()).or_default().push(future(copy));
@@ -108,12 +111,18 @@ fn dir_response(
         .with_unknown_tagged_field(tagged::MIN_FREE_BYTES, tagged::encode_numbers([bytes(min_free)]))
 }
 
-fn partition(replica: &Replica) -> DescribeLogDirsPartition {
+fn partition(replica: &Replica, traffic_window: Duration) -> DescribeLogDirsPartition {
     let marks = replica.published_offsets();
-    let response = DescribeLogDirsPartition::default()
+    let mut response = DescribeLogDirsPartition::default()
         .with_partition_index(replica.id().partition)
         .with_partition_size(i64::try_from(replica.size()).unwrap_or(i64::MAX))
         .with_offset_lag((marks.high_watermark - marks.log_end).max(0));
+    let rates = replica.traffic().rates(traffic_window);
+    if rates != [0; 2] {
+        response
+            .unknown_tagged_fields
+            .insert(tagged::TRAFFIC, tagged::encode_numbers(rates.map(|rate| rate as i64)));
+    }
     if !marks.leads || !replica.is_tiered() {
         return response;
     }

@@ -8,6 +8,7 @@ mod activity;
 pub mod authorizer;
 mod auto_create;
 mod backup;
+mod balancer;
 mod brokers;
 mod clients;
 mod configs;

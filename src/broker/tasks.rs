@@ -10,7 +10,7 @@ use super::metadata_runtime::MetadataRuntime;
 use super::registration::Registration;
 use crate::api::BrokerContext;
 use crate::services::{
-    Services, activity, events, group_lag, queues, scrub, share_figures, share_state, tiering,
+    Services, activity, balancer, events, group_lag, queues, scrub, share_figures, share_state, tiering,
 };
 use common::seam;
 use common::types::{BrokerEpoch, BrokerId, ErrorCode};
@@ -108,6 +108,9 @@ pub fn spawn(
             epoch,
         )),
         seam::spawn(make_room(dirs.clone(), metadata.clone(), context.id)),
+        // Automatic balancing.
+        seam::spawn(balancer::run(services.clone(), dirs.clone())),
+        seam::spawn(balancer::move_between_directories(services.clone(), dirs.clone())),
         // The object store.
         seam::spawn(tiering::run(services.clone())),
         // Queues and share groups.

@@ -13,8 +13,6 @@ use tokio::time::{Instant, timeout};
 
 /// The runtime answers within microseconds, unless all its threads hang.
 const LIVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// After this time a node is ready even if a replica cannot catch up, so that an update does not wait for ever.
-const IN_SYNC_TIMEOUT: Duration = Duration::from_secs(600);
 
 #[derive(Debug)]
 pub struct Readiness {
@@ -33,11 +31,15 @@ impl Readiness {
         let is_in_sync = || {
             let image = node.metadata.image();
             let me = node.config.node_id;
-            image.topics.hosted_by(me).all(|(_, partition)| partition.isr.contains(&me))
+            // A reassignment can take hours, and the partition does not depend on its new replica yet.
+            image
+                .topics
+                .hosted_by(me)
+                .all(|(_, partition)| partition.isr.contains(&me) || partition.adding.contains(&me))
         };
         let is_in_sync = self.was_in_sync.load(Ordering::Relaxed)
             || is_in_sync()
-            || self.begun.elapsed() > IN_SYNC_TIMEOUT;
+            || node.config.monitoring.ready_timeout.is_some_and(|limit| self.begun.elapsed() > limit);
         self.was_in_sync.store(is_in_sync, Ordering::Relaxed);
         is_in_sync
     }

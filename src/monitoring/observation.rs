@@ -94,6 +94,8 @@ pub struct Observation {
     pub queues: Vec<ObservedQueue>,
     pub tiered_topics: BTreeMap<Arc<str>, TierUsage>,
     pub last_backup: Option<Wall>,
+    /// The running moves of the balancer, its planned ones, and their bytes to copy.
+    pub balancing: (usize, usize, u64),
     /// The number of problems by kind and severity.
     pub problems: BTreeMap<(&'static str, Severity), usize>,
     pub fetch_sessions: usize,
@@ -206,6 +208,7 @@ impl Observation {
                 .unwrap_or_default(),
             schedules: broker.map_or(vec![], |broker| broker.services.scheduler.observe()),
             queues: broker.map_or(vec![], |broker| broker.services.queues.observe()),
+            balancing: broker.map(|broker| broker.services.balancer.lock().work_left()).unwrap_or_default(),
             last_backup: broker.and_then(|broker| broker.services.backups.health.lock().last_complete),
             tiered_topics: broker.map(|broker| broker.services.broker.tier_usage()).unwrap_or_default(),
             waiting_clients: broker.map_or(vec![], |broker| broker.quotas.waiting()),

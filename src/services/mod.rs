@@ -12,13 +12,14 @@ pub mod acls;
 pub mod activity;
 pub mod auto_create;
 pub mod backup;
+pub mod balancer;
 pub mod configs;
 mod copy_permission;
 mod dead_letters;
 pub mod events;
 pub mod group_lag;
 mod internal_producer;
-mod leader_calls;
+pub mod leader_calls;
 mod leader_tasks;
 pub mod markers;
 pub mod metadata_wait;
@@ -37,6 +38,7 @@ pub mod transaction_client;
 
 use activity::ActivityHistory;
 use backup::Backups;
+use balancer::BalancerStatus;
 use common::config::BrokerConfig;
 use common::seam::Clock;
 use common::types::BrokerId;
@@ -90,6 +92,7 @@ pub struct Services {
     pub scrubber: Scrubber,
     pub tiering: Tiering,
     pub backups: Backups,
+    pub balancer: Mutex<BalancerStatus>,
     pub group_lags: watch::Sender<GroupLags>,
     pub shared_partitions: watch::Sender<SharedPartitions>,
     /// For share groups, `committed` is the number of finished records.
@@ -140,6 +143,7 @@ impl Services {
             scrubber: Scrubber::default(),
             tiering,
             backups: Backups::default(),
+            balancer: Mutex::default(),
             group_lags: watch::Sender::default(),
             shared_partitions: watch::Sender::default(),
             share_lags: watch::Sender::default(),

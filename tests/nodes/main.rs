@@ -5,6 +5,7 @@
 mod answers;
 mod backups;
 mod bad_days_page;
+mod balancer;
 mod check_command;
 mod clean_stops;
 mod clients;

@@ -1,6 +1,7 @@
 //! Scenarios. Each starts a cluster with clients, causes one kind of trouble, and checks that the cluster
 //! recovers.
 
+mod balancing;
 mod combined;
 mod damaged_files;
 mod found_directory;
@@ -77,7 +78,7 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 18] = [
+pub const SCENARIOS: [Scenario; 19] = [
     ("trouble", trouble::run),
     ("combined", combined::run),
     ("stalled_disk", stalled_disk::run),
@@ -94,6 +95,7 @@ pub const SCENARIOS: [Scenario; 18] = [
     ("damaged_files", damaged_files::run),
     ("tiering", tiering::run),
     ("unclean_tiering", tiering::run_unclean),
+    ("balancing", balancing::run),
     ("slow_links", slow_links::run),
     ("silent_broker", silent_broker::run),
 ];
@@ -143,6 +145,11 @@ impl Cluster {
     /// All faults have ended: the cluster must recover. `tend` runs in each step meanwhile, for example to
     /// restart nodes.
     fn finish(mut self, tend: impl FnMut(&mut World)) -> Outcome {
+        self.recover(tend);
+        self.verify()
+    }
+
+    fn recover(&mut self, tend: impl FnMut(&mut World)) {
         let partitions = partitions().count();
         let world = &mut self.world;
         let sharing = usize::from(world.setup.has_share_group);
@@ -153,6 +160,10 @@ impl Cluster {
         let readers = partitions + 2 * copier::PARTITIONS as usize + sharing + scheduling + queueing;
         let expected = Expected { clients, readers };
         progress::check(world, &self.phase, &expected, tend);
+    }
+
+    fn verify(mut self) -> Outcome {
+        let world = &mut self.world;
         dead_letters::check(world);
         world.compare_logs();
         world.history.check_end();

@@ -6,6 +6,7 @@ mod flush;
 mod groups;
 mod latency;
 mod memory;
+mod planner;
 mod produce;
 mod queue;
 mod read;
@@ -298,6 +299,7 @@ pub const BEDS: &[Bed] = &[
     Bed { kafka: false, ..Bed::alone("Scheduled delivery", schedule::WORKS) },
     Bed { kafka: false, ..Bed::alone("Detection and repair of damage", repair::WORKS) },
     Bed { kafka: false, ..Bed::alone("Tiered storage", tiered::WORKS) },
+    Bed { kafka: false, ..Bed::alone("Balancing", planner::WORKS) },
 ];
 
 const THROUGHPUT: &[&str] = &["MB/s", "CPU s/GB", "p50 µs", "p99 µs"];

@@ -1,182 +1,180 @@
-//! The plan for an even distribution of replicas and preferred leaders, with few moves.
+//! Plans reassignments for the commands, and shows the plans.
 
-use crate::client::{PartitionMove, PartitionPlace};
+use crate::balancer;
+use crate::client::{ClientError, ClusterClient, DescribedLogDir, PartitionMove, PartitionPlace};
+use crate::error::CommandError;
+use crate::output::Table;
+use crate::partition::node_list;
+use crate::progress::bytes;
+use crate::screen::Screen;
+use placement::*;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The nodes that may have replicas, with their racks.
-pub type Racks = BTreeMap<i32, Option<String>>;
+/// A page cannot scroll through more, and a prompt should not hide the totals.
+const LISTED_MOVES: usize = 20;
 
-#[derive(Debug)]
-struct Balance<'a> {
-    racks: &'a Racks,
-    /// The replicas of each partition, the preferred leader first.
-    partitions: Vec<Vec<i32>>,
+/// A cluster as the planner sees it, with the names behind its numbers.
+pub struct ClusterSurvey {
+    pub model: ClusterModel,
+    /// Sorted.
+    pub places: Vec<PartitionPlace>,
+    pub has_balancer: bool,
+    /// The usable log directories of each node.
+    paths: BTreeMap<i32, Vec<String>>,
 }
 
-/// The partitions that have to move, so that all nodes have the same number of replicas and of preferred leaders, or
-/// one more. Replicas leave the nodes that are not in `racks`. A partition does not lose a rack. The error is a
-/// message.
-pub fn plan(partitions: &[(PartitionPlace, Vec<i32>)], racks: &Racks) -> Result<Vec<PartitionMove>, String> {
-    if let Some((place, replicas)) = partitions.iter().find(|(_, replicas)| replicas.len() > racks.len()) {
-        let count = replicas.len();
-        let nodes = racks.len();
-        return Err(format!(
-            "{}-{} has replication factor {count}, but only {nodes} nodes would remain",
-            place.0, place.1
-        ));
+/// The new log directory of replicas, by node.
+pub type DirectoryMoves = BTreeMap<i32, BTreeMap<PartitionPlace, String>>;
+
+impl ClusterSurvey {
+    /// Without sizes. `racks` lists the nodes that may host replicas, and all others are drained.
+    pub fn new(
+        partitions: BTreeMap<PartitionPlace, Vec<i32>>,
+        racks: &BTreeMap<i32, Option<String>>,
+    ) -> ClusterSurvey {
+        let node = |id: &i32| NodeModel {
+            id: *id,
+            rack: racks.get(id).cloned().flatten(),
+            condition: if racks.contains_key(id) { NodeCondition::Active } else { NodeCondition::Draining },
+            directories: vec![],
+        };
+        let nodes = BTreeSet::from_iter(partitions.values().flatten().chain(racks.keys()))
+            .into_iter()
+            .map(node)
+            .collect();
+        let (places, replicas): (Vec<_>, Vec<_>) = partitions.into_iter().unzip();
+        let topics =
+            places.chunk_by(|a, b| a.0 == b.0).zip(0..).flat_map(|(same, topic)| vec![topic; same.len()]);
+        let models = topics.zip(replicas).map(|(topic, replicas)| PartitionModel {
+            topic,
+            replicas,
+            ..Default::default()
+        });
+        let model =
+            ClusterModel { nodes, partitions: models.collect(), max_disk_percent: DEFAULT_DISK_PERCENT };
+        ClusterSurvey { model, places, has_balancer: false, paths: BTreeMap::new() }
     }
-    let old = || partitions.iter().map(|(_, replicas)| replicas.clone());
-    let mut balance = Balance { racks, partitions: old().collect() };
-    balance.leave_other_nodes();
-    while balance.move_one_replica() {}
-    while balance.move_one_leader() {}
-    let moves = partitions.iter().zip(balance.partitions).filter(|((_, old), new)| old != new);
-    Ok(moves.map(|((place, _), replicas)| PartitionMove { place: place.clone(), replicas }).collect())
+
+    /// With sizes and traffic, and with the exclusions and draining nodes that the balancer knows.
+    pub async fn read(
+        cluster: &mut ClusterClient,
+        partitions: BTreeMap<PartitionPlace, Vec<i32>>,
+        without: &[i32],
+    ) -> Result<ClusterSurvey, ClientError> {
+        let report = balancer::report_if_any(cluster).await?;
+        let staying = cluster
+            .brokers
+            .values()
+            .filter(|it| !without.contains(&it.id) && !report.draining.contains(&it.id));
+        let mut survey =
+            ClusterSurvey::new(partitions, &staying.map(|broker| (broker.id, broker.rack.clone())).collect());
+        survey.has_balancer = report.phase != report::BalancerPhase::Disabled;
+        survey.model.max_disk_percent = report.max_disk_percent;
+        let excluded = BTreeSet::from_iter(report.excluded_topics);
+        for (model, (topic, _)) in survey.model.partitions.iter_mut().zip(&survey.places) {
+            model.is_pinned = excluded.contains(topic);
+        }
+        for (nth, node) in survey.model.nodes.clone().into_iter().enumerate() {
+            if cluster.brokers.contains_key(&node.id) {
+                match cluster.log_dirs(node.id).await {
+                    Err(error) if error.is_outage() => {}
+                    dirs => dirs?
+                        .into_iter()
+                        .filter(|dir| dir.error.is_none())
+                        .for_each(|dir| survey.add(nth, dir)),
+                }
+            }
+        }
+        Ok(survey)
+    }
+
+    fn add(&mut self, node: usize, dir: DescribedLogDir) {
+        let space = dir.volume.map_or_else(DiskSpace::default, |volume| DiskSpace {
+            total: volume.total,
+            free: volume.free.saturating_sub(dir.min_free.unwrap_or(0)),
+        });
+        let replicas = dir.replicas.iter().filter(|replica| !replica.is_future).filter_map(|replica| {
+            let (index, size) = (self.places.binary_search(&replica.place).ok()?, replica.size.max(0) as u64);
+            self.model.partitions[index].add_replica(size, replica.rates);
+            Some((index, size))
+        });
+        self.model.nodes[node].directories.push(DirectoryModel { space, replicas: replicas.collect() });
+        self.paths.entry(self.model.nodes[node].id).or_default().push(dir.path);
+    }
+
+    /// Fails if a necessary move is impossible.
+    pub fn plan(&self, scope: PlanScope) -> Result<BalancePlan, CommandError> {
+        let plan = self.model.plan(scope);
+        let Some((partition, obstacle)) = plan.unplaced.first() else { return Ok(plan) };
+        let (topic, index) = &self.places[*partition];
+        Err(CommandError::Refused(format!("{topic}-{index} {obstacle}")))
+    }
+
+    pub fn moves(&self, plan: &BalancePlan) -> (Vec<PartitionMove>, DirectoryMoves) {
+        let (mut between, mut within) = (vec![], DirectoryMoves::new());
+        for planned in &plan.moves {
+            let place = self.places[planned.partition].clone();
+            match planned.directory {
+                Some((node, nth)) => {
+                    _ = within.entry(node).or_default().insert(place, self.paths[&node][nth].clone())
+                }
+                None => between.push(PartitionMove { place, replicas: planned.replicas.clone() }),
+            }
+        }
+        (between, within)
+    }
+
+    /// Lists the largest moves, or all of them.
+    pub fn show(&self, screen: &mut Screen, plan: &BalancePlan, lists_all: bool) -> Result<(), CommandError> {
+        screen.show(forecast_table(&plan.nodes))?;
+        let mut moves = Vec::from_iter(&plan.moves);
+        moves.sort_by_key(|planned| std::cmp::Reverse(planned.bytes));
+        let (listed, rest) =
+            moves.split_at(if lists_all { moves.len() } else { moves.len().min(LISTED_MOVES) });
+        for PlannedMove { partition, replicas, directory, bytes: size, reason } in listed {
+            let (topic, index) = &self.places[*partition];
+            let change = match directory {
+                Some((node, nth)) => format!("to {} on node {node}", self.paths[node][*nth]),
+                None => format!(
+                    "from {} to {}",
+                    node_list(&self.model.partitions[*partition].replicas),
+                    node_list(replicas)
+                ),
+            };
+            screen.tell(format!("{topic}-{index} {change}, {}: {reason}", bytes(*size)))?;
+        }
+        if !rest.is_empty() {
+            screen.tell(format!("and {} more", rest.len()))?;
+        }
+        let to_copy = moves.iter().map(|planned| planned.bytes).sum();
+        Ok(screen.tell(format!("{} partitions to reassign, {} to copy", moves.len(), bytes(to_copy)))?)
+    }
 }
 
-impl Balance<'_> {
-    /// The number of partitions for which `count` is true, by node.
-    fn load(&self, count: impl Fn(&[i32], i32) -> bool) -> Vec<(usize, i32)> {
-        let of = |node: i32| self.partitions.iter().filter(|replicas| count(replicas, node)).count();
-        let mut load: Vec<_> = self.racks.keys().map(|node| (of(*node), *node)).collect();
-        load.sort_unstable();
-        load
+pub fn forecast_table(nodes: &[NodeForecast]) -> Table {
+    let mut table = Table::new(&[
+        "node",
+        "replicas",
+        "after",
+        "preferred_leaders",
+        "after_that",
+        "stored_bytes",
+        "stored_after_bytes",
+        "traffic_per_s_bytes",
+        "traffic_after_bytes",
+    ]);
+    for NodeForecast { id, before, after } in nodes {
+        table.push([
+            (*id).into(),
+            before.replicas.into(),
+            after.replicas.into(),
+            before.leaders.into(),
+            after.leaders.into(),
+            before.bytes.into(),
+            after.bytes.into(),
+            before.traffic.into(),
+            after.traffic.into(),
+        ]);
     }
-
-    /// The number of racks that a partition has with these replicas.
-    fn rack_count(&self, replicas: &[i32]) -> usize {
-        let rack = |node: &i32| self.racks.get(node).cloned().flatten();
-        replicas.iter().map(rack).collect::<BTreeSet<_>>().len()
-    }
-
-    fn replaced(&self, partition: usize, slot: usize, node: i32) -> Vec<i32> {
-        let mut replicas = self.partitions[partition].clone();
-        replicas[slot] = node;
-        replicas
-    }
-
-    fn leave_other_nodes(&mut self) {
-        for partition in 0..self.partitions.len() {
-            for slot in 0..self.partitions[partition].len() {
-                if self.racks.contains_key(&self.partitions[partition][slot]) {
-                    continue;
-                }
-                let load = self.load(|replicas, node| replicas.contains(&node));
-                let free = load.into_iter().filter(|(_, node)| !self.partitions[partition].contains(node));
-                let most_racks = |(load, node): &(usize, i32)| {
-                    (usize::MAX - self.rack_count(&self.replaced(partition, slot, *node)), *load)
-                };
-                if let Some((_, node)) = free.min_by_key(most_racks) {
-                    self.partitions[partition][slot] = node;
-                }
-            }
-        }
-    }
-
-    /// Moves a replica from a node with many to one with few. Returns whether that was possible.
-    fn move_one_replica(&mut self) -> bool {
-        let load = self.load(|replicas, node| replicas.contains(&node));
-        for (most, from) in load.iter().rev() {
-            for (_, to) in load.iter().take_while(|(least, _)| least + 1 < *most) {
-                let movable = (0..self.partitions.len()).find_map(|partition| {
-                    let replicas = &self.partitions[partition];
-                    let slot = replicas.iter().position(|node| node == from)?;
-                    let new = self.replaced(partition, slot, *to);
-                    let keeps_racks = self.rack_count(&new) >= self.rack_count(replicas);
-                    (!replicas.contains(to) && keeps_racks).then_some((partition, new))
-                });
-                if let Some((partition, replicas)) = movable {
-                    self.partitions[partition] = replicas;
-                    return true;
-                }
-            }
-        }
-        false
-    }
-
-    /// Makes another replica of a partition the preferred leader. Returns whether that was possible.
-    fn move_one_leader(&mut self) -> bool {
-        let load = self.load(|replicas, node| replicas.first() == Some(&node));
-        for (most, from) in load.iter().rev() {
-            for (_, to) in load.iter().take_while(|(least, _)| least + 1 < *most) {
-                let is_movable =
-                    |replicas: &&mut Vec<i32>| replicas.first() == Some(from) && replicas.contains(to);
-                if let Some(replicas) = self.partitions.iter_mut().find(is_movable)
-                    && let Some(slot) = replicas.iter().position(|node| node == to)
-                {
-                    replicas.swap(0, slot);
-                    return true;
-                }
-            }
-        }
-        false
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use proptest::prelude::*;
-
-    fn racks(nodes: &[i32]) -> Racks {
-        nodes.iter().map(|node| (*node, None)).collect()
-    }
-
-    fn named(replicas: Vec<Vec<i32>>) -> Vec<(PartitionPlace, Vec<i32>)> {
-        (0..).map(|index| ("t".to_owned(), index)).zip(replicas).collect()
-    }
-
-    fn spread(partitions: &[(PartitionPlace, Vec<i32>)], racks: &Racks) -> usize {
-        let load = |node: &i32| partitions.iter().filter(|(_, replicas)| replicas.contains(node)).count();
-        let loads: Vec<usize> = racks.keys().map(load).collect();
-        loads.iter().max().unwrap() - loads.iter().min().unwrap()
-    }
-
-    fn apply(partitions: &mut [(PartitionPlace, Vec<i32>)], moves: Vec<PartitionMove>) {
-        for PartitionMove { place, replicas } in moves {
-            partitions.iter_mut().find(|(known, _)| *known == place).unwrap().1 = replicas;
-        }
-    }
-
-    #[test]
-    fn a_new_node_gets_its_share_and_a_removed_one_none() {
-        let partitions = named(vec![vec![1, 2], vec![2, 1], vec![1, 2]]);
-        let moves = plan(&partitions, &racks(&[1, 2, 3])).unwrap();
-        assert_eq!(moves.len(), 2, "{moves:?}");
-        assert_eq!(
-            plan(&partitions, &racks(&[1])).unwrap_err(),
-            "t-0 has replication factor 2, but only 1 nodes would remain"
-        );
-        assert_eq!(plan(&partitions, &racks(&[1, 2])).unwrap(), []);
-    }
-
-    #[test]
-    fn a_partition_keeps_its_racks() {
-        let racks: Racks =
-            [(1, "a"), (2, "b"), (3, "a")].map(|(node, rack)| (node, Some(rack.to_owned()))).into();
-        let mut partitions = named(vec![vec![1, 2]; 4]);
-        let moves = plan(&partitions, &racks).unwrap();
-        apply(&mut partitions, moves);
-        assert!(partitions.iter().all(|(_, replicas)| replicas.contains(&2)), "{partitions:?}");
-        assert_eq!(partitions.iter().filter(|(_, replicas)| replicas.contains(&3)).count(), 2);
-    }
-
-    proptest! {
-        #[test]
-        fn plans_are_even_and_final(
-            seeds in prop::collection::vec(prop::collection::btree_set(1..7, 2), 1..20),
-            kept in 2..6,
-        ) {
-            let racks = racks(&(1..=kept).collect::<Vec<_>>());
-            let mut partitions = named(seeds.into_iter().map(|nodes| nodes.into_iter().collect()).collect());
-            let moves = plan(&partitions, &racks).unwrap();
-            apply(&mut partitions, moves);
-            for (_, replicas) in &partitions {
-                prop_assert!(replicas.len() == 2 && replicas[0] != replicas[1]);
-                prop_assert!(replicas.iter().all(|node| racks.contains_key(node)));
-            }
-            prop_assert!(spread(&partitions, &racks) <= 1);
-            prop_assert_eq!(plan(&partitions, &racks).unwrap(), vec![]);
-        }
-    }
+    table
 }

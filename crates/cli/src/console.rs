@@ -8,6 +8,7 @@
 
 use super::acl::AclArgs;
 use super::backup::BackupArgs;
+use super::balancer::BalancerArgs;
 use super::config::ConfigArgs;
 use super::disk::DiskArgs;
 use super::error::CommandError;
@@ -74,6 +75,7 @@ enum PageCommand {
     Status(StatusArgs),
     Disk(DiskArgs),
     Backup(BackupArgs),
+    Balancer(BalancerArgs),
 }
 
 impl ConsoleClient {
@@ -177,6 +179,7 @@ impl PageCommand {
             PageCommand::Partition(args) => args.perform(cluster, screen).await,
             PageCommand::Node(args) => args.perform(cluster, screen).await,
             PageCommand::Status(args) => args.perform(cluster, screen).await,
+            PageCommand::Balancer(args) => args.perform(cluster, screen).await,
             PageCommand::Backup(args) => args.perform(cluster, screen).await,
             PageCommand::Disk(args) => args.perform(cluster, screen).await,
         }

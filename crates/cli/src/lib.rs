@@ -6,6 +6,7 @@ mod acl;
 mod acl_resources;
 mod backup;
 mod balance;
+mod balancer;
 mod check;
 mod client;
 mod client_list;
@@ -116,6 +117,8 @@ pub enum ProgramCommand {
     Disk(disk::DiskArgs),
     /// Lists and creates backups in the object store, and restores a cluster or a topic from them
     Backup(backup::BackupArgs),
+    /// Shows, pauses and resumes automatic balancing
+    Balancer(balancer::BalancerArgs),
     /// Lists the clients with the most traffic
     Client(client_list::ClientArgs),
     /// Lists, drains and decommissions brokers
@@ -174,6 +177,7 @@ impl ProgramCommand {
                 ProgramCommand::Status(args) => args.run().await,
                 ProgramCommand::Check(args) => args.run(check_metadata_log).await,
                 ProgramCommand::Disk(args) => args.run().await,
+                ProgramCommand::Balancer(args) => args.run().await,
                 ProgramCommand::Backup(args) => args.run().await,
                 ProgramCommand::Client(args) => args.run().await,
                 ProgramCommand::Node(args) => args.run().await,

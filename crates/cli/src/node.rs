@@ -2,11 +2,13 @@
 
 use super::error::CommandError;
 use super::output::Table;
-use super::partition::rebalance;
+use super::partition::{RebalanceArgs, check_nodes};
 use super::screen::Screen;
 use super::target::ClusterArgs;
 use crate::client::ClusterClient;
 use clap::{Args, Subcommand};
+use placement::PlanScope;
+use placement::report::BalancerOrder;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -33,6 +35,8 @@ enum NodeAction {
         #[arg(long)]
         yes: bool,
     },
+    /// Lets automatic balancing place replicas on a drained node again
+    Undrain { node: i32 },
     /// Decommissions a stopped, drained node: unregisters it and, if it is a voter, removes it from the metadata quorum
     Remove { node: i32 },
 }
@@ -47,7 +51,16 @@ impl NodeArgs {
     pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
         match self.action {
             NodeAction::List => Ok(screen.show(list(cluster).await?)?),
-            NodeAction::Drain { node, yes } => rebalance(cluster, screen, &[node], yes).await,
+            NodeAction::Drain { node, yes } => {
+                RebalanceArgs { without: vec![node], dry_run: false, yes }
+                    .perform(cluster, screen, PlanScope::Required)
+                    .await
+            }
+            NodeAction::Undrain { node } => {
+                check_nodes(cluster, &[node]).await?;
+                screen.announce("Let this node receive replicas again?")?;
+                Ok(cluster.balancer(Some(BalancerOrder::Undrain(node))).await.map(drop)?)
+            }
             NodeAction::Remove { node } => {
                 screen.need_terminal()?;
                 remove(cluster, node).await

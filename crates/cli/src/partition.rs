@@ -2,19 +2,21 @@
 
 mod accept_loss;
 mod checks;
+mod rebalance;
 
-pub(super) use checks::check_nodes;
+pub(super) use checks::{check_nodes, node_list};
+pub(super) use rebalance::{RebalanceArgs, set_replication_factor};
 
-use super::balance::{Racks, plan};
 use super::error::CommandError;
 use super::output::Table;
-use super::progress::{Progress, bytes};
+use super::progress::Progress;
 use super::screen::Screen;
 use super::target::ClusterArgs;
 use crate::client::{ClientError, ClusterClient, ElectionKind, PartitionMove, PartitionPlace};
-use checks::{assignments, check_distinct, check_intact, losses, present_replicas, verify};
+use checks::{check_distinct, check_intact, losses, present_replicas, verify};
 use clap::{Args, Subcommand};
 use common::types::ErrorCode;
+use placement::PlanScope;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -31,15 +33,8 @@ pub struct PartitionArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum PartitionAction {
-    /// Reassigns partitions to even out the replica count per node, for example after adding a node
-    Balance {
-        /// Moves all replicas off this node, so that it can be decommissioned; may be repeated
-        #[arg(long, value_name = "node")]
-        without: Vec<i32>,
-        /// Skips the confirmation prompt
-        #[arg(long)]
-        yes: bool,
-    },
+    /// Evens out racks, disk usage, topics, traffic and leaders once, for example after adding a node
+    Balance(RebalanceArgs),
     /// Reassigns a partition to the given nodes; the first node becomes the leader
     Move {
         topic: String,
@@ -91,7 +86,7 @@ impl PartitionArgs {
 
     pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
         match self.action {
-            PartitionAction::Balance { without, yes } => rebalance(cluster, screen, &without, yes).await,
+            PartitionAction::Balance(args) => args.perform(cluster, screen, PlanScope::All).await,
             PartitionAction::Move { topic, partition, to, yes } => {
                 check_distinct(&to)?;
                 check_nodes(cluster, &to).await?;
@@ -168,23 +163,6 @@ async fn elect_unclean(
     Ok(screen.tell(format!("leaders elected: {total}"))?)
 }
 
-/// Shows a plan for an even distribution without some nodes, and performs it.
-pub(super) async fn rebalance(
-    cluster: &mut ClusterClient,
-    screen: &mut Screen,
-    without: &[i32],
-    yes: bool,
-) -> Result<(), CommandError> {
-    check_nodes(cluster, without).await?;
-    let moves = balance(cluster, screen, without).await?;
-    if moves.is_empty() {
-        without.iter().try_for_each(|node| screen.tell(format!("node {node} has no replicas")))?;
-        return Ok(screen.tell("the partitions are balanced".into())?);
-    }
-    screen.confirm("Reassign these partitions?", yes)?;
-    move_partitions(cluster, screen, &moves, without).await
-}
-
 /// Shows the present and the new replicas of a partition.
 async fn plan_move(
     cluster: &mut ClusterClient,
@@ -205,77 +183,6 @@ async fn plan_move(
         to_copy.into(),
     ]);
     Ok(screen.show(table)?)
-}
-
-/// Refuses a plan that would copy the replicas of a node that is only restarting, or change a move in progress.
-async fn check_settled(
-    cluster: &mut ClusterClient,
-    partitions: &[(PartitionPlace, Vec<i32>)],
-    without: &[i32],
-) -> Result<(), CommandError> {
-    if !cluster.moving().await?.is_empty() {
-        return Err(CommandError::Refused(
-            "a reassignment is already in progress: see drave partition watch".into(),
-        ));
-    }
-    // For a moment, the brokers of a cluster still include one that has stopped.
-    let fenced = cluster.fenced_brokers().await?;
-    let serves =
-        |node: &i32| cluster.brokers.contains_key(node) && !fenced.iter().any(|broker| broker.id == *node);
-    let is_known = |node: &i32| serves(node) || without.contains(node);
-    match partitions.iter().flat_map(|(_, replicas)| replicas).find(|node| !is_known(node)) {
-        Some(node) => Err(CommandError::Refused(format!(
-            "node {node} hosts replicas but is unavailable: start it, or replace it with --without {node}"
-        ))),
-        None => Ok(()),
-    }
-}
-
-/// Shows the plan.
-async fn balance(
-    cluster: &mut ClusterClient,
-    screen: &mut Screen,
-    without: &[i32],
-) -> Result<Vec<PartitionMove>, CommandError> {
-    let partitions = Vec::from_iter(assignments(cluster.all_topics().await?));
-    check_settled(cluster, &partitions, without).await?;
-    let racks: Racks = cluster
-        .brokers
-        .values()
-        .filter(|broker| !without.contains(&broker.id))
-        .map(|broker| (broker.id, broker.rack.clone()))
-        .collect();
-    let moves = plan(&partitions, &racks).map_err(CommandError::Refused)?;
-    let new: BTreeMap<&PartitionPlace, &Vec<i32>> =
-        moves.iter().map(|planned| (&planned.place, &planned.replicas)).collect();
-    let mut table = Table::new(&["node", "replicas", "after", "preferred_leaders", "after_that"]);
-    for node in cluster.brokers.keys() {
-        let old = || partitions.iter().map(|(_, replicas)| replicas);
-        let planned =
-            || partitions.iter().map(|(place, replicas)| new.get(place).copied().unwrap_or(replicas));
-        let has = |replicas: &&Vec<i32>| replicas.contains(node);
-        let leads = |replicas: &&Vec<i32>| replicas.first() == Some(node);
-        table.push([
-            (*node).into(),
-            old().filter(has).count().into(),
-            planned().filter(has).count().into(),
-            old().filter(leads).count().into(),
-            planned().filter(leads).count().into(),
-        ]);
-    }
-    if !moves.is_empty() {
-        screen.show(table)?;
-        let sizes = ReplicaSizes::read(cluster).await?;
-        let old: BTreeMap<&PartitionPlace, &Vec<i32>> =
-            partitions.iter().map(|(place, replicas)| (place, replicas)).collect();
-        let left = |PartitionMove { place, replicas }: &PartitionMove| {
-            let is_new = |node: &&i32| old.get(place).is_none_or(|old| !old.contains(*node));
-            sizes.left(place, &replicas.iter().filter(is_new).copied().collect::<Vec<_>>())
-        };
-        let to_copy: u64 = moves.iter().map(left).sum();
-        screen.tell(format!("{} partitions to reassign, {} to copy", moves.len(), bytes(to_copy)))?;
-    }
-    Ok(moves)
 }
 
 /// On a terminal, waits for the moves. The cluster continues without this client.

@@ -8,6 +8,7 @@ use super::completion::topic_names;
 use super::config::SettingChanges;
 use super::error::CommandError;
 use super::output::Table;
+use super::partition::set_replication_factor;
 use super::screen::Screen;
 use super::setting::setting;
 use super::target::ClusterArgs;
@@ -29,6 +30,7 @@ use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableT
 use kafka_protocol::messages::{
     BrokerId, CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, TopicName,
 };
+use std::num::NonZeroUsize;
 use storage::kafka_uuid;
 use transport::wire::{tagged, text};
 
@@ -86,10 +88,10 @@ enum TopicAction {
         #[arg(long)]
         if_missing: bool,
     },
-    /// Changes a topic's configuration, or adds partitions
+    /// Changes a topic's configuration or replication factor, or adds partitions
     #[command(
         group(ArgGroup::new("change").required(true).multiple(true)),
-        override_usage = "drave topic set [OPTIONS] <TOPIC> <key=value|--reset <key>|--partitions <N>>..."
+        override_usage = "drave topic set [OPTIONS] <TOPIC> <key=value|--reset <key>|--partitions <N>|--replicas <N>>..."
     )]
     Set {
         #[arg(add = ArgValueCompleter::new(topic_names))]
@@ -102,6 +104,9 @@ enum TopicAction {
         /// The new partition count. Adding partitions changes the mapping of keys to partitions
         #[arg(short, long, group = "change")]
         partitions: Option<i32>,
+        /// The new replication factor. Waits until the replicas are added or removed
+        #[arg(short, long, group = "change", conflicts_with_all = ["configs", "reset", "partitions"])]
+        replicas: Option<NonZeroUsize>,
         /// Skips the confirmation prompt before a change that deletes records
         #[arg(long)]
         yes: bool,
@@ -189,7 +194,10 @@ impl TopicArgs {
                 }
                 create(cluster, topics, if_missing).await?;
             }
-            TopicAction::Set { topic, configs, reset, partitions, yes } => {
+            TopicAction::Set { topic, replicas: Some(factor), yes, .. } => {
+                set_replication_factor(cluster, screen, &topic, factor.get(), yes).await?
+            }
+            TopicAction::Set { topic, configs, reset, partitions, replicas: None, yes } => {
                 let changes = SettingChanges {
                     owner: ConfigOwner::Topic,
                     name: &topic,

@@ -124,6 +124,8 @@ commands! {
     34, 1, ReportLostTails;
     35, 1, RenewStoreToken;
     36, 1, CreateFromBackup;
+    37, 1, SteerBalancer;
+    38, 1, AdvanceBalancer;
 }
 
 pub(super) fn encode_request<C: Command>(command: &C) -> Bytes {

@@ -324,6 +324,22 @@ fn changes_for_the_object_store_keep_their_bytes() {
     assert_eq!(pinned.map(|bytes| Change::decode(&mut &bytes[..])), object_store().map(Ok));
 }
 
+fn balancer() -> Change {
+    let (id, [one, two]) = (Uuid::from_bytes([8; 16]), [1, 2].map(BrokerId));
+    let (copies, reason) =
+        (vec![ReplicaPlacement { broker: two, directory: id }], placement::MoveReason::Directories);
+    let running = BalancerMove { from: vec![one], to: vec![two], copies, reason };
+    let moves = [(common::types::TopicPartition { topic: id, partition: 3 }, running)].into();
+    Change::BalancerChanged(BalancerState { is_paused: true, draining: [one].into(), moves })
+}
+
+#[test]
+fn the_state_of_the_balancer_keeps_its_bytes() {
+    let pinned =
+        [&[0, 28, 1, 0, 0, 0, 46, 1, 1, 2, 1, 16][..], &[8; 16], &[6, 1, 2, 1, 4, 1, 4, 16], &[8; 16], &[10]];
+    assert_eq!(Change::decode(&mut &pinned.concat()[..]), Ok(balancer()));
+}
+
 fn recovering_partition() -> Change {
     let report = LogEndReport {
         broker: BrokerId(2),
@@ -355,7 +371,7 @@ fn the_newest_version_of_every_change_is_pinned() {
         .concat()
         .iter()
         .flatten()
-        .chain([&missed_commit(), &recovering_partition()])
+        .chain([&missed_commit(), &recovering_partition(), &balancer()])
         .chain(&object_store())
     {
         let (kind, version) = kind(change);
@@ -393,7 +409,7 @@ const LEVEL_3: &[(u16, u8)] = &[(19, 1), (20, 1), (21, 1), (22, 1)];
 const LEVEL_5: &[(u16, u8)] = &[(23, 1), (24, 1)];
 
 /// The kinds and versions that are written from `drave.version` 6 on.
-const LEVEL_6: &[(u16, u8)] = &[(7, 4), (25, 1), (26, 1), (27, 1)];
+const LEVEL_6: &[(u16, u8)] = &[(7, 4), (25, 1), (26, 1), (27, 1), (28, 1)];
 
 #[test]
 fn every_change_belongs_to_a_level() {

@@ -101,6 +101,12 @@ fn permitted<'a>(
     match resource.kind {
         ResourceKind::Topic => authorize_target(cx, name, values)?,
         ResourceKind::Group => authorize_dead_letters(cx, &resource, values)?,
+        // The balancer reassigns partitions on behalf of this user.
+        ResourceKind::Broker if values.clone().any(|(key, _)| key.starts_with("drave.balancer.")) => {
+            let denied =
+                |code| (code, "the balancer's settings require the Alter permission on the cluster".into());
+            cx.authorize(Operation::Alter, Resource::Cluster).map_err(denied)?;
+        }
         ResourceKind::Broker | ResourceKind::ClientMetrics => {}
     }
     Ok(resource)

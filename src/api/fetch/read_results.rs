@@ -172,6 +172,7 @@ impl ReadResults {
             replica.counters().add(sent, *bytes as u64);
             if *consumed > 0 {
                 replica.counters().add(TopicCount::RecordsOut, *consumed);
+                replica.traffic().consumed(*bytes as u64);
             }
         }
         for replica in &self.failures {

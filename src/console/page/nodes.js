@@ -39,6 +39,21 @@ const COLUMNS = [
   number("Leaders", (row) => row.leading),
 ];
 
+function balancing(mayAlter) {
+  const orders = [
+    changeButton("Pause", ["balancer", "pause"]),
+    changeButton("Resume", ["balancer", "resume"]),
+    changeButton("Cancel the moves", ["balancer", "cancel"]),
+  ];
+  return section(
+    "Automatic balancing",
+    commandTable(["balancer", "status"]),
+    commandTable(["balancer", "plan"], { empty: "No plan." }),
+    commandTable(["balancer", "moves"], { empty: "No moves." }),
+    actions(...(mayAlter ? orders : [])),
+  );
+}
+
 export async function nodeList(view) {
   const may = await permissions();
   const table = dataTable(COLUMNS, { sort: "Node" });
@@ -56,6 +71,7 @@ export async function nodeList(view) {
         "Largest topics, with all replicas",
         commandTable(["disk"], { empty: "No topics yet.", interval: DISK_INTERVAL }),
       ),
+      balancing(may.cluster("Alter")),
     );
   }
   if (may.cluster("Alter")) {
@@ -77,7 +93,8 @@ export async function nodeList(view) {
 export async function node(view, id) {
   const may = await permissions();
   const drain = changeButton("Drain the node", command(["node", "drain"], [], id), { isDangerous: true });
-  view.append(pageHead(`Node ${id}`, may.cluster("Alter") && drain));
+  const undrain = changeButton("Undrain", command(["node", "undrain"], [], id));
+  view.append(pageHead(`Node ${id}`, ...(may.cluster("Alter") ? [undrain, drain] : [])));
   if (!may.cluster("DescribeConfigs")) {
     return view.append(note("Viewing a node's settings requires the DescribeConfigs permission on the cluster."));
   }

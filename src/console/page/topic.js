@@ -42,6 +42,12 @@ function reassignment(topic) {
   return changeForm("Reassign a partition", fields, build);
 }
 
+function replicationFactor(topic) {
+  const fields = [field("New replication factor", "replicas", { type: "number", min: 1, required: true })];
+  const build = ({ replicas }) => command(["topic", "set"], [`--replicas=${replicas}`], topic);
+  return changeForm("Change the replication factor", fields, build);
+}
+
 async function partitions(view, topic, may) {
   const fields = [field("New partition count", "partitions", { type: "number", min: 2, required: true })];
   const grow = ({ partitions }) => command(["topic", "set"], [`--partitions=${partitions}`], topic);
@@ -51,6 +57,7 @@ async function partitions(view, topic, may) {
     actions(
       may.topic("Alter") && changeForm("Add partitions", fields, grow),
       may.cluster("Alter") && reassignment(topic),
+      may.cluster("Alter") && replicationFactor(topic),
     ),
     commandTable(command(["topic", "show"], [], topic), { without: ["topic"] }),
   );

@@ -1,5 +1,6 @@
 //! All metrics, one row for each. `docs/metrics.md` is written from this table.
 
+mod balancer;
 mod broker;
 mod cluster;
 mod connections;
@@ -54,6 +55,7 @@ pub const SECTIONS: &[(&str, &[Metric])] = &[
     ("Connections", connections::METRICS),
     ("Logs", logs::METRICS),
     ("Tiered storage", tiering::METRICS),
+    ("Balancing", balancer::METRICS),
     ("Damage and repair", damage::METRICS),
     ("Process", process::METRICS),
 ];

@@ -8,7 +8,7 @@ mod stalls;
 mod tiering;
 
 use crate::api::{BrokerContext, ControllerContext, Node};
-use crate::services::share_figures;
+use crate::services::{balancer, share_figures};
 use common::problems::{self, Problem};
 use stalls::Stalls;
 
@@ -29,6 +29,7 @@ const NODE_CHECKS: &[Check<ControllerContext>] = &[
 
 const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     (problems::DISK, node::disks),
+    ("balancer", |node| balancer::problems(&node.services)),
     ("coordinator", node::failed_coordinators),
     ("damage", damage::damaged_replicas),
     ("damage", damage::recent_repair),

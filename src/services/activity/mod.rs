@@ -8,7 +8,7 @@ mod traffic;
 
 use super::Services;
 use super::share_offsets::share_lags;
-use common::metrics::{Durations, REQUESTS, RequestKind};
+use common::metrics::{Durations, REQUESTS, RecentTraffic, RequestKind};
 use kafka_protocol::messages::ApiKey;
 use lag::LagHistory;
 use std::collections::BTreeMap;
@@ -39,6 +39,8 @@ pub struct ActivityHistory {
     /// Redelivered and dead-lettered records, by share group and topic.
     failures: MinuteCounts<(String, String), 2>,
     pub lags: LagHistory,
+    /// The time that the [`RecentTraffic`] of each replica covers.
+    pub traffic_window: Duration,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -94,9 +96,12 @@ impl ActivityHistory {
         let (consumers, shares) =
             (services.group_lags.borrow().clone(), services.share_lags.borrow().clone());
         self.lags.add(now_ms, consumers.iter().chain(shares.iter()));
+        self.traffic_window += elapsed;
         if !self.minutes.contains_key(&minute) {
             self.latencies.swap(0, 1);
-            let log_bytes = replicas.all().iter().map(|replica| replica.size()).sum();
+            let replicas = replicas.all();
+            RecentTraffic::decay(replicas.iter().map(|replica| replica.traffic()), &mut self.traffic_window);
+            let log_bytes = replicas.iter().map(|replica| replica.size()).sum();
             self.minutes.insert(minute, NodeMinute { log_bytes, ..NodeMinute::default() });
             self.expire(minute);
         }

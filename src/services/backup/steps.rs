@@ -1,13 +1,13 @@
 //! The steps of a backup or restore that run on coordinators and partition leaders. Brokers exchange them as JSON.
 
 use super::error::BackupResult;
-use crate::services::{Services, leader_calls};
+use crate::services::Services;
+use crate::services::leader_calls::{exchange_field, to_json};
 use bytes::Bytes;
 use common::types::{BrokerId, ErrorCode, Offset, TopicPartition};
 use coordinator::group::backup::SavedOffset;
 use coordinator::group::machine::GroupMachine;
 use coordinator::group::share::command::AlterShareOffsets;
-use kafka_protocol::messages::DescribeClusterRequest;
 use metadata::MetadataImage;
 use peer::{LeaderCallError, LeaderRoute};
 use serde::de::DeserializeOwned;
@@ -52,10 +52,6 @@ pub(super) struct UploadProgress {
     pub awaits_commit: bool,
 }
 
-pub fn to_json(value: impl Serialize) -> Bytes {
-    serde_json::to_vec(&value).unwrap_or_default().into()
-}
-
 impl BackupStep {
     /// Makes one attempt on the broker that `leader_of` finds.
     pub(super) async fn send<T: DeserializeOwned>(
@@ -66,11 +62,7 @@ impl BackupStep {
         let response = match services.leaders.route(leader_of).ok_or(ErrorCode::LeaderNotAvailable)? {
             LeaderRoute::Local => self.perform(services).await?,
             LeaderRoute::Remote(leader) => {
-                let request =
-                    DescribeClusterRequest::default().with_unknown_tagged_field(BACKUP_STEP, to_json(self));
-                let mut response = leader_calls::send(&leader, &request, 0, TIMEOUT).await?;
-                let code = ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnsupportedVersion);
-                response.unknown_tagged_fields.remove(&BACKUP_STEP).ok_or(code)?
+                exchange_field(&leader, BACKUP_STEP, to_json(self), TIMEOUT).await??
             }
         };
         Ok(serde_json::from_slice(&response)

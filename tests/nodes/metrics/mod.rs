@@ -1,5 +1,6 @@
 //! Metrics and health checks of three nodes, as Prometheus and orchestrators read them.
 
+mod balancer;
 mod damage;
 mod story;
 mod tiering;

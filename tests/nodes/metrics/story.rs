@@ -23,6 +23,10 @@ use storage::compress::Compression;
 
 /// Metrics that no event of the story changes.
 const UNCHANGED: &[&str] = &[
+    // Need automatic balancing: see `balancer`.
+    "drave_balancer_running_moves",
+    "drave_balancer_planned_moves",
+    "drave_balancer_remaining_bytes",
     // Need a failed disk.
     "kafka_log_logmanager_logdirectoryoffline",
     "kafka_log_logmanager_offlinelogdirectorycount",

@@ -1,10 +1,11 @@
-//! Checks of stored data, the acceptance of lost records, and backups. Only Drave has them.
+//! Checks of stored data, the acceptance of lost records, backups, and the balancer. Only Drave has them.
 
 use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use bytes::Bytes;
 use common::types::ErrorCode;
 use kafka_protocol::messages::DescribeClusterRequest;
+use placement::report::{BalancerOrder, BalancerReport};
 use transport::wire::backup::{BackupReport, BackupRequest};
 use transport::wire::integrity::{CheckReport, IntegrityRequest, IntegrityResponse, UnrepairedDamage};
 use transport::wire::tagged;
@@ -54,6 +55,16 @@ impl ClusterClient {
     ) -> Result<BackupReport, ClientError> {
         let field = serde_json::to_vec(request).unwrap_or_default().into();
         serde_json::from_slice(&self.exchange_field(node, tagged::BACKUP, field).await?)
+            .map_err(|_| malformed(node))
+    }
+
+    /// Asks the broker that runs the balancer.
+    pub async fn balancer(&mut self, order: Option<BalancerOrder>) -> Result<BalancerReport, ClientError> {
+        // Updates the brokers that serve clients.
+        self.topics(&[]).await?;
+        let node = self.brokers.keys().next().copied().unwrap_or(self.controller);
+        let field = serde_json::to_vec(&order).unwrap_or_default().into();
+        serde_json::from_slice(&self.exchange_field(node, tagged::BALANCER, field).await?)
             .map_err(|_| malformed(node))
     }
 

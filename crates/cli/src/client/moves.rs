@@ -10,7 +10,7 @@ use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
 use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
-use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
+use kafka_protocol::messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsResult};
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, BrokerId, DescribeLogDirsRequest,
@@ -59,6 +59,8 @@ pub struct LogDirReplica {
     pub is_future: bool,
     /// For the leader of a tiered partition: the bytes in the object store, and those that await their upload.
     pub remote: Option<(u64, u64)>,
+    /// Recently produced and consumed bytes per second. Kafka does not report them.
+    pub rates: [u64; 2],
 }
 
 /// A partition with its new replicas, the preferred leader first.
@@ -232,16 +234,19 @@ impl ClusterClient {
 
 impl DescribedLogDir {
     fn of(dir: &DescribeLogDirsResult) -> DescribedLogDir {
+        let pair = |partition: &DescribeLogDirsPartition, tag| {
+            let mut numbers =
+                tagged::decode_numbers(partition.unknown_tagged_fields.get(&tag)?).map(i64::unsigned_abs);
+            numbers.next().zip(numbers.next())
+        };
         let replicas = dir.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|partition| LogDirReplica {
                 place: (topic.name.to_string(), partition.partition_index),
                 size: partition.partition_size,
                 lag: partition.offset_lag,
                 is_future: partition.is_future_key,
-                remote: partition.unknown_tagged_fields.get(&tagged::REMOTE_BYTES).and_then(|field| {
-                    let mut sizes = tagged::decode_numbers(field).map(i64::unsigned_abs);
-                    sizes.next().zip(sizes.next())
-                }),
+                remote: pair(partition, tagged::REMOTE_BYTES),
+                rates: pair(partition, tagged::TRAFFIC).unwrap_or_default().into(),
             })
         });
         let size = |bytes: i64| u64::try_from(bytes).ok();

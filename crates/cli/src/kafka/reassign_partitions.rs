@@ -4,11 +4,12 @@ use super::assignment_file::{
     ANY_DIR, AssignmentFile, PartitionAssignment, ReplicaPlace, TopicsFile, throttled_replicas,
 };
 use super::{ConnectionOptions, ToolOptions, check_unique, read_json};
-use crate::balance::{Racks, plan};
+use crate::balance::ClusterSurvey;
 use crate::client::{ClusterClient, ConfigOwner, OngoingMove, PartitionPlace};
 use crate::error::CommandError;
 use crate::output::{stderr, stdout};
 use clap::{ArgGroup, Parser};
+use placement::PlanScope;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::PathBuf;
@@ -109,13 +110,14 @@ impl ReassignOptions {
             let broker = cluster.brokers.get(id)?;
             Some((*id, broker.rack.clone().filter(|_| !self.disable_rack_aware)))
         };
-        let racks: Racks = self.broker_list.iter().filter_map(rack).collect();
-        let partitions: Vec<_> = current
+        let racks = self.broker_list.iter().filter_map(rack).collect();
+        let partitions = current
             .partitions
             .iter()
             .map(|assignment| (assignment.place(), assignment.replicas.clone()))
             .collect();
-        let moves = plan(&partitions, &racks).map_err(CommandError::Refused)?;
+        let survey = ClusterSurvey::new(partitions, &racks);
+        let (moves, _) = survey.moves(&survey.plan(PlanScope::All)?);
         let mut proposed = current.clone();
         for assignment in &mut proposed.partitions {
             if let Some(found) = moves.iter().find(|found| found.place == assignment.place()) {

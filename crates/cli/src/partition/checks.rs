@@ -75,7 +75,7 @@ pub async fn losses(
 
 /// Refuses to reduce a partition to replicas that are all known to be damaged. A new replica verifies its records.
 pub async fn check_intact(cluster: &mut ClusterClient, planned: &PartitionMove) -> Result<(), CommandError> {
-    let PartitionMove { place: place @ (topic, index), replicas } = planned;
+    let PartitionMove { place, replicas } = planned;
     let present = match present_replicas(cluster, place).await {
         // A move needs no permission for the topic.
         Err(CommandError::Client(error)) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
@@ -86,20 +86,29 @@ pub async fn check_intact(cluster: &mut ClusterClient, planned: &PartitionMove) 
     if replicas.len() >= present.len() {
         return Ok(());
     }
+    check_undamaged(cluster, std::slice::from_ref(planned)).await
+}
+
+pub async fn check_undamaged(
+    cluster: &mut ClusterClient,
+    moves: &[PartitionMove],
+) -> Result<(), CommandError> {
     let problems = status::problems(cluster).await?;
-    let is_damaged = |node: &i32| {
-        let subject = format!("node {node} has a damaged replica of {topic}-{index} at offsets");
-        problems.iter().any(|row| row.problem.starts_with(&subject))
-    };
-    if replicas.iter().all(is_damaged) {
-        return Err(CommandError::Refused(format!(
-            "all remaining replicas of {topic}-{index} would be damaged ones: repair them first, see drave status"
-        )));
+    for PartitionMove { place: (topic, index), replicas } in moves {
+        let is_damaged = |node: &i32| {
+            let subject = format!("node {node} has a damaged replica of {topic}-{index} at offsets");
+            problems.iter().any(|row| row.problem.starts_with(&subject))
+        };
+        if replicas.iter().all(is_damaged) {
+            return Err(CommandError::Refused(format!(
+                "all remaining replicas of {topic}-{index} would be damaged ones: repair them first, see drave status"
+            )));
+        }
     }
     Ok(())
 }
 
-async fn min_insync(cluster: &mut ClusterClient, topic: &str) -> Result<usize, ClientError> {
+pub async fn min_insync(cluster: &mut ClusterClient, topic: &str) -> Result<usize, ClientError> {
     let settings = DescribedSettings::of(cluster, topic).await?;
     Ok(settings.and_then(|settings| settings.get("min.insync.replicas")?.parse().ok()).unwrap_or(1))
 }
@@ -158,7 +167,7 @@ fn shortfall(present: &ReplicaAssignments, moves: &[PartitionMove], drained: &[i
     })
 }
 
-fn node_list(nodes: &[i32]) -> String {
+pub fn node_list(nodes: &[i32]) -> String {
     nodes.iter().map(i32::to_string).collect::<Vec<_>>().join(",")
 }
 

@@ -52,11 +52,11 @@ pub use priorities::TopicPriorities;
 pub use read::QuorumVoter;
 pub use security::{Secret, SecurityConfig};
 pub use settings::{
-    AddressRanges, ClassicGroupSettings, CleanerSettings, CompactionConfig, CompressionConfig, ConsoleAccess,
-    ConsumerGroupSettings, GroupDeadLetters, GroupMigration, LogMaintenanceSettings, MonitoringSettings,
-    OffsetSettings, RemoteConsoleSettings, RemoteStorageSettings, ReplicaSelector, ReplicationSettings,
-    SchemaRegistrySettings, ShareGroupDefaults, ShareGroupSettings, ShareStateSettings, StreamsGroupDefaults,
-    StreamsGroupSettings, Temporality, TieringConfig, TopicConfig,
+    AddressRanges, BalancerSettings, ClassicGroupSettings, CleanerSettings, CompactionConfig,
+    CompressionConfig, ConsoleAccess, ConsumerGroupSettings, GroupDeadLetters, GroupMigration,
+    LogMaintenanceSettings, MonitoringSettings, OffsetSettings, RemoteConsoleSettings, RemoteStorageSettings,
+    ReplicaSelector, ReplicationSettings, SchemaRegistrySettings, ShareGroupDefaults, ShareGroupSettings,
+    ShareStateSettings, StreamsGroupDefaults, StreamsGroupSettings, Temporality, TieringConfig, TopicConfig,
 };
 pub use share_filter::ShareFilter;
 pub use topic::{

@@ -3,12 +3,14 @@
 mod connections;
 mod histogram;
 mod log_throttle;
+mod recent_traffic;
 mod requests;
 mod topics;
 
 pub use connections::{CONNECTIONS, ConnectionGroup, ConnectionMetrics, ConnectionTotals, CountedConnection};
 pub use histogram::{DurationHistogram, Durations};
 pub use log_throttle::LogThrottle;
+pub use recent_traffic::RecentTraffic;
 pub use requests::{ApiTimes, ParkedTimer, REQUESTS, RequestKind, RequestMetrics, RequestTimer};
 pub use topics::{TopicCount, TopicCounters, TopicCounts, TopicTraffic};
 

@@ -14,6 +14,8 @@ const LIMITS: BucketLimits = BucketLimits { burst: 1.0, max_debt: 10.0 };
 pub struct Throttles {
     pub leader: Throttle,
     pub follower: Throttle,
+    /// For the replicas that the balancer copies to this broker, or between its log directories.
+    pub balancer: Throttle,
 }
 
 /// One limit, shared by all throttled replicas.

@@ -99,6 +99,7 @@ kinds! {
     25, 1, CommitMissed;
     26, 1, StoreTokenSet;
     27, 1, TopicOriginSet;
+    28, 1, BalancerChanged;
 }
 
 /// Kind and version of a partition for which `is_at_rest` holds. The six lists at the end of version 4 are omitted.

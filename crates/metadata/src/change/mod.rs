@@ -5,6 +5,7 @@
 //! release read no further kind, version or enum variant: those need a level of `drave.version` from 2 on.
 
 mod access;
+mod balancer;
 mod broker;
 mod codec;
 mod config;
@@ -17,6 +18,7 @@ pub use access::{
     AclBinding, AclPattern, AclPatternType, AclPermission, AclResourceType, AclRule, Operation, ScramUser,
     ScramUserRemoved,
 };
+pub use balancer::{BalancerMove, BalancerState};
 pub use broker::{BrokerEndpoint, BrokerRegistration, SupportedFeature};
 pub use codec::DecodeError;
 pub use config::{ConfigResource, ResourceKind};
@@ -79,6 +81,7 @@ pub enum Change {
     StoreTokenSet(StoreToken),
     /// The topic that this entry creates is restored from a backup.
     TopicOriginSet(TopicOrigin),
+    BalancerChanged(BalancerState),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -263,6 +263,7 @@ impl Command for UnregisterBroker {
         );
         let released = releases::forget_broker(image, draft.image(), self.id);
         draft.add(released);
+        draft.change_balancer(|state| _ = state.draining.remove(&self.id));
         Ok((draft.into_changes(), ()))
     }
 }

@@ -259,6 +259,9 @@ fn check_values(
     match resource.kind {
         ResourceKind::Broker => {
             check_broker(resource, present, values, image, policy).map_err(invalid_value)?;
+            let mut balancing = values.clone();
+            balancing.retain(|key, _| key.starts_with("drave.balancer."));
+            setting_levels::check(image, present, &balancing)?;
             check_min_insync(resource, present, values)
         }
         ResourceKind::Topic => {

@@ -114,7 +114,7 @@ impl PlacementContext {
         partitions: Range<i32>,
         replication_factor: usize,
     ) -> ItemResult<Vec<AssignedReplicas>> {
-        let placer = Placer::new(&self.draft.image().brokers, replication_factor, self.seed)?;
+        let placer = Placer::new(self.draft.image(), replication_factor, self.seed)?;
         Ok(placer.place(partitions))
     }
 

@@ -1,7 +1,7 @@
 //! The changes of a decision while it is being made.
 
 use crate::MetadataImage;
-use crate::change::Change;
+use crate::change::{BalancerState, Change};
 use std::collections::BTreeMap;
 
 /// The changes of one decision so far, and the resulting image. Later items of a command are decided on the basis of
@@ -24,6 +24,16 @@ impl Draft {
         // The batch applies the changes again, and drops the decision if they contradict the image.
         let _ = self.image.apply_all(&changes);
         self.changes.extend(changes);
+    }
+
+    /// Adds a change only if the state differs, so that a cluster without balancing never stores one.
+    pub fn change_balancer(&mut self, edit: impl FnOnce(&mut BalancerState)) {
+        let mut state = BalancerState::clone(&self.image.balancer);
+        edit(&mut state);
+        if state != *self.image.balancer {
+            self.changes.retain(|change| !matches!(change, Change::BalancerChanged(_)));
+            self.add(vec![Change::BalancerChanged(state)]);
+        }
     }
 
     pub fn into_changes(self) -> Vec<Change> {

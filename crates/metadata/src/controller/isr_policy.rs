@@ -3,9 +3,10 @@
 
 use super::Policy;
 use crate::MetadataImage;
-use crate::change::{Change, ConfigSet};
+use crate::change::{BalancerState, Change, ConfigSet};
 use crate::image::{Brokers, ConfigResource};
 use common::config::{Overrides, TopicConfig};
+use common::types::{TopicPartition, Uuid};
 
 pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
@@ -30,6 +31,8 @@ pub(super) struct IsrPolicy<'a> {
     /// Whether even a replica can be elected that has not been in sync since it was placed. Only at an operator's
     /// request.
     pub blank_election: bool,
+    /// With the id of the topic.
+    pub balancer: Option<(&'a BalancerState, Uuid)>,
 }
 
 impl DefaultIsrPolicy {
@@ -49,6 +52,7 @@ impl DefaultIsrPolicy {
             min_insync: number(image, &own).unwrap_or(self.min_insync),
             unclean_election: flag(image, &own).unwrap_or(self.unclean_election),
             blank_election: false,
+            balancer: image.topics.by_name(topic).map(|topic| (&*image.balancer, topic.id)),
         }
     }
 }
@@ -64,6 +68,11 @@ pub(super) fn default_min_insync(policy: &Policy) -> Change {
 }
 
 impl IsrPolicy<'_> {
+    pub fn is_moved_by_balancer(&self, partition: i32) -> bool {
+        self.balancer
+            .is_some_and(|(state, topic)| state.moves.contains_key(&TopicPartition { topic, partition }))
+    }
+
     /// The minimum ISR of a partition with this number of replicas.
     pub fn min_isr(&self, replicas: usize) -> usize {
         self.min_insync.min(replicas).max(1)

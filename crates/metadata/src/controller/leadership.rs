@@ -177,6 +177,10 @@ fn complete_reassignment(partition: &mut PartitionImage, policy: &IsrPolicy<'_>)
     if !partition.is_reassigning() || !added || in_sync < policy.min_isr(target) {
         return;
     }
+    // Nobody has asked for this move, so it must not cost an under-replicated partition an in-sync replica.
+    if policy.is_moved_by_balancer(partition.index) && in_sync < target.min(partition.isr.len()) {
+        return;
+    }
     let removed = std::mem::take(&mut partition.removing);
     partition.release(&removed);
     partition.adding.clear();

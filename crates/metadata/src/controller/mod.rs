@@ -7,6 +7,7 @@ mod acls;
 mod alter_partition;
 mod assign_directory;
 mod backup_recovery;
+mod balancer;
 mod brokers;
 mod client_quotas;
 mod configs;
@@ -46,6 +47,7 @@ pub use acls::{AclFilter, AclPatternFilter, CLUSTER_NAME, CreateAcls, DeleteAcls
 pub use alter_partition::{AlterPartition, IsrProposal};
 pub use assign_directory::AssignDirectory;
 pub use backup_recovery::{ReportLogEnds, ReportLostTails, ReportedLog};
+pub use balancer::{AdvanceBalancer, SteerBalancer};
 pub use brokers::{
     BeginShutdown, DirectoriesFailed, FenceBroker, FormCluster, PreviousShutdown, RegisterBroker,
     UnfenceBroker, UnregisterBroker,

@@ -12,7 +12,7 @@ use super::replicas::{Directories, check_brokers};
 use super::{ApiError, Command, Decision, Inputs, ItemResult};
 use crate::MetadataImage;
 use crate::image::{Brokers, PartitionImage, ReplicaPlacement, TopicImage};
-use common::types::{BrokerId, ErrorCode};
+use common::types::{BrokerId, ErrorCode, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 /// Begins, changes or cancels reassignments. Each partition has its own result.
@@ -60,7 +60,9 @@ impl ReassignmentContext {
         let image = self.draft.image();
         let topic = image.topics.by_name(&request.topic).ok_or_else(|| unknown_topic(&request.topic))?;
         let before = topic.partition(request.partition).ok_or_else(|| unknown_partition(request))?;
-        let policy = self.defaults.for_topic(image, &topic.name);
+        let at = TopicPartition { topic: topic.id, partition: request.partition };
+        // The partition now belongs to the operator.
+        let policy = IsrPolicy { balancer: None, ..self.defaults.for_topic(image, &topic.name) };
         let requested = match &request.target {
             Some(target) => {
                 check_target(before, target, self.can_resize, &image.brokers)?;
@@ -71,6 +73,9 @@ impl ReassignmentContext {
         let settled = settle(before, requested, &policy, &mut self.directories);
         let settled = settled.map(|after| changed(topic.id, after));
         self.draft.add(settled.into_iter().collect());
+        if self.draft.image().balancer.moves.contains_key(&at) {
+            self.draft.change_balancer(|state| _ = state.moves.remove(&at));
+        }
         Ok(())
     }
 }
@@ -103,7 +108,7 @@ fn check_target(
 }
 
 /// Begins a reassignment to `target`. The removed replicas stay until the others are in sync.
-fn begin(
+pub(super) fn begin(
     before: &PartitionImage,
     target: &[BrokerId],
     brokers: &Brokers,

@@ -269,6 +269,13 @@ fn commands_for_the_object_store_keep_their_bytes() {
 }
 
 #[test]
+fn commands_for_the_balancer_keep_their_bytes() {
+    pin("steer_balancer", SteerBalancer(::placement::report::BalancerOrder::Undrain(3)), ());
+    let cancel = vec![TopicPartition { topic: TOPIC, partition: 3 }];
+    pin("advance_balancer", AdvanceBalancer { cancel, start: vec![], max_moves: 4 }, ());
+}
+
+#[test]
 fn access_commands_keep_their_bytes() {
     let pattern = AclPattern {
         resource: AclResourceType::Group,

@@ -84,6 +84,7 @@ impl MetadataImage {
             Change::TopicRestored(restored) => return self.restore(restored),
             Change::StoreTokenSet(token) => self.store_tokens.insert_mut(token.broker, token.clone()),
             Change::TopicOriginSet(origin) => return self.topics.set_origin(origin),
+            Change::BalancerChanged(state) => self.balancer = Arc::new(state.clone()),
             Change::CommitMissed(missed) => {
                 return self.topics.add_missed_commit(missed.topic, missed.producer_id);
             }

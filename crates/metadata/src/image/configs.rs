@@ -49,8 +49,16 @@ impl ConfigsImage {
 
     /// Whether the topic has deletion protection.
     pub fn is_protected(&self, topic: &str) -> bool {
-        let protection = self.get(&ConfigResource::topic(topic), PROTECTION);
-        protection.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+        self.is_set(topic, PROTECTION)
+    }
+
+    pub fn is_excluded_from_balancing(&self, topic: &str) -> bool {
+        self.is_set(topic, "drave.balancer.exclude")
+    }
+
+    fn is_set(&self, topic: &str, flag: &str) -> bool {
+        self.get(&ConfigResource::topic(topic), flag)
+            .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     }
 
     /// Every resource that has values.

@@ -28,7 +28,7 @@ pub use super::change::{
     SupportedFeature,
 };
 
-use super::change::{DRAVE_VERSION, StoreToken};
+use super::change::{BalancerState, DRAVE_VERSION, StoreToken};
 use common::config::Overrides;
 use common::quota::QuotaRules;
 use common::types::{BrokerId, TopicPartition, Uuid};
@@ -59,6 +59,7 @@ pub struct MetadataImage {
     pub quotas: Arc<QuotaRules>,
     pub tokens: TokensImage,
     pub store_tokens: RedBlackTreeMapSync<BrokerId, StoreToken>,
+    pub balancer: Arc<BalancerState>,
 }
 
 impl MetadataImage {

@@ -95,7 +95,9 @@ impl MetadataImage {
         let ids = Change::ProducerIdsAllocated(ProducerIdsAllocated { next: self.next_producer_id });
         let features = self.features.iter().map(|(name, level)| Change::feature_level(name, *level));
         let tokens = self.store_tokens.values().cloned().map(Change::StoreTokenSet);
-        cluster.into_iter().chain(controller).chain([ids]).chain(features).chain(tokens)
+        let balancer =
+            (self.balancer != Default::default()).then(|| Change::BalancerChanged((*self.balancer).clone()));
+        cluster.into_iter().chain(controller).chain([ids]).chain(features).chain(tokens).chain(balancer)
     }
 
     fn restorable_changes(&self) -> impl Iterator<Item = Change> + '_ {

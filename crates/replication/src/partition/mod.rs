@@ -12,6 +12,7 @@
 //! - `tiering`: uploads segments to the object store, and lets followers skip them
 //! - `moves`: replicas on their way to another log directory
 
+pub(crate) mod backlog_meter;
 pub mod changes;
 pub mod checkpoint;
 pub mod cleaner;

@@ -16,6 +16,7 @@
 //! very directory. Any other directory without a place in the image is renamed to `-stray` and kept. That of a deleted
 //! topic returns if the topic is restored (`set_aside`), unless it is gone (`missing`).
 
+mod balancer;
 mod config;
 mod confirm;
 mod creation;
@@ -165,6 +166,7 @@ impl Reconciler {
     pub fn reconcile(&mut self, image: Arc<MetadataImage>, now: Now) -> Confirmations {
         let last_image = std::mem::replace(&mut self.last_image, image.clone());
         self.configs.update(&image, &self.parts.table, now.mono);
+        self.throttle_balancer(&last_image, now);
         let is_startup = self.phase == Phase::Startup;
         if is_startup {
             self.sort_inventory(&image, now);
@@ -482,6 +484,7 @@ impl Reconciler {
     fn assign_role(&self, topic: &TopicImage, partition: &PartitionImage, brokers: &Brokers, now: Now) {
         let id = TopicPartition { topic: topic.id, partition: partition.index };
         let Ok(replica) = self.parts.table.get(id) else { return };
+        replica.set_balancer_copy(self.last_image.balancer.copies_to(id, self.parts.me));
         let fences = !metadata::features::has_format_4(&self.last_image);
         let assignment = assignment(topic, partition, brokers, fences);
         let role = match replica.apply_assignment(assignment, now) {

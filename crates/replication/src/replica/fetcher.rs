@@ -16,6 +16,7 @@ use super::backoff::Backoff;
 use super::fetchers::FetcherContext;
 use super::leader_connection::{LeaderConnection, LeaderConnections};
 use super::session::{FollowerFetchSession, SessionHeader};
+use crate::partition::backlog_meter::BacklogMeter;
 use crate::partition::changes::{ChangeNotifier, Interest, Subscription};
 use crate::partition::replica::{FetchPosition, FetchedAt, LeaderOffsets, Replica};
 use crate::partition::{checkpoint, truncation};
@@ -37,6 +38,8 @@ const RESPONSE_GRACE: Duration = Duration::from_secs(1);
 const MIN_FETCH_TIME: Duration = Duration::from_millis(20);
 /// A follower that has skipped remote records must resume before the leader removes its next segment.
 const MAX_SKIP_BACKOFF: Duration = Duration::from_millis(100);
+/// The leader and the follower handle a response in one piece, during which requests of clients can wait.
+const BALANCER_FETCH_BYTES: i32 = 128 << 10;
 /// Changes never wake a fetcher: it takes the dirty partitions before each request.
 const INTEREST: Interest = Interest { appended: false, committed: false, other: true, once: false };
 
@@ -78,6 +81,7 @@ struct FollowedPartition {
     /// The log has reached the leader's high watermark. The replica may be about to join the ISR, which then waits for
     /// its fetches.
     has_committed: bool,
+    backlog: BacklogMeter,
     number: usize,
     _subscription: Subscription,
 }
@@ -175,6 +179,7 @@ impl<L: LeaderConnections> Fetcher<L> {
             epoch,
             backoff: Backoff::default(),
             has_committed: false,
+            backlog: BacklogMeter::default(),
             number,
             _subscription: subscription,
         };
@@ -220,10 +225,12 @@ impl<L: LeaderConnections> Fetcher<L> {
         let to_check: Vec<_> = dirty.filter(|id| !known.contains(id)).chain(&known).copied().collect();
         self.sync(&to_check).await;
         self.throttled_until = None;
-        let throttle = &self.context.table.throttles().follower;
-        let delay = throttle.wait(self.context.clock.mono(), self.context.settings.fetch_backoff_max);
+        let (throttles, now) = (self.context.table.throttles(), self.context.clock.mono());
+        let [manual, automatic] = [&throttles.follower, &throttles.balancer]
+            .map(|throttle| throttle.wait(now, self.context.settings.fetch_backoff_max));
         for id in to_check {
             let Some(followed) = self.partitions.get_mut(&id) else { continue };
+            let delay = if followed.replica.is_balancer_copy() { automatic } else { manual };
             // Replicas in the ISR are never throttled (KIP-73).
             let is_throttled = !delay.is_zero() && followed.can_be_throttled();
             if is_throttled {
@@ -351,11 +358,18 @@ impl<L: LeaderConnections> Fetcher<L> {
             let throttle = &self.context.table.throttles().follower;
             throttle.take(partition.records.len(), self.context.clock.mono());
         }
-        let high_watermark = partition.high_watermark;
+        let (high_watermark, bytes) = (partition.high_watermark, partition.records.len());
         match self.context.process(&followed.replica, fetched_at, partition).await {
             Ok(()) => {
                 followed.backoff.succeeded();
-                followed.has_committed = followed.replica.published_offsets().log_end >= high_watermark;
+                let end = followed.replica.published_offsets().log_end;
+                followed.has_committed = end >= high_watermark;
+                if bytes > 0 && followed.replica.is_balancer_copy() {
+                    let [copied, lag] =
+                        [end - fetched_at.offset, high_watermark - end].map(|count| count.max(0) as u64);
+                    let charge = followed.backlog.charge(bytes, copied, lag);
+                    self.context.table.throttles().balancer.take(charge, self.context.clock.mono());
+                }
             }
             Err(code) => self.back_off(id, code),
         }
@@ -396,7 +410,9 @@ async fn new_partition(
 
 impl FollowedPartition {
     fn can_be_throttled(&self) -> bool {
-        self.replica.is_throttled_follower() && !self.replica.is_in_sync() && !self.has_committed
+        (self.replica.is_throttled_follower() || self.replica.is_balancer_copy())
+            && !self.replica.is_in_sync()
+            && !self.has_committed
     }
 }
 
@@ -411,7 +427,12 @@ impl<L: LeaderConnections> FetcherContext<L> {
         if position.is_none() {
             followed.backoff.failed(self.settings.fetch_backoff_max);
         }
-        position.map(|position| self.target_at(followed.epoch, position))
+        let mut target = self.target_at(followed.epoch, position?);
+        if followed.replica.is_balancer_copy() && followed.can_be_throttled() && !followed.backlog.is_losing()
+        {
+            target.max_bytes = target.max_bytes.min(BALANCER_FETCH_BYTES);
+        }
+        Some(target)
     }
 
     fn target_at(&self, leader_epoch: LeaderEpoch, position: FetchPosition) -> ReplicaFetchTarget {

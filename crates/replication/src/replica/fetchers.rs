@@ -41,6 +41,8 @@ struct FetcherKey {
     own_dir: Uuid,
     /// Below `num.replica.fetchers`.
     index: usize,
+    /// A replica that catches up would end the stream of the others, and delay their records.
+    is_for_balancer: bool,
 }
 
 impl<L: LeaderConnections> Fetchers<L> {
@@ -84,6 +86,7 @@ impl<L: LeaderConnections> Fetchers<L> {
             leader_dir: leader.directory,
             own_dir: replica.dir().id(),
             index: hasher.finish() as usize % self.context.settings.fetchers,
+            is_for_balancer: replica.is_balancer_copy() && !replica.is_in_sync(),
         }
     }
 

@@ -90,5 +90,6 @@ impl ShareLog for Replica {
         self.counters()
             .add(TopicCount::RecordsOut, acquired.iter().map(|range| range.offsets.count() as u64).sum());
         self.counters().add(TopicCount::BytesOut, bytes as u64);
+        self.traffic().consumed(bytes as u64);
     }
 }

@@ -22,6 +22,9 @@ pub const FULL_IN_MS: i32 = 10_002;
 /// A field of a tiered partition in that response, from its leader: the bytes in the object store, and those that await
 /// their upload.
 pub const REMOTE_BYTES: i32 = 10_000;
+/// A field of a partition with recent traffic: the bytes per second that clients produce to and consume from this
+/// replica.
+pub const TRAFFIC: i32 = 10_001;
 
 /// A field of the response to DescribeLogDirs: the wall clock of the broker, in milliseconds since the epoch.
 pub const CLOCK: i32 = 10_000;
@@ -62,6 +65,10 @@ pub const ACTIVITY: i32 = 10_004;
 pub const BACKUP: i32 = 10_005;
 /// Likewise, for a broker that needs another one to take part in a backup or a restore.
 pub const BACKUP_STEP: i32 = 10_006;
+/// Likewise, with an order for the balancer or `null`. The response has the balancer's report.
+pub const BALANCER: i32 = 10_007;
+/// Likewise, for the balancer to ask a broker for its disk space, and the size and traffic of its replicas.
+pub const BROKER_LOAD: i32 = 10_008;
 
 /// A field of a topic in CreateTopics. With it, a request restores the deleted topic of this name. The value is its id,
 /// or empty if no other deleted topic has the name. Such a request asks for a validation only, so that Kafka and

@@ -9,6 +9,7 @@
 //! ```
 //! `keys` has the keys that are read in another way, or have no effect.
 
+mod balancer;
 mod connections;
 mod console;
 mod controllers;
@@ -23,6 +24,7 @@ mod tiering;
 mod topics;
 mod transactions;
 
+pub use balancer::BalancerSettings;
 pub use connections::{FetchSettings, ReplicaSelector, SocketSettings};
 pub use console::{AddressRanges, RemoteConsoleSettings};
 pub use controllers::ControllerSettings;
@@ -52,6 +54,7 @@ pub(super) const BROKER_KEYS: &[&[Key]] = &[
     FetchSettings::KEYS,
     ReplicationSettings::KEYS,
     ThrottledRates::KEYS,
+    BalancerSettings::KEYS,
     LogMaintenanceSettings::KEYS,
     CleanerSettings::KEYS,
     ScrubSettings::KEYS,

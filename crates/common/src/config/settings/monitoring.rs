@@ -1,9 +1,10 @@
 //! Settings of metrics, health checks and the console.
 
 use super::{RemoteConsoleSettings, SchemaRegistrySettings, SettingType, settings};
-use crate::config::key::{Key, int, list, text};
+use crate::config::key::{Key, int, list, long, text};
 use crate::config::read::{ConfigReader, dialable, invalid};
 use crate::config::{HostPort, HttpAddress, InvalidSetting};
+use std::time::Duration;
 
 settings! {
     /// Metrics, health checks and the console of this node.
@@ -16,6 +17,8 @@ settings! {
         console: ConsoleAccess = text("drave.console.enable").default("local").any_case(&["local", "true", "false"]),
         /// A node that leads more than this number of partitions exports per-topic instead of per-partition metrics.
         max_partitions: usize = int("drave.metrics.max.partitions").default("2000").at_least(0),
+        /// How long after its start a node fails /health/ready while its replicas are catching up; -1 means no limit.
+        ready_timeout: Option<Duration> = long("drave.health.ready.timeout.ms").default("600000").at_least(-1),
         /// An extra line to log when the node is ready, for tools that wait for another server's startup message.
         ready_message: Option<String> = text("drave.ready.message"),
     }

@@ -37,6 +37,8 @@ settings! {
             .default("86400000")
             .at_least(0)
             .broker("log.cleaner.delete.retention.ms"),
+        /// Whether balancing leaves the replicas and leaders of this topic where they are.
+        is_excluded_from_balancing: bool = flag("drave.balancer.exclude").default("false"),
         /// Acknowledges data loss up to this time (Unix epoch milliseconds), so that drave status stops reporting it.
         data_loss_acknowledged_at: i64 = long("drave.data.loss.acknowledged.at").default("0").at_least(0),
         /// Whether the broker rejects DeleteTopics, DeleteRecords and a new schedule target for this topic.

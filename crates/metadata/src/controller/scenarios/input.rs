@@ -6,6 +6,8 @@ use crate::change::*;
 use crate::features;
 use crate::image::{BrokerEndpoint, ConfigResource, ResourceKind, SupportedFeature};
 use crate::principals::ConfigRequester;
+use ::placement::MoveReason;
+use ::placement::report::BalancerOrder;
 use common::quota::{EntityName, QuotaEntity, QuotaKind};
 use common::testing::Words;
 use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, TopicPartition, Uuid};
@@ -79,6 +81,8 @@ pub(super) fn submit(world: &mut World, verb: &str, rest: &str, items: &str) -> 
                 output::elected(answers)
             })
         }
+        "balance" => world.submit(balance(&items, world), nothing),
+        "balancer" => world.submit(steer_balancer(&words), nothing),
         "rebalance-leaders" => world.submit(RebalanceLeaders, |more| format!("more: {more}\n")),
         "alter-partition" => {
             let command = alter_partition(&words, &items, world);
@@ -252,6 +256,34 @@ fn reassign(words: &Words<'_>, items: &[Words<'_>]) -> AlterReassignments {
     });
     let allow_replication_factor_change = !words.has("same-factor");
     AlterReassignments { partitions: partitions.collect(), allow_replication_factor_change }
+}
+
+fn balance(items: &[Words<'_>], world: &World) -> AdvanceBalancer {
+    let mut command = AdvanceBalancer { cancel: vec![], start: vec![], max_moves: 2 };
+    for item in items {
+        let (name, partition) = topic_partition(item.0[0]);
+        let at = TopicPartition { topic: world.topic(&name).id, partition };
+        let [Some(from), Some(to)]: [Option<Vec<BrokerId>>; 2] =
+            ["from", "to"].map(|key| item.value(key).map(numbers))
+        else {
+            command.cancel.push(at);
+            continue;
+        };
+        let added = to.iter().filter(|id| !from.contains(id)).filter_map(|id| world.image.brokers.get(*id));
+        let copies =
+            added.map(|new| ReplicaPlacement { broker: new.id, directory: new.directories[0] }).collect();
+        let reason = if item.has("lost") { MoveReason::LostNode } else { MoveReason::StoredBytes };
+        command.start.push((at, BalancerMove { from, to, copies, reason }));
+    }
+    command
+}
+
+fn steer_balancer(words: &Words<'_>) -> SteerBalancer {
+    SteerBalancer(match words.0[0] {
+        "cancel" => BalancerOrder::Cancel,
+        "resume" => BalancerOrder::Resume,
+        _ => BalancerOrder::Drain(words.number("drain").expect("an order")),
+    })
 }
 
 /// `topic/3`

@@ -145,6 +145,13 @@ pub(super) fn change(change: &Change, before: &MetadataImage, after: &MetadataIm
         }
         Change::DelegationTokenRemoved(gone) => format!("token {} removed", gone.id),
         Change::DeletionBegun(begun) => format!("topic {} deleted for now", topic(&begun.id)),
+        Change::BalancerChanged(state) => {
+            let moves =
+                state.moves.keys().map(|at| format!(", moving {}/{}", topic(&at.topic), at.partition));
+            let details: String =
+                moves.chain(state.draining.iter().map(|id| format!(", draining {id}"))).collect();
+            format!("balancer {}{details}", if state.is_paused { "paused" } else { "running" })
+        }
         Change::StoreTokenSet(token) => format!("store token of broker {}", token.broker),
         Change::TopicOriginSet(origin) => format!("restored offsets {:?}", origin.offsets),
         Change::CommitMissed(missed) => format!("missed commit of producer {}", missed.producer_id),

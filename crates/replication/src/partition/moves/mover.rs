@@ -2,6 +2,7 @@
 
 use super::progress::{MoveConditions, MoveProgress, NextStep, Stage};
 use super::{Move, Moves};
+use crate::partition::backlog_meter::BacklogMeter;
 use crate::partition::changes::{ChangeNotifier, Interest};
 use crate::partition::table::PartitionTable;
 use common::seam::{self, Clock};
@@ -44,6 +45,7 @@ struct MoveTask {
     stop: watch::Receiver<bool>,
     /// The controller supports [`AssignDirectory`].
     is_supported: bool,
+    backlog: BacklogMeter,
 }
 
 /// Runs moves until `stop` is set. The next process restarts unfinished ones.
@@ -57,7 +59,17 @@ pub async fn run(context: MoverContext, mut stop: watch::Receiver<bool>) {
             let context = context.clone();
             let progress = MoveProgress::default();
             let stop = stop.clone();
-            running.spawn(MoveTask { context, replica_move, progress, stop, is_supported: false }.run());
+            running.spawn(
+                MoveTask {
+                    context,
+                    replica_move,
+                    progress,
+                    stop,
+                    backlog: BacklogMeter::default(),
+                    is_supported: false,
+                }
+                .run(),
+            );
         }
         tokio::select! {
             () = context.moves().requested.notified() => {}
@@ -238,13 +250,21 @@ impl MoveTask {
                 return self.wait(UPGRADE_CHECK_INTERVAL).await;
             }
         }
-        let wait = self.context.moves().throttle.wait(self.context.clock.mono(), RETRY_INTERVAL);
+        let (now, is_automatic) = (self.context.clock.mono(), self.replica_move.replica.is_balancer_copy());
+        let mut wait = self.context.moves().throttle.wait(now, RETRY_INTERVAL);
+        if is_automatic {
+            wait = wait.max(self.context.table.throttles().balancer.wait(now, RETRY_INTERVAL));
+        }
         if !wait.is_zero() {
             return self.wait(wait).await;
         }
         match self.blocking(|context, replica_move| replica_move.copy_some(&context.env, STEP_BYTES)).await {
             Ok(step) => {
                 self.context.moves().throttle.take(step.copied as usize, self.context.clock.mono());
+                if is_automatic {
+                    let charge = self.backlog.charge(step.copied as usize, step.copied, step.left);
+                    self.context.table.throttles().balancer.take(charge, now);
+                }
                 self.progress.copied(step.left <= STEP_BYTES);
             }
             Err(error) => self.failed(&error).await,

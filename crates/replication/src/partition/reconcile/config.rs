@@ -52,6 +52,10 @@ impl TopicSettings {
         self.overridden.get(topic).unwrap_or(&self.defaults).clone()
     }
 
+    pub fn balancer_rate(&self) -> i64 {
+        self.effective.balancer.max_bytes_per_second
+    }
+
     /// Resolves the configuration in the image, and gives open partitions their new settings.
     pub fn update(&mut self, image: &MetadataImage, table: &PartitionTable, now: Mono) {
         let has_same_targets =

@@ -234,6 +234,7 @@ impl Replica {
     fn count_records(&self, appended: &LogAppended) {
         self.topic.add(TopicCount::RecordsIn, (appended.last_offset + 1 - appended.base_offset) as u64);
         self.topic.add(TopicCount::BytesIn, appended.bytes);
+        self.traffic.produced(appended.bytes);
     }
 
     fn outcome(

@@ -45,7 +45,7 @@ pub use unsent::UnsentAppends;
 
 use super::changes::{BackgroundTask, DirtyMarker, PartitionOffsets, PublishedOffsets, WakeUps};
 use super::state::{Assignment, LogOffsets, RoleTransition, State};
-use common::metrics::TopicCounters;
+use common::metrics::{RecentTraffic, TopicCounters};
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, Now, Offset, TopicPartition};
 use lock::ReplicaLock;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
@@ -77,6 +77,9 @@ pub struct Replica {
     /// See `damage`.
     has_blocked_client: AtomicBool,
     had_lost_tail: bool,
+    /// See `throttled`.
+    is_balancer_copy: AtomicBool,
+    traffic: RecentTraffic,
     /// Set by `partition::tiering`.
     tier: OnceLock<Arc<ReplicaTier>>,
     marker: DirtyMarker,
@@ -166,6 +169,8 @@ impl Replica {
             had_lost_tail: inner.has_unclaimed_tail,
             settled_records: AtomicI64::new(0),
             tier: OnceLock::new(),
+            is_balancer_copy: AtomicBool::new(false),
+            traffic: RecentTraffic::default(),
             marker,
             inner: ReplicaLock::new(inner),
         }
@@ -187,6 +192,10 @@ impl Replica {
     /// The counters of the topic.
     pub fn counters(&self) -> &TopicCounters {
         &self.topic
+    }
+
+    pub fn traffic(&self) -> &RecentTraffic {
+        &self.traffic
     }
 
     /// The log directory.
