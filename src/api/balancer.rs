@@ -34,9 +34,7 @@ pub(super) fn explain(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::UnsupportedVersion => Some(
             "the balancer requires drave.version 6: once all nodes run this release, run drave feature upgrade",
         ),
-        ErrorCode::BrokerIdNotRegistered => {
-            Some("only a registered broker can be drained: see drave node list")
-        }
+        ErrorCode::BrokerIdNotRegistered => Some("only a broker can be drained: see drave node list"),
         _ => None,
     }
 }

@@ -100,6 +100,30 @@ fn moves_are_throttled_cancelled_and_continued_by_another_node() {
 
 #[test]
 #[ignore = "slow"]
+fn a_paused_drain_holds_up_no_other_command() {
+    let cluster = Cluster::start(2, &SETTINGS);
+    let user = User::of(&cluster.bootstrap());
+    fill(&user, "orders", 1, &[3; 4]);
+    user.drave("topic create deleted -p 2 -r 1").ok();
+    user.drave("topic delete deleted --yes").ok();
+    user.drave(SLOW).ok();
+    user.drave("balancer pause").ok();
+    let error = user.drave("node drain 2 --yes").failed();
+    assert!(error.contains("topic deleted cannot be restored") && error.contains("stays marked"), "{error}");
+    await_text(&user, "node list", "draining");
+    user.drave("balancer resume").ok();
+    await_text(&user, "balancer status", "moving\t2\t");
+    user.drave("balancer pause").ok();
+    user.drave("ready --in-sync --wait 10s").ok();
+    user.drave("topic empty orders --yes").ok();
+    let moving = user.drave("partition moving").ok();
+    let command = format!("partition move orders {} --to 1", moving.split('\t').nth(1).unwrap());
+    assert!(!user.drave(&command).failed().contains("replication factor"));
+    user.drave(&format!("{command} --yes")).ok();
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_filling_disk_is_relieved() {
     let dir = tempfile::tempdir().unwrap();
     let disks = ["1", "2"].map(|node| SmallDisk::mount(dir.path().join(node)));

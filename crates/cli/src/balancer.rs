@@ -5,6 +5,7 @@ use crate::client::{ClientError, ClusterClient};
 use crate::duration::duration_text;
 use crate::error::CommandError;
 use crate::output::{Table, visible};
+use crate::partition::node_list;
 use crate::progress::{Progress, bytes};
 use crate::screen::Screen;
 use crate::target::ClusterArgs;
@@ -78,6 +79,11 @@ impl BalancerArgs {
                 "the balancer is paused, but {count} moves of offline partitions remain"
             ));
         }
+        if order != BalancerOrder::Resume && report.phase == BalancerPhase::Disabled {
+            screen.warn(
+                "the pause also holds once the balancer is enabled, until drave balancer resume".into(),
+            )?;
+        }
         Ok(screen.tell(summary(&report))?)
     }
 }
@@ -90,6 +96,24 @@ pub async fn report_if_any(cluster: &mut ClusterClient) -> Result<BalancerReport
         }
         report => report,
     }
+}
+
+/// Names the deleted topics that cannot be restored without the `leaving` nodes.
+pub async fn warn_of_deleted_topics(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    leaving: &[i32],
+) -> Result<(), CommandError> {
+    let mut restorable = Vec::from_iter(cluster.stored_balancer_state().await.restorable);
+    restorable.retain(|(_, nodes)| !nodes.is_empty() && nodes.iter().all(|node| leaving.contains(node)));
+    restorable.dedup_by(|a, b| a.0 == b.0);
+    for (topic, _) in restorable {
+        screen.warn(format!(
+            "the deleted topic {topic} cannot be restored without node {}: to keep it, restore it while the node runs, and drain again",
+            node_list(leaving)
+        ))?;
+    }
+    Ok(())
 }
 
 async fn retry_outages<T>(
@@ -123,7 +147,8 @@ pub async fn watch(
                 break Ok("the drain is complete: stop the node, and run drave node remove");
             }
             BalancerPhase::Disabled | BalancerPhase::Paused | BalancerPhase::Blocked => {
-                break Err(summary(&report));
+                let mark = if drained.is_empty() { "" } else { "the node stays marked as draining, but " };
+                break Err(format!("{mark}{}", summary(&report)));
             }
             _ => progress.show_line(&summary(&report))?,
         }

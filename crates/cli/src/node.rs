@@ -1,5 +1,6 @@
 //! `drave node`
 
+use super::balancer::warn_of_deleted_topics;
 use super::error::CommandError;
 use super::output::Table;
 use super::partition::{RebalanceArgs, check_nodes};
@@ -26,7 +27,7 @@ pub struct NodeArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum NodeAction {
-    /// Lists the brokers with their state (active or fenced) and partition counts
+    /// Lists the brokers with their state (active, draining or fenced) and partition counts
     List,
     /// Reassigns all replicas on a node to other nodes, in preparation for decommissioning
     Drain {
@@ -63,7 +64,7 @@ impl NodeArgs {
             }
             NodeAction::Remove { node } => {
                 screen.need_terminal()?;
-                remove(cluster, node).await
+                remove(cluster, screen, node).await
             }
         }
     }
@@ -72,10 +73,12 @@ impl NodeArgs {
 pub(super) async fn list(cluster: &mut ClusterClient) -> Result<Table, CommandError> {
     let topics = cluster.all_topics().await?;
     let fenced = cluster.fenced_brokers().await?;
+    let draining = cluster.stored_balancer_state().await.draining;
     // A broker that stops between the two requests is in both.
     let is_fenced = |id: i32| fenced.iter().any(|broker| broker.id == id);
     let active = cluster.brokers.values().filter(|broker| !is_fenced(broker.id));
-    let active = active.map(|broker| (broker, "active"));
+    let active =
+        active.map(|broker| (broker, if draining.contains(&broker.id) { "draining" } else { "active" }));
     let mut brokers: Vec<_> = active.chain(fenced.iter().map(|broker| (broker, "fenced"))).collect();
     brokers.sort_by_key(|(broker, _)| broker.id);
     let partitions = || topics.iter().flat_map(|topic| &topic.partitions);
@@ -95,7 +98,7 @@ pub(super) async fn list(cluster: &mut ClusterClient) -> Result<Table, CommandEr
     Ok(table)
 }
 
-async fn remove(cluster: &mut ClusterClient, node: i32) -> Result<(), CommandError> {
+async fn remove(cluster: &mut ClusterClient, screen: &mut Screen, node: i32) -> Result<(), CommandError> {
     let is_registered = await_stop(cluster, node).await?;
     let topics = cluster.all_topics().await?;
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
@@ -107,7 +110,10 @@ async fn remove(cluster: &mut ClusterClient, node: i32) -> Result<(), CommandErr
     }
     let mut votes = cluster.quorum().await?.voters;
     votes.retain(|voter| voter.node == node);
-    if votes.is_empty() && !is_registered {
+    warn_of_deleted_topics(cluster, screen, &[node]).await?;
+    if !is_registered && cluster.stored_balancer_state().await.draining.contains(&node) {
+        cluster.balancer(Some(BalancerOrder::Undrain(node))).await?;
+    } else if votes.is_empty() && !is_registered {
         return Err(CommandError::NotFound(format!("node {node}: does not exist")));
     }
     for vote in votes {

@@ -17,7 +17,7 @@ use checks::{check_distinct, check_intact, losses, present_replicas, verify};
 use clap::{Args, Subcommand};
 use common::types::ErrorCode;
 use placement::PlanScope;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -115,7 +115,7 @@ impl PartitionArgs {
             PartitionAction::Watch => {
                 screen.need_terminal()?;
                 screen.on_interrupt("the reassignment continues in the background");
-                watch(cluster).await
+                watch(cluster, |_| true).await
             }
             PartitionAction::Moving => Ok(screen.show(moving(cluster).await?)?),
             PartitionAction::AcceptLoss { topic, partition, force, yes } => {
@@ -202,7 +202,8 @@ async fn move_partitions(
     screen.on_interrupt(
         "the reassignment continues: follow it with drave partition watch, then run drave partition elect",
     );
-    watch(cluster).await?;
+    let own = BTreeSet::from_iter(&moved);
+    watch(cluster, |place| own.contains(place)).await?;
     verify(cluster, moves, drained).await?;
     Ok(cluster.elect_preferred_leaders(Some(&moved)).await?)
 }
@@ -220,11 +221,15 @@ pub(super) async fn elect_when_moved(
     }
 }
 
-/// Shows the progress until no partition moves any more.
-async fn watch(cluster: &mut ClusterClient) -> Result<(), CommandError> {
+/// Shows the progress until no watched partition moves any more.
+async fn watch(
+    cluster: &mut ClusterClient,
+    is_watched: impl Fn(&PartitionPlace) -> bool,
+) -> Result<(), CommandError> {
     let mut progress = Progress::begin("the reassignment continues if you interrupt this command")?;
     loop {
-        let moving = cluster.moving().await?;
+        let mut moving = cluster.moving().await?;
+        moving.retain(|place, _| is_watched(place));
         if moving.is_empty() {
             return Ok(progress.end()?);
         }

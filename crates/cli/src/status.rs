@@ -363,8 +363,17 @@ async fn partitions_out_of_sync(
     };
     let below: Vec<_> =
         select(topics, |topic, partition| is_out_of_sync(partition) && refuses(topic, partition));
-    let above: Vec<_> =
+    let mut above =
         select(topics, |topic, partition| is_out_of_sync(partition) && !refuses(topic, partition));
+    if !above.is_empty() {
+        // The copy that will replace an in-sync replica is not missing.
+        let moving = cluster.visible_moves().await;
+        above.retain(|(topic, partition)| {
+            let ongoing = moving.get(&(topic.to_string(), partition.index));
+            let replacements = ongoing.map_or(0, |it| it.adding.len().min(it.removing.len()));
+            partition.isr.len() + replacements < partition.replicas.len()
+        });
+    }
     let refused =
         out_of_sync(&below, "writes with acks=all are rejected: the ISR is below min.insync.replicas");
     let accepted = out_of_sync(&above, "new records are stored on fewer replicas");

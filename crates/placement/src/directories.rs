@@ -43,6 +43,21 @@ pub(crate) fn plan(cluster: &ClusterModel, others: &[PlannedMove]) -> Vec<Planne
     moves.into_values().collect()
 }
 
+impl NodeModel {
+    /// Replaces a replica and its partial copy by the result of its move to the directory `to`.
+    pub fn assume_moved(&mut self, partition: usize, to: usize) {
+        let mut whole = 0;
+        for DirectoryModel { space, replicas } in &mut self.directories {
+            for (_, bytes) in replicas.extract_if(.., |(at, _)| *at == partition) {
+                (whole, space.free) = (whole.max(bytes), space.free.saturating_add(bytes));
+            }
+        }
+        let DirectoryModel { space, replicas } = &mut self.directories[to];
+        space.free = space.free.saturating_sub(whole);
+        replicas.push((partition, whole));
+    }
+}
+
 impl Directory {
     fn new(model: &DirectoryModel, is_movable: impl Fn(usize) -> bool) -> Directory {
         let movable =
@@ -78,4 +93,26 @@ fn next_move(directories: &[Directory]) -> Option<(usize, usize, (u64, usize))> 
         let fitting = sizes.filter(|(bytes, _)| target.space.has_room_beside(target.added, *bytes));
         Some((from, to, *fitting.min_by_key(|(bytes, _)| bytes.abs_diff(ideal as u64))?))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_running_move_is_not_planned_again_with_another_replica() {
+        const GB: u64 = 1 << 30;
+        let directory =
+            |replicas| DirectoryModel { space: DiskSpace { total: 100 * GB, free: 90 * GB }, replicas };
+        let directories = vec![directory(vec![(0, GB), (1, GB)]), directory(vec![(0, GB / 100)])];
+        let partition = |is_pinned| PartitionModel { replicas: vec![1], is_pinned, ..Default::default() };
+        let mut cluster = ClusterModel {
+            nodes: vec![NodeModel { id: 1, rack: None, condition: NodeCondition::Active, directories }],
+            partitions: vec![partition(true), partition(false)],
+            max_disk_percent: DEFAULT_DISK_PERCENT,
+        };
+        assert_eq!(plan(&cluster, &[]).len(), 1);
+        cluster.nodes[0].assume_moved(0, 1);
+        assert!(plan(&cluster, &[]).is_empty());
+    }
 }

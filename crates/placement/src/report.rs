@@ -2,6 +2,7 @@
 
 use crate::model::NodeForecast;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// The controller's messages store the positions of the variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,6 +40,8 @@ pub struct BalancerReport {
     /// The draining nodes that are empty.
     pub drained: Vec<i32>,
     pub excluded_topics: Vec<String>,
+    /// Deleted topics, which do not move, each with the nodes from which one of its partitions can be restored.
+    pub restorable: BTreeSet<(String, BTreeSet<i32>)>,
     pub max_disk_percent: u8,
     /// As of the latest plan.
     pub nodes: Vec<NodeForecast>,

@@ -94,7 +94,11 @@ impl<'a> BalancerDriver<'a> {
     fn needs_plan(&self, image: &MetadataImage, settings: &BalancerSettings) -> bool {
         let Some(planned_at) = self.planned_at else { return true };
         planned_at.elapsed() >= settings.interval * if self.is_moving(image) { PATIENCE } else { 1 }
-            && self.relieved_at.is_none_or(|time| time.elapsed() >= DELETION_TIME)
+            && !self.awaits_deletion()
+    }
+
+    fn awaits_deletion(&self) -> bool {
+        self.relieved_at.is_some_and(|time| time.elapsed() < DELETION_TIME)
     }
 
     async fn plan(
@@ -126,8 +130,9 @@ impl<'a> BalancerDriver<'a> {
         let (mut cancel, mut start, mut running, was_moving) = (vec![], vec![], 0, self.is_moving(image));
         for (&at, known) in &image.balancer.moves {
             if image.topics.partition(at).is_none_or(|partition| known.is_complete(partition)) {
-                self.relieved_at =
-                    (known.reason == MoveReason::DiskSpace).then(Instant::now).or(self.relieved_at);
+                if matches!(known.reason, MoveReason::DiskSpace | MoveReason::Directories) {
+                    self.relieved_at = Some(Instant::now());
+                }
                 self.failure.take_if(|(_, failed, _)| *failed == at);
             } else if !settings.is_enabled
                 || is_obsolete(image, at, known, nodes)
@@ -163,11 +168,11 @@ impl<'a> BalancerDriver<'a> {
         }
         if was_moving && !self.is_moving(&metadata.image()) {
             // Only another plan can confirm the balance.
-            (self.start_at, self.queue.limitation) = (None, Some("checking the result".into()));
-            let has_changed = metadata.image().last_entry != image.last_entry;
-            self.planned_at.take_if(|_| {
-                has_changed && self.relieved_at.is_none_or(|time| time.elapsed() >= DELETION_TIME)
-            });
+            let waits = self.awaits_deletion();
+            let detail =
+                if waits { "the old replicas are deleted in about a minute" } else { "checking the result" };
+            (self.start_at, self.queue.limitation) = (None, Some(detail.into()));
+            self.planned_at.take_if(|_| !waits && metadata.image().last_entry != image.last_entry);
         }
     }
 

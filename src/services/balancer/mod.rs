@@ -25,6 +25,7 @@ use driver::BalancerDriver;
 use metadata::MetadataImage;
 use metadata::image::{ConfigResource, ResourceKind};
 use placement::report::{BalancerPhase, BalancerReport};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::dirs::LogDirs;
@@ -137,10 +138,23 @@ pub fn report(services: &Services) -> BalancerReport {
         drained,
         draining: premises.draining,
         excluded_topics: premises.excluded_topics,
+        restorable: restorable(&image),
         max_disk_percent: premises.settings.max_disk_percent as u8,
         running: image.balancer.moves.len(),
         ..status.report.clone()
     }
+}
+
+fn restorable(image: &MetadataImage) -> BTreeSet<(String, BTreeSet<i32>)> {
+    let mut found = BTreeSet::new();
+    for deleted in image.topics.restorable() {
+        for partition in deleted.topic.partitions() {
+            let nodes =
+                partition.isr.iter().chain(&partition.elr).filter(|id| image.brokers.get(**id).is_some());
+            found.insert((deleted.topic.name.clone(), nodes.map(|id| id.0).collect()));
+        }
+    }
+    found
 }
 
 pub fn problems(services: &Services) -> Vec<Problem> {

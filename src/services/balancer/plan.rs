@@ -40,6 +40,7 @@ pub(super) fn plan(
     survey.add_partitions();
     survey.add_nodes(conditions, load);
     survey.anticipate_reassignments(load);
+    survey.anticipate_directory_moves(load);
     let limitation = survey.limitation();
     let plan = survey.model.plan(if limitation.is_some() { PlanScope::Urgent } else { PlanScope::All });
     let is_new = |NodeForecast { before, after, .. }: &NodeForecast| 2 * before.replicas < after.replicas;
@@ -113,6 +114,20 @@ impl Survey<'_> {
                 let eventual = if partition.removing.contains(&place.broker) { 0 } else { model.bytes };
                 let free = &mut node.directories[nth].space.free;
                 *free = free.saturating_add(present).saturating_sub(eventual);
+            }
+        }
+    }
+
+    /// Otherwise each plan would relieve the same log directory again.
+    fn anticipate_directory_moves(&mut self, load: &ClusterLoad) {
+        for (index, (at, ..)) in self.partitions.iter().enumerate() {
+            let Some(to) = self.image.balancer.moves.get(at).and_then(BalancerMove::within_broker) else {
+                continue;
+            };
+            let node = self.model.nodes.iter_mut().find(|node| node.id == to.broker.0);
+            let nth = load.directories(to.broker).iter().position(|known| known.id == to.directory);
+            if let Some((node, nth)) = node.zip(nth) {
+                node.assume_moved(index, nth);
             }
         }
     }

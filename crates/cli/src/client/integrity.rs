@@ -68,6 +68,15 @@ impl ClusterClient {
             .map_err(|_| malformed(node))
     }
 
+    /// The parts of the report that every broker knows. Empty without the permission, and for Kafka.
+    pub async fn stored_balancer_state(&mut self) -> BalancerReport {
+        let request =
+            DescribeClusterRequest::default().with_unknown_tagged_field(tagged::BALANCER, "null".into());
+        let response = self.call(Destination::Any, i16::MAX, &request).await.unwrap_or_default();
+        let field = response.unknown_tagged_fields.get(&tagged::BALANCER);
+        field.and_then(|field| serde_json::from_slice(field).ok()).unwrap_or_default()
+    }
+
     async fn exchange_field(&mut self, node: i32, tag: i32, field: Bytes) -> Result<Bytes, ClientError> {
         let unsupported = || ClientError::Unsupported {
             address: format!("node {node}"),

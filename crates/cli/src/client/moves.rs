@@ -18,10 +18,12 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use std::collections::BTreeMap;
+use std::time::Duration;
 use storage::disk::Volume;
 use transport::wire::{tagged, text};
 
 const TIMEOUT_MS: i32 = 60_000;
+const OPTIONAL_TIMEOUT: Duration = Duration::from_secs(1);
 const NOT_IN_SYNC: &str =
     "its preferred leader is offline or out of sync: run drave partition elect once it has caught up";
 
@@ -141,6 +143,15 @@ impl ClusterClient {
             }
         }
         Ok(moving)
+    }
+
+    /// For callers that must also work without a controller, and without the Describe permission on the cluster.
+    pub async fn visible_moves(&mut self) -> BTreeMap<PartitionPlace, OngoingMove> {
+        tokio::time::timeout(OPTIONAL_TIMEOUT, self.moving())
+            .await
+            .ok()
+            .and_then(Result::ok)
+            .unwrap_or_default()
     }
 
     /// The log directories of a broker with their replicas.

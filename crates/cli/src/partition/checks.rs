@@ -49,11 +49,15 @@ pub fn check_distinct(nodes: &[i32]) -> Result<(), CommandError> {
     }
 }
 
+/// Omits those that a running reassignment adds.
 pub async fn present_replicas(
     cluster: &mut ClusterClient,
     place: &PartitionPlace,
 ) -> Result<Vec<i32>, CommandError> {
-    let replicas = assignments(cluster.topics(std::slice::from_ref(&place.0)).await?).remove(place);
+    let mut replicas = assignments(cluster.topics(std::slice::from_ref(&place.0)).await?).remove(place);
+    if let Some((replicas, ongoing)) = replicas.as_mut().zip(cluster.visible_moves().await.get(place)) {
+        replicas.retain(|node| !ongoing.adding.contains(node));
+    }
     replicas
         .ok_or_else(|| CommandError::NotFound(format!("partition {}-{} does not exist", place.0, place.1)))
 }

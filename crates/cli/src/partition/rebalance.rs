@@ -49,6 +49,7 @@ impl RebalanceArgs {
             ));
         }
         let plan = survey.plan(scope)?;
+        balancer::warn_of_deleted_topics(cluster, screen, &without).await?;
         if !plan.moves.is_empty() {
             survey.show(screen, &plan, dry_run)?;
         } else if !is_delegated {

@@ -33,7 +33,8 @@ impl Command for SteerBalancer {
 
     fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<()> {
         let mut moves = Moves::new(image, inputs)?;
-        if matches!(self.0, BalancerOrder::Drain(id) if image.brokers.get(BrokerId(id)).is_none()) {
+        let is_unknown = |id| image.brokers.get(id).is_none() && image.topics.hosted_by(id).next().is_none();
+        if matches!(self.0, BalancerOrder::Drain(id) if is_unknown(BrokerId(id))) {
             return Err(ErrorCode::BrokerIdNotRegistered);
         }
         if self.0 == BalancerOrder::Cancel {

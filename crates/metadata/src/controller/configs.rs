@@ -259,9 +259,7 @@ fn check_values(
     match resource.kind {
         ResourceKind::Broker => {
             check_broker(resource, present, values, image, policy).map_err(invalid_value)?;
-            let mut balancing = values.clone();
-            balancing.retain(|key, _| key.starts_with("drave.balancer."));
-            setting_levels::check(image, present, &balancing)?;
+            check_balancer(resource, image, present, values)?;
             check_min_insync(resource, present, values)
         }
         ResourceKind::Topic => {
@@ -284,6 +282,23 @@ fn check_values(
         ResourceKind::ClientMetrics => {
             config::validate_all(Scope::ClientMetrics, values, &policy.config).map_err(invalid_client_metrics)
         }
+    }
+}
+
+/// The balancer moves from broker to broker, so only its throttle can differ between them.
+fn check_balancer(
+    resource: &ConfigResource,
+    image: &MetadataImage,
+    present: &Overrides,
+    values: &Overrides,
+) -> ItemResult<()> {
+    let mut balancing = values.clone();
+    balancing.retain(|key, _| key.starts_with("drave.balancer."));
+    match balancing.keys().find(|key| *key != "drave.balancer.max.bytes.per.second") {
+        Some(key) if !resource.name.is_empty() => Err(invalid_request(format!(
+            "{key} cannot be set for a single broker: set it as the cluster-wide default."
+        ))),
+        _ => setting_levels::check(image, present, &balancing),
     }
 }
 

@@ -41,6 +41,8 @@ pub struct Assignment {
     /// In order of preference.
     pub replicas: Vec<BrokerId>,
     pub isr: Vec<BrokerId>,
+    /// The new replicas of a running reassignment.
+    pub adding: Vec<BrokerId>,
     /// Replicas outside the ISR that have every committed record, and may be elected (KIP-966).
     pub elr: Vec<BrokerId>,
     /// Broker epochs of the replicas that may be proposed for the ISR: the broker is active, or leads the partition and
@@ -121,6 +123,7 @@ impl State {
             partition_epoch: PartitionEpoch::NONE,
             replicas: vec![],
             isr: vec![],
+            adding: vec![],
             elr: vec![],
             epochs: BTreeMap::new(),
             restored_in: None,
@@ -238,7 +241,9 @@ impl State {
             return -1;
         }
         let log_start = |follower: Option<&FollowerState>| Some(follower?.acknowledged?.log_start);
-        let active = self.assignment.epochs.keys().filter(|id| **id != self.me);
+        // A throttled or paused copy may not fetch for a long time. It cannot join the ISR with deleted records.
+        let is_copying = |id: BrokerId| self.assignment.adding.contains(&id) && !self.is_waited_for(id);
+        let active = self.assignment.epochs.keys().filter(|id| **id != self.me && !is_copying(**id));
         let others = active.map(|id| log_start(self.followers.get(id)).unwrap_or(-1));
         others.fold(self.extent.log_start, Offset::min)
     }

@@ -15,6 +15,7 @@ fn assigned(leader: i32, epoch: i32, partition_epoch: i32, isr: &[i32]) -> Assig
         partition_epoch: PartitionEpoch(partition_epoch),
         replicas: vec![BrokerId(1), BrokerId(2), BrokerId(3)],
         isr: isr.iter().copied().map(BrokerId).collect(),
+        adding: vec![],
         elr: vec![],
         epochs: [(1, 11), (2, 12), (3, 13)].map(registered).into(),
         restored_in: None,
@@ -153,6 +154,16 @@ fn the_low_watermark_is_unknown_while_the_isr_is_too_small() {
     assert_eq!(state.low_watermark(), -1);
     state.set_min_insync(1);
     assert_eq!(state.low_watermark(), 0);
+}
+
+#[test]
+fn the_low_watermark_waits_for_a_new_replica_only_once_it_is_in_sync() {
+    let mut state = leader(&[1]);
+    for (epoch, isr, low_watermark) in [(1, &[1][..], 0), (2, &[1, 2], -1)] {
+        let (adding, epochs) = (vec![BrokerId(2)], [(1, 11), (2, 12)].map(registered).into());
+        state.apply_assignment(Assignment { adding, epochs, ..assigned(1, 0, epoch, isr) }, time(0));
+        assert_eq!(state.low_watermark(), low_watermark);
+    }
 }
 
 /// As the next leader it would bring the deleted records back.
