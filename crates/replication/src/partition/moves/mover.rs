@@ -177,9 +177,9 @@ impl MoveTask {
     async fn step(&mut self) -> bool {
         match self.progress.next(self.conditions()) {
             NextStep::Copy if self.progress.stage() == Stage::Copying => self.copy().await,
-            NextStep::Copy => self.mirror().await,
-            NextStep::Mirror => {
-                self.replica_move.replica.begin_mirror(&self.replica_move.copy);
+            NextStep::Copy => self.shadow().await,
+            NextStep::Shadow => {
+                self.replica_move.replica.begin_shadow(&self.replica_move.copy);
                 self.progress.advance();
             }
             NextStep::Publish => {
@@ -193,14 +193,14 @@ impl MoveTask {
             NextStep::Ask { in_new_dir } => {
                 self.progress.request_sent();
                 let asked = self.context.clone().ask(self.replica_move.clone(), in_new_dir);
-                if self.while_mirroring(asked).await == Some(true) {
+                if self.while_shadowing(asked).await == Some(true) {
                     self.progress.answered();
                 }
             }
             NextStep::Await => {
                 let context = self.context.clone();
                 let index = self.context.metadata.image().applied.index;
-                self.while_mirroring(context.table.caught_up(index)).await;
+                self.while_shadowing(context.table.caught_up(index)).await;
             }
             NextStep::End => return false,
         }
@@ -272,7 +272,7 @@ impl MoveTask {
     }
 
     /// Copies newly appended records. Producers wait for this, so it is not throttled.
-    async fn mirror(&mut self) {
+    async fn shadow(&mut self) {
         match self.blocking(|_, replica_move| replica_move.replica.complete_copy()).await {
             Ok(is_complete) => self.progress.copied(is_complete),
             Err(error) => self.failed(&error).await,
@@ -280,14 +280,14 @@ impl MoveTask {
     }
 
     /// Waits for `event`, and copies newly appended records in the meantime. `None` if the broker stops.
-    async fn while_mirroring<T>(&mut self, event: impl Future<Output = T>) -> Option<T> {
+    async fn while_shadowing<T>(&mut self, event: impl Future<Output = T>) -> Option<T> {
         let interest = Interest { appended: true, committed: false, other: false, once: false };
         let notifier = Arc::<ChangeNotifier>::default();
         let published = self.replica_move.replica.published().clone();
         let _subscription = published.subscribe(&published.current(), interest, &notifier, 0);
         let mut stop = self.stop.clone();
         let mut event = pin!(event);
-        self.mirror().await;
+        self.shadow().await;
         loop {
             tokio::select! {
                 done = &mut event => return Some(done),
@@ -295,7 +295,7 @@ impl MoveTask {
                 () = notifier.changed() => {}
             }
             notifier.take_dirty();
-            self.mirror().await;
+            self.shadow().await;
         }
     }
 

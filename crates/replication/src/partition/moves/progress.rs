@@ -1,7 +1,7 @@
 //! The state machine of a move. Pure: no I/O, no clock.
 //!
 //! ```text
-//!   copying ──► mirrored ──► published ──► placed there by the controller
+//!   copying ──► shadowed ──► published ──► placed there by the controller
 //!      │           │             │ cancelled: the controller is asked to keep it in the old directory
 //!      └───────────┴─────────────┴──► the copy is dropped
 //! ```
@@ -14,7 +14,7 @@ pub(super) enum Stage {
     #[default]
     Copying,
     /// A record is acknowledged only once the copy has it too.
-    Mirrored,
+    Shadowed,
     /// The copy has the directory name of the log: the next process opens it if the metadata places the replica there.
     Published,
 }
@@ -23,7 +23,7 @@ pub(super) enum Stage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NextStep {
     Copy,
-    Mirror,
+    Shadow,
     Publish,
     /// Ask the controller to place the replica in the new directory, or to keep it in the old one.
     Ask {
@@ -54,7 +54,7 @@ pub(super) struct MoveConditions {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct MoveProgress {
     stage: Stage,
-    /// While copying: the copy lacks little of the log. While mirrored: it has every acknowledged record.
+    /// While copying: the copy lacks little of the log. While shadowed: it has every acknowledged record.
     is_caught_up: bool,
     has_failed: bool,
     /// A request to the controller is in flight: the replica may be placed in the new directory at any time.
@@ -69,9 +69,9 @@ impl MoveProgress {
             Stage::Published if conditions.is_placed_there => NextStep::Await,
             Stage::Published if is_active || self.has_request => NextStep::Ask { in_new_dir: is_active },
             _ if !is_active || !conditions.is_readable => NextStep::End,
-            Stage::Copying | Stage::Mirrored if !self.is_caught_up => NextStep::Copy,
-            Stage::Copying => NextStep::Mirror,
-            Stage::Mirrored | Stage::Published => NextStep::Publish,
+            Stage::Copying | Stage::Shadowed if !self.is_caught_up => NextStep::Copy,
+            Stage::Copying => NextStep::Shadow,
+            Stage::Shadowed | Stage::Published => NextStep::Publish,
         }
     }
 
@@ -88,8 +88,8 @@ impl MoveProgress {
     pub fn advance(&mut self) {
         self.is_caught_up = false;
         self.stage = match self.stage {
-            Stage::Copying => Stage::Mirrored,
-            Stage::Mirrored | Stage::Published => Stage::Published,
+            Stage::Copying => Stage::Shadowed,
+            Stage::Shadowed | Stage::Published => Stage::Published,
         };
     }
 
@@ -126,7 +126,7 @@ mod tests {
         let mut progress = MoveProgress::default();
         check_next(&progress, NextStep::Copy);
         progress.copied(true);
-        check_next(&progress, NextStep::Mirror);
+        check_next(&progress, NextStep::Shadow);
         progress.advance();
         check_next(&progress, NextStep::Copy);
         progress.copied(true);

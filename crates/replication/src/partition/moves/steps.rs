@@ -62,7 +62,7 @@ impl Move {
     /// Deletes the copy. The log stays in its directory.
     pub fn drop_copy(&self, env: &LogEnv, table: &PartitionTable) -> io::Result<()> {
         let renamed = self.rename_copy_to_delete();
-        self.replica.end_mirror();
+        self.replica.end_shadow();
         let Some(path) = renamed? else { return Ok(()) };
         // The checkpoint rows of the copy must not apply to a later log of the same name.
         checkpoint::write(table, &self.to, checkpoint::ALL)?;

@@ -16,7 +16,7 @@ impl Replica {
         }
         let first_dirty = {
             let inner = self.inner.lock();
-            if inner.mirror.is_some() || inner.is_retired || inner.log.has_failed() {
+            if inner.shadow.is_some() || inner.is_retired || inner.log.has_failed() {
                 return Ok(None);
             }
             inner.log.compacted_end()

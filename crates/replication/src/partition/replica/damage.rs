@@ -82,7 +82,7 @@ impl Replica {
         change: &mut dyn FnMut(&mut LogWriter) -> Result<(), LogError>,
     ) -> Result<(), LogError> {
         let mut inner = self.inner.lock();
-        if inner.state.has_resigned() || inner.mirror.is_some() {
+        if inner.state.has_resigned() || inner.shadow.is_some() {
             return Err(io::Error::other("the replica is being moved or closed").into());
         }
         let changed = change(&mut inner.log);

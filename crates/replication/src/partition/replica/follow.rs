@@ -174,7 +174,7 @@ impl Replica {
         self.check_dir()?;
         let mut inner = self.inner.lock();
         inner.check_position(fetched_at)?;
-        inner.check_no_mirror()?;
+        inner.check_no_shadow()?;
         let to = inner.truncation_offset(cut);
         if to == inner.log.log_end_offset() {
             return Ok(false);
@@ -201,7 +201,7 @@ impl Replica {
         let max_recovery_point = std::mem::replace(&mut inner.max_recovery_point, Offset::MAX);
         self.marker.mark_dirty(BackgroundTask::LogMaintenance);
         inner.check_position(fetched_at)?;
-        inner.check_no_mirror()?;
+        inner.check_no_shadow()?;
         let to = inner.truncation_offset(cut);
         let done = match cut {
             Truncation::ByEpoch { .. } | Truncation::LostTail(_) => inner.log.truncate_to(to, now).map(drop),

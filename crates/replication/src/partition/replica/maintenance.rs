@@ -131,7 +131,7 @@ impl Replica {
     /// Blocks.
     pub fn retain(&self, now: Now) -> Result<Retained, LogError> {
         let mut inner = self.inner.lock();
-        if inner.mirror.is_some() {
+        if inner.shadow.is_some() {
             // The copy has all segments until it replaces the log.
             return Ok(Retained { log_start_offset: inner.log.log_start_offset(), ..Retained::default() });
         }
@@ -214,7 +214,7 @@ impl Replica {
     /// descriptors. The new replica would not know of a pending ISR change or a pending move, so both must be decided
     /// first.
     pub(in crate::partition) fn is_to_be_reopened(&self) -> bool {
-        let is_decided = |inner: &Inner| inner.mirror.is_none() && !inner.state.has_pending_isr_change();
+        let is_decided = |inner: &Inner| inner.shadow.is_none() && !inner.state.has_pending_isr_change();
         self.reader.has_failed() && self.dir.load().is_online() && is_decided(&self.inner.lock())
     }
 

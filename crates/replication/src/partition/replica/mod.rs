@@ -14,13 +14,13 @@ mod follow;
 mod isr;
 mod lock;
 mod maintenance;
-mod mirror;
 mod offsets;
 mod queue;
 mod read;
 mod remote_read;
 mod schedule;
 mod settings;
+mod shadow;
 mod stream;
 mod throttled;
 mod tier;
@@ -33,9 +33,9 @@ pub use faults::LogFault;
 pub(super) use follow::Truncation;
 pub use follow::{FetchPosition, FetchedAt, LeaderOffsets};
 pub use maintenance::CheckpointValues;
-pub use mirror::SharedCopy;
 pub use read::{ConsumerRead, FollowerRead, FollowerReadResult, Isolation, ReadPosition, ReadRecords};
 pub use settings::{ReplicaSettings, target_rules};
+pub use shadow::SharedCopy;
 pub(crate) use stream::FollowerEnd;
 pub(super) use tier::ReplicaTier;
 pub use tier::TierUsage;
@@ -49,8 +49,8 @@ use common::metrics::{RecentTraffic, TopicCounters};
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, Now, Offset, TopicPartition};
 use lock::ReplicaLock;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
-use mirror::Mirror;
 pub use queue::QueueBacklog;
+use shadow::Shadow;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use storage::dirs::{DirHandle, PartitionName};
@@ -100,7 +100,7 @@ struct Inner {
     /// Limits the checkpoints during a truncation: the records above are about to be removed.
     max_recovery_point: Offset,
     /// Set while the replica moves to another log directory.
-    mirror: Option<Mirror>,
+    shadow: Option<Shadow>,
     /// Transactions whose first batch here waits for the coordinator.
     verifications: Verifications,
     /// The partition was removed from this broker, and its directory renamed.
@@ -148,7 +148,7 @@ impl Replica {
             synced_bytes: 0,
             checkpointed_log_start,
             max_recovery_point,
-            mirror: None,
+            shadow: None,
             verifications: Verifications::default(),
             is_retired: false,
             has_unclaimed_tail: view.lost_tail().is_some(),
@@ -361,8 +361,8 @@ impl Replica {
     /// watermark has changed.
     fn note_extent(&self, inner: &mut Inner) -> bool {
         let mut extent = extent(&inner.log, self.settings.load().requires_sync);
-        if let Some(mirror) = &inner.mirror {
-            extent.promised_end = extent.promised_end.min(mirror.acknowledged_end());
+        if let Some(shadow) = &inner.shadow {
+            extent.promised_end = extent.promised_end.min(shadow.acknowledged_end());
         }
         self.marker.mark_dirty(BackgroundTask::LogMaintenance);
         inner.state.promise(extent)

@@ -74,7 +74,7 @@ impl MovingReplica {
                 return false;
             }
         }
-        self.replica.begin_mirror(&replica_move.copy);
+        self.replica.begin_shadow(&replica_move.copy);
         self.serve(rng);
         if self.replica.complete_copy().ok() != Some(true) {
             return false;
@@ -177,7 +177,7 @@ fn clients_do_not_notice_the_switch_to_the_new_directory() {
 }
 
 #[test]
-fn a_mirrored_log_acknowledges_only_records_in_its_copy() {
+fn a_shadowed_log_acknowledges_only_records_in_its_copy() {
     let moving = MovingReplica::begin(2);
     let target = moving.life.dirs.all()[1].clone();
     append(&moving.replica, "before").unwrap();
@@ -186,7 +186,7 @@ fn a_mirrored_log_acknowledges_only_records_in_its_copy() {
     assert_eq!(target.partitions().unwrap().len(), 1, "a repeated request creates no second marker");
     let replica_move = moving.running_move().unwrap();
     while replica_move.copy_some(&moving.env, 100).unwrap().left > 0 {}
-    moving.replica.begin_mirror(&replica_move.copy);
+    moving.replica.begin_shadow(&replica_move.copy);
     append(&moving.replica, "a").unwrap();
     assert_eq!(moving.replica.published_offsets().high_watermark, 1);
     assert!(moving.replica.complete_copy().unwrap());

@@ -1,7 +1,7 @@
 //! Moves a replica to another log directory without losing an acknowledged record.
 //!
 //! ```text
-//!   copying ──► mirrored: acknowledges records in both directories ──► metadata names the new directory ──► switched
+//!   copying ──► shadowed: acknowledges records in both directories ──► metadata names the new directory ──► switched
 //! ```
 //! Both directories have all acknowledged records, whichever one the metadata names after a crash. During this time,
 //! truncation and retention wait for the controller's decision.
@@ -20,15 +20,15 @@ pub type SharedCopy = Arc<Mutex<Option<LogCopy>>>;
 
 /// The progress of a copy in another directory.
 #[derive(Clone, Debug)]
-pub(super) struct Mirror {
+pub(super) struct Shadow {
     copy: SharedCopy,
     /// All records below are durable in the copy.
     copied: Offset,
-    /// All records below were acknowledged before the mirror began.
+    /// All records below were acknowledged before the shadow began.
     acknowledged_before: Offset,
 }
 
-impl Mirror {
+impl Shadow {
     pub fn acknowledged_end(&self) -> Offset {
         self.copied.max(self.acknowledged_before)
     }
@@ -40,9 +40,9 @@ impl Mirror {
 }
 
 impl Inner {
-    /// Rejects the truncation of a mirrored log: a crash could leave only one of the two logs truncated.
-    pub(super) fn check_no_mirror(&self) -> Result<(), ErrorCode> {
-        if self.mirror.is_none() { Ok(()) } else { Err(ErrorCode::ReassignmentInProgress) }
+    /// Rejects the truncation of a shadowed log: a crash could leave only one of the two logs truncated.
+    pub(super) fn check_no_shadow(&self) -> Result<(), ErrorCode> {
+        if self.shadow.is_none() { Ok(()) } else { Err(ErrorCode::ReassignmentInProgress) }
     }
 }
 
@@ -53,35 +53,35 @@ impl Replica {
     }
 
     /// From now on, only records that `copy` has too are acknowledged.
-    pub(in crate::partition) fn begin_mirror(&self, copy: &SharedCopy) {
+    pub(in crate::partition) fn begin_shadow(&self, copy: &SharedCopy) {
         let mut inner = self.inner.lock();
         let acknowledged_before = inner.state.extent().promised_end;
-        inner.mirror = Some(Mirror { copy: copy.clone(), copied: 0, acknowledged_before });
+        inner.shadow = Some(Shadow { copy: copy.clone(), copied: 0, acknowledged_before });
     }
 
     /// Copies the rest of the log, which acknowledges it. Returns whether the copy has all acknowledged records.
     /// Blocks.
     pub(in crate::partition) fn complete_copy(&self) -> Result<bool, CopyError> {
-        let Some(mirror) = self.inner.lock().mirror.clone() else { return Ok(true) };
+        let Some(shadow) = self.inner.lock().shadow.clone() else { return Ok(true) };
         if self.reader.has_failed() || !self.dir.load().is_online() {
             // A failed log acknowledges no more records, and its contents may be wrong.
-            return Ok(mirror.is_complete());
+            return Ok(shadow.is_complete());
         }
-        let mut copy = mirror.copy.lock();
+        let mut copy = shadow.copy.lock();
         let Some(copy) = copy.as_mut() else { return Ok(true) };
         copy.step(&self.reader, u64::MAX)?;
         let mut inner = self.inner.lock();
-        let Some(mirror) = &mut inner.mirror else { return Ok(true) };
-        mirror.copied = copy.end();
-        let is_complete = mirror.is_complete();
+        let Some(shadow) = &mut inner.shadow else { return Ok(true) };
+        shadow.copied = copy.end();
+        let is_complete = shadow.is_complete();
         self.log_changed(&mut inner);
         Ok(is_complete)
     }
 
-    /// Ends the mirror. The log stays in its directory.
-    pub(in crate::partition) fn end_mirror(&self) {
+    /// Ends the shadow. The log stays in its directory.
+    pub(in crate::partition) fn end_shadow(&self) {
         let mut inner = self.inner.lock();
-        if inner.mirror.take().is_some() {
+        if inner.shadow.take().is_some() {
             self.log_changed(&mut inner);
         }
     }
@@ -89,9 +89,9 @@ impl Replica {
     /// The checkpoint values of the copy. `None` until it has all acknowledged records.
     pub(in crate::partition) fn copy_checkpoint_values(&self) -> Option<CheckpointValues> {
         let inner = self.inner.lock();
-        let mirror = inner.mirror.as_ref().filter(|mirror| mirror.is_complete())?;
+        let shadow = inner.shadow.as_ref().filter(|shadow| shadow.is_complete())?;
         Some(CheckpointValues {
-            recovery_point: mirror.copied,
+            recovery_point: shadow.copied,
             high_watermark: inner.state.high_watermark(),
             log_start: inner.log.log_start_offset(),
             compacted_end: inner.log.compacted_end(),
@@ -109,7 +109,7 @@ impl Replica {
         let mut inner = self.inner.lock();
         inner.log.switch_dir(copy, now)?;
         self.dir.store(dir);
-        (inner.mirror, inner.unsynced) = (None, None);
+        (inner.shadow, inner.unsynced) = (None, None);
         self.log_changed(&mut inner);
         // The maintenance of the new directory has not visited the partition yet.
         self.marker.taken(BackgroundTask::LogMaintenance);
