@@ -1,0 +1,38 @@
+#!/bin/bash
+# pre-stop.sh SECONDS   keeps a terminating broker running while the cluster depends on it, or until /tmp/stop exists.
+# The readiness probe is not enough: a rolling update ignores the pods that it has not reached yet.
+set -uo pipefail
+limit=${1:?} id=${POD_NAME##*-}
+connection=(--bootstrap-server "$POD_NAME.${POD_DOMAIN:?}:9091" --command-config /tmp/client.properties)
+
+log() {
+  echo "pre-stop: $1" >>/proc/1/fd/2
+}
+
+missing_voter() {
+  ((id >= 3)) || timeout 20 drave node list "${connection[@]}" |
+    awk -v id="$id" '$1 < 3 && $1 != id && $NF == "fenced" {print "voter " $1 " is down"}'
+}
+
+missing_replicas() {
+  timeout 20 kafka-topics.sh "${connection[@]}" --describe --under-replicated-partitions |
+    awk -v isr="Isr: ([0-9]+,)*$id([^0-9]|\$)" '$0 ~ isr {n++} END {if (n) print n " partitions are under-replicated"}'
+}
+
+# Fails if this broker serves no clients, the quorum is lost, or the release is uninstalled. Waiting is useless then.
+reasons_to_wait() {
+  timeout 20 drave ready "${connection[@]}" && missing_voter && missing_replicas
+}
+
+failures=0 logged=
+while ((SECONDS < limit && failures < 5)) && [ ! -e /tmp/stop ]; do
+  if reasons=$(reasons_to_wait); then
+    [ -n "$reasons" ] || exit 0
+    [ "$reasons" = "$logged" ] || log "waiting: ${reasons//$'\n'/; }. To stop now, run: touch /tmp/stop"
+    failures=0 logged=$reasons
+  else
+    failures=$((failures + 1))
+  fi
+  sleep 1
+done
+log "stopping, although replicas may be out of sync"

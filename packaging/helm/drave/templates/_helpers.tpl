@@ -1,0 +1,92 @@
+{{- define "drave.name" -}}
+{{ .Values.fullnameOverride | default .Release.Name }}
+{{- end }}
+
+{{/* The DNS domain of the pods. */}}
+{{- define "drave.domain" -}}
+{{ include "drave.name" . }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{- define "drave.releaseLabels" -}}
+app.kubernetes.io/name: drave
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "drave.brokerLabels" -}}
+{{ include "drave.releaseLabels" . }}
+app.kubernetes.io/component: broker
+{{- end }}
+
+{{/* Takes the root context and the suffix of the name. Further labels can follow. */}}
+{{- define "drave.metadata" -}}
+{{- $root := first . -}}
+metadata:
+  name: {{ print (include "drave.name" $root) (last .) | quote }}
+  namespace: {{ $root.Release.Namespace | quote }}
+  labels:
+    {{- include "drave.releaseLabels" $root | nindent 4 }}
+    app.kubernetes.io/managed-by: {{ $root.Release.Service }}
+    app.kubernetes.io/version: {{ $root.Chart.AppVersion | quote }}
+{{- end }}
+
+{{- define "drave.protocol" -}}
+{{ if .Values.auth.enabled }}SASL_{{ end }}{{ if .Values.tls.existingSecret }}SSL{{ else }}PLAINTEXT{{ end }}
+{{- end }}
+
+{{- define "drave.nodeSecret" -}}
+{{ .Values.auth.existingSecret | default (print (include "drave.name" .) "-nodes") }}
+{{- end }}
+
+{{/* The fields that the pods of the brokers and of the Job share. */}}
+{{- define "drave.pod" -}}
+automountServiceAccountToken: false
+{{- /* A Service named kafka would inject environment variables that look like settings. */}}
+enableServiceLinks: false
+securityContext: {{ toJson .Values.podSecurityContext }}
+{{- range $field, $value := pick .Values "nodeSelector" "tolerations" "priorityClassName" }}
+{{- if $value }}
+{{ $field }}: {{ toJson $value }}
+{{- end }}
+{{- end }}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ quote . }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Likewise for their containers. Further environment variables can follow. */}}
+{{- define "drave.container" -}}
+image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext: {readOnlyRootFilesystem: true, allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+terminationMessagePolicy: FallbackToLogsOnError
+env:
+  - {name: XDG_CONFIG_HOME, value: /tmp}
+  {{- if .Values.auth.enabled }}
+  - name: NODE_PASSWORD
+    valueFrom: {secretKeyRef: {name: {{ include "drave.nodeSecret" . | quote }}, key: password}}
+  {{- end }}
+{{- end }}
+
+{{- define "drave.mounts" -}}
+- {name: config, mountPath: /etc/drave, readOnly: true}
+- {name: tmp, mountPath: /tmp}
+{{- if .Values.tls.existingSecret }}
+- {name: tls, mountPath: /etc/drave-tls, readOnly: true}
+{{- end }}
+{{- end }}
+
+{{- define "drave.volumes" -}}
+- name: config
+  configMap: {name: {{ include "drave.name" . | quote }}}
+- name: tmp
+  emptyDir: {medium: Memory, sizeLimit: 64Mi}
+{{- with .Values.tls.existingSecret }}
+- name: tls
+  secret:
+    secretName: {{ quote . }}
+    items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}, {key: ca.crt, path: ca.crt}]
+{{- end }}
+{{- end }}

@@ -1,0 +1,5 @@
+{{- $problems := "" }}
+{{- range list "basics" "config" "auth" "external" "objectStorage" "upgrade" }}
+{{- $problems = print $problems (include (print "drave.check." .) $) }}
+{{- end }}
+{{- with $problems }}{{ fail (replace "\n" "\n- " .) }}{{ end }}

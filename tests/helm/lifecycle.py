@@ -1,0 +1,100 @@
+"""Installs, updates and scales a release. Each step continues from the previous one."""
+
+import json
+
+from control_plane import ZONES
+from processes import refused, run, until
+from release import Release
+
+
+def install(release: Release) -> None:
+    run("kubectl", "label", "namespace", "default", "pod-security.kubernetes.io/enforce=restricted")
+    release.apply({}, "--wait")
+    release.drave("ready --nodes 3 --wait 2m --bootstrap drave:9092")
+    run("kubectl", "exec", "drave-0", "--", "drave", "topic", "create", "orders", "--partitions=6")
+    for _ in range(6):
+        release.produce()
+    assert release.nodes("rack") == ZONES, release.nodes("rack")
+    release.check_records()
+
+
+def evict(pod: str) -> None:
+    eviction = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}})
+    run("kubectl", "create", f"--raw=/api/v1/namespaces/default/pods/{pod}/eviction", "--filename=-", stdin=eviction)
+
+
+def update_while_a_pod_is_down(release: Release) -> None:
+    before = release.pods()
+    release.runner.unschedulable.add("drave-0")
+    run("kubectl", "delete", "pod", "drave-0")
+    until("node 0 is fenced", lambda: release.nodes("state")[0] == "fenced")
+    refused("disruption budget", evict, "drave-1")
+    config = release.values["config"] | {"log.retention.bytes": 10_000_000_000}
+    release.apply({"config": config, "racks": {"source": "nodes"}})
+    until("pod 2 waits", lambda: "voter 0 is down; 6 partitions are under-replicated" in release.log("drave-2"))
+    release.produce()
+    assert release.pods()["drave-2"] == before["drave-2"]
+    release.runner.unschedulable.clear()
+    release.await_rollout()
+    assert not release.pods().items() & before.items()
+    assert not any("may be out of sync" in worker.log.read_text() for worker in release.runner.workers.values())
+    assert "10000000000" in release.drave("config show node 0 -o json")
+    release.check_records()
+    assert release.nodes("rack") == ZONES
+
+
+def roll_back_a_bad_setting(release: Release) -> None:
+    before = release.pods()
+    release.apply({}, "--set=config.min.insync.replicas=two")
+    until("pod 2 fails", lambda: "two" in release.log("drave-2").partition("min.insync.replicas")[2])
+    release.produce()
+    run("helm", "rollback", "drave")
+    release.await_rollout()
+    assert {name for name, _ in release.pods().items() - before.items()} == {"drave-2"}
+
+
+def scale_up(release: Release) -> None:
+    before = release.pods()
+    release.scale(4)
+    until("the new broker fills", lambda: release.nodes("partitions") == [3, 6, 6, 3])
+    assert before.items() < release.pods().items()
+    assert "process.roles=broker\n" in run("kubectl", "exec", "drave-3", "--", "cat", "/tmp/server.properties")
+
+
+def recover_an_undrained_pod(release: Release) -> None:
+    identity = ["kubectl", "exec", "drave-3", "--", "grep", "directory.id", "/var/lib/kafka/data/logs/meta.properties"]
+    before = run(*identity)
+    assert "set replicas=4 again" in release.scale(3)
+    refused("still hosts", release.drave, "node remove 3")
+    release.produce()
+    release.scale(4)
+    assert run(*identity) == before
+    release.check_records()
+
+
+def drain_and_scale_down(release: Release) -> None:
+    release.drave("node drain 3 --yes")
+    release.scale(3)
+    release.drave("node remove 3")
+    until("three brokers remain", lambda: release.nodes("partitions") == [6, 6, 6])
+    release.check_records()
+
+
+def change_the_volume_size(release: Release) -> None:
+    before, larger = release.pods(), {"persistence": {"size": "20Gi"}}
+    refused("--cascade=orphan", release.apply, larger)
+    run("kubectl", "delete", "statefulset", "drave", "--cascade=orphan")
+    release.apply(larger)
+    release.await_rollout()
+    assert release.pods() == before
+
+
+STEPS = [
+    install,
+    update_while_a_pod_is_down,
+    roll_back_a_bad_setting,
+    scale_up,
+    recover_an_undrained_pod,
+    drain_and_scale_down,
+    change_the_volume_size,
+]

@@ -1,0 +1,166 @@
+"""Stands in for the scheduler and the kubelet: runs each pod as a Docker container."""
+
+import json
+import subprocess
+import time
+from contextlib import ExitStack, suppress
+from threading import Event, Thread
+from typing import Any
+
+from container import Container
+from control_plane import ZONES, ControlPlane
+from processes import CommandFailed, attempt, run
+
+from services import Services
+
+INTERVAL = 0.25
+RESTART_DELAY = 2
+
+
+class PodRunner:
+    def __init__(self, cleanup: ExitStack, api: ControlPlane, name: str) -> None:
+        self.api, self.name = api, name
+        self.services = Services(api)
+        self.stopped = Event()
+        self.pods: dict[str, Any] = {}
+        self.workers: dict[str, PodWorker] = {}
+        # The names of pods that stay pending.
+        self.unschedulable: set[str] = set()
+        run("docker", "network", "create", "--internal", name)
+        cleanup.callback(attempt, "docker", "network", "rm", name)
+        self.thread = Thread(target=self.watch)
+        self.thread.start()
+        cleanup.callback(self.stop)
+
+    def watch(self) -> None:
+        while not self.stopped.wait(INTERVAL):
+            with suppress(OSError):
+                self.pods = {pod["metadata"]["uid"]: pod for pod in self.api.request("GET", "/api/v1/pods")["items"]}
+                for uid in self.pods.keys() - self.workers.keys():
+                    self.workers[uid] = PodWorker(self, self.pods[uid])
+                    self.workers[uid].start()
+                self.services.update()
+
+    def stop(self) -> None:
+        self.stopped.set()
+        self.thread.join()
+        for worker in self.workers.values():
+            worker.join()
+        volumes = run("docker", "volume", "ls", "--quiet", f"--filter=label={self.name}").split()
+        attempt("docker", "volume", "rm", *volumes)
+
+
+class PodWorker(Thread):
+    def __init__(self, runner: PodRunner, pod: Any) -> None:
+        super().__init__(name=pod["metadata"]["name"])
+        self.runner, self.api, self.pod = runner, runner.api, pod
+        self.uid, self.spec = pod["metadata"]["uid"], pod["spec"]["containers"][0]
+        self.path = "/api/v1/namespaces/{namespace}/pods/{name}".format(**pod["metadata"])
+        self.container = f"pod-{self.uid}"
+        self.log = self.api.folder / f"{self.container}.log"
+        self.process: subprocess.Popen[bytes] | None = None
+        self.address, self.starts, self.is_bound = "", 0, False
+        self.reported: object = None
+
+    def exists(self) -> bool:
+        self.pod = self.runner.pods.get(self.uid, self.pod)
+        return self.uid in self.runner.pods and not self.runner.stopped.is_set()
+
+    def run(self) -> None:
+        try:
+            while self.exists() and "deletionTimestamp" not in self.pod["metadata"]:
+                try:
+                    self.step()
+                except (OSError, KeyError, CommandFailed) as error:
+                    with self.log.open("a") as log:
+                        print(f"pod runner: {error!r} {getattr(error, 'url', '')}", file=log)
+                self.runner.stopped.wait(INTERVAL)
+            self.terminate()
+        finally:
+            self.remove_container()
+        with suppress(OSError):
+            self.api.request("DELETE", self.path, {"gracePeriodSeconds": 0, "preconditions": {"uid": self.uid}})
+
+    def step(self) -> None:
+        if "nodeName" not in self.pod["spec"]:
+            self.schedule()
+        elif not self.process:
+            self.start_container()
+        elif self.process.poll() is None:
+            self.address = self.address or self.find_address()
+            self.report("Running", self.probe("readinessProbe") and self.probe("livenessProbe"))
+        elif self.pod["spec"]["restartPolicy"] == "Never":
+            self.report("Failed" if self.process.returncode else "Succeeded", False)
+        else:
+            self.report("Running", False)
+            self.remove_container()
+            self.runner.stopped.wait(RESTART_DELAY)
+
+    def schedule(self) -> None:
+        if not self.is_bound and self.name not in self.runner.unschedulable:
+            index = int(self.pod["metadata"].get("labels", {}).get("apps.kubernetes.io/pod-index", 0))
+            node = {"kind": "Node", "name": f"node-{ZONES[index % len(ZONES)]}"}
+            self.api.request("POST", f"{self.path}/binding", {"metadata": {"name": self.name}, "target": node})
+            self.is_bound = True
+
+    def start_container(self) -> None:
+        options = [f"--name={self.container}", f"--hostname={self.name}", f"--network={self.runner.name}"]
+        options += ["--pull=never", *self.runner.services.mounts]
+        run("docker", "create", *options, *Container(self.api, self.pod, self.runner.name).arguments())
+        self.process = self.docker("start", "--attach", self.container)
+        self.starts += 1
+
+    def remove_container(self) -> None:
+        attempt("docker", "rm", "--force", "--volumes", self.container)
+        if self.process:
+            self.process.kill()
+            self.process.wait()
+        self.process, self.address = None, ""
+
+    def docker(self, *arguments: str) -> subprocess.Popen[bytes]:
+        with self.log.open("a") as log:
+            return subprocess.Popen(["docker", *arguments], stdout=log, stderr=log, start_new_session=True)
+
+    def find_address(self) -> str:
+        (details,) = json.loads(run("docker", "inspect", self.container))
+        return details["NetworkSettings"]["Networks"][self.runner.name]["IPAddress"]
+
+    def probe(self, kind: str) -> bool:
+        if not self.address or kind not in self.spec:
+            return bool(self.address)
+        target = self.spec[kind]["httpGet"]
+        port = next(port["containerPort"] for port in self.spec["ports"] if port["name"] == target["port"])
+        url = f"http://{self.address}:{port}{target['path']}"
+        with suppress(OSError), self.api.http.open(url, timeout=self.spec[kind]["timeoutSeconds"]):
+            return True
+        return False
+
+    def report(self, phase: str, is_ready: bool) -> None:
+        if self.reported == (state := (phase, is_ready, self.address)):
+            return
+        now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+        container = {"name": self.spec["name"], "ready": is_ready, "restartCount": self.starts - 1}
+        status: dict[str, object] = {
+            "phase": phase,
+            "podIP": self.address,
+            "podIPs": [{"ip": self.address}] if self.address else None,
+            "conditions": [{"type": "Ready", "status": str(is_ready), "lastTransitionTime": now}],
+            "containerStatuses": [container | {"state": {"running": {}}}] if phase == "Running" else None,
+        }
+        self.api.request("PATCH", f"{self.path}/status", {"metadata": {"uid": self.uid}, "status": status})
+        self.reported = state
+
+    def terminate(self) -> None:
+        if not self.process or not self.exists():
+            return
+        begun = time.monotonic()
+        if hooks := self.spec.get("lifecycle"):
+            self.await_exit(self.docker("exec", self.container, *hooks["preStop"]["exec"]["command"]), begun)
+        attempt("docker", "kill", "--signal=TERM", self.container)
+        self.await_exit(self.process, begun)
+
+    def await_exit(self, process: subprocess.Popen[bytes], begun: float) -> None:
+        while self.exists() and time.monotonic() < begun + self.pod["metadata"]["deletionGracePeriodSeconds"]:
+            with suppress(subprocess.TimeoutExpired):
+                process.wait(INTERVAL)
+                return

@@ -1,0 +1,79 @@
+"""Commands, servers and waiting."""
+
+import random
+import socket
+import subprocess
+import time
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+# Long enough for a busy machine.
+TIMEOUT = 180
+
+
+class CommandFailed(Exception):
+    """The arguments are the command with its output, and its standard error."""
+
+    def __str__(self) -> str:
+        return "".join(self.args)
+
+
+def attempt(*command: str | Path, stdin: str = "") -> subprocess.CompletedProcess[str]:
+    return subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=TIMEOUT, check=False)
+
+
+def run(*command: str | Path, stdin: str = "") -> str:
+    result = attempt(*command, stdin=stdin)
+    if result.returncode:
+        raise CommandFailed(f"{' '.join(map(str, command))}\n{result.stdout}", result.stderr)
+    return result.stdout.strip()
+
+
+def refused(message: str, action: Callable[..., object], *arguments: object) -> None:
+    try:
+        action(*arguments)
+    except CommandFailed as error:
+        assert message in error.args[1], f"expected {message!r}: {error}"
+    else:
+        raise AssertionError(f"{arguments} succeeded instead of: {message}")
+
+
+def until(description: str, condition: Callable[[], object]) -> None:
+    """A failed command or request counts as false."""
+    deadline, last_error = time.monotonic() + TIMEOUT, None
+    while time.monotonic() < deadline:
+        try:
+            if condition():
+                return
+        except (CommandFailed, OSError) as error:
+            last_error = error
+        time.sleep(0.25)
+    raise AssertionError(f"timed out: {description}") from last_error
+
+
+def serve(cleanup: ExitStack, log: Path, *command: str | Path) -> None:
+    with log.open("w") as output:
+        process = subprocess.Popen(command, stdout=output, stderr=output, start_new_session=True)
+    cleanup.callback(process.wait)
+    cleanup.callback(process.kill)
+
+
+def free_ports(count: int) -> range:
+    """Consecutive ports below those of outgoing connections, and above the chart's default node ports."""
+    while True:
+        first = random.randrange(32000, 32700)
+        with suppress(OSError), ExitStack() as listeners:
+            for port in range(first, first + count):
+                listeners.enter_context(socket.create_server(("127.0.0.1", port)))
+            return range(first, first + count)
+
+
+def certificate(stem: Path, names: str) -> tuple[Path, Path]:
+    """A self-signed certificate and its key, in PKCS#1 like those of cert-manager."""
+    public, key = stem.with_suffix(".crt"), stem.with_suffix(".key")
+    run("openssl", "genrsa", "-traditional", "-out", key, "2048")
+    extensions = ["-addext", f"subjectAltName={names}", "-addext", "basicConstraints=CA:FALSE"]
+    run("openssl", "req", "-x509", "-days", "90", "-subj", "/CN=test", "-key", key, "-out", public, *extensions)
+    return public, key

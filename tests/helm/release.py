@@ -1,0 +1,61 @@
+"""The release `drave` in the default namespace."""
+
+import json
+from typing import Any
+
+from pod_runner import PodRunner
+from processes import ROOT, run, until
+
+CHART = ROOT / "packaging/helm/drave"
+
+
+class Release:
+    def __init__(self, runner: PodRunner) -> None:
+        self.runner, self.api = runner, runner.api
+        self.records: list[str] = []
+        self.values: dict[str, Any] = {
+            "image": {"repository": runner.name, "tag": "latest"},
+            # A busy machine must not fence brokers.
+            "config": {"drave.balancer.interval.ms": 1000, "broker.session.timeout.ms": 4000},
+        }
+
+    def apply(self, changes: dict[str, Any], *options: str) -> str:
+        values = self.values | changes
+        notes = run("helm", "upgrade", "--install", "drave", CHART, "--values=-", *options, stdin=json.dumps(values))
+        self.values = values
+        return notes
+
+    def await_rollout(self) -> None:
+        def is_complete() -> bool:
+            found = self.api.request("GET", "/apis/apps/v1/namespaces/default/statefulsets/drave")
+            counts = {found["status"].get(count) for count in ("replicas", "readyReplicas", "updatedReplicas")}
+            is_current = found["status"].get("observedGeneration") == found["metadata"]["generation"]
+            return is_current and counts == {found["spec"]["replicas"]}
+
+        until("the rollout is complete", is_complete)
+
+    def scale(self, replicas: int) -> str:
+        notes = self.apply({"replicas": replicas})
+        self.await_rollout()
+        return notes
+
+    def pods(self) -> dict[str, str]:
+        return {pod["metadata"]["name"]: pod["metadata"]["uid"] for pod in self.api.get("default", "pods")["items"]}
+
+    def log(self, pod: str) -> str:
+        return (self.api.folder / f"pod-{self.pods().get(pod)}.log").read_text()
+
+    def drave(self, line: str, stdin: str = "") -> str:
+        return run("docker", "exec", "-i", f"pod-{self.pods()['drave-1']}", "drave", *line.split(), stdin=stdin)
+
+    def nodes(self, column: str) -> list[Any]:
+        return [json.loads(row)[column] for row in self.drave("node list -o json").splitlines()]
+
+    def produce(self) -> None:
+        records = [str(len(self.records) + number) for number in range(100)]
+        self.drave(f"produce orders --partition {len(self.records) // 100 % 6}", "\n".join(records))
+        self.records += records
+
+    def check_records(self) -> None:
+        self.drave("ready --in-sync --wait 2m")
+        assert sorted(self.drave("consume orders --from start --exit").split()) == sorted(self.records)

@@ -1,0 +1,63 @@
+"""The chart without pods."""
+
+import tomllib
+
+from processes import ROOT, refused, run
+from release import CHART, Release
+
+SECURE = "tls.existingSecret=tls,auth.enabled=true"
+USER = f"{SECURE},auth.users[0].name=shop"
+BAD_VALUES = {
+    "image.repository=": "push the Drave image",
+    "image.repository=drave:1": "move it to image.tag",
+    "image.tag=latest-static": "without -static",
+    "replicas=2": "3 or more",
+    "replicas=many": "integer",
+    "replicaCount=4": "replicaCount",
+    "persistence.size=10GB": "size",
+    "fullnameOverride=a.b": "lowercase letters",
+    "racks.label=row": "racks.source=nodes",
+    "racks.source=nodes": "label the nodes",
+    "config.log.dirs=/tmp": "use persistence",
+    "config.default.replication.factor=4": "raise replicas",
+    "auth.enabled=true": "set tls.existingSecret",
+    "auth.users[0].name=shop": "set auth.enabled=true",
+    USER: "either existingSecret or password",
+    f"{USER},auth.users[1].name=shop": "listed twice",
+    f"{USER},auth.users[0].acls[0].operations[0]=read": "give each ACL",
+    "external.enabled=true": "unprotected",
+    f"{SECURE},external.enabled=true,external.host=kafka": "its own address",
+    f"{SECURE},external.enabled=true,external.hosts[0]=kafka": "each of the 3 pods",
+    "objectStorage.existingSecret=store": "set objectStorage.url",
+    "objectStorage.options.secret_access_key=x": "move it to objectStorage.existingSecret",
+    "monitoring.alerts=alerts.yml": "--set-file",
+}
+
+
+def render(*options: str) -> str:
+    return run("helm", "template", "drave", CHART, "--set=image.repository=drave", *options)
+
+
+def lint(_: Release) -> None:
+    run("helm", "lint", "--strict", CHART, "--set=image.repository=drave")
+    version = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+    assert f"\nversion: {version}\nappVersion: {version}\n" in (CHART / "Chart.yaml").read_text()
+
+
+def refuse_bad_values(_: Release) -> None:
+    for values, message in BAD_VALUES.items():
+        refused(message, render, f"--set={values}")
+
+
+def render_optional_objects(_: Release) -> None:
+    monitoring = ROOT / "docs/monitoring"
+    text = render("--set=monitoring.podMonitor=true", f"--set-file=monitoring.alerts={monitoring}/alerts.yml")
+    assert "kind: PodMonitor" in text and "alert: NodeDown" in text
+    text = render(
+        f"--values={ROOT}/tests/helm/options.yaml", f"--set-file=monitoring.dashboard={monitoring}/dashboard.json"
+    )
+    accepted = run("kubectl", "create", "--dry-run=server", "--filename=-", "--output=yaml", stdin=text)
+    assert "hostname: kafka-2.example.com" in accepted and "grafana_dashboard" in accepted
+
+
+STEPS = [lint, refuse_bad_values, render_optional_objects]

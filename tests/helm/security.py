@@ -1,0 +1,108 @@
+"""Installs the release again on its volumes, with TLS, users, an external listener and object storage."""
+
+import json
+import os
+import secrets
+from typing import Any
+
+from processes import certificate, free_ports, refused, run, serve, until
+from release import Release
+
+PASSWORD = 'a "quoted" $password, with \' and \\'
+ACLS = [{"operations": ["read"], "topic": "ord", "group": "o'r", "transactionalId": "shop", "prefix": True}]
+USERS = [
+    {"name": "admin", "password": "first", "superUser": True},
+    {"name": "shop", "existingSecret": "shop", "acls": ACLS},
+]
+
+
+def create_secret(release: Release, name: str, data: dict[str, str]) -> None:
+    release.api.request("POST", "/api/v1/namespaces/default/secrets", {"metadata": {"name": name}, "stringData": data})
+
+
+def start_object_store(release: Release) -> dict[str, Any]:
+    if not (servers := os.environ.get("DRAVE_S3_SERVERS")):
+        print("skipped: object storage needs DRAVE_S3_SERVERS, a directory with minio")
+        return {}
+    (network,) = json.loads(run("docker", "network", "inspect", release.runner.name))
+    address = f"{network['IPAM']['Config'][0]['Gateway']}:{free_ports(1)[0]}"
+    folder, key = release.api.folder / "store", secrets.token_hex(16)
+    (folder / "bucket").mkdir(parents=True)
+    variables = ["MINIO_ROOT_USER=drave", f"MINIO_ROOT_PASSWORD={key}", "MINIO_UPDATE=off", "MINIO_BROWSER=off"]
+    command = [f"{servers}/minio", "server", f"--address={address}", f"--certs-dir={folder}-certificates", str(folder)]
+    serve(release.api.cleanup, folder.with_suffix(".log"), "env", *variables, *command)
+    create_secret(release, "store", {"AWS_ACCESS_KEY_ID": "drave", "AWS_SECRET_ACCESS_KEY": key})
+    options = {"endpoint": f"http://{address}", "allow_http": True, "region": "us-east-1"}
+    return {"url": "s3://bucket", "options": options, "existingSecret": "store"}
+
+
+def reinstall_with_tls(release: Release) -> None:
+    names = "DNS:*.drave-nodes.default.svc.cluster.local,IP:127.0.0.1"
+    public, key = (path.read_text() for path in certificate(release.api.folder / "brokers", names))
+    create_secret(release, "tls", {"tls.crt": public, "tls.key": key, "ca.crt": public})
+    create_secret(release, "shop", {"password": PASSWORD})
+    secure = {"tls": {"existingSecret": "tls"}, "auth": {"enabled": True, "users": USERS}}
+    refused("cannot change PLAINTEXT", release.apply, secure)
+    store = start_object_store(release)
+    run("helm", "uninstall", "drave", "--cascade=foreground", "--wait")
+    assert not release.pods()
+    external = {"enabled": True, "type": "NodePort", "firstNodePort": free_ports(4)[0]}
+    release.apply({**secure, "external": external, "objectStorage": store}, "--wait")
+    release.check_records()
+
+
+def from_outside(release: Release, user: str, password: str, line: str) -> str:
+    login = f'org.apache.kafka.common.security.scram.ScramLoginModule required username="{user}"'
+    settings = {
+        "bootstrap.servers": f"127.0.0.1:{release.values['external']['firstNodePort']}",
+        "security.protocol": "SASL_SSL",
+        "ssl.truststore.type": "PEM",
+        "ssl.truststore.location": release.api.folder / "brokers.crt",
+        "sasl.mechanism": "SCRAM-SHA-512",
+        "sasl.jaas.config": f"{login} password={json.dumps(password)};".replace("\\", "\\\\"),
+    }
+    file = release.api.folder / "client.properties"
+    file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
+    return run(release.api.folder / "drave", *line.split(), "--command-config", file)
+
+
+def connect_from_outside(release: Release) -> None:
+    records = from_outside(release, "shop", PASSWORD, "consume orders --from start --exit")
+    assert sorted(records.split()) == sorted(release.records)
+    refused("AUTHORIZATION_FAILED", from_outside, release, "shop", PASSWORD, "topic create other")
+    refused("password", from_outside, release, "shop", "wrong", "topic list")
+    from_outside(release, "admin", "first", "topic create other")
+
+
+def add_a_broker_and_change_a_password(release: Release) -> None:
+    before = release.pods()
+    users = [{"name": "admin", "password": "second", "superUser": True}, USERS[1]]
+    release.apply({"replicas": 4, "auth": {"enabled": True, "users": users}}, "--wait")
+    from_outside(release, "admin", "second", "ready --nodes 4 --in-sync --wait 2m")
+    address = f"127.0.0.1:{release.values['external']['firstNodePort'] + 3}"
+    assert address in from_outside(release, "admin", "second", "node list")
+    assert release.pods()["drave-2"] == before["drave-2"]
+
+
+def back_up_to_the_object_store(release: Release) -> None:
+    if release.values["objectStorage"]:
+        release.drave("topic set orders remote.storage.enable=true")
+        until("a backup exists", lambda: release.drave("backup create") is not None)
+        assert any((release.api.folder / "store/bucket").iterdir())
+
+
+def replace_the_volume_of_a_voter(release: Release) -> None:
+    before = release.pods()["drave-2"]
+    run("kubectl", "delete", "pvc/data-drave-2", "pod/drave-2")
+    until("the new pod serves", lambda: "ready on" in release.log("drave-2"))
+    assert "may be out of sync" not in release.runner.workers[before].log.read_text()
+    release.check_records()
+
+
+STEPS = [
+    reinstall_with_tls,
+    connect_from_outside,
+    add_a_broker_and_change_a_password,
+    back_up_to_the_object_store,
+    replace_the_volume_of_a_voter,
+]
