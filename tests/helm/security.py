@@ -70,7 +70,7 @@ def connect_from_outside(release: Release) -> None:
     records = from_outside(release, "shop", PASSWORD, "consume orders --from start --exit")
     assert sorted(records.split()) == sorted(release.records)
     refused("AUTHORIZATION_FAILED", from_outside, release, "shop", PASSWORD, "topic create other")
-    refused("password", from_outside, release, "shop", "wrong", "topic list")
+    refused("invalid credentials", from_outside, release, "shop", "wrong", "topic list")
     from_outside(release, "admin", "first", "topic create other")
 
 

@@ -10,18 +10,20 @@ log() {
 }
 
 missing_voter() {
-  ((id >= 3)) || timeout 20 drave node list "${connection[@]}" |
+  ((id >= 3)) || timeout 15 drave node list "${connection[@]}" |
     awk -v id="$id" '$1 < 3 && $1 != id && $NF == "fenced" {print "voter " $1 " is down"}'
 }
 
 missing_replicas() {
-  timeout 20 kafka-topics.sh "${connection[@]}" --describe --under-replicated-partitions |
+  timeout 15 kafka-topics.sh "${connection[@]}" --describe --under-replicated-partitions |
     awk -v isr="Isr: ([0-9]+,)*$id([^0-9]|\$)" '$0 ~ isr {n++} END {if (n) print n " partitions are under-replicated"}'
 }
 
 # Fails if this broker serves no clients, the quorum is lost, or the release is uninstalled. Waiting is useless then.
 reasons_to_wait() {
-  timeout 20 drave ready "${connection[@]}" && missing_voter && missing_replicas
+  # Unlike missing_replicas, this check ignores the new replicas of a reassignment.
+  timeout 15 drave ready --in-sync "${connection[@]}" && return
+  timeout 15 drave ready "${connection[@]}" && missing_voter && missing_replicas
 }
 
 failures=0 logged=
