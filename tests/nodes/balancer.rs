@@ -118,8 +118,8 @@ fn a_paused_drain_holds_up_no_other_command() {
     user.drave("topic empty orders --yes").ok();
     let moving = user.drave("partition moving").ok();
     let command = format!("partition move orders {} --to 1", moving.split('\t').nth(1).unwrap());
-    assert!(!user.drave(&command).failed().contains("replication factor"));
-    user.drave(&format!("{command} --yes")).ok();
+    let moved = user.drave(&command);
+    assert!(moved.status.success() && !moved.err.contains("replication factor"), "{moved}");
 }
 
 #[test]
