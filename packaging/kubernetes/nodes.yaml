@@ -32,7 +32,8 @@ spec:
             - {name: KAFKA_NODE_ID, valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
-            - {name: KAFKA_ADVERTISED_LISTENERS, value: "PLAINTEXT://$(POD_NAME).drave-nodes.$(POD_NAMESPACE).svc:9092"}
+            - {name: POD_HOST, value: "$(POD_NAME).drave-nodes.$(POD_NAMESPACE).svc"}
+            - {name: KAFKA_ADVERTISED_LISTENERS, value: "PLAINTEXT://$(POD_HOST):9092,CONTROLLER://$(POD_HOST):9093"}
           ports: [{name: kafka, containerPort: 9092}, {name: controller, containerPort: 9093}, {name: metrics, containerPort: 9404}]
           readinessProbe: {httpGet: {path: /health/ready, port: metrics}, periodSeconds: 2}
           livenessProbe: {httpGet: {path: /health/live, port: metrics}, periodSeconds: 10, failureThreshold: 6}

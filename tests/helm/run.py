@@ -14,6 +14,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import lifecycle
+import manifests
 import rendering
 import security
 from control_plane import ControlPlane
@@ -55,7 +56,7 @@ def start(cleanup: ExitStack, binary: Path) -> PodRunner:
 
 def test(release: Release, begun: float) -> None:
     try:
-        for step in [*rendering.STEPS, *lifecycle.STEPS, *security.STEPS]:
+        for step in [*rendering.STEPS, *lifecycle.STEPS, *security.STEPS, *manifests.STEPS]:
             print(f"{time.monotonic() - begun:5.0f} s  {step.__name__.replace('_', ' ')}", flush=True)
             step(release)
     except Exception:
