@@ -66,6 +66,16 @@ groups:
         for: 5m
         annotations:
           summary: "Queue {{ $labels.topic }} is full and rejects writes until {{ $labels.group }} has processed more records"
+      - alert: MirrorStopped
+        expr: sum by (mirror) (drave_mirror_stopped_partitions) > 0
+        for: 5m
+        annotations:
+          summary: "{{ $value }} partitions are not being copied: `drave mirror show {{ $labels.mirror }}` gives the reasons"
+      - alert: MirrorFallsBehind
+        expr: max by (mirror) (drave_mirror_lag_seconds) > 300
+        for: 10m
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} is {{ $value | humanizeDuration }} behind: a failover would lose these records"
       - alert: FileDescriptorsLow
         expr: process_open_fds{job="drave"} / process_max_fds{job="drave"} > 0.8
         for: 5m

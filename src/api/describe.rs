@@ -8,7 +8,7 @@ use super::metadata::{
     broker_ids, cluster_operations, controller, is_internal, leader_of, offline_replicas, topic_name,
 };
 use super::{Api, ApiReply, Handled, activity, integrity, problems};
-use super::{backup, balancer};
+use super::{backup, balancer, mirrors};
 use bytes::Bytes;
 use common::seam;
 use common::types::ErrorCode;
@@ -41,6 +41,9 @@ async fn answer_field(cx: Context<Node>, tag: i32, field: &[u8]) -> DescribeClus
         tagged::BACKUP | tagged::BACKUP_STEP => {
             backup::serve(cx, tag, field).await.map_err(|code| (code, None))
         }
+        tagged::MIRROR | tagged::MIRROR_POSITIONS => {
+            mirrors::serve(cx, tag, field).await.map_err(|code| (code, balancer::explain(code)))
+        }
         _ => balancer::serve(cx, tag, field).await.map_err(|code| (code, balancer::explain(code))),
     };
     match answer {
@@ -57,7 +60,7 @@ impl Api<Node> for DescribeClusterRequest {
             return Ok(ApiReply::Now(Box::pin(integrity::respond(cx, field)).await));
         }
         if let Some((tag, field)) =
-            self.unknown_tagged_fields.range(tagged::BACKUP..=tagged::BROKER_LOAD).next()
+            self.unknown_tagged_fields.range(tagged::BACKUP..=tagged::MIRROR_POSITIONS).next()
         {
             return Ok(ApiReply::Now(Box::pin(answer_field(cx, *tag, field)).await));
         }

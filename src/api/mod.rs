@@ -27,6 +27,7 @@ mod local_topic;
 mod log_dirs;
 mod metadata;
 mod metadata_lag;
+mod mirrors;
 pub mod problems;
 mod produce;
 mod producers;

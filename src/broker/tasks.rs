@@ -10,7 +10,8 @@ use super::metadata_runtime::MetadataRuntime;
 use super::registration::Registration;
 use crate::api::BrokerContext;
 use crate::services::{
-    Services, activity, balancer, events, group_lag, queues, scrub, share_figures, share_state, tiering,
+    Services, activity, balancer, events, group_lag, mirror, queues, scrub, share_figures, share_state,
+    tiering,
 };
 use common::seam;
 use common::types::{BrokerEpoch, BrokerId, ErrorCode};
@@ -111,7 +112,8 @@ pub fn spawn(
         // Automatic balancing.
         seam::spawn(balancer::run(services.clone(), dirs.clone())),
         seam::spawn(balancer::move_between_directories(services.clone(), dirs.clone())),
-        // The object store.
+        // Other clusters, and the object store.
+        seam::spawn(mirror::run(services.clone())),
         seam::spawn(tiering::run(services.clone())),
         // Queues and share groups.
         seam::spawn(queues::delete_finished_records(services.clone())),

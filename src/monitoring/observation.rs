@@ -6,6 +6,7 @@ use super::page::{Counted, Measured};
 use super::process::ProcessUsage;
 use crate::api::{BrokerContext, Node};
 use crate::services::group_lag::GroupLags;
+use crate::services::mirror::{self, ObservedMirror};
 use crate::services::queues::ObservedQueue;
 use crate::services::schedules::ObservedSchedule;
 use crate::services::share_figures::SharedPartitions;
@@ -92,6 +93,7 @@ pub struct Observation {
     pub schedules: Vec<ObservedSchedule>,
     /// The queues whose partitions this broker leads.
     pub queues: Vec<ObservedQueue>,
+    pub mirrors: Vec<ObservedMirror>,
     pub tiered_topics: BTreeMap<Arc<str>, TierUsage>,
     pub last_backup: Option<Wall>,
     /// The running moves of the balancer, its planned ones, and their bytes to copy.
@@ -208,6 +210,7 @@ impl Observation {
                 .unwrap_or_default(),
             schedules: broker.map_or(vec![], |broker| broker.services.scheduler.observe()),
             queues: broker.map_or(vec![], |broker| broker.services.queues.observe()),
+            mirrors: broker.map_or(vec![], |broker| mirror::observe(&broker.services)),
             balancing: broker.map(|broker| broker.services.balancer.lock().work_left()).unwrap_or_default(),
             last_backup: broker.and_then(|broker| broker.services.backups.health.lock().last_complete),
             tiered_topics: broker.map(|broker| broker.services.broker.tier_usage()).unwrap_or_default(),

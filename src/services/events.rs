@@ -16,6 +16,7 @@ pub fn role_changed(services: &Arc<Services>, change: &RoleChange) {
     // The partition of a group, transactional id or share partition depends on their number.
     set_partition_counts(services, &services.broker.metadata.image());
     services.share_leader.role_changed(change.id);
+    services.mirrors.roles_changed();
     services.tiering.replicas_changed();
     services.scheduler.role_changed(change.id, &services.broker.metadata.image());
     let led_in = matches!(change.role, Role::Leads(_)).then_some(change.epoch);

@@ -23,6 +23,7 @@ pub mod leader_calls;
 mod leader_tasks;
 pub mod markers;
 pub mod metadata_wait;
+pub mod mirror;
 pub mod partition_ends;
 pub mod producer_ids;
 pub mod protections;
@@ -53,6 +54,7 @@ use group_lag::GroupLags;
 use internal_producer::InternalProducer;
 use leader_tasks::LeaderTasks;
 use metadata::Metadata;
+use mirror::Mirrors;
 use peer::{BrokerConnector, LeaderClient, ShareStateClient, ShareTurnsClient};
 use queues::Queues;
 use replication::partition::table::PartitionTable;
@@ -92,6 +94,7 @@ pub struct Services {
     pub scrubber: Scrubber,
     pub tiering: Tiering,
     pub backups: Backups,
+    pub mirrors: Mirrors,
     pub balancer: Mutex<BalancerStatus>,
     pub group_lags: watch::Sender<GroupLags>,
     pub shared_partitions: watch::Sender<SharedPartitions>,
@@ -143,6 +146,7 @@ impl Services {
             scrubber: Scrubber::default(),
             tiering,
             backups: Backups::default(),
+            mirrors: Mirrors::default(),
             balancer: Mutex::default(),
             group_lags: watch::Sender::default(),
             shared_partitions: watch::Sender::default(),

@@ -109,7 +109,7 @@ pub async fn delete_finished_records(services: Arc<Services>) {
 fn led_queues(services: &Services) -> Vec<Arc<Replica>> {
     let image = services.broker.metadata.image();
     let replicas = image.partitions_with(is_queue).filter_map(|at| services.broker.replicas.get(at).ok());
-    replicas.filter(|replica| replica.published_offsets().leads).collect()
+    replicas.filter(|replica| replica.published_offsets().leads && !replica.is_read_only()).collect()
 }
 
 /// `None` if the topic is no queue any more, or has changed meanwhile.

@@ -63,7 +63,9 @@ impl Scheduler {
     pub fn role_changed(&self, at: TopicPartition, image: &MetadataImage) {
         let target = image.topics.by_id(at.topic).and_then(|topic| target_of(image, &topic.name));
         let replica = self.context.producer.broker.replicas.get(at).ok();
-        let led = replica.filter(|replica| replica.published_offsets().leads);
+        let led = replica.filter(|replica| {
+            replica.published_offsets().leads && (target.is_none() || !replica.is_read_only())
+        });
         let mut running = self.running.lock();
         let epoch = led.as_ref().map(|replica| replica.published_offsets().leader_epoch);
         self.tasks.role_changed(at, epoch);

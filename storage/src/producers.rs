@@ -214,6 +214,23 @@ impl Producers {
         self.idle = expired.into_iter().filter(|id| self.states.contains_key(id)).collect();
     }
 
+    /// Forgets the producers of the records below `end`, which come from another cluster: this one may assign the same
+    /// ids. Markers leave no offset in the state, so theirs are recognised by their time. Schedules keep their ids.
+    pub fn forget_foreign(&mut self, end: i64, last_marker_at: i64) {
+        self.states.retain(|id, state| {
+            if *id >= LONG_LIVED_PRODUCER || state.txn_first_offset.is_some_and(|first| first < end) {
+                return true;
+            }
+            if state.batches.is_empty() {
+                return state.last_timestamp > last_marker_at;
+            }
+            while state.batches.pop_front_if(|mark| mark.last_offset < end).is_some() {
+                state.coordinator_epoch = LeaderEpoch::NONE;
+            }
+            !state.batches.is_empty()
+        });
+    }
+
     /// The producers, ordered by id.
     pub fn iter(&self) -> impl Iterator<Item = (i64, &ProducerState)> {
         self.states.iter().map(|(id, state)| (*id, state))

@@ -39,10 +39,6 @@ fn records(user: &User, topic: &str) -> usize {
     user.drave(&format!("consume {topic} --from start --exit")).ok().lines().count()
 }
 
-fn await_text(user: &User, command: &str, text: &str) {
-    wait_until(text, TIMEOUT, || user.drave(command).out.contains(text));
-}
-
 #[test]
 #[ignore = "slow"]
 fn three_nodes_grow_to_five_and_shrink_again_under_load() {
@@ -76,24 +72,24 @@ fn moves_are_throttled_cancelled_and_continued_by_another_node() {
     user.drave("topic create fixed -p 4 -c drave.balancer.exclude=true").ok();
     user.drave(SLOW).ok();
     let new = cluster.join(BROKER);
-    await_text(&user, "balancer status", "moving\t3\t");
+    user.await_text("balancer status", "moving\t3\t");
     assert!(user.drave("balancer moves").ok().contains("topic spread"));
     user.drave("balancer cancel").ok();
     wait_until("the copies are removed", TIMEOUT, || hosted(&user, "orders", new) == 0);
-    await_text(&user, "status", "the balancer is paused");
+    user.await_text("status", "the balancer is paused");
     user.drave("balancer resume").ok();
-    await_text(&user, "balancer status", "moving\t3\t");
+    user.await_text("balancer status", "moving\t3\t");
 
     cluster.node(1).kill9();
-    await_text(&user, "node list", "fenced");
-    await_text(&user, "balancer status", "moving\t3\t");
+    user.await_text("node list", "fenced");
+    user.await_text("balancer status", "moving\t3\t");
     user.drave(FAST).ok();
     user.drave("config set node default drave.balancer.node.timeout.ms=1000").ok();
-    await_text(&user, "balancer status", "blocked");
+    user.await_text("balancer status", "blocked");
     assert_eq!((hosted(&user, "orders", 1), hosted(&user, "fixed", new)), (0, 0));
-    await_text(&user, "status", "is excluded by drave.balancer.exclude");
+    user.await_text("status", "is excluded by drave.balancer.exclude");
     user.drave("topic set fixed drave.balancer.exclude=false").ok();
-    await_text(&user, "balancer status", "balanced");
+    user.await_text("balancer status", "balanced");
     user.drave("node remove 1").ok();
     assert_eq!(records(&user, "orders"), 120);
 }
@@ -110,9 +106,9 @@ fn a_paused_drain_holds_up_no_other_command() {
     user.drave("balancer pause").ok();
     let error = user.drave("node drain 2 --yes").failed();
     assert!(error.contains("topic deleted cannot be restored") && error.contains("stays marked"), "{error}");
-    await_text(&user, "node list", "draining");
+    user.await_text("node list", "draining");
     user.drave("balancer resume").ok();
-    await_text(&user, "balancer status", "moving\t2\t");
+    user.await_text("balancer status", "moving\t2\t");
     user.drave("balancer pause").ok();
     user.drave("ready --in-sync --wait 10s").ok();
     user.drave("topic empty orders --yes").ok();
@@ -134,7 +130,7 @@ fn a_filling_disk_is_relieved() {
     fill(&user, "orders", 1, &[2, 2]);
     first.fill_except(4 << 20);
     wait_until("the replica leaves", TIMEOUT, || hosted(&user, "orders", 1) == 0);
-    await_text(&user, "status", "cannot bring the disks of these nodes below 80 %: 1");
+    user.await_text("status", "cannot bring the disks of these nodes below 80 %: 1");
     assert_eq!(records(&user, "orders"), 40);
 }
 

@@ -53,6 +53,7 @@ mod membership;
 mod metadata_repair;
 mod metrics;
 mod migration;
+mod mirrors;
 mod nearest;
 mod odd_kernels;
 mod open_transactions;

@@ -28,7 +28,7 @@ pub fn drave(bootstrap: &str, words: &str) -> Output {
 }
 
 /// The sum of a column over the partitions that a command lists.
-fn sum(bootstrap: &str, words: &str, column: usize) -> u64 {
+pub fn sum(bootstrap: &str, words: &str, column: usize) -> u64 {
     let rows = drave(bootstrap, words).out;
     rows.lines().filter_map(|row| row.split('\t').nth(column)?.parse::<u64>().ok()).sum()
 }
@@ -116,7 +116,7 @@ impl Service {
 }
 
 /// The numbers that a client has printed, without the warnings of its library.
-fn numbers(client: &Running) -> Vec<usize> {
+pub fn numbers(client: &Running) -> Vec<usize> {
     client.said().lines().filter_map(|line| line.parse().ok()).collect()
 }
 

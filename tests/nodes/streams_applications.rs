@@ -80,6 +80,15 @@ fn tell(program: Option<&'static Path>, protocol: &'static str) {
     }
 }
 
+/// Starts an instance of the application with this state directory.
+pub fn count_words(kafka_home: &Path, bootstrap: &str, protocol: &str, state: &Path) -> Running {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/java/CountWords.java");
+    let mut command = Command::new("java");
+    command.args(["-Xmx512m", "-XX:TieredStopAtLevel=1", "-cp"]).arg(kafka_home.join("libs/*"));
+    command.arg(source).arg(bootstrap).arg(protocol).arg(state);
+    Running::start(&mut command, &state.with_extension("log"))
+}
+
 struct Story {
     cluster: ScriptCluster,
     user: User,
@@ -104,12 +113,12 @@ impl Story {
     }
 
     fn start(&self, instance: &str) -> Running {
-        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/java/CountWords.java");
-        let mut command = Command::new("java");
-        command.args(["-Xmx512m", "-XX:TieredStopAtLevel=1", "-cp"]).arg(self.kafka_home.join("libs/*"));
-        command.arg(source).arg(self.cluster.bootstrap()).arg(self.protocol);
-        command.arg(self.scratch.path().join(instance));
-        Running::start(&mut command, &self.scratch.path().join(format!("{instance}.log")))
+        count_words(
+            &self.kafka_home,
+            &self.cluster.bootstrap(),
+            self.protocol,
+            &self.scratch.path().join(instance),
+        )
     }
 
     fn write(&mut self) {

@@ -9,6 +9,7 @@ mod held_stream;
 mod in_doubt;
 mod lost_log;
 mod lost_vote;
+mod mirroring;
 mod own_tail;
 mod restored_disks;
 mod silent_broker;
@@ -78,7 +79,7 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 19] = [
+pub const SCENARIOS: [Scenario; 20] = [
     ("trouble", trouble::run),
     ("combined", combined::run),
     ("stalled_disk", stalled_disk::run),
@@ -96,6 +97,7 @@ pub const SCENARIOS: [Scenario; 19] = [
     ("tiering", tiering::run),
     ("unclean_tiering", tiering::run_unclean),
     ("balancing", balancing::run),
+    ("mirroring", mirroring::run),
     ("slow_links", slow_links::run),
     ("silent_broker", silent_broker::run),
 ];
@@ -162,7 +164,7 @@ impl Cluster {
         progress::check(world, &self.phase, &expected, tend);
     }
 
-    fn verify(mut self) -> Outcome {
+    fn verify(&mut self) -> Outcome {
         let world = &mut self.world;
         dead_letters::check(world);
         world.compare_logs();

@@ -31,6 +31,7 @@ const MINIMUM: &[(&str, u64)] = &[
     ("tiering", 1),
     ("unclean_tiering", 2),
     ("balancing", 1),
+    ("mirroring", 1),
     ("stops", 4),
     ("two_stops", 2),
     ("lost_log", 4),

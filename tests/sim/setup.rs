@@ -27,6 +27,8 @@ pub const DELIVERY_LIMIT: i16 = 5;
 #[derive(Clone, Debug)]
 pub struct Setup {
     pub nodes: usize,
+    /// The id of the first node.
+    pub first: Machine,
     /// Records are synced before they are acknowledged.
     pub syncs: bool,
     /// The operator removes live voters. Otherwise controllers may lose their directories.
@@ -59,6 +61,7 @@ impl Setup {
         let has_queue = rng.one_in(2);
         Setup {
             nodes,
+            first: 1,
             syncs,
             takes_votes,
             is_secured,
@@ -74,6 +77,7 @@ impl Setup {
     pub fn plain(nodes: usize, syncs: bool) -> Setup {
         Setup {
             nodes,
+            first: 1,
             syncs,
             takes_votes: false,
             is_secured: false,
@@ -86,7 +90,7 @@ impl Setup {
     }
 
     pub fn machines(&self) -> impl Iterator<Item = Machine> + use<> {
-        1..=self.nodes as Machine
+        self.first..self.first + self.nodes as Machine
     }
 
     /// Configuration of a node. Nodes beyond the first three are brokers only.
@@ -97,8 +101,8 @@ impl Setup {
             .map(|id| format!("{id}@{}", address(id, CONTROLLER_PORT)))
             .collect();
         let client = format!("PLAINTEXT://{}", address(id, PORT));
-        let (roles, listeners) = match id {
-            1..=3 => ("broker,controller", format!("{client},CONTROLLER://{}", address(id, CONTROLLER_PORT))),
+        let (roles, listeners) = match id - self.first {
+            0..3 => ("broker,controller", format!("{client},CONTROLLER://{}", address(id, CONTROLLER_PORT))),
             _ => ("broker", client),
         };
         let protocol = if self.is_secured { "SASL_PLAINTEXT" } else { "PLAINTEXT" };

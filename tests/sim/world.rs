@@ -42,6 +42,8 @@ pub struct World {
     pub history: History,
     pub places: Vec<Place>,
     pub votes: Votes,
+    /// A second cluster on the same network. It advances with this one.
+    pub standby: Option<Box<World>>,
     clients: Option<Process>,
     images: Images,
     leaders: Leaders,
@@ -78,6 +80,7 @@ impl World {
             places: setup.machines().map(|id| Place::new(id, seed)).collect(),
             votes: Votes::default(),
             clients: None,
+            standby: None,
             images: Images::default(),
             leaders: Leaders::default(),
             terms: Terms::default(),
@@ -86,6 +89,13 @@ impl World {
             trace,
             rng,
         }
+    }
+
+    pub fn add_standby(&mut self, seed: u64, setup: Setup) {
+        let (time, net, trace) = (self.time.clone(), self.net.clone(), self.trace.clone());
+        let standby =
+            self.standby.insert(Box::new(World { time, net, trace, ..World::new(seed, |_| setup) }));
+        (0..standby.places.len()).for_each(|at| standby.start(at));
     }
 
     pub fn now(&self) -> u64 {
@@ -98,8 +108,12 @@ impl World {
         self.trace.note(self.now(), &what);
     }
 
-    /// Starts the clients, one task each.
+    /// Starts the clients, one task each, in place of any earlier ones.
     pub fn start_clients(&mut self, work: impl Iterator<Item = BoxFuture<'static, ()>>) {
+        if let Some(earlier) = self.clients.take() {
+            self.net.close_all(CLIENT_MACHINE);
+            earlier.kill();
+        }
         let host = Hardware::new(CLIENT_MACHINE, 0).host(&self.net, &self.time);
         let work: Vec<_> = work.collect();
         self.clients = Some(Process::start(host, async move {
@@ -136,6 +150,10 @@ impl World {
         self.net.advance(now);
         for place in &mut self.places {
             place.step(now);
+        }
+        if let Some(standby) = &mut self.standby {
+            standby.places.iter_mut().for_each(|place| place.step(now));
+            standby.check();
         }
         if let Some(clients) = &self.clients {
             clients.step(1);

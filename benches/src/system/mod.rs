@@ -12,14 +12,13 @@ pub use confined::Confined;
 pub use drave::Build;
 pub use kafka::home as kafka_home;
 pub use object_store::{Minio, StoreProxy};
-pub use process::said_by;
+pub use process::{Process, said_by};
 
 use crate::load::wire::Wire;
 use crate::load::{tls, topics};
 use crate::measure;
 use anyhow::{Context, Result};
 use common::types::Uuid;
-use process::Process;
 use sampler::Sampler;
 use std::path::{Path, PathBuf};
 use std::process::Command;

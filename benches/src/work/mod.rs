@@ -6,6 +6,7 @@ mod flush;
 mod groups;
 mod latency;
 mod memory;
+mod mirror;
 mod planner;
 mod produce;
 mod queue;
@@ -112,6 +113,9 @@ impl Work {
             }
             Run::Client(Client::Kcat, _) if programs.kcat.is_none() => Some("there is no kcat"),
             Run::Alone(_) if self.row == tiered::ROW && programs.minio.is_none() => Some("there is no minio"),
+            Run::Alone(_) if self.row == mirror::ROW && programs.kafka.is_none() => {
+                Some("there is no Apache Kafka")
+            }
             Run::Confined(_) if Confined::to(1 << 30).is_err() => {
                 Some("it takes root, to make a control group")
             }
@@ -300,6 +304,7 @@ pub const BEDS: &[Bed] = &[
     Bed { kafka: false, ..Bed::alone("Detection and repair of damage", repair::WORKS) },
     Bed { kafka: false, ..Bed::alone("Tiered storage", tiered::WORKS) },
     Bed { kafka: false, ..Bed::alone("Balancing", planner::WORKS) },
+    Bed { kafka: false, ..Bed::alone("Mirrors", mirror::WORKS) },
 ];
 
 const THROUGHPUT: &[&str] = &["MB/s", "CPU s/GB", "p50 µs", "p99 µs"];

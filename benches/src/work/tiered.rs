@@ -83,7 +83,7 @@ fn start(programs: &Programs, nodes: usize, endpoint: &str) -> Result<System> {
     repair::start(programs, &Kind::Drave(programs.drave.clone()), nodes, &[store, PROMPT].concat())
 }
 
-fn until(what: &str, is_done: impl Fn() -> Result<bool>) -> Result<()> {
+pub(super) fn until(what: &str, is_done: impl Fn() -> Result<bool>) -> Result<()> {
     let begun = Instant::now();
     while !is_done().unwrap_or(false) {
         ensure!(begun.elapsed() < TIMEOUT, "timed out waiting until {what}");

@@ -13,6 +13,7 @@ use super::config::ConfigArgs;
 use super::disk::DiskArgs;
 use super::error::CommandError;
 use super::group::GroupArgs;
+use super::mirror::MirrorArgs;
 use super::node::NodeArgs;
 use super::partition::{PartitionArgs, elect_when_moved};
 use super::produce::ProduceArgs;
@@ -76,6 +77,7 @@ enum PageCommand {
     Disk(DiskArgs),
     Backup(BackupArgs),
     Balancer(BalancerArgs),
+    Mirror(MirrorArgs),
 }
 
 impl ConsoleClient {
@@ -180,6 +182,7 @@ impl PageCommand {
             PageCommand::Node(args) => args.perform(cluster, screen).await,
             PageCommand::Status(args) => args.perform(cluster, screen).await,
             PageCommand::Balancer(args) => args.perform(cluster, screen).await,
+            PageCommand::Mirror(args) => args.perform(cluster, screen).await,
             PageCommand::Backup(args) => args.perform(cluster, screen).await,
             PageCommand::Disk(args) => args.perform(cluster, screen).await,
         }

@@ -31,6 +31,7 @@ mod interruption;
 mod kafka;
 mod local_time;
 mod manual;
+mod mirror;
 mod node;
 mod output;
 mod partition;
@@ -58,8 +59,9 @@ mod waiting;
 
 pub use check::MetadataLogCheck;
 pub use client::{
-    BatchTransaction, ClientError, ClusterClient, ClusterTopic, ConfigOwner, DescribedConfig, HostAnswer,
-    HostBroker, OffsetAt, PartitionPlace, ProgressSample,
+    Acl, BatchTransaction, ClientError, ClusterClient, ClusterTopic, ConfigOwner, DescribedConfig,
+    HostAnswer, HostBroker, MirroredSettings, OffsetAt, PartitionPlace, ProgressSample, SourceBatches,
+    SourceFetch, SourceGroup, SourceTopic,
 };
 pub use completion::complete;
 pub use console::{ConsoleClient, ConsoleCommand};
@@ -119,6 +121,8 @@ pub enum ProgramCommand {
     Backup(backup::BackupArgs),
     /// Shows, pauses and resumes automatic balancing
     Balancer(balancer::BalancerArgs),
+    /// Mirrors another Kafka or Drave cluster with the same offsets, for a migration or as a standby
+    Mirror(mirror::MirrorArgs),
     /// Lists the clients with the most traffic
     Client(client_list::ClientArgs),
     /// Lists, drains and decommissions brokers
@@ -178,6 +182,7 @@ impl ProgramCommand {
                 ProgramCommand::Check(args) => args.run(check_metadata_log).await,
                 ProgramCommand::Disk(args) => args.run().await,
                 ProgramCommand::Balancer(args) => args.run().await,
+                ProgramCommand::Mirror(args) => args.run().await,
                 ProgramCommand::Backup(args) => args.run().await,
                 ProgramCommand::Client(args) => args.run().await,
                 ProgramCommand::Node(args) => args.run().await,

@@ -13,7 +13,7 @@ use serde_json::Value;
 /// Stands for all names without a quota of their own.
 const ALL: &str = "*";
 /// The types of owners that can have quotas.
-const OWNERS: &[&[QuotaOwner]] = &[
+pub(super) const OWNERS: &[&[QuotaOwner]] = &[
     &[QuotaOwner::User],
     &[QuotaOwner::User, QuotaOwner::ClientId],
     &[QuotaOwner::ClientId],

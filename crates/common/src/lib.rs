@@ -5,6 +5,7 @@
 
 pub mod config;
 pub mod metrics;
+pub mod mirror;
 pub mod problems;
 pub mod quota;
 pub mod seam;

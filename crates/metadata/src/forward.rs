@@ -126,6 +126,7 @@ commands! {
     36, 1, CreateFromBackup;
     37, 1, SteerBalancer;
     38, 1, AdvanceBalancer;
+    39, 1, EditMirror;
 }
 
 pub(super) fn encode_request<C: Command>(command: &C) -> Bytes {

@@ -340,6 +340,69 @@ fn the_state_of_the_balancer_keeps_its_bytes() {
     assert_eq!(Change::decode(&mut &pinned.concat()[..]), Ok(balancer()));
 }
 
+fn mirrors() -> [Change; 3] {
+    use common::mirror::*;
+    let (topic, settings) =
+        (Uuid::from_bytes([8; 16]), common::config::Overrides::from([("k".into(), "v".into())]));
+    let patterns = |include: &str| NamePatterns { include: vec![include.into()], exclude: vec![] };
+    let definition = MirrorDefinition {
+        source: MirrorSource(settings.clone()),
+        source_cluster: "c".into(),
+        options: MirrorOptions {
+            topics: patterns("t"),
+            groups: patterns("g"),
+            copies_acls: true,
+            throttle: Some(5),
+            replicas: Some(3),
+        },
+        owner: crate::principals::ConfigRequester { principal: "p".into(), host: "h".into() },
+        is_paused: true,
+        has_ended: false,
+        promoted_topics: ["t".into()].into(),
+        copied_acls: [].into(),
+    };
+    let link = TopicMirror {
+        mirror: "m".into(),
+        source_topic: topic,
+        state: MirrorState::FailedOver,
+        linked_at: 1,
+        settings,
+        partitions: [].into(),
+    };
+    let state = PartitionMirror {
+        source_epoch: Some(LeaderEpoch(1)),
+        diverged_at: Some(2),
+        lost: Some(3..4),
+        may_lack_tombstones: true,
+        lost_at: 5,
+        truncation: Some((6, LeaderEpoch(7))),
+        promotion: Some((MirrorEnd { offset: 8, last_marker_at: 9 }, LeaderEpoch(10))),
+    };
+    [
+        Change::MirrorSet(MirrorSet { name: "m".into(), definition: Some(Box::new(definition)) }),
+        Change::TopicMirrorSet(TopicMirrorSet { topic, link: Some(link) }),
+        Change::PartitionMirrorSet(PartitionMirrorSet {
+            at: common::types::TopicPartition { topic, partition: 3 },
+            state,
+        }),
+    ]
+}
+
+#[test]
+fn mirrors_keep_their_bytes() {
+    let id = &[&[16][..], &[8; 16]].concat()[..];
+    let bodies = [
+        b"\x01m\x01\x01\x01k\x01v\x01c\x01\x01t\0\x01\x01g\0\x01\x01\x05\x01\x06\x01p\x01h\x01\0\x01\x01t\0"
+            .to_vec(),
+        [id, b"\x01\x01m", id, b"\x04\x02\x01\x01k\x01v\0"].concat(),
+        [id, &[6, 1, 2, 1, 4, 1, 6, 8, 1, 10, 1, 12, 14, 1, 16, 18, 20]].concat(),
+    ];
+    for ((kind, body), change) in (29..).zip(bodies).zip(mirrors()) {
+        let pinned = [&[0, kind, 1, 0, 0, 0, body.len() as u8], &body[..]].concat();
+        assert_eq!(Change::decode(&mut &pinned[..]), Ok(change));
+    }
+}
+
 fn recovering_partition() -> Change {
     let report = LogEndReport {
         broker: BrokerId(2),
@@ -373,6 +436,7 @@ fn the_newest_version_of_every_change_is_pinned() {
         .flatten()
         .chain([&missed_commit(), &recovering_partition(), &balancer()])
         .chain(&object_store())
+        .chain(&mirrors())
     {
         let (kind, version) = kind(change);
         let newest: &mut u8 = kinds.entry(kind).or_default();
@@ -409,7 +473,7 @@ const LEVEL_3: &[(u16, u8)] = &[(19, 1), (20, 1), (21, 1), (22, 1)];
 const LEVEL_5: &[(u16, u8)] = &[(23, 1), (24, 1)];
 
 /// The kinds and versions that are written from `drave.version` 6 on.
-const LEVEL_6: &[(u16, u8)] = &[(7, 4), (25, 1), (26, 1), (27, 1), (28, 1)];
+const LEVEL_6: &[(u16, u8)] = &[(7, 4), (25, 1), (26, 1), (27, 1), (28, 1), (29, 1), (30, 1), (31, 1)];
 
 #[test]
 fn every_change_belongs_to_a_level() {

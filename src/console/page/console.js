@@ -5,6 +5,7 @@ import { attempt, call, leavePage, permissions } from "./api.js";
 import { button, element, field, notice, values } from "./dom.js";
 import { group } from "./group.js";
 import { groups } from "./groups.js";
+import { mirror, mirrorList } from "./mirrors.js";
 import { node, nodeList } from "./nodes.js";
 import { overview } from "./overview.js";
 import { queues } from "./queues.js";
@@ -18,6 +19,7 @@ const PAGES = {
   groups: [groups, group],
   queues: [queues],
   nodes: [nodeList, node],
+  mirrors: [mirrorList, mirror],
   access: [access],
 };
 

@@ -126,8 +126,8 @@ function resultColumn(name, rows) {
     .replace(/^ip$/, "IP");
   const title = words[0].toUpperCase() + words.slice(1);
   const value = (row) => (Array.isArray(row[name]) ? row[name].join(", ") : row[name]);
-  if (name === "topic") {
-    return linked(title, "topics", value);
+  if (name === "topic" || name === "mirror") {
+    return linked(title, `${name}s`, value);
   }
   const isNumber = (value) => typeof value === "string" && /^-?\d+(\.\d+)?$/.test(value);
   const known = rows.map((row) => row[name]).filter((value) => value !== null);

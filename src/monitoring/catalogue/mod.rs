@@ -7,6 +7,7 @@ mod connections;
 mod damage;
 mod groups;
 mod logs;
+mod mirrors;
 mod problems;
 mod process;
 mod queues;
@@ -56,6 +57,7 @@ pub const SECTIONS: &[(&str, &[Metric])] = &[
     ("Logs", logs::METRICS),
     ("Tiered storage", tiering::METRICS),
     ("Balancing", balancer::METRICS),
+    ("Mirrors", mirrors::METRICS),
     ("Damage and repair", damage::METRICS),
     ("Process", process::METRICS),
 ];

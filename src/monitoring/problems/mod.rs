@@ -8,7 +8,7 @@ mod stalls;
 mod tiering;
 
 use crate::api::{BrokerContext, ControllerContext, Node};
-use crate::services::{balancer, share_figures};
+use crate::services::{balancer, mirror, share_figures};
 use common::problems::{self, Problem};
 use stalls::Stalls;
 
@@ -33,6 +33,7 @@ const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     ("coordinator", node::failed_coordinators),
     ("damage", damage::damaged_replicas),
     ("damage", damage::recent_repair),
+    ("mirror", |node| mirror::problems(&node.services)),
     ("damage", |node| node.services.scrubber.problems()),
     ("data_loss", replicas::data_loss),
     ("log", replicas::log_faults),

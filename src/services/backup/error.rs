@@ -12,7 +12,7 @@ pub(super) const FAILOVER_TIME: Duration = Duration::from_secs(15);
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Debug, thiserror::Error)]
-pub(super) enum BackupError {
+pub enum BackupError {
     #[error(transparent)]
     Store(#[from] TierError),
     #[error(transparent)]
@@ -23,7 +23,7 @@ pub(super) enum BackupError {
     Refused(String),
 }
 
-pub(super) type BackupResult<T> = Result<T, BackupError>;
+pub type BackupResult<T> = Result<T, BackupError>;
 
 impl From<ErrorCode> for BackupError {
     fn from(code: ErrorCode) -> BackupError {
@@ -46,7 +46,7 @@ impl From<ApiError> for BackupError {
 }
 
 /// Retries an idempotent operation for the duration of a failover.
-pub(super) async fn patiently<T, E: Into<BackupError>, F: Future<Output = Result<T, E>>>(
+pub async fn patiently<T, E: Into<BackupError>, F: Future<Output = Result<T, E>>>(
     attempt: impl Fn() -> F,
 ) -> BackupResult<T> {
     let deadline = Instant::now() + FAILOVER_TIME;

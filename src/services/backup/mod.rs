@@ -5,7 +5,7 @@
 
 mod contents;
 mod create;
-mod error;
+pub(super) mod error;
 mod jobs;
 mod restore;
 pub mod steps;
@@ -94,7 +94,7 @@ async fn take_over(cx: BackupContext<'_>) -> Duration {
 }
 
 /// `a, b, c and 7 more`
-fn abridged(names: &[String]) -> String {
+pub(super) fn abridged(names: &[String]) -> String {
     const SHOWN: usize = 10;
     match names.split_at_checked(SHOWN) {
         Some((shown, rest @ [_, ..])) => format!("{} and {} more", shown.join(", "), rest.len()),

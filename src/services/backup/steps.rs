@@ -1,14 +1,16 @@
-//! The steps of a backup or restore that run on coordinators and partition leaders. Brokers exchange them as JSON.
+//! The steps of backups, restores and mirrors that run on coordinators and partition leaders. They travel as JSON.
 
-use super::error::BackupResult;
-use crate::services::Services;
+use super::error::{BackupError, BackupResult, patiently};
 use crate::services::leader_calls::{exchange_field, to_json};
+use crate::services::{Services, auto_create};
 use bytes::Bytes;
 use common::types::{BrokerId, ErrorCode, Offset, TopicPartition};
 use coordinator::group::backup::SavedOffset;
+use coordinator::group::command::CommitReply;
 use coordinator::group::machine::GroupMachine;
 use coordinator::group::share::command::AlterShareOffsets;
 use metadata::MetadataImage;
+use metadata::controller::OFFSETS_TOPIC;
 use peer::{LeaderCallError, LeaderRoute};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -37,6 +39,10 @@ pub enum BackupStep {
         group: String,
         offsets: Vec<SavedOffset>,
     },
+    SetOffsets {
+        group: String,
+        offsets: Vec<SavedOffset>,
+    },
     CreateShareStates {
         group: String,
         starts: Vec<(TopicPartition, Option<Offset>)>,
@@ -54,7 +60,7 @@ pub(super) struct UploadProgress {
 
 impl BackupStep {
     /// Makes one attempt on the broker that `leader_of` finds.
-    pub(super) async fn send<T: DeserializeOwned>(
+    pub async fn send<T: DeserializeOwned>(
         self,
         services: &Services,
         leader_of: impl Fn(&MetadataImage) -> Option<BrokerId>,
@@ -67,6 +73,18 @@ impl BackupStep {
         };
         Ok(serde_json::from_slice(&response)
             .map_err(|error| LeaderCallError::Malformed(error.to_string()))?)
+    }
+
+    pub async fn ask_coordinator<T: DeserializeOwned>(
+        &self,
+        services: &Services,
+        group: &str,
+    ) -> BackupResult<T> {
+        patiently::<_, BackupError, _>(|| async {
+            auto_create::for_broker(&services.broker, OFFSETS_TOPIC).await;
+            self.clone().send(services, |image| image.topics.coordinator_of(OFFSETS_TOPIC, group)).await
+        })
+        .await
     }
 
     pub async fn perform(self, services: &Services) -> Result<Bytes, ErrorCode> {
@@ -90,12 +108,13 @@ impl BackupStep {
                 let topics = groups.execute(&group, |machine, ticket, now| {
                     machine.restore_offsets(&group, offsets, ticket, now)
                 });
-                let error = topics
-                    .await??
-                    .into_iter()
-                    .flat_map(|topic| topic.partitions)
-                    .find_map(|(_, error)| error);
-                error.map_or(Ok(to_json(own)), Err)
+                check_committed(topics.await?).map(|()| to_json(own))
+            }
+            BackupStep::SetOffsets { group, offsets } => {
+                let topics = groups.execute(&group, |machine, ticket, now| {
+                    machine.commit_saved(&group, offsets, ticket, now)
+                });
+                check_committed(topics.await?).map(to_json)
             }
             BackupStep::CreateShareStates { group, starts } => {
                 let image = services.broker.metadata.image();
@@ -111,6 +130,10 @@ impl BackupStep {
             }
         }
     }
+}
+
+fn check_committed(reply: CommitReply) -> Result<(), ErrorCode> {
+    reply?.into_iter().flat_map(|topic| topic.partitions).find_map(|(_, error)| error).map_or(Ok(()), Err)
 }
 
 fn upload(

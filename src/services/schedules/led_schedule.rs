@@ -311,6 +311,11 @@ impl ScheduleHost for LedSchedule {
     }
 
     async fn send(&self, to: TopicPartition, batch: Bytes) -> Result<(), TargetError> {
+        // A batch that was pending at the source of a mirror names the target by its id there.
+        let target = self.context.producer.broker.metadata.image().topics.by_name(&self.target).cloned();
+        let copy =
+            target.filter(|topic| topic.mirror.as_ref().is_some_and(|link| link.source_topic == to.topic));
+        let to = TopicPartition { topic: copy.map_or(to.topic, |topic| topic.id), ..to };
         self.check_attempt(to)?;
         self.context.producer.append(to, batch).await.map_err(|failure| self.target_error(&failure))?;
         self.clear_failures();

@@ -141,6 +141,11 @@ impl LogWriter {
         self.publish();
     }
 
+    /// See [`Producers::forget_foreign`].
+    pub fn forget_foreign_producers(&mut self, end: Offset, last_marker_at: i64) {
+        self.producers.forget_foreign(end, last_marker_at);
+    }
+
     /// Removes the latest epoch if nothing was written in it. Followers have no records of it, and the next records may
     /// be of an older epoch.
     pub fn forget_unwritten_epoch(&mut self) {

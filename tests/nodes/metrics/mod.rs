@@ -2,6 +2,7 @@
 
 mod balancer;
 mod damage;
+mod mirrors;
 mod story;
 mod tiering;
 

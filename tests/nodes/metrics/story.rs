@@ -27,6 +27,10 @@ const UNCHANGED: &[&str] = &[
     "drave_balancer_running_moves",
     "drave_balancer_planned_moves",
     "drave_balancer_remaining_bytes",
+    // Need another cluster: see `mirrors`.
+    "drave_mirror_lag_records",
+    "drave_mirror_lag_seconds",
+    "drave_mirror_stopped_partitions",
     // Need a failed disk.
     "kafka_log_logmanager_logdirectoryoffline",
     "kafka_log_logmanager_offlinelogdirectorycount",

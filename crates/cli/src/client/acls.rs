@@ -61,7 +61,7 @@ pub struct Acl {
 }
 
 impl Acl {
-    fn label(&self) -> String {
+    pub fn label(&self) -> String {
         format!("{:?} on {} for {}", self.operation, self.name, self.principal)
     }
 

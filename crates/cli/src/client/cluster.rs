@@ -22,7 +22,7 @@ use transport::dialer::Dialer;
 use transport::wire::tagged;
 
 /// The newest version of Metadata that names topics in every case.
-const METADATA: i16 = 12;
+pub(super) const METADATA: i16 = 12;
 /// First version of DescribeCluster that can include fenced brokers.
 const FENCED_SINCE: i16 = 2;
 
@@ -134,7 +134,7 @@ impl ClusterClient {
         Ok(client)
     }
 
-    fn update(&mut self, metadata: &MetadataResponse) {
+    pub(super) fn update(&mut self, metadata: &MetadataResponse) {
         self.brokers =
             metadata.brokers.iter().map(ClusterBroker::of).map(|broker| (broker.id, broker)).collect();
         self.controller = metadata.controller_id.0;
@@ -202,6 +202,14 @@ impl ClusterClient {
             self.open.insert(id, connection);
         }
         response
+    }
+
+    /// The highest version of an API that the next request can use, or -1.
+    pub(super) async fn newest_version(&mut self, to: Destination, key: i16) -> Result<i16, ClientError> {
+        let (id, connection) = self.take_connection(to).await?;
+        let newest = connection.versions.get(&key).map_or(-1, |(_, newest)| *newest);
+        self.open.insert(id, connection);
+        Ok(newest)
     }
 
     /// A connection for one request, with the id of its broker.

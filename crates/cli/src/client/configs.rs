@@ -28,7 +28,7 @@ pub enum ConfigOwner {
 
 /// The source of a value, with Kafka's names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ValueSource(i8);
+pub struct ValueSource(pub(super) i8);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedConfig {
@@ -104,6 +104,15 @@ impl ClusterClient {
         owner: ConfigOwner,
         names: &[String],
     ) -> Result<Vec<(String, Vec<DescribedConfig>)>, ClientError> {
+        self.each_config(owner, names).await?.into_iter().map(|(name, found)| Ok((name, found?))).collect()
+    }
+
+    /// Likewise, with a result for each resource.
+    pub async fn each_config(
+        &mut self,
+        owner: ConfigOwner,
+        names: &[String],
+    ) -> Result<Vec<(String, Result<Vec<DescribedConfig>, ClientError>)>, ClientError> {
         let mut described = vec![];
         for names in match owner {
             // Each broker knows only its own settings.
@@ -124,12 +133,9 @@ impl ClusterClient {
                 .with_resources(resources.collect())
                 .with_include_synonyms(true);
             for found in self.call(to, i16::MAX, &request).await?.results {
-                ClientError::check(
-                    &owner.subject(&found.resource_name),
-                    found.error_code,
-                    found.error_message.as_deref(),
-                )?;
-                let configs = found.configs.iter().map(DescribedConfig::of).collect();
+                let subject = owner.subject(&found.resource_name);
+                let checked = ClientError::check(&subject, found.error_code, found.error_message.as_deref());
+                let configs = checked.map(|()| found.configs.iter().map(DescribedConfig::of).collect());
                 described.push((found.resource_name.to_string(), configs));
             }
         }

@@ -12,6 +12,7 @@ use std::io;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use transport::messages::apis::name_or_key;
+use transport::wire::codec::decode_response;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// For the first response, after which others may take longer. The system accepts connections for a node that hangs.
@@ -88,7 +89,11 @@ impl ClientConnection {
             .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
         let mut response = self.exchange(VERSIONS_WITH_SOFTWARE, &request).await?;
         let version = if response.starts_with(&UNSUPPORTED) { 0 } else { VERSIONS_WITH_SOFTWARE };
-        let response = ApiVersionsResponse::decode(&mut response, version)
+        if version == 0 {
+            // The error response of Kafka before 2.4 lists no versions.
+            response = self.exchange(version, &ApiVersionsRequest::default()).await?;
+        }
+        let response: ApiVersionsResponse = decode_response(response, version)
             .map_err(|error| self.malformed(ApiVersionsRequest::KEY, &error))?;
         let range = |api: &kafka_protocol::messages::api_versions_response::ApiVersion| {
             (api.api_key, (api.min_version, api.max_version))
@@ -105,8 +110,8 @@ impl ClientConnection {
             let address = self.address.to_string();
             return Err(ClientError::Unsupported { address, api: name_or_key(R::KEY) });
         }
-        let mut response = self.exchange(version, request).await?;
-        R::Response::decode(&mut response, version).map_err(|error| self.malformed(R::KEY, &error))
+        let response = self.exchange(version, request).await?;
+        decode_response(response, version).map_err(|error| self.malformed(R::KEY, &error))
     }
 
     /// Returns the body of the response.

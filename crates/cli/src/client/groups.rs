@@ -138,7 +138,7 @@ impl ClusterClient {
 
     pub async fn share_groups(&mut self) -> Result<Vec<CoordinatedGroup>, ClientError> {
         let mut groups = self.groups().await?;
-        groups.retain(|group| group.kind.eq_ignore_ascii_case("share"));
+        groups.retain(CoordinatedGroup::is_share);
         Ok(groups)
     }
 
@@ -187,7 +187,11 @@ impl ClusterClient {
         Ok(ConsumerGroup { committed, leader_epochs, coordinator, earlier, rebalances, ..found })
     }
 
-    async fn members(&mut self, coordinator: Destination, group: &str) -> Result<ConsumerGroup, ClientError> {
+    pub(super) async fn members(
+        &mut self,
+        coordinator: Destination,
+        group: &str,
+    ) -> Result<ConsumerGroup, ClientError> {
         let request = DescribeGroupsRequest::default().with_groups(vec![id(group)]);
         let response = self.call(coordinator, i16::MAX, &request).await?;
         let Some(found) = response.groups.into_iter().next() else { return Ok(ConsumerGroup::dead()) };

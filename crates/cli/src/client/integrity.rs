@@ -3,9 +3,11 @@
 use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use bytes::Bytes;
+use common::mirror::{MirrorReport, MirrorRequest};
 use common::types::ErrorCode;
 use kafka_protocol::messages::DescribeClusterRequest;
 use placement::report::{BalancerOrder, BalancerReport};
+use serde::de::DeserializeOwned;
 use transport::wire::backup::{BackupReport, BackupRequest};
 use transport::wire::integrity::{CheckReport, IntegrityRequest, IntegrityResponse, UnrepairedDamage};
 use transport::wire::tagged;
@@ -60,12 +62,7 @@ impl ClusterClient {
 
     /// Asks the broker that runs the balancer.
     pub async fn balancer(&mut self, order: Option<BalancerOrder>) -> Result<BalancerReport, ClientError> {
-        // Updates the brokers that serve clients.
-        self.topics(&[]).await?;
-        let node = self.brokers.keys().next().copied().unwrap_or(self.controller);
-        let field = serde_json::to_vec(&order).unwrap_or_default().into();
-        serde_json::from_slice(&self.exchange_field(node, tagged::BALANCER, field).await?)
-            .map_err(|_| malformed(node))
+        self.ask_lowest_broker(tagged::BALANCER, serde_json::to_vec(&order).unwrap_or_default()).await
     }
 
     /// The parts of the report that every broker knows. Empty without the permission, and for Kafka.
@@ -75,6 +72,23 @@ impl ClusterClient {
         let response = self.call(Destination::Any, i16::MAX, &request).await.unwrap_or_default();
         let field = response.unknown_tagged_fields.get(&tagged::BALANCER);
         field.and_then(|field| serde_json::from_slice(field).ok()).unwrap_or_default()
+    }
+
+    /// Asks the broker that supervises the mirrors.
+    pub async fn mirror(&mut self, request: &MirrorRequest) -> Result<MirrorReport, ClientError> {
+        self.ask_lowest_broker(tagged::MIRROR, serde_json::to_vec(request).unwrap_or_default()).await
+    }
+
+    async fn ask_lowest_broker<T: DeserializeOwned>(
+        &mut self,
+        tag: i32,
+        field: Vec<u8>,
+    ) -> Result<T, ClientError> {
+        // Updates the brokers that serve clients.
+        self.topics(&[]).await?;
+        let node = self.brokers.keys().next().copied().unwrap_or(self.controller);
+        serde_json::from_slice(&self.exchange_field(node, tag, field.into()).await?)
+            .map_err(|_| malformed(node))
     }
 
     async fn exchange_field(&mut self, node: i32, tag: i32, field: Bytes) -> Result<Bytes, ClientError> {

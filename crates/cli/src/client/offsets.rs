@@ -16,8 +16,8 @@ use transport::wire::tagged;
 const TIMEOUT_MS: i32 = 30_000;
 /// The offset of a response if there is no such record.
 const NONE: i64 = -1;
-/// DeleteRecords has no error messages, and one code for both causes.
-const NOT_DELETABLE: &str = "the topic is protected or compacted: deleting records requires \
+/// DeleteRecords has no error messages, and one code for all causes.
+const NOT_DELETABLE: &str = "the topic is protected, compacted or a read-only mirror: deleting records requires \
      drave.deletion.protection=false and a cleanup.policy that includes delete";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -142,7 +142,35 @@ impl ClusterClient {
         }
     }
 
+    /// Makes one attempt, with a result for each partition.
+    pub async fn each_offset(
+        &mut self,
+        partitions: &[(PartitionPlace, i32)],
+        at: OffsetAt,
+    ) -> Result<BTreeMap<PartitionPlace, Result<i64, ErrorCode>>, ClientError> {
+        fn no_fields(_: &PartitionPlace) -> BTreeMap<i32, Bytes> {
+            BTreeMap::new()
+        }
+        let found = self.send_to_leaders(partitions, at, &no_fields).await?.into_iter();
+        Ok(found
+            .map(|(place, it)| (place, ErrorCode::from_code(it.error_code).map_or(Ok(it.offset), Err)))
+            .collect())
+    }
+
     async fn ask_leaders(
+        &mut self,
+        partitions: &[(PartitionPlace, i32)],
+        at: OffsetAt,
+        fields: &impl Fn(&PartitionPlace) -> BTreeMap<i32, Bytes>,
+    ) -> Result<Vec<(PartitionPlace, ListOffsetsPartitionResponse)>, ClientError> {
+        let found = self.send_to_leaders(partitions, at, fields).await?;
+        for ((topic, index), partition) in &found {
+            ClientError::check(&format!("partition {topic}-{index}"), partition.error_code, None)?;
+        }
+        Ok(found)
+    }
+
+    async fn send_to_leaders(
         &mut self,
         partitions: &[(PartitionPlace, i32)],
         at: OffsetAt,
@@ -171,8 +199,6 @@ impl ClusterClient {
             let response = self.call(Destination::Broker(leader), i16::MAX, &request).await?;
             for topic in response.topics {
                 for partition in topic.partitions {
-                    let subject = format!("partition {}-{}", topic.name.as_str(), partition.partition_index);
-                    ClientError::check(&subject, partition.error_code, None)?;
                     found.push(((topic.name.to_string(), partition.partition_index), partition));
                 }
             }

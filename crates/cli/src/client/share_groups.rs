@@ -94,7 +94,7 @@ impl ClusterClient {
         .await
     }
 
-    async fn read_shared_offsets(
+    pub(super) async fn read_shared_offsets(
         &mut self,
         group: &str,
     ) -> Result<BTreeMap<PartitionPlace, SharedOffsets>, ClientError> {

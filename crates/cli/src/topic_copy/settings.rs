@@ -7,21 +7,11 @@ use crate::error::CommandError;
 use crate::output::warn;
 use crate::topic::{creatable, create};
 use crate::topic_limits::{AFTER_MAX, BEFORE_MAX, RecordExtent, TIMESTAMP_TYPE, TopicLimits, set_command};
+use common::mirror::TopicSettingRule;
 use common::types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hasher};
 use storage::batch::HEADER_LEN;
-
-/// The settings that decide which records a topic keeps. Another cluster may have other defaults for them.
-const ESSENTIAL: &[&str] = &[
-    "cleanup.policy",
-    "delete.retention.ms",
-    "max.message.bytes",
-    "min.compaction.lag.ms",
-    "retention.bytes",
-    "retention.ms",
-    TIMESTAMP_TYPE,
-];
 
 /// The settings of the source topic. Empty if the user may not describe them.
 pub struct SourceSettings(Vec<DescribedConfig>);
@@ -52,7 +42,11 @@ impl SourceSettings {
         // Queues and schedules delete records, and schedules deliver them.
         settings.retain(|key, _| !key.starts_with("drave.queue.") && !key.starts_with("drave.schedule."));
         if !is_same_cluster {
-            settings.extend(ESSENTIAL.iter().filter_map(|key| Some((*key, limits.0.get(*key)?.clone()))));
+            settings.extend(
+                TopicSettingRule::ESSENTIAL
+                    .iter()
+                    .filter_map(|key| Some((*key, limits.0.get(*key)?.clone()))),
+            );
         }
         if self.0.is_empty() || limits.is_exempt_from_retention() {
             settings.extend([("retention.ms", "-1".into()), ("retention.bytes", "-1".into())]);
@@ -93,9 +87,11 @@ impl SourceSettings {
                 Some(ErrorCode::InvalidReplicationFactor) if replicas.take().is_some() => {
                     warn(&format!("{error}; using the default replication factor"));
                 }
-                Some(ErrorCode::InvalidConfig) if settings.keys().any(|key| !ESSENTIAL.contains(key)) => {
+                Some(ErrorCode::InvalidConfig)
+                    if settings.keys().any(|key| !TopicSettingRule::ESSENTIAL.contains(key)) =>
+                {
                     warn(&format!("{error}; copying only the retention and size settings"));
-                    settings.retain(|key, _| ESSENTIAL.contains(key));
+                    settings.retain(|key, _| TopicSettingRule::ESSENTIAL.contains(key));
                 }
                 _ => return Err(error),
             }

@@ -1,4 +1,4 @@
-//! Committed offsets in backups.
+//! Committed offsets in backups and mirrors.
 
 use super::command::{CommitOffsets, CommitPartition, CommitReply, CommitTopic};
 use super::machine::{GroupMachine, GroupOutput};
@@ -50,23 +50,33 @@ impl GroupMachine {
     pub fn restore_offsets(
         &mut self,
         group: &str,
+        mut offsets: Vec<SavedOffset>,
+        ticket: Ticket<CommitReply>,
+        now: Now,
+    ) -> GroupOutput {
+        offsets.retain(|saved| self.committed_in(group, saved.at).is_none());
+        self.commit_saved(group, offsets, ticket, now)
+    }
+
+    /// Fails if the group has members. The offsets come from another cluster, so they carry no leader epochs.
+    pub fn commit_saved(
+        &mut self,
+        group: &str,
         offsets: Vec<SavedOffset>,
         ticket: Ticket<CommitReply>,
         now: Now,
     ) -> GroupOutput {
         let (image, mut topics) = ((self.metadata)(), vec![]);
-        for SavedOffset { at: at @ TopicPartition { topic: id, partition }, offset, metadata } in offsets {
+        for SavedOffset { at: TopicPartition { topic: id, partition }, offset, metadata } in offsets {
             let Some(name) = image.topics.by_id(id).map(|topic| topic.name.clone()) else {
                 return StepOutput::reply(ticket, Err(ErrorCode::UnknownTopicId));
             };
-            if self.committed_in(group, at).is_none() {
-                let (leader_epoch, metadata) = (LeaderEpoch::NONE, Some(metadata));
-                topics.push(CommitTopic {
-                    name,
-                    id,
-                    partitions: vec![CommitPartition { partition, offset, leader_epoch, metadata }],
-                });
-            }
+            let (leader_epoch, metadata) = (LeaderEpoch::NONE, Some(metadata));
+            topics.push(CommitTopic {
+                name,
+                id,
+                partitions: vec![CommitPartition { partition, offset, leader_epoch, metadata }],
+            });
         }
         if topics.is_empty() {
             return StepOutput::reply(ticket, Ok(vec![]));

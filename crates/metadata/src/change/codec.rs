@@ -100,6 +100,9 @@ kinds! {
     26, 1, StoreTokenSet;
     27, 1, TopicOriginSet;
     28, 1, BalancerChanged;
+    29, 1, MirrorSet;
+    30, 1, TopicMirrorSet;
+    31, 1, PartitionMirrorSet;
 }
 
 /// Kind and version of a partition for which `is_at_rest` holds. The six lists at the end of version 4 are omitted.

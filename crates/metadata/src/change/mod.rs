@@ -9,6 +9,7 @@ mod balancer;
 mod broker;
 mod codec;
 mod config;
+mod mirror;
 mod object_store;
 mod partition;
 mod quota;
@@ -22,6 +23,7 @@ pub use balancer::{BalancerMove, BalancerState};
 pub use broker::{BrokerEndpoint, BrokerRegistration, SupportedFeature};
 pub use codec::DecodeError;
 pub use config::{ConfigResource, ResourceKind};
+pub use mirror::{MirrorDefinition, MirrorSet, PartitionMirrorSet, TopicMirrorSet};
 pub use object_store::{StoreToken, TopicOrigin};
 pub use partition::{BackupRecovery, LogEnd, LogEndReport, PartitionImage, ReplicaPlacement};
 pub use quota::{ClientQuota, ClientQuotaRemoved};
@@ -82,6 +84,9 @@ pub enum Change {
     /// The topic that this entry creates is restored from a backup.
     TopicOriginSet(TopicOrigin),
     BalancerChanged(BalancerState),
+    MirrorSet(MirrorSet),
+    TopicMirrorSet(TopicMirrorSet),
+    PartitionMirrorSet(PartitionMirrorSet),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

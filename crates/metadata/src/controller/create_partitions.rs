@@ -39,7 +39,7 @@ impl Command for CreatePartitions {
                     .ok_or_else(|| {
                         ApiError::new(ErrorCode::InvalidRequest, "The request lists this topic twice.")
                     })
-                    .and_then(|topic| grow(topic, &mut context));
+                    .and_then(|topic| check_writable(&name, image).and_then(|()| grow(topic, &mut context)));
                 (name, outcome)
             })
             .collect();
@@ -48,7 +48,15 @@ impl Command for CreatePartitions {
     }
 }
 
-fn grow(request: &NewPartitions, context: &mut PlacementContext) -> ItemResult<()> {
+fn check_writable(name: &str, image: &MetadataImage) -> ItemResult<()> {
+    if image.topics.by_name(name).is_some_and(|topic| topic.is_read_only()) {
+        let message = format!("Topic '{name}' is a read-only mirror: add the partitions at its source.");
+        return Err(ApiError::new(ErrorCode::PolicyViolation, message));
+    }
+    Ok(())
+}
+
+pub(super) fn grow(request: &NewPartitions, context: &mut PlacementContext) -> ItemResult<()> {
     let image = context.draft.image();
     let topic = image.topics.by_name(&request.topic).ok_or_else(|| {
         let message = format!("Topic '{}' does not exist.", request.topic);

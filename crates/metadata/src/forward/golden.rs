@@ -276,6 +276,17 @@ fn commands_for_the_balancer_keep_their_bytes() {
 }
 
 #[test]
+fn commands_for_mirrors_keep_their_bytes() {
+    let (at, event) =
+        (TopicPartition { topic: TOPIC, partition: 3 }, common::mirror::MirrorEvent::MissedTombstones);
+    let edits = vec![
+        MirrorEdit::Record { at, leader_epoch: LeaderEpoch(2), event },
+        MirrorEdit::FailBack { topic: TOPIC, ends: vec![7] },
+    ];
+    pin("edit_mirror", EditMirror { name: "m".into(), edits }, vec![Ok(())]);
+}
+
+#[test]
 fn access_commands_keep_their_bytes() {
     let pattern = AclPattern {
         resource: AclResourceType::Group,

@@ -85,6 +85,9 @@ impl MetadataImage {
             Change::StoreTokenSet(token) => self.store_tokens.insert_mut(token.broker, token.clone()),
             Change::TopicOriginSet(origin) => return self.topics.set_origin(origin),
             Change::BalancerChanged(state) => self.balancer = Arc::new(state.clone()),
+            Change::MirrorSet(set) => self.set_mirror(set),
+            Change::TopicMirrorSet(set) => return self.topics.set_mirror(set),
+            Change::PartitionMirrorSet(set) => return self.topics.set_partition_mirror(set).is_some(),
             Change::CommitMissed(missed) => {
                 return self.topics.add_missed_commit(missed.topic, missed.producer_id);
             }

@@ -28,7 +28,7 @@ pub use super::change::{
     SupportedFeature,
 };
 
-use super::change::{BalancerState, DRAVE_VERSION, StoreToken};
+use super::change::{BalancerState, DRAVE_VERSION, MirrorDefinition, MirrorSet, StoreToken};
 use common::config::Overrides;
 use common::quota::QuotaRules;
 use common::types::{BrokerId, TopicPartition, Uuid};
@@ -60,9 +60,17 @@ pub struct MetadataImage {
     pub tokens: TokensImage,
     pub store_tokens: RedBlackTreeMapSync<BrokerId, StoreToken>,
     pub balancer: Arc<BalancerState>,
+    pub mirrors: RedBlackTreeMapSync<String, Arc<MirrorDefinition>>,
 }
 
 impl MetadataImage {
+    fn set_mirror(&mut self, MirrorSet { name, definition }: &MirrorSet) {
+        match definition.clone() {
+            Some(definition) => self.mirrors.insert_mut(name.clone(), definition.into()),
+            None => _ = self.mirrors.remove_mut(name),
+        }
+    }
+
     /// The finalised level of `drave.version`. It decides which changes the controller may write, and which commands it
     /// can be sent.
     pub fn drave_version(&self) -> i16 {

@@ -97,7 +97,20 @@ impl MetadataImage {
         let tokens = self.store_tokens.values().cloned().map(Change::StoreTokenSet);
         let balancer =
             (self.balancer != Default::default()).then(|| Change::BalancerChanged((*self.balancer).clone()));
-        cluster.into_iter().chain(controller).chain([ids]).chain(features).chain(tokens).chain(balancer)
+        let mirrors = self.mirrors.iter().map(|(name, definition)| {
+            Change::MirrorSet(MirrorSet {
+                name: name.clone(),
+                definition: Some(Box::new((**definition).clone())),
+            })
+        });
+        cluster
+            .into_iter()
+            .chain(controller)
+            .chain([ids])
+            .chain(features)
+            .chain(tokens)
+            .chain(balancer)
+            .chain(mirrors)
     }
 
     fn restorable_changes(&self) -> impl Iterator<Item = Change> + '_ {
@@ -149,7 +162,9 @@ fn changes_of(topic: &TopicImage) -> impl Iterator<Item = Change> + '_ {
             .chain([Change::TopicRestored(restored)])
     });
     let origin = topic.origin.as_deref().cloned().map(Change::TopicOriginSet);
-    std::iter::once(created).chain(partitions).chain(origin).chain(restored.into_iter().flatten())
+    let link = topic.mirror.as_deref().cloned();
+    let link = link.is_some().then_some(Change::TopicMirrorSet(TopicMirrorSet { topic: id, link }));
+    std::iter::once(created).chain(partitions).chain(origin).chain(link).chain(restored.into_iter().flatten())
 }
 
 fn missed_commits(topic: &TopicImage) -> impl Iterator<Item = Change> + '_ {

@@ -6,7 +6,8 @@
 //!      └────────── TopicRestored ─────┘
 //! ```
 
-use crate::change::{PartitionImage, TopicOrigin};
+use crate::change::{PartitionImage, PartitionMirrorSet, TopicMirrorSet, TopicOrigin};
+use common::mirror::TopicMirror;
 use common::types::{BrokerId, LeaderEpoch, TopicPartition, Uuid, coordinator_partition};
 use rpds::{RedBlackTreeMapSync, VectorSync};
 use std::cmp::Ordering;
@@ -37,6 +38,8 @@ pub struct TopicImage {
     pub missed_commits: Arc<Vec<i64>>,
     /// `None` unless the topic was restored from a backup.
     pub origin: Option<Arc<TopicOrigin>>,
+    /// `None` unless the topic is or was mirrored.
+    pub mirror: Option<Arc<TopicMirror>>,
 }
 
 /// A deleted topic as it was.
@@ -57,6 +60,7 @@ impl TopicImage {
             restored_in: Arc::default(),
             missed_commits: Arc::default(),
             origin: None,
+            mirror: None,
         }
     }
 
@@ -76,6 +80,10 @@ impl TopicImage {
     /// The first leader epoch of a partition after the last restore of the topic. `None` if it was never deleted.
     pub fn restored_in(&self, partition: i32) -> Option<LeaderEpoch> {
         self.restored_in.get(usize::try_from(partition).ok()?).copied()
+    }
+
+    pub fn is_read_only(&self) -> bool {
+        self.mirror.as_ref().is_some_and(|link| !link.state.is_writable())
     }
 
     pub fn was_restored(&self) -> bool {
@@ -124,6 +132,12 @@ impl TopicsImage {
     /// Every topic, by name.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.by_name.values().filter_map(|id| self.by_id.get(id))
+    }
+
+    /// The topics of a mirror, including the promoted ones.
+    pub fn mirrored_by(&self, mirror: &str) -> Vec<(&Arc<TopicImage>, &Arc<TopicMirror>)> {
+        let linked = self.iter().filter_map(|topic| Some((topic, topic.mirror.as_ref()?)));
+        linked.filter(|(_, link)| link.mirror == mirror).collect()
     }
 
     /// Topics whose names sort at or after `start`, for paged listings.
@@ -204,6 +218,20 @@ impl TopicsImage {
         let Some(topic) = self.by_id.get_mut(&origin.topic).map(Arc::make_mut) else { return false };
         topic.origin = Some(Arc::new(origin.clone()));
         true
+    }
+
+    /// False if the topic is unknown.
+    pub(super) fn set_mirror(&mut self, set: &TopicMirrorSet) -> bool {
+        let Some(topic) = self.by_id.get_mut(&set.topic).map(Arc::make_mut) else { return false };
+        topic.mirror = set.link.clone().map(Arc::new);
+        true
+    }
+
+    /// `None` if the topic is unknown, or not mirrored.
+    pub(super) fn set_partition_mirror(&mut self, set: &PartitionMirrorSet) -> Option<()> {
+        let link = Arc::make_mut(self.by_id.get_mut(&set.at.topic)?).mirror.as_mut()?;
+        Arc::make_mut(link).partitions.insert(set.at.partition, set.state.clone());
+        Some(())
     }
 
     /// Adds the next partition or replaces one, also of a deleted topic that can be restored. False if the topic is

@@ -16,6 +16,7 @@
 //! very directory. Any other directory without a place in the image is renamed to `-stray` and kept. That of a deleted
 //! topic returns if the topic is restored (`set_aside`), unless it is gone (`missing`).
 
+mod assignment;
 mod balancer;
 mod config;
 mod confirm;
@@ -38,14 +39,16 @@ use super::changes::{BackgroundTask, DirtyMarker};
 use super::checkpoint;
 use super::parallel;
 use super::replica::{CheckpointValues, Replica, ReplicaSettings};
-use super::state::{Assignment, RoleTransition};
+use super::state::RoleTransition;
 use super::table::{OfflinePartition, PartitionSlot, PartitionTable};
+use super::truncation::truncate_for_failback;
+use assignment::assignment;
 use common::config::BrokerConfig;
 use common::types::{BrokerEpoch, BrokerId, Mono, Now, TopicPartition, Uuid};
 use config::TopicSettings;
 use disk_inventory::{CheckpointedOffsets, DiskInventory};
 use metadata::MetadataImage;
-use metadata::image::{BrokerRegistration, Brokers, PartitionImage, ReplicaPlacement, TopicImage};
+use metadata::image::{Brokers, PartitionImage, TopicImage};
 use removal::RemovedPartition;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::io;
@@ -252,6 +255,7 @@ impl Reconciler {
     pub fn is_waiting(&self) -> bool {
         self.phase == Phase::LoweringRecoveryPoints
             || !self.disk_work.stale_rows.is_empty()
+            || !self.without_role.is_empty()
             || !self.parts.table.retryable_topics().is_empty()
             || !self.confirmation.unreported.is_empty()
             || self.parts.table.has_failed()
@@ -464,7 +468,7 @@ impl Reconciler {
 
     /// Skips replicas whose partition is the same as in `last`, unless they were opened since.
     fn assign_topic_roles(
-        &self,
+        &mut self,
         topic: &TopicImage,
         last: Option<&Arc<TopicImage>>,
         brokers: &Brokers,
@@ -474,19 +478,25 @@ impl Reconciler {
             let id = TopicPartition { topic: topic.id, partition: partition.index };
             let old = last.and_then(|last| last.partition(partition.index));
             let is_unchanged = old.is_some_and(|old| Arc::ptr_eq(old, partition));
-            if !is_unchanged || self.parts.table.get(id).is_ok_and(|replica| !replica.has_role()) {
+            let is_behind =
+                |replica: Arc<Replica>| replica.published_offsets().leader_epoch < partition.leader_epoch;
+            if !is_unchanged || self.parts.table.get(id).is_ok_and(is_behind) {
                 self.assign_role(topic, partition, brokers, now);
             }
         }
     }
 
     /// Gives a replica, if it is open, its assignment in the image, and publishes a new role.
-    fn assign_role(&self, topic: &TopicImage, partition: &PartitionImage, brokers: &Brokers, now: Now) {
+    fn assign_role(&mut self, topic: &TopicImage, partition: &PartitionImage, brokers: &Brokers, now: Now) {
         let id = TopicPartition { topic: topic.id, partition: partition.index };
         let Ok(replica) = self.parts.table.get(id) else { return };
         replica.set_balancer_copy(self.last_image.balancer.copies_to(id, self.parts.me));
         let fences = !metadata::features::has_format_4(&self.last_image);
         let assignment = assignment(topic, partition, brokers, fences);
+        if truncate_for_failback(&self.parts.table, &replica, &assignment, now).is_err() {
+            self.without_role.insert(topic.id);
+            return;
+        }
         let role = match replica.apply_assignment(assignment, now) {
             RoleTransition::Leads => Role::Leads(replica.clone()),
             RoleTransition::Follows => Role::follower(&replica, partition),
@@ -534,29 +544,6 @@ fn is_settled(result: io::Result<()>, dir: &DirHandle) -> bool {
 /// Classifies an error of a log. An error of the disk takes the directory offline.
 fn judged(dir: &DirHandle, error: &LogError) -> DiskErrorKind {
     if let LogError::Io(error) = error { dir.handle_error(error) } else { DiskErrorKind::Other }
-}
-
-fn assignment(topic: &TopicImage, partition: &PartitionImage, brokers: &Brokers, fences: bool) -> Assignment {
-    // A leader that is shutting down still proposes ISR changes, so that its successor can join the ISR.
-    let may_lead = |broker: &BrokerRegistration| Some(broker.id) == partition.leader && !broker.fenced;
-    let is_able = |broker: &&Arc<BrokerRegistration>| broker.is_active() || may_lead(broker);
-    let able = |replica: &ReplicaPlacement| {
-        let broker = brokers.get(replica.broker).filter(is_able)?;
-        broker.can_use(replica.directory).then_some((broker.id, broker.epoch))
-    };
-    Assignment {
-        leader: partition.leader,
-        leader_epoch: partition.leader_epoch,
-        partition_epoch: partition.partition_epoch,
-        replicas: partition.replica_brokers().collect(),
-        isr: partition.isr.clone(),
-        adding: partition.adding.clone(),
-        elr: partition.elr.clone(),
-        epochs: partition.replicas.iter().filter_map(able).collect(),
-        restored_in: topic.restored_in(partition.index),
-        fences_interrupted: fences,
-        missed_commits: topic.missed_commits.clone(),
-    }
 }
 
 /// The settings of a topic, shared by its partitions.

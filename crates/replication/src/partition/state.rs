@@ -24,6 +24,7 @@ mod tests;
 pub use follower::{FollowerFetch, LastFetch};
 pub use isr::IsrChange;
 
+use common::mirror::{MirrorState, PartitionMirror};
 use common::types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Mono, Offset, PartitionEpoch};
 use follower::FollowerState;
 use isr::PendingIsrChange;
@@ -55,6 +56,8 @@ pub struct Assignment {
     pub fences_interrupted: bool,
     /// The producers whose interrupted transactions have committed.
     pub missed_commits: std::sync::Arc<Vec<i64>>,
+    /// `None` unless the topic is or was mirrored.
+    pub mirror: Option<Box<(MirrorState, PartitionMirror)>>,
 }
 
 /// The effect of a new assignment on this replica.
@@ -123,6 +126,7 @@ impl State {
             partition_epoch: PartitionEpoch::NONE,
             replicas: vec![],
             isr: vec![],
+            mirror: None,
             adding: vec![],
             elr: vec![],
             epochs: BTreeMap::new(),

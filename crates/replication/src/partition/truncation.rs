@@ -10,8 +10,10 @@
 use super::checkpoint;
 use super::data_loss::DataLoss;
 use super::replica::{FetchedAt, Replica, Truncation};
+use super::state::Assignment;
 use super::table::PartitionTable;
 use common::types::{ErrorCode, LeaderEpoch, Now, Offset};
+use std::sync::Arc;
 use storage::checkpoint::OffsetFile;
 
 /// Truncates a follower's log to the end of `epoch`, where the leader reported that it diverges. Returns the log end.
@@ -49,6 +51,31 @@ pub(super) fn drop_lost_tail(
     truncate(table, replica, position, Truncation::LostTail(offset), now)
 }
 
+/// Discards the records that a failback has given up, before the replica takes its `next` role. Each replica does so
+/// by itself, because any of them may lead first. Blocks.
+pub(super) fn truncate_for_failback(
+    table: &PartitionTable,
+    replica: &Arc<Replica>,
+    next: &Assignment,
+    now: Now,
+) -> Result<(), ErrorCode> {
+    let truncation = next.mirror.as_ref().and_then(|mirror| mirror.1.truncation);
+    let Some((end, first)) =
+        truncation.filter(|(_, first)| replica.published_offsets().leader_epoch < *first)
+    else {
+        return Ok(());
+    };
+    // The controller has skipped this epoch. Without a leader, nothing is appended in it.
+    let epoch = LeaderEpoch(first.0 - 1);
+    replica.apply_assignment(Assignment { leader: None, leader_epoch: epoch, ..next.clone() }, now);
+    let (offset, last_epoch) = (replica.published_offsets().log_end, replica.end_for_election().last_epoch);
+    if offset > end && last_epoch.map_or(replica.is_read_only(), |last| last < first) {
+        tracing::info!(partition = %replica.name(), from = offset, to = end, "truncating the log for a failback");
+        truncate(table, replica, FetchedAt { epoch, offset }, Truncation::Failback(end), now)?;
+    }
+    Ok(())
+}
+
 pub(super) fn truncate(
     table: &PartitionTable,
     replica: &Replica,
@@ -67,7 +94,7 @@ pub(super) fn truncate(
     lower(table, replica, &[OffsetFile::RecoveryPoint])?;
     let log_end = replica.truncate(asked, cut, now)?;
     let first_lost = match cut {
-        Truncation::LostTail(_) => committed,
+        Truncation::LostTail(_) | Truncation::Failback(_) => committed,
         // Such a log may have restarted, although the leader has the records below `end`.
         Truncation::ByEpoch { end, .. }
             if replica.is_tiered() && log_end == replica.published_offsets().log_start =>

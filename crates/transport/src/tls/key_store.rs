@@ -2,6 +2,7 @@
 
 use super::pem::{self, PemSection};
 use super::private_key::{KeyError, private_key};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use common::config::Secret;
 use common::config::security::{StoreSettings, StoreSource};
 use common::types::decode_text;
@@ -113,6 +114,30 @@ pub(super) fn read_trusted(store: &StoreSettings) -> Result<Vec<CertificateDer<'
         }
     };
     if trusted.is_empty() { Err(StoreError::NoCertificates(name)) } else { Ok(trusted) }
+}
+
+/// The certificates of a trust store as PEM.
+pub fn export_trusted(store: &StoreSettings) -> Result<String, StoreError> {
+    Ok(certificates_as_pem(&read_trusted(store)?))
+}
+
+/// The unencrypted private key of a key store, and its chain, as PEM.
+pub fn export_key(store: &StoreSettings) -> Result<(String, String), StoreError> {
+    let KeyAndChain { key, chain } = read_key(store)?;
+    let label = match key {
+        PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
+        PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",
+        _ => "PRIVATE KEY",
+    };
+    Ok((as_pem(label, key.secret_der()), certificates_as_pem(&chain)))
+}
+
+fn certificates_as_pem(all: &[CertificateDer<'_>]) -> String {
+    all.iter().map(|der| as_pem("CERTIFICATE", der)).collect()
+}
+
+fn as_pem(label: &str, der: &[u8]) -> String {
+    format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", BASE64_STANDARD.encode(der))
 }
 
 /// As in Java, the certificate of a private key is trusted itself, but not its chain.

@@ -72,6 +72,11 @@ impl BoundedBody {
         }
     }
 
+    /// The metadata of a large cluster consists mostly of numbers, so only lengths are limited.
+    pub fn of_response(body: Bytes, reading: Reading) -> BoundedBody {
+        BoundedBody { numbers: usize::MAX, ..BoundedBody::new(body, true, reading) }
+    }
+
     /// Completes the decoded request.
     pub fn finish(self, request: &mut dyn Any) {
         if let Some(repairs) = self.repairs {

@@ -12,7 +12,7 @@
 use std::str::Utf8Error;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use kafka_protocol::protocol::{Encodable, HeaderVersion, Message, Request, StrBytes};
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, Request, StrBytes};
 use thiserror::Error;
 
 use super::bounded_body::{BoundedBody, Reading};
@@ -57,6 +57,19 @@ pub fn decode<R: Request + 'static>(body: Bytes, version: i16) -> Result<R, BadR
             Err(error) if error.is::<Utf8Error>() && !reading.repairs => reading.repairs = true,
             Err(error) => return Err(bad_request(R::KEY, version, &bounded, error)),
         }
+    }
+}
+
+/// Decodes a response body without trusting its lengths: brokers are clients of the sources of mirrors.
+pub fn decode_response<R: Decodable>(body: Bytes, version: i16) -> anyhow::Result<R> {
+    let mut reading = Reading::default();
+    loop {
+        let mut bounded = BoundedBody::of_response(body.clone(), reading);
+        let response = R::decode(&mut bounded, version)?;
+        if !bounded.replaced {
+            return Ok(response);
+        }
+        reading.is_checked = true;
     }
 }
 

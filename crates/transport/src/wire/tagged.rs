@@ -69,6 +69,10 @@ pub const BACKUP_STEP: i32 = 10_006;
 pub const BALANCER: i32 = 10_007;
 /// Likewise, for the balancer to ask a broker for its disk space, and the size and traffic of its replicas.
 pub const BROKER_LOAD: i32 = 10_008;
+/// Likewise, for `drave mirror`.
+pub const MIRROR: i32 = 10_009;
+/// Likewise, for a broker to ask another one for the positions of the partitions that it leads in some topics.
+pub const MIRROR_POSITIONS: i32 = 10_010;
 
 /// A field of a topic in CreateTopics. With it, a request restores the deleted topic of this name. The value is its id,
 /// or empty if no other deleted topic has the name. Such a request asks for a validation only, so that Kafka and

@@ -1,9 +1,8 @@
 //! Restores the settings of groups, and their progress within the restored offsets.
 
 use super::{Restore, refuse};
-use crate::services::auto_create;
 use crate::services::backup::abridged;
-use crate::services::backup::error::{BackupError, BackupResult, patiently};
+use crate::services::backup::error::{BackupResult, patiently};
 use crate::services::backup::steps::BackupStep;
 use common::types::{
     ErrorCode, GivenUpRange, LoadedShareState, Offset, RedriveSource, SharePartitionKey, ShareState,
@@ -174,12 +173,7 @@ impl Restore<'_> {
     }
 
     async fn ask_coordinator<T: DeserializeOwned>(&self, group: &str, step: BackupStep) -> BackupResult<T> {
-        let services = self.cx.services;
-        patiently::<_, BackupError, _>(|| async {
-            auto_create::for_broker(&services.broker, OFFSETS_TOPIC).await;
-            step.clone().send(services, |image| image.topics.coordinator_of(OFFSETS_TOPIC, group)).await
-        })
-        .await
+        step.ask_coordinator(self.cx.services, group).await
     }
 
     /// Writes in place of the partition's leader, which has no members to serve yet.

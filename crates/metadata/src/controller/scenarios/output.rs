@@ -145,6 +145,9 @@ pub(super) fn change(change: &Change, before: &MetadataImage, after: &MetadataIm
         }
         Change::DelegationTokenRemoved(gone) => format!("token {} removed", gone.id),
         Change::DeletionBegun(begun) => format!("topic {} deleted for now", topic(&begun.id)),
+        Change::MirrorSet(_) | Change::TopicMirrorSet(_) | Change::PartitionMirrorSet(_) => {
+            format!("{change:?}")
+        }
         Change::BalancerChanged(state) => {
             let moves =
                 state.moves.keys().map(|at| format!(", moving {}/{}", topic(&at.topic), at.partition));

@@ -12,6 +12,8 @@ use storage::log::{Append as LogAppend, AppendError, Appended as LogAppended};
 use storage::producers::{AppendDecision, AppendOrigin, LONG_LIVED_PRODUCER};
 use storage::validate::{InvalidRecords, validate};
 
+const READ_ONLY: &str = "the topic is a read-only mirror: produce to its source, or run drave mirror promote";
+
 /// The acknowledgement that a producer waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
@@ -95,7 +97,8 @@ impl Acks {
 
 impl From<ErrorCode> for AppendRejected {
     fn from(code: ErrorCode) -> AppendRejected {
-        AppendRejected { code, message: None, records: vec![] }
+        let message = (code == ErrorCode::PolicyViolation).then(|| READ_ONLY.to_owned());
+        AppendRejected { code, message, records: vec![] }
     }
 }
 
@@ -382,6 +385,9 @@ impl Inner {
         let epoch = self.state.assignment().leader_epoch;
         if required_epoch.is_some_and(|required| required != epoch) {
             return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        if self.is_read_only() {
+            return Err(ErrorCode::PolicyViolation);
         }
         // A retry could be appended twice. Without other replicas, the first copy is lost anyway.
         if self.log.lacks_producer_state() && self.state.assignment().replicas.len() > 1 {

@@ -53,6 +53,8 @@ pub(in crate::partition) enum Truncation<'a> {
     SkipRemote(&'a RemoteStart),
     /// The damaged offsets from this one to the log end.
     LostTail(Offset),
+    /// The records from this offset on, which the mirror's new source lacks.
+    Failback(Offset),
 }
 
 impl Replica {
@@ -173,8 +175,7 @@ impl Replica {
     ) -> Result<bool, ErrorCode> {
         self.check_dir()?;
         let mut inner = self.inner.lock();
-        inner.check_position(fetched_at)?;
-        inner.check_no_shadow()?;
+        inner.check_truncation(fetched_at, cut)?;
         let to = inner.truncation_offset(cut);
         if to == inner.log.log_end_offset() {
             return Ok(false);
@@ -200,11 +201,12 @@ impl Replica {
         // Restored after an error: the log may then end anywhere.
         let max_recovery_point = std::mem::replace(&mut inner.max_recovery_point, Offset::MAX);
         self.marker.mark_dirty(BackgroundTask::LogMaintenance);
-        inner.check_position(fetched_at)?;
-        inner.check_no_shadow()?;
+        inner.check_truncation(fetched_at, cut)?;
         let to = inner.truncation_offset(cut);
         let done = match cut {
-            Truncation::ByEpoch { .. } | Truncation::LostTail(_) => inner.log.truncate_to(to, now).map(drop),
+            Truncation::ByEpoch { .. } | Truncation::LostTail(_) | Truncation::Failback(_) => {
+                inner.log.truncate_to(to, now).map(drop)
+            }
             Truncation::SkipRemote(start) => inner.log.restart_after_remote(start, now),
             Truncation::RestartAt(offset) => inner.log.truncate_fully_and_start_at(offset, now),
         };
@@ -225,6 +227,15 @@ impl Inner {
         if is_there { Ok(()) } else { Err(ErrorCode::OffsetOutOfRange) }
     }
 
+    fn check_truncation(&self, fetched_at: FetchedAt, cut: Truncation) -> Result<(), ErrorCode> {
+        // The epoch of a failback has no leader to follow.
+        if !matches!(cut, Truncation::Failback(_)) || self.state.assignment().leader_epoch != fetched_at.epoch
+        {
+            self.check_position(fetched_at)?;
+        }
+        self.check_no_shadow()
+    }
+
     /// The offset at which `cut` truncates the log. A batch that contains it is removed whole.
     ///
     /// ```text
@@ -239,7 +250,9 @@ impl Inner {
                 own.min(end).min(log_end)
             }
             Truncation::SkipRemote(start) => start.producers.end(),
-            Truncation::RestartAt(offset) | Truncation::LostTail(offset) => offset,
+            Truncation::RestartAt(offset) | Truncation::LostTail(offset) | Truncation::Failback(offset) => {
+                offset
+            }
         }
     }
 }

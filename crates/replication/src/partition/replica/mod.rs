@@ -14,6 +14,7 @@ mod follow;
 mod isr;
 mod lock;
 mod maintenance;
+mod mirror;
 mod offsets;
 mod queue;
 mod read;
@@ -240,6 +241,9 @@ impl Replica {
             }
             RoleTransition::Follows => inner.log.forget_unwritten_epoch(),
             RoleTransition::Stays | RoleTransition::Stale => {}
+        }
+        if matches!(turn, RoleTransition::Leads | RoleTransition::Follows) {
+            inner.forget_mirrored_producers();
         }
         self.log_changed(&mut inner);
         self.published.mark_dirty();

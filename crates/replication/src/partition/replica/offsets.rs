@@ -75,7 +75,7 @@ impl Replica {
     /// Raises the log start to `before`. Returns the new log start.
     pub fn delete_records(&self, before: Offset) -> Result<Offset, ErrorCode> {
         self.check_dir()?;
-        if !self.settings.load().may_delete {
+        if !self.settings.load().may_delete || self.is_read_only() {
             return Err(ErrorCode::PolicyViolation);
         }
         let mut inner = self.inner.lock();

@@ -341,11 +341,15 @@ impl Replica {
         if from < self.local_log_start() {
             return self.with_remote(|remote| remote.timestamp_near(from));
         }
-        let Some(batch) = self.read_as_coordinator(from, offsets.high_watermark, 1)? else { return Ok(None) };
+        Ok(self.first_header(from, offsets.high_watermark)?.map(|header| header.max_timestamp))
+    }
+
+    pub(super) fn first_header(&self, from: Offset, below: Offset) -> Result<Option<BatchHeader>, ErrorCode> {
+        let Some(batch) = self.read_as_coordinator(from, below, 1)? else { return Ok(None) };
         let mut header = [0; HEADER_LEN];
         let read = batch.file.read_exact_at(&mut header, batch.at);
         read.map_err(|error| self.read_error(&ReadError::Io(error)))?;
-        Ok(BatchHeader::parse(&header).ok().map(|header| header.max_timestamp))
+        Ok(BatchHeader::parse(&header).ok())
     }
 
     /// `topic-partition`, for log messages.

@@ -107,6 +107,9 @@ impl Replica {
     ) -> Result<(Offset, LeaderEpoch), ErrorCode> {
         self.check_space_for_coordinator()?;
         let mut inner = self.inner.lock();
+        if let Some(outcome) = inner.marker_in_mirror() {
+            return outcome;
+        }
         let epoch = inner.check_append(required_epoch, Acks::All)?;
         let TransactionMarker { producer, committed, coordinator_epoch, bumps_epoch } = marker;
         let end =
@@ -128,11 +131,15 @@ impl Replica {
     /// Ends the transactions that a deletion of the topic has interrupted. Their coordinators wrote no markers here
     /// meanwhile, and may have forgotten them. A new leader does this before its first append. The coordinator refuses
     /// to commit a transaction that is still open, and records in the metadata those that it had committed already.
+    ///
+    /// Likewise aborts the transactions of a mirror's source that were open at the promotion.
     pub(super) fn end_interrupted(&self, inner: &mut Inner, now: Now) {
-        let Some(restored_in) = inner.state.assignment().restored_in else { return };
+        let interrupted_in =
+            inner.state.assignment().restored_in.max(inner.promotion().map(|(_, epoch)| epoch));
+        let Some(interrupted_in) = interrupted_in.filter(|_| !inner.is_read_only()) else { return };
         let leader_epoch = inner.state.assignment().leader_epoch;
         let fences = inner.state.assignment().fences_interrupted;
-        for (id, state) in inner.transactions_before(restored_in) {
+        for (id, state) in inner.transactions_before(interrupted_in) {
             let producer = (id, state.epoch.saturating_add(fences.into()));
             let has_committed = inner.state.assignment().missed_commits.contains(&id);
             let outcome = if has_committed { Outcome::Commit } else { Outcome::Abort };
@@ -143,7 +150,7 @@ impl Replica {
                     let AppendRejected { code, .. } = self.rejection(inner, error);
                     tracing::error!(
                         partition = %self.name(), producer = id, %code,
-                        "failed to complete a transaction after the topic was restored"
+                        "failed to complete a transaction after the topic was restored or promoted"
                     );
                 }
             }

@@ -15,6 +15,7 @@ fn assigned(leader: i32, epoch: i32, partition_epoch: i32, isr: &[i32]) -> Assig
         partition_epoch: PartitionEpoch(partition_epoch),
         replicas: vec![BrokerId(1), BrokerId(2), BrokerId(3)],
         isr: isr.iter().copied().map(BrokerId).collect(),
+        mirror: None,
         adding: vec![],
         elr: vec![],
         epochs: [(1, 11), (2, 12), (3, 13)].map(registered).into(),

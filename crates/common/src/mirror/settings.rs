@@ -1,0 +1,118 @@
+//! The client settings that a mirror accepts, and the topic settings that it copies.
+
+use crate::config::{ClientConfig, Overrides, Scope, validate};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// The client properties for the source cluster, with its credentials.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct MirrorSource(pub Overrides);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TopicSettingRule {
+    /// Copied if the source topic overrides it.
+    Copied,
+    /// Copied even if it is a default of the source: it decides which records a topic keeps.
+    Essential,
+    /// It depends on the cluster.
+    Local,
+    Unsupported,
+}
+
+impl MirrorSource {
+    /// None of them names a file, a URL or a configuration provider.
+    pub const KEYS: &[&str] = &[
+        "bootstrap.servers",
+        "sasl.jaas.config",
+        "sasl.mechanism",
+        "security.protocol",
+        "ssl.cipher.suites",
+        "ssl.enabled.protocols",
+        "ssl.endpoint.identification.algorithm",
+        "ssl.keystore.certificate.chain",
+        "ssl.keystore.key",
+        "ssl.truststore.certificates",
+    ];
+
+    pub fn bootstrap(&self) -> &str {
+        self.0.get("bootstrap.servers").map_or("", String::as_str)
+    }
+
+    /// Inherits nothing from the broker's configuration. The error is a message.
+    pub fn config(&self) -> Result<ClientConfig, String> {
+        match self.0.keys().find(|key| !Self::KEYS.contains(&key.as_str())) {
+            Some(key) => Err(format!("a mirror does not accept the client setting {key}")),
+            None => ClientConfig::read(&self.0),
+        }
+    }
+}
+
+impl fmt::Debug for MirrorSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("MirrorSource").field(&self.bootstrap()).finish_non_exhaustive()
+    }
+}
+
+impl TopicSettingRule {
+    pub const ESSENTIAL: &[&str] = &[
+        "cleanup.policy",
+        "delete.retention.ms",
+        "max.message.bytes",
+        "message.timestamp.type",
+        "min.compaction.lag.ms",
+        "retention.bytes",
+        "retention.ms",
+    ];
+    const LOCAL_PREFIXES: &[&str] = &[
+        "drave.balancer.",
+        "drave.data.loss.",
+        "drave.deletion.protection",
+        "follower.replication.throttled.",
+        "leader.replication.throttled.",
+        "local.retention.",
+        "min.insync.replicas",
+        "remote.",
+        "unclean.leader.election.enable",
+    ];
+
+    pub fn of(key: &str, value: &str) -> TopicSettingRule {
+        if Self::LOCAL_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) {
+            TopicSettingRule::Local
+        } else if validate(Scope::Topic, key, value).is_err() {
+            TopicSettingRule::Unsupported
+        } else if Self::ESSENTIAL.contains(&key) {
+            TopicSettingRule::Essential
+        } else {
+            TopicSettingRule::Copied
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn source(pairs: &[(&str, &str)]) -> MirrorSource {
+        MirrorSource(pairs.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect())
+    }
+
+    #[test]
+    fn a_source_cannot_name_files_or_providers() {
+        for key in ["ssl.keystore.location", "ssl.truststore.location", "config.providers"] {
+            assert!(source(&[(key, "a")]).config().unwrap_err().contains(key));
+        }
+    }
+
+    #[test]
+    fn credentials_are_taken_literally_and_never_printed() {
+        let module = r#"org.apache.kafka.common.security.plain.PlainLoginModule required username="${env:HOME}" password="secret";"#;
+        let pairs = [
+            ("security.protocol", "SASL_PLAINTEXT"),
+            ("sasl.mechanism", "PLAIN"),
+            ("sasl.jaas.config", module),
+        ];
+        assert!(source(&pairs[..2]).config().is_err());
+        assert_eq!(source(&pairs).config().unwrap().security.login.unwrap().user, "${env:HOME}");
+        assert!(!format!("{:?}", source(&pairs)).contains("secret"));
+    }
+}

@@ -1,0 +1,34 @@
+//! Extracts a replica's assignment from the metadata.
+
+use crate::partition::state::Assignment;
+use metadata::image::{BrokerRegistration, Brokers, PartitionImage, ReplicaPlacement, TopicImage};
+use std::sync::Arc;
+
+pub(super) fn assignment(
+    topic: &TopicImage,
+    partition: &PartitionImage,
+    brokers: &Brokers,
+    fences: bool,
+) -> Assignment {
+    // A leader that is shutting down still proposes ISR changes, so that its successor can join the ISR.
+    let may_lead = |broker: &BrokerRegistration| Some(broker.id) == partition.leader && !broker.fenced;
+    let is_able = |broker: &&Arc<BrokerRegistration>| broker.is_active() || may_lead(broker);
+    let able = |replica: &ReplicaPlacement| {
+        let broker = brokers.get(replica.broker).filter(is_able)?;
+        broker.can_use(replica.directory).then_some((broker.id, broker.epoch))
+    };
+    Assignment {
+        leader: partition.leader,
+        leader_epoch: partition.leader_epoch,
+        partition_epoch: partition.partition_epoch,
+        replicas: partition.replica_brokers().collect(),
+        isr: partition.isr.clone(),
+        adding: partition.adding.clone(),
+        elr: partition.elr.clone(),
+        epochs: partition.replicas.iter().filter_map(able).collect(),
+        restored_in: topic.restored_in(partition.index),
+        fences_interrupted: fences,
+        missed_commits: topic.missed_commits.clone(),
+        mirror: topic.mirror.as_ref().map(|link| Box::new((link.state, link.partition(partition.index)))),
+    }
+}

@@ -1,0 +1,180 @@
+//! The leader of a mirrored partition appends the batches of another cluster at their own offsets.
+//!
+//! It stamps them with its own leader epoch, which the CRC does not cover, so replication and clients see one history
+//! of epochs.
+
+use super::{FetchedAt, Inner, Replica};
+use bytes::{Bytes, BytesMut};
+use common::metrics::TopicCount;
+use common::mirror::{MirrorEnd, MirrorPosition, MirrorState};
+use common::types::{ErrorCode, LeaderEpoch, Now, Offset};
+use std::sync::Arc;
+use storage::batch::{
+    BatchBuilder, BatchHeader, BuildError, EndTxn, HEADER_LEN, Outcome, Prepared, TimestampType,
+};
+use storage::compress::Compression;
+
+impl Replica {
+    pub fn is_read_only(&self) -> bool {
+        self.inner.lock().is_read_only()
+    }
+
+    /// The position of the next fetch from the source. Fails while an append would.
+    pub fn mirror_position(&self) -> Result<FetchedAt, ErrorCode> {
+        self.check_space().map_err(|rejected| rejected.code)?;
+        self.inner.lock().mirror_position()
+    }
+
+    /// Appends batches if the log is still at `position`. Verifies their CRCs.
+    pub fn append_mirrored(
+        self: &Arc<Self>,
+        position: FetchedAt,
+        batches: &[Prepared],
+        now: Now,
+    ) -> Result<(), ErrorCode> {
+        let records = stamped(batches, position.epoch);
+        let mut inner = self.inner.lock();
+        inner.check_mirror_position(position)?;
+        let (appended, bytes) = (inner.log.append_as_follower(&records, now), records.len() as u64);
+        // After an error, the batches before it remain.
+        inner.note_unsynced(bytes, now);
+        self.log_changed(&mut inner);
+        appended.map_err(|error| self.rejection(&mut inner, error).code)?;
+        self.flush_if_due(&inner);
+        self.topic
+            .add(TopicCount::RecordsIn, batches.iter().map(|batch| batch.header.count.max(0) as u64).sum());
+        self.topic.add(TopicCount::BytesIn, bytes);
+        self.traffic.produced(bytes);
+        Ok(())
+    }
+
+    /// Lets a log that never contained a record start at the source's log start offset. Blocks.
+    pub fn start_mirror_at(&self, epoch: LeaderEpoch, start: Offset, now: Now) -> Result<(), ErrorCode> {
+        let mut inner = self.inner.lock();
+        inner.check_mirror_position(FetchedAt { epoch, offset: 0 })?;
+        inner.check_no_shadow()?;
+        let restarted = inner.log.truncate_fully_and_start_at(start, now);
+        restarted.map_err(|error| self.storage_error(&mut inner, &error))?;
+        inner.log.begin_epoch(epoch);
+        self.log_changed(&mut inner);
+        Ok(())
+    }
+
+    /// Advances the log to `end`, across records that the source has deleted. The markers of open transactions may be
+    /// among them, so these transactions are aborted: a later marker of the same producer must not commit them.
+    pub fn skip_lost(self: &Arc<Self>, position: FetchedAt, end: Offset, now: Now) -> Result<(), ErrorCode> {
+        let filler = || -> Result<_, BuildError> {
+            let open = self.producers().into_iter().filter(|(_, state)| state.txn_first_offset.is_some());
+            let (abort, time) =
+                (EndTxn { outcome: Outcome::Abort, coordinator_epoch: LeaderEpoch(0) }, now.wall.unix_ms());
+            let mut batches =
+                open.map(|(id, state)| abort.batch(id, state.epoch, time)).collect::<Result<Vec<_>, _>>()?;
+            let mut empty = BatchBuilder::new(Compression::NONE).finish()?;
+            empty.header.last_offset_delta = 0;
+            empty.set_max_timestamp(TimestampType::CreateTime, time);
+            batches.push(empty);
+            Ok(batches)
+        };
+        let mut batches = filler().map_err(|_| ErrorCode::UnknownServerError)?;
+        batches.truncate((end - position.offset) as usize);
+        batches.iter_mut().rev().zip(1..).for_each(|(batch, nth)| batch.header.base_offset = end - nth);
+        self.append_mirrored(position, &batches, now)
+    }
+
+    /// Raises the log start offset to that of the source, as far as the records are committed here.
+    pub fn follow_log_start(&self, start: Offset) -> Result<(), ErrorCode> {
+        let mut inner = self.inner.lock();
+        inner.mirror_position()?;
+        let start = start.min(inner.state.high_watermark());
+        if start > inner.log.log_start_offset() {
+            inner.log.advance_log_start(start).map_err(|error| self.storage_error(&mut inner, &error))?;
+            self.log_changed(&mut inner);
+        }
+        Ok(())
+    }
+
+    /// The header of the batch that ends at `end`, if it is on this disk. Blocks.
+    pub fn header_before(&self, end: Offset) -> Result<Option<BatchHeader>, ErrorCode> {
+        if end <= self.local_log_start() { Ok(None) } else { self.first_header(end - 1, end) }
+    }
+
+    /// The local part of the position.
+    pub fn describe_for_mirror(&self) -> MirrorPosition {
+        let inner = self.inner.lock();
+        let (offsets, producers) = (inner.offsets(), || inner.log.producers().iter());
+        let markers = producers().filter(|(_, state)| state.last_batch().is_none());
+        // The high watermark of an empty log proves nothing about its followers.
+        let is_start_shared =
+            offsets.log_start < offsets.log_end || offsets.low_watermark == offsets.log_start;
+        MirrorPosition {
+            leader_epoch: offsets.leader_epoch,
+            start: offsets.log_start,
+            end: offsets.high_watermark,
+            is_replicated: offsets.high_watermark == offsets.log_end && is_start_shared,
+            last_marker_at: markers.map(|(_, state)| state.last_timestamp).max().unwrap_or(-1),
+            open_transactions: producers()
+                .filter_map(|(id, state)| Some((id, state.txn_first_offset?)))
+                .collect(),
+            epochs: inner
+                .log
+                .epochs()
+                .entries()
+                .iter()
+                .map(|entry| (entry.epoch, entry.start_offset))
+                .collect(),
+            ..MirrorPosition::default()
+        }
+    }
+}
+
+impl Inner {
+    fn mirror_state(&self) -> Option<MirrorState> {
+        self.state.assignment().mirror.as_ref().map(|mirror| mirror.0)
+    }
+
+    pub(super) fn is_read_only(&self) -> bool {
+        self.mirror_state().is_some_and(|state| !state.is_writable())
+    }
+
+    pub(super) fn promotion(&self) -> Option<(MirrorEnd, LeaderEpoch)> {
+        self.state.assignment().mirror.as_ref()?.1.promotion
+    }
+
+    fn mirror_position(&self) -> Result<FetchedAt, ErrorCode> {
+        if !self.state.leads() || self.mirror_state() != Some(MirrorState::Following) {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        self.state.check_in_sync()?;
+        Ok(FetchedAt { epoch: self.state.assignment().leader_epoch, offset: self.log.log_end_offset() })
+    }
+
+    fn check_mirror_position(&self, expected: FetchedAt) -> Result<(), ErrorCode> {
+        if self.mirror_position()? == expected { Ok(()) } else { Err(ErrorCode::FencedLeaderEpoch) }
+    }
+
+    /// The response to a marker of this cluster if it must not be written. The transaction has no records here, unless
+    /// a failback has begun that can still be cancelled.
+    pub(super) fn marker_in_mirror(&self) -> Option<Result<(Offset, LeaderEpoch), ErrorCode>> {
+        match self.mirror_state().filter(|state| !state.is_writable())? {
+            MirrorState::Rejoining => Some(Err(ErrorCode::NotLeaderOrFollower)),
+            _ => Some(Ok((self.state.high_watermark(), self.state.assignment().leader_epoch))),
+        }
+    }
+
+    /// Recovery and replication bring the source's producers back, so every new role repeats this.
+    pub(super) fn forget_mirrored_producers(&mut self) {
+        if let Some((end, _)) = self.promotion() {
+            self.log.forget_foreign_producers(end.offset, end.last_marker_at);
+        }
+    }
+}
+
+fn stamped(batches: &[Prepared], partition_leader_epoch: LeaderEpoch) -> Bytes {
+    let mut records = BytesMut::with_capacity(batches.iter().map(Prepared::size).sum());
+    for Prepared { header, body } in batches {
+        let head: [u8; HEADER_LEN] = BatchHeader { partition_leader_epoch, ..*header }.encode();
+        records.extend_from_slice(&head);
+        records.extend_from_slice(body);
+    }
+    records.freeze()
+}

@@ -1,0 +1,32 @@
+//! Mirrors: DescribeCluster with the field [`tagged::MIRROR`] or [`tagged::MIRROR_POSITIONS`].
+
+use super::authorizer::Resource;
+use super::configs::requester;
+use super::context::{Context, Node};
+use crate::services::leader_calls::{from_json, to_json};
+use crate::services::mirror;
+use bytes::Bytes;
+use common::mirror::MirrorRequest;
+use common::types::ErrorCode;
+use metadata::change::Operation;
+use transport::wire::tagged;
+
+/// Fits a large trust store.
+const MAX_REQUEST_BYTES: usize = 512 << 10;
+
+pub(super) async fn serve(cx: Context<Node>, tag: i32, field: &[u8]) -> Result<Bytes, ErrorCode> {
+    let Node::Broker(node) = &cx.node else { return Err(ErrorCode::MismatchedEndpointType) };
+    if tag == tagged::MIRROR_POSITIONS {
+        cx.authorize(Operation::ClusterAction, Resource::Cluster)?;
+        return Ok(to_json(mirror::local_positions(&node.services, &from_json(field)?)));
+    }
+    cx.authorize(Operation::Describe, Resource::Cluster)?;
+    if field.len() > MAX_REQUEST_BYTES {
+        return Err(ErrorCode::MessageTooLarge);
+    }
+    let request = from_json(field)?;
+    if matches!(request, MirrorRequest::Change { .. }) {
+        cx.authorize(Operation::Alter, Resource::Cluster)?;
+    }
+    Ok(to_json(mirror::serve(&node.services, request, requester(&cx)).await))
+}

@@ -1,0 +1,181 @@
+//! Fetches from one broker of the source as an ordinary consumer. A partition that fails does not delay the others.
+
+use super::MirrorResult;
+use super::cursor::{CopyFailure, MirrorCursor};
+use super::router::{MirrorRouter, SourceRoute};
+use super::status::GRACE_TIME;
+use cli::{ClusterClient, OffsetAt, PartitionPlace};
+use common::mirror::MirrorEvent;
+use common::types::{ErrorCode, Offset};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+/// Large enough to fill a long network path with one request in flight.
+const MAX_FETCH_BYTES: u64 = 16 << 20;
+const MAX_WAIT: Duration = Duration::from_millis(500);
+/// While a partition waits for its followers.
+const SHORT_WAIT: Duration = Duration::from_millis(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// For the lag of the partitions that are not being fetched.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+
+struct Fetcher {
+    router: Arc<MirrorRouter>,
+    broker: i32,
+    cursors: Vec<MirrorCursor>,
+    next_probe: Instant,
+}
+
+pub(super) async fn run(
+    router: Arc<MirrorRouter>,
+    broker: i32,
+    mut assigned: watch::Receiver<Vec<SourceRoute>>,
+) {
+    let (mut fetcher, mut source) =
+        (Fetcher { router, broker, cursors: vec![], next_probe: Instant::now() }, None);
+    while let Ok(has_changed) = assigned.has_changed() {
+        if has_changed {
+            fetcher.assign(assigned.borrow_and_update().clone());
+        }
+        if let Err(error) = fetcher.step(&mut source).await {
+            fetcher.cursors.iter_mut().for_each(|cursor| cursor.fail(error.to_string(), GRACE_TIME));
+            fetcher.router.outdated.notify_one();
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+}
+
+impl Fetcher {
+    /// Keeps the order of the known partitions.
+    fn assign(&mut self, routes: Vec<SourceRoute>) {
+        let mut new =
+            BTreeMap::from_iter(routes.into_iter().map(|route| (route.partition.place.clone(), route)));
+        self.cursors.retain(|cursor| {
+            let SourceRoute { partition, leader_epoch, .. } = &cursor.route;
+            let is_same =
+                |it: &SourceRoute| Arc::ptr_eq(&it.partition, partition) && it.leader_epoch == *leader_epoch;
+            new.get(&partition.place).is_some_and(is_same) && new.remove(&partition.place).is_some()
+        });
+        self.cursors
+            .extend(new.into_values().map(|route| MirrorCursor::new(self.router.mirror.clone(), route)));
+    }
+
+    async fn step(&mut self, known: &mut Option<ClusterClient>) -> MirrorResult<()> {
+        let MirrorRouter { mirror, throttle, .. } = &*self.router.clone();
+        let (mut source, definition) = (mirror.connect(known.take()).await?, mirror.definition()?);
+        self.probe(&mut source).await?;
+        let pause = if definition.is_paused {
+            MAX_WAIT
+        } else {
+            throttle.wait(mirror.services.broker.clock.now().mono, MAX_WAIT)
+        };
+        if pause.is_zero() {
+            self.fetch(&mut source, definition.options.throttle.unwrap_or(u64::MAX).min(MAX_FETCH_BYTES))
+                .await?;
+        } else {
+            sleep(pause).await;
+        }
+        *known = Some(source);
+        Ok(())
+    }
+
+    async fn fetch(&mut self, source: &mut ClusterClient, max_bytes: u64) -> MirrorResult<()> {
+        let ready = Vec::from_iter((0..self.cursors.len()).filter(|nth| self.cursors[*nth].prepare()));
+        let wait =
+            if self.cursors.iter().any(MirrorCursor::awaits_followers) { SHORT_WAIT } else { MAX_WAIT };
+        if ready.is_empty() {
+            sleep(wait).await;
+            return Ok(());
+        }
+        let wanted = Vec::from_iter(ready.iter().map(|nth| self.cursors[*nth].request()));
+        let results = source.source_batches(self.broker, &wanted, max_bytes as i32, wait).await?;
+        let (mut received, mut out_of_range, mut events, mut served) = (vec![], vec![], vec![], 0);
+        for (nth, result) in ready.into_iter().zip(results) {
+            if let Some(bytes) = result.as_ref().ok().map(|it| it.records.len()).filter(|bytes| *bytes > 0) {
+                self.router.throttle.take(bytes, self.router.mirror.services.broker.clock.now().mono);
+                served = nth + 1;
+            }
+            match result.map_err(CopyFailure::Source).and_then(|found| self.cursors[nth].receive(found)) {
+                Ok((batches, new)) => {
+                    received.push((nth, batches));
+                    events.extend(new.into_iter().map(|event| (nth, event)));
+                }
+                // The source delays the next request.
+                Err(CopyFailure::Source(ErrorCode::ThrottlingQuotaExceeded)) => {}
+                Err(CopyFailure::Source(ErrorCode::OffsetOutOfRange)) => out_of_range.push(nth),
+                Err(failure) => self.fail(nth, failure),
+            }
+        }
+        let starts = self.offsets(source, &out_of_range, OffsetAt::Start).await?;
+        for nth in out_of_range {
+            let start = starts.get(&self.cursors[nth].route.partition.place).copied();
+            let start = start.unwrap_or(Err(ErrorCode::UnknownTopicOrPartition)).map_err(CopyFailure::Source);
+            match start.and_then(|start| self.cursors[nth].relocate(start)) {
+                Ok(event) => events.extend(event.map(|event| (nth, event))),
+                Err(failure) => self.fail(nth, failure),
+            }
+        }
+        self.record(events).await?;
+        if !self.router.mirror.definition()?.is_paused {
+            for (nth, batches) in received {
+                self.cursors[nth].append(batches).unwrap_or_else(|failure| self.fail(nth, failure));
+            }
+        }
+        // The source fills a response in the order of the request.
+        self.cursors.rotate_left(served);
+        Ok(())
+    }
+
+    async fn record(&mut self, events: Vec<(usize, MirrorEvent)>) -> MirrorResult<()> {
+        let edits = Vec::from_iter(events.iter().map(|(nth, event)| self.cursors[*nth].edit(event.clone())));
+        for ((nth, event), outcome) in events.iter().zip(self.router.mirror.edit(edits).await?) {
+            match outcome {
+                Ok(()) => self.cursors[*nth].recorded(event),
+                Err(error) => self.fail(*nth, CopyFailure::Local(error.code)),
+            }
+        }
+        Ok(())
+    }
+
+    fn fail(&mut self, nth: usize, failure: CopyFailure) {
+        if matches!(failure, CopyFailure::Source(_)) {
+            self.router.outdated.notify_one();
+        }
+        self.cursors[nth].fail(failure.to_string(), failure.grace());
+    }
+
+    async fn probe(&mut self, source: &mut ClusterClient) -> MirrorResult<()> {
+        if Instant::now() < self.next_probe {
+            return Ok(());
+        }
+        self.next_probe = Instant::now() + PROBE_INTERVAL;
+        let now = self.router.mirror.services.broker.clock.now().wall;
+        let is_stale = |nth: &usize| {
+            let seen = self.cursors[*nth].route.partition.status.lock().source_end;
+            seen.is_none_or(|(_, time)| now.since(time) >= PROBE_INTERVAL / 2)
+        };
+        let stale = Vec::from_iter((0..self.cursors.len()).filter(is_stale));
+        let ends = self.offsets(source, &stale, OffsetAt::End).await?;
+        for partition in stale.into_iter().map(|nth| &self.cursors[nth].route.partition) {
+            if let Some(Ok(end)) = ends.get(&partition.place) {
+                partition.status.lock().observe(*end, partition.replica.published_offsets().log_end, now);
+            }
+        }
+        Ok(())
+    }
+
+    async fn offsets(
+        &self,
+        source: &mut ClusterClient,
+        of: &[usize],
+        at: OffsetAt,
+    ) -> MirrorResult<BTreeMap<PartitionPlace, Result<Offset, ErrorCode>>> {
+        let places = Vec::from_iter(
+            of.iter().map(|nth| (self.cursors[*nth].route.partition.place.clone(), self.broker)),
+        );
+        Ok(source.each_offset(&places, at).await?)
+    }
+}

@@ -1,0 +1,130 @@
+//! Serves the requests of `drave mirror`.
+
+use super::acls::read_acls;
+use super::problems::late_records;
+use super::report::{gather, linked_topics};
+use super::{Mirror, MirrorResult, check_cluster};
+use crate::services::Services;
+use cli::ClusterClient;
+use common::mirror::*;
+use metadata::controller::MirrorEdit;
+use metadata::features::has_format_4;
+use metadata::principals::ConfigRequester;
+use std::sync::Arc;
+
+const MIN_THROTTLE: u64 = 1024;
+
+pub async fn serve(services: &Arc<Services>, request: MirrorRequest, user: ConfigRequester) -> MirrorReport {
+    let (image, mut report) = (services.broker.metadata.image(), MirrorReport::default());
+    report.mirrors.extend(image.mirrors.iter().map(|(name, it)| MirrorSummary {
+        name: name.clone(),
+        bootstrap: it.source.bootstrap().into(),
+        options: it.options.clone(),
+        is_paused: it.is_paused,
+        has_ended: it.has_ended,
+    }));
+    match request {
+        MirrorRequest::Describe => report.topics = linked_topics(&image, None),
+        MirrorRequest::Show(name) => {
+            report.topics = gather(services, name.as_deref()).await;
+            let name = name.unwrap_or_default();
+            let findings = services.mirrors.findings.lock().get(&name).cloned().unwrap_or_default();
+            report.notes = [findings.errors(), findings.notes()].concat();
+            report
+                .notes
+                .extend(late_records(&image, &name, &findings).into_iter().map(|problem| problem.summary));
+        }
+        MirrorRequest::Change { name, order } => {
+            tracing::info!(mirror = ?name, ?order, principal = ?user.principal, "a mirror has received an order");
+            let outcome = Mirror { services: services.clone(), name }.change(*order, user, &mut report).await;
+            report.errors.extend(outcome.err().map(|error| error.to_string()));
+        }
+    }
+    report
+}
+
+impl Mirror {
+    async fn change(
+        &self,
+        order: MirrorOrder,
+        user: ConfigRequester,
+        report: &mut MirrorReport,
+    ) -> MirrorResult<()> {
+        if !has_format_4(&self.image()) {
+            let why =
+                "mirrors require drave.version 6: once all nodes run this release, run drave feature upgrade";
+            return Err(why.to_owned().into());
+        }
+        match order {
+            MirrorOrder::Create(creation) => self.create(creation, user, report).await,
+            MirrorOrder::Promote(promotion) => self.promote(promotion, report).await,
+            MirrorOrder::Set { source, options } => self.set(source, options, user).await,
+            MirrorOrder::Pause => self.check_running()?.redefine(|it| it.is_paused = true).await,
+            MirrorOrder::Resume => {
+                let _order = self.services.mirrors.order.lock().await;
+                self.edit_all(self.cancellations()).await?;
+                self.check_running()?.redefine(|it| it.is_paused = false).await
+            }
+            MirrorOrder::Delete => {
+                let old = Some(Box::new((*self.definition()?).clone()));
+                self.edit_all(vec![MirrorEdit::Define { old, new: None }]).await
+            }
+        }
+    }
+
+    fn check_running(&self) -> MirrorResult<&Mirror> {
+        let name = &self.name;
+        if self.definition()?.has_ended {
+            return Err(format!(
+                "mirror {name} has ended, because its topics are writable: run drave mirror delete {name}"
+            )
+            .into());
+        }
+        Ok(self)
+    }
+
+    /// The edits that undo unfinished promotions and failbacks.
+    pub(super) fn cancellations(&self) -> Vec<MirrorEdit> {
+        let image = self.image();
+        let edits =
+            image.topics.mirrored_by(&self.name).into_iter().filter_map(|(topic, link)| match link.state {
+                MirrorState::Promoting => Some(MirrorEdit::CancelPromotion { topic: topic.id }),
+                MirrorState::Rejoining => Some(MirrorEdit::CancelFailback { topic: topic.id }),
+                _ => None,
+            });
+        edits.collect()
+    }
+
+    async fn set(
+        &self,
+        source: Option<MirrorSource>,
+        options: MirrorOptions,
+        user: ConfigRequester,
+    ) -> MirrorResult<()> {
+        let definition = self.definition()?;
+        self.check_options(&options)?;
+        let source = source.unwrap_or_else(|| definition.source.clone());
+        if source != definition.source || options.copies_acls && !definition.options.copies_acls {
+            let mut client = ClusterClient::connect(&source.config()?).await?;
+            check_cluster(&definition, &client)?;
+            if options.copies_acls {
+                read_acls(&mut client).await?;
+            }
+        }
+        self.redefine(|it| (it.source, it.options, it.owner) = (source, options, user)).await
+    }
+
+    pub(super) fn check_options(&self, options: &MirrorOptions) -> Result<(), String> {
+        let brokers = self.image().brokers.iter().count();
+        if options.copies_acls && self.services.broker.config.security.authorizer.is_none() {
+            Err("this cluster would not enforce ACLs: set authorizer.class.name on all nodes".into())
+        } else if options.replicas.is_some_and(|factor| factor < 1 || factor as usize > brokers) {
+            Err(format!("the replication factor must be between 1 and the number of brokers, {brokers}"))
+        } else if options.throttle.is_some_and(|rate| rate < MIN_THROTTLE) {
+            Err("the throttle must be at least 1KiB per second; to stop copying, use drave mirror pause"
+                .into())
+        } else {
+            options.topics.compile().and(options.groups.compile()).map(drop)
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! Lets new topics, added partitions and topic settings follow the source.
+
+use super::supervisor::SyncFindings;
+use super::{Mirror, MirrorResult, item_error, source_error};
+use cli::{ClusterClient, ConfigOwner, MirroredSettings, OffsetAt, PartitionPlace, SourceTopic};
+use common::config::Overrides;
+use common::mirror::{MirrorState, NameMatcher};
+use common::types::Offset;
+use metadata::change::{AclResourceType, Operation};
+use metadata::controller::MirrorEdit;
+use std::collections::BTreeMap;
+
+pub(super) const TOPIC_OPERATIONS: &[Operation] =
+    &[Operation::Create, Operation::Write, Operation::AlterConfigs];
+const TOPICS_PER_REQUEST: usize = 500;
+
+pub(super) type SourceTopics = BTreeMap<String, SourceTopic>;
+
+/// The topics of coordinators and of tiered storage begin with two underscores.
+pub(super) fn is_selected(names: &NameMatcher, name: &str, topic: &SourceTopic) -> bool {
+    !topic.is_internal && !name.starts_with("__") && topic.error.is_none() && names.matches(name)
+}
+
+/// Omits the topics whose settings cannot be read: this cluster's defaults could delete their records.
+pub(super) async fn read_settings(
+    source: &mut ClusterClient,
+    topics: &SourceTopics,
+    findings: &mut SyncFindings,
+) -> MirrorResult<BTreeMap<String, Overrides>> {
+    let mut settings = BTreeMap::new();
+    for names in Vec::from_iter(topics.keys().cloned()).chunks(TOPICS_PER_REQUEST) {
+        for (name, configs) in source.each_config(ConfigOwner::Topic, names).await? {
+            match configs.map(MirroredSettings::of) {
+                Ok(MirroredSettings { copied, omitted }) => {
+                    omitted
+                        .into_iter()
+                        .for_each(|(setting, _)| findings.note(format!("{setting} is not copied"), &name));
+                    settings.insert(name, copied);
+                }
+                Err(error) => findings.topic_failed(&name, item_error(&error, "DescribeConfigs")),
+            }
+        }
+    }
+    settings.retain(|name, _| topics.contains_key(name));
+    Ok(settings)
+}
+
+/// Omits the partitions that are offline or respond with an error.
+pub(super) async fn read_offsets(
+    source: &mut ClusterClient,
+    topics: &SourceTopics,
+    at: OffsetAt,
+) -> MirrorResult<BTreeMap<PartitionPlace, Offset>> {
+    let mut places = vec![];
+    for (name, topic) in topics {
+        places.extend(
+            (0..)
+                .zip(&topic.leaders)
+                .filter_map(|(index, leader)| Some(((name.clone(), index), (*leader)?.0))),
+        );
+    }
+    Ok(source
+        .each_offset(&places, at)
+        .await?
+        .into_iter()
+        .filter_map(|(place, it)| Some((place, it.ok()?)))
+        .collect())
+}
+
+impl Mirror {
+    pub(super) async fn sync_topics(
+        &self,
+        source: &mut ClusterClient,
+        all: &SourceTopics,
+        findings: &mut SyncFindings,
+    ) -> MirrorResult<()> {
+        let (definition, image, mut topics) = (self.definition()?, self.image(), all.clone());
+        let names = definition.options.topics.compile()?;
+        topics.retain(|name, topic| {
+            let local = image.topics.by_name(name);
+            if let Some(link) =
+                local.and_then(|it| it.mirror.as_ref()).filter(|link| link.mirror == self.name)
+            {
+                let follows = matches!(link.state, MirrorState::Following | MirrorState::Promoting);
+                return follows && topic.error.is_none() && !link.is_replaced_by(topic.id);
+            }
+            let is_wanted = is_selected(&names, name, topic) && !definition.promoted_topics.contains(name);
+            if is_wanted && local.is_some() {
+                findings.topic_failed(
+                    name,
+                    "another topic with that name exists here; delete or exclude it".into(),
+                );
+            }
+            is_wanted && local.is_none()
+        });
+        let mut edits = vec![];
+        for (name, settings) in read_settings(source, &topics, findings).await? {
+            let SourceTopic { id, leaders, may_read, .. } = &topics[&name];
+            let (partitions, local) = (leaders.len() as i32, image.topics.by_name(&name));
+            if let Err(why) =
+                self.authorize(&definition.owner, TOPIC_OPERATIONS, AclResourceType::Topic, &name)
+            {
+                findings.topic_failed(&name, why);
+            } else if let Some(local) = local {
+                if local.partition_count() < partitions {
+                    edits.push((name.clone(), MirrorEdit::Grow { topic: local.id, partitions }));
+                }
+                if local.mirror.as_ref().is_some_and(|link| link.settings != settings) {
+                    edits.push((name, MirrorEdit::Configure { topic: local.id, settings }));
+                }
+            } else if *may_read {
+                edits.push((
+                    name.clone(),
+                    MirrorEdit::AddTopic { name, source_topic: *id, partitions, settings },
+                ));
+            } else {
+                findings.topic_failed(
+                    &name,
+                    source_error(common::types::ErrorCode::TopicAuthorizationFailed, "Read"),
+                );
+            }
+        }
+        let (names, edits): (Vec<_>, Vec<_>) = edits.into_iter().unzip();
+        for (name, outcome) in names.iter().zip(self.edit(edits).await?) {
+            outcome.unwrap_or_else(|error| findings.topic_failed(name, error.message));
+        }
+        Ok(())
+    }
+}
