@@ -9,7 +9,6 @@ def drave(line: str) -> str:
 
 
 def scale_the_plain_manifests(release: Release) -> None:
-    run("helm", "uninstall", "drave", "--cascade=foreground", "--wait")
     run("kubectl", "delete", "pvc", "--selector=app.kubernetes.io/instance=drave")
     text = run("kubectl", "kustomize", ROOT / "packaging/kubernetes")
     run("kubectl", "apply", "--filename=-", stdin=text.replace("image: drave:", f"image: {release.runner.name}:"))

@@ -99,10 +99,19 @@ def replace_the_volume_of_a_voter(release: Release) -> None:
     release.check_records()
 
 
+def uninstall_and_refuse_an_early_install(release: Release) -> None:
+    run("kubectl", "patch", "pod/drave-2", '--patch={"metadata": {"finalizers": ["example.com/slow"]}}')
+    run("helm", "uninstall", "drave")
+    refused("drave-2 of the previous release is still stopping", release.apply, {})
+    run("kubectl", "patch", "pod/drave-2", '--patch={"metadata": {"finalizers": null}}')
+    until("the pods are gone", lambda: not release.pods())
+
+
 STEPS = [
     reinstall_with_tls,
     connect_from_outside,
     add_a_broker_and_change_a_password,
     back_up_to_the_object_store,
     replace_the_volume_of_a_voter,
+    uninstall_and_refuse_an_early_install,
 ]

@@ -135,3 +135,16 @@ persistence is fixed at {{ $old }}: resize the claims, run kubectl delete statef
 {{- end }}
 {{- end }}
 {{- end }}
+
+{{/* A new StatefulSet backs off while old pods hold its names, and does not notice when they are gone. */}}
+{{- define "drave.check.reinstall" }}
+{{- $name := include "drave.name" . }}
+{{- if and .Release.IsInstall (not (lookup "apps/v1" "StatefulSet" .Release.Namespace $name)) }}
+{{- range until (int .Values.replicas) }}
+{{- $pod := (lookup "v1" "Pod" $.Release.Namespace (print $name "-" .)).metadata | default dict }}
+{{- if or $pod.deletionTimestamp $pod.ownerReferences }}
+pod {{ $pod.name }} of the previous release is still stopping: install again once it is gone
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
