@@ -116,7 +116,7 @@ pub async fn warn_of_deleted_topics(
     Ok(())
 }
 
-async fn retry_outages<T>(
+pub async fn retry_outages<T>(
     mut attempt: impl AsyncFnMut() -> Result<T, ClientError>,
 ) -> Result<T, ClientError> {
     let begun = Instant::now();

@@ -4,7 +4,9 @@ mod check;
 mod options;
 mod tables;
 
+use crate::balancer::retry_outages;
 use crate::client::ClusterClient;
+use crate::duration::duration_text;
 use crate::error::CommandError;
 use crate::output::visible;
 use crate::screen::Screen;
@@ -135,7 +137,8 @@ impl MirrorArgs {
 impl MirrorCommand<'_> {
     /// Fails if neither the mirror nor a read-only topic of it exists.
     async fn options(&mut self) -> Result<MirrorOptions, CommandError> {
-        let MirrorReport { mirrors, topics, .. } = self.cluster.mirror(&MirrorRequest::Describe).await?;
+        let MirrorReport { mirrors, topics, .. } =
+            retry_outages(async || self.cluster.mirror(&MirrorRequest::Describe).await).await?;
         let has_topics = topics.iter().any(|it| it.link.mirror == self.name && !it.link.state.is_writable());
         let options = mirrors.into_iter().find(|it| it.name == self.name).map(|it| it.options);
         let missing =
@@ -169,9 +172,9 @@ impl MirrorCommand<'_> {
 
     async fn create(&mut self, creation: MirrorCreation, yes: bool) -> Result<(), CommandError> {
         let plan = self.send(MirrorOrder::Create(creation.clone())).await?;
+        self.tell_all(&plan.notes)?;
         check_errors(&plan)?;
         self.screen.show(tables::plan(&plan))?;
-        self.tell_all(&plan.notes)?;
         let discarded = plan.plan.iter().map(|planned| planned.to_discard).sum();
         let question = match discarded {
             0 => "Mirror these topics, read-only?".into(),
@@ -202,7 +205,7 @@ impl MirrorCommand<'_> {
         if !is_confirmed {
             let plan = self.send(order(false)).await?;
             check_errors(&plan)?;
-            self.show_promotion(&plan)?;
+            self.show_promotion(&plan, is_failover)?;
             let risk = if is_failover {
                 "Records that have not arrived stay missing."
             } else {
@@ -220,14 +223,21 @@ impl MirrorCommand<'_> {
         let mut report = self.send(order(true)).await?;
         report.topics.retain(|topic| topic.link.state.is_writable());
         if !report.topics.is_empty() || report.errors.is_empty() {
-            self.show_promotion(&report)?;
+            self.show_promotion(&report, is_failover)?;
             self.screen.tell(format!("topics made writable: {}", report.topics.len()))?;
         }
         check_errors(&report)
     }
 
-    fn show_promotion(&mut self, report: &MirrorReport) -> Result<(), CommandError> {
+    fn show_promotion(&mut self, report: &MirrorReport, is_failover: bool) -> Result<(), CommandError> {
         self.screen.show(tables::ends(report))?;
+        let lag =
+            report.topics.iter().flat_map(|topic| topic.positions.values()).filter_map(|it| it.lag_ms).max();
+        if let Some(ms) =
+            lag.filter(|ms| *ms > 0 && is_failover && matches!(self.screen, Screen::Terminal(_)))
+        {
+            self.screen.tell(format!("the copy was last known to be complete {} ago", duration_text(ms)))?;
+        }
         self.tell_all(&[tables::warnings(report), report.notes.clone()].concat())
     }
 }

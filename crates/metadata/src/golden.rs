@@ -365,7 +365,7 @@ fn mirrors() -> [Change; 3] {
         mirror: "m".into(),
         source_topic: topic,
         state: MirrorState::FailedOver,
-        linked_at: 1,
+        since: 1,
         settings,
         partitions: [].into(),
     };

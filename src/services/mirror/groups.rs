@@ -10,7 +10,7 @@ use crate::services::configs;
 use cli::{ClusterClient, ConfigOwner, SourceGroup};
 use common::config::{Scope, validate};
 use common::mirror::MirrorState;
-use common::types::{LoadedShareState, Offset, SharePartitionKey, TopicPartition};
+use common::types::{LoadedShareState, Offset, SharePartitionKey, TopicPartition, Uuid};
 use coordinator::group::backup::SavedOffset;
 use futures_util::future::{join_all, try_join_all};
 use metadata::change::{AclResourceType, Operation};
@@ -54,7 +54,8 @@ impl Mirror {
         let (local, mut changes) = (self.local_positions().await?, wanted.clone());
         let offset = |all: &GroupPositions, key: &PositionKey| all.get(key).map(|(offset, _)| *offset);
         changes.retain(|key, new| {
-            local.get(key) != Some(new) && replaces(new.0, offset(&local, key), offset(earlier, key))
+            local.get(key) != Some(new)
+                && replaces(new.0, offset(&local, key), offset(earlier, key).or(offset(&written, key)))
         });
         let failed = self.write_positions(&changes).await;
         let is_kept =
@@ -69,7 +70,7 @@ impl Mirror {
         }
         for group in kept {
             findings.note(
-                "it is in use here, and keeps offsets that differ from the source's".into(),
+                "it is in use here, and keeps its own offsets; to follow the source again, delete the group here".into(),
                 &format!("group {group}"),
             );
         }
@@ -138,6 +139,18 @@ impl Mirror {
         Ok(())
     }
 
+    /// Lets the source overwrite the present offsets in these topics.
+    pub(super) async fn adopt_groups(&self, topics: &BTreeSet<Uuid>) -> MirrorResult<()> {
+        let local = self.local_positions().await?;
+        self.services
+            .mirrors
+            .written
+            .lock()
+            .await
+            .extend(local.into_iter().filter(|(key, _)| topics.contains(&key.at.topic)));
+        Ok(())
+    }
+
     async fn local_positions(&self) -> BackupResult<GroupPositions> {
         let mut found = GroupPositions::new();
         let committed = self.read_all::<(String, Vec<SavedOffset>)>(OFFSETS_TOPIC, |partition| {
@@ -151,7 +164,7 @@ impl Mirror {
         for (SharePartitionKey { group, partition: at }, LoadedShareState { state, .. }) in shared.await? {
             found.extend(
                 state
-                    .start_offset
+                    .finished_end()
                     .map(|start| (PositionKey { group, is_share: true, at }, (start, String::new()))),
             );
         }

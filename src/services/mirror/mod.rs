@@ -8,6 +8,7 @@
 mod acls;
 mod create;
 mod cursor;
+mod failback;
 mod fetcher;
 mod groups;
 mod orders;

@@ -106,7 +106,7 @@ fn stranded(
 }
 
 fn sync_problems(mirror: &str, findings: &SyncFindings) -> Vec<Problem> {
-    if findings.failing_since.is_none_or(|time| time.elapsed() < GRACE_TIME) {
+    if findings.topics.is_empty() && findings.failing_since.is_none_or(|time| time.elapsed() < GRACE_TIME) {
         return vec![];
     }
     let problem = |text: String| {
@@ -134,10 +134,16 @@ fn sync_problems(mirror: &str, findings: &SyncFindings) -> Vec<Problem> {
 pub(super) fn late_records(image: &MetadataImage, mirror: &str, findings: &SyncFindings) -> Vec<Problem> {
     let problems = findings.late_records.iter().filter_map(|(topic, records)| {
         let state = image.topics.by_name(topic)?.mirror.as_ref()?.state;
+        let last_step = match state {
+            MirrorState::Promoted => format!("run `drave mirror delete {mirror}`"),
+            _ => format!("run drave mirror create --failback there, or `drave mirror delete {mirror}` here"),
+        };
         let problem = Problem::new(
             format!("topic {topic} is {}, but its source contains {records} later records", state.name()),
             "consumers of this cluster do not receive them",
-            format!("move the remaining producers, copy the records with drave topic copy, then run `drave mirror delete {mirror}`"),
+            format!(
+                "stop the source's producers and schedules, save the records that you need, then {last_step}"
+            ),
         );
         Some(if state == MirrorState::Promoted { problem } else { problem.warning() }.topic(topic))
     });

@@ -8,9 +8,10 @@
 use super::report::gather;
 use super::router::leader;
 use super::supervisor::SyncFindings;
-use super::topics::{SourceTopics, read_offsets};
+use super::topics::SourceTopics;
 use super::{Mirror, MirrorResult, item_error};
 use cli::{ClusterClient, OffsetAt, PartitionPlace, SourceGroup};
+use common::config::schedule_target;
 use common::mirror::*;
 use common::types::{Offset, TopicPartition, whole_match};
 use metadata::controller::{MirrorEdit, OFFSETS_TOPIC};
@@ -44,6 +45,8 @@ impl Mirror {
         if let Some(baseline) = &mut baseline {
             self.check_groups(baseline, &mut findings).await?;
             baseline.compare(&mut report.topics, &mut findings).await?;
+            self.check_starts(baseline, &report.topics, &mut findings).await?;
+            self.check_schedules(&names, &mut findings);
         }
         if order.is_confirmed && findings.errors().is_empty() {
             let _order = self.services.mirrors.order.lock().await;
@@ -91,7 +94,7 @@ impl Mirror {
         let own = image.topics.mirrored_by(&self.name).into_iter().filter(|(topic, _)| topic.is_read_only());
         let own = BTreeSet::from_iter(own.map(|(topic, _)| &topic.name));
         topics.retain(|name, _| own.contains(name));
-        let ends = read_offsets(&mut source, &topics, OffsetAt::End).await?;
+        let ends = source.source_offsets(&topics, OffsetAt::End).await?;
         Ok(Baseline { source, topics, ends })
     }
 
@@ -102,6 +105,16 @@ impl Mirror {
     ) -> MirrorResult<Vec<SourceGroup>> {
         let mut groups =
             baseline.source.source_groups(&self.definition()?.options.groups.compile()?, true).await?;
+        for name in
+            groups.iter().filter(|it| it.listed.is_share() && it.offsets.is_ok()).map(|it| &it.listed.group)
+        {
+            if let count @ 1.. = baseline.source.finished_beyond_start(name, &baseline.ends).await? {
+                let text = format!(
+                    "up to {count} finished records are delivered again, unless it drains its topics before the promotion"
+                );
+                findings.note(text, &format!("warning: share group {name}"));
+            }
+        }
         for group in &groups {
             if let Err(error) = &group.offsets {
                 findings.group_failed(&group.listed.group, item_error(error, "Describe"));
@@ -117,6 +130,54 @@ impl Mirror {
         }
         groups.retain(|group| group.offsets.is_ok());
         Ok(groups)
+    }
+
+    async fn check_starts(
+        &self,
+        baseline: &mut Baseline,
+        topics: &[MirroredTopic],
+        findings: &mut SyncFindings,
+    ) -> MirrorResult<()> {
+        let mut starts = BTreeMap::new();
+        for topic in topics {
+            starts
+                .extend(topic.positions.iter().map(|(index, log)| ((topic.name.clone(), *index), log.start)));
+        }
+        for (name, index) in
+            self.missing_starts(&mut baseline.source, &baseline.topics, starts, findings).await?
+        {
+            let why = "its retention here has deleted records that the source keeps; delete the topic here to copy it again, or fail over";
+            findings.topic_failed(&format!("{name}-{index}"), why.into());
+        }
+        Ok(())
+    }
+
+    /// While the source delivers, a schedule without its target would repeat records, and the target alone miss them.
+    fn check_schedules(&self, promoted: &NameMatcher, findings: &mut SyncFindings) {
+        for (topic, link) in
+            self.image().topics.mirrored_by(&self.name).into_iter().filter(|(it, _)| it.is_read_only())
+        {
+            let is_paused = link
+                .settings
+                .get("drave.schedule.paused")
+                .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
+            match schedule_target(&link.settings) {
+                Some(target) if !is_paused && (promoted.matches(target) || promoted.matches(&topic.name)) => {
+                    findings.topic_failed(
+                        &topic.name,
+                        "this schedule still delivers at the source; set drave.schedule.paused=true there"
+                            .into(),
+                    );
+                }
+                Some(_) if promoted.matches(&topic.name) => {
+                    findings.note(
+                        "once it is promoted, resume the schedule with drave.schedule.paused=false".into(),
+                        &topic.name,
+                    );
+                }
+                _ => {}
+            }
+        }
     }
 
     async fn switch(
@@ -200,7 +261,7 @@ impl Baseline {
         topics: &mut [MirroredTopic],
         findings: &mut SyncFindings,
     ) -> MirrorResult<()> {
-        let ends = read_offsets(&mut self.source, &self.topics, OffsetAt::End).await?;
+        let ends = self.source.source_offsets(&self.topics, OffsetAt::End).await?;
         for MirroredTopic { name, link, partition_count, positions, .. } in topics {
             for index in 0..*partition_count {
                 let [before, end] = [&self.ends, &ends].map(|all| all.get(&(name.clone(), index)).copied());
@@ -225,7 +286,7 @@ fn check_complete(position: Option<&MirrorPosition>, earlier_end: Option<Offset>
         }
         Some((_, end)) if position.end > end => "the source ends before this copy",
         _ if !position.open_transactions.is_empty() => {
-            "a transaction is open at the source; wait until it ends"
+            "a transaction is open; wait until it ends at the source, or, if the mirror has missed its marker, delete the topic here"
         }
         _ => return Ok(()),
     };

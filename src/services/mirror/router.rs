@@ -88,7 +88,7 @@ impl MirrorRouter {
                 let copied =
                     known.remove(&at).filter(|it| Arc::ptr_eq(&it.replica, &replica)).unwrap_or_else(|| {
                         let (mut status, place) = (CopyStatus::default(), (topic.name.clone(), at.partition));
-                        status.complete_until(Wall::from_unix_ms(link.linked_at));
+                        status.complete_until(Wall::from_unix_ms(link.since));
                         Arc::new(CopiedPartition {
                             mirror: name.clone(),
                             place,
@@ -126,6 +126,9 @@ impl MirrorRouter {
                         leader_epoch,
                     };
                     routes.entry(broker).or_default().push(route);
+                }
+                Err(why) if topics.get(name).is_some_and(|it| link.is_replaced_by(it.id)) => {
+                    partition.status.lock().fail(why, Duration::ZERO)
                 }
                 Err(why) => partition.status.lock().fail(why, GRACE_TIME),
             }

@@ -1,6 +1,6 @@
 //! Copies everything but the records, and watches the sources of promoted topics.
 
-use super::topics::{SourceTopics, read_offsets};
+use super::topics::SourceTopics;
 use super::{Mirror, MirrorResult, check_cluster};
 use crate::services::backup::abridged;
 use cli::{ClusterClient, OffsetAt};
@@ -37,7 +37,10 @@ impl SyncFindings {
     }
 
     pub fn note(&mut self, text: String, subject: &str) {
-        self.notes.entry(text).or_default().push(subject.into());
+        let subjects = self.notes.entry(text).or_default();
+        if !subjects.iter().any(|known| known == subject) {
+            subjects.push(subject.into());
+        }
     }
 
     pub fn notes(&self) -> Vec<String> {
@@ -103,7 +106,7 @@ impl Mirror {
         let promoted = BTreeMap::from_iter(promoted.map(|(topic, link)| (&topic.name, (topic.id, link))));
         topics
             .retain(|name, topic| promoted.get(name).is_some_and(|(_, link)| !link.is_replaced_by(topic.id)));
-        for ((name, index), end) in read_offsets(source, &topics, OffsetAt::End).await? {
+        for ((name, index), end) in source.source_offsets(&topics, OffsetAt::End).await? {
             let copied = promoted.get(&name).and_then(|(_, link)| link.partition(index).promotion);
             *late.entry(name).or_default() += (end - copied.map_or(0, |(end, _)| end.offset)).max(0);
         }

@@ -3,12 +3,12 @@
 use super::supervisor::SyncFindings;
 use super::{Mirror, MirrorResult, item_error, source_error};
 use cli::{ClusterClient, ConfigOwner, MirroredSettings, OffsetAt, PartitionPlace, SourceTopic};
-use common::config::Overrides;
+use common::config::{Overrides, TopicConfig, is_queue};
 use common::mirror::{MirrorState, NameMatcher};
-use common::types::Offset;
+use common::types::{ErrorCode, Offset};
 use metadata::change::{AclResourceType, Operation};
 use metadata::controller::MirrorEdit;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) const TOPIC_OPERATIONS: &[Operation] =
     &[Operation::Create, Operation::Write, Operation::AlterConfigs];
@@ -45,29 +45,40 @@ pub(super) async fn read_settings(
     Ok(settings)
 }
 
-/// Omits the partitions that are offline or respond with an error.
-pub(super) async fn read_offsets(
-    source: &mut ClusterClient,
-    topics: &SourceTopics,
-    at: OffsetAt,
-) -> MirrorResult<BTreeMap<PartitionPlace, Offset>> {
-    let mut places = vec![];
-    for (name, topic) in topics {
-        places.extend(
-            (0..)
-                .zip(&topic.leaders)
-                .filter_map(|(index, leader)| Some(((name.clone(), index), (*leader)?.0))),
-        );
-    }
-    Ok(source
-        .each_offset(&places, at)
-        .await?
-        .into_iter()
-        .filter_map(|(place, it)| Some((place, it.ok()?)))
-        .collect())
-}
-
 impl Mirror {
+    /// The partitions that lack the first records of the source, given the `local` log start offsets. Segments differ
+    /// between the clusters, so records do not count that the source's retention may delete at any time.
+    pub(super) async fn missing_starts(
+        &self,
+        source: &mut ClusterClient,
+        all: &SourceTopics,
+        mut local: BTreeMap<PartitionPlace, Offset>,
+        findings: &mut SyncFindings,
+    ) -> MirrorResult<BTreeSet<PartitionPlace>> {
+        let starts = source.source_offsets(all, OffsetAt::Start).await?;
+        local.retain(|place, own| starts.get(place).is_some_and(|start| start < own));
+        let topics = SourceTopics::from_iter(
+            local.keys().filter_map(|(name, _)| Some((name.clone(), all.get(name)?.clone()))),
+        );
+        for (name, own) in read_settings(source, &topics, findings).await? {
+            let settings = TopicConfig::resolve(&self.services.broker.config, &own);
+            let has_retention =
+                settings.cleanup.delete && !is_queue(&own) && settings.schedule_target.is_none();
+            if has_retention && settings.retention_bytes >= 0 {
+                findings
+                    .note("the source has older records, presumably beyond retention.bytes".into(), &name);
+                local.retain(|place, _| place.0 != name);
+            } else if has_retention && settings.retention_ms >= 0 {
+                let oldest =
+                    OffsetAt::Time(self.services.broker.clock.now().wall.unix_ms() - settings.retention_ms);
+                let retained =
+                    source.source_offsets(&[(name.clone(), topics[&name].clone())].into(), oldest).await?;
+                local.retain(|place, own| retained.get(place).is_none_or(|first| (0..*own).contains(first)));
+            }
+        }
+        Ok(local.into_keys().collect())
+    }
+
     pub(super) async fn sync_topics(
         &self,
         source: &mut ClusterClient,
@@ -114,10 +125,7 @@ impl Mirror {
                     MirrorEdit::AddTopic { name, source_topic: *id, partitions, settings },
                 ));
             } else {
-                findings.topic_failed(
-                    &name,
-                    source_error(common::types::ErrorCode::TopicAuthorizationFailed, "Read"),
-                );
+                findings.topic_failed(&name, source_error(ErrorCode::TopicAuthorizationFailed, "Read"));
             }
         }
         let (names, edits): (Vec<_>, Vec<_>) = edits.into_iter().unzip();

@@ -26,11 +26,14 @@ fn a_promoted_cluster_continues_where_the_source_has_stopped() {
     old.drave("topic set orders segment.ms=987654321").ok();
     old.drave("topic create later -p 1").ok();
     old.write("orders", 6..8);
+    old.drave("config set group workers share.auto.offset.reset=earliest").ok();
+    old.drave("consume orders --share workers --exit").ok();
     new.drave("mirror promote m --yes").ok();
     assert_eq!(new.drave("topic list").ok(), "later\t1\t3\norders\t2\t3\n");
     ["1234567890", "987654321"].iter().for_each(|value| new.await_text("config show topic orders", value));
     new.write("orders", 8..9);
     assert_eq!(new.values(r"orders --group readers --format %o=%v\n"), "6=6 7=7 8=8");
+    assert_eq!(new.drave("consume orders --share workers --exit").ok(), "8\n");
     old.write("orders", 0..2);
     new.await_text("status", "its source contains 2 later records");
     new.drave("mirror delete m").ok();
@@ -78,11 +81,12 @@ fn a_failback_discards_only_the_confirmed_records_also_on_a_stopped_node() {
     new.await_copy(&old, "orders");
     new.drave("mirror pause m").ok();
     old.write("orders", 5..9);
-    old.values("orders --group readers");
+    ["readers", "replaying"].iter().for_each(|group| _ = old.values(&format!("orders --group {group}")));
     (1..=3).for_each(|id| cluster.node(id).kill9());
     new.refused("mirror promote m --yes", "drave mirror failover");
     assert!(new.drave("mirror failover m --yes").ok().starts_with("orders\t0\t5\t"));
     new.write("orders", 50..52);
+    new.values("orders --group replaying --count 2");
     cluster.begin();
     cluster.until_whole();
     cluster.node(3).terminate();
@@ -96,5 +100,6 @@ fn a_failback_discards_only_the_confirmed_records_also_on_a_stopped_node() {
     cluster.until_whole();
     old.drave("partition move orders 0 --to 3,1,2").ok();
     assert_eq!(old.values("orders --group readers"), "50 51");
+    assert_eq!(old.values("orders --group replaying"), "2 3 4 50 51");
     old.drave("status --wait 30s").ok();
 }

@@ -203,6 +203,7 @@ fn schedules_queues_and_dead_letters_wait_for_the_promotion() {
     new.follow(&old);
     schedule("a\n");
     old.await_text("consume due --from start --exit", "a");
+    new.refused("mirror promote m --topic due --yes", "still delivers");
     old.drave("topic set later drave.schedule.paused=true").ok();
     old.write("jobs", 0..2);
     old.drave("consume jobs --share workers --exit").ok();
@@ -218,4 +219,35 @@ fn schedules_queues_and_dead_letters_wait_for_the_promotion() {
     assert_eq!(new.values("due"), "a b");
     assert_eq!(new.drave("consume jobs --share workers --exit").ok(), "2\n3\n");
     wait_until("the queue deletes its jobs", TIMEOUT, || new.values("jobs").is_empty());
+}
+
+#[test]
+#[ignore = "slow"]
+fn records_that_only_one_cluster_has_removed_are_copied_again() {
+    let prompt = [("log.cleaner.backoff.ms", "100"), ("log.retention.check.interval.ms", "100")];
+    let ((_source, old), destination) = (node(), Broker::start(&prompt));
+    let new = User::of(&destination.address());
+    old.drave("topic create emptied -p 1").ok();
+    old.drave("topic create compacted -p 1 -c cleanup.policy=compact").ok();
+    ["emptied", "compacted"].iter().for_each(|topic| old.write(topic, 0..2));
+    new.follow(&old);
+    new.drave("topic set emptied retention.ms=1").ok();
+    new.await_text("mirror promote m", "has deleted records that the source keeps");
+    new.drave("topic delete emptied --yes").ok();
+    new.await_copy(&old, "emptied");
+    new.drave("mirror promote m --yes").ok();
+    old.drave("topic empty emptied --yes").ok();
+    new.drave("topic set compacted segment.ms=1 min.cleanable.dirty.ratio=0 delete.retention.ms=1").ok();
+    new.run("drave", &["produce", "compacted", "--key", "k0", "--null", "-"], "-\n").ok();
+    let has_key = |user: &User| user.values("compacted --format %k").contains("k0");
+    wait_until("the tombstone is removed", TIMEOUT, || {
+        new.write("compacted", 1..2);
+        !has_key(&new)
+    });
+    let fail_back =
+        |from: &User| format!("mirror create back --from-bootstrap {} --failback --yes", from.address);
+    new.refused(&fail_back(&old), "other direction");
+    old.drave(&fail_back(&new)).ok();
+    old.await_text("mirror promote back --yes", "topics made writable: 2");
+    assert_eq!((old.values("emptied"), has_key(&old)), ("0 1".into(), false));
 }

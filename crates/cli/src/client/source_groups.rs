@@ -1,8 +1,8 @@
 //! The groups of a mirror's source, with their offsets. Each request is a single attempt.
 
-use super::ClientError;
 use super::cluster::{ClusterClient, Destination, PartitionPlace};
 use super::groups::{CoordinatedGroup, DEAD, OFFSET_FETCH, id, subject};
+use super::{ClientError, OffsetAt};
 use common::mirror::NameMatcher;
 use common::types::Offset;
 use kafka_protocol::messages::OffsetFetchRequest;
@@ -105,13 +105,31 @@ impl ClusterClient {
         Ok(found)
     }
 
+    /// A start offset passes the last acknowledged records only later. A group without lag has finished the records up
+    /// to any earlier end offset.
     async fn start_offsets(&mut self, group: &str) -> Offsets {
-        let mut found = BTreeMap::new();
+        let (places, mut found) = (self.read_shared_offsets(group).await?, BTreeMap::new());
+        let names = BTreeSet::from_iter(places.into_keys().map(|(topic, _)| topic));
+        let topics = self.source_topics(Some(Vec::from_iter(names))).await?;
+        let ends = self.source_offsets(&topics, OffsetAt::End).await?;
         for (place, offsets) in self.read_shared_offsets(group).await? {
             ClientError::check(&subject(group), offsets.error.map_or(0, |error| error.code()), None)?;
-            found.extend(offsets.start.map(|start| (place, (start, String::new()))));
+            let finished = ends.get(&place).copied().filter(|_| offsets.lag == Some(0)).unwrap_or(0);
+            found.extend(offsets.start.map(|start| (place, (start.max(finished), String::new()))));
         }
         Ok(found)
+    }
+
+    /// The finished records beyond a share group's start offsets, in partitions that end at `ends`.
+    pub async fn finished_beyond_start(
+        &mut self,
+        group: &str,
+        ends: &BTreeMap<PartitionPlace, Offset>,
+    ) -> Result<i64, ClientError> {
+        let all = self.read_shared_offsets(group).await?.into_iter();
+        Ok(all
+            .filter_map(|(place, it)| Some(ends.get(&place)? - it.start? - it.lag.filter(|lag| *lag > 0)?))
+            .sum())
     }
 
     /// The topics that a group reads or has read, if it has members.

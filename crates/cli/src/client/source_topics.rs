@@ -1,7 +1,7 @@
 //! The topics and batches of a mirror's source. Each request is a single attempt, with a result for each item.
 
 use super::cluster::{ClusterClient, Destination, METADATA, PartitionPlace};
-use super::{AclOperation, ClientError, ConfigOwner, DescribedConfig};
+use super::{AclOperation, ClientError, ConfigOwner, DescribedConfig, OffsetAt};
 use bytes::Bytes;
 use common::config::Overrides;
 use common::mirror::TopicSettingRule;
@@ -71,6 +71,28 @@ impl ClusterClient {
             .topics
             .into_iter()
             .filter_map(|it| Some((it.name.as_ref()?.to_string(), SourceTopic::of(it))))
+            .collect())
+    }
+
+    /// Omits the partitions that are offline or respond with an error.
+    pub async fn source_offsets(
+        &mut self,
+        topics: &BTreeMap<String, SourceTopic>,
+        at: OffsetAt,
+    ) -> Result<BTreeMap<PartitionPlace, Offset>, ClientError> {
+        let mut places = vec![];
+        for (name, topic) in topics {
+            places.extend(
+                (0..)
+                    .zip(&topic.leaders)
+                    .filter_map(|(index, leader)| Some(((name.clone(), index), (*leader)?.0))),
+            );
+        }
+        Ok(self
+            .each_offset(&places, at)
+            .await?
+            .into_iter()
+            .filter_map(|(place, it)| Some((place, it.ok()?)))
             .collect())
     }
 

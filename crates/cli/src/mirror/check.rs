@@ -16,6 +16,7 @@ const NODE_PREFIXES: &[&str] = &[
     "advertised.",
     "broker.id",
     "controller.",
+    "drave.http.listeners",
     "inter.broker.",
     "listener",
     "log.dir",

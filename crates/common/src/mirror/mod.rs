@@ -63,8 +63,8 @@ pub struct TopicMirror {
     /// Nil before Kafka 2.8.
     pub source_topic: Uuid,
     pub state: MirrorState,
-    /// In milliseconds since the epoch.
-    pub linked_at: i64,
+    /// The time of the promotion, or else of the link, in milliseconds since the epoch.
+    pub since: i64,
     /// As last copied. Only changes are applied, so that local overrides remain.
     pub settings: Overrides,
     pub partitions: BTreeMap<i32, PartitionMirror>,

@@ -78,6 +78,20 @@ pub enum StoredDeliveryState {
 }
 
 impl ShareState {
+    /// The first unfinished record. The stored start offset passes finished records only with a later write.
+    pub fn finished_end(&self) -> Option<Offset> {
+        let mut end = self.start_offset?;
+        for batch in &self.batches {
+            let is_finished =
+                matches!(batch.state, StoredDeliveryState::Acknowledged | StoredDeliveryState::Archived);
+            if !is_finished || batch.first > end {
+                break;
+            }
+            end = batch.last + 1;
+        }
+        Some(end)
+    }
+
     /// Forgets the records from `end` on.
     pub fn truncate(&mut self, end: Offset) {
         self.start_offset = self.start_offset.map(|start| start.min(end));

@@ -181,15 +181,7 @@ impl ShareStateMachine {
     /// next write.
     pub fn progress(&self, key: &SharePartitionKey, log_start: Offset) -> Option<QueueProgress> {
         let ShareStateSnapshot { state, history, .. } = &self.partitions.get(key)?.snapshot;
-        let mut end = state.start_offset?;
-        for batch in &state.batches {
-            let is_finished =
-                matches!(batch.state, StoredDeliveryState::Acknowledged | StoredDeliveryState::Archived);
-            if !is_finished || batch.first > end {
-                break;
-            }
-            end = batch.last + 1;
-        }
+        let end = state.finished_end()?;
         let mut given_up = history.iter().flat_map(|history| history.given_up.within(log_start, end - 1));
         let retained = given_up.find(GivenUpRange::is_retained).map(|range| range.first);
         Some(QueueProgress { finished: end, epoch: state.log_epoch(history.as_ref()), retained })

@@ -133,7 +133,9 @@ impl MirrorEditor<'_> {
             }
             MirrorEdit::BeginPromotion { topic } => self.enter(*topic, Promoting),
             MirrorEdit::CancelPromotion { topic } => self.enter(*topic, Following),
-            MirrorEdit::Promote { topic, state, ends } => self.promote(*topic, *state, ends),
+            MirrorEdit::Promote { topic, state, ends } => {
+                self.promote(*topic, *state, ends, inputs.now.wall.unix_ms())
+            }
             MirrorEdit::BeginFailback { topic, source_topic, settings } => {
                 let found = self.image.topics.by_id(*topic).ok_or(ErrorCode::UnknownTopicId)?;
                 require(!found.is_read_only() || self.topic(*topic, &[Rejoining]).is_ok())?;
@@ -179,7 +181,7 @@ impl MirrorEditor<'_> {
             mirror: self.name.into(),
             source_topic,
             state: MirrorState::Following,
-            linked_at: inputs.now.wall.unix_ms(),
+            since: inputs.now.wall.unix_ms(),
             settings: settings.clone(),
             partitions: Default::default(),
         }
@@ -254,10 +256,16 @@ impl MirrorEditor<'_> {
         Ok(transition(topic, Some(TopicMirror { state, ..link.clone() })))
     }
 
-    fn promote(&self, id: Uuid, state: MirrorState, ends: &[(MirrorEnd, LeaderEpoch)]) -> Changes {
+    fn promote(
+        &self,
+        id: Uuid,
+        state: MirrorState,
+        ends: &[(MirrorEnd, LeaderEpoch)],
+        since: i64,
+    ) -> Changes {
         let (topic, link) = self.topic(id, &[MirrorState::Promoting])?;
         require(topic.partitions().map(|it| it.leader_epoch).eq(ends.iter().map(|(_, epoch)| *epoch)))?;
-        let mut link = TopicMirror { state, ..link.clone() };
+        let mut link = TopicMirror { state, since, ..link.clone() };
         for (partition, (end, _)) in topic.partitions().zip(ends) {
             link.partitions.entry(partition.index).or_default().promotion =
                 Some((*end, next_epoch(partition)));
