@@ -402,7 +402,7 @@ impl Pods {
             format!("--network={}", self.network.0),
             format!("--network-alias={name}"),
             format!("--env=KAFKA_NODE_ID={number}"),
-            format!("--env=KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://{name}:9092"),
+            format!("--env=KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://{name}:9092,CONTROLLER://{name}:9093"),
             "--volume=/var/lib/drave".to_owned(),
             "--read-only".to_owned(),
         ];

@@ -236,7 +236,8 @@ impl MirrorCommand<'_> {
         if let Some(ms) =
             lag.filter(|ms| *ms > 0 && is_failover && matches!(self.screen, Screen::Terminal(_)))
         {
-            self.screen.tell(format!("the copy was last known to be complete {} ago", duration_text(ms)))?;
+            self.screen
+                .tell(format!("any number of records from the last {} can be missing", duration_text(ms)))?;
         }
         self.tell_all(&[tables::warnings(report), report.notes.clone()].concat())
     }

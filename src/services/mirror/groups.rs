@@ -64,13 +64,17 @@ impl Mirror {
         wanted.retain(|key, _| !failed.contains_key(&key.group));
         for (group, error) in failed {
             match error {
+                BackupError::Refused(_) if state == MirrorState::Promoting => findings.group_failed(
+                    &group,
+                    "it is in use here, so its final offsets cannot be stored; stop its members here".into(),
+                ),
                 BackupError::Refused(_) => _ = kept.insert(group),
                 error => findings.group_failed(&group, format!("its offsets cannot be stored: {error}")),
             }
         }
         for group in kept {
             findings.note(
-                "it is in use here, and keeps its own offsets; to follow the source again, delete the group here".into(),
+                "it is in use here, and keeps its own offsets; compare them with drave group show".into(),
                 &format!("group {group}"),
             );
         }

@@ -43,7 +43,13 @@ impl Mirror {
         }
         report.topics = self.select(&order.topics, &names).await?;
         if let Some(baseline) = &mut baseline {
-            self.check_groups(baseline, &mut findings).await?;
+            let written = self.services.mirrors.written.lock().await.clone();
+            let groups = self.check_groups(baseline, &mut findings).await?;
+            if !order.is_confirmed {
+                // The plan names the groups whose offsets do not follow.
+                self.sync_groups(&groups, &baseline.topics, &written, MirrorState::Following, &mut findings)
+                    .await?;
+            }
             baseline.compare(&mut report.topics, &mut findings).await?;
             self.check_starts(baseline, &report.topics, &mut findings).await?;
             self.check_schedules(&names, &mut findings);

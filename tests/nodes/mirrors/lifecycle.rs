@@ -72,6 +72,26 @@ fn a_promotion_waits_for_producers_members_and_the_throttle() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn a_promotion_waits_for_members_here_that_would_miss_their_final_offsets() {
+    let ((_source, old), (_destination, new)) = (node(), node());
+    old.drave("topic create late -p 1").ok();
+    new.drave("topic create early -p 1").ok();
+    let mut command = new.command("drave", &["consume", "early", "--group", "app"]);
+    let mut member = Running::start(&mut command, &new.home.path().join("log"));
+    new.await_text("group list", "Stable");
+    old.write("late", 0..2);
+    old.values("late --group app");
+    new.follow(&old);
+    new.await_copy(&old, "late");
+    new.refused("mirror promote m", "app: it is in use here");
+    new.refused("mirror promote m --yes", "stop its members here");
+    member.terminate(TIMEOUT);
+    new.drave("mirror promote m --yes").ok();
+    assert_eq!(new.values("late --group app"), "");
+}
+
+#[test]
 fn a_failback_discards_only_the_confirmed_records_also_on_a_stopped_node() {
     let (mut cluster, (_standby, new)) = (Cluster::start(3, &SMALL), node());
     let old = User::of(&cluster.bootstrap());
