@@ -9,6 +9,9 @@ use std::io::Write;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+/// The first request is due after this time, in which the readers start.
+pub const START_DELAY: Duration = Duration::from_millis(50);
+
 #[derive(Clone, Copy)]
 pub struct Rate {
     /// Total of all connections.
@@ -41,7 +44,7 @@ pub fn run(
     let wires = (0..rate.connections).map(|_| Wire::connect(address)).collect::<Result<Vec<_>>>()?;
     let mut senders =
         wires.iter().map(|wire| wire.socket.try_clone()).collect::<std::io::Result<Vec<_>>>()?;
-    let begun = Instant::now() + Duration::from_millis(50);
+    let begun = Instant::now() + START_DELAY;
     // Set before the last request of any connection is sent, so that the reader of its response sees the
     // total.
     let all = AtomicUsize::new(usize::MAX);

@@ -184,7 +184,7 @@ impl Bench<'_> {
         let rate = Rate { requests_per_second: 20_000 / BATCH_RECORDS as u32, connections: 1 };
         let (frame, id) = (batch::produce(topic, 0, 1, &batch::of(BATCH_RECORDS << 10)), to.topic_id(topic)?);
         let (from, duration, begun, mut lags) =
-            (self.source.address(), self.scale.duration, Instant::now(), vec![]);
+            (self.source.address(), self.scale.duration, Instant::now() + open::START_DELAY, vec![]);
         thread::scope(|scope| {
             let producer = scope.spawn(|| {
                 open::run(from, &frame, rate, rate.lasting(duration), |answer| {
