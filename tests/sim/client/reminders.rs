@@ -13,7 +13,7 @@ use tokio::time::sleep;
 /// The topic that gets the records when they are due, and the partitions of both topics.
 pub const TARGET: &str = "reminders";
 pub const PARTITIONS: i32 = 2;
-const SCHEDULE: &str = "reminders.later";
+pub const SCHEDULE: &str = "reminders.later";
 /// The longest time between two records, and the longest delay of a record, ms.
 const MAX_PAUSE: usize = 200;
 const MAX_DELAY: usize = 3_000;

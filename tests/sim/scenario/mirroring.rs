@@ -2,7 +2,7 @@
 //! over. Then the old cluster fails back, and is promoted again.
 
 use super::{Cluster, Outcome, TOPICS, client, wait_until_healthy};
-use crate::client::{Client, PORT, command, copier};
+use crate::client::{Client, PORT, command, copier, reminders};
 use crate::invariants::logs::{between, map_records};
 use crate::nemesis::Nemesis;
 use crate::net::address;
@@ -66,6 +66,9 @@ fn fail_back(world: &mut World, old: &Client, new: &Client) {
     world.start(absent);
     wait_until_healthy(world);
     crash(world);
+    if world.setup.reminders.is_some() {
+        order(world, new, &format!("topic set {} drave.schedule.paused=true", reminders::SCHEDULE));
+    }
     order(world, old, "mirror promote back");
     wait_until_healthy(world);
     let ends = |world: &World| {
