@@ -13,6 +13,8 @@ use storage::producers::{AppendDecision, AppendOrigin, LONG_LIVED_PRODUCER};
 use storage::validate::{InvalidRecords, validate};
 
 const READ_ONLY: &str = "the topic is a read-only mirror: produce to its source, or run drave mirror promote";
+/// The balancer's copies reach the disk in small steps. Larger bursts of write-back stall the appends of other logs.
+const MAX_UNSYNCED_COPY_BYTES: u64 = 1 << 20;
 
 /// The acknowledgement that a producer waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -343,7 +345,9 @@ impl Replica {
     pub(super) fn flush_if_due(self: &Arc<Self>, inner: &Inner) {
         let flush_messages = self.settings.load().flush_messages;
         let unsynced = inner.log.log_end_offset() - inner.log.synced_end_offset();
-        if unsynced >= flush_messages && self.request_flush() {
+        let has_copied_much =
+            || self.is_balancer_copy() && inner.unsynced.is_some_and(|tail| tail.bytes >= MAX_UNSYNCED_COPY_BYTES);
+        if (unsynced >= flush_messages || has_copied_much()) && self.request_flush() {
             flusher::flush_soon(self.clone());
         }
     }
