@@ -16,7 +16,11 @@ use tokio::time::{Instant, sleep};
 /// Large enough to fill a long network path with one request in flight.
 const MAX_FETCH_BYTES: u64 = 16 << 20;
 const MAX_WAIT: Duration = Duration::from_millis(500);
-/// While a partition waits for its followers.
+/// After a response of this size, the source collects records for the next one. Otherwise a busy source would serve
+/// one fetch for each batch, thousands per second.
+const BUSY_RESPONSE_BYTES: usize = 8 << 10;
+const BUSY_MIN_FETCH_BYTES: u64 = 512 << 10;
+/// While the source is busy, or a partition waits for its followers.
 const SHORT_WAIT: Duration = Duration::from_millis(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// For the lag of the partitions that are not being fetched.
@@ -27,6 +31,7 @@ struct Fetcher {
     broker: i32,
     cursors: Vec<MirrorCursor>,
     next_probe: Instant,
+    last_response_bytes: usize,
 }
 
 pub(super) async fn run(
@@ -35,7 +40,7 @@ pub(super) async fn run(
     mut assigned: watch::Receiver<Vec<SourceRoute>>,
 ) {
     let (mut fetcher, mut source) =
-        (Fetcher { router, broker, cursors: vec![], next_probe: Instant::now() }, None);
+        (Fetcher { router, broker, cursors: vec![], next_probe: Instant::now(), last_response_bytes: 0 }, None);
     while let Ok(has_changed) = assigned.has_changed() {
         if has_changed {
             fetcher.assign(assigned.borrow_and_update().clone());
@@ -84,18 +89,21 @@ impl Fetcher {
 
     async fn fetch(&mut self, source: &mut ClusterClient, max_bytes: u64) -> MirrorResult<()> {
         let ready = Vec::from_iter((0..self.cursors.len()).filter(|nth| self.cursors[*nth].prepare()));
+        let is_busy = std::mem::take(&mut self.last_response_bytes) >= BUSY_RESPONSE_BYTES;
+        let min_bytes = if is_busy { BUSY_MIN_FETCH_BYTES.min(max_bytes / 2) } else { 1 };
         let wait =
-            if self.cursors.iter().any(MirrorCursor::awaits_followers) { SHORT_WAIT } else { MAX_WAIT };
+            if is_busy || self.cursors.iter().any(MirrorCursor::awaits_followers) { SHORT_WAIT } else { MAX_WAIT };
         if ready.is_empty() {
             sleep(wait).await;
             return Ok(());
         }
         let wanted = Vec::from_iter(ready.iter().map(|nth| self.cursors[*nth].request()));
-        let results = source.source_batches(self.broker, &wanted, max_bytes as i32, wait).await?;
+        let results = source.source_batches(self.broker, &wanted, min_bytes as i32..=max_bytes as i32, wait).await?;
         let (mut received, mut out_of_range, mut events, mut served) = (vec![], vec![], vec![], 0);
         for (nth, result) in ready.into_iter().zip(results) {
             if let Some(bytes) = result.as_ref().ok().map(|it| it.records.len()).filter(|bytes| *bytes > 0) {
                 self.router.throttle.take(bytes, self.router.mirror.services.broker.clock.now().mono);
+                self.last_response_bytes += bytes;
                 served = nth + 1;
             }
             match result.map_err(CopyFailure::Source).and_then(|found| self.cursors[nth].receive(found)) {

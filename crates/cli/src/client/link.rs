@@ -1,6 +1,6 @@
 //! The way of a client to a broker: over the network, or within the process if a broker runs the client.
 
-use bytes::Bytes;
+use bytes::{BufMut, Bytes};
 use common::config::HostPort;
 use std::fmt::Debug;
 use std::io;
@@ -93,7 +93,12 @@ async fn send_and_receive(stream: &mut Stream, frame: &[u8]) -> io::Result<Bytes
     if len > MAX_RESPONSE_BYTES {
         return Err(io::Error::new(io::ErrorKind::InvalidData, NOT_KAFKA));
     }
-    let mut response = vec![0; len];
-    stream.read_exact(&mut response).await?;
-    Ok(response.into())
+    // Not zeroed first: all records of a mirror pass through here.
+    let mut response = Vec::with_capacity(len).limit(len);
+    while response.has_remaining_mut() {
+        if stream.read_buf(&mut response).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+    }
+    Ok(response.into_inner().into())
 }

@@ -12,6 +12,7 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{FetchRequest, MetadataRequest};
 use kafka_protocol::protocol::Request;
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 use transport::wire::text;
 
@@ -101,13 +102,13 @@ impl ClusterClient {
         &mut self,
         broker: i32,
         wanted: &[SourceFetch<'_>],
-        max_bytes: i32,
+        bytes: RangeInclusive<i32>,
         max_wait: Duration,
     ) -> Result<Vec<Result<SourceBatches, ErrorCode>>, ClientError> {
         let has_ids = wanted.iter().all(|it| !it.topic_id.is_nil());
         let newest = if has_ids { FETCH_BY_TOPIC_ID } else { FETCH_WITH_DIVERGENCE };
         let version = newest.min(self.newest_version(Destination::Broker(broker), FetchRequest::KEY).await?);
-        let request = fetch_request(wanted, max_bytes, version).with_max_wait_ms(max_wait.as_millis() as i32);
+        let request = fetch_request(wanted, *bytes.end(), version).with_min_bytes(*bytes.start()).with_max_wait_ms(max_wait.as_millis() as i32);
         let response = self.call(Destination::Broker(broker), version, &request).await?;
         ClientError::check("the fetch", response.error_code, None)?;
         let mut found = BTreeMap::new();
@@ -159,7 +160,7 @@ fn fetch_request(wanted: &[SourceFetch<'_>], max_bytes: i32, version: i16) -> Fe
             .with_topic_id(same[0].topic_id)
             .with_partitions(same.iter().map(partition).collect())
     });
-    FetchRequest::default().with_min_bytes(1).with_max_bytes(max_bytes).with_topics(topics.collect())
+    FetchRequest::default().with_max_bytes(max_bytes).with_topics(topics.collect())
 }
 
 impl SourceTopic {
