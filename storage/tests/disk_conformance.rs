@@ -132,6 +132,9 @@ fn uncached_data_is_loaded_from_the_device() {
     fadvise(file.fd().unwrap(), 0, None, Advice::DontNeed).unwrap();
     let is_evicted = !file.is_cached(1 << 20, 1 << 20);
     let loaded = file.load(1 << 20, 1 << 20);
+    if is_evicted && loaded.is_some() {
+        assert!(!file.is_cached(1 << 20, 2 << 20), "the read has filled the page cache");
+    }
     assert!(loaded.is_some_and(|loaded| loaded == vec![7; 1 << 20]) || file.is_cached(1 << 20, 1 << 20));
     assert!(is_evicted || !is_on_a_device(dir.path()), "no data was evicted from the page cache");
 }

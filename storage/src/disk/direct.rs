@@ -2,12 +2,13 @@
 //! once. In the page cache this data would evict hot data, and managing its pages costs time.
 
 use std::fs;
+use std::num::NonZeroU64;
 use std::os::fd::{AsRawFd, OwnedFd};
 
 use bytes::Bytes;
 use memmap2::{MmapMut, MmapOptions};
 use parking_lot::Mutex;
-use rustix::fs::{Mode, OFlags, open};
+use rustix::fs::{Advice, Mode, OFlags, fadvise, open};
 use rustix::io::{Errno, pread, retry_on_intr};
 
 use super::optional::Optional;
@@ -47,19 +48,38 @@ struct BlockRange {
 /// Reads `len` bytes from `at`, at most [`MAX_READ_BYTES`]. Returns `None` if direct reads are unsupported or fail, or
 /// too many buffers are in use. The caller must then use a normal read, which reports any error.
 pub(super) fn read(file: &fs::File, at: u64, len: usize, direct: &Optional) -> Option<Bytes> {
+    if direct.is_unsupported() {
+        return None;
+    }
+    read_blocks(at, len, |blocks, at, needed| {
+        direct.call(|| fill(&reopen(file, OFlags::DIRECT)?, blocks, at, needed))?.ok()
+    })
+}
+
+/// Like [`read`], for a file that receives appends. A direct read holds the inode's lock until the device responds, so
+/// producers would wait for the disk. This one passes through the page cache, without readahead, and drops the pages.
+pub(super) fn read_beside_appends(file: &fs::File, at: u64, len: usize) -> Option<Bytes> {
+    read_blocks(at, len, |blocks, at, needed| {
+        let file = reopen(file, OFlags::empty()).ok()?;
+        fadvise(&file, 0, None, Advice::Random).ok()?;
+        let filled = fill(&file, blocks, at, needed);
+        filled.and(fadvise(&file, at, NonZeroU64::new(blocks.len().max(1) as u64), Advice::DontNeed)).ok()
+    })
+}
+
+fn read_blocks(at: u64, len: usize, fill: impl FnOnce(&mut [u8], u64, usize) -> Option<()>) -> Option<Bytes> {
     let from = (at % BLOCK as u64) as usize;
     let blocks = (from + len).next_multiple_of(BLOCK);
-    let mut buffer = (len <= MAX_READ_BYTES && !direct.is_unsupported()).then(|| BUFFERS.acquire())??;
+    let mut buffer = (len <= MAX_READ_BYTES).then(|| BUFFERS.acquire())??;
     let memory = &mut buffer.memory.as_mut()?[..blocks];
-    let filled = direct.call(|| fill(&reopen(file)?, memory, at - from as u64, from + len));
-    filled?.ok()?;
+    fill(memory, at - from as u64, from + len)?;
     Some(Bytes::from_owner(BlockRange { buffer, from, len }))
 }
 
-/// Opens the file again, because O_DIRECT applies to the open file, not to a single call.
-fn reopen(file: &fs::File) -> Result<OwnedFd, Errno> {
+/// Opens the file again, because flags and advice apply to the open file, not to a single call.
+fn reopen(file: &fs::File, flags: OFlags) -> Result<OwnedFd, Errno> {
     let path = format!("/proc/self/fd/{}", file.as_raw_fd());
-    open(path, OFlags::RDONLY | OFlags::DIRECT | OFlags::CLOEXEC, Mode::empty())
+    open(path, OFlags::RDONLY | OFlags::CLOEXEC | flags, Mode::empty())
 }
 
 /// Reads whole blocks until `needed` bytes are available.
@@ -128,7 +148,7 @@ mod tests {
         let (file, content) = file(3 * MAX_READ_BYTES + 100);
         let direct = Optional::default();
         let read = |file, at, len| super::read(file, at, len, &direct);
-        if reopen(&file).is_err() {
+        if reopen(&file, OFlags::DIRECT).is_err() {
             return skipped("this file system does not support O_DIRECT");
         }
         let end = content.len() as u64;
@@ -143,6 +163,7 @@ mod tests {
         ] {
             let read = read(&file, at, len).expect("a part of the file");
             assert!(read == content[at as usize..at as usize + len], "{len} bytes from {at}");
+            assert!(read_beside_appends(&file, at, len) == Some(read), "{len} bytes from {at}");
         }
         assert_eq!(read(&file, end - 10, 11), None, "beyond the end of the file");
         assert_eq!(read(&file, end + 10_000, 1), None);

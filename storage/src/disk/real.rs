@@ -27,6 +27,8 @@ use crate::time::Wall;
 const IOV_MAX: usize = 1024;
 /// Distance of the reads that wait for a readahead.
 const READAHEAD_STEP: usize = 64 * 1024;
+/// A file that was modified within this time is expected to receive further appends.
+const APPEND_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The real disk. Every error names the path.
 #[derive(Clone, Copy, Debug, Default)]
@@ -213,7 +215,11 @@ impl File for RealFile {
     }
 
     fn load(&self, at: u64, len: usize) -> Option<Bytes> {
-        let past_the_cache = direct::read(&self.file, at, len, &self.calls.direct);
+        let past_the_cache = if self.receives_appends() && !self.is_cached(at, len) {
+            direct::read_beside_appends(&self.file, at, len)
+        } else {
+            direct::read(&self.file, at, len, &self.calls.direct)
+        };
         if past_the_cache.is_some() {
             return past_the_cache;
         }
@@ -228,6 +234,12 @@ impl File for RealFile {
 }
 
 impl RealFile {
+    #[expect(clippy::disallowed_methods, reason = "the kernel sets the time of a real file")]
+    fn receives_appends(&self) -> bool {
+        let modified = self.file.metadata().and_then(|meta| meta.modified());
+        modified.is_ok_and(|time| time.elapsed().is_ok_and(|age| age < APPEND_INTERVAL))
+    }
+
     fn read(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
         let read = if may_wait() {
             None
