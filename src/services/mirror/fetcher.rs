@@ -39,8 +39,10 @@ pub(super) async fn run(
     broker: i32,
     mut assigned: watch::Receiver<Vec<SourceRoute>>,
 ) {
-    let (mut fetcher, mut source) =
-        (Fetcher { router, broker, cursors: vec![], next_probe: Instant::now(), last_response_bytes: 0 }, None);
+    let (mut fetcher, mut source) = (
+        Fetcher { router, broker, cursors: vec![], next_probe: Instant::now(), last_response_bytes: 0 },
+        None,
+    );
     while let Ok(has_changed) = assigned.has_changed() {
         if has_changed {
             fetcher.assign(assigned.borrow_and_update().clone());
@@ -91,14 +93,18 @@ impl Fetcher {
         let ready = Vec::from_iter((0..self.cursors.len()).filter(|nth| self.cursors[*nth].prepare()));
         let is_busy = std::mem::take(&mut self.last_response_bytes) >= BUSY_RESPONSE_BYTES;
         let min_bytes = if is_busy { BUSY_MIN_FETCH_BYTES.min(max_bytes / 2) } else { 1 };
-        let wait =
-            if is_busy || self.cursors.iter().any(MirrorCursor::awaits_followers) { SHORT_WAIT } else { MAX_WAIT };
+        let wait = if is_busy || self.cursors.iter().any(MirrorCursor::awaits_followers) {
+            SHORT_WAIT
+        } else {
+            MAX_WAIT
+        };
         if ready.is_empty() {
             sleep(wait).await;
             return Ok(());
         }
         let wanted = Vec::from_iter(ready.iter().map(|nth| self.cursors[*nth].request()));
-        let results = source.source_batches(self.broker, &wanted, min_bytes as i32..=max_bytes as i32, wait).await?;
+        let results =
+            source.source_batches(self.broker, &wanted, min_bytes as i32..=max_bytes as i32, wait).await?;
         let (mut received, mut out_of_range, mut events, mut served) = (vec![], vec![], vec![], 0);
         for (nth, result) in ready.into_iter().zip(results) {
             if let Some(bytes) = result.as_ref().ok().map(|it| it.records.len()).filter(|bytes| *bytes > 0) {

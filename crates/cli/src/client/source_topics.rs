@@ -108,7 +108,9 @@ impl ClusterClient {
         let has_ids = wanted.iter().all(|it| !it.topic_id.is_nil());
         let newest = if has_ids { FETCH_BY_TOPIC_ID } else { FETCH_WITH_DIVERGENCE };
         let version = newest.min(self.newest_version(Destination::Broker(broker), FetchRequest::KEY).await?);
-        let request = fetch_request(wanted, *bytes.end(), version).with_min_bytes(*bytes.start()).with_max_wait_ms(max_wait.as_millis() as i32);
+        let request = fetch_request(wanted, *bytes.end(), version)
+            .with_min_bytes(*bytes.start())
+            .with_max_wait_ms(max_wait.as_millis() as i32);
         let response = self.call(Destination::Broker(broker), version, &request).await?;
         ClientError::check("the fetch", response.error_code, None)?;
         let mut found = BTreeMap::new();

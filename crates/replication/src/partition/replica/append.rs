@@ -345,8 +345,10 @@ impl Replica {
     pub(super) fn flush_if_due(self: &Arc<Self>, inner: &Inner) {
         let flush_messages = self.settings.load().flush_messages;
         let unsynced = inner.log.log_end_offset() - inner.log.synced_end_offset();
-        let has_copied_much =
-            || self.is_balancer_copy() && inner.unsynced.is_some_and(|tail| tail.bytes >= MAX_UNSYNCED_COPY_BYTES);
+        let has_copied_much = || {
+            self.is_balancer_copy()
+                && inner.unsynced.is_some_and(|tail| tail.bytes >= MAX_UNSYNCED_COPY_BYTES)
+        };
         if (unsynced >= flush_messages || has_copied_much()) && self.request_flush() {
             flusher::flush_soon(self.clone());
         }
