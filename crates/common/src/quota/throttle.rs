@@ -8,9 +8,11 @@ use storage::sync::Mutex;
 
 /// Traffic that never waits must not block waiting traffic for hours.
 const LIMITS: BucketLimits = BucketLimits { burst: 1.0, max_debt: 10.0 };
+/// A longer burst at the start of a move would delay producers.
+const BALANCER_LIMITS: BucketLimits = BucketLimits { burst: 0.1, ..LIMITS };
 
 /// The throttles of this broker as leader and as follower.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Throttles {
     pub leader: Throttle,
     pub follower: Throttle,
@@ -21,6 +23,13 @@ pub struct Throttles {
 /// One limit, shared by all throttled replicas.
 #[derive(Debug)]
 pub struct Throttle(Mutex<TokenBucket>);
+
+impl Default for Throttles {
+    fn default() -> Throttles {
+        let balancer = Throttle(Mutex::new(TokenBucket::new(BALANCER_LIMITS, None, Mono::default())));
+        Throttles { leader: Throttle::default(), follower: Throttle::default(), balancer }
+    }
+}
 
 impl Default for Throttle {
     /// No limit.
