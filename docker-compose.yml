@@ -34,6 +34,8 @@ x-settings: &settings
   KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR: 3
   KAFKA_MIN_INSYNC_REPLICAS: 2
   KAFKA_LOG_DIRS: /var/lib/drave
+  # The schema registry: http://localhost:8081 to 8083 on this machine, and http://node1:8081 and so on in containers.
+  KAFKA_DRAVE_SCHEMA_REGISTRY_LISTENERS: ":8081"
 
 services:
   node1:
@@ -41,8 +43,8 @@ services:
     # Builds the image for all nodes.
     build: .
     hostname: node1
-    # The client port, and the console for browsers on this machine. node1 logs the console link.
-    ports: ["9092:9092", "127.0.0.1:9404:9404"]
+    # The client port, and for this machine only, the console and the schema registry. node1 logs the console link.
+    ports: ["9092:9092", "127.0.0.1:9404:9404", "127.0.0.1:8081:8081"]
     volumes: ["node1:/var/lib/drave"]
     environment:
       <<: *settings
@@ -52,7 +54,7 @@ services:
   node2:
     <<: *node
     hostname: node2
-    ports: ["9093:9092"]
+    ports: ["9093:9092", "127.0.0.1:8082:8081"]
     volumes: ["node2:/var/lib/drave"]
     environment:
       <<: *settings
@@ -62,7 +64,7 @@ services:
   node3:
     <<: *node
     hostname: node3
-    ports: ["9094:9092"]
+    ports: ["9094:9092", "127.0.0.1:8083:8081"]
     volumes: ["node3:/var/lib/drave"]
     environment:
       <<: *settings

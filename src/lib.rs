@@ -9,3 +9,5 @@ mod http;
 pub mod monitoring;
 pub mod probe;
 mod services;
+
+pub use console::decode_group_record;

@@ -18,6 +18,7 @@ const PACKAGES: &[&str] = &[
     "raft",
     "crates/replication",
     "crates/schedule",
+    "crates/schema",
     "crates/share",
     "storage",
     "crates/tiered",

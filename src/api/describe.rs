@@ -44,6 +44,9 @@ async fn answer_field(cx: Context<Node>, tag: i32, field: &[u8]) -> DescribeClus
         tagged::MIRROR | tagged::MIRROR_POSITIONS => {
             mirrors::serve(cx, tag, field).await.map_err(|code| (code, balancer::explain(code)))
         }
+        tagged::SCHEMA_REQUEST..=tagged::SCHEMA_LOG => {
+            super::schemas::serve(cx, tag, field).await.map_err(|code| (code, None))
+        }
         _ => balancer::serve(cx, tag, field).await.map_err(|code| (code, balancer::explain(code))),
     };
     match answer {
@@ -60,7 +63,7 @@ impl Api<Node> for DescribeClusterRequest {
             return Ok(ApiReply::Now(Box::pin(integrity::respond(cx, field)).await));
         }
         if let Some((tag, field)) =
-            self.unknown_tagged_fields.range(tagged::BACKUP..=tagged::MIRROR_POSITIONS).next()
+            self.unknown_tagged_fields.range(tagged::BACKUP..=tagged::SCHEMA_LOG).next()
         {
             return Ok(ApiReply::Now(Box::pin(answer_field(cx, *tag, field)).await));
         }

@@ -41,6 +41,7 @@ mod response_fields;
 mod restored_topics;
 mod routes;
 mod sasl;
+mod schemas;
 mod scram_users;
 mod share;
 mod telemetry;
@@ -56,7 +57,7 @@ pub use context::{BrokerContext, Context, ControllerContext, Node, ServingNode};
 pub use fetch::serve_stream;
 pub use reply::{ApiReply, Handled};
 pub use routes::{ROUTES, Route, serve, serve_usual};
-pub use sasl::{delay_refusal, log_in};
+pub use sasl::{delay_refusal, log_in, log_in_by_token};
 pub use telemetry::{TelemetryQueue, TelemetryReceiver};
 
 use common::types::ErrorCode;

@@ -14,6 +14,7 @@ use super::local_topic::LocalTopic;
 use super::metadata::is_internal;
 use super::transactions::{Verification, verify};
 use super::{Api, ApiReply, Handled, metadata_lag};
+use crate::services::schemas::needs_schemas;
 use common::seam;
 use common::types::{ErrorCode, Now, ProducerIdAndEpoch, Uuid, millis};
 use futures_util::future::BoxFuture;
@@ -282,16 +283,33 @@ async fn append(
         Some(id) => slice.run(Box::pin(verified(cx, &replica, id, &records)).as_mut()).await?,
         None => None,
     };
-    if !is_expensive(&records) {
-        return replica.append_verified(LeaderAppend { records, acks }, guard, now, &mut slice.unsent);
+    let (append, mut has_updated) = (LeaderAppend { records, acks }, false);
+    loop {
+        let outcome = if is_expensive(&append.records) {
+            slice.unsent.send();
+            append_offloaded(replica.clone(), append.clone(), guard, now).await
+        } else {
+            replica.append_verified(&append, guard, now, &mut slice.unsent)
+        };
+        if has_updated || !needs_schemas(&outcome) {
+            return outcome;
+        }
+        slice.unsent.send();
+        cx.node.services.schemas.update_accepted(&replica).await;
+        has_updated = true;
     }
-    slice.unsent.send();
+}
+
+async fn append_offloaded(
+    replica: Arc<Replica>,
+    append: LeaderAppend,
+    guard: Option<VerificationGuard>,
+    now: Now,
+) -> Result<AppendOutcome, AppendRejected> {
     // The semaphore is never closed.
     let _permit = OFFLOADED.acquire().await;
     let appending = seam::blocking(move || {
-        seam::catch_panic(|| {
-            replica.append_verified(LeaderAppend { records, acks }, guard, now, &mut UnsentAppends::default())
-        })
+        seam::catch_panic(|| replica.append_verified(&append, guard, now, &mut UnsentAppends::default()))
     });
     appending.await.ok().flatten().unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()))
 }

@@ -150,6 +150,16 @@ pub async fn log_in(cx: &Context<Node>, user: String, password: Secret) -> bool 
     seam::run_blocking(try_mechanisms).await
 }
 
+/// Logs in an HTTP client by its OAuth token (RFC 7628).
+pub fn log_in_by_token(cx: &Context<Node>, token: &str) -> bool {
+    let choice = cx.peer.login.as_ref().map(|login| login.begin(Mechanism::OauthBearer.name(), false));
+    choice == Some(MechanismChoice::Accepted)
+        && matches!(
+            step(cx, format!("n,,\x01auth=Bearer {token}\x01\x01").as_bytes()),
+            LoginStep::Done { .. }
+        )
+}
+
 /// Both sides of one SASL exchange.
 fn exchange(cx: &Context<Node>, credentials: NodeLogin) -> bool {
     let Some(server) = &cx.peer.login else { return false };

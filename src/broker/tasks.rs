@@ -115,6 +115,8 @@ pub fn spawn(
         // Other clusters, and the object store.
         seam::spawn(mirror::run(services.clone())),
         seam::spawn(tiering::run(services.clone())),
+        // The schema registry.
+        seam::spawn(services.schemas.clone().follow()),
         // Queues and share groups.
         seam::spawn(queues::delete_finished_records(services.clone())),
         seam::spawn(share_state::prune_share_state(services.clone())),

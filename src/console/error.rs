@@ -1,5 +1,6 @@
 //! The reasons for which the console refuses a request.
 
+use crate::http::HttpBodyError;
 use crate::http::HttpLoginError;
 use cli::{ClientError, CommandError};
 use hyper::StatusCode;
@@ -63,6 +64,15 @@ pub enum ConsoleError {
 impl From<ClientError> for ConsoleError {
     fn from(error: ClientError) -> ConsoleError {
         CommandError::from(error).into()
+    }
+}
+
+impl From<HttpBodyError> for ConsoleError {
+    fn from(error: HttpBodyError) -> ConsoleError {
+        match error {
+            HttpBodyError::TooLarge(limit) => ConsoleError::TooLarge(limit),
+            HttpBodyError::Malformed => ConsoleError::Malformed,
+        }
     }
 }
 

@@ -39,6 +39,7 @@ const FILES: &[PageFile] = &[
     PageFile { path: "overview.js", kind: SCRIPT, text: include_str!("page/overview.js") },
     PageFile { path: "queues.js", kind: SCRIPT, text: include_str!("page/queues.js") },
     PageFile { path: "records.js", kind: SCRIPT, text: include_str!("page/records.js") },
+    PageFile { path: "schemas.js", kind: SCRIPT, text: include_str!("page/schemas.js") },
     PageFile { path: "search.js", kind: SCRIPT, text: include_str!("page/search.js") },
     PageFile { path: "settings.js", kind: SCRIPT, text: include_str!("page/settings.js") },
     PageFile { path: "table.js", kind: SCRIPT, text: include_str!("page/table.js") },

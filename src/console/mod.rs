@@ -10,13 +10,12 @@
 //! `drave` commands. Offsets and timestamps are texts in JSON, because browsers would round them.
 
 mod activity;
-mod avro;
-mod avro_logical;
 mod changes;
 mod cluster;
 mod cookie;
 mod error;
 mod files;
+mod group_records;
 mod guard;
 mod permissions;
 mod progress;
@@ -30,19 +29,20 @@ mod workers;
 
 use crate::api::{BrokerContext, Context, Node};
 use crate::http::{
-    self, HttpRequest, HttpResponse, HttpRoutes, LoginMethod, Sessions, Visitor, context, with_type,
+    self, HttpRequest, HttpResponse, HttpRoutes, LoginMethod, Sessions, Visitor, context, read_body,
+    with_type,
 };
 use cli::{ConsoleClient, ConsoleCommand};
 use common::config::{ConsoleAccess, MonitoringSettings, RemoteConsoleSettings};
 use common::seam::CatchPanic;
 use cookie::SessionCookie;
 use error::ConsoleError;
-use http_body_util::{BodyExt, LengthLimitError, Limited};
-use hyper::body::{Bytes, Incoming};
+pub use group_records::decode_group_record;
+use hyper::body::Bytes;
 use hyper::header::{CACHE_CONTROL, HeaderName, HeaderValue, SET_COOKIE};
 use hyper::{Method, StatusCode};
 use kafka_protocol::messages::ApiKey;
-use schemas::SchemaCache;
+use schemas::ConsoleSchemas;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -63,7 +63,6 @@ const DATA: &str = "/api/v1/";
 const MAX_LOGIN_BYTES: usize = 4 << 10;
 /// Enough for the offsets of 10,000 partitions, or for records to write.
 const MAX_BODY_BYTES: usize = 1 << 20;
-const MAX_DISCARDED_BYTES: usize = 32 << 20;
 
 /// Sent with every response. Nothing is loaded from elsewhere, and no text of a user becomes a part of the page.
 const PROTECTION: [(&str, &str); 4] = [
@@ -93,7 +92,7 @@ struct Shared {
     /// The login key in the log, for nodes whose clients do not log in.
     key: String,
     sessions: Sessions,
-    schemas: SchemaCache,
+    schemas: ConsoleSchemas,
     workers: ConsoleWorkers,
 }
 
@@ -124,7 +123,7 @@ impl Console {
             node: OnceLock::new(),
             key: nonce(),
             sessions: Sessions::default(),
-            schemas: SchemaCache::new(&config.schema_registry)?,
+            schemas: ConsoleSchemas::new(&config.schema_registry)?,
             workers: ConsoleWorkers::default(),
         })))
     }
@@ -295,19 +294,6 @@ impl Shared {
             }
             _ => Err(ConsoleError::NotFound),
         }
-    }
-}
-
-async fn read_body(mut body: Incoming, limit: usize) -> Result<Bytes, ConsoleError> {
-    match Limited::new(&mut body, limit).collect().await {
-        Ok(body) => Ok(body.to_bytes()),
-        Err(error) if error.is::<LengthLimitError>() => {
-            // A browser reads the response only after it has sent the whole request.
-            let mut rest = Limited::new(body, MAX_DISCARDED_BYTES);
-            while let Some(Ok(_)) = rest.frame().await {}
-            Err(ConsoleError::TooLarge(limit >> 10))
-        }
-        Err(_) => Err(ConsoleError::Malformed),
     }
 }
 

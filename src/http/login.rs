@@ -17,7 +17,7 @@ use transport::wire::{ClientInfo, RequestHeader};
 
 /// The id of the next client. It counts down, because the ids of Kafka connections count up.
 static NEXT_ID: AtomicU64 = AtomicU64::new(u64::MAX);
-static FAILED_LOGINS: LazyLock<LogThrottle> = LazyLock::new(LogThrottle::default);
+pub(super) static FAILED_LOGINS: LazyLock<LogThrottle> = LazyLock::new(LogThrottle::default);
 
 #[derive(Debug, thiserror::Error)]
 pub enum HttpLoginError {
@@ -30,18 +30,21 @@ pub enum HttpLoginError {
          drave.console.plaintext.passwords.enable is true"
     )]
     Unencrypted,
-    #[error("the browser did not present a client certificate")]
+    #[error("a client certificate is required")]
     NoCertificate,
     #[error("this node requires a different login method")]
     WrongMethod,
+    #[error("valid credentials are required, by basic authentication or as a bearer token")]
+    NoCredentials,
 }
 
 impl HttpLoginError {
     pub fn status(&self) -> StatusCode {
         match self {
-            HttpLoginError::WrongKey | HttpLoginError::WrongPassword | HttpLoginError::NoCertificate => {
-                StatusCode::UNAUTHORIZED
-            }
+            HttpLoginError::NoCredentials
+            | HttpLoginError::WrongKey
+            | HttpLoginError::WrongPassword
+            | HttpLoginError::NoCertificate => StatusCode::UNAUTHORIZED,
             HttpLoginError::Unencrypted => StatusCode::FORBIDDEN,
             HttpLoginError::WrongMethod => StatusCode::BAD_REQUEST,
         }
@@ -75,7 +78,7 @@ pub enum LoginMethod {
     Unencrypted,
     /// With the certificate of a Kafka client.
     Certificate,
-    /// Clients of the broker need tokens, which are not supported over HTTP.
+    /// Clients of the broker need tokens, which the console does not support.
     Unsupported,
     /// With the key in the log of the node. Clients of the broker do not log in.
     Key,
@@ -83,9 +86,9 @@ pub enum LoginMethod {
 
 /// The listener whose users and permissions apply to HTTP.
 #[derive(Debug, PartialEq, Eq)]
-struct UserListener {
-    method: LoginMethod,
-    name: String,
+pub(super) struct UserListener {
+    pub method: LoginMethod,
+    pub name: String,
 }
 
 #[derive(Deserialize)]
@@ -110,8 +113,14 @@ impl Visitor {
         Visitor { remote, is_encrypted: false, certificate: None }
     }
 
+    pub(super) fn may_send_secrets(&self, config: &BrokerConfig) -> bool {
+        self.is_encrypted
+            || self.remote.ip().is_loopback()
+            || config.monitoring.remote_console.accepts_plaintext_passwords
+    }
+
     /// The name in the certificate, if this listener accepts it.
-    fn certificate_for(&self, listener: &str) -> Option<String> {
+    pub(super) fn certificate_for(&self, listener: &str) -> Option<String> {
         let certificate = self.certificate.as_ref().filter(|certificate| certificate.listener == listener);
         certificate.map(|certificate| certificate.name.clone())
     }
@@ -120,7 +129,7 @@ impl Visitor {
 impl UserListener {
     /// If any listener for clients requires a login, HTTP does so too. The listener between brokers counts only
     /// if there is no other.
-    fn of(config: &BrokerConfig, visitor: &Visitor) -> UserListener {
+    pub fn of(config: &BrokerConfig, visitor: &Visitor) -> UserListener {
         let none = || UserListener { method: LoginMethod::Unsupported, name: String::new() };
         UserListener::all(config, visitor)
             .into_iter()
@@ -128,10 +137,8 @@ impl UserListener {
             .unwrap_or_else(none)
     }
 
-    fn all(config: &BrokerConfig, visitor: &Visitor) -> Vec<UserListener> {
-        let may_send_password = visitor.is_encrypted
-            || visitor.remote.ip().is_loopback()
-            || config.monitoring.remote_console.accepts_plaintext_passwords;
+    pub fn all(config: &BrokerConfig, visitor: &Visitor) -> Vec<UserListener> {
+        let may_send_password = visitor.may_send_secrets(config);
         let of_controllers = &config.controller_listener_names;
         let names = config.listeners.iter().map(|listener| &listener.name);
         let (between_brokers, for_clients): (Vec<_>, Vec<_>) = names
@@ -207,7 +214,7 @@ pub async fn log_in(
     outcome
 }
 
-async fn check(
+pub(super) async fn check(
     node: &Arc<BrokerContext>,
     visitor: &Visitor,
     credentials: &HttpCredentials,
@@ -249,7 +256,7 @@ async fn check(
 }
 
 /// The visitor as a new client of `listener`.
-fn connect(node: &Arc<BrokerContext>, visitor: &Visitor, listener: &str) -> Context<Node> {
+pub(super) fn connect(node: &Arc<BrokerContext>, visitor: &Visitor, listener: &str) -> Context<Node> {
     let client = ClientInfo::new(NEXT_ID.fetch_sub(1, Ordering::Relaxed), visitor.remote, listener.into());
     let client =
         client.identified_by(node.protections.of(listener).sasl(), visitor.certificate_for(listener));

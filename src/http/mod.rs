@@ -1,17 +1,22 @@
-//! The HTTP server on `drave.http.listeners`. Other modules register their routes with it.
+//! The HTTP server for metrics, the console and the schema registry, which register their routes with it.
 //!
 //! ```text
 //!   listener ──► TLS, if the client begins with it ──► connection ──► HttpRoutes ──► handler ──► login, sessions
 //! ```
 //! It uses the certificate and the users of a Kafka listener, and has none of its own.
 
+mod authorization;
+mod body;
 mod connection;
 mod login;
 mod routes;
+mod schema_registry;
 mod server;
 mod sessions;
 
+pub use body::{HttpBodyError, read_body};
 pub use login::{HttpLoginError, LoginMethod, Visitor, certified_listener, context, log_in};
 pub use routes::{HttpRequest, HttpResponse, HttpRoutes, plain_text, with_type};
+pub use schema_registry::serve_registry;
 pub use server::{HttpBindError, HttpServer};
 pub use sessions::Sessions;

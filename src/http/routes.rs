@@ -13,7 +13,7 @@ pub type HttpResponse = Response<Full<Bytes>>;
 type Handler = dyn Fn(Visitor, HttpRequest) -> BoxFuture<'static, HttpResponse> + Send + Sync;
 
 /// The first route that matches serves a request. A path that ends with a slash, except `/`, also matches everything
-/// below it.
+/// below it. A route without paths matches everything.
 #[derive(Default)]
 pub struct HttpRoutes(Vec<Route>);
 
@@ -68,9 +68,11 @@ impl HttpRoutes {
 
 impl Route {
     fn matches(&self, path: &str) -> bool {
-        self.paths
-            .iter()
-            .any(|own| path == own || (own.len() > 1 && own.ends_with('/') && path.starts_with(own)))
+        self.paths.is_empty()
+            || self
+                .paths
+                .iter()
+                .any(|own| path == own || (own.len() > 1 && own.ends_with('/') && path.starts_with(own)))
     }
 }
 

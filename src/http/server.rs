@@ -26,8 +26,8 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 const TLS_HANDSHAKE: u8 = 0x16;
 
 #[derive(Debug, Error)]
-#[error("drave.http.listeners: cannot listen on {0}: {1}; correct the address")]
-pub struct HttpBindError(HostPort, io::Error);
+#[error("{0}: cannot listen on {1}: {2}; correct the address")]
+pub struct HttpBindError(&'static str, HostPort, io::Error);
 
 pub struct HttpServer {
     listeners: Vec<TcpListener>,
@@ -52,10 +52,17 @@ impl HttpServer {
                          drave.http.listeners to another address"
                     );
                 }
-                Err(error) => return Err(HttpBindError(address.clone(), error)),
+                Err(error) => return Err(HttpBindError("drave.http.listeners", address.clone(), error)),
             }
         }
         Ok(HttpServer { listeners })
+    }
+
+    /// Fails if any address of this setting is in use.
+    pub fn bind_all(setting: &'static str, addresses: &[HostPort]) -> Result<HttpServer, HttpBindError> {
+        let listeners =
+            addresses.iter().map(|it| listen(it).map_err(|error| HttpBindError(setting, it.clone(), error)));
+        Ok(HttpServer { listeners: listeners.collect::<Result<_, _>>()? })
     }
 
     /// The first address that was bound.

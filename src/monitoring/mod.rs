@@ -23,7 +23,7 @@ pub use observation::BrokerState;
 
 use crate::api::Node;
 use crate::console::Console;
-use crate::http::{HttpBindError, HttpRoutes, HttpServer};
+use crate::http::{HttpBindError, HttpRoutes, HttpServer, serve_registry};
 use common::config::{BrokerConfig, MonitoringSettings};
 use common::seam::{self, Clock};
 use counters::{CounterHistory, CounterState, WINDOW};
@@ -50,7 +50,7 @@ pub enum MonitoringError {
     SchemaRegistry(HttpError),
     #[error("drave.client.telemetry.receiver: {0}")]
     TelemetryReceiver(HttpError),
-    #[error("cannot start the metrics thread: {0}")]
+    #[error("cannot start an HTTP thread: {0}")]
     Thread(std::io::Error),
 }
 
@@ -100,6 +100,13 @@ impl Monitoring {
         }));
         seam::Thread::spawn("monitoring", monitoring.clone().run(server), ())
             .map_err(MonitoringError::Thread)?;
+        let registry = &config.monitoring.schema_registry;
+        if registry.is_built_in() && config.roles.broker {
+            let server = HttpServer::bind_all("drave.schema.registry.listeners", &registry.listeners.0)?;
+            server.address().inspect(|address| tracing::info!("the schema registry listens on {address}"));
+            let serving = serve_registry(server, monitoring.0.node.clone());
+            seam::Thread::spawn("schema-registry", serving, ()).map_err(MonitoringError::Thread)?;
+        }
         Ok(monitoring)
     }
 

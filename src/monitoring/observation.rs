@@ -9,6 +9,7 @@ use crate::services::group_lag::GroupLags;
 use crate::services::mirror::{self, ObservedMirror};
 use crate::services::queues::ObservedQueue;
 use crate::services::schedules::ObservedSchedule;
+use crate::services::schemas::RegistryStatus;
 use crate::services::share_figures::SharedPartitions;
 use common::metrics::{ApiTimes, ConnectionGroup, ConnectionTotals, Durations, TopicCount};
 use common::problems::Severity;
@@ -94,6 +95,7 @@ pub struct Observation {
     /// The queues whose partitions this broker leads.
     pub queues: Vec<ObservedQueue>,
     pub mirrors: Vec<ObservedMirror>,
+    pub schema_registry: Option<RegistryStatus>,
     pub tiered_topics: BTreeMap<Arc<str>, TierUsage>,
     pub last_backup: Option<Wall>,
     /// The running moves of the balancer, its planned ones, and their bytes to copy.
@@ -210,6 +212,7 @@ impl Observation {
                 .unwrap_or_default(),
             schedules: broker.map_or(vec![], |broker| broker.services.scheduler.observe()),
             queues: broker.map_or(vec![], |broker| broker.services.queues.observe()),
+            schema_registry: broker.and_then(|broker| broker.services.schemas.status()),
             mirrors: broker.map_or(vec![], |broker| mirror::observe(&broker.services)),
             balancing: broker.map(|broker| broker.services.balancer.lock().work_left()).unwrap_or_default(),
             last_backup: broker.and_then(|broker| broker.services.backups.health.lock().last_complete),

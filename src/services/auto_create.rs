@@ -1,12 +1,13 @@
 //! Creates topics on their first use, and defines the internal ones.
 
 use super::LocalBroker;
-use common::config::BrokerConfig;
+use common::config::{BrokerConfig, REMOTE_STORAGE};
 use common::types::ErrorCode;
 use metadata::MetadataImage;
 use metadata::controller::{
     ApiError, CreateTopics, NewTopic, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC,
 };
+use schema::registry::SCHEMAS_TOPIC;
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 
@@ -30,6 +31,27 @@ pub async fn for_dead_letters(broker: &LocalBroker, name: &str) {
     let name = name.to_owned();
     let topic = NewTopic { name, partitions: -1, replication_factor: -1, configs, ..NewTopic::default() };
     submit(broker, vec![topic], |topic| tracing::info!("dead-letter topic {topic} created")).await;
+}
+
+/// With an object store, the topic is tiered so that backups contain it. All its records also stay on disk.
+pub fn schemas_topic(broker: &LocalBroker, image: &MetadataImage) -> NewTopic {
+    const SEGMENT_BYTES: i32 = 16 << 20;
+    let (config, brokers) = (&broker.config, expected_brokers(broker, image));
+    let replication_factor = config.offsets.topic_replication_factor.with_brokers(brokers);
+    let mut configs =
+        state_configs(replication_factor, (replication_factor - 1).clamp(1, 2).into(), SEGMENT_BYTES);
+    let fixed =
+        [("cleanup.policy", "compact"), ("drave.deletion.protection", "true"), ("flush.messages", "1")];
+    let tiered = [
+        (REMOTE_STORAGE, "true"),
+        ("retention.ms", "-1"),
+        ("retention.bytes", "-1"),
+        ("local.retention.ms", "-2"),
+        ("local.retention.bytes", "-2"),
+    ];
+    let all = fixed.into_iter().chain(tiered.into_iter().filter(|_| config.remote_storage.url.is_some()));
+    configs.extend(all.map(|(key, value)| (key.into(), Some(value.into()))));
+    NewTopic { name: SCHEMAS_TOPIC.into(), partitions: 1, replication_factor, assignments: vec![], configs }
 }
 
 pub fn internal_topic(broker: &LocalBroker, image: &MetadataImage, name: &str) -> Option<NewTopic> {

@@ -1,5 +1,6 @@
 //! Appends records of this broker to the topics of clients: dead letters of share groups, and scheduled records.
 
+use super::schemas::{SchemaRegistry, needs_schemas};
 use super::{LocalBroker, leader_calls};
 use bytes::Bytes;
 use common::types::{ErrorCode, Offset, TopicPartition};
@@ -8,6 +9,7 @@ use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 use peer::{LeaderClient, LeaderRoute};
 use replication::partition::replica::{Acks, LeaderAppend};
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -24,6 +26,7 @@ pub struct InternalProducer {
     pub broker: LocalBroker,
     /// Connections for these records alone: a response that waits for replicas delays the following ones.
     pub leaders: LeaderClient,
+    pub schemas: Arc<SchemaRegistry>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -73,7 +76,12 @@ impl InternalProducer {
 
     async fn append_here(&self, at: TopicPartition, records: Bytes) -> Result<ProducedBatch, AppendFailure> {
         let replica = self.broker.replicas.get(at).map_err(|code| AppendFailure::refused(code, None))?;
-        let appended = replica.append(LeaderAppend { records, acks: Acks::All }, self.broker.clock.now());
+        let (append, now) = (LeaderAppend { records, acks: Acks::All }, self.broker.clock.now());
+        let mut appended = replica.append(append.clone(), now);
+        if needs_schemas(&appended) {
+            self.schemas.update_accepted(&replica).await;
+            appended = replica.append(append, now);
+        }
         let appended = appended
             .map_err(|rejected| AppendFailure::refused(rejected.code, rejected.message.as_deref()))?;
         let batch = ProducedBatch { base_offset: appended.base_offset, log_start: appended.log_start };

@@ -29,6 +29,7 @@ pub mod producer_ids;
 pub mod protections;
 pub mod queues;
 pub mod schedules;
+pub mod schemas;
 pub mod scrub;
 pub mod share_figures;
 pub mod share_offsets;
@@ -59,6 +60,7 @@ use peer::{BrokerConnector, LeaderClient, ShareStateClient, ShareTurnsClient};
 use queues::Queues;
 use replication::partition::table::PartitionTable;
 use schedules::Scheduler;
+use schemas::SchemaRegistry;
 use scrub::Scrubber;
 use share::leader::ShareLeader;
 use share_figures::SharedPartitions;
@@ -95,6 +97,7 @@ pub struct Services {
     pub tiering: Tiering,
     pub backups: Backups,
     pub mirrors: Mirrors,
+    pub schemas: Arc<SchemaRegistry>,
     pub balancer: Mutex<BalancerStatus>,
     pub group_lags: watch::Sender<GroupLags>,
     pub shared_partitions: watch::Sender<SharedPartitions>,
@@ -117,8 +120,12 @@ impl Services {
             BrokerConnector::new(metadata.clone(), config.inter_broker_listener_name.clone(), dialer.clone())
         };
         let leaders = |brokers| LeaderClient::new(id, metadata.clone(), brokers);
-        let producer =
-            || InternalProducer { broker: broker.clone(), leaders: leaders(Arc::new(connector())) };
+        let schemas = Arc::new(SchemaRegistry::new(broker.clone(), || leaders(Arc::new(connector()))));
+        let producer = || InternalProducer {
+            broker: broker.clone(),
+            leaders: leaders(Arc::new(connector())),
+            schemas: schemas.clone(),
+        };
         let images = metadata.clone();
         let image = move || images.image();
         let brokers = Arc::new(connector());
@@ -147,6 +154,7 @@ impl Services {
             tiering,
             backups: Backups::default(),
             mirrors: Mirrors::default(),
+            schemas,
             balancer: Mutex::default(),
             group_lags: watch::Sender::default(),
             shared_partitions: watch::Sender::default(),

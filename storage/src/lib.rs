@@ -18,6 +18,7 @@ pub mod kafka_uuid;
 pub mod log;
 mod newtype;
 pub mod producers;
+pub mod schema_id;
 mod segment;
 pub mod sync;
 #[cfg(any(test, feature = "testing"))]

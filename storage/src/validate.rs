@@ -11,7 +11,7 @@ use bytes::Bytes;
 use thiserror::Error;
 
 use crate::batch::{
-    BatchBuilder, BatchError, BatchHeader, BuildError, NO_TIMESTAMP, PREFIX_LEN, Prepared, RawBatch,
+    BatchBuilder, BatchError, BatchHeader, BuildError, NO_TIMESTAMP, PREFIX_LEN, Prepared, RawBatch, Record,
     RecordError, TimestampType, records,
 };
 use crate::compress::{Codec, CompressError, Compression, Compressor};
@@ -55,7 +55,7 @@ impl Default for ValidationRules {
 /// The default limit for decompressed records. Far above any useful size. Records are streamed, so the limit does not
 /// bound memory.
 const MAX_DECOMPRESSED_BYTES: usize = 256 << 20;
-/// Limit for the decompressed records of a batch that is rebuilt in memory.
+/// Limit for the decompressed records of a batch that is rebuilt or inspected in memory.
 const MAX_REBUILT_BYTES: usize = 32 << 20;
 
 /// The produced records are refused. Each variant names its Kafka error code.
@@ -89,6 +89,19 @@ pub enum InvalidRecords {
 
 /// Validates the records that a client produced to one partition, and prepares them for the append.
 pub fn validate(produced: &Bytes, rules: &ValidationRules, now: Wall) -> Result<Prepared, InvalidRecords> {
+    validate_inspecting(produced, rules, now, None)
+}
+
+/// Receives each record with its index in the batch.
+pub type RecordInspector<'a> = &'a mut dyn FnMut(i32, &Record<'_>);
+
+/// Like [`validate`]. With an inspector, a compressed batch is decompressed into memory, still only once.
+pub fn validate_inspecting(
+    produced: &Bytes,
+    rules: &ValidationRules,
+    now: Wall,
+    inspector: Option<RecordInspector<'_>>,
+) -> Result<Prepared, InvalidRecords> {
     let batch = only_batch(produced)?;
     check_base_offset(&batch.header)?;
     check_size(batch.bytes.len(), rules)?;
@@ -97,7 +110,7 @@ pub fn validate(produced: &Bytes, rules: &ValidationRules, now: Wall) -> Result<
     batch.check_crc().map_err(InvalidRecords::Corrupt)?;
     check_header(&batch.header)?;
     let mut recompressor = Recompressor::new(&batch.header, rules)?;
-    let summary = check_records(&batch, rules, now, &mut recompressor)?;
+    let summary = check_records(&batch, rules, now, &mut recompressor, inspector)?;
     // With LogAppendTime all records have the timestamp of their batch, and a rebuild preserves that.
     let claims_append_time = batch.header.attributes.timestamp_type() == TimestampType::LogAppendTime;
     let mut prepared = if summary.has_sequential_offsets && !(claims_append_time && recompressor.to.is_some())

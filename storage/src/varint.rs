@@ -1,4 +1,4 @@
-//! Reads the variable-length integers of Kafka, Protocol Buffers and Avro: seven bits in each byte, the lowest first.
+//! The variable-length integers of Kafka, Protocol Buffers and Avro: seven bits in each byte, the lowest first.
 //! The top bit of a byte says that another one follows.
 
 use thiserror::Error;
@@ -30,6 +30,16 @@ pub fn unsigned<E: From<VarintError>>(
 pub fn zigzag<E: From<VarintError>>(bits: u32, next_byte: impl FnMut() -> Result<u8, E>) -> Result<i64, E> {
     let raw = unsigned(bits, next_byte)?;
     Ok((raw >> 1) as i64 ^ -((raw & 1) as i64))
+}
+
+#[inline]
+pub fn put_zigzag(out: &mut Vec<u8>, value: i64) {
+    let mut raw = (value << 1 ^ value >> 63) as u64;
+    while raw >= 0x80 {
+        out.push(raw as u8 | 0x80);
+        raw >>= 7;
+    }
+    out.push(raw as u8);
 }
 
 /// A source that removes bytes from the front of `input`.

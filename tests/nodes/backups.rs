@@ -9,7 +9,7 @@ use crate::tiered_storage::{await_problem, cluster_dir, settings};
 
 const KEY: (&str, &str) = ("drave.backup.encryption.key", "0123456789abcdef0123456789abcdef");
 const ALL_TOPICS: (&str, &str) = ("drave.remote.storage.new.topics.enable", "true");
-const ACLS: [(&str, &str); 2] = [
+pub const ACLS: [(&str, &str); 2] = [
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
     ("super.users", "User:ANONYMOUS"),
 ];
@@ -41,7 +41,7 @@ const DESCRIBE: &str = "
     for owner in 'node default' 'group workers' 'topic prices'; do drave config show $owner; done
     drave consume orders --from start --exit --output json";
 
-fn shell(user: &User, script: &str) -> String {
+pub fn shell(user: &User, script: &str) -> String {
     user.run("sh", &["-ec", script], "").ok()
 }
 

@@ -76,6 +76,15 @@ const REMOTE: &[(&str, i32)] = &[
     ("drave mirror promote m", 3),
     ("drave mirror failover m", 3),
     ("drave mirror delete m", 3),
+    ("drave schema add s int.avsc", 0),
+    ("drave schema check s int.avsc", 0),
+    ("drave schema list", 0),
+    ("drave schema show s", 0),
+    ("drave schema diff s s", 0),
+    ("drave schema set s --compatibility none", 0),
+    ("drave schema export", 1),
+    ("drave schema import empty.jsonl", 0),
+    ("drave schema delete s --yes", 0),
     ("drave node undrain 1", 0),
     ("drave client list", 0),
     ("drave node list", 0),
@@ -134,6 +143,8 @@ fn user_with_files(address: &str) -> User {
     fs::create_dir_all(user.home.path().join("stopped/imported-0")).unwrap();
     for (name, text) in [
         ("input", "line\n"),
+        ("int.avsc", r#""int""#),
+        ("empty.jsonl", r#"{"versions":[]}"#),
         ("offsets.json", r#"{"partitions":[{"topic":"old","partition":0,"offset":1}]}"#),
         ("stopped/meta.properties", "version=1\nnode.id=1\n"),
         ("stopped/imported-0/00000000000000000000.log", ""),
@@ -202,6 +213,7 @@ fn an_interrupt_is_reported() {
 #[test]
 fn a_closed_pipe_neither_skips_work_nor_hides_a_failure() {
     let broker = Broker::start(&[
+        crate::schemas::REGISTRY,
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("super.users", "User:ANONYMOUS"),
         ("offsets.topic.num.partitions", "1"),

@@ -70,6 +70,7 @@ mod restored_disks;
 mod restored_topics;
 mod rights;
 mod schedules;
+mod schemas;
 mod security;
 mod setting_sources;
 mod settings;

@@ -108,6 +108,26 @@ fn every_client_logs_in_with_a_signed_token() {
     script(&python, "logins.py", &address, &[&login]);
 }
 
+#[test]
+#[ignore = "slow"]
+fn the_schema_registry_accepts_signed_tokens() {
+    let (issuer, user, port) = (Issuer::new("1"), crate::command_line::User::of(""), Port::reserve());
+    let (keys, address) = (user.home.path().join("keys.json"), format!("127.0.0.1:{}", port.number()));
+    issuer.publish(&keys);
+    let url = format!("file://{}", keys.display());
+    let _node = node(&[
+        ("sasl.oauthbearer.jwks.endpoint.url", &url),
+        (crate::schemas::REGISTRY.0, &address),
+        CLAIMS[0],
+        CLAIMS[1],
+    ]);
+    for (audience, status) in [("drave", 0), ("another", 5)] {
+        let properties =
+            format!("schema.registry.url=http://{address}\nbearer.auth.token={}", issuer.token(audience));
+        assert_eq!(user.with_properties(&properties, "schema list").status.code(), Some(status));
+    }
+}
+
 /// A web server for one folder. Stopped when dropped.
 struct WebServer(Child);
 

@@ -18,6 +18,7 @@ use super::node::NodeArgs;
 use super::partition::{PartitionArgs, elect_when_moved};
 use super::produce::ProduceArgs;
 use super::quota::QuotaArgs;
+use super::schemas::{RecordDecoder, SchemaArgs};
 use super::screen::{CommandPage, Screen};
 use super::status::StatusArgs;
 use super::topic::TopicArgs;
@@ -34,6 +35,7 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use storage::batch::RawBatch;
+use storage::schema_id::SchemaId;
 
 type Boxed<'a, T, E = ClientError> = Pin<Box<dyn Future<Output = Result<T, E>> + 'a>>;
 
@@ -78,6 +80,7 @@ enum PageCommand {
     Backup(BackupArgs),
     Balancer(BalancerArgs),
     Mirror(MirrorArgs),
+    Schema(SchemaArgs),
 }
 
 impl ConsoleClient {
@@ -126,6 +129,15 @@ impl ConsoleClient {
     #[inline(never)]
     pub fn activity(&mut self, broker: i32, query: Bytes) -> Boxed<'_, Option<Bytes>> {
         Box::pin(self.0.activity(broker, query))
+    }
+
+    #[inline(never)]
+    pub fn load_schema<'a>(
+        &'a mut self,
+        decoder: &'a RecordDecoder,
+        id: SchemaId,
+    ) -> Boxed<'a, (), CommandError> {
+        Box::pin(decoder.load(&mut self.0, id))
     }
 
     /// Waits for the reassignment of these partitions, and elects their preferred leaders.
@@ -184,6 +196,7 @@ impl PageCommand {
             PageCommand::Balancer(args) => args.perform(cluster, screen).await,
             PageCommand::Mirror(args) => args.perform(cluster, screen).await,
             PageCommand::Backup(args) => args.perform(cluster, screen).await,
+            PageCommand::Schema(args) => args.perform(cluster, screen).await,
             PageCommand::Disk(args) => args.perform(cluster, screen).await,
         }
     }

@@ -15,11 +15,13 @@ use super::format::RecordFormat;
 use super::interruption::Interruption;
 use super::output::{OutputFormat, warn};
 use super::position::{POSITIONS, Position, SMALLEST_DATE};
+use super::schemas::{GroupRecordDecoder, RecordDecoder};
 use super::search::{RecordFilter, SearchArgs};
 use super::target::ClusterArgs;
 use crate::client::{AcknowledgeType, ClusterClient, ConsumedRecord};
 use clap::Args;
 use clap_complete::engine::ArgValueCompleter;
+use std::borrow::Cow;
 use std::time::Duration;
 
 #[derive(Clone, Debug, Args)]
@@ -72,6 +74,7 @@ pub(super) struct RecordSelection<'a> {
     pub until: Option<Position>,
     /// All other records are skipped.
     pub filter: RecordFilter,
+    pub decoder: Option<&'a RecordDecoder>,
     /// Ends after this number of records.
     pub count: Option<u64>,
     /// Ends after this time without a record.
@@ -114,6 +117,9 @@ fn is_reversed(from: Position, until: Position) -> bool {
 
 /// The destination of the records that were read.
 pub(super) trait RecordSink {
+    /// Otherwise a decoder serves only the filter.
+    const TAKES_DECODED: bool = false;
+
     async fn write(&mut self, records: &[&ConsumedRecord]) -> Result<(), CommandError>;
 
     /// Whether a record is known to have arrived although its write did not complete.
@@ -122,8 +128,30 @@ pub(super) trait RecordSink {
     }
 }
 
+/// The record for the sink, if its text matches the filter.
+async fn select_decoded<'a, S: RecordSink>(
+    cluster: &mut ClusterClient,
+    decoder: &RecordDecoder,
+    selection: &RecordSelection<'_>,
+    record: &'a ConsumedRecord,
+) -> Result<Option<Cow<'a, ConsumedRecord>>, CommandError> {
+    let text = decoder.decoded(cluster, record).await?;
+    if S::TAKES_DECODED {
+        return Ok(selection.filter.finds_decoded(&text).then_some(Cow::Owned(text)));
+    }
+    // A copy must not skip a record that it cannot search.
+    decoder.verdict()?;
+    Ok(selection.filter.finds_decoded(&text).then_some(Cow::Borrowed(record)))
+}
+
 impl ConsumeArgs {
-    pub async fn run(self) -> Result<(), CommandError> {
+    pub async fn run(self, group_records: GroupRecordDecoder) -> Result<(), CommandError> {
+        let Some(mut decoder) = self.search.decoder(&self.cluster)? else { return self.print(None).await };
+        decoder.group_records = Some(group_records);
+        self.print(Some(&decoder)).await.and_then(|()| decoder.verdict())
+    }
+
+    async fn print(self, decoder: Option<&RecordDecoder>) -> Result<(), CommandError> {
         let mut cluster = self.cluster.connect_after_start().await?;
         let format = match (self.format, self.cluster.output) {
             (Some(format), _) => format,
@@ -139,6 +167,7 @@ impl ConsumeArgs {
                 max_silence: None,
                 acknowledgement: AcknowledgeType::Accept,
                 rejects_unreadable: false,
+                decoder,
             };
             return consume_shared(&mut cluster, &selection, &format).await.map(drop);
         }
@@ -148,6 +177,7 @@ impl ConsumeArgs {
             from: self.from,
             until: self.search.until.or(self.exit.then_some(Position::End)),
             filter: self.search.filter,
+            decoder,
             count: self.search.count,
             max_silence: None,
             group: self.group.as_deref(),

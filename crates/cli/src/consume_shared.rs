@@ -5,6 +5,7 @@ use super::error::CommandError;
 use super::format::RecordFormat;
 use super::interruption::Interruption;
 use super::output::warn;
+use super::schemas::RecordDecoder;
 use crate::client::{AcknowledgeType, ClientError, ClusterClient, ShareMembership, SharedRecords};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -30,6 +31,7 @@ pub(super) struct SharedSelection<'a> {
     pub acknowledgement: AcknowledgeType,
     /// Rejects a record that does not have the expected type, and goes on.
     pub rejects_unreadable: bool,
+    pub decoder: Option<&'a RecordDecoder>,
 }
 
 /// Prints records until the selection is complete or a signal stops the command. Returns their number.
@@ -38,6 +40,9 @@ pub(super) async fn consume_shared(
     selection: &SharedSelection<'_>,
     format: &RecordFormat,
 ) -> Result<u64, CommandError> {
+    if let Some(decoder) = selection.decoder {
+        decoder.check_registry(cluster).await?;
+    }
     let mut consumer = SharedConsumption {
         cluster,
         selection,
@@ -134,6 +139,14 @@ impl SharedConsumption<'_> {
         stop: &mut Interruption,
     ) -> Result<(), CommandError> {
         let left = self.selection.count.map_or(usize::MAX, |limit| (limit - self.count) as usize);
+        if let Some(decoder) = self.selection.decoder {
+            for shared in received.iter_mut().take(left) {
+                shared.record = stop
+                    .cancel(decoder.decoded(self.cluster, &shared.record))
+                    .await
+                    .ok_or(CommandError::Interrupted)??;
+            }
+        }
         let mut printed = vec![];
         let formatted = received
             .iter_mut()

@@ -2,6 +2,7 @@
 
 use crate::client::ClientError;
 use common::types::ErrorCode;
+use schema::registry::RegistryError;
 use std::io;
 use thiserror::Error;
 
@@ -9,6 +10,8 @@ use thiserror::Error;
 pub enum CommandError {
     #[error(transparent)]
     Client(#[from] ClientError),
+    #[error("{}", crate::output::visible(&.0.message))]
+    Registry(#[from] RegistryError),
     #[error("{0}")]
     Usage(String),
     #[error("{0}")]
@@ -48,6 +51,12 @@ impl CommandError {
     pub fn exit_code(&self) -> u8 {
         match self {
             CommandError::Incomplete { cause, .. } => cause.exit_code(),
+            CommandError::Registry(error) => match error.status() {
+                404 => 3,
+                500.. => 4,
+                401 | 403 => 5,
+                _ => 1,
+            },
             CommandError::Usage(_) => 2,
             CommandError::NotFound(_) => 3,
             CommandError::Refused(_)

@@ -42,6 +42,7 @@ mod quota;
 mod ready;
 mod record_lines;
 mod redrive;
+mod schemas;
 mod screen;
 mod search;
 mod setting;
@@ -67,6 +68,7 @@ pub use completion::complete;
 pub use console::{ConsoleClient, ConsoleCommand};
 pub use error::CommandError;
 pub use kafka::{KafkaTool, ToolFailed, kafka_tool};
+pub use schemas::{GroupRecordDecoder, RecordDecoder, registry_client, searchable};
 pub use search::RecordFilter;
 pub use unknown_word::unknown_word;
 
@@ -101,6 +103,8 @@ pub enum ProgramCommand {
     Consume(consume::ConsumeArgs),
     /// Produces lines from standard input to a topic
     Produce(produce::ProduceArgs),
+    /// Lists, registers, checks, compares, exports and imports schemas
+    Schema(schemas::SchemaArgs),
     /// Shows and changes settings
     Config(config::ConfigArgs),
     /// Lists, adds and deletes ACLs
@@ -158,7 +162,11 @@ pub enum ProgramCommand {
 
 impl ProgramCommand {
     /// Runs a command other than [`ProgramCommand::Serve`].
-    pub fn run(self, check_metadata_log: MetadataLogCheck) -> Result<(), CommandError> {
+    pub fn run(
+        self,
+        check_metadata_log: MetadataLogCheck,
+        group_records: GroupRecordDecoder,
+    ) -> Result<(), CommandError> {
         stop_signals::report_interrupts()?;
         match self {
             ProgramCommand::Completion { shell } => return completion::print_script(&shell),
@@ -171,8 +179,9 @@ impl ProgramCommand {
             match self {
                 ProgramCommand::Topic(args) => args.run().await,
                 ProgramCommand::Group(args) => args.run().await,
-                ProgramCommand::Consume(args) => args.run().await,
+                ProgramCommand::Consume(args) => args.run(group_records).await,
                 ProgramCommand::Produce(args) => args.run().await,
+                ProgramCommand::Schema(args) => args.run().await,
                 ProgramCommand::Config(args) => args.run().await,
                 ProgramCommand::Acl(args) => args.run().await,
                 ProgramCommand::User(args) => args.run().await,

@@ -12,6 +12,7 @@ use super::group::{PartitionChoice, leaders};
 use super::interruption::Interruption;
 use super::record_lines::{InputRecord, LineFormat};
 use super::redrive::RecordPlace;
+use super::schemas::EncodeArgs;
 use super::screen::Screen;
 use super::target::ClusterArgs;
 use super::topic::assignment;
@@ -65,7 +66,7 @@ pub struct ProduceArgs {
     #[arg(
         long,
         value_name = "topic:partition:offset",
-        conflicts_with_all = ["key", "separator", "null", "headers"]
+        conflicts_with_all = ["key", "separator", "null", "headers", "encode", "encode_key", "value_schema", "key_schema"]
     )]
     again: Option<RecordPlace>,
     /// Compression codec: none, gzip, snappy, lz4 or zstd
@@ -74,6 +75,8 @@ pub struct ProduceArgs {
     /// Maximum number of records per batch. Share group consumers acquire whole batches
     #[arg(long, value_name = "records", default_value_t = BATCH_RECORDS, value_parser = clap::value_parser!(u32).range(1..))]
     batch_records: u32,
+    #[command(flatten)]
+    schemas: EncodeArgs,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
@@ -101,6 +104,7 @@ impl ProduceArgs {
             },
             repartition: self.repartition,
             force: self.force,
+            encoders: self.schemas.encoders(&self.topic, cluster, &self.cluster, screen).await?,
             ..defaults
         };
         if let Some(place) = self.again {

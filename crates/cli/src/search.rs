@@ -4,6 +4,9 @@ mod json;
 
 use super::error::CommandError;
 use super::position::{POSITIONS, Position};
+use super::schemas::{RecordDecoder, RegistryArgs, searchable};
+use super::screen::Screen;
+use super::target::ClusterArgs;
 use super::topic::assignment;
 use crate::client::ConsumedRecord;
 use clap::{Args, Parser};
@@ -22,8 +25,22 @@ pub struct SearchArgs {
     /// Reads only this partition
     #[arg(short, long)]
     pub partition: Option<i32>,
+    /// Decodes Avro, Protobuf and JSON Schema records to JSON, for searching and printing. Implied by --registry
+    #[arg(long)]
+    decode: bool,
+    #[command(flatten)]
+    registry: RegistryArgs,
     #[command(flatten)]
     pub filter: RecordFilter,
+}
+
+impl SearchArgs {
+    pub fn decoder(&self, cluster: &ClusterArgs) -> Result<Option<RecordDecoder>, CommandError> {
+        let is_wanted = self.decode || self.registry.registry.is_some();
+        is_wanted
+            .then(|| self.registry.http(cluster, &Screen::Terminal(None)).map(RecordDecoder::new))
+            .transpose()
+    }
 }
 
 // The records that a search finds. They meet all conditions.
@@ -69,6 +86,11 @@ impl RecordFilter {
 
     pub fn finds(&self, record: &ConsumedRecord) -> bool {
         self.matches(record.key.as_deref(), record.value.as_deref(), record.raw_headers())
+    }
+
+    pub fn finds_decoded(&self, record: &ConsumedRecord) -> bool {
+        let [key, value] = [&record.key, &record.value].map(|json| json.as_deref().map(searchable));
+        self.matches(key.as_deref(), value.as_deref(), record.raw_headers())
     }
 
     /// Whether a record with these parts meets all conditions.
@@ -121,7 +143,8 @@ impl RecordFilter {
         }
         if let count @ 1.. = self.take_unreadable() {
             crate::output::warn(&format!(
-                "--field skipped {count} records that are not JSON; --grep searches any format"
+                "--field skipped {count} records that are not JSON; --grep searches any format, and --decode reads \
+                 Avro and Protobuf"
             ));
         }
     }

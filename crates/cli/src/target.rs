@@ -71,15 +71,19 @@ impl ClusterArgs {
     }
 
     /// Options come first, then DRAVE_CONTEXT and DRAVE_BOOTSTRAP, then the current context.
-    pub fn config(&self) -> Result<ClientConfig, CommandError> {
-        let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
-        let given = variable("DRAVE_BOOTSTRAP");
-        let file = match (&self.command_config, self.context.clone().or_else(|| variable("DRAVE_CONTEXT"))) {
+    pub fn file(&self) -> Result<Option<PathBuf>, CommandError> {
+        Ok(match (&self.command_config, self.context.clone().or_else(|| variable("DRAVE_CONTEXT"))) {
             (Some(path), _) => Some(path.clone()),
             (None, Some(name)) => Some(context::existing(&name)?),
-            (None, None) if self.bootstrap.is_none() && given.is_none() => context::current()?,
+            (None, None) if self.bootstrap.is_none() && variable("DRAVE_BOOTSTRAP").is_none() => {
+                context::current()?
+            }
             (None, None) => None,
-        };
+        })
+    }
+
+    pub fn config(&self) -> Result<ClientConfig, CommandError> {
+        let (file, given) = (self.file()?, variable("DRAVE_BOOTSTRAP"));
         let config =
             file.map(|path| ClientConfig::from_file(&path)).transpose().map_err(CommandError::Usage)?;
         let mut config = config.unwrap_or_default();
@@ -89,6 +93,10 @@ impl ClusterArgs {
         }
         Ok(config)
     }
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
 /// The value of an option with these names. It follows `=` or is the next word.

@@ -248,6 +248,9 @@ async fn confirm_deletion(
         cluster.topics(topics).await?
     };
     plan(cluster, screen, &found).await?;
+    if topics.iter().any(|name| name == schema::registry::SCHEMAS_TOPIC) {
+        screen.warn("warning: without _schemas, records cannot be decoded and schema ids are reused; see drave schema export".into())?;
+    }
     if screen.wants_plan() && !now {
         screen.tell(RESTORE_HINT.into())?;
     }

@@ -12,6 +12,7 @@ use super::output::{stderr, warn};
 use super::position::{POSITIONS, Position};
 use super::produce::codec;
 use super::progress::Progress;
+use super::schemas::RecordDecoder;
 use super::screen::Screen;
 use super::search::SearchArgs;
 use super::target::ClusterArgs;
@@ -25,8 +26,10 @@ use common::timing::max_encoded_size;
 use settings::{SourceSettings, TargetCheck};
 use std::collections::BTreeMap;
 use std::io::Write;
+use std::sync::Arc;
 use storage::batch::{BatchBuilder, ProducerFields, next_sequence};
 use storage::compress::Codec;
+use storage::schema_id::RecordPart;
 
 /// A batch does not grow beyond this size.
 const BATCH_BYTES: usize = 256 << 10;
@@ -59,11 +62,27 @@ pub struct CopyArgs {
     force: bool,
     #[command(flatten)]
     search: SearchArgs,
+    #[arg(skip)]
+    decoder: Option<Arc<RecordDecoder>>,
 }
 
 impl CopyArgs {
     /// Copies records from `cluster`, which `source` describes.
-    pub async fn run(self, cluster: &mut ClusterClient, source: &ClusterArgs) -> Result<(), CommandError> {
+    pub async fn run(
+        mut self,
+        cluster: &mut ClusterClient,
+        source: &ClusterArgs,
+    ) -> Result<(), CommandError> {
+        self.decoder = self.search.decoder(source)?.map(Arc::new);
+        if self.decoder.is_some() && self.search.filter.is_empty() {
+            return Err(CommandError::Usage(
+                "records are copied unchanged, so --decode needs a search such as --field".into(),
+            ));
+        }
+        self.copy(cluster, source).await
+    }
+
+    async fn copy(&self, cluster: &mut ClusterClient, source: &ClusterArgs) -> Result<(), CommandError> {
         let other = ClusterArgs {
             bootstrap: self.to_bootstrap.clone(),
             context: self.to_context.clone(),
@@ -89,6 +108,11 @@ impl CopyArgs {
         }
         let role = if self.raw { ScheduleRole::None } else { schedule_role(cluster, &sources).await? };
         let is_schedule = role != ScheduleRole::None;
+        if is_schedule && self.decoder.is_some() {
+            return Err(CommandError::Usage(
+                "the pending records of a schedule cannot be searched with --decode".into(),
+            ));
+        }
         let configs = if is_schedule { self.prepare_schedule(cluster, &target).await? } else { vec![] };
         self.selection().check_positions(cluster).await?;
         let settings = SourceSettings::of(cluster, &self.topic).await?;
@@ -97,6 +121,7 @@ impl CopyArgs {
             settings.create_target(&mut target, source, &self.to, is_same_cluster, &configs).await?;
         }
         let mut writer = TopicWriter::open(target, self.to.clone(), partitions, self.compression).await?;
+        writer.warns_of_schema_ids = !is_same_cluster;
         let mut stop = Interruption::listen()?;
         let outcome = if is_schedule {
             let copied = stop.cancel(self.copy_pending(cluster, &sources, &role, &mut writer)).await;
@@ -190,6 +215,7 @@ impl CopyArgs {
             from: self.from,
             until: Some(self.search.until.unwrap_or(Position::End)),
             filter: self.search.filter.clone(),
+            decoder: self.decoder.as_deref(),
             count: self.search.count,
             max_silence: None,
             group: self.group.as_deref(),
@@ -211,6 +237,8 @@ struct TopicWriter {
     written: usize,
     /// A write has begun and not completed.
     is_writing: bool,
+    /// The target is in another cluster, and no record with a schema id has been seen yet.
+    warns_of_schema_ids: bool,
     /// The source offset of the last acknowledged record, by source partition and target partition.
     acknowledged: BTreeMap<(i32, usize), i64>,
     identity: TopicIdentity,
@@ -250,6 +278,7 @@ impl TopicWriter {
             progress: Progress::without_hint(),
             written: 0,
             is_writing: false,
+            warns_of_schema_ids: false,
             acknowledged: BTreeMap::new(),
             extent: RecordExtent::default(),
         })
@@ -318,6 +347,16 @@ fn push(mut batch: BatchBuilder, records: &[&ConsumedRecord]) -> BatchBuilder {
 
 impl RecordSink for TopicWriter {
     async fn write(&mut self, records: &[&ConsumedRecord]) -> Result<(), CommandError> {
+        let has_id = |it: &&ConsumedRecord| {
+            it.value.iter().any(|value| RecordPart::Value.split(value, it.raw_headers()).is_some())
+        };
+        if self.warns_of_schema_ids && records.iter().any(has_id) {
+            self.warns_of_schema_ids = false;
+            warn(
+                "warning: the records seem to contain schema ids, which another registry would misread; copy the \
+                 schemas too, with drave schema export and import",
+            );
+        }
         let placed: Vec<_> = records.iter().map(|record| (self.target_of(record), *record)).collect();
         self.write_to(&placed).await
     }

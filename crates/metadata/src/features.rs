@@ -63,6 +63,7 @@ const QUOTAS_SINCE: i16 = 3;
 /// first level of `drave.version` with them.
 const SETTINGS_SINCE: &[(&str, &str, i16)] = &[
     ("errors.deadletterqueue.", "Dead-letter topics", 4),
+    ("confluent.", "The settings for schema validation", FORMAT_4_SINCE),
     ("drave.balancer.", "The settings of the balancer", FORMAT_4_SINCE),
     ("drave.data.loss.", "Data loss acknowledgements", FORMAT_4_SINCE),
     ("drave.schedule.max.", "Schedule topic limits", FORMAT_4_SINCE),

@@ -6,6 +6,7 @@
 use super::{TopicOutcome, acks_of, check_codec, find_replica, find_topic, reply, verified};
 use crate::api::context::Context;
 use crate::api::routes::decode;
+use crate::services::schemas::needs_schemas;
 use bytes::Bytes;
 use common::types::ErrorCode;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -74,7 +75,16 @@ async fn append(group: &[Member]) -> Vec<Result<AppendOutcome, AppendRejected>> 
         Ok((replica, acks, guard))
     };
     match checked.await {
-        Ok((replica, acks, guard)) => replica.append_group(records.collect(), guard, acks, now),
+        Ok((replica, acks, guard)) => {
+            let append =
+                || replica.append_group(group.iter().map(Member::records).collect(), guard, acks, now);
+            let outcomes = append();
+            if !needs_schemas(&outcomes[0]) {
+                return outcomes;
+            }
+            cx.node.services.schemas.update_accepted(&replica).await;
+            append()
+        }
         Err::<_, ErrorCode>(code) => {
             records.map(|records| Err(records.err().unwrap_or(code.into()))).collect()
         }

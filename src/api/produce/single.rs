@@ -8,6 +8,7 @@ use crate::api::context::{Context, Envelope};
 use crate::api::fetch::session::TopicKey;
 use crate::api::metadata::is_internal;
 use crate::api::reply::parked_frame;
+use crate::services::schemas::needs_schemas;
 use bytes::Bytes;
 use common::types::{TopicPartition, Wall, millis};
 use kafka_protocol::messages::TopicName;
@@ -27,6 +28,9 @@ pub fn serve_single(cx: &Context, body: &Bytes) -> Option<Outgoing> {
     let replica = led_replica(cx, &request)?;
     let records = std::mem::take(&mut request.records);
     let outcome = replica.append(LeaderAppend { records, acks }, cx.now());
+    if needs_schemas(&outcome) {
+        return None;
+    }
     Some(outgoing(cx, cx.envelope(), request, &replica, outcome))
 }
 
@@ -42,6 +46,9 @@ pub fn serve_singles(cx: &Context, body: &Bytes, following: &[RequestFrame]) -> 
     let replica = led_replica(cx, &requests[0])?;
     let records = requests.iter_mut().map(|request| Ok(std::mem::take(&mut request.records))).collect();
     let outcomes = replica.append_group(records, None, acks, cx.now());
+    if needs_schemas(&outcomes[0]) {
+        return None;
+    }
     let headers = std::iter::once(&cx.header).chain(following.iter().map(|frame| &frame.header));
     let responses = requests.into_iter().zip(outcomes).zip(headers).map(|((request, outcome), header)| {
         let envelope = Envelope { correlation_id: header.correlation_id, ..cx.envelope() };

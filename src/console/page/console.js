@@ -9,6 +9,7 @@ import { mirror, mirrorList } from "./mirrors.js";
 import { node, nodeList } from "./nodes.js";
 import { overview } from "./overview.js";
 import { queues } from "./queues.js";
+import { subject, subjectList } from "./schemas.js";
 import { topic } from "./topic.js";
 import { topics } from "./topics.js";
 
@@ -18,6 +19,7 @@ const PAGES = {
   topics: [topics, topic],
   groups: [groups, group],
   queues: [queues],
+  subjects: [subjectList, subject],
   nodes: [nodeList, node],
   mirrors: [mirrorList, mirror],
   access: [access],

@@ -105,7 +105,7 @@ export function contentView(title, content, load) {
   }
   const json = content.hex === null ? indent(content.text) : null;
   const forms = [
-    ["Avro", content.avro === null ? null : (indent(content.avro) ?? content.avro)],
+    ["Decoded", content.avro === null ? null : (indent(content.avro) ?? content.avro)],
     ["JSON", json],
     ["Text", content.text],
     ["Hex", undefined],

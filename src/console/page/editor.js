@@ -19,6 +19,7 @@ export function recordEditor(view, { name, isSchedule }) {
     value.control.disabled = target.checked;
   };
   const tombstone = checkbox("Tombstone (null value)", { onchange });
+  const encode = checkbox(`Encode the JSON value with the latest schema of ${name}-value`);
   const headers = element("div", { className: "fields" });
   const plan = ({ key, partition }) => {
     const pairs = [...headers.children].map((row) => row.querySelectorAll("input"));
@@ -27,7 +28,8 @@ export function recordEditor(view, { name, isSchedule }) {
       value: tombstone.control.checked ? null : value.control.value,
       headers: pairs.map(([name, value]) => ({ key: name.value, value: value.value })),
     };
-    return change("Produce the record", command(["produce"], given({ input: "json", partition }), name), {
+    const options = [...given({ input: "json", partition }), ...(encode.control.checked ? ["--encode"] : [])];
+    return change("Produce the record", command(["produce"], options, name), {
       records: JSON.stringify(record),
     });
   };
@@ -41,6 +43,7 @@ export function recordEditor(view, { name, isSchedule }) {
     ),
     value,
     tombstone,
+    encode,
     isSchedule &&
       note("To delay delivery, add the header drave.delay.ms with a value such as 1h. A tombstone cancels a key."),
     headers,

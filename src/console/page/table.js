@@ -126,7 +126,7 @@ function resultColumn(name, rows) {
     .replace(/^ip$/, "IP");
   const title = words[0].toUpperCase() + words.slice(1);
   const value = (row) => (Array.isArray(row[name]) ? row[name].join(", ") : row[name]);
-  if (name === "topic" || name === "mirror") {
+  if (["topic", "mirror", "subject"].includes(name)) {
     return linked(title, `${name}s`, value);
   }
   const isNumber = (value) => typeof value === "string" && /^-?\d+(\.\d+)?$/.test(value);

@@ -7,7 +7,7 @@ mod rows;
 mod scan;
 
 use super::error::ConsoleError;
-use super::schemas::SchemaCache;
+use super::schemas::ConsoleSchemas;
 use cli::{BatchTransaction, ClusterTopic, ConsoleClient, OffsetAt, PartitionPlace, RecordFilter};
 use common::types::Offset;
 use hyper::StatusCode;
@@ -186,13 +186,14 @@ async fn describe(
 /// Finds the records that a page wants.
 pub async fn find(
     cluster: &mut ConsoleClient,
-    schemas: &SchemaCache,
+    schemas: &ConsoleSchemas,
     query: RecordQuery,
 ) -> Result<RecordPage, ConsoleError> {
     let RecordQuery { topic, topic_id, filter, partition, start, since, before } = query;
     let (order, filter) = (start.order(), RecordFilter::parse(&filter)?);
     let timestamps = since.unwrap_or(i64::MIN)..=before.map_or(i64::MAX, |before| before.saturating_sub(1));
-    let mut reader = RowReader { filter, timestamps, order, ..RowReader::new(schemas) };
+    let decoder = schemas.decoder(&topic);
+    let mut reader = RowReader { filter, timestamps, order, ..RowReader::new(&decoder) };
     let topic = describe(cluster, &topic, topic_id.as_deref()).await?;
     let mut page = RecordPage {
         topic_id: topic.id.to_string(),
@@ -294,14 +295,15 @@ impl WantedContent {
 
 pub async fn whole(
     cluster: &mut ConsoleClient,
-    schemas: &SchemaCache,
+    schemas: &ConsoleSchemas,
     wanted: WantedContent,
 ) -> Result<RecordRow, ConsoleError> {
     let (offset, batch, transaction) = wanted.batch(cluster).await?;
+    let decoder = schemas.decoder(&wanted.topic);
     let reader =
-        RowReader { partition: wanted.partition, limits: RowLimits::WHOLE, ..RowReader::new(schemas) };
+        RowReader { partition: wanted.partition, limits: RowLimits::WHOLE, ..RowReader::new(&decoder) };
     let range = offset..offset.saturating_add(1);
-    reader.learn_schemas(&batch, &range).await;
+    reader.learn_schemas(cluster, &batch, &range).await;
     reader.read(&batch, transaction, &range, 1)?.pop().ok_or_else(|| wanted.missing())
 }
 

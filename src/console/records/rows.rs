@@ -1,8 +1,8 @@
 //! Records as the console shows them, from the batches of a log.
 
 use crate::console::error::ConsoleError;
-use crate::console::schemas::SchemaCache;
-use cli::{BatchTransaction, RecordFilter};
+use crate::console::schemas::TopicDecoder;
+use cli::{BatchTransaction, ConsoleClient, RecordFilter, searchable};
 use common::timing::{is_cancellation, stored_due};
 use common::types::Offset;
 use serde::Serialize;
@@ -10,6 +10,7 @@ use std::cell::Cell;
 use std::collections::VecDeque;
 use std::ops::{Range, RangeInclusive};
 use storage::batch::{RawBatch, Record, RecordError, records};
+use storage::schema_id::RecordPart;
 
 /// Decompressed bytes of a batch.
 pub const MAX_BATCH_BYTES: usize = 16 << 20;
@@ -60,7 +61,7 @@ struct HeaderRow {
 struct Content {
     text: Option<String>,
     hex: Option<String>,
-    /// An Avro value as JSON.
+    /// The decoded content as JSON, whatever its format.
     avro: Option<String>,
     /// The reason why content with a schema id has no `avro`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -84,7 +85,7 @@ pub struct RowReader<'a> {
     pub partition: i32,
     pub filter: RecordFilter,
     pub timestamps: RangeInclusive<i64>,
-    pub schemas: &'a SchemaCache,
+    pub schemas: &'a TopicDecoder,
     pub order: ReadOrder,
     pub limits: RowLimits,
     /// The number of keys and values that the filter saw as bytes, although they have a schema id.
@@ -93,7 +94,7 @@ pub struct RowReader<'a> {
 
 impl RowReader<'_> {
     /// Selects all records.
-    pub fn new(schemas: &SchemaCache) -> RowReader<'_> {
+    pub fn new(schemas: &TopicDecoder) -> RowReader<'_> {
         RowReader {
             partition: 0,
             filter: RecordFilter::default(),
@@ -105,13 +106,13 @@ impl RowReader<'_> {
         }
     }
 
-    pub async fn learn_schemas(&self, batch: &RawBatch, range: &Range<Offset>) {
-        if self.schemas.has_registry()
+    pub async fn learn_schemas(&self, cluster: &mut ConsoleClient, batch: &RawBatch, range: &Range<Offset>) {
+        if matches!(self.schemas, TopicDecoder::Schemas(_))
             && !batch.header.attributes.is_control()
             && let Ok(all) = records(batch, MAX_BATCH_BYTES)
         {
             let wanted = all.iter().flatten().filter(|record| range.contains(&record.offset));
-            self.schemas.learn(wanted.flat_map(|record| [record.key, record.value]).flatten()).await;
+            self.schemas.load(cluster, wanted).await;
         }
     }
 
@@ -150,19 +151,11 @@ impl RowReader<'_> {
         if self.filter.is_empty() {
             return true;
         }
-        let avro = |content: Option<&[u8]>| {
-            let json = self
-                .schemas
-                .decode(content?)?
-                .inspect_err(|_| self.undecoded.update(|count| count + 1))
-                .ok()?;
-            // Users type a string without its quotes.
-            Some(serde_json::from_str::<String>(&json).unwrap_or(json))
-        };
-        let (key, value) = (avro(record.key), avro(record.value));
-        let key = key.as_deref().map(str::as_bytes).or(record.key);
-        let value = value.as_deref().map(str::as_bytes).or(record.value);
-        self.filter.matches(key, value, record.headers)
+        let texts = RecordPart::BOTH.map(|part| {
+            self.schemas.decode(record, part)?.inspect_err(|_| self.undecoded.update(|count| count + 1)).ok()
+        });
+        let [key, value] = texts.each_ref().map(|text| text.as_ref().map(|json| searchable(json.as_bytes())));
+        self.filter.matches(key.as_deref().or(record.key), value.as_deref().or(record.value), record.headers)
     }
 
     fn row(&self, record: &Record<'_>) -> RecordRow {
@@ -178,8 +171,10 @@ impl RowReader<'_> {
             partition: self.partition,
             offset: record.offset,
             timestamp: record.timestamp,
-            key: record.key.map(|key| self.decoded(key)),
-            value: record.value.map(|value| self.decoded(value)),
+            key: record.key.map(|key| self.content(key, self.schemas.decode(record, RecordPart::Key))),
+            value: record
+                .value
+                .map(|value| self.content(value, self.schemas.decode(record, RecordPart::Value))),
             headers: headers.collect(),
             header_count: record.headers.count(),
             bytes: parts.flatten().map(<[u8]>::len).sum(),
@@ -188,9 +183,9 @@ impl RowReader<'_> {
         }
     }
 
-    fn decoded(&self, bytes: &[u8]) -> Content {
+    fn content(&self, bytes: &[u8], decoded: Option<Result<String, String>>) -> Content {
         let content = Content::new(bytes, &mut { self.limits.bytes });
-        match self.schemas.decode(bytes) {
+        match decoded {
             Some(Ok(text)) if text.len() <= self.limits.bytes => Content { avro: Some(text), ..content },
             Some(Ok(_)) => Content { undecoded: Some("it is too large for the list".into()), ..content },
             Some(Err(why)) => Content { undecoded: Some(why), ..content },
@@ -242,7 +237,7 @@ mod tests {
     fn read(order: ReadOrder, range: Range<Offset>, options: &[&str], count: usize) -> Vec<RecordRow> {
         let options: Vec<String> = options.iter().map(|option| (*option).to_owned()).collect();
         let filter = RecordFilter::parse(&options).unwrap();
-        let schemas = SchemaCache::default();
+        let schemas = TopicDecoder::None;
         let reader = RowReader { filter, order, ..RowReader::new(&schemas) };
         reader.read(&batch(&[5, 6, 7, 8]), None, &range, count).unwrap()
     }

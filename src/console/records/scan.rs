@@ -59,7 +59,7 @@ impl PartitionScan {
                 batches.reverse();
             }
             for (batch, state) in &batches {
-                reader.learn_schemas(batch, &range).await;
+                reader.learn_schemas(cluster, batch, &range).await;
                 rows.extend(reader.read(batch, *state, &range, COUNT - rows.len())?);
                 let last = rows.get(COUNT - 1).map(|row| row.offset);
                 self.position = match reader.order {

@@ -13,6 +13,7 @@ mod process;
 mod queues;
 mod requests;
 mod schedules;
+mod schemas;
 mod share_groups;
 mod tiering;
 mod topics;
@@ -58,6 +59,7 @@ pub const SECTIONS: &[(&str, &[Metric])] = &[
     ("Tiered storage", tiering::METRICS),
     ("Balancing", balancer::METRICS),
     ("Mirrors", mirrors::METRICS),
+    ("Schema registry", schemas::METRICS),
     ("Damage and repair", damage::METRICS),
     ("Process", process::METRICS),
 ];

@@ -44,6 +44,7 @@ const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     ("replication_factor", cluster::impossible_internal_topics),
     ("schedule", |node| node.services.scheduler.problems()),
     ("setting", |node| node.setting_problems()),
+    ("schema_registry", |node| node.services.schemas.problems()),
     ("share_group", |node| share_figures::problems(&node.services)),
     ("tiered_storage", tiering::store),
     ("tiered_storage", tiering::topics),

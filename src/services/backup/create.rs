@@ -1,7 +1,7 @@
 //! Takes a backup.
 //!
 //! ```text
-//!   progress of groups ─► metadata ─► upload schedule topics ─► queues ─► other topics ─► write the backup
+//!   progress of groups ─► metadata ─► upload schedule topics ─► queues ─► other topics ─► schemas ─► write the backup
 //! ```
 //! In this order, a record that the backup shows as processed, delivered or dead-lettered has its result in the store.
 //! A part that is unavailable keeps its state from the previous backup, and does not stop the others.
@@ -17,6 +17,7 @@ use common::types::{ErrorCode, Offset, TopicPartition, Wall};
 use futures_util::future::join_all;
 use metadata::MetadataImage;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
+use schema::registry::SCHEMAS_TOPIC;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -36,13 +37,15 @@ enum Phase {
     Schedules,
     Queues,
     Others,
+    Schemas,
 }
 
 impl Phase {
-    fn of(TopicBackup { configs, .. }: &TopicBackup) -> Option<Phase> {
+    fn of(TopicBackup { name, configs, .. }: &TopicBackup) -> Option<Phase> {
         is_uploaded(configs).then(|| match schedule_target(configs) {
             Some(_) => Phase::Schedules,
             None if is_queue(configs) => Phase::Queues,
+            None if name == SCHEMAS_TOPIC => Phase::Schemas,
             None => Phase::Others,
         })
     }
@@ -100,7 +103,7 @@ impl NewBackup<'_> {
             .await;
         patiently(|| catch_up(metadata)).await?;
         self.backup.add_metadata(&metadata.image(), store, &previous);
-        for phase in [Phase::Schedules, Phase::Queues, Phase::Others] {
+        for phase in [Phase::Schedules, Phase::Queues, Phase::Others, Phase::Schemas] {
             self.upload(phase, on_progress).await?;
         }
         self.backup.gaps =
@@ -202,7 +205,7 @@ impl NewBackup<'_> {
         let Some(topic) = self.backup.topics.get_mut(&at.topic) else { return Ok(()) };
         let saved = &mut topic.partitions[at.partition as usize];
         (saved.complete_until, saved.end, saved.head) = (Some(self.backup.time), goal.end, None);
-        if phase != Phase::Others {
+        if matches!(phase, Phase::Schedules | Phase::Queues) {
             let stored = self.cx.remote_log(self.cx.store, &topic.name, at).load_head().await?;
             saved.head =
                 stored.map(|(head, _)| PartitionHead::clone(&head)).filter(|head| head.end() >= goal.end);

@@ -3,7 +3,7 @@
 use super::acls::read_acls;
 use super::failback::Tails;
 use super::supervisor::SyncFindings;
-use super::topics::{SourceTopics, is_selected, read_settings};
+use super::topics::{SourceTopics, read_settings};
 use super::{Mirror, MirrorResult, item_error, source_error};
 use cli::{ClusterClient, OffsetAt, PartitionPlace};
 use common::mirror::*;
@@ -11,6 +11,7 @@ use common::types::{BrokerId, ErrorCode, Offset, TopicPartition, whole_match};
 use metadata::change::MirrorDefinition;
 use metadata::controller::MirrorEdit;
 use metadata::principals::ConfigRequester;
+use schema::registry::SCHEMAS_TOPIC;
 use std::collections::BTreeMap;
 
 const MAX_NAME_BYTES: usize = 100;
@@ -109,7 +110,10 @@ impl Mirror {
                     .into(),
             );
         }
-        topics.retain(|name, topic| is_selected(&names, name, topic));
+        if topics.get(SCHEMAS_TOPIC).is_some_and(|topic| !self.is_selected(&names, SCHEMAS_TOPIC, topic)) {
+            findings.note("this topic does not follow, so the records' schema ids are valid only in the source's registry".into(), SCHEMAS_TOPIC);
+        }
+        topics.retain(|name, topic| self.is_selected(&names, name, topic));
         let all = options.topics.include.is_empty().then_some(".*");
         for pattern in options.topics.include.iter().map(String::as_str).chain(all) {
             if whole_match(pattern).is_ok_and(|pattern| !topics.keys().any(|name| pattern.is_match(name))) {

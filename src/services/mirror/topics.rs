@@ -8,6 +8,7 @@ use common::mirror::{MirrorState, NameMatcher};
 use common::types::{ErrorCode, Offset};
 use metadata::change::{AclResourceType, Operation};
 use metadata::controller::MirrorEdit;
+use schema::registry::SCHEMAS_TOPIC;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) const TOPIC_OPERATIONS: &[Operation] =
@@ -15,11 +16,6 @@ pub(super) const TOPIC_OPERATIONS: &[Operation] =
 const TOPICS_PER_REQUEST: usize = 500;
 
 pub(super) type SourceTopics = BTreeMap<String, SourceTopic>;
-
-/// The topics of coordinators and of tiered storage begin with two underscores.
-pub(super) fn is_selected(names: &NameMatcher, name: &str, topic: &SourceTopic) -> bool {
-    !topic.is_internal && !name.starts_with("__") && topic.error.is_none() && names.matches(name)
-}
 
 /// Omits the topics whose settings cannot be read: this cluster's defaults could delete their records.
 pub(super) async fn read_settings(
@@ -46,6 +42,19 @@ pub(super) async fn read_settings(
 }
 
 impl Mirror {
+    /// The topics of coordinators and of tiered storage begin with two underscores. Records need their schemas, so
+    /// these follow whatever the patterns include, unless this cluster's registry has its own.
+    pub(super) fn is_selected(&self, names: &NameMatcher, name: &str, topic: &SourceTopic) -> bool {
+        let fills_registry = name == SCHEMAS_TOPIC
+            && self.services.schemas.is_enabled()
+            && !names.excludes(name)
+            && self.image().topics.by_name(name).is_none();
+        !topic.is_internal
+            && !name.starts_with("__")
+            && topic.error.is_none()
+            && (names.matches(name) || fills_registry)
+    }
+
     /// The partitions that lack the first records of the source, given the `local` log start offsets. Segments differ
     /// between the clusters, so records do not count that the source's retention may delete at any time.
     pub(super) async fn missing_starts(
@@ -95,7 +104,8 @@ impl Mirror {
                 let follows = matches!(link.state, MirrorState::Following | MirrorState::Promoting);
                 return follows && topic.error.is_none() && !link.is_replaced_by(topic.id);
             }
-            let is_wanted = is_selected(&names, name, topic) && !definition.promoted_topics.contains(name);
+            let is_wanted =
+                self.is_selected(&names, name, topic) && !definition.promoted_topics.contains(name);
             if is_wanted && local.is_some() {
                 findings.topic_failed(
                     name,

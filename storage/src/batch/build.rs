@@ -9,6 +9,7 @@ use super::{
 };
 use crate::compress::{self, CompressError, Compression};
 use crate::epochs::LeaderEpoch;
+use crate::varint::put_zigzag;
 
 /// The batch cannot be built.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -130,16 +131,16 @@ impl BatchBuilder {
         let out = &mut self.scratch;
         out.clear();
         out.push(0); // attributes
-        put_varlong(out, timestamp.wrapping_sub(base));
-        put_varlong(out, i64::from(delta));
+        put_zigzag(out, timestamp.wrapping_sub(base));
+        put_zigzag(out, i64::from(delta));
         put_nullable(out, key);
         put_nullable(out, value);
-        put_varlong(out, headers.len() as i64);
+        put_zigzag(out, headers.len() as i64);
         for (key, value) in headers {
             put_nullable(out, Some(key));
             put_nullable(out, value);
         }
-        put_varlong(&mut self.records, self.scratch.len() as i64);
+        put_zigzag(&mut self.records, self.scratch.len() as i64);
         self.records.extend_from_slice(&self.scratch);
     }
 
@@ -242,16 +243,6 @@ impl EndTxn {
 }
 
 fn put_nullable(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
-    put_varlong(out, bytes.map_or(-1, |b| b.len() as i64));
+    put_zigzag(out, bytes.map_or(-1, |b| b.len() as i64));
     out.extend_from_slice(bytes.unwrap_or_default());
-}
-
-/// Writes a zigzag varint. Values that fit into an i32 have the same encoding as a varint of that type.
-fn put_varlong(out: &mut Vec<u8>, value: i64) {
-    let mut raw = (value << 1 ^ value >> 63) as u64;
-    while raw >= 0x80 {
-        out.push(raw as u8 | 0x80);
-        raw >>= 7;
-    }
-    out.push(raw as u8);
 }

@@ -160,6 +160,7 @@ pub type Header<'a> = (&'a [u8], Option<&'a [u8]>);
 impl<'a> Iterator for Headers<'a> {
     type Item = Header<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<Header<'a>> {
         self.left = self.left.checked_sub(1)?;
         let mut source = Slice(self.rest);
@@ -254,12 +255,19 @@ impl<'a> Iter<'a> {
         let len = count(&mut source)?;
         let parts = parse(&mut Slice(source.take(len as usize)?))?;
         self.rest = source.0;
-        Ok(Record {
-            offset: self.header.base_offset.wrapping_add(i64::from(parts.offset_delta)),
-            timestamp: self.header.timestamp_of(parts.timestamp_delta),
-            key: parts.key,
-            value: parts.value,
-            headers: Headers { left: parts.header_count, rest: parts.headers },
-        })
+        Ok(parts.in_batch(self.header))
+    }
+}
+
+impl<'a> RecordFields<&'a [u8]> {
+    #[inline]
+    pub fn in_batch(&self, header: &BatchHeader) -> Record<'a> {
+        Record {
+            offset: header.base_offset.wrapping_add(i64::from(self.offset_delta)),
+            timestamp: header.timestamp_of(self.timestamp_delta),
+            key: self.key,
+            value: self.value,
+            headers: Headers { left: self.header_count, rest: self.headers },
+        }
     }
 }

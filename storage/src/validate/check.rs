@@ -1,9 +1,12 @@
 //! Checks all records of a batch in one pass.
 
 use super::{
-    InvalidRecords, NO_TIMESTAMP, RawBatch, Recompressor, RecordError, TimestampType, ValidationRules, Wall,
+    InvalidRecords, MAX_REBUILT_BYTES, NO_TIMESTAMP, RawBatch, Recompressor, RecordError, RecordInspector,
+    TimestampType, ValidationRules, Wall,
 };
-use crate::batch::{BatchHeader, HEADER_LEN, RecordFields, RecordStream, Slice, Source, count, parse};
+use crate::batch::{
+    BatchHeader, HEADER_LEN, RecordFields, RecordStream, Slice, Source, count, parse, records,
+};
 use crate::compress::Codec;
 
 /// Limit of invalid records listed in an error.
@@ -24,13 +27,19 @@ pub(super) fn check_records(
     rules: &ValidationRules,
     now: Wall,
     recompressor: &mut Recompressor,
+    inspector: Option<RecordInspector<'_>>,
 ) -> Result<Summary, InvalidRecords> {
     let mut check = Check::new(&batch.header, rules, now);
     let body = &batch.bytes[HEADER_LEN..];
-    let checked = match batch.header.attributes.codec() {
-        None => Err(RecordError::Codec(batch.header.attributes.0)),
-        Some(Codec::None) => check_slice(body, &mut check, recompressor),
-        Some(codec) => check_stream(codec, body, &mut check, recompressor),
+    let checked = match (inspector, batch.header.attributes.codec()) {
+        (Some(inspect), _) => records(batch, MAX_REBUILT_BYTES).and_then(|all| {
+            check_slice(all.data(), &mut check, recompressor, |index, it| {
+                inspect(index, &it.in_batch(&batch.header))
+            })
+        }),
+        (None, None) => Err(RecordError::Codec(batch.header.attributes.0)),
+        (None, Some(Codec::None)) => check_slice(body, &mut check, recompressor, |_, _| {}),
+        (None, Some(codec)) => check_stream(codec, body, &mut check, recompressor),
     };
     checked.map_err(InvalidRecords::Records)?;
     check.verdict()
@@ -40,11 +49,14 @@ fn check_slice(
     body: &[u8],
     check: &mut Check<'_>,
     recompressor: &mut Recompressor,
+    mut inspect: impl FnMut(i32, &RecordFields<&[u8]>),
 ) -> Result<(), RecordError> {
     let mut source = Slice(body);
     for index in 0..check.header.count {
         let len = count(&mut source)?;
-        check.record(index, &parse(&mut Slice(source.take(len as usize)?))?);
+        let record = parse(&mut Slice(source.take(len as usize)?))?;
+        check.record(index, &record);
+        inspect(index, &record);
     }
     match source.remaining_len() {
         0 => recompressor.write(body),

@@ -111,3 +111,21 @@ fn a_mirror_shows_its_lag_and_is_promoted() {
     site.change("Promote", &[]);
     site.await_row("payments", &[("State", "promoted")]);
 }
+
+#[test]
+#[ignore = "slow"]
+fn schemas_are_registered_compared_and_used_for_records() {
+    let Some(site) = Site::of(super::with_console(1, &[crate::schemas::REGISTRY])) else { return };
+    let (browser, user) = (&site.browser, User::of(&site.cluster.bootstrap()));
+    user.register("orders-value", "int");
+    site.go("subjects");
+    browser.choose("orders-value");
+    browser.wait_for("\"int\"");
+    site.change("Register a schema", &[("Schema", "\"long\"")]);
+    browser.wait_for("\"long\"");
+    browser.click("//select[@name='base']/option[@value='1']");
+    browser.wait_for("-\"int\"");
+    site.user.drave("produce orders --encode", "987654321", true);
+    site.go("topics/orders");
+    browser.wait_for("987654321");
+}

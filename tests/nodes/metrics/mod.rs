@@ -3,6 +3,7 @@
 mod balancer;
 mod damage;
 mod mirrors;
+mod schemas;
 mod story;
 mod tiering;
 

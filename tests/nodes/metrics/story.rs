@@ -31,6 +31,12 @@ const UNCHANGED: &[&str] = &[
     "drave_mirror_lag_records",
     "drave_mirror_lag_seconds",
     "drave_mirror_stopped_partitions",
+    // Need the schema registry: see `schemas`.
+    "drave_schema_registry_subjects",
+    "drave_schema_registry_schemas",
+    "drave_schema_registry_leader",
+    "drave_schema_registry_successful_requests_total",
+    "drave_schema_registry_failed_requests_total",
     // Need a failed disk.
     "kafka_log_logmanager_logdirectoryoffline",
     "kafka_log_logmanager_offlinelogdirectorycount",

@@ -62,7 +62,7 @@ impl User {
     }
 
     #[track_caller]
-    fn refused(&self, command: &str, text: &str) {
+    pub fn refused(&self, command: &str, text: &str) {
         let output = self.drave(command);
         assert!(!output.status.success() && output.err.contains(text), "expected {text:?}: {output}");
     }

@@ -7,6 +7,7 @@ use common::mirror::{MirrorReport, MirrorRequest};
 use common::types::ErrorCode;
 use kafka_protocol::messages::DescribeClusterRequest;
 use placement::report::{BalancerOrder, BalancerReport};
+use schema::registry::{RegistryRequest, RegistryResponse};
 use serde::de::DeserializeOwned;
 use transport::wire::backup::{BackupReport, BackupRequest};
 use transport::wire::integrity::{CheckReport, IntegrityRequest, IntegrityResponse, UnrepairedDamage};
@@ -77,6 +78,10 @@ impl ClusterClient {
     /// Asks the broker that supervises the mirrors.
     pub async fn mirror(&mut self, request: &MirrorRequest) -> Result<MirrorReport, ClientError> {
         self.ask_lowest_broker(tagged::MIRROR, serde_json::to_vec(request).unwrap_or_default()).await
+    }
+
+    pub async fn ask_registry(&mut self, request: &RegistryRequest) -> Result<RegistryResponse, ClientError> {
+        self.ask_lowest_broker(tagged::SCHEMA_REQUEST, serde_json::to_vec(request).unwrap_or_default()).await
     }
 
     async fn ask_lowest_broker<T: DeserializeOwned>(

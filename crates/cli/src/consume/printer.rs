@@ -61,6 +61,8 @@ impl Printer {
 }
 
 impl RecordSink for Printer {
+    const TAKES_DECODED: bool = true;
+
     async fn write(&mut self, records: &[&ConsumedRecord]) -> Result<(), CommandError> {
         if self.warns_of_transactions && records.iter().any(|record| record.is_transactional) {
             self.warns_of_transactions = false;

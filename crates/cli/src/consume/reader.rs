@@ -1,6 +1,7 @@
 //! Reads a selection of records, alone or as a member of a consumer group.
 
 use super::leaders::{by_leader, has_moved, partitions};
+use super::select_decoded;
 use super::transactions::limit_to_stable;
 use super::{RecordSelection, RecordSink};
 use crate::client::{ClientError, ClusterClient, ConsumedRecord, GroupMembership, OffsetAt, PartitionPlace};
@@ -9,6 +10,7 @@ use crate::interruption::Interruption;
 use crate::output::warn;
 use crate::position::{Position, shift};
 use crate::topic_identity::TopicIdentity;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -363,14 +365,14 @@ impl Consumption<'_> {
         Ok(records)
     }
 
-    async fn pass_on(
+    async fn pass_on<S: RecordSink>(
         &mut self,
         records: &[ConsumedRecord],
-        sink: &mut impl RecordSink,
+        sink: &mut S,
         stop: &mut Interruption,
     ) -> Result<(), CommandError> {
         let mut next = BTreeMap::new();
-        let mut found = vec![];
+        let (mut found, mut decoding) = (vec![], Ok(()));
         for record in records {
             if self.selection.count.is_some_and(|limit| self.count + found.len() as u64 >= limit) {
                 break;
@@ -383,11 +385,22 @@ impl Consumption<'_> {
             }
             let is_in_time = self.since.is_none_or(|since| record.timestamp >= since)
                 && self.before.is_none_or(|before| record.timestamp < before);
-            if is_in_time && self.selection.filter.finds(record) {
-                found.push(record);
+            match self.selection.decoder {
+                _ if !is_in_time => {}
+                None => found.extend(self.selection.filter.finds(record).then_some(Cow::Borrowed(record))),
+                Some(decoder) => {
+                    let selected =
+                        stop.cancel(select_decoded::<S>(self.cluster, decoder, self.selection, record)).await;
+                    decoding =
+                        selected.unwrap_or(Err(CommandError::Interrupted)).map(|record| found.extend(record));
+                }
+            }
+            if decoding.is_err() {
+                break;
             }
             next.insert(place, record.offset + 1);
         }
+        let found = Vec::from_iter(found.iter().map(Cow::as_ref));
         let outcome = stop.finish(sink.write(&found)).await.unwrap_or(Err(CommandError::Interrupted));
         if outcome.is_ok() {
             self.count += found.len() as u64;
@@ -398,7 +411,7 @@ impl Consumption<'_> {
             }
         }
         self.written.extend(next);
-        outcome
+        outcome.and(decoding)
     }
 
     async fn commit(&mut self) -> Result<(), CommandError> {

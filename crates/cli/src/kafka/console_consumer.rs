@@ -75,6 +75,7 @@ impl ToolOptions for ConsumerOptions {
         let topics = [self.topic];
         cluster.create_by_use(&topics).await?;
         let reading = RecordSelection {
+            decoder: None,
             topics: &topics,
             partition: self.partition,
             from,

@@ -60,6 +60,7 @@ impl ToolOptions for ShareConsumerOptions {
         let topics = [self.topic];
         cluster.create_by_use(&topics).await?;
         let selection = SharedSelection {
+            decoder: None,
             group: group.as_deref().unwrap_or(DEFAULT_GROUP),
             topics: &topics,
             until_end: false,

@@ -4,6 +4,7 @@ use super::exported;
 use crate::error::CommandError;
 use crate::output::warn;
 use crate::record_lines::{InputRecord, LineFormat, line_end, read_line, skip_mark};
+use crate::schemas::PartEncoder;
 use clap::ValueEnum;
 use std::io::{self, BufRead, BufReader, Read};
 use tokio::sync::mpsc;
@@ -29,6 +30,7 @@ pub struct InputReader {
     /// `None` if the first line decides.
     pub format: Option<InputFormat>,
     pub max_line_bytes: usize,
+    pub encoders: Vec<PartEncoder>,
 }
 
 impl InputReader {
@@ -61,7 +63,17 @@ impl InputReader {
         let (mut chunk, mut bytes, mut number) = (vec![], 0, 0);
         let outcome = loop {
             match self.read(&mut input, &mut number) {
-                Ok(Some(record)) => {
+                // A blank line is no JSON value.
+                Ok(Some(InputRecord { key: None, value: Some(value), .. }))
+                    if !self.encoders.is_empty()
+                        && value.is_empty()
+                        && self.format == Some(InputFormat::Lines) => {}
+                Ok(Some(mut record)) => {
+                    if let Err(error) =
+                        self.encoders.iter().try_for_each(|encoder| encoder.apply(&mut record))
+                    {
+                        break Err(error);
+                    }
                     bytes += record.max_encoded_size();
                     chunk.push((number, record));
                 }

@@ -8,6 +8,7 @@ use crate::error::CommandError;
 use crate::interruption::Interruption;
 use crate::output::warn;
 use crate::record_lines::{InputRecord, LineFormat};
+use crate::schemas::PartEncoder;
 use crate::screen::Screen;
 use crate::topic_identity::TopicIdentity;
 use crate::topic_limits::{RecordExtent, TopicLimits, set_command};
@@ -58,6 +59,7 @@ pub struct SendOptions {
     pub repartition: bool,
     /// Imports records even if retention will delete them.
     pub force: bool,
+    pub encoders: Vec<PartEncoder>,
 }
 
 impl SendOptions {
@@ -70,6 +72,7 @@ impl SendOptions {
             wait,
             repartition: false,
             force: false,
+            encoders: vec![],
         }
     }
 }
@@ -131,11 +134,14 @@ impl<'a> LineProducer<'a> {
         input: Box<dyn Read + Send>,
     ) -> Result<(), CommandError> {
         let max_line_bytes = match self.options.codec {
-            Codec::None => self.limits.max_batch_bytes().unwrap_or(MAX_REQUEST_BYTES),
+            Codec::None if self.options.encoders.is_empty() => {
+                self.limits.max_batch_bytes().unwrap_or(MAX_REQUEST_BYTES)
+            }
             _ => MAX_LINE_BYTES,
         };
         let mut identity = TopicIdentity::of(self.cluster, &[self.topic.to_owned()]).await?;
-        let mut chunks = InputReader { lines, format, max_line_bytes }.start(input)?;
+        let encoders = std::mem::take(&mut self.options.encoders);
+        let mut chunks = InputReader { lines, format, max_line_bytes, encoders }.start(input)?;
         let outcome = async {
             while let Some(chunk) = self.stop.cancel(chunks.recv()).await.ok_or(CommandError::Interrupted)? {
                 self.send(&chunk?).await?;

@@ -41,6 +41,8 @@ impl SourceSettings {
         let (mut settings, limits) = (self.own(), self.limits());
         // Queues and schedules delete records, and schedules deliver them.
         settings.retain(|key, _| !key.starts_with("drave.queue.") && !key.starts_with("drave.schedule."));
+        // The records use the subjects of the source.
+        settings.retain(|key, _| !key.ends_with(".schema.validation"));
         if !is_same_cluster {
             settings.extend(
                 TopicSettingRule::ESSENTIAL

@@ -14,7 +14,7 @@ const MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
 const BOOTSTRAP: &str = "bootstrap.servers";
 const TRUST_STORE: &str = "ssl.truststore.location";
 /// Keys whose values are files.
-const FILES: &[&str] = &["ssl.keystore.location", TRUST_STORE];
+const FILES: &[&str] = &["ssl.keystore.location", TRUST_STORE, "schema.registry.ssl.truststore.location"];
 /// The key of librdkafka for the same file.
 const OTHER_TRUST_STORE: &str = "ssl.ca.location";
 /// Keys of librdkafka, and those of Java clients for the same settings.

@@ -105,15 +105,31 @@ impl HttpClient {
         Ok(HttpClient { authorization: Some(value), ..self })
     }
 
-    /// Reads the resource with these path segments below the client's URL. Follows redirects.
-    pub async fn get(&self, segments: &[&str], accept: &str) -> Result<Response<Bytes>, HttpError> {
-        let mut url = self.base.clone();
-        if !segments.is_empty() {
-            url.path_segments_mut().map_err(|()| HttpError::Scheme)?.pop_if_empty().extend(segments);
+    /// Reads the client's URL. Follows redirects.
+    pub async fn get(&self, accept: &str) -> Result<Response<Bytes>, HttpError> {
+        self.follow(self.base.clone(), &[(ACCEPT.as_str(), accept)]).await
+    }
+
+    /// `target` is an encoded path below the client's URL, and a query. Only GET follows redirects.
+    pub async fn call(
+        &self,
+        method: &str,
+        target: &str,
+        headers: &[(&str, &str)],
+        body: Bytes,
+    ) -> Result<Response<Bytes>, HttpError> {
+        let url = Url::parse(&format!("{}{target}", self.base[..Position::AfterPath].trim_end_matches('/')))?;
+        if method == Method::GET {
+            return self.follow(url, headers).await;
         }
+        let request = with_headers(self.request(Method::POST, &url).method(method), headers);
+        self.in_time(self.exchange(&url, request.body(Full::new(body))?)).await
+    }
+
+    async fn follow(&self, mut url: Url, headers: &[(&str, &str)]) -> Result<Response<Bytes>, HttpError> {
         let follow = async {
             for _ in 0..=MAX_REDIRECTS {
-                let request = self.request(Method::GET, &url).header(ACCEPT, accept).body(Full::default())?;
+                let request = with_headers(self.request(Method::GET, &url), headers).body(Full::default())?;
                 let response = self.exchange(&url, request).await?;
                 match response.headers().get(LOCATION).filter(|_| response.status().is_redirection()) {
                     Some(location) => url = redirected(&url, &String::from_utf8_lossy(location.as_bytes()))?,
@@ -167,6 +183,10 @@ impl HttpClient {
     async fn in_time<T>(&self, work: impl Future<Output = Result<T, HttpError>>) -> Result<T, HttpError> {
         timeout(self.limits.timeout, work).await.unwrap_or(Err(HttpError::Timeout(self.limits.timeout)))
     }
+}
+
+fn with_headers(request: request::Builder, headers: &[(&str, &str)]) -> request::Builder {
+    headers.iter().fold(request, |request, (name, value)| request.header(*name, *value))
 }
 
 /// Copies each frame at once, so that the connection reuses its buffer, and a large body is in memory only once.

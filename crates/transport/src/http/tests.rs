@@ -43,7 +43,7 @@ async fn a_connection_is_reused_until_the_server_closes_it() {
     let (url, requests) = server(&[&[OK, OK, ""], &[OK]]).await;
     let client = client(&url);
     for _ in 0..3 {
-        assert_eq!(client.get(&["a/b", "c"], "*/*").await.unwrap().body(), "ok");
+        assert_eq!(client.call("GET", "/a%2Fb/c", &[], Bytes::new()).await.unwrap().body(), "ok");
     }
     assert!(requests.await.unwrap().iter().all(|request| request.starts_with("GET /base/a%2Fb/c ")));
 }
@@ -57,7 +57,7 @@ async fn a_login_is_sent_only_to_its_own_server() {
     ] {
         let (other, other_requests) = server(&[&[OK]]).await;
         let (url, requests) = server(&[&[&redirect("moved"), &redirect(&other)]]).await;
-        assert_eq!(client(&url).with_login(login).unwrap().get(&[], "*/*").await.unwrap().body(), "ok");
+        assert_eq!(client(&url).with_login(login).unwrap().get("*/*").await.unwrap().body(), "ok");
         assert!(requests.await.unwrap().iter().all(|request| request.contains(header)));
         assert!(!other_requests.await.unwrap()[0].contains("authorization"));
     }
@@ -67,8 +67,8 @@ async fn a_login_is_sent_only_to_its_own_server() {
 async fn size_redirects_and_time_are_limited() {
     let large = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nlarge";
     let (url, _) = server(&[&[large], &[&*redirect("/"); MAX_REDIRECTS + 1]]).await;
-    assert!(matches!(client(&url).get(&[], "*/*").await, Err(HttpError::Body { .. })));
-    assert!(matches!(client(&url).get(&[], "*/*").await, Err(HttpError::TooManyRedirects)));
+    assert!(matches!(client(&url).get("*/*").await, Err(HttpError::Body { .. })));
+    assert!(matches!(client(&url).get("*/*").await, Err(HttpError::TooManyRedirects)));
 
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", silent.local_addr().unwrap());

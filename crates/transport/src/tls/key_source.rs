@@ -55,7 +55,7 @@ impl KeySource {
             }
             KeySource::Https(client) => {
                 let failed = |why| KeySourceError::Http { at: client.to_string(), why };
-                let response = client.get(&[], KEY_TYPES).await.map_err(|error| failed(error.to_string()))?;
+                let response = client.get(KEY_TYPES).await.map_err(|error| failed(error.to_string()))?;
                 if response.status() != StatusCode::OK {
                     return Err(failed(format!("status {}", response.status())));
                 }

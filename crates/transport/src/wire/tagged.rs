@@ -73,6 +73,12 @@ pub const BROKER_LOAD: i32 = 10_008;
 pub const MIRROR: i32 = 10_009;
 /// Likewise, for a broker to ask another one for the positions of the partitions that it leads in some topics.
 pub const MIRROR_POSITIONS: i32 = 10_010;
+/// Likewise, for a request to the built-in schema registry.
+pub const SCHEMA_REQUEST: i32 = 10_011;
+/// Likewise, for a broker to forward a change to the leader of `_schemas`.
+pub const SCHEMA_CHANGE: i32 = 10_012;
+/// Likewise, for a broker to read `_schemas` from its leader.
+pub const SCHEMA_LOG: i32 = 10_013;
 
 /// A field of a topic in CreateTopics. With it, a request restores the deleted topic of this name. The value is its id,
 /// or empty if no other deleted topic has the name. Such a request asks for a validation only, so that Kafka and

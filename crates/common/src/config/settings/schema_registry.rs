@@ -1,17 +1,20 @@
-//! Settings for reading schemas from a schema registry.
+//! Settings of the built-in schema registry, and for reading from another one.
 
-use super::{SettingType, settings};
-use crate::config::key::{Key, password, text};
+use super::{SettingType, monitoring::HttpListeners, settings};
+use crate::config::key::{Key, list, password, text};
 use crate::config::read::ConfigReader;
 use crate::config::security::{StoreSettings, StoreSource};
-use crate::config::{HttpAddress, InvalidSetting, Secret};
+use crate::config::{BrokerConfig, HostEnvironment, HttpAddress, InvalidSetting, Layers, Overrides, Secret};
 
 const BEARER_TOKEN: &str = "drave.schema.registry.bearer.auth.token";
 
 settings! {
-    /// The schema registry of the console.
+    /// The built-in schema registry, and the one that the console uses instead.
     pub struct SchemaRegistrySettings {
-        /// The http or https URL of the schema registry that the console uses to show Avro records as JSON.
+        /// The HTTP listeners of the built-in schema registry, as host:port, usually on port 8081. An empty host means
+        /// all interfaces; an empty list disables the registry.
+        listeners: HttpListeners = list("drave.schema.registry.listeners").default(""),
+        /// The http or https URL of an external schema registry with which the console decodes records.
         url: Option<RegistryAddress> = text("drave.schema.registry.url"),
         /// The basic authentication credentials for the schema registry, as user:password.
         user_info: Option<BasicUserInfo> = password("drave.schema.registry.basic.auth.user.info"),
@@ -25,6 +28,27 @@ settings! {
 }
 
 impl SchemaRegistrySettings {
+    pub fn is_built_in(&self) -> bool {
+        !self.listeners.0.is_empty()
+    }
+
+    /// From `client.properties`, with the keys of Confluent's clients.
+    pub fn of_client(properties: &Overrides) -> Result<SchemaRegistrySettings, String> {
+        let own = |(key, value): (&String, &String)| {
+            let is_login = ["basic.auth.user.info", "bearer.auth.token"].contains(&&**key);
+            let key = key.strip_prefix("schema.registry.").or(is_login.then_some(key))?;
+            // Clients accept a list of URLs.
+            let value = if key == "url" { value.split(',').next()? } else { value };
+            Some((format!("drave.schema.registry.{key}"), value.to_owned()))
+        };
+        let layers = Layers { fixed: properties.iter().filter_map(own).collect(), ..Layers::default() };
+        let config = BrokerConfig::new(layers, HostEnvironment::default());
+        Ok(config
+            .map_err(|error| error.to_string().replace("drave.schema.", "schema."))?
+            .monitoring
+            .schema_registry)
+    }
+
     pub fn trust_store(&self) -> Option<StoreSettings> {
         let source = StoreSource::File(self.trust_store_location.as_ref()?.into());
         Some(StoreSettings { source, password: self.trust_store_password.clone(), key_password: None })
@@ -60,5 +84,23 @@ impl SettingType for Option<BasicUserInfo> {
 impl SettingType for Option<Secret> {
     fn read(read: &ConfigReader<'_>, name: &'static str) -> Result<Option<Secret>, InvalidSetting> {
         Ok(read.optional_text(name).map(|text| Secret::new(&text)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invalid_credentials_are_refused_without_being_quoted() {
+        for pairs in [
+            &[("schema.registry.url", "https://al:secret@localhost")][..],
+            &[("basic.auth.user.info", "secret")],
+            &[("basic.auth.user.info", "al:secret"), ("bearer.auth.token", "secret")],
+        ] {
+            let properties = pairs.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
+            let refusal = SchemaRegistrySettings::of_client(&properties).unwrap_err();
+            assert!(refusal.contains(pairs[0].0) && !refusal.contains("secret"), "{refusal}");
+        }
     }
 }

@@ -37,6 +37,10 @@ settings! {
             .default("86400000")
             .at_least(0)
             .broker("log.cleaner.delete.retention.ms"),
+        /// Whether the broker rejects records whose key lacks the id of a schema in the subject TOPIC-key.
+        validates_key_schemas: bool = flag("confluent.key.schema.validation").default("false"),
+        /// Whether the broker rejects records whose value lacks the id of a schema in the subject TOPIC-value.
+        validates_value_schemas: bool = flag("confluent.value.schema.validation").default("false"),
         /// Whether balancing leaves the replicas and leaders of this topic where they are.
         is_excluded_from_balancing: bool = flag("drave.balancer.exclude").default("false"),
         /// Acknowledges data loss up to this time (Unix epoch milliseconds), so that drave status stops reporting it.

@@ -152,7 +152,8 @@ fn keys_match_those_of_kafka() {
         lines.map(|line| line.split('\t').collect::<Vec<_>>()).map(|row| ((row[0], row[1]), row)).collect();
     let ours: Vec<_> =
         SCOPES.iter().flat_map(|(n, scope)| keys::of(*scope).map(move |key| (*n, key))).collect();
-    let is_other = |key: &Key| ["drave.", LATER_KEYS].iter().any(|start| key.name.starts_with(start));
+    let is_other =
+        |key: &Key| ["drave.", "confluent.", LATER_KEYS].iter().any(|start| key.name.starts_with(start));
     let ours = ours.into_iter().filter(|(_, key)| !is_other(key));
     let ours: BTreeMap<_, _> = ours.map(|(scope, key)| ((scope, key.name), key)).collect();
     for (id, theirs) in &kafka {

@@ -1,5 +1,6 @@
 //! Appends records as the leader.
 
+use super::rejected::{AppendRejected, producer_error};
 use super::{Inner, Replica, ReplicaSettings, UnsentAppends, VerificationGuard};
 use crate::partition::changes::{AwaitedOffset, OffsetWait, PublishedOffsets, WakeUps};
 use crate::partition::flusher;
@@ -12,7 +13,6 @@ use storage::log::{Append as LogAppend, AppendError, Appended as LogAppended};
 use storage::producers::{AppendDecision, AppendOrigin, LONG_LIVED_PRODUCER};
 use storage::validate::{InvalidRecords, validate};
 
-const READ_ONLY: &str = "the topic is a read-only mirror: produce to its source, or run drave mirror promote";
 /// The balancer's copies reach the disk in small steps. Larger bursts of write-back stall the appends of other logs.
 const MAX_UNSYNCED_COPY_BYTES: u64 = 1 << 20;
 
@@ -59,15 +59,6 @@ pub struct AppendOutcome {
     published: Arc<PublishedOffsets>,
 }
 
-/// A rejected append. The log is unchanged.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AppendRejected {
-    pub code: ErrorCode,
-    pub message: Option<String>,
-    /// The invalid records: index in the batch, and reason.
-    pub records: Vec<(i32, String)>,
-}
-
 impl AppendOutcome {
     /// The error for a producer whose timeout has expired.
     pub fn timed_out(&self) -> ErrorCode {
@@ -97,25 +88,18 @@ impl Acks {
     }
 }
 
-impl From<ErrorCode> for AppendRejected {
-    fn from(code: ErrorCode) -> AppendRejected {
-        let message = (code == ErrorCode::PolicyViolation).then(|| READ_ONLY.to_owned());
-        AppendRejected { code, message, records: vec![] }
-    }
-}
-
 impl Replica {
     /// Validates and appends a client's records, if this broker leads. With `acks=all` it also sends them to the
     /// followers whose streams are ready.
     pub fn append(self: &Arc<Self>, append: LeaderAppend, now: Now) -> Result<AppendOutcome, AppendRejected> {
-        self.append_verified(append, None, now, &mut UnsentAppends::default())
+        self.append_verified(&append, None, now, &mut UnsentAppends::default())
     }
 
     /// Like [`Replica::append`], but further partitions of the request can share the frames. `guard` is for a batch
     /// that begins a transaction in this partition.
     pub fn append_verified(
         self: &Arc<Self>,
-        append: LeaderAppend,
+        append: &LeaderAppend,
         guard: Option<VerificationGuard>,
         now: Now,
         unsent: &mut UnsentAppends,
@@ -127,7 +111,7 @@ impl Replica {
 
     fn try_append(
         self: &Arc<Self>,
-        append: LeaderAppend,
+        append: &LeaderAppend,
         guard: Option<VerificationGuard>,
         now: Now,
         unsent: &mut UnsentAppends,
@@ -139,7 +123,6 @@ impl Replica {
             Ok(batch) => batch,
             Err(rejected) => return self.reject_unless_stored(&append.records, append.acks, rejected),
         };
-        drop(append.records);
         let terms = AppendTerms { guard, ..AppendTerms::of_client(append.acks) };
         let Written { appended, epoch, wake_ups } = self.append_batch(&mut batch, terms, now)?;
         unsent.add(wake_ups, append.acks, batch.size());
@@ -169,6 +152,12 @@ impl Replica {
         };
         let checked: Vec<Result<Option<AppendOutcome>, AppendRejected>> =
             group.into_iter().map(check).collect();
+        // Later batches must not overtake one that will be appended again.
+        if let Some(rejected) =
+            checked.iter().filter_map(|it| it.as_ref().err()).find(|it| it.needs_schemas())
+        {
+            return checked.iter().map(|_| Err(rejected.clone())).collect();
+        }
         let mut appended = self.append_batches(batches, guard, acks, now).into_iter();
         let outcomes = checked.into_iter().map(|checked| {
             if let Some(stored) = checked? {
@@ -188,19 +177,24 @@ impl Replica {
         settings: &ReplicaSettings,
         now: Now,
     ) -> Result<Prepared, AppendRejected> {
-        let mut batch = validate(records, &settings.rules, now.wall).map_err(|invalid| {
-            let (count, by) = match &invalid {
-                InvalidRecords::TooLarge { size, .. } => (TopicCount::BytesRejected, *size),
-                InvalidRecords::NoKeys { at } => (TopicCount::RecordsWithoutKey, at.len()),
-                InvalidRecords::Magic(_) => (TopicCount::OldFormatBatches, 1),
-                InvalidRecords::Corrupt(_) => (TopicCount::CorruptBatches, 1),
-                _ => (TopicCount::InvalidBatches, 1),
-            };
-            self.topic.add(count, by as u64);
-            AppendRejected::from(invalid)
-        })?;
-        self.check_timing(&mut batch, settings)?;
-        Ok(batch)
+        let mut batch = if settings.validates_schemas == [false; 2] {
+            validate(records, &settings.rules, now.wall).map_err(|invalid| self.count_invalid(invalid))?
+        } else {
+            self.validate_with_schemas(records, settings, now)?
+        };
+        self.check_timing(&mut batch, settings).map(|()| batch)
+    }
+
+    pub(super) fn count_invalid(&self, invalid: InvalidRecords) -> AppendRejected {
+        let (count, by) = match &invalid {
+            InvalidRecords::TooLarge { size, .. } => (TopicCount::BytesRejected, *size),
+            InvalidRecords::NoKeys { at } => (TopicCount::RecordsWithoutKey, at.len()),
+            InvalidRecords::Magic(_) => (TopicCount::OldFormatBatches, 1),
+            InvalidRecords::Corrupt(_) => (TopicCount::CorruptBatches, 1),
+            _ => (TopicCount::InvalidBatches, 1),
+        };
+        self.topic.add(count, by as u64);
+        AppendRejected::from(invalid)
     }
 
     /// A schedule may repeat a batch after the topic's settings have become stricter. If it were rejected, the schedule
@@ -230,6 +224,9 @@ impl Replica {
     }
 
     fn count_request(&self, outcome: &Result<AppendOutcome, AppendRejected>) {
+        if outcome.as_ref().is_err_and(AppendRejected::needs_schemas) {
+            return;
+        }
         self.topic.add(TopicCount::ProduceRequests, 1);
         if outcome.is_err() {
             self.topic.add(TopicCount::FailedProduceRequests, 1);
@@ -404,40 +401,4 @@ impl Inner {
         }
         Ok(epoch)
     }
-}
-
-fn producer_error(error: &storage::producers::ProducerError) -> ErrorCode {
-    use storage::producers::ProducerError;
-    match error {
-        ProducerError::Epoch { .. } => ErrorCode::InvalidProducerEpoch,
-        ProducerError::Sequence { .. } => ErrorCode::OutOfOrderSequenceNumber,
-        ProducerError::NotTransactional { .. } => ErrorCode::InvalidTxnState,
-        ProducerError::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
-    }
-}
-
-impl From<InvalidRecords> for AppendRejected {
-    fn from(invalid: InvalidRecords) -> AppendRejected {
-        let code = match &invalid {
-            InvalidRecords::BatchCount
-            | InvalidRecords::Magic(_)
-            | InvalidRecords::Header(_)
-            | InvalidRecords::Records(_) => ErrorCode::InvalidRecord,
-            InvalidRecords::NoKeys { .. } => ErrorCode::InvalidRecord,
-            InvalidRecords::Corrupt(_) => ErrorCode::CorruptMessage,
-            InvalidRecords::TooLarge { .. } => ErrorCode::MessageTooLarge,
-            InvalidRecords::Timestamps { .. } => ErrorCode::InvalidTimestamp,
-        };
-        let message = invalid.to_string();
-        let records = match invalid {
-            InvalidRecords::Timestamps { at } => record_errors(at, "its timestamp is out of range"),
-            InvalidRecords::NoKeys { at } => record_errors(at, "it has no key"),
-            _ => vec![],
-        };
-        AppendRejected { code, message: Some(message), records }
-    }
-}
-
-fn record_errors(records: Vec<i32>, reason: &str) -> Vec<(i32, String)> {
-    records.into_iter().map(|index| (index, reason.to_owned())).collect()
 }

@@ -18,8 +18,10 @@ mod mirror;
 mod offsets;
 mod queue;
 mod read;
+mod rejected;
 mod remote_read;
 mod schedule;
+mod schemas;
 mod settings;
 mod shadow;
 mod stream;
@@ -28,13 +30,15 @@ mod tier;
 mod transactions;
 mod unsent;
 
-pub use append::{Acks, AppendOutcome, AppendRejected, LeaderAppend};
+pub use append::{Acks, AppendOutcome, LeaderAppend};
 pub use batches::BatchSelection;
 pub use faults::LogFault;
 pub(super) use follow::Truncation;
 pub use follow::{FetchPosition, FetchedAt, LeaderOffsets};
 pub use maintenance::CheckpointValues;
 pub use read::{ConsumerRead, FollowerRead, FollowerReadResult, Isolation, ReadPosition, ReadRecords};
+pub use rejected::AppendRejected;
+pub use schemas::AcceptedSchemas;
 pub use settings::{ReplicaSettings, target_rules};
 pub use shadow::SharedCopy;
 pub(crate) use stream::FollowerEnd;
@@ -80,6 +84,8 @@ pub struct Replica {
     had_lost_tail: bool,
     /// See `throttled`.
     is_balancer_copy: AtomicBool,
+    /// Set once a record is validated against the schema registry.
+    schemas: OnceLock<Box<schemas::SchemaValidation>>,
     traffic: RecentTraffic,
     /// Set by `partition::tiering`.
     tier: OnceLock<Arc<ReplicaTier>>,
@@ -170,6 +176,7 @@ impl Replica {
             had_lost_tail: inner.has_unclaimed_tail,
             settled_records: AtomicI64::new(0),
             tier: OnceLock::new(),
+            schemas: OnceLock::new(),
             is_balancer_copy: AtomicBool::new(false),
             traffic: RecentTraffic::default(),
             marker,

@@ -148,7 +148,7 @@ impl Node {
         batch.push(NOW.wall.unix_ms(), None, Some(b"t"), &[]);
         let append = LeaderAppend { records: batch.finish().unwrap().to_bytes(), acks: Acks::All };
         let guard = self.replica.begin_verification(producer, 0).unwrap();
-        assert!(self.replica.append_verified(append, guard, NOW, &mut Default::default()).is_ok());
+        assert!(self.replica.append_verified(&append, guard, NOW, &mut Default::default()).is_ok());
         TransactionMarker {
             producer,
             committed: false,

@@ -20,7 +20,7 @@ impl Node {
         batch.push(NOW.wall.unix_ms(), Some(&[key]), value.as_ref().map(std::slice::from_ref), &[]);
         let append = LeaderAppend { records: batch.finish().unwrap().to_bytes(), acks: Acks::All };
         let guard = producer.and_then(|producer| self.replica.begin_verification(producer, 0).unwrap());
-        assert!(self.replica.append_verified(append, guard, NOW, &mut Default::default()).is_ok());
+        assert!(self.replica.append_verified(&append, guard, NOW, &mut Default::default()).is_ok());
         if let Some((producer, (_, committed))) = producer.zip(transaction) {
             let marker = TransactionMarker {
                 producer,

@@ -1,0 +1,163 @@
+//! Copies a registry through its REST API. An import can be repeated.
+
+use super::read_text;
+use super::registry::{RegistryClient, if_found, setting_of, versions_of};
+use crate::error::CommandError;
+use crate::output::{is_stdout_closed, stdout, visible};
+use crate::screen::Screen;
+use schema::SubjectVersion;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use std::collections::BTreeSet;
+use std::io::Write;
+use std::path::Path;
+
+const MAX_FILE_BYTES: usize = 1 << 30;
+/// Subjects or versions between two lines of progress.
+const PROGRESS_STEP: usize = 2000;
+
+/// One line of an export. The last one has no subject, and holds the global configuration.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ExportedSubject {
+    subject: Option<String>,
+    config: Option<Map<String, Value>>,
+    versions: Vec<SubjectVersion>,
+}
+
+pub async fn export(registry: &mut RegistryClient<'_>, screen: &mut Screen) -> Result<(), CommandError> {
+    screen.need_terminal()?;
+    let subjects: Vec<String> = registry.get("/subjects?deleted=true".into()).await?;
+    for (subject, count) in subjects.iter().map(Some).chain([None]).zip(1..) {
+        let config = if_found(registry.get(setting_of("config", subject.map(|name| &**name))).await)?;
+        let versions = if let Some(subject) = subject { registry.versions(subject).await? } else { vec![] };
+        writeln!(stdout(), "{}", json!(ExportedSubject { subject: subject.cloned(), config, versions }))?;
+        if count % PROGRESS_STEP == 0 {
+            screen.tell(format!("{count} of {} subjects", subjects.len()))?;
+        }
+    }
+    if is_stdout_closed() {
+        return Err(CommandError::Refused("the output was closed, so the export is incomplete".into()));
+    }
+    Ok(screen.tell(format!("subjects exported: {}", subjects.len()))?)
+}
+
+pub async fn import(
+    registry: &mut RegistryClient<'_>,
+    file: &Path,
+    screen: &mut Screen,
+) -> Result<(), CommandError> {
+    screen.need_terminal()?;
+    let subjects = parse(&read_text(file, MAX_FILE_BYTES, screen)?).map_err(|why| {
+        CommandError::Usage(format!(
+            "nothing was imported: expected the output of drave schema export, but {}",
+            visible(&why)
+        ))
+    })?;
+    if registry.get::<Value>("/mode".into()).await?["mode"]
+        .as_str()
+        .is_some_and(|mode| mode.starts_with("READONLY"))
+    {
+        return Err(CommandError::Refused(
+            "the registry is read-only: run drave schema set --global --mode readwrite".into(),
+        ));
+    }
+    // In this mode, no client is assigned an id that the file contains.
+    let advice = "the registry may remain in import mode: run the same command again";
+    screen.on_interrupt(advice);
+    registry.call("PUT", "/mode?force=true".into(), json!({"mode": "IMPORT"})).await?;
+    let outcome = import_all(registry, &subjects, screen).await;
+    let reopened = registry.call("PUT", "/mode".into(), json!({"mode": "READWRITE"})).await;
+    reopened.map_err(|error| error.with_advice(advice.into())).and(outcome)
+}
+
+fn parse(text: &str) -> Result<Vec<ExportedSubject>, String> {
+    let subjects: Vec<ExportedSubject> = serde_json::Deserializer::from_str(text)
+        .into_iter()
+        .collect::<Result<_, _>>()
+        .map_err(|it| it.to_string())?;
+    if subjects.last().is_none_or(|last| last.subject.is_some()) {
+        Err("its last line is missing".into())
+    } else if subjects
+        .iter()
+        .flat_map(|it| &it.versions)
+        .any(|it| it.subject.is_none() || it.id.and(it.version).is_none())
+    {
+        Err("a schema lacks its subject, version or id".into())
+    } else {
+        Ok(subjects)
+    }
+}
+
+async fn import_all(
+    registry: &mut RegistryClient<'_>,
+    subjects: &[ExportedSubject],
+    screen: &mut Screen,
+) -> Result<(), CommandError> {
+    let versions = references_first(subjects.iter().flat_map(|subject| &subject.versions).collect());
+    check_ids(registry, &versions).await?;
+    for (count, version) in versions.iter().enumerate() {
+        let ((subject, number), body) = (
+            place(version),
+            SubjectVersion { subject: None, guid: None, deleted: None, ..(*version).clone() },
+        );
+        let advice = visible(&format!(
+            "the import stopped at {subject}@{number}, after {count} of {} versions",
+            versions.len()
+        ));
+        registry
+            .call("POST", versions_of(subject), json!(body))
+            .await
+            .map_err(|error| error.with_advice(advice))?;
+        if count % PROGRESS_STEP == 0 && count > 0 {
+            screen.tell(format!("{count} of {} versions", versions.len()))?;
+        }
+    }
+    for (subject, number) in versions.iter().rev().filter(|it| it.deleted == Some(true)).map(|it| place(it)) {
+        if_found(registry.call("DELETE", format!("{}/{number}", versions_of(subject)), Value::Null).await)?;
+    }
+    for ExportedSubject { subject, config, .. } in subjects {
+        let Some(mut config) = config.clone() else { continue };
+        let level = config.remove("compatibilityLevel");
+        config.extend(level.map(|level| ("compatibility".into(), level)));
+        registry.call("PUT", setting_of("config", subject.as_deref()), config.into()).await?;
+    }
+    Ok(screen.tell(format!("versions imported: {}", versions.len()))?)
+}
+
+/// Finds conflicts before anything is written, if both registries have GUIDs.
+async fn check_ids(
+    registry: &mut RegistryClient<'_>,
+    versions: &[&SubjectVersion],
+) -> Result<(), CommandError> {
+    if registry.get::<Vec<String>>("/subjects?deleted=true&limit=1".into()).await?.is_empty() {
+        return Ok(());
+    }
+    for (id, guid) in versions.iter().filter(|it| it.rule_set.is_none()).filter_map(|it| it.id.zip(it.guid)) {
+        let known: Option<SubjectVersion> = if_found(registry.get(format!("/schemas/ids/{id}")).await)?;
+        if known.and_then(|known| known.guid).is_some_and(|own| own != guid) {
+            return Err(CommandError::Refused(format!(
+                "nothing was imported: id {id} belongs to another schema here"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn place(schema: &SubjectVersion) -> (&str, i32) {
+    (schema.subject.as_deref().unwrap_or_default(), schema.version.unwrap_or_default())
+}
+
+/// The members of a cycle come last, and the registry refuses them.
+fn references_first(mut waiting: Vec<&SubjectVersion>) -> Vec<&SubjectVersion> {
+    let mut ordered = vec![];
+    loop {
+        let (missing, before) = (BTreeSet::from_iter(waiting.iter().map(|it| place(it))), ordered.len());
+        ordered.extend(waiting.extract_if(.., |it| {
+            it.references.iter().flatten().all(|it| !missing.contains(&(&it.subject, it.version)))
+        }));
+        if ordered.len() == before {
+            return [ordered, waiting].concat();
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Validates the schema ids of produced records.
+//!
+//! An append cannot wait for the registry. If an id may be newer than the replica's list, the append is rejected
+//! without any effect, and the caller [updates](Replica::accept_schemas) the list and appends again.
+
+use super::{AppendRejected, Replica, ReplicaSettings};
+use bytes::Bytes;
+use common::metrics::TopicCount;
+use common::types::{ErrorCode, Mono, Now};
+use std::sync::Arc;
+use storage::batch::{Prepared, Record};
+use storage::schema_id::{RecordPart, SchemaId};
+use storage::sync::ArcSwap;
+use storage::sync::Mutex;
+use storage::validate::validate_inspecting;
+
+const UNVERIFIED: &str = "the schema id cannot be verified, because topic _schemas is unavailable";
+const DEAD_LETTER_HEADER: &[u8] = b"__dlq.errors.topic";
+const MAX_LISTED_RECORDS: usize = 1000;
+
+#[derive(Debug, Default)]
+pub struct AcceptedSchemas {
+    /// For keys and for values. Sorted.
+    pub ids: [Vec<SchemaId>; 2],
+    /// They include all registrations until then.
+    pub as_of: Option<Mono>,
+}
+
+#[derive(Debug)]
+pub(super) struct SchemaValidation {
+    accepted: ArcSwap<AcceptedSchemas>,
+    last_invalid_letter: Mutex<Option<Mono>>,
+}
+
+/// The index of a record, its invalid part, and the id there.
+type Violation = (i32, RecordPart, Option<SchemaId>);
+
+impl Default for SchemaValidation {
+    fn default() -> SchemaValidation {
+        SchemaValidation { accepted: ArcSwap::new(Arc::default()), last_invalid_letter: Mutex::default() }
+    }
+}
+
+impl AppendRejected {
+    pub fn needs_schemas(&self) -> bool {
+        self.message.as_deref() == Some(UNVERIFIED)
+    }
+}
+
+impl Replica {
+    pub fn accept_schemas(&self, accepted: AcceptedSchemas) {
+        self.schemas.get_or_init(Box::default).accepted.store(Arc::new(accepted));
+    }
+
+    /// Unknown until a record is rejected.
+    pub fn part_without_schemas(&self) -> Option<RecordPart> {
+        let (accepted, validates) =
+            (self.schemas.get()?.accepted.load(), self.settings.load().validates_schemas);
+        let is_lacking =
+            |part: &RecordPart| validates[*part as usize] && accepted.ids[*part as usize].is_empty();
+        accepted.as_of.and(RecordPart::BOTH.into_iter().find(is_lacking))
+    }
+
+    /// A dead letter is stored even if it is invalid. Its rejection would block its share group, or lose the record.
+    pub fn last_invalid_dead_letter(&self) -> Option<Mono> {
+        *self.schemas.get()?.last_invalid_letter.lock()
+    }
+
+    pub(super) fn validate_with_schemas(
+        &self,
+        records: &Bytes,
+        settings: &ReplicaSettings,
+        now: Now,
+    ) -> Result<Prepared, AppendRejected> {
+        let validation = self.schemas.get_or_init(Box::default);
+        let (accepted, mut violations, mut has_invalid_letter, mut needs_update) =
+            (validation.accepted.load(), vec![], false, false);
+        let mut inspect = |index, record: &Record<'_>| {
+            let check = |part: RecordPart, bytes: Option<&[u8]>| {
+                let bytes =
+                    bytes.filter(|_| settings.validates_schemas[part as usize] && record.value.is_some())?;
+                let id = part.split(bytes, record.headers).map(|framed| framed.id);
+                id.is_none_or(|id| accepted.ids[part as usize].binary_search(&id).is_err())
+                    .then_some((index, part, id))
+            };
+            let Some(violation) =
+                check(RecordPart::Key, record.key).or_else(|| check(RecordPart::Value, record.value))
+            else {
+                return;
+            };
+            needs_update |= violation.2.is_some() || accepted.as_of.is_none();
+            if settings.takes_dead_letters && { record.headers }.any(|(name, _)| name == DEAD_LETTER_HEADER) {
+                has_invalid_letter = true;
+            } else if violations.len() < MAX_LISTED_RECORDS {
+                violations.push(violation);
+            }
+        };
+        let batch = validate_inspecting(records, &settings.rules, now.wall, Some(&mut inspect));
+        let batch = batch.map_err(|invalid| self.count_invalid(invalid))?;
+        if needs_update && accepted.as_of < Some(now.mono) {
+            // Producers retry after this error.
+            return Err(AppendRejected {
+                message: Some(UNVERIFIED.into()),
+                ..ErrorCode::NotEnoughReplicas.into()
+            });
+        }
+        if has_invalid_letter {
+            *validation.last_invalid_letter.lock() = Some(now.mono);
+        }
+        if violations.is_empty() { Ok(batch) } else { Err(self.schema_rejection(&violations)) }
+    }
+
+    fn schema_rejection(&self, violations: &[Violation]) -> AppendRejected {
+        self.topic.add(TopicCount::InvalidBatches, 1);
+        let records = Vec::from_iter(violations.iter().map(|&(index, part, id)| {
+            let found = id.map_or("no schema id".into(), |id| format!("schema id {id}"));
+            (
+                index,
+                format!(
+                    "the {} has {found}, but the topic requires an active schema of subject {}",
+                    part.name(),
+                    part.subject(self.topic())
+                ),
+            )
+        }));
+        AppendRejected { code: ErrorCode::InvalidRecord, message: Some(records[0].1.clone()), records }
+    }
+}

@@ -1,0 +1,49 @@
+//! Avro, Protobuf and JSON Schema, and the rules of a schema registry. No I/O and no clock.
+//!
+//! Schemas and records are untrusted, so their size, their depth and the work that they cause are all bounded.
+
+#![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
+mod avro;
+mod comparison;
+mod json;
+mod ordered_json;
+mod parsed;
+mod protobuf;
+pub mod registry;
+mod source;
+#[cfg(test)]
+mod tests;
+
+pub use parsed::{ParsedSchema, ValueEncoder};
+pub use source::{SchemaImports, SchemaReference, SchemaSource, SchemaType, SubjectVersion};
+
+/// A schema or a value is invalid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct SchemaError(String);
+
+type SchemaResult<T> = Result<T, SchemaError>;
+
+/// Levels of nested values.
+const MAX_VALUE_DEPTH: usize = 200;
+const TOO_DEEP: &str = "the value is nested too deeply";
+
+fn invalid(why: impl ToString) -> SchemaError {
+    SchemaError(abridged(why.to_string()))
+}
+
+/// Messages quote their input, which can be huge.
+fn abridged(mut text: String) -> String {
+    text.truncate(text.floor_char_boundary(1000));
+    text
+}
+
+impl SchemaError {
+    fn in_field(self, name: &str) -> SchemaError {
+        match self.0.strip_prefix("field ") {
+            Some(inner) => invalid(format!("field {name}.{inner}")),
+            None => invalid(format!("field {name}: {self}")),
+        }
+    }
+}

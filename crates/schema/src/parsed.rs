@@ -1,0 +1,92 @@
+//! The operations that all three formats share.
+
+use crate::avro::AvroSchema;
+use crate::comparison::SchemaComparison;
+use crate::json::JsonSchema;
+use crate::protobuf::ProtobufSchema;
+use crate::{SchemaImports, SchemaResult, SchemaType, invalid};
+
+pub struct ParsedSchema(Format);
+
+enum Format {
+    Avro(AvroSchema),
+    Json(JsonSchema),
+    Protobuf(Box<ProtobufSchema>),
+}
+
+/// Appends the encoding of a JSON text, without the schema id.
+pub type ValueEncoder = Box<dyn Fn(&str, &mut Vec<u8>) -> SchemaResult<()> + Send>;
+
+/// The form of the text by which a registry recognises a schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TextForm {
+    Canonical,
+    /// Also sorts whatever has no meaningful order.
+    Normalized,
+}
+
+impl ParsedSchema {
+    /// No reference of `imports` may be missing.
+    pub fn new(imports: &SchemaImports) -> SchemaResult<ParsedSchema> {
+        ParsedSchema::with_text(imports, TextForm::Canonical).map(|(parsed, _)| parsed)
+    }
+
+    pub(crate) fn with_text(imports: &SchemaImports, form: TextForm) -> SchemaResult<(ParsedSchema, String)> {
+        let ((_, text), files) =
+            imports.resolved.split_last().ok_or_else(|| invalid("a reference is missing"))?;
+        let (format, text) = match imports.kind {
+            SchemaType::Avro => {
+                AvroSchema::parse(text, files, form).map(|(it, text)| (Format::Avro(it), text))?
+            }
+            SchemaType::Json => {
+                JsonSchema::parse(text, files, form).map(|(it, text)| (Format::Json(it), text))?
+            }
+            SchemaType::Protobuf => ProtobufSchema::parse(text, files, form)
+                .map(|(it, text)| (Format::Protobuf(it.into()), text))?,
+        };
+        Ok((ParsedSchema(format), text))
+    }
+
+    /// Returns JSON. `suffix` is the rest of the header that contains the schema id, if the id is not in the value.
+    pub fn decode(&self, suffix: Option<&[u8]>, content: &[u8]) -> SchemaResult<String> {
+        match &self.0 {
+            Format::Avro(schema) => schema.decode(content),
+            Format::Json(_) => JsonSchema::decode(content),
+            Format::Protobuf(schema) => schema.decode(&[suffix.unwrap_or_default(), content].concat()),
+        }
+    }
+
+    /// Also returns the bytes that follow the schema id. `message` selects a Protobuf message other than the first.
+    pub fn into_encoder(self, message: Option<&str>) -> SchemaResult<(Vec<u8>, ValueEncoder)> {
+        match self.0 {
+            Format::Protobuf(schema) => schema.encoder(message),
+            _ if message.is_some() => Err(invalid("only a Protobuf schema has messages")),
+            Format::Avro(schema) => Ok((vec![], Box::new(move |json, out| schema.encode(json, out)))),
+            Format::Json(schema) => Ok((vec![], schema.into_encoder()?)),
+        }
+    }
+
+    /// Reports why this schema cannot read the records of `writer`.
+    pub(crate) fn check_reads(&self, writer: &ParsedSchema, comparison: &mut SchemaComparison) {
+        match (&self.0, &writer.0) {
+            (Format::Avro(reader), Format::Avro(writer)) => reader.check_reads(writer, comparison),
+            (Format::Json(reader), Format::Json(writer)) => reader.check_reads(writer, comparison),
+            (Format::Protobuf(reader), Format::Protobuf(writer)) => reader.check_reads(writer, comparison),
+            _ => comparison
+                .report("SCHEMA_TYPE_CHANGED", format_args!("the formats differ; use a new subject")),
+        }
+    }
+
+    pub(crate) fn has_field(&self, name: &str) -> bool {
+        match &self.0 {
+            Format::Avro(schema) => schema.has_field(name),
+            Format::Json(schema) => schema.has_field(name),
+            Format::Protobuf(schema) => schema.has_field(name),
+        }
+    }
+
+    /// A Protobuf schema as a `FileDescriptorProto` in Base64.
+    pub(crate) fn serialized(&self) -> Option<String> {
+        if let Format::Protobuf(schema) = &self.0 { Some(schema.serialized()) } else { None }
+    }
+}

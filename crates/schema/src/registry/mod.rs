@@ -1,0 +1,98 @@
+//! Confluent's REST API as a function of the state.
+//!
+//! ```text
+//!   request ──► RegistryState::respond ──► response, and the records that must be committed before it is sent
+//!   committed record of _schemas ──► RegistryState::apply
+//! ```
+
+mod compatibility;
+mod delete;
+mod error;
+mod read;
+mod records;
+mod register;
+mod routes;
+mod settings;
+mod state;
+
+pub use error::{RegistryCode, RegistryError};
+pub use records::SchemaRecord;
+pub use state::{RegistryState, RegistryTotals};
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+pub const SCHEMAS_TOPIC: &str = "_schemas";
+pub const REGISTRY_CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
+/// With this header, a client accepts response fields that it does not know.
+pub const NEW_FIELDS_HEADER: &str = "confluent-accept-unknown-properties";
+pub const MAX_BODY_BYTES: usize = 4 << 20;
+
+type RegistryResult<T> = Result<T, RegistryError>;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct RegistryRequest {
+    pub method: String,
+    /// The path and the query, percent-encoded.
+    pub target: String,
+    pub body: String,
+    pub accepts_new_fields: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RegistryResponse {
+    pub status: u16,
+    pub body: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SubjectPermission {
+    Read,
+    Write,
+    AlterConfigs,
+}
+
+/// The facts about the cluster and the user that a request depends on.
+pub struct RegistryContext<'a> {
+    pub cluster_id: &'a str,
+    /// Identifies the restore or failover that made this log a copy, which may lack the latest ids of its original.
+    pub copy: Option<Uuid>,
+    /// Checks a permission on a topic, or without one, on the cluster.
+    pub permits: &'a dyn Fn(SubjectPermission, Option<&str>) -> bool,
+}
+
+impl RegistryRequest {
+    pub fn new(method: &str, target: String, body: String) -> RegistryRequest {
+        RegistryRequest { method: method.into(), target, body, accepts_new_fields: true }
+    }
+
+    /// The response does not depend on the state.
+    pub fn is_constant(&self) -> bool {
+        self.target.starts_with("/associations") || ["/", "/schemas/types"].contains(&&*self.target)
+    }
+
+    /// A successful response is never outdated, and needs no parsing.
+    pub fn is_lookup_by_id(&self) -> bool {
+        let rest =
+            ["/schemas/ids/", "/schemas/guids/"].iter().find_map(|prefix| self.target.strip_prefix(prefix));
+        let is_plain = |pair: &str| {
+            pair.is_empty() || ["subject=", "fetchMaxId=false"].iter().any(|it| pair.starts_with(it))
+        };
+        let parts = rest.map(|rest| rest.split_once('?').unwrap_or((rest, "")));
+        self.method == "GET"
+            && parts.is_some_and(|(id, query)| !id.contains('/') && query.split('&').all(is_plain))
+    }
+}
+
+impl RegistryResponse {
+    pub fn is_success(&self) -> bool {
+        (200..300).contains(&self.status)
+    }
+}
+
+/// A subject as a segment of a path.
+pub fn path_segment(subject: &str) -> String {
+    const ESCAPED: &percent_encoding::AsciiSet =
+        &percent_encoding::NON_ALPHANUMERIC.remove(b'-').remove(b'_');
+    percent_encoding::utf8_percent_encode(subject, ESCAPED).to_string()
+}

@@ -1,0 +1,254 @@
+//! The replay of `_schemas`. It keeps each text once, parses none, and never fails: a bad record is only noted.
+
+use super::records::*;
+use crate::{SchemaSource, SubjectVersion};
+use serde_json::{Map, Value};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use uuid::Uuid;
+
+pub(super) type SubjectSettings = Map<String, Value>;
+
+#[derive(Default)]
+pub struct RegistryState {
+    pub(super) schemas: BTreeMap<i32, Box<StoredSchema>>,
+    /// An import can give one schema several ids.
+    guids: BTreeSet<(Uuid, i32)>,
+    pub(super) subjects: BTreeMap<Arc<str>, BTreeMap<i32, StoredVersion>>,
+    /// The values of the CONFIG, MODE and DELETE_SUBJECT records.
+    settings: BTreeMap<RecordKey, SubjectSettings>,
+    pub(super) retired: BTreeMap<i32, Uuid>,
+    /// Another registry has deleted them, so they have no record of their retirement yet.
+    pub(super) unrecorded: BTreeSet<i32>,
+    pub(super) max_id: i32,
+    /// Compaction compares bytes, so a tombstone must repeat each form in which another registry wrote the key.
+    foreign_keys: BTreeMap<RecordKey, BTreeSet<Vec<u8>>>,
+    /// The offsets of records that are unreadable or reuse an id, by key.
+    skipped: BTreeMap<Vec<u8>, i64>,
+}
+
+pub(super) struct StoredSchema {
+    pub source: SchemaSource,
+    pub guid: Uuid,
+    /// Subjects and versions, also soft-deleted ones.
+    pub uses: Vec<(Arc<str>, i32)>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct StoredVersion {
+    pub number: i32,
+    pub id: i32,
+    pub is_deleted: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RegistryTotals {
+    pub subjects: usize,
+    pub schemas: usize,
+    pub skipped: usize,
+    pub first_skipped_offset: Option<i64>,
+    /// The global mode refuses ordinary registrations.
+    pub is_closed: bool,
+}
+
+impl RegistryState {
+    pub fn apply(&mut self, offset: i64, key: &[u8], value: Option<&[u8]>) {
+        if self.try_apply(offset, key, value).is_none() && value.is_some() {
+            self.skipped.insert(key.into(), offset);
+        } else {
+            self.skipped.remove(key);
+        }
+    }
+
+    fn try_apply(&mut self, offset: i64, bytes: &[u8], value: Option<&[u8]>) -> Option<()> {
+        let key: RecordKey = serde_json::from_slice(bytes).ok()?;
+        let (is_valid, key) = (key.seq.is_none_or(|seq| seq == offset), key.normalized());
+        if value.is_none() {
+            self.foreign_keys.get_mut(&key).map(|forms| forms.remove(bytes));
+        } else if key.encode() != bytes {
+            self.foreign_keys.entry(key.clone()).or_default().insert(bytes.into());
+        }
+        match (&*key.keytype, key.subject.as_deref(), value) {
+            (_, _, Some(_)) if !is_valid => return None,
+            (SCHEMA, subject, Some(value)) => self.add_version(subject?, key.version?, value)?,
+            (SCHEMA, subject, None) => self.remove_version(subject?, key.version?),
+            (CONFIG | MODE | DELETE_SUBJECT, _, Some(value)) => {
+                self.set(key, serde_json::from_slice(value).ok()?)?
+            }
+            (CONFIG | MODE | DELETE_SUBJECT, _, None) => _ = self.settings.remove(&key),
+            (CLEAR_SUBJECT, subject, Some(_)) => self.clear_deleted(subject),
+            (NOOP, Some(subject), Some(value)) if subject.starts_with(RETIRED_PREFIX) => {
+                let RetiredId { id, guid } = serde_json::from_slice(value).ok()?;
+                self.retired.insert(id, guid);
+                // Compaction has removed the id's own schema, and left a record that conflicted with it.
+                let other = self.schemas.get(&id).filter(|schema| schema.guid != guid);
+                for (subject, number) in other.map_or(vec![], |schema| schema.uses.clone()) {
+                    self.remove_version(&subject, number);
+                }
+                self.unrecorded.remove(&id);
+                self.max_id = self.max_id.max(id);
+            }
+            _ => {}
+        }
+        Some(())
+    }
+
+    fn set(&mut self, key: RecordKey, mut values: SubjectSettings) -> Option<()> {
+        if key.keytype == DELETE_SUBJECT {
+            let last = i32::try_from(values.get("version")?.as_i64()?).ok()?;
+            let versions = self.subjects.get_mut(key.subject.as_deref()?).into_iter();
+            versions
+                .flat_map(|all| all.range_mut(..=last))
+                .for_each(|(_, version)| version.is_deleted = true);
+        }
+        values.retain(|name, value| name != "subject" && !value.is_null());
+        self.settings.insert(key, values);
+        Some(())
+    }
+
+    fn add_version(&mut self, subject: &str, number: i32, value: &[u8]) -> Option<()> {
+        let record: SubjectVersion = serde_json::from_slice(value).ok()?;
+        let (id, guid, is_deleted) = (record.id?, record.guid, record.deleted == Some(true));
+        self.max_id = self.max_id.max(id);
+        let source = record.into_source().ok()?;
+        if self.schemas.get(&id).is_some_and(|known| known.source.text != source.text) {
+            return None;
+        }
+        if self.version(subject, number).is_none_or(|known| known.id != id) {
+            self.remove_version(subject, number);
+            let name = self.subjects.get_key_value(subject).map_or_else(|| subject.into(), |it| it.0.clone());
+            let schema = self.schemas.entry(id).or_insert_with(|| {
+                Box::new(StoredSchema {
+                    guid: guid.unwrap_or_else(|| source.guid()),
+                    source,
+                    uses: Vec::with_capacity(1),
+                })
+            });
+            schema.uses.push((name.clone(), number));
+            self.guids.insert((schema.guid, id));
+            self.subjects.entry(name).or_default();
+        }
+        self.subjects.get_mut(subject)?.insert(number, StoredVersion { number, id, is_deleted });
+        Some(())
+    }
+
+    fn remove_version(&mut self, subject: &str, number: i32) {
+        let Some(versions) = self.subjects.get_mut(subject) else { return };
+        let Some(StoredVersion { id, .. }) = versions.remove(&number) else { return };
+        if versions.is_empty() {
+            self.subjects.remove(subject);
+        }
+        let Some(StoredSchema { guid, uses, .. }) = self.schemas.get_mut(&id).map(Box::as_mut) else {
+            return;
+        };
+        uses.retain(|(name, version)| (&**name, *version) != (subject, number));
+        if uses.is_empty() {
+            self.unrecorded.extend((!self.retired.contains_key(&id)).then_some(id));
+            self.retired.entry(id).or_insert(*guid);
+            self.guids.remove(&(*guid, id));
+            self.schemas.remove(&id);
+        }
+    }
+
+    /// Confluent's registry does this before an import.
+    fn clear_deleted(&mut self, subject: Option<&str>) {
+        let names = subject.map_or_else(|| self.subjects.keys().cloned().collect(), |name| vec![name.into()]);
+        for name in names {
+            for version in Vec::from_iter(self.versions(&name).filter(|version| version.is_deleted)) {
+                self.remove_version(&name, version.number);
+            }
+        }
+    }
+
+    pub fn totals(&self) -> RegistryTotals {
+        RegistryTotals {
+            subjects: self.subjects.len(),
+            schemas: self.schemas.len(),
+            skipped: self.skipped.len(),
+            first_skipped_offset: self.skipped.values().min().copied(),
+            is_closed: self
+                .settings(MODE, None)
+                .and_then(|it| it.get("mode"))
+                .is_some_and(|mode| mode != "READWRITE"),
+        }
+    }
+
+    /// The ids and GUIDs of the versions that are not deleted.
+    pub fn ids_of<'a>(&'a self, subject: &'a str) -> impl Iterator<Item = (i32, Uuid)> {
+        self.live_versions(self.unaliased(subject))
+            .map(|version| (version.id, self.schemas[&version.id].guid))
+    }
+
+    pub(super) fn unaliased<'a>(&'a self, subject: &'a str) -> &'a str {
+        let alias = self.settings(CONFIG, Some(subject)).and_then(|config| config.get("alias")?.as_str());
+        alias.filter(|alias| !alias.is_empty()).unwrap_or(subject)
+    }
+
+    pub(super) fn settings(&self, keytype: &str, subject: Option<&str>) -> Option<&SubjectSettings> {
+        self.settings.get(&RecordKey::new(keytype, subject))
+    }
+
+    pub(super) fn versions(&self, subject: &str) -> impl DoubleEndedIterator<Item = StoredVersion> + use<'_> {
+        self.subjects.get(subject).into_iter().flat_map(BTreeMap::values).copied()
+    }
+
+    pub(super) fn live_versions(
+        &self,
+        subject: &str,
+    ) -> impl DoubleEndedIterator<Item = StoredVersion> + use<'_> {
+        self.versions(subject).filter(|version| !version.is_deleted)
+    }
+
+    pub(super) fn version(&self, subject: &str, number: i32) -> Option<StoredVersion> {
+        self.subjects.get(subject)?.get(&number).copied()
+    }
+
+    pub(super) fn source(&self, version: StoredVersion) -> &SchemaSource {
+        &self.schemas[&version.id].source
+    }
+
+    pub(super) fn ids_by_guid(&self, guid: Uuid) -> impl Iterator<Item = i32> {
+        self.guids.range((guid, i32::MIN)..=(guid, i32::MAX)).map(|(_, id)| *id)
+    }
+
+    /// The subjects and versions that reference one of these versions.
+    pub(super) fn referrers(
+        &self,
+        subject: &str,
+        numbers: RangeInclusive<i32>,
+    ) -> impl Iterator<Item = (&str, StoredVersion)> {
+        let schemas = self.schemas.values().filter(move |schema| {
+            schema.source.references.iter().any(|it| it.subject == subject && numbers.contains(&it.version))
+        });
+        schemas.flat_map(|schema| self.uses(schema))
+    }
+
+    pub(super) fn uses<'a>(
+        &'a self,
+        schema: &'a StoredSchema,
+    ) -> impl Iterator<Item = (&'a str, StoredVersion)> {
+        schema.uses.iter().filter_map(|(name, number)| Some((&**name, self.version(name, *number)?)))
+    }
+
+    pub(super) fn tombstones(&self, key: &RecordKey) -> Vec<SchemaRecord> {
+        let forms = self.foreign_keys.get(key).into_iter().flatten().cloned().chain([key.encode()]);
+        forms.map(|key| SchemaRecord { key, value: None }).collect()
+    }
+
+    pub(super) fn version_record(
+        &self,
+        subject: &str,
+        version: StoredVersion,
+        source: SchemaSource,
+    ) -> SchemaRecord {
+        RecordKey::of_version(subject, version.number).with(&SubjectVersion {
+            subject: Some(subject.into()),
+            version: Some(version.number),
+            id: Some(version.id),
+            guid: Some(self.schemas.get(&version.id).map_or_else(|| source.guid(), |known| known.guid)),
+            deleted: Some(version.is_deleted),
+            ..source.into()
+        })
+    }
+}

@@ -1,0 +1,92 @@
+//! Hostile and mutated input.
+
+use super::*;
+use SchemaType::{Avro, Json, Protobuf};
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::sample::{Index, select};
+use proptest::test_runner::RngSeed;
+use prost_reflect::prost::Message;
+use prost_reflect::prost_types::Any;
+
+#[test]
+fn hostile_values_end_soon() {
+    let huge = [0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01];
+    let wrap =
+        |value, _| Any { type_url: "type.googleapis.com/google.protobuf.Any".into(), value }.encode_to_vec();
+    let nested = [vec![0], wrap((0..3000).fold(vec![], wrap), 0)].concat();
+    for (kind, schema, value) in [
+        (
+            Avro,
+            r#"{"type":"record","name":"L","fields":[{"name":"n","type":["null","L"]}]}"#,
+            &vec![2; 1 << 20][..],
+        ),
+        (Avro, r#"{"type":"array","items":"null"}"#, &huge),
+        (Avro, r#""string""#, &huge),
+        (Avro, r#""long""#, &[0xff; 11]),
+        (Avro, r#"["null"]"#, &[1]),
+        (
+            Protobuf,
+            "import 'google/protobuf/any.proto'; message M { optional google.protobuf.Any a = 2; }",
+            &nested,
+        ),
+    ] {
+        assert!(parse(kind, schema).decode(None, value).is_err(), "{schema}");
+    }
+}
+
+#[test]
+fn hostile_schemas_are_refused() {
+    for (kind, text) in [
+        (Avro, "[".repeat(100_000)),
+        (Avro, " ".repeat(9 << 20) + "[]"),
+        (Json, r#"{"not":"#.repeat(100_000)),
+        (Json, r#"{"$ref":"http://127.0.0.1:1/schema"}"#.into()),
+        (Json, r#"{"$ref":"file:///schema.json"}"#.into()),
+        (Protobuf, "message M {".repeat(20_000)),
+        (Protobuf, format!("message M {{ {}", "optional group G = 1 {".repeat(20_000))),
+        (Protobuf, format!("message M {{ {}", "extend M { optional group G = 1 {".repeat(20_000))),
+        (Protobuf, format!("option (a) = {}", "{ a ".repeat(50_000))),
+        (Protobuf, format!("package {}a;", "a.".repeat(1000))),
+        (Protobuf, "import '../Cargo.toml';".into()),
+    ] {
+        assert!(try_parse(kind, &text, TextForm::Normalized).is_err(), "{text:.100}");
+    }
+}
+
+#[test]
+fn a_comparison_gives_up_instead_of_exhausting_the_stack() {
+    let link = |nth: usize| format!(r##""{nth}":{{"items":{{"$ref":"#/$defs/{}"}}}},"##, nth + 1);
+    let chain = format!(
+        r##"{{"$ref":"#/$defs/0","$defs":{{{}"2000":{{}}}}}}"##,
+        String::from_iter((0..2000).map(link))
+    );
+    assert!(compare(Json, &chain, &chain).is_exhausted());
+    assert!(compare(Json, r##"{"$ref":"#"}"##, r#"{"type":"null"}"#).is_exhausted());
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Default::default() })]
+
+    /// Each mutation replaces a word with another one of the same text, or deletes it.
+    #[test]
+    fn an_accepted_schema_has_a_stable_text_and_reads_itself(
+        (kind, original) in select(&[(Avro, AVRO_ORDER), (Json, JSON_ORDER), (Protobuf, PROTOBUF_ORDER)][..]),
+        form in select(&[TextForm::Canonical, TextForm::Normalized][..]),
+        mutations in vec(any::<(Index, Option<Index>)>(), 0..3),
+        value in vec(0..20_u8, 0..20),
+    ) {
+        let mut words = Vec::from_iter(original.split_inclusive([' ', '"']));
+        for (at, other) in mutations {
+            *at.get_mut(&mut words) = other.map_or("", |other| *other.get(&words));
+        }
+        if let Ok((schema, text)) = try_parse(kind, &words.concat(), form) {
+            prop_assert_eq!(&try_parse(kind, &text, form).unwrap().1, &text);
+            prop_assert_eq!(compare(kind, &text, &words.concat()).take_findings().concat(), "");
+            compare(kind, &text, original);
+            if let Ok(json) = schema.decode(None, &value) {
+                prop_assert!(serde_json::from_str::<serde_json::Value>(&json).is_ok(), "{json}");
+            }
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! The built-in schema registry. Each broker replays the committed records of `_schemas`, and its leader writes them.
+//!
+//! ```text
+//!   request ─► catch up with the leader ─► decide ─► records? ─► leader: catch up, decide again, append, commit
+//! ```
+//! A known id needs no catching up. Without a leader, a broker still serves what it knows, but never says "not found".
+
+mod log;
+mod problems;
+mod replay;
+mod validation;
+mod write;
+
+pub use problems::RegistryStatus;
+pub use validation::needs_schemas;
+
+use super::metadata_wait::MetadataWait;
+use super::{LocalBroker, acls};
+use common::seam;
+use common::types::{BrokerId, ErrorCode, TopicPartition, Uuid};
+use metadata::MetadataImage;
+use metadata::change::{AclResourceType, Operation};
+use metadata::features::has_format_4;
+use metadata::image::AclRequester;
+use metadata::principals::ConfigRequester;
+use peer::LeaderClient;
+use replay::ReplayedLog;
+use replication::partition::replica::Replica;
+use schema::registry::*;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use storage::sync::Mutex;
+use tokio::sync::{Notify, RwLock, Semaphore};
+
+/// The requests that may parse and compare schemas at the same time.
+const MAX_DECISIONS: usize = 2;
+const DISABLED: &str = "The built-in schema registry is disabled: set drave.schema.registry.listeners on all brokers, \
+                        or name another registry with --registry";
+
+pub type UserRequest = (RegistryRequest, ConfigRequester);
+
+pub struct SchemaRegistry {
+    broker: LocalBroker,
+    replayed: Arc<RwLock<ReplayedLog>>,
+    catching_up: MetadataWait,
+    replaying: tokio::sync::Mutex<()>,
+    decisions: Arc<Semaphore>,
+    writing: tokio::sync::Mutex<()>,
+    /// Separate connections, because a change waits for replicas.
+    readers: LeaderClient,
+    writers: LeaderClient,
+    /// The replicas that hold lists of accepted ids.
+    validating: Mutex<BTreeMap<TopicPartition, Weak<Replica>>>,
+    first_validation: Notify,
+    status: Mutex<RegistryStatus>,
+}
+
+struct Decision {
+    response: RegistryResponse,
+    records: Vec<SchemaRecord>,
+    /// The end of the records on which it rests. `None` while they are being loaded.
+    position: Option<log::SchemaLogPosition>,
+}
+
+impl SchemaRegistry {
+    pub fn new(broker: LocalBroker, client: impl Fn() -> LeaderClient) -> SchemaRegistry {
+        SchemaRegistry {
+            broker,
+            replayed: Arc::default(),
+            catching_up: MetadataWait::new(Duration::ZERO),
+            decisions: Arc::new(Semaphore::new(MAX_DECISIONS)),
+            replaying: Default::default(),
+            writing: Default::default(),
+            readers: client(),
+            writers: client(),
+            validating: Mutex::default(),
+            first_validation: Notify::new(),
+            status: Mutex::default(),
+        }
+    }
+
+    pub fn is_enabled(&self) -> bool {
+        self.broker.config.monitoring.schema_registry.is_built_in()
+    }
+
+    pub async fn serve(self: &Arc<Self>, request: UserRequest) -> RegistryResponse {
+        let response = self.try_serve(&request).await.unwrap_or_else(Into::into);
+        self.status.lock().count(&response);
+        response
+    }
+
+    async fn try_serve(self: &Arc<Self>, request: &UserRequest) -> Result<RegistryResponse, RegistryError> {
+        if !self.is_enabled() {
+            return Err(RegistryCode::NotPermitted.because(DISABLED));
+        }
+        if !has_format_4(&self.broker.metadata.peek()) {
+            return Err(RegistryCode::Store
+                .because(format!("The schema registry requires drave.version 6: {}", problems::UPGRADE)));
+        }
+        if request.0.body.len() + request.0.target.len() > MAX_BODY_BYTES {
+            return Err(too_large());
+        }
+        if request.0.is_lookup_by_id() || request.0.is_constant() {
+            let Decision { response, .. } = self.decide_on(&*self.replayed.read().await, request);
+            if response.is_success() || request.0.is_constant() {
+                return Ok(response);
+            }
+        }
+        Box::pin(self.serve_current(request)).await
+    }
+
+    async fn serve_current(
+        self: &Arc<Self>,
+        request: &UserRequest,
+    ) -> Result<RegistryResponse, RegistryError> {
+        let caught_up = self.catch_up().await;
+        let Decision { response, records, position } = self.decide(request).await.map_err(unavailable)?;
+        match caught_up {
+            _ if records.is_empty() && position.is_some() && response.is_success() => Ok(response),
+            Ok(()) if records.is_empty() && position.is_some() => Ok(response),
+            _ if !records.is_empty() => self.change(request).await,
+            outcome => Err(unavailable(outcome.err().unwrap_or(ErrorCode::CoordinatorLoadInProgress))),
+        }
+    }
+
+    async fn decide(self: &Arc<Self>, request: &UserRequest) -> Result<Decision, ErrorCode> {
+        let turn = self.decisions.clone().acquire_owned().await;
+        let (registry, request, replayed) =
+            (self.clone(), request.clone(), self.replayed.clone().read_owned().await);
+        let decided = seam::blocking(move || {
+            let _turn = turn;
+            seam::catch_panic(|| registry.decide_on(&replayed, &request))
+        });
+        decided.await.ok().flatten().ok_or(ErrorCode::UnknownServerError)
+    }
+
+    fn decide_on(
+        &self,
+        replayed: &ReplayedLog,
+        (request, ConfigRequester { principal, host }): &UserRequest,
+    ) -> Decision {
+        let image = self.broker.metadata.image();
+        let permits = |permission, topic: Option<&str>| {
+            let operation = match permission {
+                SubjectPermission::Read => Operation::Read,
+                SubjectPermission::Write => Operation::Write,
+                SubjectPermission::AlterConfigs => Operation::AlterConfigs,
+            };
+            let (kind, name) =
+                topic.map_or((AclResourceType::Cluster, "kafka-cluster"), |it| (AclResourceType::Topic, it));
+            acls::refusal(
+                &self.broker.config,
+                &image,
+                AclRequester { principal, host, operation },
+                kind,
+                name,
+            )
+            .is_none()
+        };
+        let cluster_id = image.cluster_id.as_deref().unwrap_or_default();
+        let (response, records) = replayed
+            .state
+            .respond(request, &RegistryContext { cluster_id, copy: copy_id(&image), permits: &permits });
+        Decision { response, records, position: replayed.is_loaded.then_some(replayed.position) }
+    }
+}
+
+fn leader(image: &MetadataImage) -> Option<BrokerId> {
+    image.topics.by_name(SCHEMAS_TOPIC)?.partition(0)?.leader
+}
+
+/// Differs after each restore, promotion and failover.
+fn copy_id(image: &MetadataImage) -> Option<Uuid> {
+    let topic = image.topics.by_name(SCHEMAS_TOPIC)?;
+    let time =
+        topic.mirror.as_ref().map(|link| link.since).or(topic.origin.as_ref().map(|it| it.backup_time))?;
+    Some(Uuid::from_u128(topic.id.as_u128() ^ time as u128))
+}
+
+pub fn too_large() -> RegistryError {
+    RegistryCode::SchemaTooLarge.because(format!("The request exceeds {} MiB", MAX_BODY_BYTES >> 20))
+}
+
+fn unavailable(cause: ErrorCode) -> RegistryError {
+    let code = match cause {
+        ErrorCode::LeaderNotAvailable | ErrorCode::NotLeaderOrFollower => RegistryCode::NoLeader,
+        ErrorCode::RequestTimedOut => RegistryCode::Timeout,
+        ErrorCode::BrokerNotAvailable => RegistryCode::Forwarding,
+        _ => RegistryCode::Store,
+    };
+    code.because(format!("Topic {SCHEMAS_TOPIC} is unavailable ({cause}): retry, or see drave status"))
+}

@@ -1,0 +1,47 @@
+//! Gives the leaders of topics with schema validation the ids of their subjects.
+
+use super::SchemaRegistry;
+use futures_util::future::BoxFuture;
+use replication::partition::replica::{AcceptedSchemas, AppendOutcome, AppendRejected, Replica};
+use schema::registry::RegistryState;
+use std::sync::{Arc, Weak};
+use storage::schema_id::{RecordPart, SchemaId};
+
+/// Whether the append must be repeated after [`SchemaRegistry::update_accepted`].
+pub fn needs_schemas(outcome: &Result<AppendOutcome, AppendRejected>) -> bool {
+    outcome.as_ref().is_err_and(AppendRejected::needs_schemas)
+}
+
+impl SchemaRegistry {
+    /// Boxed, because other appends need no memory for it.
+    pub fn update_accepted<'a>(&'a self, replica: &'a Arc<Replica>) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            self.validating.lock().insert(replica.id(), Arc::downgrade(replica));
+            self.first_validation.notify_one();
+            // After a failure, the known ids are accepted, and others cause a retriable error.
+            let _ = self.catch_up().await;
+            let replayed = self.replayed.read().await;
+            if replayed.is_loaded {
+                self.set_accepted(replica, &replayed.state);
+            }
+        })
+    }
+
+    pub(super) fn update_all_accepted(&self, state: &RegistryState) {
+        self.validating.lock().retain(|_, replica| replica.strong_count() > 0);
+        let replicas = Vec::from_iter(self.validating.lock().values().filter_map(Weak::upgrade));
+        replicas.iter().for_each(|replica| self.set_accepted(replica, state));
+    }
+
+    fn set_accepted(&self, replica: &Replica, state: &RegistryState) {
+        let ids = RecordPart::BOTH.map(|part| {
+            let subject = part.subject(replica.topic());
+            let mut ids = Vec::from_iter(
+                state.ids_of(&subject).flat_map(|(id, guid)| [SchemaId::Number(id), SchemaId::Guid(guid)]),
+            );
+            ids.sort_unstable();
+            ids
+        });
+        replica.accept_schemas(AcceptedSchemas { ids, as_of: self.status.lock().as_of });
+    }
+}
