@@ -12,6 +12,7 @@ mod lost_vote;
 mod mirroring;
 mod own_tail;
 mod restored_disks;
+mod schemas;
 mod silent_broker;
 mod slow_links;
 mod stalled_disk;
@@ -50,7 +51,7 @@ type Configs = &'static [(&'static str, &'static str)];
 /// rewritten and merged without losing a record.
 const TOPICS: [(&str, i32, Configs); 2] = [("orders", 2, &[]), ("events", 1, COMPACTED)];
 /// All topics that are compacted.
-pub const COMPACTED_TOPICS: [&str; 3] = ["events", "__consumer_offsets", "__transaction_state"];
+pub const COMPACTED_TOPICS: [&str; 4] = ["events", "_schemas", "__consumer_offsets", "__transaction_state"];
 const COMPACTED: Configs = &[("cleanup.policy", "compact,delete"), ("min.cleanable.dirty.ratio", "0")];
 const COMMITTERS: usize = 2;
 /// Transactional clients.
@@ -79,7 +80,7 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 20] = [
+pub const SCENARIOS: [Scenario; 21] = [
     ("trouble", trouble::run),
     ("combined", combined::run),
     ("stalled_disk", stalled_disk::run),
@@ -97,6 +98,7 @@ pub const SCENARIOS: [Scenario; 20] = [
     ("tiering", tiering::run),
     ("unclean_tiering", tiering::run_unclean),
     ("balancing", balancing::run),
+    ("schemas", schemas::run),
     ("mirroring", mirroring::run),
     ("slow_links", slow_links::run),
     ("silent_broker", silent_broker::run),

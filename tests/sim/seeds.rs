@@ -32,6 +32,7 @@ const MINIMUM: &[(&str, u64)] = &[
     ("unclean_tiering", 2),
     ("balancing", 1),
     ("mirroring", 1),
+    ("schemas", 1),
     ("stops", 4),
     ("two_stops", 2),
     ("lost_log", 4),
