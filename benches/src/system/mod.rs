@@ -11,7 +11,7 @@ mod sampler;
 pub use confined::Confined;
 pub use drave::Build;
 pub use kafka::home as kafka_home;
-pub use object_store::{Minio, StoreProxy};
+pub use object_store::{Minio, StoreProxy, read_http_head};
 pub use process::{Process, said_by};
 
 use crate::load::wire::Wire;

@@ -72,7 +72,7 @@ impl Minio {
             let (mut socket, mut body) = (BufReader::new(TcpStream::connect(address)?), vec![0; range_bytes]);
             while let Some(request) = requests.get(next.fetch_add(1, Ordering::Relaxed)) {
                 socket.get_mut().write_all(request.as_bytes())?;
-                let head = read_head(&mut socket)?;
+                let head = read_http_head(&mut socket)?;
                 ensure!(head.starts_with("HTTP/1.1 206"), "{head}");
                 socket.read_exact(&mut body)?;
             }
@@ -97,7 +97,7 @@ fn curl(query: &str, args: &[&str]) -> Result<String> {
     Ok(String::from_utf8(output.stdout)?)
 }
 
-fn read_head(socket: &mut impl BufRead) -> Result<String> {
+pub fn read_http_head(socket: &mut impl BufRead) -> Result<String> {
     let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {
         ensure!(socket.read_line(&mut head)? > 0, "the connection is closed");
@@ -127,7 +127,7 @@ fn forward(client: &TcpStream, delay: Duration, writes: &AtomicUsize) -> Result<
     let [mut requests, mut responses] =
         [client, server].map(|socket| BufReader::with_capacity(256 << 10, socket));
     let mut forward_request = || -> Result<u64> {
-        let head = read_head(&mut requests)?;
+        let head = read_http_head(&mut requests)?;
         writes.fetch_add(usize::from(!head.starts_with("GET")), Ordering::Relaxed);
         thread::sleep(delay);
         let length =

@@ -14,6 +14,7 @@ mod read;
 mod repair;
 mod scale;
 mod schedule;
+mod schemas;
 mod spread;
 mod start;
 mod three_nodes;
@@ -305,6 +306,7 @@ pub const BEDS: &[Bed] = &[
     Bed { kafka: false, ..Bed::alone("Tiered storage", tiered::WORKS) },
     Bed { kafka: false, ..Bed::alone("Balancing", planner::WORKS) },
     Bed { kafka: false, ..Bed::alone("Mirrors", mirror::WORKS) },
+    Bed { kafka: false, ..Bed::alone("Schema registry", schemas::WORKS) },
 ];
 
 const THROUGHPUT: &[&str] = &["MB/s", "CPU s/GB", "p50 µs", "p99 µs"];
