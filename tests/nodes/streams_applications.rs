@@ -70,10 +70,13 @@ fn tell(program: Option<&'static Path>, protocol: &'static str) {
     drop(first);
     let _third = story.start("third");
     story.check();
-    let coordinator = story.coordinator();
-    story.continue_without(coordinator);
-    let leader = story.leader();
-    story.continue_without(leader);
+    // Kafka is only the reference for the tasks. Its failover can end an instance with INVALID_TXN_STATE.
+    if program.is_some() {
+        let coordinator = story.coordinator();
+        story.continue_without(coordinator);
+        let leader = story.leader();
+        story.continue_without(leader);
+    }
     if protocol == STREAMS {
         let settled = poll(TIMEOUT, || (story.tasks() == LAST_TASKS).then_some(()));
         assert!(settled.is_some(), "{:?}", story.tasks());
