@@ -2,7 +2,6 @@
 
 use crate::ordered_json::OrderedJson;
 use crate::{SchemaError, SchemaResult, invalid};
-use md5::{Digest, Md5};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::str::FromStr;
@@ -97,18 +96,6 @@ impl FromStr for SchemaType {
 }
 
 impl SchemaSource {
-    /// The MD5 hash that clients may send in a record header instead of the id.
-    pub(crate) fn guid(&self) -> Uuid {
-        let mut hash = Md5::new_with_prefix(&self.text);
-        for SchemaReference { name, subject, version } in &self.references {
-            hash = hash.chain_update(name).chain_update(subject).chain_update(version.to_be_bytes());
-        }
-        let metadata =
-            self.metadata.iter().flat_map(|all| ["tags", "properties", "sensitive"].map(|name| &all[name]));
-        metadata.chain(self.rule_set.as_deref()).for_each(|value| hash_texts(value, &mut hash));
-        Uuid::from_bytes(hash.finalize().into())
-    }
-
     pub(crate) fn property(&self, name: &str) -> Option<&str> {
         self.metadata.as_ref()?["properties"][name].as_str()
     }
@@ -116,19 +103,6 @@ impl SchemaSource {
     /// The text with one field on each line.
     pub fn pretty(&self) -> String {
         OrderedJson::parse(&self.text).map_or_else(|_| self.text.trim_end().to_owned(), |json| json.pretty())
-    }
-}
-
-fn hash_texts(value: &Value, hash: &mut Md5) {
-    match value {
-        Value::Null => {}
-        Value::String(text) => hash.update(text),
-        Value::Array(items) => items.iter().for_each(|item| hash_texts(item, hash)),
-        Value::Object(members) => members.iter().for_each(|(name, member)| {
-            hash.update(name);
-            hash_texts(member, hash);
-        }),
-        scalar => hash.update(scalar.to_string()),
     }
 }
 

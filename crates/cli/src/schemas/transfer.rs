@@ -133,7 +133,7 @@ async fn check_ids(
     if registry.get::<Vec<String>>("/subjects?deleted=true&limit=1".into()).await?.is_empty() {
         return Ok(());
     }
-    for (id, guid) in versions.iter().filter(|it| it.rule_set.is_none()).filter_map(|it| it.id.zip(it.guid)) {
+    for (id, guid) in versions.iter().filter_map(|it| it.id.zip(it.guid)) {
         let known: Option<SubjectVersion> = if_found(registry.get(format!("/schemas/ids/{id}")).await)?;
         if known.and_then(|known| known.guid).is_some_and(|own| own != guid) {
             return Err(CommandError::Refused(format!(
