@@ -6,12 +6,15 @@
 //! rebuilt.
 
 mod check;
+mod schema_ids;
+
+pub use schema_ids::{SchemaIdCheck, SchemaViolation};
 
 use bytes::Bytes;
 use thiserror::Error;
 
 use crate::batch::{
-    BatchBuilder, BatchError, BatchHeader, BuildError, NO_TIMESTAMP, PREFIX_LEN, Prepared, RawBatch, Record,
+    BatchBuilder, BatchError, BatchHeader, BuildError, NO_TIMESTAMP, PREFIX_LEN, Prepared, RawBatch,
     RecordError, TimestampType, records,
 };
 use crate::compress::{Codec, CompressError, Compression, Compressor};
@@ -89,18 +92,15 @@ pub enum InvalidRecords {
 
 /// Validates the records that a client produced to one partition, and prepares them for the append.
 pub fn validate(produced: &Bytes, rules: &ValidationRules, now: Wall) -> Result<Prepared, InvalidRecords> {
-    validate_inspecting(produced, rules, now, None)
+    validate_with_ids(produced, rules, now, None)
 }
 
-/// Receives each record with its index in the batch.
-pub type RecordInspector<'a> = &'a mut dyn FnMut(i32, &Record<'_>);
-
-/// Like [`validate`]. With an inspector, a compressed batch is decompressed into memory, still only once.
-pub fn validate_inspecting(
+/// Like [`validate`]. To check schema ids, a compressed batch is decompressed into memory, still only once.
+pub fn validate_with_ids(
     produced: &Bytes,
     rules: &ValidationRules,
     now: Wall,
-    inspector: Option<RecordInspector<'_>>,
+    ids: Option<SchemaIdCheck<'_>>,
 ) -> Result<Prepared, InvalidRecords> {
     let batch = only_batch(produced)?;
     check_base_offset(&batch.header)?;
@@ -110,7 +110,7 @@ pub fn validate_inspecting(
     batch.check_crc().map_err(InvalidRecords::Corrupt)?;
     check_header(&batch.header)?;
     let mut recompressor = Recompressor::new(&batch.header, rules)?;
-    let summary = check_records(&batch, rules, now, &mut recompressor, inspector)?;
+    let summary = check_records(&batch, rules, now, &mut recompressor, ids)?;
     // With LogAppendTime all records have the timestamp of their batch, and a rebuild preserves that.
     let claims_append_time = batch.header.attributes.timestamp_type() == TimestampType::LogAppendTime;
     let mut prepared = if summary.has_sequential_offsets && !(claims_append_time && recompressor.to.is_some())

@@ -261,13 +261,18 @@ impl<'a> Iter<'a> {
 
 impl<'a> RecordFields<&'a [u8]> {
     #[inline]
-    pub fn in_batch(&self, header: &BatchHeader) -> Record<'a> {
+    pub fn headers(&self) -> Headers<'a> {
+        Headers { left: self.header_count, rest: self.headers }
+    }
+
+    #[inline]
+    fn in_batch(&self, header: &BatchHeader) -> Record<'a> {
         Record {
             offset: header.base_offset.wrapping_add(i64::from(self.offset_delta)),
             timestamp: header.timestamp_of(self.timestamp_delta),
             key: self.key,
             value: self.value,
-            headers: Headers { left: self.header_count, rest: self.headers },
+            headers: self.headers(),
         }
     }
 }

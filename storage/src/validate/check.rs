@@ -1,7 +1,7 @@
 //! Checks all records of a batch in one pass.
 
 use super::{
-    InvalidRecords, MAX_REBUILT_BYTES, NO_TIMESTAMP, RawBatch, Recompressor, RecordError, RecordInspector,
+    InvalidRecords, MAX_REBUILT_BYTES, NO_TIMESTAMP, RawBatch, Recompressor, RecordError, SchemaIdCheck,
     TimestampType, ValidationRules, Wall,
 };
 use crate::batch::{
@@ -27,15 +27,13 @@ pub(super) fn check_records(
     rules: &ValidationRules,
     now: Wall,
     recompressor: &mut Recompressor,
-    inspector: Option<RecordInspector<'_>>,
+    ids: Option<SchemaIdCheck<'_>>,
 ) -> Result<Summary, InvalidRecords> {
     let mut check = Check::new(&batch.header, rules, now);
     let body = &batch.bytes[HEADER_LEN..];
-    let checked = match (inspector, batch.header.attributes.codec()) {
-        (Some(inspect), _) => records(batch, MAX_REBUILT_BYTES).and_then(|all| {
-            check_slice(all.data(), &mut check, recompressor, |index, it| {
-                inspect(index, &it.in_batch(&batch.header))
-            })
+    let checked = match (ids, batch.header.attributes.codec()) {
+        (Some(mut ids), _) => records(batch, MAX_REBUILT_BYTES).and_then(|all| {
+            check_slice(all.data(), &mut check, recompressor, |index, it| ids.record(index, it))
         }),
         (None, None) => Err(RecordError::Codec(batch.header.attributes.0)),
         (None, Some(Codec::None)) => check_slice(body, &mut check, recompressor, |_, _| {}),

@@ -8,11 +8,11 @@ use bytes::Bytes;
 use common::metrics::TopicCount;
 use common::types::{ErrorCode, Mono, Now};
 use std::sync::Arc;
-use storage::batch::{Prepared, Record};
+use storage::batch::{Headers, Prepared};
 use storage::schema_id::{RecordPart, SchemaId};
 use storage::sync::ArcSwap;
 use storage::sync::Mutex;
-use storage::validate::validate_inspecting;
+use storage::validate::{SchemaIdCheck, SchemaViolation, validate_with_ids};
 
 const UNVERIFIED: &str = "the schema id cannot be verified, because topic _schemas is unavailable";
 const DEAD_LETTER_HEADER: &[u8] = b"__dlq.errors.topic";
@@ -31,9 +31,6 @@ pub(super) struct SchemaValidation {
     accepted: ArcSwap<AcceptedSchemas>,
     last_invalid_letter: Mutex<Option<Mono>>,
 }
-
-/// The index of a record, its invalid part, and the id there.
-type Violation = (i32, RecordPart, Option<SchemaId>);
 
 impl Default for SchemaValidation {
     fn default() -> SchemaValidation {
@@ -75,27 +72,18 @@ impl Replica {
         let validation = self.schemas.get_or_init(Box::default);
         let (accepted, mut violations, mut has_invalid_letter, mut needs_update) =
             (validation.accepted.load(), vec![], false, false);
-        let mut inspect = |index, record: &Record<'_>| {
-            let check = |part: RecordPart, bytes: Option<&[u8]>| {
-                let bytes =
-                    bytes.filter(|_| settings.validates_schemas[part as usize] && record.value.is_some())?;
-                let id = part.split(bytes, record.headers).map(|framed| framed.id);
-                id.is_none_or(|id| accepted.ids[part as usize].binary_search(&id).is_err())
-                    .then_some((index, part, id))
-            };
-            let Some(violation) =
-                check(RecordPart::Key, record.key).or_else(|| check(RecordPart::Value, record.value))
-            else {
-                return;
-            };
-            needs_update |= violation.2.is_some() || accepted.as_of.is_none();
-            if settings.takes_dead_letters && { record.headers }.any(|(name, _)| name == DEAD_LETTER_HEADER) {
+        let mut report = |violation: SchemaViolation, mut headers: Headers<'_>| {
+            needs_update |= violation.id.is_some() || accepted.as_of.is_none();
+            if settings.takes_dead_letters && headers.any(|(name, _)| name == DEAD_LETTER_HEADER) {
                 has_invalid_letter = true;
             } else if violations.len() < MAX_LISTED_RECORDS {
                 violations.push(violation);
             }
         };
-        let batch = validate_inspecting(records, &settings.rules, now.wall, Some(&mut inspect));
+        let ids =
+            std::array::from_fn(|part| settings.validates_schemas[part].then_some(&accepted.ids[part][..]));
+        let batch =
+            validate_with_ids(records, &settings.rules, now.wall, Some(SchemaIdCheck::new(ids, &mut report)));
         let batch = batch.map_err(|invalid| self.count_invalid(invalid))?;
         if needs_update && accepted.as_of < Some(now.mono) {
             // Producers retry after this error.
@@ -110,9 +98,9 @@ impl Replica {
         if violations.is_empty() { Ok(batch) } else { Err(self.schema_rejection(&violations)) }
     }
 
-    fn schema_rejection(&self, violations: &[Violation]) -> AppendRejected {
+    fn schema_rejection(&self, violations: &[SchemaViolation]) -> AppendRejected {
         self.topic.add(TopicCount::InvalidBatches, 1);
-        let records = Vec::from_iter(violations.iter().map(|&(index, part, id)| {
+        let records = Vec::from_iter(violations.iter().map(|&SchemaViolation { index, part, id }| {
             let found = id.map_or("no schema id".into(), |id| format!("schema id {id}"));
             (
                 index,
