@@ -1,22 +1,28 @@
 //! Logins of programs, which send the header `Authorization` or a certificate with each request.
 
 use super::login::{
-    FAILED_LOGINS, HttpCredentials, HttpLoginError, LoginMethod, UserListener, Visitor, check, connect,
+    FAILED_LOGINS, HttpCredentials, HttpLoginError, LoginMethod, UserListener, Visitor, VisitorCertificate,
+    check, connect,
 };
 use super::sessions::HttpUser;
 use crate::api::{self, BrokerContext};
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use storage::sync::Mutex;
 use transport::wire::ClientInfo;
 
 const MAX_REMEMBERED: usize = 10_000;
 
-/// Remembers correct passwords until they change, because SCRAM takes milliseconds.
+/// The address, the certificate, and the hash of the header.
+type LoginKey = (IpAddr, Option<VisitorCertificate>, Option<Vec<u8>>);
+
+/// Remembers logins until their password changes, because SCRAM takes milliseconds. Tokens expire, so they are checked
+/// each time.
 #[derive(Default)]
-pub struct HeaderLogins(Mutex<BTreeMap<Vec<u8>, HttpUser>>);
+pub struct HeaderLogins(Mutex<BTreeMap<LoginKey, HttpUser>>);
 
 impl HeaderLogins {
     /// If Kafka clients need not log in, neither does the visitor.
@@ -26,56 +32,70 @@ impl HeaderLogins {
         visitor: &Visitor,
         header: &str,
     ) -> Result<Arc<ClientInfo>, HttpLoginError> {
+        let hash = (!header.is_empty()).then(|| digest(&SHA256, header.as_bytes()).as_ref().into());
+        let key = (visitor.remote.ip(), visitor.certificate.clone(), hash);
+        let known = self.0.lock().get(&key).cloned();
+        match known.filter(|user| !user.is_revoked(node) && !exposes_secret(node, visitor, header)) {
+            Some(user) => Ok(user.client),
+            None => Box::pin(self.log_in(node, visitor, header, key)).await,
+        }
+    }
+
+    async fn log_in(
+        &self,
+        node: &Arc<BrokerContext>,
+        visitor: &Visitor,
+        header: &str,
+        key: LoginKey,
+    ) -> Result<Arc<ClientInfo>, HttpLoginError> {
         let UserListener { method, name } = UserListener::of(&node.config, visitor);
         let (scheme, secret) = header.split_once(' ').unwrap_or_default();
+        let remember = |user| self.remember(key, user);
         let outcome = match method {
-            LoginMethod::Key => return Ok(connect(node, visitor, &name).peer),
-            _ if !visitor.may_send_secrets(&node.config) && !header.is_empty() => {
-                Err(HttpLoginError::Unencrypted)
+            LoginMethod::Key => {
+                Ok(remember(HttpUser { client: connect(node, visitor, &name).peer, password: None }))
             }
+            _ if exposes_secret(node, visitor, header) => Err(HttpLoginError::Unencrypted),
             _ if scheme.eq_ignore_ascii_case("bearer") => by_token(node, visitor, secret),
             LoginMethod::Password if scheme.eq_ignore_ascii_case("basic") => {
-                Box::pin(self.by_password(node, visitor, secret)).await
+                by_password(node, visitor, secret).await.map(remember)
             }
-            _ => return by_certificate(node, visitor),
+            LoginMethod::Certificate => {
+                check(node, visitor, &HttpCredentials::Certificate { certificate: true }, "")
+                    .await
+                    .map(remember)
+            }
+            // Some clients send their credentials only after this response.
+            _ => return Err(HttpLoginError::NoCredentials),
         };
         outcome.inspect_err(|error| {
             FAILED_LOGINS.warn(format_args!("HTTP login from {} failed: {error}", visitor.remote.ip()))
         })
     }
 
-    async fn by_password(
-        &self,
-        node: &Arc<BrokerContext>,
-        visitor: &Visitor,
-        secret: &str,
-    ) -> Result<Arc<ClientInfo>, HttpLoginError> {
-        let key =
-            digest(&SHA256, format!("{} {:?} {secret}", visitor.remote.ip(), visitor.certificate).as_bytes());
-        let known = self.0.lock().get(key.as_ref()).cloned();
-        if let Some(user) = known.filter(|user| !user.is_revoked(node)) {
-            return Ok(user.client);
-        }
-        let text = BASE64_STANDARD
-            .decode(secret)
-            .ok()
-            .and_then(|bytes| String::from_utf8(bytes).ok())
-            .unwrap_or_default();
-        let (user, password) = text.split_once(':').ok_or(HttpLoginError::NoCredentials)?;
-        let user = check(
-            node,
-            visitor,
-            &HttpCredentials::Password { user: user.into(), password: password.into() },
-            "",
-        )
-        .await?;
+    fn remember(&self, key: LoginKey, user: HttpUser) -> Arc<ClientInfo> {
         let mut remembered = self.0.lock();
         if remembered.len() >= MAX_REMEMBERED {
             remembered.pop_first();
         }
-        remembered.insert(key.as_ref().into(), user.clone());
-        Ok(user.client)
+        remembered.insert(key, user.clone());
+        user.client
     }
+}
+
+fn exposes_secret(node: &BrokerContext, visitor: &Visitor, header: &str) -> bool {
+    !header.is_empty() && !visitor.may_send_secrets(&node.config)
+}
+
+async fn by_password(
+    node: &Arc<BrokerContext>,
+    visitor: &Visitor,
+    secret: &str,
+) -> Result<HttpUser, HttpLoginError> {
+    let text = String::from_utf8(BASE64_STANDARD.decode(secret).unwrap_or_default()).unwrap_or_default();
+    let (user, password) = text.split_once(':').ok_or(HttpLoginError::NoCredentials)?;
+    check(node, visitor, &HttpCredentials::Password { user: user.into(), password: password.into() }, "")
+        .await
 }
 
 fn by_token(
@@ -90,17 +110,4 @@ fn by_token(
     let found =
         listeners.map(|it| connect(node, visitor, &it.name)).find(|cx| api::log_in_by_token(cx, token));
     found.map(|cx| cx.peer).ok_or(HttpLoginError::NoCredentials)
-}
-
-fn by_certificate(node: &Arc<BrokerContext>, visitor: &Visitor) -> Result<Arc<ClientInfo>, HttpLoginError> {
-    let UserListener { method, name } = UserListener::of(&node.config, visitor);
-    if method != LoginMethod::Certificate {
-        return Err(HttpLoginError::NoCredentials);
-    }
-    let client = connect(node, visitor, &name).peer;
-    visitor
-        .certificate_for(&name)
-        .filter(|_| client.is_identified())
-        .map(|_| client)
-        .ok_or(HttpLoginError::NoCertificate)
 }

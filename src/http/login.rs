@@ -61,7 +61,7 @@ pub struct Visitor {
 }
 
 /// A certificate that the browser has sent, and that a listener for clients accepts.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct VisitorCertificate {
     pub listener: String,
     /// The principal without its type.
@@ -120,7 +120,7 @@ impl Visitor {
     }
 
     /// The name in the certificate, if this listener accepts it.
-    pub(super) fn certificate_for(&self, listener: &str) -> Option<String> {
+    fn certificate_for(&self, listener: &str) -> Option<String> {
         let certificate = self.certificate.as_ref().filter(|certificate| certificate.listener == listener);
         certificate.map(|certificate| certificate.name.clone())
     }

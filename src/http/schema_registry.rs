@@ -6,13 +6,16 @@ use super::{
 };
 use crate::api::Node;
 use crate::services::schemas::too_large;
+use hyper::body::{Body, Incoming};
 use hyper::header::{
-    AUTHORIZATION, CONTENT_TYPE, HeaderValue, ORIGIN, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS,
+    AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue, ORIGIN, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS,
 };
 use hyper::{Method, StatusCode};
 use metadata::principals::ConfigRequester;
 use schema::registry::*;
 use std::sync::{Arc, OnceLock};
+
+static NEW_FIELDS: HeaderName = HeaderName::from_static(NEW_FIELDS_HEADER);
 
 struct Endpoint {
     node: Arc<OnceLock<Node>>,
@@ -41,31 +44,35 @@ impl Endpoint {
             return Err(RegistryCode::Store.because("The node is starting: retry"));
         };
         let (head, body) = request.into_parts();
-        let header =
-            |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-        let client = self.logins.authenticate(node, visitor, header(AUTHORIZATION.as_str())).await;
+        let header = |name: &HeaderName| {
+            head.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+        };
+        let client = self.logins.authenticate(node, visitor, header(&AUTHORIZATION)).await;
         let client =
             client.map_err(|error| RegistryCode::Unauthorized.because(format!("Unauthorized: {error}")))?;
-        let body = match read_body(body, MAX_BODY_BYTES).await {
-            Err(HttpBodyError::TooLarge(_)) => return Err(too_large()),
-            body => body.ok().and_then(|bytes| String::from_utf8(bytes.into()).ok()),
-        };
+        let body = if body.is_end_stream() { String::new() } else { Box::pin(read_text(body)).await? };
         // Any web page can make a browser post other types, even to localhost.
-        let is_json =
-            || header(CONTENT_TYPE.as_str()).split(';').next().is_some_and(|kind| kind.ends_with("json"));
+        let is_json = || header(&CONTENT_TYPE).split(';').next().is_some_and(|kind| kind.ends_with("json"));
         if head.method == Method::POST && head.headers.contains_key(ORIGIN) && !is_json() {
             return Err(RegistryCode::WrongContentType.because("The content type must be application/json"));
         }
         let request = RegistryRequest {
             method: head.method.as_str().into(),
             target: head.uri.path_and_query().map_or("/", |target| target.as_str()).into(),
-            body: body
-                .ok_or_else(|| RegistryCode::BadRequest.because("The body is incomplete, or not UTF-8"))?,
-            accepts_new_fields: header(NEW_FIELDS_HEADER).eq_ignore_ascii_case("true"),
+            body,
+            accepts_new_fields: header(&NEW_FIELDS).eq_ignore_ascii_case("true"),
         };
         let user = ConfigRequester { principal: client.principal().to_string(), host: client.host().into() };
         Ok(node.services.schemas.serve((request, user)).await)
     }
+}
+
+async fn read_text(body: Incoming) -> Result<String, RegistryError> {
+    let text = match read_body(body, MAX_BODY_BYTES).await {
+        Err(HttpBodyError::TooLarge(_)) => return Err(too_large()),
+        body => body.ok().and_then(|bytes| String::from_utf8(bytes.into()).ok()),
+    };
+    text.ok_or_else(|| RegistryCode::BadRequest.because("The body is incomplete, or not UTF-8"))
 }
 
 fn to_http(RegistryResponse { status, body }: RegistryResponse) -> HttpResponse {
