@@ -49,9 +49,13 @@ impl SchemaRegistry {
     pub fn problems(&self) -> Vec<Problem> {
         let (image, now, status) =
             (self.broker.metadata.image(), self.broker.clock.mono(), *self.status.lock());
-        let mut found =
-            Vec::from_iter(self.broker.replicas.all().iter().filter_map(|it| invalid_dead_letters(it, now)));
-        found.extend(self.broker.replicas.all().iter().filter_map(|replica| missing_subject(replica)));
+        let mut found = vec![];
+        for replica in
+            self.validating_replicas().iter().filter(|it| image.topics.by_name(it.topic()).is_some())
+        {
+            found.extend(invalid_dead_letters(replica, now));
+            found.extend(missing_subject(replica));
+        }
         if let Some((code, _)) = status.outage.filter(|(_, since)| now.since(*since) >= FAILOVER_TIME) {
             let summary = format!("the schema registry cannot read topic {SCHEMAS_TOPIC}: {code}");
             found.push(

@@ -1,7 +1,7 @@
 //! Keeps this broker's state up to date with the log.
 
-use super::SchemaRegistry;
 use super::log::{SchemaLogChunk, SchemaLogPosition};
+use super::{MAX_DECISIONS, SchemaRegistry};
 use crate::services::metadata_wait;
 use common::seam;
 use common::types::{ErrorCode, Uuid};
@@ -98,6 +98,8 @@ impl SchemaRegistry {
 
     /// Returns whether the chunk reaches the high watermark.
     async fn apply(&self, chunk: SchemaLogChunk) -> Result<bool, ErrorCode> {
+        // A writer that waited for the lock during a slow decision would make lookups by id wait too.
+        let _no_decisions = self.decisions.acquire_many(MAX_DECISIONS as u32).await;
         let mut replayed = self.replayed.clone().write_owned().await;
         seam::run_blocking(move || replayed.apply(&chunk)).await.ok_or(ErrorCode::CorruptMessage)
     }

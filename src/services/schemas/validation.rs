@@ -27,10 +27,14 @@ impl SchemaRegistry {
         })
     }
 
+    pub(super) fn validating_replicas(&self) -> Vec<Arc<Replica>> {
+        let mut replicas = self.validating.lock();
+        replicas.retain(|_, replica| replica.strong_count() > 0);
+        replicas.values().filter_map(Weak::upgrade).collect()
+    }
+
     pub(super) fn update_all_accepted(&self, state: &RegistryState) {
-        self.validating.lock().retain(|_, replica| replica.strong_count() > 0);
-        let replicas = Vec::from_iter(self.validating.lock().values().filter_map(Weak::upgrade));
-        replicas.iter().for_each(|replica| self.set_accepted(replica, state));
+        self.validating_replicas().iter().for_each(|replica| self.set_accepted(replica, state));
     }
 
     fn set_accepted(&self, replica: &Replica, state: &RegistryState) {
