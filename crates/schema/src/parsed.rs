@@ -6,7 +6,11 @@ use crate::json::JsonSchema;
 use crate::protobuf::ProtobufSchema;
 use crate::{SchemaImports, SchemaResult, SchemaType, invalid};
 
-pub struct ParsedSchema(Format);
+pub struct ParsedSchema {
+    format: Format,
+    /// The size of its text, including references.
+    pub text_bytes: usize,
+}
 
 enum Format {
     Avro(AvroSchema),
@@ -44,12 +48,12 @@ impl ParsedSchema {
             SchemaType::Protobuf => ProtobufSchema::parse(text, files, form)
                 .map(|(it, text)| (Format::Protobuf(it.into()), text))?,
         };
-        Ok((ParsedSchema(format), text))
+        Ok((ParsedSchema { format, text_bytes: imports.bytes }, text))
     }
 
     /// Returns JSON. `suffix` is the rest of the header that contains the schema id, if the id is not in the value.
     pub fn decode(&self, suffix: Option<&[u8]>, content: &[u8]) -> SchemaResult<String> {
-        match &self.0 {
+        match &self.format {
             Format::Avro(schema) => schema.decode(content),
             Format::Json(_) => JsonSchema::decode(content),
             Format::Protobuf(schema) => schema.decode(&[suffix.unwrap_or_default(), content].concat()),
@@ -58,7 +62,7 @@ impl ParsedSchema {
 
     /// Also returns the bytes that follow the schema id. `message` selects a Protobuf message other than the first.
     pub fn into_encoder(self, message: Option<&str>) -> SchemaResult<(Vec<u8>, ValueEncoder)> {
-        match self.0 {
+        match self.format {
             Format::Protobuf(schema) => schema.encoder(message),
             _ if message.is_some() => Err(invalid("only a Protobuf schema has messages")),
             Format::Avro(schema) => Ok((vec![], Box::new(move |json, out| schema.encode(json, out)))),
@@ -68,7 +72,7 @@ impl ParsedSchema {
 
     /// Reports why this schema cannot read the records of `writer`.
     pub(crate) fn check_reads(&self, writer: &ParsedSchema, comparison: &mut SchemaComparison) {
-        match (&self.0, &writer.0) {
+        match (&self.format, &writer.format) {
             (Format::Avro(reader), Format::Avro(writer)) => reader.check_reads(writer, comparison),
             (Format::Json(reader), Format::Json(writer)) => reader.check_reads(writer, comparison),
             (Format::Protobuf(reader), Format::Protobuf(writer)) => reader.check_reads(writer, comparison),
@@ -78,7 +82,7 @@ impl ParsedSchema {
     }
 
     pub(crate) fn has_field(&self, name: &str) -> bool {
-        match &self.0 {
+        match &self.format {
             Format::Avro(schema) => schema.has_field(name),
             Format::Json(schema) => schema.has_field(name),
             Format::Protobuf(schema) => schema.has_field(name),
@@ -87,6 +91,6 @@ impl ParsedSchema {
 
     /// A Protobuf schema as a `FileDescriptorProto` in Base64.
     pub(crate) fn serialized(&self) -> Option<String> {
-        if let Format::Protobuf(schema) = &self.0 { Some(schema.serialized()) } else { None }
+        if let Format::Protobuf(schema) = &self.format { Some(schema.serialized()) } else { None }
     }
 }

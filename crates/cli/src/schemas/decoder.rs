@@ -17,6 +17,8 @@ use tokio::time::Instant;
 use transport::http::HttpClient;
 
 const MAX_WARNINGS: u64 = 20;
+/// For the texts of the schemas in memory, apart from the newest one.
+const MAX_KNOWN_BYTES: usize = 16 << 20;
 /// An id without a schema is looked up again after this time.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -84,7 +86,7 @@ impl RecordDecoder {
         };
         let mut known = self.known.lock();
         // Other binary data can look like ids, and must not displace real schemas.
-        if known.len() >= Self::CAPACITY
+        while is_full(&known)
             && let Some((&oldest, _)) = known.iter().min_by_key(|(_, it)| (it.schema.is_ok(), it.read_at))
         {
             known.remove(&oldest);
@@ -174,6 +176,11 @@ impl RecordDecoder {
             count => Err(CommandError::Refused(format!("values that could not be decoded: {count}"))),
         }
     }
+}
+
+fn is_full(known: &BTreeMap<SchemaId, KnownSchema>) -> bool {
+    let bytes: usize = known.values().flat_map(|it| &it.schema).map(|schema| schema.text_bytes).sum();
+    known.len() >= RecordDecoder::CAPACITY || bytes > MAX_KNOWN_BYTES
 }
 
 /// Decoded content as a search sees it: users type a string without its quotes.
