@@ -1,4 +1,4 @@
-"""Installs the release again on its volumes, with TLS, users, an external listener and object storage."""
+"""Installs the release again on its volumes, with TLS, users, an external listener, object storage and schemas."""
 
 import json
 import os
@@ -47,7 +47,7 @@ def reinstall_with_tls(release: Release) -> None:
     run("helm", "uninstall", "drave", "--cascade=foreground", "--wait")
     assert not release.pods()
     external = {"enabled": True, "type": "NodePort", "firstNodePort": free_ports(4)[0]}
-    release.apply({**secure, "external": external, "objectStorage": store}, "--wait")
+    release.apply({**secure, "external": external, "objectStorage": store, "schemaRegistry": {"enabled": True}}, "--wait")
     release.check_records()
 
 
@@ -72,6 +72,14 @@ def connect_from_outside(release: Release) -> None:
     refused("AUTHORIZATION_FAILED", from_outside, release, "shop", PASSWORD, "topic create other")
     refused("invalid credentials", from_outside, release, "shop", "wrong", "topic list")
     from_outside(release, "admin", "first", "topic create other")
+
+
+def register_a_schema(release: Release) -> None:
+    file = release.api.folder / "order.avsc"
+    file.write_text('"string"')
+    from_outside(release, "admin", "first", f"schema add orders-value {file}")
+    assert "string" in from_outside(release, "shop", PASSWORD, "schema show orders-value")
+    assert "8081" in run("kubectl", "get", "service/drave")
 
 
 def add_a_broker_and_change_a_password(release: Release) -> None:
@@ -110,6 +118,7 @@ def uninstall_and_refuse_an_early_install(release: Release) -> None:
 STEPS = [
     reinstall_with_tls,
     connect_from_outside,
+    register_a_schema,
     add_a_broker_and_change_a_password,
     back_up_to_the_object_store,
     replace_the_volume_of_a_voter,

@@ -71,6 +71,10 @@ external:
   # Permits this listener without TLS or without authentication.
   allowInsecure: false
 
+# Serves Confluent's REST API on port 8081 of the bootstrap Service, with the certificate and the users of the brokers.
+schemaRegistry:
+  enabled: false
+
 # For tiered storage and backups.
 objectStorage:
   # For example, s3://bucket/prefix.

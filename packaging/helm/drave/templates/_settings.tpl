@@ -29,6 +29,9 @@ listener.security.protocol.map=CLIENT:{{ $protocol }},INTERNAL:{{ $protocol }},C
 {{- /* A subdirectory, because the root of the volume contains lost+found. */}}
 log.dirs=/var/lib/kafka/data/logs
 drave.http.listeners=:9404
+{{- if .Values.schemaRegistry.enabled }}
+drave.schema.registry.listeners=:8081
+{{- end }}
 {{- if .Values.tls.existingSecret }}
 ssl.keystore.type=PEM
 ssl.keystore.location=/tmp/keystore.pem

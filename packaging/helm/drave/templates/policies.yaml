@@ -23,6 +23,9 @@ spec:
   policyTypes: [Ingress]
   ingress:
     - ports: [{port: 9092}, {port: 9094}, {port: 9404}]
+    {{- if .Values.schemaRegistry.enabled }}
+    - ports: [{port: 8081}]
+    {{- end }}
     - ports: [{port: 9091}, {port: 9093}]
       from:
         - podSelector:

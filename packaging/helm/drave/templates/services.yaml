@@ -4,7 +4,11 @@ kind: Service
 {{ include "drave.metadata" (list . "") }}
 spec:
   selector: {{- include "drave.brokerLabels" . | nindent 4 }}
-  ports: [{name: kafka, port: 9092}]
+  ports:
+    - {name: kafka, port: 9092}
+    {{- if .Values.schemaRegistry.enabled }}
+    - {name: schemas, port: 8081}
+    {{- end }}
 ---
 # A DNS name for each pod. Brokers also serve while their pods are not ready, or are terminating.
 apiVersion: v1

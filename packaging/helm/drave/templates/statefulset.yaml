@@ -76,6 +76,9 @@ spec:
             {{- if .Values.external.enabled }}
             - {name: external, containerPort: 9094}
             {{- end }}
+            {{- if .Values.schemaRegistry.enabled }}
+            - {name: schemas, containerPort: 8081}
+            {{- end }}
             - {name: metrics, containerPort: 9404}
           readinessProbe: {httpGet: {path: /health/ready, port: metrics}, periodSeconds: 2, timeoutSeconds: 5}
           livenessProbe:
