@@ -104,7 +104,8 @@ fn backups_mirrors_and_exports_keep_the_ids() {
     let brokers = [&with_store[..], &with_store, &[REGISTRY], &[REGISTRY]].map(Broker::start);
     let [original, restored, standby, imported] =
         brokers.each_ref().map(|broker| User::of(&broker.address()));
-    assert_eq!(["int", "long"].map(|name| original.register("t-value", name)), [1, 2]);
+    assert_eq!(["int", "long", "double"].map(|name| original.register("t-value", name)), [1, 2, 3]);
+    shell(&original, "drave schema delete t-value@3 --yes; drave schema delete t-value@3 --permanent --yes");
     shell(
         &original,
         "drave topic create t; drave schema delete t-value@1 --yes; drave schema set t-value --compatibility full",
@@ -120,7 +121,7 @@ fn backups_mirrors_and_exports_keep_the_ids() {
     for _ in 0..2 {
         imported.run("drave", &["schema", "import", "-"], &export).ok();
     }
-    for (user, next_id) in [(restored, 1003), (standby, 1003), (imported, 3)] {
+    for (user, next_id) in [(restored, 1004), (standby, 1004), (imported, 4)] {
         assert_eq!(user.drave("schema export").ok(), export);
         assert_eq!(user.register("new", "string"), next_id);
     }

@@ -6,6 +6,7 @@ use crate::error::CommandError;
 use crate::output::{is_stdout_closed, stdout, visible};
 use crate::screen::Screen;
 use schema::SubjectVersion;
+use schema::registry::RegistryCode;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
@@ -15,6 +16,7 @@ use std::path::Path;
 const MAX_FILE_BYTES: usize = 1 << 30;
 /// Subjects or versions between two lines of progress.
 const PROGRESS_STEP: usize = 2000;
+const PLACEHOLDER_SUBJECT: &str = "/subjects/drave.import.placeholder";
 
 /// One line of an export. The last one has no subject, and holds the global configuration.
 #[derive(Serialize, Deserialize)]
@@ -23,15 +25,28 @@ struct ExportedSubject {
     subject: Option<String>,
     config: Option<Map<String, Value>>,
     versions: Vec<SubjectVersion>,
+    /// On the last line: the highest id of the registry, if it was deleted permanently.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retired_id: Option<i64>,
 }
 
 pub async fn export(registry: &mut RegistryClient<'_>, screen: &mut Screen) -> Result<(), CommandError> {
     screen.need_terminal()?;
     let subjects: Vec<String> = registry.get("/subjects?deleted=true".into()).await?;
+    let mut readable_id = None;
     for (subject, count) in subjects.iter().map(Some).chain([None]).zip(1..) {
         let config = if_found(registry.get(setting_of("config", subject.map(|name| &**name))).await)?;
         let versions = if let Some(subject) = subject { registry.versions(subject).await? } else { vec![] };
-        writeln!(stdout(), "{}", json!(ExportedSubject { subject: subject.cloned(), config, versions }))?;
+        readable_id = versions.iter().find_map(|version| version.id).or(readable_id);
+        let retired_id = match (subject, readable_id) {
+            (None, Some(id)) => highest_id_if_retired(registry, id).await?,
+            _ => None,
+        };
+        writeln!(
+            stdout(),
+            "{}",
+            json!(ExportedSubject { subject: subject.cloned(), config, versions, retired_id })
+        )?;
         if count % PROGRESS_STEP == 0 {
             screen.tell(format!("{count} of {} subjects", subjects.len()))?;
         }
@@ -40,6 +55,20 @@ pub async fn export(registry: &mut RegistryClient<'_>, screen: &mut Screen) -> R
         return Err(CommandError::Refused("the output was closed, so the export is incomplete".into()));
     }
     Ok(screen.tell(format!("subjects exported: {}", subjects.len()))?)
+}
+
+/// The API reveals the highest id only together with a schema.
+async fn highest_id_if_retired(
+    registry: &mut RegistryClient<'_>,
+    readable_id: i32,
+) -> Result<Option<i64>, CommandError> {
+    let found: Option<Value> =
+        if_found(registry.get(format!("/schemas/ids/{readable_id}?fetchMaxId=true")).await)?;
+    let Some(id) = found.and_then(|schema| schema["maxId"].as_i64()) else { return Ok(None) };
+    match if_found(registry.get::<Value>(format!("/schemas/ids/{id}")).await) {
+        Err(CommandError::Registry(error)) if error.status() == 403 => Ok(None),
+        found => Ok(found?.is_none().then_some(id)),
+    }
 }
 
 pub async fn import(
@@ -116,6 +145,9 @@ async fn import_all(
     for (subject, number) in versions.iter().rev().filter(|it| it.deleted == Some(true)).map(|it| place(it)) {
         if_found(registry.call("DELETE", format!("{}/{number}", versions_of(subject)), Value::Null).await)?;
     }
+    for id in subjects.iter().filter_map(|line| line.retired_id) {
+        retire(registry, id).await?;
+    }
     for ExportedSubject { subject, config, .. } in subjects {
         let Some(mut config) = config.clone() else { continue };
         let level = config.remove("compatibilityLevel");
@@ -123,6 +155,19 @@ async fn import_all(
         registry.call("PUT", setting_of("config", subject.as_deref()), config.into()).await?;
     }
     Ok(screen.tell(format!("versions imported: {}", versions.len()))?)
+}
+
+/// Old records may still carry this id or a lower one. The API can only reserve an id by using it.
+async fn retire(registry: &mut RegistryClient<'_>, id: i64) -> Result<(), CommandError> {
+    let placeholder =
+        json!({"id": id, "version": id, "schema": r#"{"type":"fixed","name":"Retired","size":1}"#});
+    match registry.call("POST", format!("{PLACEHOLDER_SUBJECT}/versions"), placeholder).await {
+        // The id is taken already.
+        Err(CommandError::Registry(error)) if error.is(RegistryCode::NotPermitted) => return Ok(()),
+        outcome => outcome?,
+    };
+    registry.call("DELETE", PLACEHOLDER_SUBJECT.into(), Value::Null).await?;
+    registry.call("DELETE", format!("{PLACEHOLDER_SUBJECT}?permanent=true"), Value::Null).await.map(drop)
 }
 
 /// Finds conflicts before anything is written, if both registries have GUIDs.
