@@ -14,6 +14,7 @@ const TRANSIENT: &[ErrorCode] = &[
     ErrorCode::LeaderNotAvailable,
     ErrorCode::NotCoordinator,
     ErrorCode::NotLeaderOrFollower,
+    ErrorCode::OffsetNotAvailable,
     ErrorCode::UnknownLeaderEpoch,
 ];
 

@@ -73,16 +73,25 @@ mod tests {
         ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
     };
 
-    fn corrupt_log(request: &ScriptedRequest) -> Option<Bytes> {
-        let partition =
-            ListOffsetsPartitionResponse::default().with_error_code(ErrorCode::KafkaStorageError.code());
+    fn respond_with(request: &ScriptedRequest, error: Option<ErrorCode>) -> Option<Bytes> {
+        let partition = ListOffsetsPartitionResponse::default()
+            .with_offset(7)
+            .with_error_code(error.map_or(0, ErrorCode::code));
         let topic = ListOffsetsTopicResponse::default().with_name(name("t")).with_partitions(vec![partition]);
         request.respond(&ListOffsetsResponse::default().with_topics(vec![topic]))
     }
 
     #[tokio::test(start_paused = true)]
+    async fn offsets_are_retried_until_a_new_leader_knows_its_high_watermark() {
+        let mut cluster =
+            client_of(|it| respond_with(it, (it.number == 1).then_some(ErrorCode::OffsetNotAvailable))).await;
+        assert_eq!(show(&mut cluster, &["t".to_owned()]).await.unwrap().1, None);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_corrupt_topic_is_described_without_offsets() {
-        let mut cluster = client_of(corrupt_log).await;
+        let mut cluster =
+            client_of(|request| respond_with(request, Some(ErrorCode::KafkaStorageError))).await;
         let (table, problem) = show(&mut cluster, &["t".to_owned()]).await.unwrap();
         assert_eq!(table.into_json()["rows"][0][0], "t");
         assert!(problem.unwrap().contains("t-0"));
