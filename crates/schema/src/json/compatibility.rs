@@ -9,7 +9,7 @@ use std::cmp::Ordering::{self, Greater, Less};
 use std::collections::BTreeSet;
 
 /// The type, the keyword, its name in findings, and the direction in which it becomes stricter.
-const BOUNDS: [(&str, &str, &str, Ordering); 10] = [
+const BOUNDS: [(&str, &str, &str, Ordering); 12] = [
     ("string", "minLength", "MIN_LENGTH", Greater),
     ("string", "maxLength", "MAX_LENGTH", Less),
     ("number", "minimum", "MINIMUM", Greater),
@@ -18,6 +18,8 @@ const BOUNDS: [(&str, &str, &str, Ordering); 10] = [
     ("number", "exclusiveMaximum", "EXCLUSIVE_MAXIMUM", Less),
     ("array", "minItems", "MIN_ITEMS", Greater),
     ("array", "maxItems", "MAX_ITEMS", Less),
+    ("array", "minContains", "MIN_CONTAINS", Greater),
+    ("array", "maxContains", "MAX_CONTAINS", Less),
     ("object", "minProperties", "MIN_PROPERTIES", Greater),
     ("object", "maxProperties", "MAX_PROPERTIES", Less),
 ];

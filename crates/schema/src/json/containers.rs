@@ -44,13 +44,17 @@ pub(super) fn objects(reader: Subschema<'_>, writer: Subschema<'_>, cx: &mut Sch
             }
         });
     }
-    let [read, written] = [reader, writer].map(|it| it.get("additionalProperties"));
+    let [read, written] = [reader, writer].map(other_properties);
     if !cx.passes(|cx| compare(read, written, cx)) {
         cx.report(
             "ADDITIONAL_PROPERTIES_NARROWED",
             format_args!("the reader's additionalProperties is stricter; keep it as it was, {LENIENT}"),
         );
     }
+}
+
+fn other_properties(object: Subschema<'_>) -> Subschema<'_> {
+    object.get_or_modern("additionalProperties", "unevaluatedProperties")
 }
 
 fn names<'a>(list: &'a Value, cx: &mut SchemaComparison) -> BTreeSet<&'a str> {
@@ -69,9 +73,7 @@ fn undeclared<'a>(object: Subschema<'a>, name: &str, cx: &mut SchemaComparison) 
     };
     let mut affordable =
         object.members("patternProperties").take_while(|it| cx.spend(PATTERN_STEPS + it.0.len()));
-    affordable
-        .find(|(pattern, _)| matches(pattern))
-        .map_or(object.get("additionalProperties"), |(_, schema)| schema)
+    affordable.find(|(pattern, _)| matches(pattern)).map_or(other_properties(object), |(_, schema)| schema)
 }
 
 fn dependencies(reader: Subschema<'_>, writer: Subschema<'_>, cx: &mut SchemaComparison) {
@@ -102,8 +104,10 @@ pub(super) fn arrays(reader: Subschema<'_>, writer: Subschema<'_>, cx: &mut Sche
 /// The schemas of the leading items, and that of the others.
 fn items(array: Subschema<'_>) -> (&[Value], Subschema<'_>) {
     match &array.value["items"] {
-        Value::Array(leading) => (leading, array.get("additionalItems")),
-        Value::Null => (array.list("prefixItems"), array.get("additionalItems")),
+        Value::Array(leading) => (leading, array.get_or_modern("additionalItems", "unevaluatedItems")),
+        Value::Null => {
+            (array.list("prefixItems"), array.get_or_modern("additionalItems", "unevaluatedItems"))
+        }
         _ => (array.list("prefixItems"), array.get("items")),
     }
 }

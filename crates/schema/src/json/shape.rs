@@ -59,6 +59,11 @@ impl<'a> Subschema<'a> {
         self.with(&self.value[keyword])
     }
 
+    /// Older drafts ignore the keyword `fallback`.
+    pub fn get_or_modern(self, keyword: &str, fallback: &str) -> Subschema<'a> {
+        self.get(if self.value[keyword].is_null() && self.is_modern() { fallback } else { keyword })
+    }
+
     pub fn list(self, keyword: &str) -> &'a [Value] {
         self.value[keyword].as_array().map_or(&[], Vec::as_slice)
     }

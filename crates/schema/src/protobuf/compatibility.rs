@@ -56,27 +56,34 @@ fn messages(reader: &MessageDescriptor, writer: &MessageDescriptor, cx: &mut Sch
         reader
             .oneofs()
             .filter(|it| !it.is_synthetic())
-            .for_each(|it| cx.within(it.name(), |cx| oneof(&it, writer, cx)));
+            .for_each(|it| cx.within(it.name(), |cx| merged_members(&it, writer, cx)));
+        writer
+            .oneofs()
+            .filter(|it| !it.is_synthetic())
+            .for_each(|it| cx.within(it.name(), |cx| removed_members(reader, &it, cx)));
     });
 }
 
-fn oneof(read: &OneofDescriptor, writer: &MessageDescriptor, cx: &mut SchemaComparison) {
-    cx.spend(writer.oneofs().len());
-    let earlier = writer.oneofs().find(|written| written.name() == read.name());
-    let has_left = |field: &FieldDescriptor| {
-        read.parent_message().get_field(field.number()).and_then(|it| it.containing_oneof()).as_ref()
-            != Some(read)
-    };
-    if let Some(field) = earlier.iter().flat_map(OneofDescriptor::fields).find(has_left) {
+/// A oneof may be renamed or removed as a whole, and its members may move out of it.
+fn removed_members(reader: &MessageDescriptor, written: &OneofDescriptor, cx: &mut SchemaComparison) {
+    cx.spend(reader.oneofs().len());
+    let is_kept = |field: &FieldDescriptor| reader.get_field(field.number()).is_some();
+    let survives =
+        written.fields().any(|it| is_kept(&it)) || reader.oneofs().any(|it| it.name() == written.name());
+    if survives && let Some(field) = written.fields().find(|it| !is_kept(it)) {
         cx.report(
             "ONEOF_FIELD_REMOVED",
-            format_args!("the reader's oneof lacks {}; keep it there", field.name()),
+            format_args!("the reader lacks the member {}; keep it", field.name()),
         );
     }
+}
+
+fn merged_members(read: &OneofDescriptor, writer: &MessageDescriptor, cx: &mut SchemaComparison) {
+    cx.spend(writer.oneofs().len());
     let mut origins =
         read.fields().filter_map(|field| Some(writer.get_field(field.number())?.containing_oneof()));
     if origins.next().is_some_and(|first| origins.any(|other| first.is_none() || other != first)) {
-        let kind = if earlier.is_some() {
+        let kind = if writer.oneofs().any(|written| written.name() == read.name()) {
             "FIELD_MOVED_TO_EXISTING_ONEOF"
         } else {
             "MULTIPLE_FIELDS_MOVED_TO_ONEOF"

@@ -63,6 +63,9 @@ fn protobuf() {
                 "MULTIPLE_FIELDS_MOVED_TO_ONEOF at M.o",
             ),
             ("oneof o { bool a = 1; }", "oneof o { bool a = 1; bool b = 2; }", "ONEOF_FIELD_REMOVED at M.o"),
+            ("oneof p { bool a = 1; }", "oneof o { bool a = 1; bool b = 2; }", "ONEOF_FIELD_REMOVED at M.o"),
+            ("oneof o { bool a = 1; } bool b = 2;", "oneof o { bool a = 1; bool b = 2; }", ""),
+            ("", "oneof o { bool a = 1; bool b = 2; }", ""),
         ],
     );
 }
@@ -85,6 +88,15 @@ fn json_schema() {
             (closed, text, "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL at a.b"),
             (&format!("{text},'required':['b']"), text, "REQUIRED_ATTRIBUTE_ADDED at a.b"),
             ("'items':[{'type':'null'}]", "'items':[]", "TYPE_CHANGED at a.0"),
+        ],
+    );
+    check(
+        SchemaType::Json,
+        "{'$schema':'https://json-schema.org/draft/2020-12/schema',@}",
+        &[
+            (text, "'type':'object','unevaluatedProperties':false", ""),
+            ("'type':'array','unevaluatedItems':false", "'prefixItems':[{}]", "TYPE_CHANGED at 0"),
+            ("'contains':{},'maxContains':3", "'contains':{}", "MAX_CONTAINS_ADDED"),
         ],
     );
 }
