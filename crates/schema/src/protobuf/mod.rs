@@ -2,6 +2,7 @@
 
 mod compatibility;
 mod known_files;
+mod option_lists;
 mod options;
 mod print;
 mod values;
@@ -64,11 +65,7 @@ impl ProtobufSchema {
 fn add_file(pool: &mut DescriptorPool, name: &str, text: &str) -> SchemaResult<ProtobufSchema> {
     let printed =
         BASE64_STANDARD.decode(text.trim()).ok().map(|bytes| descriptor_as_text(pool, &bytes)).transpose()?;
-    let text = printed.as_deref().unwrap_or(text);
-    let mut written = protox_parse::parse(name, text).map_err(|error| {
-        let before = text.bytes().take(error.span().map_or(text.len(), |span| span.start));
-        invalid(format!("line {}: {error}", 1 + before.filter(|byte| *byte == b'\n').count()))
-    })?;
+    let mut written = parse_text(name, printed.as_deref().unwrap_or(text))?;
     written.source_code_info = None;
     prepare_pool(pool, &written)?;
     let mut file = written.clone();
@@ -78,6 +75,16 @@ fn add_file(pool: &mut DescriptorPool, name: &str, text: &str) -> SchemaResult<P
         written,
         linked: pool.get_file_by_name(name).ok_or_else(|| invalid("invalid file name"))?,
     })
+}
+
+fn parse_text(name: &str, text: &str) -> SchemaResult<FileDescriptorProto> {
+    let parse = |text: &str| {
+        protox_parse::parse(name, text).map_err(|error| {
+            let before = text.bytes().take(error.span().map_or(text.len(), |span| span.start));
+            invalid(format!("line {}: {error}", 1 + before.filter(|byte| *byte == b'\n').count()))
+        })
+    };
+    parse(text).or_else(|_| parse(&option_lists::wrap(text)))
 }
 
 fn descriptor_as_text(pool: &mut DescriptorPool, bytes: &[u8]) -> SchemaResult<String> {

@@ -1,5 +1,6 @@
 //! Options are kept as they were written. As in Confluent's registry, their definitions need not be imported.
 
+use super::option_lists;
 use crate::{SchemaResult, invalid};
 use prost_reflect::prost_types::uninterpreted_option::NamePart;
 use prost_reflect::prost_types::{
@@ -146,7 +147,9 @@ pub(super) fn text(option: &UninterpretedOption) -> String {
         option.negative_int_value.map(|number| number.to_string()),
         option.double_value.map(|number| format!("{number:?}").to_lowercase()),
         option.string_value.as_ref().map(quoted),
-        option.aggregate_value.as_ref().map(|members| format!("{{ {members} }}")),
+        option.aggregate_value.as_ref().map(|members| {
+            option_lists::unwrap(members).map_or_else(|| format!("{{ {members} }}"), Into::into)
+        }),
     ];
     format!("{} = {}", name(option), values.into_iter().flatten().next().unwrap_or_default())
 }

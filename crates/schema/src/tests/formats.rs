@@ -130,3 +130,11 @@ fn numbers_are_neither_rounded_nor_refused_needlessly() {
         );
     }
 }
+
+#[test]
+fn a_protobuf_option_may_be_a_list() {
+    let text = "message M { optional bool a = 1 [(tags) = /* ] */ ['= [', {b: [1]}]]; }";
+    let canonical = try_parse(Protobuf, text, TextForm::Canonical).unwrap().1;
+    assert!(canonical.contains(r#"[(tags) = [ "= [" , { b : [ 1 ] } ]];"#), "{canonical}");
+    assert_eq!(try_parse(Protobuf, &canonical, TextForm::Canonical).unwrap().1, canonical);
+}
