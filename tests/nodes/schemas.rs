@@ -110,7 +110,10 @@ fn backups_mirrors_and_exports_keep_the_ids() {
         &original,
         "drave topic create t; drave schema delete t-value@1 --yes; drave schema set t-value --compatibility full",
     );
+    original.drave("schema set other-value --alias t-value").ok();
+    original.refused("schema set other-value --compatibility none", "is an alias");
     let export = original.drave("schema export").ok();
+    assert!(export.contains("other-value"));
     original.drave("backup create").ok();
     restored.drave("backup restore --yes").ok();
     standby.drave(&format!("mirror create m --from-bootstrap {} --topic t --yes", original.address)).ok();

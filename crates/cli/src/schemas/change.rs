@@ -132,16 +132,34 @@ impl NewSchemaArgs {
 }
 
 impl SubjectSettingArgs {
+    async fn check_subject(
+        &self,
+        subject: &str,
+        registry: &mut RegistryClient<'_>,
+        screen: &mut Screen,
+    ) -> Result<(), CommandError> {
+        let name = self.alias.as_deref().unwrap_or(subject);
+        if name.is_empty() {
+            return Ok(());
+        }
+        if let Some(target) = registry.alias_target(name).await? {
+            let why = format!("subject {name} is an alias of {target}: name that subject instead");
+            return Err(CommandError::Refused(visible(&why)));
+        }
+        if if_found(registry.get::<Value>(versions_of(name)).await)?.is_none() {
+            screen.warn(format!("warning: subject {} has no schema yet", visible(name)))?;
+        }
+        Ok(())
+    }
+
     pub async fn set(
         self,
         registry: &mut RegistryClient<'_>,
         screen: &mut Screen,
     ) -> Result<(), CommandError> {
         let subject = self.subject.as_deref();
-        if let Some(subject) = subject.filter(|_| self.alias.is_none())
-            && if_found(registry.get::<Value>(versions_of(subject)).await)?.is_none()
-        {
-            screen.warn(format!("warning: subject {} has no schema yet", visible(subject)))?;
+        if let Some(subject) = subject.filter(|_| !self.reset) {
+            self.check_subject(subject, registry, screen).await?;
         }
         screen.announce(&format!("Change the settings of {}?", subject.unwrap_or("the registry")))?;
         let [level, policy, mode] =
@@ -156,9 +174,11 @@ impl SubjectSettingArgs {
         changes.sort_by_key(|(.., value)| value.as_ref().is_some_and(|value| value.starts_with("READONLY")));
         for (kind, name, value) in changes {
             match value {
-                Some(value) => {
-                    drop(registry.call("PUT", setting_of(kind, subject), json!({ name: value })).await?)
-                }
+                Some(value) => drop(
+                    registry
+                        .call("PUT", setting_of(kind, subject) + "?force=true", json!({ name: value }))
+                        .await?,
+                ),
                 None if self.reset => {
                     drop(if_found(registry.call("DELETE", setting_of(kind, subject), Value::Null).await)?)
                 }

@@ -133,6 +133,14 @@ impl<'a> RegistryClient<'a> {
         Ok(versions)
     }
 
+    /// The subject for which this one stands. `None` also if the user may not read its configuration.
+    pub async fn alias_target(&mut self, subject: &str) -> Result<Option<String>, CommandError> {
+        match self.get::<Value>(setting_of("config", Some(subject))).await {
+            Err(CommandError::Registry(error)) if error.status() < 500 => Ok(None),
+            config => Ok(config?["alias"].as_str().filter(|name| !name.is_empty()).map(Into::into)),
+        }
+    }
+
     /// Reads the schema's references too.
     pub async fn parse(&mut self, schema: SubjectVersion) -> Result<ParsedSchema, CommandError> {
         let mut imports = SchemaImports::of(schema.into_source()?)?;

@@ -51,7 +51,10 @@ pub async fn versions(registry: &mut RegistryClient<'_>, subject: &str) -> Resul
             references(&it).into(),
         ]);
     }
-    table.add_heading(format!("Settings: {}", settings(registry, Some(subject)).await?));
+    let target = registry.alias_target(subject).await?;
+    let alias = target.as_ref().map_or(String::new(), |name| format!("alias of {}, ", visible(name)));
+    let settings = settings(registry, target.as_deref().or(Some(subject))).await?;
+    table.add_heading(format!("Settings: {alias}{settings}"));
     Ok(table)
 }
 
@@ -63,12 +66,8 @@ async fn settings(registry: &mut RegistryClient<'_>, subject: Option<&str>) -> R
             Err(CommandError::Registry(error)) if error.status() < 500 => continue,
             found => found?,
         };
-        let names = [
-            ("compatibilityLevel", "compatibility"),
-            ("compatibilityPolicy", "policy"),
-            ("alias", "alias of"),
-            ("mode", "mode"),
-        ];
+        let names =
+            [("compatibilityLevel", "compatibility"), ("compatibilityPolicy", "policy"), ("mode", "mode")];
         shown.extend(names.iter().filter_map(|(key, name)| Some(format!("{name} {}", found[key].as_str()?))));
     }
     Ok(shown.join(", "))

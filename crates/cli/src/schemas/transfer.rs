@@ -32,11 +32,16 @@ struct ExportedSubject {
 
 pub async fn export(registry: &mut RegistryClient<'_>, screen: &mut Screen) -> Result<(), CommandError> {
     screen.need_terminal()?;
-    let subjects: Vec<String> = registry.get("/subjects?deleted=true".into()).await?;
+    let configured: BTreeSet<String> = registry.get("/subjects?configured=true".into()).await?;
+    let with_versions: BTreeSet<String> = registry.get("/subjects?deleted=true".into()).await?;
+    let subjects = &configured | &with_versions;
     let mut readable_id = None;
     for (subject, count) in subjects.iter().map(Some).chain([None]).zip(1..) {
         let config = if_found(registry.get(setting_of("config", subject.map(|name| &**name))).await)?;
-        let versions = if let Some(subject) = subject { registry.versions(subject).await? } else { vec![] };
+        let versions = match subject.filter(|name| with_versions.contains(*name)) {
+            Some(subject) => own_versions(registry, subject).await?,
+            None => vec![],
+        };
         readable_id = versions.iter().find_map(|version| version.id).or(readable_id);
         let retired_id = match (subject, readable_id) {
             (None, Some(id)) => highest_id_if_retired(registry, id).await?,
@@ -55,6 +60,24 @@ pub async fn export(registry: &mut RegistryClient<'_>, screen: &mut Screen) -> R
         return Err(CommandError::Refused("the output was closed, so the export is incomplete".into()));
     }
     Ok(screen.tell(format!("subjects exported: {}", subjects.len()))?)
+}
+
+async fn own_versions(
+    registry: &mut RegistryClient<'_>,
+    subject: &str,
+) -> Result<Vec<SubjectVersion>, CommandError> {
+    refuse_alias(registry, subject, "the export is incomplete").await?;
+    registry.versions(subject).await
+}
+
+async fn refuse_alias(
+    registry: &mut RegistryClient<'_>,
+    subject: &str,
+    effect: &str,
+) -> Result<(), CommandError> {
+    let Some(target) = registry.alias_target(subject).await? else { return Ok(()) };
+    let why = format!("{effect}: subject {subject} is an alias of {target}, which hides its own versions");
+    Err(CommandError::Refused(visible(&format!("{why}; run drave schema set {subject} --alias ''"))))
 }
 
 /// The API reveals the highest id only together with a schema.
@@ -91,13 +114,21 @@ pub async fn import(
             "the registry is read-only: run drave schema set --global --mode readwrite".into(),
         ));
     }
+    check_ids(registry, &subjects).await?;
+    let configured: BTreeSet<String> = registry.get("/subjects?configured=true".into()).await?;
+    let names = subjects.iter().filter(|it| !it.versions.is_empty()).flat_map(|it| &it.subject);
+    for subject in names.filter(|name| configured.contains(*name)) {
+        refuse_alias(registry, subject, "nothing was imported").await?;
+    }
     // In this mode, no client is assigned an id that the file contains.
-    let advice = "the registry may remain in import mode: run the same command again";
+    let advice = "the registry remains in import mode: repeat the import, or run drave schema set --global --mode readwrite";
     screen.on_interrupt(advice);
     registry.call("PUT", "/mode?force=true".into(), json!({"mode": "IMPORT"})).await?;
-    let outcome = import_all(registry, &subjects, screen).await;
-    let reopened = registry.call("PUT", "/mode".into(), json!({"mode": "READWRITE"})).await;
-    reopened.map_err(|error| error.with_advice(advice.into())).and(outcome)
+    let imported = async {
+        import_all(registry, &subjects, screen).await?;
+        registry.call("PUT", "/mode".into(), json!({"mode": "READWRITE"})).await.map(drop)
+    };
+    imported.await.map_err(|error| error.with_advice(advice.into()))
 }
 
 fn parse(text: &str) -> Result<Vec<ExportedSubject>, String> {
@@ -124,7 +155,6 @@ async fn import_all(
     screen: &mut Screen,
 ) -> Result<(), CommandError> {
     let versions = references_first(subjects.iter().flat_map(|subject| &subject.versions).collect());
-    check_ids(registry, &versions).await?;
     for (count, version) in versions.iter().enumerate() {
         let ((subject, number), body) = (
             place(version),
@@ -173,12 +203,12 @@ async fn retire(registry: &mut RegistryClient<'_>, id: i64) -> Result<(), Comman
 /// Finds conflicts before anything is written, if both registries have GUIDs.
 async fn check_ids(
     registry: &mut RegistryClient<'_>,
-    versions: &[&SubjectVersion],
+    subjects: &[ExportedSubject],
 ) -> Result<(), CommandError> {
     if registry.get::<Vec<String>>("/subjects?deleted=true&limit=1".into()).await?.is_empty() {
         return Ok(());
     }
-    for (id, guid) in versions.iter().filter_map(|it| it.id.zip(it.guid)) {
+    for (id, guid) in subjects.iter().flat_map(|it| &it.versions).filter_map(|it| it.id.zip(it.guid)) {
         let known: Option<SubjectVersion> = if_found(registry.get(format!("/schemas/ids/{id}")).await)?;
         if known.and_then(|known| known.guid).is_some_and(|own| own != guid) {
             return Err(CommandError::Refused(format!(

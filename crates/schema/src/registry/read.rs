@@ -76,6 +76,10 @@ impl<'a> RegistryCall<'a> {
     }
 
     pub fn list_subjects(&self) -> RegistryResult<String> {
+        // For exports. Confluent's API cannot list aliases and other settings of subjects without versions.
+        if self.flag("configured") {
+            return reply(self.page(self.state.configured_subjects().filter(|name| self.may_read(name))));
+        }
         let is_listed = |subject: &&str| {
             let is_live = self.state.live_versions(subject).next().is_some();
             if self.flag("deletedOnly") { !is_live } else { is_live || self.flag("deleted") }

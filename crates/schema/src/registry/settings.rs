@@ -80,6 +80,12 @@ impl<'a> RegistryCall<'a> {
             return reply(json!({"compatibility": self.level(subject.unwrap_or_default())}));
         }
         self.check_writable(subject)?;
+        // Readers would resolve references to those versions in the other subject.
+        if let Some(subject) = subject.filter(|name| self.state.subjects.contains_key(*name))
+            && accepted.get("alias").is_some_and(|alias| alias != "")
+        {
+            return Err(NotPermitted.because(format!("An alias would hide the versions of '{subject}': register the other subject's schemas in it instead")));
+        }
         self.store(CONFIG, subject, config);
         reply(accepted)
     }

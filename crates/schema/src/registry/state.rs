@@ -189,6 +189,10 @@ impl RegistryState {
         self.settings.get(&RecordKey::new(keytype, subject))
     }
 
+    pub(super) fn configured_subjects(&self) -> impl Iterator<Item = &str> {
+        self.settings.keys().filter(|key| key.keytype == CONFIG).filter_map(|key| key.subject.as_deref())
+    }
+
     pub(super) fn versions(&self, subject: &str) -> impl DoubleEndedIterator<Item = StoredVersion> + use<'_> {
         self.subjects.get(subject).into_iter().flat_map(BTreeMap::values).copied()
     }

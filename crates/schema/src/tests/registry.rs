@@ -146,6 +146,9 @@ fn the_permissions_of_a_topic_apply_to_its_subjects() {
     registry
         .play("POST /subjects/secret/versions int => id\nPUT /config/t-key {\"alias\":\"secret\"} => secret");
     registry.play("DELETE /subjects/t-key => is an alias");
+    registry.play(
+        "PUT /config/secret {\"alias\":\"t\"} => would hide\nGET /subjects?configured=true => [\"t-key\"]",
+    );
     registry.permission = Some((SubjectPermission::Write, "t"));
     registry.play(
         r#"POST /subjects/t-value/versions long => {"id":2}
