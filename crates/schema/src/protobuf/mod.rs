@@ -67,6 +67,9 @@ fn add_file(pool: &mut DescriptorPool, name: &str, text: &str) -> SchemaResult<P
         BASE64_STANDARD.decode(text.trim()).ok().map(|bytes| descriptor_as_text(pool, &bytes)).transpose()?;
     let mut written = parse_text(name, printed.as_deref().unwrap_or(text))?;
     written.source_code_info = None;
+    if let Some(linked) = well_known_file(&written) {
+        return Ok(ProtobufSchema { written, linked });
+    }
     prepare_pool(pool, &written)?;
     let mut file = written.clone();
     options::keep_essential(&mut file);
@@ -75,6 +78,15 @@ fn add_file(pool: &mut DescriptorPool, name: &str, text: &str) -> SchemaResult<P
         written,
         linked: pool.get_file_by_name(name).ok_or_else(|| invalid("invalid file name"))?,
     })
+}
+
+/// Serializers register such a file if it declares the type of their records. The built-in definition applies, because
+/// the JSON mapping and its limits depend on it.
+fn well_known_file(file: &FileDescriptorProto) -> Option<FileDescriptor> {
+    let first = format!("{}.{}", file.package(), file.message_type.first()?.name());
+    DescriptorPool::global()
+        .files()
+        .find(|known| known.messages().next().is_some_and(|it| it.full_name() == first))
 }
 
 fn parse_text(name: &str, text: &str) -> SchemaResult<FileDescriptorProto> {

@@ -197,7 +197,7 @@ impl RegistryCall<'_> {
             Some(known) => known.source == *source,
             None => self.state.retired.get(&id).is_none_or(|guid| *guid == source.guid()),
         };
-        let given = (schema.form == TextForm::Canonical && schema.given.text.contains([' ', '"']))
+        let given = (schema.form == TextForm::Canonical && !is_descriptor(&schema.given.text))
             .then_some(schema.given);
         let found = given.into_iter().chain([schema.source]).find(fits);
         found.ok_or_else(|| {
@@ -215,6 +215,9 @@ impl RegistryCall<'_> {
             return reply(json!({"id": id}));
         }
         let guid = Some(self.state.schemas.get(&id).map_or_else(|| source.guid(), |known| known.guid));
+        // Clients cache the response, and one that has sent a descriptor cannot parse text.
+        let descriptor = self.body::<SubjectVersion>()?.schema.filter(|text| is_descriptor(text));
+        let source = SchemaSource { text: descriptor.unwrap_or(source.text), ..source };
         reply(SubjectVersion {
             subject: Some(subject.into()),
             version: Some(number),
@@ -223,6 +226,11 @@ impl RegistryCall<'_> {
             ..source.into()
         })
     }
+}
+
+/// Whether a valid schema is Protobuf in Base64.
+fn is_descriptor(text: &str) -> bool {
+    !text.contains([' ', '"', '{'])
 }
 
 fn missing_reference(SchemaReference { name, subject, version }: &SchemaReference) -> super::RegistryError {

@@ -138,3 +138,9 @@ fn a_protobuf_option_may_be_a_list() {
     assert!(canonical.contains(r#"[(tags) = [ "= [" , { b : [ 1 ] } ]];"#), "{canonical}");
     assert_eq!(try_parse(Protobuf, &canonical, TextForm::Canonical).unwrap().1, canonical);
 }
+
+#[test]
+fn a_well_known_protobuf_type_can_be_the_record_type() {
+    let text = "syntax = 'proto3'; package google.protobuf; message Duration { int64 seconds = 1; int32 nanos = 2; }";
+    assert_eq!(parse(Protobuf, text).decode(None, &[0, 8, 5]).unwrap(), "\"5s\"");
+}

@@ -128,6 +128,15 @@ fn the_log_of_another_registry_is_taken_over() {
 }
 
 #[test]
+fn a_descriptor_is_returned_as_it_was_registered() {
+    let descriptor = super::parse(crate::SchemaType::Protobuf, "message M {}").serialized().unwrap();
+    let body = json!({"schemaType": "PROTOBUF", "schema": descriptor}).to_string();
+    let request = RegistryRequest::new("POST", "/subjects/s/versions".into(), body);
+    let context = RegistryContext { cluster_id: "", copy: None, permits: &|_, _| true };
+    assert!(RegistryState::default().respond(&request, &context).0.body.contains(&descriptor));
+}
+
+#[test]
 fn a_referenced_version_stays() {
     Registry::default().play(
         r#"POST /subjects/part/versions {"schemaType":"JSON","schema":"{}"} => {"id":1}
