@@ -3,6 +3,7 @@
 use crate::api::Context;
 use crate::api::authorizer::Resource;
 use metadata::change::Operation;
+use schema::registry::topic_of;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -12,6 +13,8 @@ pub struct PermissionQuery {
     #[serde(default)]
     topics: Vec<String>,
     group: Option<String>,
+    /// Of the schema registry. Its topic need not exist.
+    subject: Option<String>,
 }
 
 /// The names of the permitted operations.
@@ -21,6 +24,8 @@ pub struct UserPermissions {
     cluster: Vec<String>,
     topics: BTreeMap<String, Vec<String>>,
     group: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    subject: Option<Vec<String>>,
     creates_topics: bool,
     has_authorizer: bool,
 }
@@ -45,6 +50,7 @@ pub fn read(cx: &Context, query: &PermissionQuery) -> UserPermissions {
             .map(|name| (name.clone(), on(Resource::Topic(name))))
             .collect(),
         group: query.group.as_ref().map_or(vec![], |name| on(Resource::Group(name))),
+        subject: query.subject.as_ref().map(|name| on(Resource::Topic(topic_of(name)))),
         creates_topics: cx.may(&image, Operation::Create, Resource::Cluster)
             || cx.may_on_any_topic(Operation::Create),
         has_authorizer: cx.node.config.security.authorizer.is_some(),

@@ -51,13 +51,13 @@ function viewer(name, numbers) {
 }
 
 export async function subject(view, name) {
-  const may = await permissions({ topics: [name.replace(/-(key|value)$/, "")] });
+  const { subject: may } = await permissions({ subject: name });
   const words = (verb, flags = []) => command(["schema", verb], flags, name);
   const level = choice("Compatibility level", "compatibility", options(LEVELS));
   const changes = [
-    may.topic("Write") && registration(name),
-    may.topic("AlterConfigs") && changeForm("Set compatibility", [level], (chosen) => words("set", given(chosen))),
-    may.topic("Write") && changeButton("Delete", words("delete"), { isDangerous: true }),
+    may.includes("Write") && registration(name),
+    may.includes("AlterConfigs") && changeForm("Set compatibility", [level], (form) => words("set", given(form))),
+    may.includes("Write") && changeButton("Delete", words("delete"), { isDangerous: true }),
   ];
   const content = element("div");
   const part = element("div", {}, content);
@@ -67,6 +67,8 @@ export async function subject(view, name) {
     const [table] = (await run(words("list"))).tables;
     if (shown !== JSON.stringify(table)) {
       shown = JSON.stringify(table);
+      const current = /compatibility (\w+)/.exec(table.heading)?.[1].toLowerCase().replace("_", "-");
+      for (const option of level.control.options) option.defaultSelected = option.value === current;
       const numbers = table.rows.map(([version]) => version);
       replace(content, note(...table.heading), resultTable(table), viewer(name, numbers));
     }

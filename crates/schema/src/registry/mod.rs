@@ -17,6 +17,7 @@ mod state;
 
 pub use error::{RegistryCode, RegistryError};
 pub use records::SchemaRecord;
+pub use routes::topic_of;
 pub use state::{RegistryState, RegistryTotals};
 
 use serde::{Deserialize, Serialize};

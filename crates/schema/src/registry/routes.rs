@@ -190,7 +190,7 @@ pub(super) fn checked_subject(name: &str) -> RegistryResult<&str> {
 }
 
 /// The topic whose ACLs apply.
-fn topic_of(subject: &str) -> &str {
+pub fn topic_of(subject: &str) -> &str {
     subject.strip_suffix("-value").or(subject.strip_suffix("-key")).unwrap_or(subject)
 }
 
