@@ -2,7 +2,7 @@
 
 use super::login::{
     FAILED_LOGINS, HttpCredentials, HttpLoginError, LoginMethod, UserListener, Visitor, VisitorCertificate,
-    check, connect,
+    by_certificate, check, connect,
 };
 use super::sessions::HttpUser;
 use crate::api::{self, BrokerContext};
@@ -60,10 +60,8 @@ impl HeaderLogins {
             LoginMethod::Password if scheme.eq_ignore_ascii_case("basic") => {
                 by_password(node, visitor, secret).await.map(remember)
             }
-            LoginMethod::Certificate => {
-                check(node, visitor, &HttpCredentials::Certificate { certificate: true }, "")
-                    .await
-                    .map(remember)
+            _ if method == LoginMethod::Certificate || visitor.certificate.is_some() => {
+                by_certificate(node, visitor).map(remember)
             }
             // Some clients send their credentials only after this response.
             _ => return Err(HttpLoginError::NoCredentials),

@@ -244,15 +244,28 @@ pub(super) async fn check(
             }
         }
         (LoginMethod::Certificate, HttpCredentials::Certificate { certificate: true }) => {
-            // The password of a listener that wants both is still missing.
-            if visitor.certificate_for(&name).is_none() || !cx.peer.is_identified() {
-                return Err(HttpLoginError::NoCertificate);
-            }
+            return by_certificate(node, visitor);
         }
         (LoginMethod::Unencrypted, _) => return Err(HttpLoginError::Unencrypted),
         _ => return Err(HttpLoginError::WrongMethod),
     }
     Ok(HttpUser { client: cx.peer, password: None })
+}
+
+pub(super) fn by_certificate(
+    node: &Arc<BrokerContext>,
+    visitor: &Visitor,
+) -> Result<HttpUser, HttpLoginError> {
+    let mut listeners = UserListener::all(&node.config, visitor).into_iter();
+    let listener = listeners
+        .find(|it| visitor.certificate_for(&it.name).is_some())
+        .ok_or(HttpLoginError::NoCertificate)?;
+    let client = connect(node, visitor, &listener.name).peer;
+    // A listener with SASL wants a password or a token too.
+    if listener.method != LoginMethod::Certificate || !client.is_identified() {
+        return Err(HttpLoginError::NoCredentials);
+    }
+    Ok(HttpUser { client, password: None })
 }
 
 /// The visitor as a new client of `listener`.

@@ -8,6 +8,7 @@
 mod authorization;
 mod body;
 mod connection;
+mod handshakes;
 mod login;
 mod routes;
 mod schema_registry;
@@ -15,6 +16,7 @@ mod server;
 mod sessions;
 
 pub use body::{HttpBodyError, read_body};
+pub use handshakes::tls_for_browsers;
 pub use login::{HttpLoginError, LoginMethod, Visitor, certified_listener, context, log_in};
 pub use routes::{HttpRequest, HttpResponse, HttpRoutes, plain_text, with_type};
 pub use schema_registry::serve_registry;

@@ -1,6 +1,7 @@
 //! The listeners of the built-in schema registry. They have a thread of their own, so they cannot delay health checks.
 
 use super::authorization::HeaderLogins;
+use super::handshakes::tls_for_programs;
 use super::{
     HttpBodyError, HttpRequest, HttpResponse, HttpRoutes, HttpServer, Visitor, read_body, with_type,
 };
@@ -30,7 +31,7 @@ pub async fn serve_registry(server: HttpServer, node: Arc<OnceLock<Node>>) {
         let endpoint = endpoint.clone();
         async move { to_http(endpoint.respond(&visitor, request).await.unwrap_or_else(Into::into)) }
     });
-    server.spawn(routes, node);
+    server.spawn(routes, node, tls_for_programs);
     std::future::pending().await
 }
 

@@ -1,7 +1,8 @@
 //! The listeners, their connection limits, and TLS.
 
 use super::connection::{self, IDLE_TIMEOUT, REQUEST_TIMEOUT};
-use super::login::{Visitor, VisitorCertificate, certified_listener};
+use super::handshakes::HttpsSelector;
+use super::login::{Visitor, VisitorCertificate};
 use super::routes::HttpRoutes;
 use crate::api::Node;
 use common::config::HostPort;
@@ -37,6 +38,7 @@ struct Shared {
     routes: HttpRoutes,
     node: Arc<OnceLock<Node>>,
     keep_alive: Semaphore,
+    tls: HttpsSelector,
 }
 
 impl HttpServer {
@@ -71,8 +73,8 @@ impl HttpServer {
     }
 
     /// Serves until the current runtime ends. TLS is available once `node` is set, because it has the certificate.
-    pub fn spawn(self, routes: HttpRoutes, node: Arc<OnceLock<Node>>) {
-        let shared = Arc::new(Shared { routes, node, keep_alive: Semaphore::new(MAX_KEPT_ALIVE) });
+    pub fn spawn(self, routes: HttpRoutes, node: Arc<OnceLock<Node>>, tls: HttpsSelector) {
+        let shared = Arc::new(Shared { routes, node, tls, keep_alive: Semaphore::new(MAX_KEPT_ALIVE) });
         for listener in self.listeners {
             match tokio::net::TcpListener::from_std(listener) {
                 Ok(listener) => _ = seam::spawn(accept(listener, shared.clone())),
@@ -124,9 +126,8 @@ impl Shared {
         if first != [TLS_HANDSHAKE] {
             return Some((Stream::Plain(socket), Visitor::plain(remote)));
         }
-        let node = self.node.get()?;
-        let listener = certified_listener(&node.config)?;
-        let (stream, name) = node.protections.of(listener).tls()?.accept(socket).await.ok()?;
+        let (tls, listener) = (self.tls)(self.node.get()?)?;
+        let (stream, name) = tls.accept(socket).await.ok()?;
         let certificate = name.map(|name| VisitorCertificate { listener: listener.to_owned(), name });
         Some((stream, Visitor { remote, is_encrypted: true, certificate }))
     }

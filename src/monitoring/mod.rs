@@ -23,7 +23,7 @@ pub use observation::BrokerState;
 
 use crate::api::Node;
 use crate::console::Console;
-use crate::http::{HttpBindError, HttpRoutes, HttpServer, serve_registry};
+use crate::http::{HttpBindError, HttpRoutes, HttpServer, serve_registry, tls_for_browsers};
 use common::config::{BrokerConfig, MonitoringSettings};
 use common::seam::{self, Clock};
 use counters::{CounterHistory, CounterState, WINDOW};
@@ -114,7 +114,7 @@ impl Monitoring {
         let mut routes = HttpRoutes::default();
         self.0.console.add_routes(&mut routes);
         self.add_routes(&mut routes);
-        server.spawn(routes, self.0.node.clone());
+        server.spawn(routes, self.0.node.clone(), tls_for_browsers);
         tokio::join!(self.keep_history(), self.log_problems());
     }
 

@@ -171,12 +171,30 @@ fn the_users_certificates_and_acls_of_the_broker_apply() {
 #[test]
 #[ignore = "slow"]
 fn a_client_certificate_is_a_login() {
+    log_in_by_certificate(&[("OUTSIDE", "SSL")], "http", "a client certificate is required");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_client_certificate_is_a_login_beside_passwords() {
+    log_in_by_certificate(
+        &[("OUTSIDE", "SSL"), ("USERS", "SASL_SSL")],
+        "https",
+        "valid credentials are required",
+    );
+}
+
+/// A client without a certificate uses `scheme`, and receives `refusal`.
+fn log_in_by_certificate(listeners: &[(&str, &str)], scheme: &str, refusal: &str) {
     let (Some(python), certificates, mut cluster) =
         (python(), Certificates::new(), Cluster::prepared(&[BOTH], &[]))
     else {
         return;
     };
-    cluster.add_listener(1, "OUTSIDE", "SSL");
+    for (name, protocol) in listeners {
+        cluster.add_listener(1, name, protocol);
+    }
+    cluster.node(1).set("sasl.enabled.mechanisms", "SCRAM-SHA-256");
     certificates
         .settings(&certificates.create("node"))
         .iter()
@@ -185,10 +203,10 @@ fn a_client_certificate_is_a_login() {
     let [port] = listen(&mut cluster);
     cluster.begin();
     let (user, port, key) = (User::of(""), port.number(), certificates.create("client"));
-    user.refused(
-        &format!("schema list --registry http://localhost:{port}"),
-        "a client certificate is required",
-    );
+    let trust = format!("schema.registry.ssl.truststore.location={}", certificates.authority());
+    let refused =
+        user.with_properties(&trust, &format!("schema list --registry {scheme}://localhost:{port}"));
+    assert!(refused.err.contains(refusal), "{}", refused.err);
     let conf = serde_json::json!({"url": format!("https://localhost:{port}"), "ssl.ca.location": certificates.authority(), "ssl.certificate.location": key});
     let script = format!(
         "import confluent_kafka.schema_registry as it; print(it.SchemaRegistryClient({conf}).get_subjects())"

@@ -49,6 +49,8 @@ pub enum TlsError {
 #[derive(Clone, Debug)]
 pub struct ServerTls {
     config: Arc<ServerConfig>,
+    /// The same with optional client certificates, if the listener requires them.
+    optional: Option<Arc<ServerConfig>>,
     rules: PrincipalRules,
     certificate: CertificateDer<'static>,
 }
@@ -133,20 +135,40 @@ impl ServerTls {
         let store = store.ok_or_else(|| TlsError::Invalid("a TLS listener requires a key store".into()))?;
         let key = certified_key(store, &provider)?;
         let certificate = key.cert[0].clone();
-        let builder = ServerConfig::builder_with_provider(provider.clone())
-            .with_protocol_versions(&versions(settings))?;
-        let builder = match (settings.client_auth, &settings.trust_store) {
-            (ClientAuth::None, _) | (_, None) => builder.with_no_client_auth(),
-            (auth, Some(trusted)) => {
-                let verifier = CertificateVerifier::new(provider, read_trusted(trusted)?);
-                let mut verifier = verifier.map_err(TlsError::Invalid)?;
-                verifier.is_optional = auth == ClientAuth::Requested;
-                builder.with_client_cert_verifier(Arc::new(verifier))
-            }
+        let key = Arc::new(SingleCertAndKey::from(key));
+        let config = |client_auth| -> Result<_, TlsError> {
+            let builder = ServerConfig::builder_with_provider(provider.clone())
+                .with_protocol_versions(&versions(settings))?;
+            let builder = match (client_auth, &settings.trust_store) {
+                (ClientAuth::None, _) | (_, None) => builder.with_no_client_auth(),
+                (auth, Some(trusted)) => {
+                    let verifier = CertificateVerifier::new(provider.clone(), read_trusted(trusted)?);
+                    let mut verifier = verifier.map_err(TlsError::Invalid)?;
+                    verifier.is_optional = auth == ClientAuth::Requested;
+                    builder.with_client_cert_verifier(Arc::new(verifier))
+                }
+            };
+            let mut config = builder.with_cert_resolver(key.clone());
+            config.ignore_client_order = true;
+            Ok(Arc::new(config))
         };
-        let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
-        config.ignore_client_order = true;
-        Ok(ServerTls { config: Arc::new(config), rules: settings.principal_rules.clone(), certificate })
+        let optional = (settings.client_auth == ClientAuth::Required)
+            .then(|| config(ClientAuth::Requested))
+            .transpose()?;
+        Ok(ServerTls {
+            config: config(settings.client_auth)?,
+            optional,
+            rules: settings.principal_rules.clone(),
+            certificate,
+        })
+    }
+
+    /// For a port that the clients of both listeners use. It presents the certificate of `other`, and verifies client
+    /// certificates as this listener does, but without requiring one. `None` unless this listener requires them.
+    pub fn shared_with(&self, other: &ServerTls) -> Option<ServerTls> {
+        let mut config = ServerConfig::clone(self.optional.as_ref()?);
+        config.cert_resolver = other.config.cert_resolver.clone();
+        Some(ServerTls { config: Arc::new(config), certificate: other.certificate.clone(), ..self.clone() })
     }
 
     /// Completes the handshake of a client. Returns the name of its principal too, if it has a certificate.

@@ -24,7 +24,7 @@ mod verifier;
 
 pub use authority::report_own_certificates;
 pub use certificate::distinguished_name;
-pub use handshake_config::{ClientTls, TlsError};
+pub use handshake_config::{ClientTls, ServerTls, TlsError};
 pub use key_store::{export_key, export_trusted};
 pub use protection::{InvalidProtection, ListenerProtection, ReloadError};
 pub use stream::{Output, OwnedInput, OwnedOutput, Stream, StreamInput};

@@ -1,0 +1,41 @@
+//! HTTPS uses the TLS configuration of Kafka listeners.
+
+use super::login::certified_listener;
+use crate::api::Node;
+use common::config::security::ClientAuth;
+use std::sync::Arc;
+use transport::tls::ServerTls;
+
+/// Also returns the listener for which a client certificate is then valid.
+pub type HttpsSelector = fn(&Node) -> Option<(Arc<ServerTls>, &str)>;
+
+/// Asks for a certificate only if the login needs one, because browsers prompt for it.
+pub fn tls_for_browsers(node: &Node) -> Option<(Arc<ServerTls>, &str)> {
+    let listener = certified_listener(&node.config)?;
+    Some((node.protections.of(listener).tls()?, listener))
+}
+
+/// Beside passwords and tokens, also admits the clients of the first listener with mutual TLS and without SASL.
+pub fn tls_for_programs(node: &Node) -> Option<(Arc<ServerTls>, &str)> {
+    let (config, usual) = (&node.config, tls_for_browsers(node));
+    let listeners = &config.security.listeners;
+    let is_mutual = |name: &str| {
+        listeners
+            .get(name)
+            .and_then(|it| it.tls.as_ref())
+            .is_some_and(|tls| tls.client_auth == ClientAuth::Required)
+    };
+    let is_for_clients = |name: &String| {
+        *name != config.inter_broker_listener_name && !config.controller_listener_names.contains(name)
+    };
+    let mutual = listeners
+        .iter()
+        .find(|&(name, it)| is_for_clients(name) && it.mechanisms.is_empty() && is_mutual(name));
+    match mutual {
+        Some((name, _)) if usual.as_ref().is_none_or(|(_, name)| !is_mutual(name)) => {
+            let tls = node.protections.of(name).tls()?;
+            Some((tls.shared_with(usual.as_ref().map_or(&tls, |(usual, _)| usual))?.into(), name))
+        }
+        _ => usual,
+    }
+}
