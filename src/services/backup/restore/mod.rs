@@ -19,6 +19,7 @@ use common::types::Uuid;
 use metadata::Metadata;
 use metadata::controller::{Command, is_internal};
 use metadata::image::TopicImage;
+use schema::registry::SCHEMAS_TOPIC;
 use std::sync::Arc;
 use storage::kafka_uuid;
 use tiered::RemoteStore;
@@ -51,6 +52,10 @@ pub(super) async fn restore(cx: BackupContext<'_>, job: &Job, options: &RestoreO
     let (id, backup) = choose_backup(cx, own, options).await?;
     job.report.lock().backups.push(backup.summary(id, &metadata.image()));
     backup.gaps.iter().for_each(|gap| job.warn(format!("the backup is incomplete: {gap}")));
+    let is_foreign_topic = id != own && options.topic.as_ref().is_some_and(|name| name != SCHEMAS_TOPIC);
+    if is_foreign_topic && backup.topics.values().any(|topic| topic.name == SCHEMAS_TOPIC) {
+        job.warn(format!("any schema ids in the records belong to the backup's registry: they are valid here only with its topic {SCHEMAS_TOPIC}"));
+    }
     Restore { cx, job, options, source: cx.store.of_cluster(id), backup }.run().await
 }
 
