@@ -70,6 +70,9 @@ pub(crate) struct RecordFields<S> {
 }
 
 /// Parses one record from a source that contains nothing else.
+///
+/// Inlined, so that the fields stay in registers: copying them out of a result costs as much as parsing them.
+#[inline(always)]
 pub(crate) fn parse<S: Source>(source: &mut S) -> Result<RecordFields<S::Span>, RecordError> {
     source.byte()?; // attributes: none is defined
     let timestamp_delta = zigzag(i64::BITS, || source.byte())?;
@@ -89,6 +92,7 @@ pub(crate) fn parse<S: Source>(source: &mut S) -> Result<RecordFields<S::Span>, 
     }
 }
 
+#[inline(always)]
 fn nullable<S: Source>(source: &mut S) -> Result<Option<S::Span>, RecordError> {
     match varint(source)? {
         -1 => Ok(None),
@@ -98,11 +102,13 @@ fn nullable<S: Source>(source: &mut S) -> Result<Option<S::Span>, RecordError> {
 }
 
 /// Reads a length or count that cannot be null.
+#[inline(always)]
 pub(crate) fn count<S: Source>(source: &mut S) -> Result<u32, RecordError> {
     let n = varint(source)?;
     u32::try_from(n).map_err(|_| RecordError::Length(n))
 }
 
+#[inline(always)]
 fn varint<S: Source>(source: &mut S) -> Result<i32, RecordError> {
     Ok(zigzag(i32::BITS, || source.byte())? as i32)
 }

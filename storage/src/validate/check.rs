@@ -32,15 +32,24 @@ pub(super) fn check_records(
     let mut check = Check::new(&batch.header, rules, now);
     let body = &batch.bytes[HEADER_LEN..];
     let checked = match (ids, batch.header.attributes.codec()) {
-        (Some(mut ids), _) => records(batch, MAX_REBUILT_BYTES).and_then(|all| {
-            check_slice(all.data(), &mut check, recompressor, |index, it| ids.record(index, it))
-        }),
+        (Some(ids), Some(Codec::None)) => check_with_ids(body, &mut check, recompressor, ids),
+        (Some(ids), _) => records(batch, MAX_REBUILT_BYTES)
+            .and_then(|all| check_with_ids(all.data(), &mut check, recompressor, ids)),
         (None, None) => Err(RecordError::Codec(batch.header.attributes.0)),
         (None, Some(Codec::None)) => check_slice(body, &mut check, recompressor, |_, _| {}),
         (None, Some(codec)) => check_stream(codec, body, &mut check, recompressor),
     };
     checked.map_err(InvalidRecords::Records)?;
     check.verdict()
+}
+
+fn check_with_ids(
+    body: &[u8],
+    check: &mut Check<'_>,
+    recompressor: &mut Recompressor,
+    mut ids: SchemaIdCheck<'_>,
+) -> Result<(), RecordError> {
+    check_slice(body, check, recompressor, |index, record| ids.record(index, record))
 }
 
 fn check_slice(
@@ -96,6 +105,7 @@ impl<'a> Check<'a> {
         Self { header, rules, now, summary, invalid: Vec::new(), has_bad_timestamp: false }
     }
 
+    #[inline(always)]
     fn record<S>(&mut self, index: i32, record: &RecordFields<S>) {
         let timestamp = self.header.timestamp_of(record.timestamp_delta);
         self.summary.max_timestamp = self.summary.max_timestamp.max(timestamp);

@@ -47,7 +47,7 @@ impl<'a> SchemaIdCheck<'a> {
         }
     }
 
-    #[inline(never)]
+    #[cold]
     fn look_up(&mut self, index: i32, contents: [Option<&[u8]>; 2], headers: Headers<'_>) {
         // A tombstone passes with any key.
         let [_, Some(_)] = contents else { return };
