@@ -4,12 +4,13 @@ use super::log::{SchemaLogChunk, SchemaLogPosition};
 use super::{MAX_DECISIONS, SchemaRegistry};
 use crate::services::metadata_wait;
 use common::seam;
-use common::types::{ErrorCode, Uuid};
+use common::types::{ErrorCode, Offset, Uuid};
+use futures_util::future::join_all;
 use metadata::features::has_format_4;
-use schema::registry::{RegistryState, SCHEMAS_TOPIC};
+use schema::registry::{ParsedSchemaRecord, RegistryState, SCHEMAS_TOPIC};
 use std::sync::Arc;
 use std::time::Duration;
-use storage::batch::{batches, records};
+use storage::batch::{RawBatch, batches, records};
 use tokio::time::{sleep, timeout};
 
 /// Bounds how long a deleted schema is still served by id, and accepted from producers.
@@ -19,6 +20,7 @@ pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// After a longer interruption, the log is read from its start, because compaction may have removed tombstones.
 const MAX_INTERRUPTION: Duration = Duration::from_secs(600);
 const MAX_BATCH_BYTES: usize = 64 << 20;
+const PARSER_THREADS: usize = 2;
 
 #[derive(Default)]
 pub(super) struct ReplayedLog {
@@ -98,10 +100,21 @@ impl SchemaRegistry {
 
     /// Returns whether the chunk reaches the high watermark.
     async fn apply(&self, chunk: SchemaLogChunk) -> Result<bool, ErrorCode> {
+        let batches: Vec<_> =
+            batches(&chunk.batches).collect::<Result<_, _>>().map_err(|_| ErrorCode::CorruptMessage)?;
+        let end =
+            batches.last().map_or(chunk.from.offset.max(chunk.high_watermark), |it| it.header.next_offset());
+        let mut parsing = vec![];
+        for share in batches.chunks(batches.len().div_ceil(PARSER_THREADS).max(1)) {
+            let share = share.to_vec();
+            parsing.push(seam::run_blocking(move || parse(&share)));
+        }
+        let parsed: Option<Vec<_>> = join_all(parsing).await.into_iter().collect();
+        let parsed = parsed.ok_or(ErrorCode::CorruptMessage)?;
         // A writer that waited for the lock during a slow decision would make lookups by id wait too.
         let _no_decisions = self.decisions.acquire_many(MAX_DECISIONS as u32).await;
         let mut replayed = self.replayed.clone().write_owned().await;
-        seam::run_blocking(move || replayed.apply(&chunk)).await.ok_or(ErrorCode::CorruptMessage)
+        Ok(seam::run_blocking(move || replayed.apply(&chunk, parsed, end)).await)
     }
 
     fn publish(&self, replayed: &ReplayedLog) {
@@ -114,29 +127,25 @@ impl SchemaRegistry {
     }
 }
 
+fn parse(batches: &[RawBatch]) -> Option<Vec<ParsedSchemaRecord>> {
+    let mut parsed = vec![];
+    for batch in batches.iter().filter(|batch| !batch.header.attributes.is_control()) {
+        for record in &records(batch, MAX_BATCH_BYTES).ok()? {
+            let record = record.ok()?;
+            parsed.push(ParsedSchemaRecord::new(record.offset, record.key.unwrap_or_default(), record.value));
+        }
+    }
+    Some(parsed)
+}
+
 impl ReplayedLog {
-    fn apply(&mut self, chunk: &SchemaLogChunk) -> Option<bool> {
+    fn apply(&mut self, chunk: &SchemaLogChunk, parsed: Vec<Vec<ParsedSchemaRecord>>, end: Offset) -> bool {
         if chunk.from.offset == 0 {
             *self = ReplayedLog::default();
         }
-        self.position = chunk.from;
-        for batch in batches(&chunk.batches) {
-            let batch = batch.ok()?;
-            for record in records(&batch, MAX_BATCH_BYTES)
-                .ok()?
-                .iter()
-                .filter(|_| !batch.header.attributes.is_control())
-            {
-                let record = record.ok()?;
-                self.state.apply(record.offset, record.key.unwrap_or_default(), record.value);
-            }
-            self.position.offset = batch.header.next_offset();
-        }
-        if chunk.batches.is_empty() {
-            self.position.offset = self.position.offset.max(chunk.high_watermark);
-        }
-        let is_complete = self.position.offset >= chunk.high_watermark;
-        self.is_loaded |= is_complete;
-        Some(is_complete)
+        parsed.into_iter().flatten().for_each(|record| self.state.apply(record));
+        self.position = SchemaLogPosition { offset: end, ..chunk.from };
+        self.is_loaded |= end >= chunk.high_watermark;
+        end >= chunk.high_watermark
     }
 }

@@ -3,7 +3,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use schema::registry::{RegistryContext, RegistryRequest, RegistryState};
+use schema::registry::{ParsedSchemaRecord, RegistryContext, RegistryRequest, RegistryState};
 use schema::{ParsedSchema, SchemaImports, SchemaSource, SchemaType, SubjectVersion};
 
 /// Returns the schema as it is stored.
@@ -12,7 +12,9 @@ fn register(state: &mut RegistryState, source: SchemaSource, normalize: bool) ->
     let request = RegistryRequest::new("POST", format!("/subjects/s/versions?normalize={normalize}"), body);
     let context = RegistryContext { cluster_id: "", copy: None, permits: &|_, _| true };
     let (response, records) = state.respond(&request, &context);
-    records.iter().for_each(|record| state.apply(0, &record.key, record.value.as_deref()));
+    records
+        .iter()
+        .for_each(|record| state.apply(ParsedSchemaRecord::new(0, &record.key, record.value.as_deref())));
     assert_eq!(state.totals().skipped, 0);
     serde_json::from_str::<SubjectVersion>(&response.body).expect("JSON").into_source().ok()
 }

@@ -16,7 +16,7 @@ mod settings;
 mod state;
 
 pub use error::{RegistryCode, RegistryError};
-pub use records::SchemaRecord;
+pub use records::{ParsedSchemaRecord, SchemaRecord};
 pub use routes::topic_of;
 pub use state::{RegistryState, RegistryTotals};
 

@@ -1,5 +1,6 @@
 //! The records of `_schemas`, as Confluent's registry writes them.
 
+use crate::{SchemaSource, SubjectVersion};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -36,6 +37,53 @@ pub(super) struct RecordKey {
 pub(super) struct RetiredId {
     pub id: i32,
     pub guid: Uuid,
+}
+
+/// Parsing and hashing take most of a replay. They need no state, so several threads can share that work.
+pub struct ParsedSchemaRecord {
+    pub(super) offset: i64,
+    pub(super) key_bytes: Vec<u8>,
+    /// Normalized. `None` if it is unreadable.
+    pub(super) key: Option<RecordKey>,
+    /// This registry would write the key differently.
+    pub(super) is_foreign: bool,
+    pub(super) value: RecordValue,
+}
+
+pub(super) enum RecordValue {
+    Tombstone,
+    /// The id is taken even if the schema is invalid.
+    Version {
+        id: i32,
+        is_deleted: bool,
+        schema: Option<(Uuid, SchemaSource)>,
+    },
+    Other(Vec<u8>),
+    Invalid,
+}
+
+impl ParsedSchemaRecord {
+    pub fn new(offset: i64, key_bytes: &[u8], value: Option<&[u8]>) -> ParsedSchemaRecord {
+        let key = serde_json::from_slice::<RecordKey>(key_bytes).ok();
+        let value = match (key.as_ref().filter(|key| key.seq.is_none_or(|seq| seq == offset)), value) {
+            (_, None) => RecordValue::Tombstone,
+            (None, _) => RecordValue::Invalid,
+            (Some(key), Some(value)) if key.keytype == SCHEMA => {
+                parse_version(value).unwrap_or(RecordValue::Invalid)
+            }
+            (_, Some(value)) => RecordValue::Other(value.into()),
+        };
+        let key = key.map(RecordKey::normalized);
+        let is_foreign = key.as_ref().is_some_and(|key| key.encode() != key_bytes);
+        ParsedSchemaRecord { offset, key_bytes: key_bytes.into(), key, is_foreign, value }
+    }
+}
+
+fn parse_version(value: &[u8]) -> Option<RecordValue> {
+    let record: SubjectVersion = serde_json::from_slice(value).ok()?;
+    let (id, guid, is_deleted) = (record.id?, record.guid, record.deleted == Some(true));
+    let schema = record.into_source().ok().map(|source| (guid.unwrap_or_else(|| source.guid()), source));
+    Some(RecordValue::Version { id, is_deleted, schema })
 }
 
 impl RecordKey {

@@ -2,6 +2,7 @@
 
 use super::records::*;
 use crate::{SchemaSource, SubjectVersion};
+use indexmap::IndexMap;
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -12,7 +13,7 @@ pub(super) type SubjectSettings = Map<String, Value>;
 
 #[derive(Default)]
 pub struct RegistryState {
-    pub(super) schemas: BTreeMap<i32, Box<StoredSchema>>,
+    pub(super) schemas: IndexMap<i32, Box<StoredSchema>>,
     /// An import can give one schema several ids.
     guids: BTreeSet<(Uuid, i32)>,
     pub(super) subjects: BTreeMap<Arc<str>, BTreeMap<i32, StoredVersion>>,
@@ -53,33 +54,39 @@ pub struct RegistryTotals {
 }
 
 impl RegistryState {
-    pub fn apply(&mut self, offset: i64, key: &[u8], value: Option<&[u8]>) {
-        if self.try_apply(offset, key, value).is_none() && value.is_some() {
-            self.skipped.insert(key.into(), offset);
+    pub fn apply(&mut self, record: ParsedSchemaRecord) {
+        let ParsedSchemaRecord { offset, key_bytes, key, is_foreign, value } = record;
+        let is_tombstone = matches!(value, RecordValue::Tombstone);
+        match key.as_ref().filter(|_| is_foreign) {
+            Some(key) if is_tombstone => {
+                _ = self.foreign_keys.get_mut(key).map(|forms| forms.remove(&key_bytes))
+            }
+            Some(key) => _ = self.foreign_keys.entry(key.clone()).or_default().insert(key_bytes.clone()),
+            None => {}
+        }
+        if key.and_then(|key| self.try_apply(key, value)).is_some() || is_tombstone {
+            self.skipped.remove(&key_bytes);
         } else {
-            self.skipped.remove(key);
+            self.skipped.insert(key_bytes, offset);
         }
     }
 
-    fn try_apply(&mut self, offset: i64, bytes: &[u8], value: Option<&[u8]>) -> Option<()> {
-        let key: RecordKey = serde_json::from_slice(bytes).ok()?;
-        let (is_valid, key) = (key.seq.is_none_or(|seq| seq == offset), key.normalized());
-        if value.is_none() {
-            self.foreign_keys.get_mut(&key).map(|forms| forms.remove(bytes));
-        } else if key.encode() != bytes {
-            self.foreign_keys.entry(key.clone()).or_default().insert(bytes.into());
-        }
+    fn try_apply(&mut self, key: RecordKey, value: RecordValue) -> Option<()> {
+        use RecordValue::{Invalid, Other, Tombstone, Version};
         match (&*key.keytype, key.subject.as_deref(), value) {
-            (_, _, Some(_)) if !is_valid => return None,
-            (SCHEMA, subject, Some(value)) => self.add_version(subject?, key.version?, value)?,
-            (SCHEMA, subject, None) => self.remove_version(subject?, key.version?),
-            (CONFIG | MODE | DELETE_SUBJECT, _, Some(value)) => {
-                self.set(key, serde_json::from_slice(value).ok()?)?
+            (_, _, Invalid) => return None,
+            (_, subject, Version { id, is_deleted, schema }) => {
+                self.max_id = self.max_id.max(id);
+                self.add_version(subject?, StoredVersion { number: key.version?, id, is_deleted }, schema?)?;
             }
-            (CONFIG | MODE | DELETE_SUBJECT, _, None) => _ = self.settings.remove(&key),
-            (CLEAR_SUBJECT, subject, Some(_)) => self.clear_deleted(subject),
-            (NOOP, Some(subject), Some(value)) if subject.starts_with(RETIRED_PREFIX) => {
-                let RetiredId { id, guid } = serde_json::from_slice(value).ok()?;
+            (SCHEMA, subject, Tombstone) => self.remove_version(subject?, key.version?),
+            (CONFIG | MODE | DELETE_SUBJECT, _, Other(value)) => {
+                self.set(key, serde_json::from_slice(&value).ok()?)?
+            }
+            (CONFIG | MODE | DELETE_SUBJECT, _, Tombstone) => _ = self.settings.remove(&key),
+            (CLEAR_SUBJECT, subject, Other(_)) => self.clear_deleted(subject),
+            (NOOP, Some(subject), Other(value)) if subject.starts_with(RETIRED_PREFIX) => {
+                let RetiredId { id, guid } = serde_json::from_slice(&value).ok()?;
                 self.retired.insert(id, guid);
                 // Compaction has removed the id's own schema, and left a record that conflicted with it.
                 let other = self.schemas.get(&id).filter(|schema| schema.guid != guid);
@@ -107,29 +114,27 @@ impl RegistryState {
         Some(())
     }
 
-    fn add_version(&mut self, subject: &str, number: i32, value: &[u8]) -> Option<()> {
-        let record: SubjectVersion = serde_json::from_slice(value).ok()?;
-        let (id, guid, is_deleted) = (record.id?, record.guid, record.deleted == Some(true));
-        self.max_id = self.max_id.max(id);
-        let source = record.into_source().ok()?;
+    fn add_version(
+        &mut self,
+        subject: &str,
+        version: StoredVersion,
+        (guid, source): (Uuid, SchemaSource),
+    ) -> Option<()> {
+        let StoredVersion { number, id, .. } = version;
         if self.schemas.get(&id).is_some_and(|known| known.source.text != source.text) {
             return None;
         }
-        if self.version(subject, number).is_none_or(|known| known.id != id) {
+        if self.version(subject, number).is_some_and(|known| known.id != id) {
             self.remove_version(subject, number);
-            let name = self.subjects.get_key_value(subject).map_or_else(|| subject.into(), |it| it.0.clone());
-            let schema = self.schemas.entry(id).or_insert_with(|| {
-                Box::new(StoredSchema {
-                    guid: guid.unwrap_or_else(|| source.guid()),
-                    source,
-                    uses: Vec::with_capacity(1),
-                })
-            });
-            schema.uses.push((name.clone(), number));
-            self.guids.insert((schema.guid, id));
-            self.subjects.entry(name).or_default();
         }
-        self.subjects.get_mut(subject)?.insert(number, StoredVersion { number, id, is_deleted });
+        let versions = self.subjects.entry(subject.into());
+        let name = versions.key().clone();
+        if versions.or_default().insert(number, version).is_none() {
+            let new = || Box::new(StoredSchema { guid, source, uses: Vec::with_capacity(1) });
+            let schema = self.schemas.entry(id).or_insert_with(new);
+            schema.uses.push((name, number));
+            self.guids.insert((schema.guid, id));
+        }
         Some(())
     }
 
@@ -147,7 +152,7 @@ impl RegistryState {
             self.unrecorded.extend((!self.retired.contains_key(&id)).then_some(id));
             self.retired.entry(id).or_insert(*guid);
             self.guids.remove(&(*guid, id));
-            self.schemas.remove(&id);
+            self.schemas.swap_remove(&id);
         }
     }
 

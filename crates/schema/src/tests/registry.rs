@@ -43,7 +43,11 @@ impl Registry {
     }
 
     fn append(&mut self, record: SchemaRecord) {
-        self.state.apply(self.log.len() as i64, &record.key, record.value.as_deref());
+        self.state.apply(ParsedSchemaRecord::new(
+            self.log.len() as i64,
+            &record.key,
+            record.value.as_deref(),
+        ));
         self.log.push(record);
     }
 
