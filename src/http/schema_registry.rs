@@ -63,7 +63,8 @@ impl Endpoint {
             body,
             accepts_new_fields: header(&NEW_FIELDS).eq_ignore_ascii_case("true"),
         };
-        let user = ConfigRequester { principal: client.principal().to_string(), host: client.host().into() };
+        let user =
+            ConfigRequester { principal: String::from(&*client.principal()), host: client.host().into() };
         Ok(node.services.schemas.serve((request, user)).await)
     }
 }

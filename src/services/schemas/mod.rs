@@ -158,10 +158,11 @@ impl SchemaRegistry {
             )
             .is_none()
         };
+        let permits =
+            self.broker.config.security.authorizer.is_some().then_some::<SubjectAuthorizer<'_>>(&permits);
         let cluster_id = image.cluster_id.as_deref().unwrap_or_default();
-        let (response, records) = replayed
-            .state
-            .respond(request, &RegistryContext { cluster_id, copy: copy_id(&image), permits: &permits });
+        let (response, records) =
+            replayed.state.respond(request, &RegistryContext { cluster_id, copy: copy_id(&image), permits });
         Decision { response, records, position: replayed.is_loaded.then_some(replayed.position) }
     }
 }

@@ -8,6 +8,7 @@
 mod compatibility;
 mod delete;
 mod error;
+mod lookup;
 mod read;
 mod records;
 mod register;
@@ -58,9 +59,12 @@ pub struct RegistryContext<'a> {
     pub cluster_id: &'a str,
     /// Identifies the restore or failover that made this log a copy, which may lack the latest ids of its original.
     pub copy: Option<Uuid>,
-    /// Checks a permission on a topic, or without one, on the cluster.
-    pub permits: &'a dyn Fn(SubjectPermission, Option<&str>) -> bool,
+    /// `None` without an authorizer.
+    pub permits: Option<SubjectAuthorizer<'a>>,
 }
+
+/// Checks a permission on a topic, or without one, on the cluster.
+pub type SubjectAuthorizer<'a> = &'a dyn Fn(SubjectPermission, Option<&str>) -> bool;
 
 impl RegistryRequest {
     pub fn new(method: &str, target: String, body: String) -> RegistryRequest {

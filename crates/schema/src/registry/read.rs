@@ -3,6 +3,7 @@
 use super::RegistryCode::{
     BadRequest, Forbidden, InvalidVersion, UnknownSchema, UnknownSubject, UnknownVersion,
 };
+use super::lookup::plain_response;
 use super::routes::{RegistryCall, reply, unknown_path};
 use super::state::StoredVersion;
 use super::{RegistryError, RegistryResult};
@@ -20,7 +21,8 @@ impl<'a> RegistryCall<'a> {
     }
 
     fn may_read_id(&self, id: i32) -> bool {
-        self.state.schemas[&id].uses.iter().any(|(subject, _)| self.may_read(subject))
+        self.context.permits.is_none()
+            || self.state.schemas[&id].uses.iter().any(|(subject, _)| self.may_read(subject))
     }
 
     pub fn by_id(&self, id: Option<i32>, rest: &[&str]) -> RegistryResult<String> {
@@ -41,7 +43,9 @@ impl<'a> RegistryCall<'a> {
                 body["maxId"] = self.state.max_id.into();
                 reply(body)
             }
-            [] => reply(self.describe_schema(id)?),
+            [] if self.parameters("format").next().is_some() => reply(self.describe_schema(id)?),
+            [] => plain_response(schema, self.request.accepts_new_fields)
+                .map_or_else(|| reply(self.describe_schema(id)?), Ok),
             ["schema"] => Ok(self.describe_schema(id)?.schema.unwrap_or_default()),
             ["subjects"] => reply(self.page(BTreeSet::from_iter(uses.map(|(subject, _)| subject)))),
             ["versions"] => {

@@ -129,16 +129,18 @@ impl<'a> RegistryCall<'a> {
         self.authorize(permission, Some(subject)).map(|()| subject)
     }
 
+    fn permits(&self, permission: SubjectPermission, topic: Option<&str>) -> bool {
+        self.context.permits.is_none_or(|permits| permits(permission, topic))
+    }
+
     /// Serializers look up schemas, so producers may read too.
     pub fn may_read(&self, subject: &str) -> bool {
-        [Read, Write]
-            .into_iter()
-            .any(|permission| (self.context.permits)(permission, Some(topic_of(subject))))
+        [Read, Write].into_iter().any(|permission| self.permits(permission, Some(topic_of(subject))))
     }
 
     pub fn authorize(&self, permission: SubjectPermission, subject: Option<&str>) -> RegistryResult<()> {
         let topic = subject.map(topic_of);
-        if (self.context.permits)(permission, topic)
+        if self.permits(permission, topic)
             || permission == Read && subject.is_some_and(|it| self.may_read(it))
         {
             return Ok(());

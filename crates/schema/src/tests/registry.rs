@@ -37,7 +37,7 @@ impl Registry {
         };
         let (response, records) = self
             .state
-            .respond(&request, &RegistryContext { cluster_id: "", copy: self.copy, permits: &permits });
+            .respond(&request, &RegistryContext { cluster_id: "", copy: self.copy, permits: Some(&permits) });
         records.into_iter().for_each(|record| self.append(record));
         response
     }
@@ -136,7 +136,7 @@ fn a_descriptor_is_returned_as_it_was_registered() {
     let descriptor = super::parse(crate::SchemaType::Protobuf, "message M {}").serialized().unwrap();
     let body = json!({"schemaType": "PROTOBUF", "schema": descriptor}).to_string();
     let request = RegistryRequest::new("POST", "/subjects/s/versions".into(), body);
-    let context = RegistryContext { cluster_id: "", copy: None, permits: &|_, _| true };
+    let context = RegistryContext { cluster_id: "", copy: None, permits: None };
     assert!(RegistryState::default().respond(&request, &context).0.body.contains(&descriptor));
 }
 
