@@ -47,7 +47,9 @@ def reinstall_with_tls(release: Release) -> None:
     run("helm", "uninstall", "drave", "--cascade=foreground", "--wait")
     assert not release.pods()
     external = {"enabled": True, "type": "NodePort", "firstNodePort": free_ports(4)[0]}
-    release.apply({**secure, "external": external, "objectStorage": store, "schemaRegistry": {"enabled": True}}, "--wait")
+    release.apply(
+        {**secure, "external": external, "objectStorage": store, "schemaRegistry": {"enabled": True}}, "--wait"
+    )
     release.check_records()
 
 
