@@ -3,7 +3,7 @@
 
 use super::state::StoredSchema;
 
-/// What follows the backslash, or 0 for a byte that needs none.
+/// The character after the backslash, or 0 for a byte that needs none.
 static ESCAPES: [u8; 256] = {
     let mut table = [0; 256];
     (table[b'"' as usize], table[b'\\' as usize], table[b'\n' as usize]) = (b'"', b'\\', b'n');
