@@ -67,10 +67,11 @@ fn add_file(pool: &mut DescriptorPool, name: &str, text: &str) -> SchemaResult<P
         BASE64_STANDARD.decode(text.trim()).ok().map(|bytes| descriptor_as_text(pool, &bytes)).transpose()?;
     let mut written = parse_text(name, printed.as_deref().unwrap_or(text))?;
     written.source_code_info = None;
+    check_limits(&written)?;
     if let Some(linked) = well_known_file(&written) {
         return Ok(ProtobufSchema { written, linked });
     }
-    prepare_pool(pool, &written)?;
+    add_known_imports(pool, &written)?;
     let mut file = written.clone();
     options::keep_essential(&mut file);
     pool.add_file_descriptor_proto(file).map_err(invalid)?;
@@ -102,13 +103,13 @@ fn parse_text(name: &str, text: &str) -> SchemaResult<FileDescriptorProto> {
 fn descriptor_as_text(pool: &mut DescriptorPool, bytes: &[u8]) -> SchemaResult<String> {
     let mut file =
         FileDescriptorProto::decode(bytes).map_err(|_| invalid("expected the text of a .proto file"))?;
-    prepare_pool(pool, &file)?;
+    check_limits(&file)?;
+    add_known_imports(pool, &file)?;
     options::uninterpret(&mut file, bytes, pool)?;
     Ok(print::file(&file, TextForm::Canonical))
 }
 
-/// Checks the size of a file, and adds the imports that need no reference.
-fn prepare_pool(pool: &mut DescriptorPool, file: &FileDescriptorProto) -> SchemaResult<()> {
+fn check_limits(file: &FileDescriptorProto) -> SchemaResult<()> {
     let service = file.service.iter().map(|service| service.name().len()).max().unwrap_or(0);
     let top = DescriptorProto {
         enum_type: file.enum_type.clone(),
@@ -122,6 +123,11 @@ fn prepare_pool(pool: &mut DescriptorPool, file: &FileDescriptorProto) -> Schema
             "a full name exceeds {MAX_SCOPE_BYTES} bytes, or a type {MAX_MEMBERS} members"
         )));
     }
+    Ok(())
+}
+
+/// Adds the imports that need no reference.
+fn add_known_imports(pool: &mut DescriptorPool, file: &FileDescriptorProto) -> SchemaResult<()> {
     for name in &file.dependency {
         if pool.get_file_by_name(name).is_none() {
             let missing = || invalid(format!("cannot import {name}: add a reference with that name"));

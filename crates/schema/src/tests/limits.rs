@@ -48,6 +48,13 @@ fn hostile_schemas_are_refused() {
         (Protobuf, format!("message M {{ {}", "extend M { optional group G = 1 {".repeat(20_000))),
         (Protobuf, format!("option (a) = {}", "{ a ".repeat(50_000))),
         (Protobuf, format!("package {}a;", "a.".repeat(1000))),
+        (
+            Protobuf,
+            format!(
+                "package google.protobuf; message Duration {{ {} }}",
+                "optional int32 a = 1;".repeat(5001)
+            ),
+        ),
         (Protobuf, "import '../Cargo.toml';".into()),
     ] {
         assert!(try_parse(kind, &text, TextForm::Normalized).is_err(), "{text:.100}");
