@@ -6,6 +6,7 @@
 //! A known id needs no catching up. Without a leader, a broker still serves what it knows, but never says "not found".
 
 mod log;
+mod parse;
 mod problems;
 mod replay;
 mod validation;

@@ -1,16 +1,15 @@
 //! Keeps this broker's state up to date with the log.
 
 use super::log::{SchemaLogChunk, SchemaLogPosition};
+use super::parse::{ParsedBatches, parse_chunk};
 use super::{MAX_DECISIONS, SchemaRegistry};
 use crate::services::metadata_wait;
 use common::seam;
-use common::types::{ErrorCode, Offset, Uuid};
-use futures_util::future::join_all;
+use common::types::{ErrorCode, Uuid};
 use metadata::features::has_format_4;
-use schema::registry::{ParsedSchemaRecord, RegistryState, SCHEMAS_TOPIC};
+use schema::registry::{RegistryState, SCHEMAS_TOPIC};
 use std::sync::Arc;
 use std::time::Duration;
-use storage::batch::{RawBatch, batches, records};
 use tokio::time::{sleep, timeout};
 
 /// Bounds how long a deleted schema is still served by id, and accepted from producers.
@@ -19,8 +18,6 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// After a longer interruption, the log is read from its start, because compaction may have removed tombstones.
 const MAX_INTERRUPTION: Duration = Duration::from_secs(600);
-const MAX_BATCH_BYTES: usize = 64 << 20;
-const PARSER_THREADS: usize = 2;
 
 #[derive(Default)]
 pub(super) struct ReplayedLog {
@@ -98,23 +95,13 @@ impl SchemaRegistry {
         }
     }
 
-    /// Returns whether the chunk reaches the high watermark.
+    /// Returns whether the state has reached the high watermark.
     async fn apply(&self, chunk: SchemaLogChunk) -> Result<bool, ErrorCode> {
-        let batches: Vec<_> =
-            batches(&chunk.batches).collect::<Result<_, _>>().map_err(|_| ErrorCode::CorruptMessage)?;
-        let end =
-            batches.last().map_or(chunk.from.offset.max(chunk.high_watermark), |it| it.header.next_offset());
-        let mut parsing = vec![];
-        for share in batches.chunks(batches.len().div_ceil(PARSER_THREADS).max(1)) {
-            let share = share.to_vec();
-            parsing.push(seam::run_blocking(move || parse(&share)));
-        }
-        let parsed: Option<Vec<_>> = join_all(parsing).await.into_iter().collect();
-        let parsed = parsed.ok_or(ErrorCode::CorruptMessage)?;
+        let parsed = parse_chunk(&chunk.batches).await.ok_or(ErrorCode::CorruptMessage)?;
         // A writer that waited for the lock during a slow decision would make lookups by id wait too.
         let _no_decisions = self.decisions.acquire_many(MAX_DECISIONS as u32).await;
         let mut replayed = self.replayed.clone().write_owned().await;
-        Ok(seam::run_blocking(move || replayed.apply(&chunk, parsed, end)).await)
+        Ok(seam::run_blocking(move || replayed.apply(&chunk, parsed)).await)
     }
 
     fn publish(&self, replayed: &ReplayedLog) {
@@ -127,23 +114,13 @@ impl SchemaRegistry {
     }
 }
 
-fn parse(batches: &[RawBatch]) -> Option<Vec<ParsedSchemaRecord>> {
-    let mut parsed = vec![];
-    for batch in batches.iter().filter(|batch| !batch.header.attributes.is_control()) {
-        for record in &records(batch, MAX_BATCH_BYTES).ok()? {
-            let record = record.ok()?;
-            parsed.push(ParsedSchemaRecord::new(record.offset, record.key.unwrap_or_default(), record.value));
-        }
-    }
-    Some(parsed)
-}
-
 impl ReplayedLog {
-    fn apply(&mut self, chunk: &SchemaLogChunk, parsed: Vec<Vec<ParsedSchemaRecord>>, end: Offset) -> bool {
+    fn apply(&mut self, chunk: &SchemaLogChunk, parsed: Vec<ParsedBatches>) -> bool {
+        let end = parsed.last().map_or(chunk.from.offset.max(chunk.high_watermark), |last| last.end);
         if chunk.from.offset == 0 {
             *self = ReplayedLog::default();
         }
-        parsed.into_iter().flatten().for_each(|record| self.state.apply(record));
+        parsed.into_iter().flat_map(|part| part.records).for_each(|record| self.state.apply(record));
         self.position = SchemaLogPosition { offset: end, ..chunk.from };
         self.is_loaded |= end >= chunk.high_watermark;
         end >= chunk.high_watermark
