@@ -42,7 +42,7 @@ pub struct SubjectSettingArgs {
     /// strict, or lenient to let JSON schemas add and remove optional properties
     #[arg(long, value_name = "policy", group = "setting")]
     policy: Option<String>,
-    /// readwrite, readonly or import
+    /// readwrite, readonly or import. Import mode keeps existing schemas, and refuses ordinary registrations
     #[arg(long, value_name = "mode", group = "setting")]
     mode: Option<String>,
     /// Makes the subject stand for this other one

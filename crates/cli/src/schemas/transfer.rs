@@ -5,6 +5,7 @@ use super::registry::{RegistryClient, if_found, setting_of, versions_of};
 use crate::error::CommandError;
 use crate::output::{is_stdout_closed, stdout, visible};
 use crate::screen::Screen;
+use common::problems::shell_word;
 use schema::SubjectVersion;
 use schema::registry::RegistryCode;
 use serde::{Deserialize, Serialize};
@@ -16,6 +17,8 @@ use std::path::Path;
 const MAX_FILE_BYTES: usize = 1 << 30;
 /// Subjects or versions between two lines of progress.
 const PROGRESS_STEP: usize = 2000;
+const UNKNOWN_HIGHEST_ID: &str = "warning: the registry did not report its highest id, so the ids of permanently \
+    deleted schemas may be assigned again after an import";
 const PLACEHOLDER_SUBJECT: &str = "/subjects/drave.import.placeholder";
 
 /// One line of an export. The last one has no subject, and holds the global configuration.
@@ -39,13 +42,18 @@ pub async fn export(registry: &mut RegistryClient<'_>, screen: &mut Screen) -> R
     for (subject, count) in subjects.iter().map(Some).chain([None]).zip(1..) {
         let config = if_found(registry.get(setting_of("config", subject.map(|name| &**name))).await)?;
         let versions = match subject.filter(|name| with_versions.contains(*name)) {
-            Some(subject) => own_versions(registry, subject).await?,
+            Some(subject) => {
+                if config.is_some() {
+                    refuse_alias(registry, subject, "the export is incomplete").await?;
+                }
+                registry.versions(subject).await?
+            }
             None => vec![],
         };
         readable_id = versions.iter().find_map(|version| version.id).or(readable_id);
-        let retired_id = match (subject, readable_id) {
-            (None, Some(id)) => highest_id_if_retired(registry, id).await?,
-            _ => None,
+        let retired_id = match subject {
+            None => highest_id_if_retired(registry, readable_id, screen).await?,
+            Some(_) => None,
         };
         writeln!(
             stdout(),
@@ -62,14 +70,6 @@ pub async fn export(registry: &mut RegistryClient<'_>, screen: &mut Screen) -> R
     Ok(screen.tell(format!("subjects exported: {}", subjects.len()))?)
 }
 
-async fn own_versions(
-    registry: &mut RegistryClient<'_>,
-    subject: &str,
-) -> Result<Vec<SubjectVersion>, CommandError> {
-    refuse_alias(registry, subject, "the export is incomplete").await?;
-    registry.versions(subject).await
-}
-
 async fn refuse_alias(
     registry: &mut RegistryClient<'_>,
     subject: &str,
@@ -77,17 +77,26 @@ async fn refuse_alias(
 ) -> Result<(), CommandError> {
     let Some(target) = registry.alias_target(subject).await? else { return Ok(()) };
     let why = format!("{effect}: subject {subject} is an alias of {target}, which hides its own versions");
-    Err(CommandError::Refused(visible(&format!("{why}; run drave schema set {subject} --alias ''"))))
+    Err(CommandError::Refused(visible(&format!(
+        "{why}; run drave schema set {} --alias ''",
+        shell_word(subject)
+    ))))
 }
 
 /// The API reveals the highest id only together with a schema.
 async fn highest_id_if_retired(
     registry: &mut RegistryClient<'_>,
-    readable_id: i32,
+    readable_id: Option<i32>,
+    screen: &mut Screen,
 ) -> Result<Option<i64>, CommandError> {
-    let found: Option<Value> =
-        if_found(registry.get(format!("/schemas/ids/{readable_id}?fetchMaxId=true")).await)?;
-    let Some(id) = found.and_then(|schema| schema["maxId"].as_i64()) else { return Ok(None) };
+    let found: Option<Value> = match readable_id {
+        Some(id) => if_found(registry.get(format!("/schemas/ids/{id}?fetchMaxId=true")).await)?,
+        None => None,
+    };
+    let Some(id) = found.and_then(|schema| schema["maxId"].as_i64()) else {
+        screen.warn(String::from(UNKNOWN_HIGHEST_ID))?;
+        return Ok(None);
+    };
     match if_found(registry.get::<Value>(format!("/schemas/ids/{id}")).await) {
         Err(CommandError::Registry(error)) if error.status() == 403 => Ok(None),
         found => Ok(found?.is_none().then_some(id)),
