@@ -99,7 +99,7 @@ impl Replies {
                 cx.waker().wake_by_ref();
                 return Poll::Pending;
             }
-            ready!(self.poll_load(cx));
+            ready!(self.poll_load(cx, socket));
             match send_some(&mut cork, &mut self.sending) {
                 Ok(sent) => {
                     total += sent;
@@ -113,9 +113,11 @@ impl Replies {
     }
 
     /// Ready once the next file range was read into memory.
-    fn poll_load(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+    fn poll_load(&mut self, cx: &mut Context<'_>, socket: Output<'_>) -> Poll<()> {
         if self.loading.is_none() {
-            let Some(slice) = uncached(&self.sending, self.cached_len) else { return Poll::Ready(()) };
+            let Some(slice) = uncached(socket, &self.sending, self.cached_len) else {
+                return Poll::Ready(());
+            };
             self.loading = Some(seam::blocking(move || slice.file.load(slice.at, slice.len)));
         }
         if let Some(loading) = &mut self.loading {

@@ -68,10 +68,16 @@ pub(super) fn replace_front(chunks: &mut VecDeque<ResponseChunk>, loaded: Bytes)
 
 /// The range that must be read from disk before the next system call, so that other connections of the thread do not
 /// wait for it. Ranges of up to `cached_len` bytes are known to be in the page cache.
-pub(super) fn uncached(chunks: &VecDeque<ResponseChunk>, cached_len: usize) -> Option<FileSlice> {
+pub(super) fn uncached(
+    socket: Output<'_>,
+    chunks: &VecDeque<ResponseChunk>,
+    cached_len: usize,
+) -> Option<FileSlice> {
     let Some(ResponseChunk::File(slice)) = chunks.front() else { return None };
     let len = slice.len.min(MAX_SENDFILE);
-    let is_uncached = len >= MIN_CACHE_CHECK && len > cached_len && !slice.file.is_cached(slice.at, len);
+    // The check takes time for each page, and is repeated before each part that is copied.
+    let next_len = if socket.supports_sendfile() { len } else { len.min(COPY_BYTES) };
+    let is_uncached = len >= MIN_CACHE_CHECK && len > cached_len && !slice.file.is_cached(slice.at, next_len);
     is_uncached.then(|| FileSlice { len, ..slice.clone() })
 }
 
