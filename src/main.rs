@@ -32,8 +32,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const BLOCKING_THREADS: usize = 64;
 
 fn main() -> ExitCode {
-    // mimalloc asks for huge pages, which would make a small idle process large. Fails on a kernel without them, which
-    // does no harm.
+    // Huge pages would make a small idle process large. mimalloc's feature `no_thp` avoids them before `main`, but the
+    // kernel may use them unasked. The call fails on a kernel without them, which does no harm.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     // RUST_BACKTRACE would collect a backtrace for every error, even for a malformed request.
     // SAFETY: no other thread runs yet.
