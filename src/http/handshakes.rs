@@ -1,6 +1,6 @@
 //! HTTPS uses the TLS configuration of Kafka listeners.
 
-use super::login::certified_listener;
+use super::login::{certified_listener, client_auth, client_listeners};
 use crate::api::Node;
 use common::config::security::ClientAuth;
 use std::sync::Arc;
@@ -19,18 +19,11 @@ pub fn tls_for_browsers(node: &Node) -> Option<(Arc<ServerTls>, &str)> {
 pub fn tls_for_programs(node: &Node) -> Option<(Arc<ServerTls>, &str)> {
     let (config, usual) = (&node.config, tls_for_browsers(node));
     let listeners = &config.security.listeners;
-    let is_mutual = |name: &str| {
-        listeners
-            .get(name)
-            .and_then(|it| it.tls.as_ref())
-            .is_some_and(|tls| tls.client_auth == ClientAuth::Required)
-    };
-    let is_for_clients = |name: &String| {
-        *name != config.inter_broker_listener_name && !config.controller_listener_names.contains(name)
-    };
+    let is_mutual = |name: &str| listeners.get(name).and_then(client_auth) == Some(ClientAuth::Required);
+    let for_clients = client_listeners(config);
     let mutual = listeners
         .iter()
-        .find(|&(name, it)| is_for_clients(name) && it.mechanisms.is_empty() && is_mutual(name));
+        .find(|&(name, it)| for_clients.contains(&name) && it.mechanisms.is_empty() && is_mutual(name));
     match mutual {
         Some((name, _)) if usual.as_ref().is_none_or(|(_, name)| !is_mutual(name)) => {
             let tls = node.protections.of(name).tls()?;

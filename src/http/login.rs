@@ -139,12 +139,6 @@ impl UserListener {
 
     pub fn all(config: &BrokerConfig, visitor: &Visitor) -> Vec<UserListener> {
         let may_send_password = visitor.may_send_secrets(config);
-        let of_controllers = &config.controller_listener_names;
-        let names = config.listeners.iter().map(|listener| &listener.name);
-        let (between_brokers, for_clients): (Vec<_>, Vec<_>) = names
-            .filter(|name| !of_controllers.contains(name))
-            .partition(|name| **name == config.inter_broker_listener_name);
-        let candidates = if for_clients.is_empty() { between_brokers } else { for_clients };
         let with_method = |name: &String| {
             let security = config.security.listeners.get(name).cloned().unwrap_or_default();
             let has_certificate = visitor.certificate_for(name).is_some();
@@ -153,7 +147,7 @@ impl UserListener {
                 name: name.clone(),
             }
         };
-        candidates.into_iter().map(with_method).collect()
+        client_listeners(config).into_iter().map(with_method).collect()
     }
 }
 
@@ -179,8 +173,17 @@ impl LoginMethod {
     }
 }
 
+/// The names of the listeners for clients, or else that of the listener between brokers.
+pub(super) fn client_listeners(config: &BrokerConfig) -> Vec<&String> {
+    let names = config.listeners.iter().map(|listener| &listener.name);
+    let (between_brokers, for_clients): (Vec<_>, Vec<_>) = names
+        .filter(|name| !config.controller_listener_names.contains(name))
+        .partition(|name| **name == config.inter_broker_listener_name);
+    if for_clients.is_empty() { between_brokers } else { for_clients }
+}
+
 /// `None` without TLS.
-fn client_auth(listener: &ListenerSecurity) -> Option<ClientAuth> {
+pub(super) fn client_auth(listener: &ListenerSecurity) -> Option<ClientAuth> {
     listener.tls.as_ref().map(|tls| tls.client_auth)
 }
 
