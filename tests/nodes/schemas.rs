@@ -206,6 +206,7 @@ fn log_in_by_certificate(listeners: &[(&str, &str)], scheme: &str, refusal: &str
     let trust = format!("schema.registry.ssl.truststore.location={}", certificates.authority());
     let refused =
         user.with_properties(&trust, &format!("schema list --registry {scheme}://localhost:{port}"));
+    assert_eq!(refused.status.code(), Some(5), "{refused}");
     assert!(refused.err.contains(refusal), "{}", refused.err);
     let conf = serde_json::json!({"url": format!("https://localhost:{port}"), "ssl.ca.location": certificates.authority(), "ssl.certificate.location": key});
     let script = format!(
