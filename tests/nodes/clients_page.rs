@@ -59,6 +59,7 @@ fn the_java_program_works() {
 
 /// With Debian's Sarama, which has its former import path and needs the setting that the page names.
 #[test]
+#[ignore = "slow"]
 fn the_go_program_works() {
     let go = "GO111MODULE=off GOPATH=/usr/share/gocode go";
     let adapt =

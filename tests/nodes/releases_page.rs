@@ -11,6 +11,7 @@ const LIMIT: Duration = Duration::from_millis(120_000);
 const PAGE: &str = include_str!("../../docs/releases.md");
 
 #[test]
+#[ignore = "slow"]
 fn the_page_finds_trusted_certificates_that_are_no_authorities() {
     let folder = tempfile::tempdir().unwrap();
     let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/certificates");

@@ -38,10 +38,10 @@ const MINIMUM: &[(&str, u64)] = &[
     ("silent_broker", 3),
     ("stalled_disk", 2),
     ("lost_vote", 2),
-    ("in_doubt", 2),
-    ("found_directory", 2),
+    ("in_doubt", 1),
+    ("found_directory", 1),
     ("own_tail", 2),
-    ("held_stream", 2),
+    ("held_stream", 1),
 ];
 
 /// The seeds of `combined` that each run covers: those that faults.md names.

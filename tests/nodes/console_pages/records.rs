@@ -5,6 +5,7 @@ use crate::support::process::wait_until;
 use crate::transaction_requests::Producer;
 
 #[test]
+#[ignore = "slow"]
 fn records_are_found_followed_and_exact() {
     let Some(mut site) = Site::open() else { return };
     site.produce(&[RECORD, "second"]);

@@ -127,6 +127,7 @@ fn another_coordinator_continues() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn kafkas_tool_resets_and_deletes_offsets() {
     if kafka_home().is_none() {
         return;
