@@ -75,8 +75,9 @@ pub(super) fn uncached(
 ) -> Option<FileSlice> {
     let Some(ResponseChunk::File(slice)) = chunks.front() else { return None };
     let len = slice.len.min(MAX_SENDFILE);
-    // The check takes time for each page, and is repeated before each part that is copied.
-    let next_len = if socket.supports_sendfile() { len } else { len.min(COPY_BYTES) };
+    // The check takes time for each page, and is repeated before each part that is copied. It includes a last
+    // part that is too short for a check of its own.
+    let next_len = if socket.supports_sendfile() { len } else { len.min(COPY_BYTES + MIN_CACHE_CHECK) };
     let is_uncached = len >= MIN_CACHE_CHECK && len > cached_len && !slice.file.is_cached(slice.at, next_len);
     is_uncached.then(|| FileSlice { len, ..slice.clone() })
 }
