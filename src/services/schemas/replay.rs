@@ -6,6 +6,7 @@ use super::{MAX_DECISIONS, SchemaRegistry};
 use crate::services::metadata_wait;
 use common::seam;
 use common::types::{ErrorCode, Uuid};
+use futures_util::future::join;
 use metadata::features::has_format_4;
 use schema::registry::{RegistryState, SCHEMAS_TOPIC};
 use std::sync::Arc;
@@ -25,6 +26,15 @@ pub(super) struct ReplayedLog {
     pub position: SchemaLogPosition,
     /// The replay has reached a high watermark.
     pub is_loaded: bool,
+}
+
+struct ParsedChunk {
+    start: SchemaLogPosition,
+    end: SchemaLogPosition,
+    /// It reaches the high watermark.
+    is_last: bool,
+    is_in_doubt: bool,
+    parts: Vec<ParsedBatches>,
 }
 
 impl SchemaRegistry {
@@ -73,35 +83,46 @@ impl SchemaRegistry {
 
     async fn replay(&self) -> Result<(), ErrorCode> {
         let (_only, begun) = (self.replaying.lock().await, self.broker.clock.mono());
-        loop {
-            let ReplayedLog { position: known, is_loaded, .. } = *self.replayed.read().await;
-            let is_recent =
-                self.status.lock().read_at.is_some_and(|time| begun.since(time) < MAX_INTERRUPTION);
-            let chunk = match self.topic_id() {
-                Some(topic) if topic == known.topic && is_recent => self.fetch(known).await?,
-                Some(topic) => {
-                    self.fetch(SchemaLogPosition { topic, ..SchemaLogPosition::default() }).await?
-                }
-                None => SchemaLogChunk::default(),
+        let ReplayedLog { position: known, is_loaded, .. } = *self.replayed.read().await;
+        let is_recent = self.status.lock().read_at.is_some_and(|time| begun.since(time) < MAX_INTERRUPTION);
+        let mut chunk = self.chunk_at(if is_recent { known } else { SchemaLogPosition::default() }).await?;
+        let is_unchanged = is_loaded && chunk.start == known && chunk.end == known;
+        while !chunk.is_last {
+            // Only one thread can apply records, so the others parse the next chunk meanwhile.
+            let next = self.chunk_at(chunk.end);
+            let applied = async {
+                self.apply(chunk).await;
+                self.status.lock().read_at = Some(begun);
             };
-            let (end, is_in_doubt) = (chunk.high_watermark, chunk.is_in_doubt);
-            let is_unchanged = is_loaded && chunk.from == known && end <= known.offset;
-            let is_complete = is_unchanged || self.apply(chunk).await?;
-            self.status.lock().read_at = Some(begun);
-            if is_complete {
-                self.publish(&*self.replayed.read().await);
-                return if is_in_doubt { Err(ErrorCode::NotEnoughReplicas) } else { Ok(()) };
-            }
+            chunk = join(applied, next).await.1?;
         }
+        let is_in_doubt = chunk.is_in_doubt;
+        if !is_unchanged {
+            self.apply(chunk).await;
+        }
+        self.status.lock().read_at = Some(begun);
+        self.publish(&*self.replayed.read().await);
+        if is_in_doubt { Err(ErrorCode::NotEnoughReplicas) } else { Ok(()) }
     }
 
-    /// Returns whether the state has reached the high watermark.
-    async fn apply(&self, chunk: SchemaLogChunk) -> Result<bool, ErrorCode> {
-        let parsed = parse_chunk(&chunk.batches).await.ok_or(ErrorCode::CorruptMessage)?;
+    /// Reads from the start of the log if `position` belongs to another topic.
+    async fn chunk_at(&self, position: SchemaLogPosition) -> Result<ParsedChunk, ErrorCode> {
+        let SchemaLogChunk { from: start, high_watermark, is_in_doubt, batches } = match self.topic_id() {
+            Some(topic) if topic == position.topic => self.fetch(position).await?,
+            Some(topic) => self.fetch(SchemaLogPosition { topic, ..SchemaLogPosition::default() }).await?,
+            None => SchemaLogChunk::default(),
+        };
+        let parts = parse_chunk(&batches).await.ok_or(ErrorCode::CorruptMessage)?;
+        let offset = parts.last().map_or(start.offset.max(high_watermark), |last| last.end);
+        let end = SchemaLogPosition { offset, ..start };
+        Ok(ParsedChunk { start, end, is_last: offset >= high_watermark, is_in_doubt, parts })
+    }
+
+    async fn apply(&self, chunk: ParsedChunk) {
         // A writer that waited for the lock during a slow decision would make lookups by id wait too.
         let _no_decisions = self.decisions.acquire_many(MAX_DECISIONS as u32).await;
         let mut replayed = self.replayed.clone().write_owned().await;
-        Ok(seam::run_blocking(move || replayed.apply(&chunk, parsed)).await)
+        seam::run_blocking(move || replayed.apply(chunk)).await;
     }
 
     fn publish(&self, replayed: &ReplayedLog) {
@@ -115,14 +136,12 @@ impl SchemaRegistry {
 }
 
 impl ReplayedLog {
-    fn apply(&mut self, chunk: &SchemaLogChunk, parsed: Vec<ParsedBatches>) -> bool {
-        let end = parsed.last().map_or(chunk.from.offset.max(chunk.high_watermark), |last| last.end);
-        if chunk.from.offset == 0 {
+    fn apply(&mut self, chunk: ParsedChunk) {
+        if chunk.start.offset == 0 {
             *self = ReplayedLog::default();
         }
-        parsed.into_iter().flat_map(|part| part.records).for_each(|record| self.state.apply(record));
-        self.position = SchemaLogPosition { offset: end, ..chunk.from };
-        self.is_loaded |= end >= chunk.high_watermark;
-        end >= chunk.high_watermark
+        chunk.parts.into_iter().flat_map(|part| part.records).for_each(|record| self.state.apply(record));
+        self.position = chunk.end;
+        self.is_loaded |= chunk.is_last;
     }
 }
