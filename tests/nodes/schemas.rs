@@ -41,6 +41,22 @@ fn the_page_can_be_followed() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn a_log_of_many_chunks_is_replayed_after_a_restart() {
+    let mut cluster = Cluster::start(1, &[REGISTRY]);
+    let user = User::of(&cluster.bootstrap());
+    for nth in 0..12 {
+        let schema = serde_json::json!({"title": format!("t{nth}"), "description": "x".repeat(500_000)});
+        let args = ["schema", "add", &format!("t{nth}"), "-", "--format", "json"];
+        user.run("drave", &args, &schema.to_string()).ok();
+    }
+    let subjects = user.drave("schema list").ok();
+    assert_eq!(subjects.lines().count(), 12);
+    cluster.node(1).restart();
+    User::of(&cluster.bootstrap()).await_text("schema list", &subjects);
+}
+
+#[test]
 fn confluents_serializers_work_with_all_formats() {
     let (Some(python), mut cluster) = (python(), Cluster::prepared(&[BOTH; 3], &[])) else { return };
     let ports = listen::<3>(&mut cluster);
@@ -112,6 +128,7 @@ fn backups_mirrors_and_exports_keep_the_ids() {
     );
     original.drave("schema set other-value --alias t-value").ok();
     original.refused("schema set other-value --compatibility none", "is an alias");
+    assert!(imported.drave("schema export").err.contains("may be assigned again"));
     let export = original.drave("schema export").ok();
     assert!(export.contains("other-value"));
     original.drave("backup create").ok();

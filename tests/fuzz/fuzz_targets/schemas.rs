@@ -1,5 +1,6 @@
 //! Registers two versions of a subject, and decodes and encodes a value with each. The first byte selects the format
-//! and normalisation. The byte 0xff, which is never part of UTF-8, ends each schema.
+//! and normalisation. The byte 0xff, which is never part of UTF-8, ends each schema. The whole input is also read as
+//! a stored record.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
@@ -30,6 +31,7 @@ fn convert(stored: SchemaSource, value: &[u8]) {
 }
 
 fuzz_target!(|input: &[u8]| {
+    ParsedSchemaRecord::new(0, br#"{"keytype":"SCHEMA"}"#, Some(input));
     let [selector, rest @ ..] = input else { return };
     let [first, second, value] = Vec::from_iter(rest.splitn(3, |byte| *byte == 0xff))[..] else { return };
     let (kind, mut state) = (SchemaType::ALL[usize::from(selector % 3)], RegistryState::default());

@@ -17,7 +17,7 @@ use std::path::Path;
 const MAX_FILE_BYTES: usize = 1 << 30;
 /// Subjects or versions between two lines of progress.
 const PROGRESS_STEP: usize = 2000;
-const UNKNOWN_HIGHEST_ID: &str = "warning: the registry did not report its highest id, so the ids of permanently \
+const UNKNOWN_HIGHEST_ID: &str = "warning: the highest id of the registry cannot be read, so the ids of permanently \
     deleted schemas may be assigned again after an import";
 const PLACEHOLDER_SUBJECT: &str = "/subjects/drave.import.placeholder";
 
@@ -93,14 +93,14 @@ async fn highest_id_if_retired(
         Some(id) => if_found(registry.get(format!("/schemas/ids/{id}?fetchMaxId=true")).await)?,
         None => None,
     };
-    let Some(id) = found.and_then(|schema| schema["maxId"].as_i64()) else {
-        screen.warn(String::from(UNKNOWN_HIGHEST_ID))?;
-        return Ok(None);
-    };
-    match if_found(registry.get::<Value>(format!("/schemas/ids/{id}")).await) {
-        Err(CommandError::Registry(error)) if error.status() == 403 => Ok(None),
-        found => Ok(found?.is_none().then_some(id)),
+    if let Some(id) = found.and_then(|schema| schema["maxId"].as_i64()) {
+        match if_found(registry.get::<Value>(format!("/schemas/ids/{id}")).await) {
+            Err(CommandError::Registry(error)) if error.status() == 403 => {}
+            found => return Ok(found?.is_none().then_some(id)),
+        }
     }
+    screen.warn(String::from(UNKNOWN_HIGHEST_ID))?;
+    Ok(None)
 }
 
 pub async fn import(

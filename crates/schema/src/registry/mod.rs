@@ -15,6 +15,7 @@ mod register;
 mod routes;
 mod settings;
 mod state;
+mod unescape;
 
 pub use error::{RegistryCode, RegistryError};
 pub use records::{ParsedSchemaRecord, SchemaRecord};

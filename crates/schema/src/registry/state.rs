@@ -14,8 +14,8 @@ pub(super) type SubjectSettings = Map<String, Value>;
 #[derive(Default)]
 pub struct RegistryState {
     pub(super) schemas: IndexMap<i32, Box<StoredSchema>>,
-    /// An import can give one schema several ids.
-    guids: BTreeSet<(Uuid, i32)>,
+    /// An import can give one schema several ids. Integers compare faster than the bytes of a GUID.
+    guids: BTreeSet<((u64, u64), i32)>,
     pub(super) subjects: BTreeMap<Arc<str>, BTreeMap<i32, StoredVersion>>,
     /// The values of the CONFIG, MODE and DELETE_SUBJECT records.
     settings: BTreeMap<RecordKey, SubjectSettings>,
@@ -133,7 +133,7 @@ impl RegistryState {
             let new = || Box::new(StoredSchema { guid, source, uses: Vec::with_capacity(1) });
             let schema = self.schemas.entry(id).or_insert_with(new);
             schema.uses.push((name, number));
-            self.guids.insert((schema.guid, id));
+            self.guids.insert((schema.guid.as_u64_pair(), id));
         }
         Some(())
     }
@@ -151,7 +151,7 @@ impl RegistryState {
         if uses.is_empty() {
             self.unrecorded.extend((!self.retired.contains_key(&id)).then_some(id));
             self.retired.entry(id).or_insert(*guid);
-            self.guids.remove(&(*guid, id));
+            self.guids.remove(&(guid.as_u64_pair(), id));
             self.schemas.swap_remove(&id);
         }
     }
@@ -218,6 +218,7 @@ impl RegistryState {
     }
 
     pub(super) fn ids_by_guid(&self, guid: Uuid) -> impl Iterator<Item = i32> {
+        let guid = guid.as_u64_pair();
         self.guids.range((guid, i32::MIN)..=(guid, i32::MAX)).map(|(_, id)| *id)
     }
 
