@@ -65,7 +65,9 @@ pub(super) enum RecordValue {
 
 impl ParsedSchemaRecord {
     pub fn new(offset: i64, key_bytes: &[u8], value: Option<&[u8]>) -> ParsedSchemaRecord {
-        let key = serde_json::from_slice::<RecordKey>(key_bytes).ok();
+        let plain = RecordKey::parse_plain(key_bytes);
+        let is_plain = plain.is_some();
+        let key = plain.or_else(|| serde_json::from_slice(key_bytes).ok());
         let value = match (key.as_ref().filter(|key| key.seq.is_none_or(|seq| seq == offset)), value) {
             (_, None) => RecordValue::Tombstone,
             (None, _) => RecordValue::Invalid,
@@ -75,7 +77,7 @@ impl ParsedSchemaRecord {
             (_, Some(value)) => RecordValue::Other(value.into()),
         };
         let key = key.map(RecordKey::normalized);
-        let is_foreign = key.as_ref().is_some_and(|key| key.encode() != key_bytes);
+        let is_foreign = !is_plain && key.as_ref().is_some_and(|key| key.encode() != key_bytes);
         ParsedSchemaRecord { offset, key_bytes: key_bytes.into(), key, is_foreign, value }
     }
 }
@@ -102,6 +104,16 @@ impl RecordKey {
         RecordKey { version: Some(version), ..RecordKey::new(SCHEMA, Some(subject)) }.normalized()
     }
 
+    /// Recognizes nearly all keys of a log: those of versions, as `encode` writes them, without escape sequences.
+    fn parse_plain(bytes: &[u8]) -> Option<RecordKey> {
+        let rest = str::from_utf8(bytes).ok()?.strip_prefix(r#"{"keytype":"SCHEMA","subject":""#)?;
+        let (subject, rest) =
+            rest.split_at(rest.bytes().position(|byte| matches!(byte, b'"' | b'\\' | ..b' '))?);
+        let digits = rest.strip_prefix(r#"","version":"#)?.strip_suffix(r#","magic":1}"#)?;
+        let version = digits.parse().ok().filter(|_| matches!(digits.as_bytes(), [b'1'..=b'9', ..]))?;
+        Some(RecordKey::of_version(subject, version))
+    }
+
     pub fn normalized(self) -> RecordKey {
         RecordKey { magic: (self.keytype == SCHEMA).into(), seq: None, ..self }
     }
@@ -118,5 +130,25 @@ impl RecordKey {
 impl RetiredId {
     pub fn record(&self) -> SchemaRecord {
         RecordKey::new(NOOP, Some(&format!("{RETIRED_PREFIX}{}", self.id))).with(self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_exact_encoding_of_a_key_is_plain() {
+        let key = RecordKey::of_version("café-value", 12);
+        let encoded = key.encode();
+        assert_eq!(RecordKey::parse_plain(&encoded), Some(key));
+        for place in 0..encoded.len() {
+            for byte in 0..=u8::MAX {
+                let mut changed = encoded.clone();
+                changed[place] = byte;
+                let key = RecordKey::parse_plain(&changed);
+                assert!(key.is_none_or(|key| key.encode() == changed), "{}", changed.escape_ascii());
+            }
+        }
     }
 }

@@ -124,12 +124,13 @@ impl RegistryState {
         if self.schemas.get(&id).is_some_and(|known| known.source.text != source.text) {
             return None;
         }
-        if self.version(subject, number).is_some_and(|known| known.id != id) {
-            self.remove_version(subject, number);
-        }
         let versions = self.subjects.entry(subject.into());
         let name = versions.key().clone();
-        if versions.or_default().insert(number, version).is_none() {
+        let replaced = versions.or_default().insert(number, version).map(|known| known.id);
+        if replaced != Some(id) {
+            if let Some(replaced) = replaced {
+                self.remove_use(replaced, subject, number);
+            }
             let new = || Box::new(StoredSchema { guid, source, uses: Vec::with_capacity(1) });
             let schema = self.schemas.entry(id).or_insert_with(new);
             schema.uses.push((name, number));
@@ -144,6 +145,11 @@ impl RegistryState {
         if versions.is_empty() {
             self.subjects.remove(subject);
         }
+        self.remove_use(id, subject, number);
+    }
+
+    /// Retires the id with its last use.
+    fn remove_use(&mut self, id: i32, subject: &str, number: i32) {
         let Some(StoredSchema { guid, uses, .. }) = self.schemas.get_mut(&id).map(Box::as_mut) else {
             return;
         };
