@@ -28,6 +28,7 @@ def large(bootstrap):
     expected = sorted((one.partition, one.key, one.value) for one in written)
     for reader in writers:
         found = reader.read(bootstrap, "large", ends(bootstrap, "large"))
+        same(len(found), len(expected), f"large records that {reader.name} reads before its timeout")
         found = sorted((one.partition, one.key, one.value) for one in found)
         check(found == expected, f"{reader.name} reads large records that differ from the written ones")
 
