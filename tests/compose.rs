@@ -2,6 +2,7 @@
 
 mod support;
 
+use common::seam::Clock;
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
 use parking_lot::Mutex;
@@ -14,7 +15,7 @@ use support::docker::{compose_command, make_images, ok};
 use support::process::{Output, poll, run, wait_until};
 use support::quorum_table::members;
 use support::survivors::{Survivors, python};
-use support::wire::{Wire, batch};
+use support::wire::{Wire, batch_at};
 use tempfile::{NamedTempFile, TempDir};
 
 const LIMIT: Duration = Duration::from_millis(600_000);
@@ -312,11 +313,14 @@ impl Compose {
         assert!(made.is_some(), "the topic was not created");
     }
 
-    /// Appends a record and returns its offset.
+    /// Appends a record and returns its offset. Its timestamp is current, so that retention keeps it.
     fn produce(&self) -> i64 {
         let acknowledged = poll(LIMIT, || {
             let leader = leader(&metadata(1)?)?;
-            Wire::reach(&address(leader)).ok()?.produce(KEPT, 0, batch()).ok()
+            Wire::reach(&address(leader))
+                .ok()?
+                .produce(KEPT, 0, batch_at(Clock::wall().unix_ms(), b"value"))
+                .ok()
         });
         acknowledged.expect("a record is acknowledged")
     }

@@ -165,8 +165,13 @@ pub fn batch() -> Bytes {
 }
 
 pub fn batch_of(value: &[u8]) -> Bytes {
+    batch_at(1_000, value)
+}
+
+/// `timestamp` is in milliseconds since the epoch.
+pub fn batch_at(timestamp: i64, value: &[u8]) -> Bytes {
     let mut batch = BatchBuilder::new(Compression::NONE);
-    batch.push(1_000, Some(b"key"), Some(value), &[]);
+    batch.push(timestamp, Some(b"key"), Some(value), &[]);
     bytes_of(&batch.finish().unwrap())
 }
 
