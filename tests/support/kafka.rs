@@ -12,8 +12,10 @@ use tempfile::TempDir;
 /// Long enough for a JVM on a busy machine.
 pub const TOOL_TIMEOUT: Duration = Duration::from_millis(180_000);
 
-/// The optimising compiler costs a short-lived broker more CPU time than it saves.
-pub(super) const BROKER_JVM: &str = "-Xmx512m -XX:TieredStopAtLevel=1";
+/// The optimising compiler costs a short-lived broker more CPU time than it saves. Only `KAFKA_OPTS` also disables it
+/// for the tools that format and probe the broker.
+pub(super) const BROKER_JVM: [(&str, &str); 2] =
+    [("KAFKA_HEAP_OPTS", "-Xmx512m"), ("KAFKA_OPTS", "-XX:TieredStopAtLevel=1")];
 
 /// From the client port to the controller port of the script for local clusters.
 pub(super) const CONTROLLER_PORT_DISTANCE: u16 = 100;
@@ -112,7 +114,7 @@ impl LocalKafka {
 
     fn control(&self, action: &str) -> Command {
         let mut command = Command::new(&self.script);
-        command.arg(action).arg(self.folder.path()).env("KAFKA_HEAP_OPTS", BROKER_JVM);
+        command.arg(action).arg(self.folder.path()).envs(BROKER_JVM);
         command
     }
 }

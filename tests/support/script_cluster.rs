@@ -10,8 +10,8 @@ use std::process::Command;
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// Long enough for a busy machine.
-const TIMEOUT: Duration = Duration::from_millis(120_000);
+/// Long enough for the eight JVMs that a cluster's start launches, on a busy machine.
+const TIMEOUT: Duration = Duration::from_millis(300_000);
 pub const NODES: u16 = 3;
 
 /// Stopped when dropped.
@@ -42,7 +42,7 @@ impl ScriptCluster {
     #[track_caller]
     pub fn control(&self, args: &[&str]) -> String {
         let mut command = Command::new(&self.script);
-        command.arg(args[0]).arg(self.folder.path()).args(&args[1..]).env("KAFKA_HEAP_OPTS", BROKER_JVM);
+        command.arg(args[0]).arg(self.folder.path()).args(&args[1..]).envs(BROKER_JVM);
         if let Some(program) = self.program {
             command.env("BROKER_BIN", program);
         }
