@@ -3,7 +3,7 @@
 use crate::clients::script as client_program;
 use crate::support::broker::{Broker, this_build};
 use crate::support::cluster::Cluster;
-use crate::support::kafka::{LocalKafka, kafka_home, script};
+use crate::support::kafka::{BUSY_JVMS, LocalKafka, kafka_home, script};
 use crate::support::process::{Output, Running, run, wait_until};
 use crate::support::survivors::python;
 use std::collections::BTreeSet;
@@ -143,6 +143,7 @@ fn check_numbers(read: &[Vec<usize>], expected: std::ops::Range<usize>) {
 #[test]
 #[ignore = "slow"]
 fn clients_move_from_kafka_to_this_build_and_back() {
+    let _alone = BUSY_JVMS.lock();
     let (Some(home), Some(python)) = (kafka_home(), python()) else { return };
     let authorizer = [("authorizer.class.name", AUTHORIZER), ("super.users", "User:ANONYMOUS")];
     let Some(kafka) = LocalKafka::start_with(&authorizer) else { return };

@@ -2,11 +2,10 @@
 
 use crate::command_line::User;
 use crate::support::broker::this_build;
-use crate::support::kafka::kafka_home;
+use crate::support::kafka::{BUSY_JVMS, kafka_home};
 use crate::support::process::{Running, poll, wait_until};
 use crate::support::script_cluster::ScriptCluster;
 use crate::support::wire::{Wire, text};
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -61,9 +60,7 @@ fn kafka_gives_each_instance_as_many_tasks() {
 
 /// The members of the application use this `group.protocol`. Without a program, the brokers are those of Apache Kafka.
 fn tell(program: Option<&'static Path>, protocol: &'static str) {
-    // The JVMs of several stories would starve each other on two cores.
-    static CPU: Mutex<()> = Mutex::new(());
-    let _alone = CPU.lock();
+    let _alone = BUSY_JVMS.lock();
     let Some(mut story) = Story::begin(program, protocol) else { return };
     let first = story.start("first");
     let _second = story.start("second");

@@ -2,6 +2,7 @@
 
 use super::port::Port;
 use super::process::{Output, poll, run};
+use parking_lot::Mutex;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -16,6 +17,9 @@ pub const TOOL_TIMEOUT: Duration = Duration::from_millis(180_000);
 /// for the tools that format and probe the broker.
 pub(super) const BROKER_JVM: [(&str, &str); 2] =
     [("KAFKA_HEAP_OPTS", "-Xmx512m"), ("KAFKA_OPTS", "-XX:TieredStopAtLevel=1")];
+
+/// Held by tests that keep several JVMs busy for minutes. On two cores they would starve each other.
+pub static BUSY_JVMS: Mutex<()> = Mutex::new(());
 
 /// From the client port to the controller port of the script for local clusters.
 pub(super) const CONTROLLER_PORT_DISTANCE: u16 = 100;

@@ -151,12 +151,15 @@ pub fn coordinated<T>(mut ask: impl FnMut() -> T, code: impl Fn(&T) -> i16) -> T
 
 /// Repeats `ask` until it returns a value or `limit` has passed.
 pub fn poll<T>(limit: Duration, mut ask: impl FnMut() -> Option<T>) -> Option<T> {
-    let end = Instant::now() + limit;
+    let started = Instant::now();
     loop {
+        let asked = Instant::now();
         let answer = ask();
-        if answer.is_some() || Instant::now() >= end {
+        if answer.is_some() || started.elapsed() >= limit {
             return answer;
         }
-        std::thread::sleep(Duration::from_millis(10));
+        // During a long wait, a costly probe backs off: it would take CPU time from the work that it waits for.
+        let backoff = (3 * asked.elapsed()).min(started.elapsed() / 8);
+        std::thread::sleep(backoff.clamp(Duration::from_millis(10), Duration::from_secs(2)));
     }
 }

@@ -6,7 +6,7 @@ use crate::command_line::User;
 use crate::migration::{numbers, sum};
 use crate::streams_applications::count_words;
 use crate::support::cluster::Cluster;
-use crate::support::kafka::{kafka_home, script};
+use crate::support::kafka::{BUSY_JVMS, kafka_home, script};
 use crate::support::process::{Running, poll, wait_until};
 use crate::support::script_cluster::ScriptCluster;
 use crate::support::survivors::python;
@@ -71,6 +71,7 @@ fn by_key(user: &User, words: &str) -> BTreeMap<String, Vec<String>> {
 #[test]
 #[ignore = "slow"]
 fn applications_move_without_a_lost_or_repeated_record() {
+    let _alone = BUSY_JVMS.lock();
     let (Some(home), Some(python)) = (kafka_home(), python()) else { return };
     let settings = [
         "log.cleaner.backoff.ms=500",
