@@ -28,7 +28,10 @@ fn await_local_start(user: &User, offset: usize) {
 
 /// The directory of the only cluster in a store.
 pub fn cluster_dir(store: &Path) -> PathBuf {
-    store.join(store.join("clusters").read_dir().unwrap().next().unwrap().unwrap().file_name())
+    let mut files = store.join("clusters").read_dir().unwrap().map(|entry| entry.unwrap().path());
+    // A node that is killed while it announces the cluster leaves a `.tmp` file.
+    let announcement = files.find(|file| file.extension().is_none()).unwrap();
+    store.join(announcement.file_name().unwrap())
 }
 
 pub fn await_problem(user: &User, text: &str) {
@@ -75,10 +78,7 @@ fn the_documented_topic_is_consumed_shared_restored_and_deleted() {
     broker.set("drave.topic.restore.ms", "0");
     broker.restart();
     user.drave("topic delete events --yes").ok();
-    wait_until("the objects are deleted", TIMEOUT, || {
-        // The store removes a directory once it is empty.
-        topics.read_dir().into_iter().flatten().count() == 0
-    });
+    wait_until("the objects are deleted", TIMEOUT, || topics.read_dir().unwrap().count() == 0);
 }
 
 #[test]
