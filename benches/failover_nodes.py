@@ -165,10 +165,10 @@ class Cluster:
         self.running: dict[int, subprocess.Popen[bytes]] = {}
         self.bootstrap = ",".join(f"{network.host(node)}:{PORT + node}" for node in NODES)
 
-    def properties(self, node: int) -> pathlib.Path:
+    def keys(self, node: int) -> dict[str, object]:
         host = self.network.host
         voters = ",".join(f"{other}@{host(other)}:{PORT + 10 + other}" for other in NODES)
-        keys = {
+        return {
             "process.roles": "broker,controller",
             "node.id": node,
             "controller.quorum.voters": voters,
@@ -179,8 +179,10 @@ class Cluster:
             "default.replication.factor": 3,
             "min.insync.replicas": 2,
         }
+
+    def properties(self, node: int) -> pathlib.Path:
         path = self.folder / f"node{node}.properties"
-        path.write_text("".join(f"{key}={value}\n" for key, value in keys.items()))
+        path.write_text("".join(f"{key}={value}\n" for key, value in self.keys(node).items()))
         return path
 
     def start(self, node: int) -> None:
