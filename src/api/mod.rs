@@ -54,7 +54,7 @@ mod voters;
 
 pub use self::metadata::is_internal;
 pub use context::{BrokerContext, Context, ControllerContext, Node, ServingNode};
-pub use fetch::serve_stream;
+pub use fetch::{serve_progress, serve_stream};
 pub use reply::{ApiReply, Handled};
 pub use routes::{ROUTES, Route, serve, serve_usual};
 pub use sasl::{delay_refusal, log_in, log_in_by_token};

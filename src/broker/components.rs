@@ -19,6 +19,7 @@ use peer::{BrokerConnector, QuorumAdmin};
 use replication::partition::moves;
 use replication::partition::repair::RepairContext;
 use replication::partition::state::IsrChange;
+use replication::partition::state::LagLimits;
 use replication::partition::table::PartitionTable;
 use replication::replica::{
     AlterIsr, FetcherContext, Fetchers, IsrManager, IsrProposals, IsrResponse, LeaderReachability,
@@ -247,8 +248,7 @@ impl BrokerComponents {
         proposed: ProposalReceiver,
     ) -> IsrManager<IsrController> {
         let controller = IsrController { metadata, broker: self.config.node_id, epoch };
-        let lag_max = self.config.replication.lag_time_max.max(Duration::from_millis(1));
-        IsrManager::new(controller, proposed, self.table.clone(), self.clock, lag_max)
+        IsrManager::new(controller, proposed, self.table.clone(), self.clock, LagLimits::of(&self.config))
     }
 
     /// The task that moves replicas between the log directories of this broker.

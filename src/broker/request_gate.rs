@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use transport::wire::header::{
-    ACT_FOR_USER, BROKER_KEYS, PEER_KEYS, REPAIR_READ, REPLICA_STREAM, SHARE_TURNS,
+    ACT_FOR_USER, BROKER_KEYS, FETCH_PROGRESS, PEER_KEYS, REPAIR_READ, REPLICA_STREAM, SHARE_TURNS,
 };
 use transport::wire::{ClientInfo, Outgoing, RequestFrame};
 
@@ -61,6 +61,7 @@ impl RequestGate {
             Some(context) if frame.header.api_key == REPLICA_STREAM => {
                 api::serve_stream(context, peer, &frame)
             }
+            Some(context) if frame.header.api_key == FETCH_PROGRESS => api::serve_progress(&context, &frame),
             Some(context) if frame.header.api_key == SHARE_TURNS => {
                 serve_share_turns(&frame, |group, member| context.services.share_leader.turns(group, member))
             }

@@ -44,6 +44,7 @@ mod kafka_local;
 mod kafka_recovery;
 mod kafka_schemas;
 mod kafka_tools;
+mod large_batches;
 mod leaderships;
 mod lenient_requests;
 mod locked_dirs;

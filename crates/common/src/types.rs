@@ -2,6 +2,7 @@
 
 mod coordinator_partition;
 mod error_code;
+mod fetch_order;
 mod given_up;
 mod host_lookup;
 mod pattern;
@@ -10,6 +11,7 @@ mod text;
 
 pub use coordinator_partition::coordinator_partition;
 pub use error_code::ErrorCode;
+pub use fetch_order::{FetchOrder, PartitionTurn};
 pub use given_up::{
     GivenUpIndex, GivenUpRange, LoadedShareState, RedriveSource, ShareHistory, ShareStateChange,
 };

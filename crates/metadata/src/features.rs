@@ -148,6 +148,11 @@ pub fn supports_format_4(image: &MetadataImage, broker: BrokerId) -> bool {
     image.brokers.get(broker).is_some_and(|broker| range(&broker.features, DRAVE_VERSION).1 >= FORMAT_4_SINCE)
 }
 
+/// Whether one broker serves the requests of release 0.5.0, even if the level is not finalised.
+pub fn supports_format_5(image: &MetadataImage, broker: BrokerId) -> bool {
+    image.brokers.get(broker).is_some_and(|broker| range(&broker.features, DRAVE_VERSION).1 >= FORMAT_5_SINCE)
+}
+
 /// The error message for a cluster without [`has_format_4`].
 pub fn format_4_needs(subject: &str) -> String {
     needs(subject, FORMAT_4_SINCE)

@@ -16,6 +16,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use kafka_protocol::messages::ApiKey;
 use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::debug;
@@ -135,6 +136,8 @@ struct Source<'a> {
 struct BegunRequest {
     /// The number of requests that follow it in its group.
     grouped: usize,
+    /// The bytes of the group, if it consists of Produce requests.
+    produced: usize,
     /// Its frame, if it was not handled.
     waiting: Option<Box<RequestFrame>>,
 }
@@ -219,7 +222,8 @@ impl Connection {
             self.wait_out_pause(output).await?;
         }
         let (bytes, charge) = self.next_frame(source, output).await?;
-        let BegunRequest { grouped, waiting } = self.begin_request(&mut source.reader, bytes, service)?;
+        let BegunRequest { grouped, produced, waiting } =
+            self.begin_request(&mut source.reader, bytes, service)?;
         if let Some(frame) = waiting {
             self.finish_request(*frame, charge, output, service).await?;
             if self.pending_login.is_some() && self.peer.is_identified() {
@@ -227,6 +231,7 @@ impl Connection {
                 self.admit(&mut source.reader);
             }
         }
+        self.replies.count_produced(produced, self.idle.last_active);
         // A group counts as many requests.
         for _ in 0..grouped {
             consume_budget().await;
@@ -246,11 +251,14 @@ impl Connection {
     ) -> Result<BegunRequest, CloseReason> {
         let frame = self.read_group(reader, bytes)?;
         let grouped = frame.following.len();
+        let group = std::iter::once(&frame).chain(&frame.following);
+        let produced =
+            group.filter(|it| it.header.api_key == ApiKey::Produce as i16).map(|it| it.body.len()).sum();
         let Some(outgoing) = service.call_at_once(&self.peer, &frame) else {
-            return Ok(BegunRequest { grouped, waiting: Some(Box::new(frame)) });
+            return Ok(BegunRequest { grouped, produced, waiting: Some(Box::new(frame)) });
         };
         self.queue(outgoing).map_err(refusal_of(&frame.header))?;
-        Ok(BegunRequest { grouped, waiting: None })
+        Ok(BegunRequest { grouped, produced, waiting: None })
     }
 
     /// Reads the header of a request, and takes the requests that belong to its group.

@@ -13,6 +13,7 @@ mod idle;
 pub mod listener;
 mod login;
 mod memory;
+mod produce_window;
 mod reader;
 mod registry;
 mod replies;

@@ -7,7 +7,9 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use tokio::time::Instant;
 
+use super::produce_window::ProduceWindow;
 use super::send::{Cork, replace_front, send_some, uncached};
 use common::seam;
 use transport::tls::Output;
@@ -27,8 +29,9 @@ const MAX_JUST_WRITTEN: usize = 128 << 10;
 /// The responses that are not sent yet.
 #[derive(Default)]
 pub(super) struct Replies {
-    /// Responses in order. Only the first is polled.
-    waiting: VecDeque<Parked>,
+    /// Responses in order, with their bytes in the window. Only the first is polled.
+    waiting: VecDeque<(Parked, usize)>,
+    window: ProduceWindow,
     /// Chunks of earlier responses, which are ready.
     sending: VecDeque<ResponseChunk>,
     /// Reads the next file range into the page cache, or into memory of its own if the disk bypasses the cache.
@@ -57,17 +60,25 @@ impl Replies {
         if self.waiting.is_empty() {
             self.send(reply);
         } else {
-            self.waiting.push_back(Parked::Ready(reply));
+            self.waiting.push_back((Parked::Ready(reply), 0));
         }
     }
 
     pub fn park(&mut self, reply: BoxFuture<'static, ResponseFrame>) {
-        self.waiting.push_back(Parked::Later(reply));
+        self.waiting.push_back((Parked::Later(reply), 0));
+    }
+
+    /// Counts the Produce requests that were just handled, until all responses so far are ready.
+    pub fn count_produced(&mut self, bytes: usize, now: Instant) {
+        if let Some((_, counted)) = self.waiting.back_mut().filter(|_| bytes > 0) {
+            *counted += bytes;
+            self.window.add(bytes, now);
+        }
     }
 
     /// Whether the connection must stop reading until the client has received more.
     pub fn is_full(&self) -> bool {
-        self.waiting.len() >= MAX_WAITING || self.unsent > MAX_UNSENT
+        self.waiting.len() >= MAX_WAITING || self.unsent > MAX_UNSENT || self.window.is_full()
     }
 
     /// Whether to send before the next buffered request is handled.
@@ -132,7 +143,7 @@ impl Replies {
     /// Moves ready responses from `waiting` to `sending`. An empty response is an error: the client would take the next
     /// one for it.
     fn poll_waiting(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
-        while let Some(front) = self.waiting.front_mut() {
+        while let Some((front, produced)) = self.waiting.front_mut() {
             let reply = match front {
                 Parked::Ready(reply) => std::mem::take(reply),
                 Parked::Later(reply) => match reply.as_mut().poll(cx) {
@@ -146,6 +157,7 @@ impl Replies {
                     }
                 },
             };
+            self.window.acknowledge(*produced);
             self.waiting.pop_front();
             self.send(reply);
         }

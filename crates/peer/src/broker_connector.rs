@@ -5,7 +5,7 @@ use super::fetch_connection::FetchConnection;
 use super::peer_client::PeerClient;
 use common::config::HostPort;
 use common::types::BrokerId;
-use metadata::Metadata;
+use metadata::{Metadata, features};
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
@@ -25,6 +25,15 @@ impl BrokerConnector {
     /// `listener` is `inter.broker.listener.name`.
     pub fn new(metadata: Metadata, listener: String, dialer: Dialer) -> BrokerConnector {
         BrokerConnector { metadata, listener, dialer, clients: Mutex::default() }
+    }
+
+    /// A connector that shares no connection with this one.
+    pub fn separate(&self) -> BrokerConnector {
+        BrokerConnector::new(self.metadata.clone(), self.listener.clone(), self.dialer.clone())
+    }
+
+    pub(super) fn supports_format_5(&self, broker: BrokerId) -> bool {
+        features::supports_format_5(&self.metadata.image(), broker)
     }
 
     /// A new connection to the present address of a broker. `None` if the broker is not registered.

@@ -4,7 +4,7 @@
 //! has a thread of its own, and responses follow each other closely, it waits for them in the read itself. This saves
 //! a system call and a round of the event loop for each.
 
-use super::peer_client::{MAX_RESPONSE, PeerUnreachable, RESPONSE_HEADER, put_frame};
+use super::peer_client::{PeerUnreachable, RESPONSE_HEADER, put_frame};
 use bytes::{Buf, Bytes, BytesMut};
 use common::config::HostPort;
 use std::io;
@@ -19,6 +19,13 @@ use transport::wire::frame_input::FrameInput;
 const MAX_BLOCKING: Duration = Duration::from_millis(2);
 /// The rest of a response that takes more reads is awaited in the event loop, so that it can be cancelled.
 const MAX_BLOCKING_READS: usize = 4;
+/// A batch is as large as the leader's settings allow, so only the protocol limits a response.
+const MAX_RESPONSE: usize = i32::MAX as usize;
+/// A fraction of the time after which a silent follower leaves the ISR.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Called at intervals while the bytes of one response keep arriving.
+pub type OnProgress<'a> = &'a (dyn Fn() + Sync);
 
 /// Connects on the first request. The host name is resolved for each connection.
 #[derive(Debug)]
@@ -58,6 +65,20 @@ impl FetchConnection {
         FetchConnection { address, dialer, idle: None }
     }
 
+    /// Connects, unless the connection is open.
+    pub async fn open(&mut self, timeout: Duration) -> Result<(), PeerUnreachable> {
+        self.idle = Some(self.take_or_connect(timeout).await?);
+        Ok(())
+    }
+
+    async fn take_or_connect(&mut self, timeout: Duration) -> Result<Box<IdleStream>, PeerUnreachable> {
+        if let Some(idle) = self.take_valid() {
+            return Ok(idle);
+        }
+        let connected = limit(timeout, self.dialer.dial(&self.address)).await;
+        Ok(Box::new(IdleStream::new(connected.map_err(|error| self.unreachable(&error, true))?)))
+    }
+
     /// Sends a request with `body` and returns the body of the response. Fails after `idle_timeout` without a byte. If
     /// the future is dropped, the connection closes, so that the response is not taken for the next one.
     pub async fn call(
@@ -66,15 +87,10 @@ impl FetchConnection {
         version: i16,
         body: &[u8],
         idle_timeout: Duration,
+        on_progress: OnProgress<'_>,
     ) -> Result<Bytes, PeerUnreachable> {
-        let mut idle = match self.take_valid() {
-            Some(idle) => idle,
-            None => {
-                let connected = limit(idle_timeout, self.dialer.dial(&self.address)).await;
-                Box::new(IdleStream::new(connected.map_err(|error| self.unreachable(&error, true))?))
-            }
-        };
-        let response = idle.call(key, version, body, idle_timeout).await;
+        let mut idle = self.take_or_connect(idle_timeout).await?;
+        let response = idle.call(key, version, body, idle_timeout, on_progress).await;
         let response = response.map_err(|error| self.unreachable(&error, false))?;
         self.idle = Some(idle);
         Ok(response)
@@ -100,11 +116,15 @@ impl FetchConnection {
 
     /// The response to the earliest request of [`FetchConnection::send`] that has none. If the future is dropped, the
     /// connection closes.
-    pub async fn receive(&mut self, idle_timeout: Duration) -> Result<Bytes, PeerUnreachable> {
+    pub async fn receive(
+        &mut self,
+        idle_timeout: Duration,
+        on_progress: OnProgress<'_>,
+    ) -> Result<Bytes, PeerUnreachable> {
         let Some(mut idle) = self.idle.take() else {
             return Err(self.unreachable(&io::ErrorKind::NotConnected.into(), false));
         };
-        let response = idle.receive(idle_timeout).await;
+        let response = idle.receive(idle_timeout, on_progress).await;
         let response = response.map_err(|error| self.unreachable(&error, false))?;
         self.idle = Some(idle);
         Ok(response)
@@ -140,9 +160,10 @@ impl IdleStream {
         version: i16,
         body: &[u8],
         idle_timeout: Duration,
+        on_progress: OnProgress<'_>,
     ) -> io::Result<Bytes> {
         self.send(key, version, &[body], idle_timeout).await?;
-        self.receive(idle_timeout).await
+        self.receive(idle_timeout, on_progress).await
     }
 
     async fn send(
@@ -164,10 +185,10 @@ impl IdleStream {
         limit(idle_timeout, sent).await
     }
 
-    async fn receive(&mut self, idle_timeout: Duration) -> io::Result<Bytes> {
+    async fn receive(&mut self, idle_timeout: Duration, on_progress: OnProgress<'_>) -> io::Result<Bytes> {
         let id = self.awaited_id;
         self.awaited_id = id.wrapping_add(1);
-        let mut response = self.response(idle_timeout).await?;
+        let mut response = self.response(idle_timeout, on_progress).await?;
         if response.get_i32() != id {
             return Err(io::ErrorKind::InvalidData.into());
         }
@@ -176,14 +197,20 @@ impl IdleStream {
     }
 
     /// The next frame, without its length.
-    async fn response(&mut self, idle_timeout: Duration) -> io::Result<Bytes> {
-        let mut blocking_reads = 0;
+    async fn response(&mut self, idle_timeout: Duration, on_progress: OnProgress<'_>) -> io::Result<Bytes> {
+        let (mut blocking_reads, mut reported_at) = (0, None);
         loop {
             if let Some(response) = self.input.buffered()? {
                 return Ok(response);
             }
             if self.wait != ResponseWait::InRead || blocking_reads == MAX_BLOCKING_READS {
                 self.receive_in_event_loop(idle_timeout).await?;
+                if !self.input.has_frame()
+                    && reported_at.get_or_insert_with(Instant::now).elapsed() >= PROGRESS_INTERVAL
+                {
+                    reported_at = Some(Instant::now());
+                    on_progress();
+                }
             } else if self.input.receive_blocking()? {
                 blocking_reads += 1;
             } else {

@@ -15,6 +15,7 @@
 //! | 20010 | `RAFT_AND_HEARTBEAT` | late brokers, and a message of `raft` | as `RAFT`; the response is also a heartbeat |
 //! | 20011 | `SHARE_TURNS` | a share group and a member | apply priorities to topics with different leaders |
 //! | 20012 | `REPAIR_READ` | `RepairRequest` | read records that are damaged in another replica |
+//! | 20013 | `FETCH_PROGRESS` | `FetchProgress` | stay in the ISR while a long response arrives |
 //!
 //! [`PeerService`] serves the APIs of the quorum. The other side is a [`QuorumClient`], which connects to its members:
 //!
@@ -39,6 +40,7 @@ mod controller_endpoints;
 mod failure_detector;
 mod feature_levels;
 mod fetch_connection;
+mod fetch_progress;
 #[cfg(test)]
 mod golden;
 mod heartbeat;
@@ -63,7 +65,8 @@ pub use broker_connector::BrokerConnector;
 pub use console_user::{ConsoleUser, serve_console_user};
 pub use failure_detector::{FailureDetector, PeerEvent, replace_silent_leaders};
 pub use feature_levels::{report_higher_levels, take_snapshot_of_lower_levels};
-pub use fetch_connection::FetchConnection;
+pub use fetch_connection::{FetchConnection, OnProgress};
+pub use fetch_progress::{FetchProgress, serve_fetch_progress};
 pub use heartbeat::{DesiredState, HeartbeatSender};
 pub use late_brokers::LateBrokers;
 pub use leader_client::{LeaderCallError, LeaderClient, LeaderRoute, RemoteLeader};

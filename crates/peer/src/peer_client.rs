@@ -24,7 +24,7 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for opening a connection. The next attempt resolves the host name again.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Bytes of the largest accepted response.
-pub(super) const MAX_RESPONSE: usize = 256 << 20;
+const MAX_RESPONSE: usize = 256 << 20;
 /// Bytes of the first read of a response. That to a heartbeat takes one system call.
 const READ_BUFFER: usize = 512;
 /// Bytes of a response header: the correlation id and the empty tagged fields.

@@ -1,12 +1,14 @@
 //! Fetch: reads records for consumers and followers as ranges of files. A request for more bytes than there are waits
 //! for changes (`partition::changes`).
 
+mod progress;
 mod read_results;
 mod reader;
 mod request;
 pub mod session;
 mod stream;
 
+pub use progress::serve_progress;
 pub use stream::serve_stream;
 
 use super::context::{Context, Envelope};
@@ -304,16 +306,20 @@ impl Fetch {
     }
 
     fn respond(&self, cx: &Context, mut results: ReadResults) -> ResponseFrame {
-        if !self.reader.is_consumer() {
-            cx.node.replicas.throttles().leader.take(results.throttled_bytes(), cx.now().mono);
+        if let Reader::Follower { id, broker_epoch, .. } = self.reader {
+            let now = cx.now().mono;
+            cx.node.replicas.throttles().leader.take(results.throttled_bytes(), now);
+            results.excuse_skipped(FollowerProcess { id, broker_epoch }, now);
         }
         results.count(self.reader);
         let endpoints = results.take_endpoints();
         let (session_id, mut topics) = match self.mode.session().map(|session| session.lock()) {
-            None => (0, results.into_topics(|_, _| true)),
+            None => (0, results.into_topics(|_, _, _| true)),
             Some(mut session) => {
                 self.set_idle(&mut session, &results);
-                (session.id(), results.into_topics(|key, reply| record_sent(&mut session, key, reply)))
+                let topics =
+                    results.into_topics(|key, reply, more| record_sent(&mut session, key, reply, more));
+                (session.id(), topics)
             }
         };
         topics.extend(self.invalid_topics.iter().map(unknown_topic));
@@ -342,13 +348,18 @@ fn new_session_id() -> i32 {
 }
 
 /// Updates the session with a partition's reply. Returns whether the response includes it.
-fn record_sent(session: &mut FetchSession, key: &PartitionKey, reply: &mut PartitionReply) -> bool {
+fn record_sent(
+    session: &mut FetchSession,
+    key: &PartitionKey,
+    reply: &mut PartitionReply,
+    has_backlog: bool,
+) -> bool {
     // The session has known the topic id: the topic was deleted.
     if reply.error == ErrorCode::UnknownTopicId.code() && session.was_read(key) {
         reply.error = ErrorCode::UnknownTopicOrPartition.code();
     }
     let (offsets, has_records) = read_results::sent(reply);
-    session.record_sent(key, offsets, has_records)
+    session.record_sent(key, offsets, has_records, has_backlog)
 }
 
 fn encode(cx: &Context, reply: FetchReply) -> ResponseFrame {

@@ -5,12 +5,12 @@ use super::session::{PartitionKey, PartitionRequest, SentOffsets, TopicKey};
 use crate::api::context::Context;
 use crate::api::leaders::CurrentLeaders;
 use common::metrics::TopicCount;
-use common::types::{BrokerId, ErrorCode, Offset};
+use common::types::{BrokerId, ErrorCode, Mono, Offset};
 use futures_util::future::select;
 use metadata::MetadataImage;
 use replication::partition::changes::{ChangeNotifier, Interest, PartitionOffsets, Subscription};
 use replication::partition::replica::{ConsumerRead, Downloads, FollowerRead, ReadRecords, Replica};
-use replication::partition::session_changes::SessionChanges;
+use replication::partition::session_changes::{FollowerProcess, SessionChanges};
 use std::pin::pin;
 use std::sync::Arc;
 use storage::log::ReadEnd;
@@ -61,6 +61,8 @@ struct ReadResult {
     is_urgent: bool,
     /// A consumer is at the end of the partition, and only a change of its offsets can alter the reply.
     is_idle: bool,
+    /// The reader could read further records than those in the reply.
+    has_backlog: bool,
     /// The records occupy a buffer for direct reads, or a downloaded block.
     is_loaded: bool,
     awaits_download: bool,
@@ -269,7 +271,9 @@ impl ReadResults {
                     self.downloads.clone_from(&found.awaited);
                 }
                 let end = reader.isolation().map(|isolation| found.seen.readable_end(isolation));
+                let has_records = request.fetch_offset < end.unwrap_or(found.seen.log_end);
                 let mut result = result_of(key, replica, found, max_bytes);
+                result.has_backlog |= has_records && result.bytes == 0;
                 // A follower can become the preferred replica while the offsets stay the same.
                 result.is_idle = end == Some(request.fetch_offset) && !result.is_urgent && nearby.is_none();
                 result.is_urgent |= preferred.is_some();
@@ -315,9 +319,18 @@ impl ReadResults {
             readable: 0,
             is_urgent: true,
             is_idle: false,
+            has_backlog: false,
             is_loaded: false,
             awaits_download: false,
             source: None,
+        }
+    }
+
+    /// A follower is not silent in the partitions for which its response has no room.
+    pub fn excuse_skipped(&self, follower: FollowerProcess, now: Mono) {
+        let skipped = self.partitions.iter().filter(|result| result.has_backlog && result.bytes == 0);
+        for (replica, _) in skipped.filter_map(|result| result.source.as_ref()) {
+            replica.follower_receives(follower, now);
         }
     }
 
@@ -335,15 +348,16 @@ impl ReadResults {
         std::mem::take(&mut self.leaders.endpoints)
     }
 
-    /// The topics of the response. `is_sent` selects their partitions, and may change a reply.
+    /// The topics of the response. `is_sent` selects their partitions, and may change a reply. It is told whether the
+    /// partition has a backlog.
     pub fn into_topics(
         self,
-        mut is_sent: impl FnMut(&PartitionKey, &mut PartitionReply) -> bool,
+        mut is_sent: impl FnMut(&PartitionKey, &mut PartitionReply, bool) -> bool,
     ) -> Vec<TopicReply> {
         let mut topics: Vec<TopicReply> = vec![];
         let mut last: Option<TopicKey> = None;
-        for ReadResult { key, mut reply, .. } in self.partitions {
-            if !is_sent(&key, &mut reply) {
+        for ReadResult { key, mut reply, has_backlog, .. } in self.partitions {
+            if !is_sent(&key, &mut reply, has_backlog) {
                 continue;
             }
             if last.as_ref() != Some(&key.0) {
@@ -382,6 +396,7 @@ fn result_of(key: &PartitionKey, replica: Arc<Replica>, found: ReadRecords, max_
         readable: bytes.max(cut_off),
         is_urgent,
         is_idle: false,
+        has_backlog: found.stop != ReadEnd::Range,
         is_loaded,
         awaits_download: found.awaited.is_some(),
         source,

@@ -2,7 +2,7 @@
 //! changes.
 
 use super::reader::Reader;
-use common::types::{ErrorCode, LeaderEpoch, Mono, Offset, Uuid};
+use common::types::{ErrorCode, FetchOrder, LeaderEpoch, Mono, Offset, PartitionTurn, Uuid};
 use indexmap::IndexMap;
 use kafka_protocol::messages::TopicName;
 use replication::partition::session_changes::{FollowerProcess, SessionChanges};
@@ -80,11 +80,12 @@ struct CachedPartition {
     sent: Option<SentOffsets>,
     /// A read has succeeded in this session.
     was_read: bool,
+    turn: PartitionTurn,
 }
 
 impl From<PartitionRequest> for CachedPartition {
     fn from(request: PartitionRequest) -> CachedPartition {
-        CachedPartition { request, sent: None, was_read: false }
+        CachedPartition { request, sent: None, was_read: false, turn: PartitionTurn::default() }
     }
 }
 
@@ -96,8 +97,7 @@ pub struct FetchSession {
     epoch: i32,
     by_id: bool,
     partitions: IndexMap<PartitionKey, CachedPartition>,
-    /// The next read begins at this partition. It moves on, so that a full response does not starve later partitions.
-    start: usize,
+    order: FetchOrder,
     last_used: Mono,
     share: CacheShare,
     /// `None` once the session has ended.
@@ -282,8 +282,8 @@ impl FetchSession {
         let changes = SessionChanges::new(request.follower, partitions.len());
         changes.record_fetch(now);
         let (epoch, changes, conditions) = (INITIAL_EPOCH, Some(changes), None);
-        let by_id = request.by_id;
-        FetchSession { id, epoch, by_id, partitions, start: 0, last_used: now, share, changes, conditions }
+        let (by_id, order) = (request.by_id, FetchOrder::default());
+        FetchSession { id, epoch, by_id, partitions, order, last_used: now, share, changes, conditions }
     }
 
     pub fn id(&self) -> i32 {
@@ -322,7 +322,13 @@ impl FetchSession {
         for RequestedPartition { key, request, .. } in &request.partitions {
             let entry = self.partitions.entry(key.clone());
             let number = entry.index();
-            entry.or_insert(CachedPartition::from(*request)).request = *request;
+            let added = || {
+                // A client may remove and add its partitions all the time, and then their order is its own.
+                let mut added = CachedPartition::from(*request);
+                self.order.skipped(&mut added.turn);
+                added
+            };
+            entry.or_insert_with(added).request = *request;
             self.changes.iter_mut().for_each(|changes| changes.add(number));
         }
         self.forget(&request.forgotten);
@@ -345,15 +351,15 @@ impl FetchSession {
         }
     }
 
-    /// The partitions that are not idle.
+    /// The partitions that are not idle, in the order of their turns.
     pub fn partitions_to_read(&mut self, epoch: i32) -> Vec<RequestedPartition> {
-        let count = self.partitions.len();
-        let start = if self.start < count { self.start } else { 0 };
         let partition = |number| partition(&self.partitions, number);
-        match self.changes.as_mut().filter(|_| self.epoch == epoch) {
-            Some(changes) => changes.next_to_read(start).filter_map(partition).collect(),
-            None => (start..count).chain(0..start).filter_map(partition).collect(),
-        }
+        let mut to_read: Vec<_> = match self.changes.as_mut().filter(|_| self.epoch == epoch) {
+            Some(changes) => changes.next_to_read().filter_map(partition).collect(),
+            None => (0..self.partitions.len()).filter_map(partition).collect(),
+        };
+        to_read.sort_by_key(|partition| self.partitions[partition.number].turn);
+        to_read
     }
 
     /// The partitions that have changed since the last call, or since [`FetchSession::partitions_to_read`].
@@ -389,13 +395,16 @@ impl FetchSession {
         self.partitions.get(key).is_some_and(|partition| partition.was_read)
     }
 
-    /// Records a partition's reply. Returns whether an incremental response includes it. The next read begins after the
-    /// last partition with records.
-    pub fn record_sent(&mut self, key: &PartitionKey, sent: Option<SentOffsets>, has_records: bool) -> bool {
-        let Some((number, _, partition)) = self.partitions.get_full_mut(key) else { return false };
-        if has_records {
-            self.start = number + 1;
-        }
+    /// Records a partition's reply. Returns whether an incremental response includes it.
+    pub fn record_sent(
+        &mut self,
+        key: &PartitionKey,
+        sent: Option<SentOffsets>,
+        has_records: bool,
+        has_backlog: bool,
+    ) -> bool {
+        let Some(partition) = self.partitions.get_mut(key) else { return false };
+        self.order.update(&mut partition.turn, has_records, has_backlog);
         let is_changed = has_records || sent.is_none() || partition.sent != sent;
         partition.sent = sent;
         partition.was_read |= sent.is_some();
@@ -510,11 +519,11 @@ mod tests {
     fn unchanged_offsets_are_not_sent_again() {
         let mut session = FetchSession::new(1, &request(0, 0, &[0, 1]), Arc::default(), at(0));
         let sent = Some(SentOffsets { high_watermark: 5, last_stable: 5, log_start: 0 });
-        assert!(session.record_sent(&key(0), sent, false));
-        assert!(!session.record_sent(&key(0), sent, false));
-        assert!(session.record_sent(&key(0), sent, true));
-        assert!(session.record_sent(&key(0), None, false));
-        assert!(session.record_sent(&key(0), None, false), "an error is sent each time");
+        assert!(session.record_sent(&key(0), sent, false, false));
+        assert!(!session.record_sent(&key(0), sent, false, false));
+        assert!(session.record_sent(&key(0), sent, true, false));
+        assert!(session.record_sent(&key(0), None, false, false));
+        assert!(session.record_sent(&key(0), None, false, false), "an error is sent each time");
     }
 
     #[test]
@@ -524,17 +533,32 @@ mod tests {
             &key(0),
             Some(SentOffsets { high_watermark: 5, last_stable: 5, log_start: 0 }),
             false,
+            false,
         );
-        assert!([0, 1].iter().all(|partition| session.record_sent(&key(*partition), None, false)));
+        assert!([0, 1].iter().all(|partition| session.record_sent(&key(*partition), None, false, false)));
         assert_eq!([0, 1, 2].map(|partition| session.was_read(&key(partition))), [true, false, false]);
     }
 
+    fn order(session: &mut FetchSession) -> Vec<i32> {
+        session.partitions_to_read(session.epoch).iter().map(|partition| partition.key.1).collect()
+    }
+
     #[test]
-    fn a_read_begins_after_the_last_partition_with_records() {
+    fn a_partition_without_room_between_two_busy_ones_is_read_first() {
         let mut session = FetchSession::new(1, &request(0, 0, &[0, 1, 2]), Arc::default(), at(0));
-        session.record_sent(&key(0), None, true);
-        let order: Vec<i32> = session.partitions_to_read(0).iter().map(|partition| partition.key.1).collect();
-        assert_eq!(order, [1, 2, 0]);
+        for (partition, has_records) in [(0, true), (1, false), (2, true)] {
+            session.record_sent(&key(partition), None, has_records, true);
+        }
+        assert_eq!(order(&mut session), [1, 0, 2]);
+    }
+
+    #[test]
+    fn a_skipped_partition_keeps_its_turn_while_others_are_removed_and_added() {
+        let mut session = FetchSession::new(1, &request(0, 0, &[0, 1, 2]), Arc::default(), at(0));
+        session.record_sent(&key(1), None, false, true);
+        let change = SessionRequest { forgotten: vec![key(0)], ..request(1, 1, &[4, 3]) };
+        assert_eq!(session.update(&change, 10, at(1)), Ok(false));
+        assert_eq!(order(&mut session), [1, 4, 3, 2]);
     }
 
     #[test]

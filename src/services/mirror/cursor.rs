@@ -10,7 +10,7 @@ use crate::services::configs;
 use cli::{SourceBatches, SourceFetch};
 use common::config::TopicConfig;
 use common::mirror::{MirrorEvent, PartitionMirror};
-use common::types::{ErrorCode, LeaderEpoch, Now, Offset, Wall, millis};
+use common::types::{ErrorCode, LeaderEpoch, Now, Offset, PartitionTurn, Wall, millis};
 use metadata::controller::MirrorEdit;
 use replication::partition::replica::{FetchedAt, Replica};
 use std::collections::VecDeque;
@@ -30,6 +30,7 @@ const UNKNOWN: FetchedAt = FetchedAt { epoch: LeaderEpoch::NONE, offset: -1 };
 pub(super) struct MirrorCursor {
     mirror: Mirror,
     pub route: SourceRoute,
+    pub turn: PartitionTurn,
     position: FetchedAt,
     stored: PartitionMirror,
     next: NextFetch,
@@ -84,6 +85,7 @@ impl MirrorCursor {
         MirrorCursor {
             mirror,
             route,
+            turn: PartitionTurn::default(),
             position: UNKNOWN,
             stored,
             next: NextFetch::Continue,

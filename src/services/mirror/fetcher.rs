@@ -4,9 +4,9 @@ use super::MirrorResult;
 use super::cursor::{CopyFailure, MirrorCursor};
 use super::router::{MirrorRouter, SourceRoute};
 use super::status::GRACE_TIME;
-use cli::{ClusterClient, OffsetAt, PartitionPlace};
+use cli::{ClusterClient, OffsetAt, PartitionPlace, SourceBatches};
 use common::mirror::MirrorEvent;
-use common::types::{ErrorCode, Offset};
+use common::types::{ErrorCode, FetchOrder, Offset};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +30,7 @@ struct Fetcher {
     router: Arc<MirrorRouter>,
     broker: i32,
     cursors: Vec<MirrorCursor>,
+    order: FetchOrder,
     next_probe: Instant,
     last_response_bytes: usize,
 }
@@ -39,10 +40,9 @@ pub(super) async fn run(
     broker: i32,
     mut assigned: watch::Receiver<Vec<SourceRoute>>,
 ) {
-    let (mut fetcher, mut source) = (
-        Fetcher { router, broker, cursors: vec![], next_probe: Instant::now(), last_response_bytes: 0 },
-        None,
-    );
+    let (cursors, order, mut source) = Default::default();
+    let mut fetcher =
+        Fetcher { router, broker, cursors, order, next_probe: Instant::now(), last_response_bytes: 0 };
     while let Ok(has_changed) = assigned.has_changed() {
         if has_changed {
             fetcher.assign(assigned.borrow_and_update().clone());
@@ -56,7 +56,7 @@ pub(super) async fn run(
 }
 
 impl Fetcher {
-    /// Keeps the order of the known partitions.
+    /// Keeps the turns of the known partitions.
     fn assign(&mut self, routes: Vec<SourceRoute>) {
         let mut new =
             BTreeMap::from_iter(routes.into_iter().map(|route| (route.partition.place.clone(), route)));
@@ -90,7 +90,9 @@ impl Fetcher {
     }
 
     async fn fetch(&mut self, source: &mut ClusterClient, max_bytes: u64) -> MirrorResult<()> {
-        let ready = Vec::from_iter((0..self.cursors.len()).filter(|nth| self.cursors[*nth].prepare()));
+        let mut ready = Vec::from_iter((0..self.cursors.len()).filter(|nth| self.cursors[*nth].prepare()));
+        // The source fills a response in the order of the request.
+        ready.sort_by_key(|nth| self.cursors[*nth].turn);
         let is_busy = std::mem::take(&mut self.last_response_bytes) >= BUSY_RESPONSE_BYTES;
         let min_bytes = if is_busy { BUSY_MIN_FETCH_BYTES.min(max_bytes / 2) } else { 1 };
         let wait = if is_busy || self.cursors.iter().any(MirrorCursor::awaits_followers) {
@@ -105,12 +107,10 @@ impl Fetcher {
         let wanted = Vec::from_iter(ready.iter().map(|nth| self.cursors[*nth].request()));
         let results =
             source.source_batches(self.broker, &wanted, min_bytes as i32..=max_bytes as i32, wait).await?;
-        let (mut received, mut out_of_range, mut events, mut served) = (vec![], vec![], vec![], 0);
+        let (mut received, mut out_of_range, mut events) = (vec![], vec![], vec![]);
         for (nth, result) in ready.into_iter().zip(results) {
-            if let Some(bytes) = result.as_ref().ok().map(|it| it.records.len()).filter(|bytes| *bytes > 0) {
-                self.router.throttle.take(bytes, self.router.mirror.services.broker.clock.now().mono);
-                self.last_response_bytes += bytes;
-                served = nth + 1;
+            if let Ok(found) = &result {
+                self.count(nth, found);
             }
             match result.map_err(CopyFailure::Source).and_then(|found| self.cursors[nth].receive(found)) {
                 Ok((batches, new)) => {
@@ -138,9 +138,18 @@ impl Fetcher {
                 self.cursors[nth].append(batches).unwrap_or_else(|failure| self.fail(nth, failure));
             }
         }
-        // The source fills a response in the order of the request.
-        self.cursors.rotate_left(served);
         Ok(())
+    }
+
+    /// Charges the throttle, and updates the partition's turn.
+    fn count(&mut self, nth: usize, found: &SourceBatches) {
+        let (cursor, bytes) = (&mut self.cursors[nth], found.records.len());
+        if bytes > 0 {
+            self.router.throttle.take(bytes, self.router.mirror.services.broker.clock.now().mono);
+            self.last_response_bytes += bytes;
+        }
+        let has_backlog = cursor.request().offset < found.high_watermark;
+        self.order.update(&mut cursor.turn, bytes > 0, has_backlog);
     }
 
     async fn record(&mut self, events: Vec<(usize, MirrorEvent)>) -> MirrorResult<()> {

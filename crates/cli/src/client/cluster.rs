@@ -4,7 +4,7 @@ use super::connection::ClientConnection;
 use super::error::ClientError;
 use super::link::{Connector, HostBroker};
 use common::config::{ClientConfig, HostPort};
-use common::types::{ErrorCode, Wall};
+use common::types::{ErrorCode, FetchOrder, PartitionTurn, Wall};
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{
@@ -78,6 +78,8 @@ pub struct ClusterClient {
     pub brokers: BTreeMap<i32, ClusterBroker>,
     pub controller: i32,
     pub cluster_id: String,
+    pub(super) fetch_order: FetchOrder,
+    pub(super) turns: BTreeMap<PartitionPlace, PartitionTurn>,
 }
 
 impl ClusterClient {
@@ -126,6 +128,8 @@ impl ClusterClient {
             brokers: BTreeMap::new(),
             controller: -1,
             cluster_id: String::new(),
+            fetch_order: FetchOrder::default(),
+            turns: BTreeMap::new(),
         };
         client.update(&metadata);
         let own =

@@ -85,6 +85,13 @@ impl ClusterClient {
                 let place = (topic.topic.to_string(), partition.partition_index);
                 let subject = format!("partition {}-{}", place.0, place.1);
                 ClientError::check(&subject, partition.error_code, None)?;
+                let was_served = partition.records.as_ref().is_some_and(|bytes| !bytes.is_empty());
+                let has_backlog = positions.get(&place).is_some_and(|at| *at < partition.high_watermark);
+                self.fetch_order.update(
+                    self.turns.entry(place.clone()).or_default(),
+                    was_served,
+                    has_backlog,
+                );
                 let mut aborted = AbortedTransactions::new(partition.aborted_transactions.as_deref());
                 if let (Some(bytes), Some(position)) = (partition.records, positions.get_mut(&place)) {
                     for batch in whole_batches(&bytes) {
@@ -169,25 +176,26 @@ impl ClusterClient {
         wait: Duration,
         committed: bool,
     ) -> Result<FetchResponse, ClientError> {
-        let mut topics: BTreeMap<&str, Vec<FetchPartition>> = BTreeMap::new();
-        for ((topic, partition), offset) in positions {
-            let wanted = FetchPartition::default()
-                .with_partition(*partition)
-                .with_fetch_offset(*offset)
-                .with_partition_max_bytes(self.max_partition_bytes());
-            topics.entry(topic).or_default().push(wanted);
-        }
-        let topic = |(name, partitions): (&str, Vec<FetchPartition>)| {
-            let name = TopicName(StrBytes::from_string(name.to_owned()));
-            FetchTopic::default().with_topic(name).with_partitions(partitions)
+        let mut wanted = Vec::from_iter(positions);
+        wanted.sort_by_cached_key(|(place, _)| self.turns.get(*place).copied().unwrap_or_default());
+        let partition = |(place, offset): &(&PartitionPlace, &i64)| {
+            FetchPartition::default()
+                .with_partition(place.1)
+                .with_fetch_offset(**offset)
+                .with_partition_max_bytes(self.max_partition_bytes())
         };
+        let topics = wanted.chunk_by(|(a, _), (b, _)| a.0 == b.0).map(|same| {
+            let ((name, _), _) = same[0];
+            let name = TopicName(StrBytes::from_string(name.clone()));
+            FetchTopic::default().with_topic(name).with_partitions(same.iter().map(partition).collect())
+        });
         let request = FetchRequest::default()
             .with_replica_id(BrokerId(-1))
             .with_max_wait_ms(wait.as_millis() as i32)
             .with_min_bytes(1)
             .with_max_bytes(FETCH_BYTES)
             .with_isolation_level(i8::from(committed))
-            .with_topics(topics.into_iter().map(topic).collect());
+            .with_topics(topics.collect());
         let mut attempts = 1;
         loop {
             let response = self.call(Destination::Broker(leader), FETCH, &request).await?;

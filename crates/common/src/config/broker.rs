@@ -135,6 +135,11 @@ impl BrokerConfig {
         &self.host_environment.host_name
     }
 
+    /// Whether a setting has an explicit value, even if that equals the default.
+    pub fn is_set(&self, name: &'static str) -> bool {
+        self.layers.is_set(name)
+    }
+
     /// Whether this node supports feature levels that are not complete yet.
     pub fn unstable_features(&self) -> bool {
         ConfigReader::of(&self.layers).flag("unstable.feature.versions.enable")

@@ -49,6 +49,21 @@ async fn a_waiting_handler_delays_later_requests_but_not_earlier_responses() {
 }
 
 #[tokio::test]
+async fn a_producer_waits_while_its_window_is_full() {
+    let service = TestService::default();
+    let (_server, address) = serve(settings(), &service);
+    let mut client = Client::connect(address).await;
+    let large = vec![b'l'; 600 << 10];
+    client.send(&[request(0, &large), request(1, &large), request(2, b"n")].concat()).await;
+    until(|| service.parked.load(Ordering::SeqCst) == 2).await;
+    in_time(Client::connect(address).await.call(9, b"n")).await.unwrap();
+    assert_eq!(service.started.load(Ordering::SeqCst), 3, "only the other connection is served");
+    service.open(0);
+    assert_eq!(in_time(client.reply()).await.unwrap().0, 0);
+    until(|| service.started.load(Ordering::SeqCst) == 4).await;
+}
+
+#[tokio::test]
 async fn thousands_of_requests_can_be_pipelined() {
     const MANY: i32 = 5_000;
     let (_server, address) = serve(settings(), &TestService::default());

@@ -3,12 +3,14 @@
 use super::*;
 use crate::peer_client::tests::{SHORT, request, respond};
 use common::seam::spawn_dedicated;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use transport::wire::frame_input::{MAX_KEPT_BUFFER, MIN_BUFFER};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
+const IGNORED: OnProgress<'_> = &|| ();
 
 async fn listen() -> (TcpListener, FetchConnection) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -35,7 +37,7 @@ async fn responses_of_any_size_follow_each_other() {
     let mut kept = vec![];
     for size in sizes {
         let body: Vec<u8> = (0..size).map(|at| (at / 3 + size) as u8).collect();
-        kept.push((connection.call(1, 0, &body, TIMEOUT).await.unwrap(), body));
+        kept.push((connection.call(1, 0, &body, TIMEOUT, IGNORED).await.unwrap(), body));
         assert!(kept.iter().all(|(response, body)| response == body), "a response of {size} bytes");
         // Some responses are dropped at once, others are kept.
         kept.truncate(size % 3);
@@ -54,9 +56,9 @@ async fn a_cancelled_request_leaves_no_response_for_the_next() {
         respond(&mut left, id, b"too late").await;
         respond(&mut stream, next_id, &body).await;
     });
-    let cancelled = timeout(SHORT, connection.call(1, 0, b"given up", TIMEOUT)).await;
+    let cancelled = timeout(SHORT, connection.call(1, 0, b"given up", TIMEOUT, IGNORED)).await;
     assert!(cancelled.is_err());
-    assert_eq!(&*connection.call(1, 0, b"next", TIMEOUT).await.unwrap(), b"next");
+    assert_eq!(&*connection.call(1, 0, b"next", TIMEOUT, IGNORED).await.unwrap(), b"next");
     server.await.unwrap();
 }
 
@@ -74,10 +76,10 @@ async fn requests_of_a_stream_get_their_responses_in_order() {
         }
         stream
     });
-    connection.call(1, 0, b"begin", TIMEOUT).await.unwrap();
+    connection.call(1, 0, b"begin", TIMEOUT, IGNORED).await.unwrap();
     connection.send(1, 0, &[b"first", b"second"], TIMEOUT).await.unwrap();
-    assert_eq!(&*connection.receive(TIMEOUT).await.unwrap(), b"first");
-    assert_eq!(&*connection.receive(TIMEOUT).await.unwrap(), b"second");
+    assert_eq!(&*connection.receive(TIMEOUT, IGNORED).await.unwrap(), b"first");
+    assert_eq!(&*connection.receive(TIMEOUT, IGNORED).await.unwrap(), b"second");
     server.await.unwrap();
 }
 
@@ -90,7 +92,7 @@ async fn a_stream_does_not_outlast_the_login() {
         respond(&mut stream, id, &body).await;
         stream
     });
-    connection.call(1, 0, b"begin", TIMEOUT).await.unwrap();
+    connection.call(1, 0, b"begin", TIMEOUT, IGNORED).await.unwrap();
     let _stream = server.await.unwrap();
     connection.idle.as_mut().unwrap().expires = Some(Instant::now());
     assert!(connection.send(1, 0, &[b"too late"], TIMEOUT).await.unwrap_err().unsent);
@@ -107,17 +109,17 @@ async fn a_closed_connection_is_opened_again() {
         respond(&mut stream, id, &body).await;
         drop(listener);
     });
-    let lost = connection.call(1, 0, b"lost", TIMEOUT).await.unwrap_err();
+    let lost = connection.call(1, 0, b"lost", TIMEOUT, IGNORED).await.unwrap_err();
     assert!(!lost.unsent, "it may have had an effect");
-    assert_eq!(&*connection.call(1, 0, b"again", TIMEOUT).await.unwrap(), b"again");
+    assert_eq!(&*connection.call(1, 0, b"again", TIMEOUT, IGNORED).await.unwrap(), b"again");
     server.await.unwrap();
-    assert!(connection.call(1, 0, b"closed", TIMEOUT).await.is_err());
-    assert!(connection.call(1, 0, b"refused", TIMEOUT).await.unwrap_err().unsent);
+    assert!(connection.call(1, 0, b"closed", TIMEOUT, IGNORED).await.is_err());
+    assert!(connection.call(1, 0, b"refused", TIMEOUT, IGNORED).await.unwrap_err().unsent);
 }
 
 #[tokio::test]
 async fn a_malformed_response_closes_the_connection() {
-    const MALFORMED: [&[u8]; 3] = [&[0x7f, 0xff, 0xff, 0xff], &[0, 0, 0, 4], &[0, 0, 0, 5, 0, 0, 0, 9, 0]];
+    const MALFORMED: [&[u8]; 3] = [&[0xff, 0xff, 0xff, 0xff], &[0, 0, 0, 4], &[0, 0, 0, 5, 0, 0, 0, 9, 0]];
     for response in MALFORMED {
         let (listener, mut connection) = listen().await;
         let server = tokio::spawn(async move {
@@ -126,7 +128,7 @@ async fn a_malformed_response_closes_the_connection() {
             stream.write_all(response).await.unwrap();
             stream
         });
-        assert!(connection.call(1, 0, b"", TIMEOUT).await.is_err(), "{response:?}");
+        assert!(connection.call(1, 0, b"", TIMEOUT, IGNORED).await.is_err(), "{response:?}");
         assert!(connection.idle.is_none());
         server.await.unwrap();
     }
@@ -150,9 +152,16 @@ async fn a_response_may_take_longer_than_the_idle_timeout() {
         request(&mut stream).await;
         stream
     });
-    assert_eq!(*connection.call(1, 0, b"", TIMEOUT).await.unwrap(), *(0..PIECES).collect::<Vec<_>>());
+    let reports = AtomicUsize::new(0);
+    let report = || _ = reports.fetch_add(1, Ordering::Relaxed);
+    assert_eq!(
+        *connection.call(1, 0, b"", TIMEOUT, &report).await.unwrap(),
+        *(0..PIECES).collect::<Vec<_>>()
+    );
+    assert!(reports.swap(0, Ordering::Relaxed) > 1, "the progress is reported");
     let sent_at = Instant::now();
-    assert!(connection.call(1, 0, b"", TIMEOUT).await.is_err());
+    assert!(connection.call(1, 0, b"", TIMEOUT, &report).await.is_err());
+    assert_eq!(reports.into_inner(), 0, "waiting is no progress");
     assert!(sent_at.elapsed() < TIMEOUT * 2, "nothing came");
     server.await.unwrap();
 }
@@ -164,7 +173,7 @@ async fn with_blocking_reads<F: Future<Output = ()> + Send + 'static>(
 ) {
     let (end, ended) = oneshot::channel();
     spawn_dedicated("test", async move {
-        connection.call(1, 0, b"begin", TIMEOUT).await.unwrap();
+        connection.call(1, 0, b"begin", TIMEOUT, IGNORED).await.unwrap();
         assert_ne!(wait_of(&connection), ResponseWait::AlwaysInEventLoop);
         expect_response_soon(&mut connection);
         client(connection).await;
@@ -195,7 +204,7 @@ async fn echo(listener: TcpListener, requests: usize) -> TcpStream {
 async fn reads_on_a_shared_thread_never_block() {
     let (listener, mut connection) = listen().await;
     tokio::spawn(echo(listener, 1));
-    connection.call(1, 0, b"begin", TIMEOUT).await.unwrap();
+    connection.call(1, 0, b"begin", TIMEOUT, IGNORED).await.unwrap();
     assert_eq!(wait_of(&connection), ResponseWait::AlwaysInEventLoop);
 }
 
@@ -209,7 +218,7 @@ async fn blocking_reads_receive_responses_of_any_size() {
         for size in SIZES {
             let body: Vec<u8> = (0..size).map(|at| (at / 3 + size) as u8).collect();
             expect_response_soon(&mut connection);
-            assert!(connection.call(1, 0, &body, TIMEOUT).await.unwrap() == body, "{size} bytes");
+            assert!(connection.call(1, 0, &body, TIMEOUT, IGNORED).await.unwrap() == body, "{size} bytes");
         }
     })
     .await;
@@ -220,7 +229,7 @@ async fn a_blocking_read_from_a_silent_leader_times_out() {
     let (listener, connection) = listen().await;
     let _open = tokio::spawn(echo(listener, 1));
     with_blocking_reads(connection, async |mut connection| {
-        let error = connection.call(1, 0, b"", SHORT).await.unwrap_err();
+        let error = connection.call(1, 0, b"", SHORT, IGNORED).await.unwrap_err();
         assert_eq!(error.reason, "the request timed out");
     })
     .await;
@@ -231,7 +240,7 @@ async fn a_blocking_read_notices_a_closed_connection() {
     let (listener, connection) = listen().await;
     tokio::spawn(async move { request(&mut echo(listener, 1).await).await });
     with_blocking_reads(connection, async |mut connection| {
-        let error = connection.call(1, 0, b"", TIMEOUT).await.unwrap_err();
+        let error = connection.call(1, 0, b"", TIMEOUT, IGNORED).await.unwrap_err();
         assert_eq!(error.reason, "unexpected end of file");
     })
     .await;
@@ -254,7 +263,7 @@ async fn after_a_long_wait_the_next_read_does_not_block() {
             tokio::time::sleep(MAX_BLOCKING).await;
             late.send(()).unwrap();
         };
-        let (response, ()) = tokio::join!(biased; connection.receive(TIMEOUT), release);
+        let (response, ()) = tokio::join!(biased; connection.receive(TIMEOUT, IGNORED), release);
         assert_eq!(&*response.unwrap(), b"late");
         assert_eq!(wait_of(&connection), ResponseWait::InEventLoop);
     })

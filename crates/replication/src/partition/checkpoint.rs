@@ -22,7 +22,7 @@ pub const ALL: &[OffsetFile] =
 
 /// A directory's checkpoints, by file name.
 #[derive(Debug, Default)]
-pub(super) struct CachedCheckpoints {
+pub(crate) struct CachedCheckpoints {
     /// As last read or written.
     contents: HashMap<&'static str, Offsets>,
     /// Files to rewrite even if their rows do not change.

@@ -99,10 +99,10 @@ impl SessionChanges {
         changed
     }
 
-    /// The partitions to read, beginning with number `start`.
-    pub fn next_to_read(&mut self, start: usize) -> impl Iterator<Item = usize> {
+    /// The partitions to read.
+    pub fn next_to_read(&mut self) -> impl Iterator<Item = usize> {
         self.take_changed();
-        self.to_read.range(start..).chain(self.to_read.range(..start)).copied()
+        self.to_read.iter().copied()
     }
 
     /// Has all partitions read again.
@@ -151,6 +151,7 @@ impl SessionChanges {
 mod tests {
     use super::*;
     use crate::partition::replica::{FollowerRead, ReadPosition};
+    use crate::partition::state::LagLimits;
     use crate::partition::tests::trio::DecidedPartition;
     use crate::partition::tests::{BrokerProcess, NOW, TOPIC, append, first_read};
     use common::types::LeaderEpoch;
@@ -178,7 +179,7 @@ mod tests {
         }
 
         fn all_to_read(&mut self) -> Vec<usize> {
-            self.changes.next_to_read(0).collect()
+            self.changes.next_to_read().collect()
         }
 
         /// Reads the partition as the session does for a fetch from `offset`. Returns the bytes read.
@@ -267,9 +268,9 @@ mod tests {
         scene.read(0, at(0));
         scene.changes.record_fetch(at(1000));
         append(&scene.replica, "a").unwrap();
-        assert_eq!(scene.replica.isr_tick(at(1100), lag), None);
+        assert_eq!(scene.replica.isr_tick(at(1100), LagLimits::both(lag)), None);
         scene.changes.record_fetch(at(1100));
-        let shrinks = scene.replica.isr_tick(at(1101), lag).map(|change| change.isr);
+        let shrinks = scene.replica.isr_tick(at(1101), LagLimits::both(lag)).map(|change| change.isr);
         assert_eq!(
             shrinks,
             Some(vec![(BrokerId(1), BrokerEpoch(1))]),
@@ -288,7 +289,7 @@ mod tests {
         assert_eq!(refused, Err(ErrorCode::NotLeaderOrFollower));
         scene.changes.record_fetch(at(1000));
         append(&scene.replica, "a").unwrap();
-        assert_eq!(scene.replica.isr_tick(at(1100), lag), None);
+        assert_eq!(scene.replica.isr_tick(at(1100), LagLimits::both(lag)), None);
     }
 
     #[test]
@@ -314,7 +315,7 @@ mod tests {
         scene.changes.record_fetch(at(1000));
         append(&scene.replica, "a").unwrap();
         assert!(scene.all_to_read().is_empty());
-        assert!(scene.replica.isr_tick(at(1000), lag).is_some());
+        assert!(scene.replica.isr_tick(at(1000), LagLimits::both(lag)).is_some());
     }
 
     #[test]

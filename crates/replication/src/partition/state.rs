@@ -17,21 +17,23 @@
 mod follower;
 mod invariants;
 mod isr;
+mod lag;
 mod predecessor;
 #[cfg(test)]
 mod tests;
 
 pub use follower::{FollowerFetch, LastFetch};
-pub use isr::IsrChange;
+pub use isr::{IsrChange, IsrReason};
+pub use lag::LagLimits;
 
 use common::mirror::{MirrorState, PartitionMirror};
 use common::types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Mono, Offset, PartitionEpoch};
 use follower::FollowerState;
 use isr::PendingIsrChange;
+use lag::LogEndHistory;
 use predecessor::SharedLog;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// The part of a partition's metadata that a replica uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -115,6 +117,9 @@ pub struct State {
     followers: BTreeMap<BrokerId, FollowerState>,
     pending: Option<PendingIsrChange>,
     shared_log: SharedLog,
+    history: LogEndHistory,
+    /// The replicas that have joined or left the ISR, until that is logged.
+    isr_events: Vec<(BrokerId, IsrReason)>,
 }
 
 impl State {
@@ -144,6 +149,8 @@ impl State {
             followers: BTreeMap::new(),
             pending: None,
             shared_log: SharedLog::default(),
+            history: LogEndHistory::default(),
+            isr_events: vec![],
         };
         state.clamp();
         state
@@ -165,7 +172,8 @@ impl State {
         if new_epoch {
             self.shared_log.end_epoch(known, assignment.leader_epoch);
         }
-        self.assignment = assignment;
+        let before = std::mem::replace(&mut self.assignment, assignment);
+        self.record_isr_events(&before.isr);
         let transition = if new_epoch {
             self.begin_epoch(now)
         } else {
@@ -192,6 +200,7 @@ impl State {
 
     fn begin_epoch(&mut self, now: Mono) -> RoleTransition {
         self.followers.clear();
+        self.history = LogEndHistory::default();
         self.epoch_start = self.extent.log_end;
         if !self.leads() {
             return RoleTransition::Follows;
@@ -330,19 +339,8 @@ impl State {
         self.check_fetching(from, fetch.broker_epoch)?;
         let follower = self.followers.entry(from).or_insert_with(|| FollowerState::new(fetch.broker_epoch));
         follower.fetched(fetch, self.extent.log_end, now);
-        let isr_change = self.expand(from);
+        let isr_change = self.expand(from, now);
         Ok(StateUpdate { high_watermark: self.advance_high_watermark(), isr_change })
-    }
-
-    /// Like [`State::follower_fetched`], for an acknowledgement of a replication stream.
-    pub fn follower_acknowledged(
-        &mut self,
-        from: BrokerId,
-        fetch: FollowerFetch,
-        now: Mono,
-    ) -> Result<StateUpdate, ErrorCode> {
-        self.followers.get_mut(&from).into_iter().for_each(|follower| follower.streamed_up_to(fetch.offset));
-        self.follower_fetched(from, fetch, now)
     }
 
     /// Checks that a fetch comes from the current process of a broker with a replica.
@@ -372,26 +370,6 @@ impl State {
     pub fn set_follower_active(&mut self, from: BrokerId) {
         let log_end = self.extent.log_end;
         self.followers.get_mut(&from).into_iter().for_each(|follower| follower.set_active(log_end));
-    }
-
-    /// Checks for followers that lag by more than `lag_max` (`replica.lag.time.max.ms`).
-    pub fn isr_tick(&mut self, now: Mono, lag_max: Duration) -> StateUpdate {
-        if !self.leads() {
-            return StateUpdate::default();
-        }
-        let log_end = self.extent.log_end;
-        self.followers.values_mut().for_each(|follower| follower.check_lag(log_end, now, lag_max));
-        let isr_change = self.shrink();
-        StateUpdate { high_watermark: self.advance_high_watermark(), isr_change }
-    }
-
-    /// Whether [`State::isr_tick`] may have an effect without other input: this replica leads, and a follower that is
-    /// in the ISR, or that the high watermark waits for, has not reached the log end.
-    pub fn has_lagging_follower(&self) -> bool {
-        let at_end = |follower: &FollowerState| follower.is_at_end(self.extent.log_end);
-        let lacks = |member: &BrokerId| *member != self.me && !self.followers.get(member).is_some_and(at_end);
-        let waited_for = |follower: &FollowerState| follower.is_keeping_up && !at_end(follower);
-        self.leads() && (self.assignment.isr.iter().any(lacks) || self.followers.values().any(waited_for))
     }
 
     /// Handles the controller's answer to an ISR change: its new partition epoch or an error. If the error leaves open
@@ -490,25 +468,16 @@ impl State {
 
     /// Proposes to add a follower to the ISR. It must have all committed records, all records from before this leader's
     /// epoch, and no record that the leader has deleted: as the next leader it would bring that back.
-    fn expand(&mut self, follower: BrokerId) -> Option<IsrChange> {
+    fn expand(&mut self, follower: BrokerId, now: Mono) -> Option<IsrChange> {
         let has_all = self.acknowledged_end(follower) >= self.high_watermark.max(self.epoch_start);
-        let acknowledged = self.followers.get(&follower).and_then(|follower| follower.acknowledged);
-        let has_deleted = acknowledged.is_some_and(|log| log.log_start < self.extent.log_start);
-        if !has_all || has_deleted || !self.may_join(follower) {
+        let known = self.followers.get(&follower)?;
+        let has_deleted = known.acknowledged.is_some_and(|log| log.log_start < self.extent.log_start);
+        if !has_all || has_deleted || known.is_still_too_slow() || !self.may_join(follower) {
             return None;
         }
-        self.propose(|state, id| id == follower || state.assignment.isr.contains(&id))
-    }
-
-    /// Proposes to remove lagging followers from the ISR.
-    fn shrink(&mut self) -> Option<IsrChange> {
-        let lags =
-            |state: &State, id| !state.followers.get(&id).is_some_and(|follower| follower.is_keeping_up);
-        let is_behind = |id: &BrokerId| *id != self.me && lags(self, *id);
-        if !self.assignment.isr.iter().any(is_behind) {
-            return None;
-        }
-        self.propose(|state, id| state.assignment.isr.contains(&id) && (id == state.me || !lags(state, id)))
+        let change = self.propose(|state, id| id == follower || state.assignment.isr.contains(&id))?;
+        self.admit(follower, now);
+        Some(change)
     }
 
     /// One change at a time. Only active replicas are proposed, and this leader always.
@@ -530,8 +499,10 @@ impl State {
             self.assignment.partition_epoch = partition_epoch;
             let Assignment { isr, elr, .. } = &mut self.assignment;
             // The answer does not contain the ELR. Until the next image, replicas that left the ISR count as eligible.
-            elr.extend(std::mem::replace(isr, change.members().collect()));
+            let before = std::mem::replace(isr, change.members().collect());
+            elr.extend(&before);
             elr.retain(|member| !isr.contains(member));
+            self.record_isr_events(&before);
         }
     }
 

@@ -197,7 +197,7 @@ impl PartitionTable {
 
     /// The checkpoints of a directory. Hold the lock while offsets are collected and written, so that older offsets
     /// never replace newer ones. Each directory has its own lock: one that hangs does not block the others.
-    pub(super) fn checkpoints(&self, dir: Uuid) -> Arc<Mutex<CachedCheckpoints>> {
+    pub(crate) fn checkpoints(&self, dir: Uuid) -> Arc<Mutex<CachedCheckpoints>> {
         self.checkpoints.lock().entry(dir).or_default().clone()
     }
 

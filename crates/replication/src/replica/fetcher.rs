@@ -10,18 +10,20 @@
 //!
 //! While records are all that there is to handle, the leader sends them as a `stream`.
 
+mod durability;
+mod log_update;
 mod stream;
 
 use super::backoff::Backoff;
 use super::fetchers::FetcherContext;
-use super::leader_connection::{LeaderConnection, LeaderConnections};
+use super::leader_connection::{LeaderConnection, LeaderConnections, ProgressReporter};
 use super::session::{FollowerFetchSession, SessionHeader};
 use crate::partition::backlog_meter::BacklogMeter;
 use crate::partition::changes::{ChangeNotifier, Interest, Subscription};
-use crate::partition::replica::{FetchPosition, FetchedAt, LeaderOffsets, Replica};
-use crate::partition::{checkpoint, truncation};
+use crate::partition::replica::{FetchPosition, FetchedAt, Replica};
 use common::seam;
-use common::types::{BrokerId, ErrorCode, LeaderEpoch, Now, TopicPartition};
+use common::types::{BrokerId, ErrorCode, FetchOrder, LeaderEpoch, PartitionTurn, TopicPartition};
+use peer::FetchProgress;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +36,8 @@ use transport::wire::replica_fetch::{
 /// Added to the leader's maximum wait, this is the timeout for each part of a response. It is short, because a dead
 /// connection costs the follower its place in the ISR.
 const RESPONSE_GRACE: Duration = Duration::from_secs(1);
+/// The grace grows up to this, so that a leader with a slow disk can answer at all.
+const MAX_RESPONSE_GRACE: Duration = Duration::from_secs(30);
 /// A new partition interrupts a fetch only after this time, so that fetches complete under a stream of commands.
 const MIN_FETCH_TIME: Duration = Duration::from_millis(20);
 /// A follower that has skipped remote records must resume before the leader removes its next segment.
@@ -62,7 +66,14 @@ pub(super) struct Fetcher<L: LeaderConnections> {
     /// Partitions to check before the next request, besides the dirty ones: new, throttled or in backoff.
     to_check: BTreeSet<TopicPartition>,
     session: FollowerFetchSession,
+    /// The leader's order ends with its session, and omits partitions while they are throttled or in backoff.
+    order: FetchOrder,
     connection: Option<L::Connection>,
+    reporter: ProgressReporter,
+    /// For the next fetch: twice the delay of the last one.
+    response_grace: Duration,
+    /// The write of log start offsets that has outlasted its wait.
+    checkpoint: Option<seam::BlockingHandle<()>>,
     /// The leader has answered the last request.
     is_reachable: bool,
     backoff: Backoff,
@@ -82,6 +93,7 @@ struct FollowedPartition {
     /// its fetches.
     has_committed: bool,
     backlog: BacklogMeter,
+    turn: PartitionTurn,
     number: usize,
     _subscription: Subscription,
 }
@@ -95,6 +107,7 @@ impl<L: LeaderConnections> Fetcher<L> {
         let session = FollowerFetchSession::default();
         let backoff = Backoff::default();
         Fetcher {
+            reporter: context.leaders.progress_reporter(leader),
             context,
             leader,
             commands,
@@ -105,7 +118,10 @@ impl<L: LeaderConnections> Fetcher<L> {
             notifier: Arc::default(),
             to_check: BTreeSet::new(),
             session,
+            order: FetchOrder::default(),
             connection: None,
+            response_grace: RESPONSE_GRACE,
+            checkpoint: None,
             is_reachable: true,
             backoff,
             was_interrupted: false,
@@ -180,6 +196,7 @@ impl<L: LeaderConnections> Fetcher<L> {
             backoff: Backoff::default(),
             has_committed: false,
             backlog: BacklogMeter::default(),
+            turn: PartitionTurn::default(),
             number,
             _subscription: subscription,
         };
@@ -253,50 +270,34 @@ impl<L: LeaderConnections> Fetcher<L> {
         }
     }
 
-    /// Makes records durable before the next request acknowledges them, and log starts before it sends them.
-    async fn sync(&self, to_check: &[TopicPartition]) {
-        let mut tasks = vec![];
-        let mut log_starts = vec![];
-        let followed = to_check.iter().filter_map(|id| self.partitions.get(id));
-        for followed in followed.filter(|followed| followed.backoff.until().is_none()) {
-            let Ok(position) = followed.replica.position(followed.epoch) else { continue };
-            if !position.may_acknowledge {
-                let replica = followed.replica.clone();
-                tasks.push(seam::blocking(move || _ = replica.sync()));
-            }
-            if !position.is_log_start_checkpointed {
-                log_starts.push(followed.replica.clone());
-            }
-        }
-        if !log_starts.is_empty() {
-            let table = self.context.table.clone();
-            tasks.push(seam::blocking(move || checkpoint::write_starts(&table, &log_starts)));
-        }
-        for task in tasks {
-            // The position shows whether it has failed.
-            let _ = task.await;
-        }
-    }
-
     /// Sends one request. A new partition interrupts it, but never two requests in a row.
     async fn fetch(&mut self) -> Option<ReplicaFetchResponse> {
         // A new session gets its id without a wait: after an interrupted wait, the next request must name the session
         // to end it.
         let max_wait_ms = if self.session.is_new() { 0 } else { self.max_wait_ms() };
-        let header = self.session.next_header();
+        let mut header = self.session.next_header();
+        header.changed.sort_by_cached_key(|(id, _)| self.partitions.get(id).map(|followed| followed.turn));
         let request = ReplicaFetchRequest { max_wait_ms, ..self.context.request(header) };
         let body = request.encode();
-        let timeout = self.context.settings.fetch_wait_max + RESPONSE_GRACE;
+        let (begun, max_wait) = (Instant::now(), self.context.settings.fetch_wait_max);
         let connection = self.connection.take().or_else(|| self.context.leaders.connect(self.leader));
         let Some(mut connection) = connection else { return self.failed() };
+        let report = || (self.reporter)(self.context.progress(&self.session));
+        let timeout = max_wait + self.response_grace;
+        let call = async {
+            connection.open(max_wait + RESPONSE_GRACE).await.then_some(())?;
+            connection.call(replica_fetch::KEY, replica_fetch::VERSION, body, timeout, &report).await
+        };
         let response = tokio::select! {
-            response = connection.call(replica_fetch::KEY, replica_fetch::VERSION, body, timeout) => response,
+            response = call => response,
             () = new_partition(&mut self.commands, &mut self.deferred), if !self.was_interrupted => {
                 self.was_interrupted = true;
                 return None;
             }
         };
         self.was_interrupted = false;
+        self.response_grace =
+            (2 * begun.elapsed().saturating_sub(max_wait)).clamp(RESPONSE_GRACE, MAX_RESPONSE_GRACE);
         match response.and_then(ReplicaFetchResponse::decode) {
             Some(response) => {
                 self.connection = Some(connection);
@@ -359,6 +360,9 @@ impl<L: LeaderConnections> Fetcher<L> {
             throttle.take(partition.records.len(), self.context.clock.mono());
         }
         let (high_watermark, bytes) = (partition.high_watermark, partition.records.len());
+        if bytes > 0 {
+            self.order.served(&mut followed.turn);
+        }
         match self.context.process(&followed.replica, fetched_at, partition).await {
             Ok(()) => {
                 followed.backoff.succeeded();
@@ -445,6 +449,10 @@ impl<L: LeaderConnections> FetcherContext<L> {
         }
     }
 
+    fn progress(&self, session: &FollowerFetchSession) -> FetchProgress {
+        FetchProgress::new(self.me, self.broker_epoch, &Vec::from_iter(session.targets().map(|(id, _)| *id)))
+    }
+
     fn request(&self, session: SessionHeader) -> ReplicaFetchRequest {
         ReplicaFetchRequest {
             replica: self.me.0,
@@ -457,74 +465,5 @@ impl<L: LeaderConnections> FetcherContext<L> {
             wanted: session.changed,
             forgotten: session.forgotten,
         }
-    }
-
-    /// Appends the leader's records, or truncates the log to match the leader's.
-    async fn process(
-        &self,
-        replica: &Arc<Replica>,
-        fetched_at: FetchedAt,
-        partition: ReplicaFetchPartition,
-    ) -> Result<(), ErrorCode> {
-        let now = self.clock.now();
-        match (ErrorCode::from_code(partition.error), partition.diverging_epoch) {
-            (Some(ErrorCode::OffsetOutOfRange), _) => {
-                self.restart(replica, fetched_at, partition.log_start, now).await
-            }
-            (Some(code @ ErrorCode::OffsetMovedToTieredStorage), _) => {
-                // Another task waits for the object store, so that the other partitions are not delayed.
-                replica.skip_remote_records(fetched_at, partition.log_start);
-                Err(code)
-            }
-            (Some(code), _) => Err(code),
-            (None, Some(diverging @ (epoch, end))) => {
-                tracing::info!(partition = %replica.name(), ?diverging, "the leader's log diverges");
-                let truncate = move |table: &_, replica: &_| {
-                    truncation::truncate_by_epoch(table, replica, fetched_at, LeaderEpoch(epoch), end, now)
-                };
-                self.blocking(replica, truncate).await
-            }
-            (None, None) => {
-                let high_watermark = partition.high_watermark;
-                let log_start = partition.log_start;
-                let offsets = LeaderOffsets { high_watermark, log_start };
-                replica.append_fetched(fetched_at, &partition.records, offsets, now).map(drop)
-            }
-        }
-    }
-
-    /// Removes all records and continues at `log_start`, the leader's log start. Only for a log that is empty or ends
-    /// at or below it. Any other log was rejected for its last leader epoch, which may be damaged.
-    async fn restart(
-        &self,
-        replica: &Arc<Replica>,
-        fetched_at: FetchedAt,
-        log_start: i64,
-        now: Now,
-    ) -> Result<(), ErrorCode> {
-        let offsets = replica.published_offsets();
-        let is_empty = offsets.log_start == offsets.log_end;
-        if log_start < 0 || !(is_empty || fetched_at.offset <= log_start) {
-            self.blocking(replica, move |_, replica| replica.check_last_epoch(fetched_at)).await?;
-            return Err(ErrorCode::OffsetOutOfRange);
-        }
-        tracing::info!(partition = %replica.name(), log_start, "log reset to the leader's log start offset");
-        let restart =
-            move |table: &_, replica: &_| truncation::restart_at(table, replica, fetched_at, log_start, now);
-        self.blocking(replica, restart).await
-    }
-
-    async fn blocking<T: Send + 'static>(
-        &self,
-        replica: &Arc<Replica>,
-        change: impl FnOnce(&crate::partition::table::PartitionTable, &Replica) -> Result<T, ErrorCode>
-        + Send
-        + 'static,
-    ) -> Result<(), ErrorCode> {
-        let table = self.table.clone();
-        let replica = replica.clone();
-        let result = seam::blocking(move || change(&table, &replica)).await;
-        // The task itself fails only when the process ends.
-        result.unwrap_or(Err(ErrorCode::UnknownServerError)).map(drop)
     }
 }

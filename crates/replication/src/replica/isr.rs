@@ -1,8 +1,9 @@
 //! Proposes ISR changes to the controller: in batches, and repeated until each one is decided.
 
+use super::isr_log::IsrLog;
 use crate::partition::changes::BackgroundTask;
 use crate::partition::replica::Replica;
-use crate::partition::state::IsrChange;
+use crate::partition::state::{IsrChange, LagLimits};
 use crate::partition::table::PartitionTable;
 use common::seam::Clock;
 use common::types::{ErrorCode, PartitionEpoch, TopicPartition};
@@ -76,27 +77,25 @@ pub struct IsrManager<A> {
     inbox: ProposalReceiver,
     table: Arc<PartitionTable>,
     clock: Clock,
-    lag_max: Duration,
+    limits: LagLimits,
     /// Proposals without a decision.
     pending: Vec<Proposal>,
 }
 
 impl<A: AlterIsr> IsrManager<A> {
-    /// `lag_max` is `replica.lag.time.max.ms`.
     pub fn new(
         controller: A,
         inbox: ProposalReceiver,
         table: Arc<PartitionTable>,
         clock: Clock,
-        lag_max: Duration,
+        limits: LagLimits,
     ) -> Self {
-        IsrManager { controller, inbox, table, clock, lag_max, pending: vec![] }
+        IsrManager { controller, inbox, table, clock, limits, pending: vec![] }
     }
 
     /// Runs until all [`IsrProposals`] are dropped.
     pub async fn run(mut self) {
-        // With the default settings, the checks coincide with the frames of idle replication streams.
-        let period = (self.lag_max / 3).max(Duration::from_millis(1));
+        let period = self.limits.check_interval();
         let mut checks = tokio::time::interval_at(self.clock.next_tick(period), period);
         checks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         while self.collect(&mut checks).await {
@@ -129,18 +128,24 @@ impl<A: AlterIsr> IsrManager<A> {
         }
     }
 
-    /// Proposes to remove followers that have lagged for too long. Only partitions with a lagging follower are dirty.
+    /// Proposes to remove followers that have lagged for too long, and logs the ISR changes. Only partitions with a
+    /// lagging follower or such a change are dirty.
     async fn check_lag(&mut self, mut due: Instant) {
         while due.elapsed() > MAX_CHECK_DELAY {
             due = Instant::now() + MAX_CHECK_DELAY;
             tokio::time::sleep_until(due).await;
         }
         let now = self.clock.mono();
+        let mut log = IsrLog::default();
         for replica in self.table.take_dirty(BackgroundTask::IsrCheck) {
-            if let Some(change) = replica.isr_tick(now, self.lag_max) {
+            for (follower, reason) in replica.take_isr_events() {
+                log.add(replica.name(), follower, reason);
+            }
+            if let Some(change) = replica.isr_tick(now, self.limits) {
                 self.pending.push(Proposal { replica, change });
             }
         }
+        log.write();
     }
 
     async fn alter(&self, changes: Vec<(TopicPartition, IsrChange)>) -> Result<IsrResults, ErrorCode> {

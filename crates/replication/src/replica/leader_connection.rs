@@ -2,18 +2,31 @@
 
 use bytes::Bytes;
 use common::types::BrokerId;
+use peer::{FetchProgress, OnProgress};
 use std::future::{Future, ready};
 use std::sync::Arc;
 use std::time::Duration;
+
+/// Sends a report to the leader without waiting.
+pub type ProgressReporter = Box<dyn Fn(FetchProgress) + Send + Sync>;
 
 pub trait LeaderConnections: Send + Sync + 'static {
     type Connection: LeaderConnection;
     /// A new connection, which opens with its first request. `None` if the broker's address is unknown.
     fn connect(&self, to: BrokerId) -> Option<Self::Connection>;
+
+    fn progress_reporter(&self, _to: BrokerId) -> ProgressReporter {
+        Box::new(drop)
+    }
 }
 
 /// A connection with one request in flight, except for those of a stream.
 pub trait LeaderConnection: Send + Sync + 'static {
+    /// Connects before the next request, unless the connection is open. Returns false if that fails.
+    fn open(&mut self, _timeout: Duration) -> impl Future<Output = bool> + Send {
+        ready(true)
+    }
+
     /// Sends a request and returns its response, both without headers. `None` if the connection fails, or is silent for
     /// `timeout`.
     fn call(
@@ -22,6 +35,7 @@ pub trait LeaderConnection: Send + Sync + 'static {
         version: i16,
         body: Bytes,
         timeout: Duration,
+        on_progress: OnProgress<'_>,
     ) -> impl Future<Output = Option<Bytes>> + Send;
 
     /// Sends requests of a stream, without waiting for their responses. Returns false if the connection is closed.
@@ -36,7 +50,11 @@ pub trait LeaderConnection: Send + Sync + 'static {
     }
 
     /// The next response to a request of [`LeaderConnection::send`].
-    fn receive(&mut self, _timeout: Duration) -> impl Future<Output = Option<Bytes>> + Send {
+    fn receive(
+        &mut self,
+        _timeout: Duration,
+        _on_progress: OnProgress<'_>,
+    ) -> impl Future<Output = Option<Bytes>> + Send {
         ready(None)
     }
 
@@ -51,11 +69,29 @@ impl LeaderConnections for Arc<peer::BrokerConnector> {
     fn connect(&self, to: BrokerId) -> Option<peer::FetchConnection> {
         self.fetch_connection(to)
     }
+
+    fn progress_reporter(&self, to: BrokerId) -> ProgressReporter {
+        // A shared connection would run on the thread of another fetcher, whose disk may hang.
+        let brokers = self.separate();
+        Box::new(move |progress| progress.send(&brokers, to))
+    }
 }
 
 impl LeaderConnection for peer::FetchConnection {
-    async fn call(&mut self, key: i16, version: i16, body: Bytes, timeout: Duration) -> Option<Bytes> {
-        let response = peer::FetchConnection::call(self, key, version, &body, timeout).await;
+    async fn open(&mut self, timeout: Duration) -> bool {
+        let opened = peer::FetchConnection::open(self, timeout).await;
+        opened.inspect_err(|error| tracing::debug!(%error, "a connection to a leader failed")).is_ok()
+    }
+
+    async fn call(
+        &mut self,
+        key: i16,
+        version: i16,
+        body: Bytes,
+        timeout: Duration,
+        on_progress: OnProgress<'_>,
+    ) -> Option<Bytes> {
+        let response = peer::FetchConnection::call(self, key, version, &body, timeout, on_progress).await;
         response.inspect_err(|error| tracing::debug!(%error, "a fetch from a leader failed")).ok()
     }
 
@@ -63,8 +99,8 @@ impl LeaderConnection for peer::FetchConnection {
         peer::FetchConnection::send(self, key, version, bodies, timeout).await.is_ok()
     }
 
-    async fn receive(&mut self, timeout: Duration) -> Option<Bytes> {
-        let response = peer::FetchConnection::receive(self, timeout).await;
+    async fn receive(&mut self, timeout: Duration, on_progress: OnProgress<'_>) -> Option<Bytes> {
+        let response = peer::FetchConnection::receive(self, timeout, on_progress).await;
         response
             .inspect_err(|error| tracing::debug!(%error, "a replication stream from a leader failed"))
             .ok()

@@ -82,17 +82,13 @@ impl LeaderStream {
 
     fn new(start: &StreamStart, this: Weak<LeaderStream>) -> LeaderStream {
         let notifier = Arc::new(ChangeNotifier::with_inline_reader(this));
-        let partitions = StreamedPartitions::new(
-            BrokerId(start.replica),
-            start.max_bytes.max(0) as usize,
-            notifier.clone(),
-        );
+        let follower =
+            FollowerProcess { id: BrokerId(start.replica), broker_epoch: BrokerEpoch(start.broker_epoch) };
+        let (last_fetch, max_bytes) = (Arc::<LastFetch>::default(), start.max_bytes.max(0) as usize);
+        let partitions = StreamedPartitions::new(follower, last_fetch.clone(), max_bytes, notifier.clone());
         LeaderStream {
-            follower: FollowerProcess {
-                id: BrokerId(start.replica),
-                broker_epoch: BrokerEpoch(start.broker_epoch),
-            },
-            last_fetch: Arc::default(),
+            follower,
+            last_fetch,
             notifier,
             max_wait: millis(start.max_wait_ms.max(1)),
             sender: Mutex::new(FrameSender::new(partitions)),

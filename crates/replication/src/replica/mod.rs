@@ -12,6 +12,7 @@ mod backoff;
 mod fetcher;
 mod fetchers;
 mod isr;
+mod isr_log;
 mod leader_connection;
 mod leader_reachability;
 mod leader_stream;

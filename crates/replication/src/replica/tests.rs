@@ -8,7 +8,7 @@ use crate::partition::changes::{ChangeNotifier, Interest};
 use crate::partition::replica::{
     Acks, FetchedAt, FollowerRead, FollowerReadResult, LeaderAppend, LeaderOffsets, ReadPosition, Replica,
 };
-use crate::partition::state::IsrChange;
+use crate::partition::state::{IsrChange, LagLimits};
 use crate::partition::tests::trio::DecidedPartition;
 use crate::partition::tests::{BrokerProcess, NOW, TOPIC, append, record, registered, set};
 use bytes::Bytes;
@@ -24,6 +24,7 @@ use metadata::MetadataImage;
 use metadata::change::{Change, ConfigSet, PartitionChanged};
 use metadata::image::{ConfigResource, PartitionImage};
 use parking_lot::Mutex;
+use peer::OnProgress;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -57,7 +58,14 @@ impl LeaderConnections for Leader {
 }
 
 impl LeaderConnection for Leader {
-    async fn call(&mut self, _key: i16, _version: i16, mut body: Bytes, _timeout: Duration) -> Option<Bytes> {
+    async fn call(
+        &mut self,
+        _key: i16,
+        _version: i16,
+        mut body: Bytes,
+        _timeout: Duration,
+        _: OnProgress<'_>,
+    ) -> Option<Bytes> {
         if self.is_silent.load(Ordering::Relaxed) {
             return None;
         }
@@ -406,7 +414,13 @@ async fn an_isr_expansion_survives_a_lost_response() {
     let proposed = Arc::default();
     let table = brokers[0].table.clone();
     let lag = Duration::from_secs(30);
-    let keeper = IsrManager::new(LostResponse(Arc::clone(&proposed)), inbox, table, leader.clock, lag);
+    let keeper = IsrManager::new(
+        LostResponse(Arc::clone(&proposed)),
+        inbox,
+        table,
+        leader.clock,
+        LagLimits::both(lag),
+    );
     let keeper = tokio::spawn(keeper.run());
     let _fetchers = [follow(2, &mut brokers[1], &leader), follow(3, &mut brokers[2], &leader)];
     until(|| proposed.lock().len() >= 2).await;
@@ -429,7 +443,7 @@ async fn a_suspended_leader_does_not_shrink_the_isr() {
         inbox,
         brokers[0].table.clone(),
         leader.clock,
-        lag,
+        LagLimits::both(lag),
     );
     let keeper = tokio::spawn(keeper.run());
     let _fetchers = follow(2, &mut brokers[1], &leader);
@@ -474,7 +488,7 @@ async fn a_throttled_follower_does_not_exceed_the_rate() {
 
 /// Adds latency to each request.
 #[derive(Clone)]
-struct SlowLeader(Leader);
+struct SlowLeader(Leader, Duration);
 
 impl LeaderConnections for SlowLeader {
     type Connection = SlowLeader;
@@ -484,9 +498,16 @@ impl LeaderConnections for SlowLeader {
 }
 
 impl LeaderConnection for SlowLeader {
-    async fn call(&mut self, key: i16, version: i16, body: Bytes, timeout: Duration) -> Option<Bytes> {
-        tokio::time::sleep(Duration::from_millis(50)).await;
-        self.0.call(key, version, body, timeout).await
+    async fn call(
+        &mut self,
+        key: i16,
+        version: i16,
+        body: Bytes,
+        timeout: Duration,
+        report: OnProgress<'_>,
+    ) -> Option<Bytes> {
+        tokio::time::timeout(timeout, tokio::time::sleep(self.1)).await.ok()?;
+        self.0.call(key, version, body, timeout, report).await
     }
 }
 
@@ -497,12 +518,26 @@ async fn a_fetcher_makes_progress_under_repeated_commands() {
     leader.replica.append(LeaderAppend { records: record("a"), acks: Acks::Leader }, NOW).unwrap();
     let mut follower = broker(2, &[truth(1, 0, &[1])]);
     let change = follower.roles.try_recv().unwrap();
-    let mut fetchers = follow_by(SlowLeader(leader.clone()), Arc::default(), leader.clock, 2, &mut follower);
+    let slow = SlowLeader(leader.clone(), Duration::from_millis(50));
+    let mut fetchers = follow_by(slow, Arc::default(), leader.clock, 2, &mut follower);
     for _ in 0..20 {
         fetchers.role_changed(&change);
         tokio::time::sleep(Duration::from_millis(30)).await;
     }
     assert_eq!(follower.replica(TOPIC).published_offsets().log_end, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_waits_longer_for_a_leader_whose_reads_take_seconds() {
+    let [life, mut follower] = [1, 2].map(|id| broker(id, &[truth(1, 0, &[1])]));
+    let (leader, _inbox) = lead(&life);
+    for _ in 0..5 {
+        leader.replica.append(LeaderAppend { records: record("a"), acks: Acks::Leader }, NOW).unwrap();
+    }
+    let slow = SlowLeader(leader.clone(), Duration::from_secs(5));
+    let _fetchers = follow_by(slow, Arc::default(), leader.clock, 2, &mut follower);
+    tokio::time::sleep(Duration::from_secs(40)).await;
+    assert_eq!(follower.replica(TOPIC).published_offsets().log_end, 5);
 }
 
 /// Connects to broker 1, and keeps a weak reference to the last connection.
@@ -519,8 +554,15 @@ impl LeaderConnections for TrackedConnection {
 }
 
 impl LeaderConnection for Arc<Leader> {
-    async fn call(&mut self, key: i16, version: i16, body: Bytes, timeout: Duration) -> Option<Bytes> {
-        Leader::clone(self).call(key, version, body, timeout).await
+    async fn call(
+        &mut self,
+        key: i16,
+        version: i16,
+        body: Bytes,
+        timeout: Duration,
+        report: OnProgress<'_>,
+    ) -> Option<Bytes> {
+        Leader::clone(self).call(key, version, body, timeout, report).await
     }
 }
 
@@ -559,7 +601,14 @@ impl LeaderConnections for OnePartitionPerResponse {
 }
 
 impl LeaderConnection for OnePartitionPerResponse {
-    async fn call(&mut self, _key: i16, _version: i16, mut body: Bytes, _timeout: Duration) -> Option<Bytes> {
+    async fn call(
+        &mut self,
+        _key: i16,
+        _version: i16,
+        mut body: Bytes,
+        _timeout: Duration,
+        _: OnProgress<'_>,
+    ) -> Option<Bytes> {
         let request = FetchRequest::decode(&mut body, VERSION).unwrap();
         let next = {
             let mut positions = self.0.lock();
@@ -640,7 +689,8 @@ async fn an_isr_decision_takes_effect_after_its_image_is_applied() {
     let newer = assigned.image(7);
     let controller = UnappliedImage(Arc::clone(&proposed), newer.applied.index);
     let lag = Duration::from_secs(30);
-    let keeper = IsrManager::new(controller, inbox, brokers[0].table.clone(), leader.clock, lag);
+    let keeper =
+        IsrManager::new(controller, inbox, brokers[0].table.clone(), leader.clock, LagLimits::both(lag));
     let keeper = tokio::spawn(keeper.run());
     let _fetchers = follow(2, &mut brokers[1], &leader);
     let repeated = async {

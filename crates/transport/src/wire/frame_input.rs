@@ -14,6 +14,8 @@ use crate::tls::OwnedInput;
 pub const MIN_BUFFER: usize = 4 * 1024;
 /// Bytes of buffer that are kept for the next frame.
 pub const MAX_KEPT_BUFFER: usize = 1 << 20;
+/// The memory of a longer frame is allocated in steps, as its bytes arrive.
+const MAX_RESERVED: usize = 256 << 20;
 
 /// The receiving side of a connection.
 #[derive(Debug)]
@@ -23,7 +25,7 @@ pub struct FrameInput {
     buffer: BytesMut,
     /// Expected size of the next frame, in bytes.
     expected: usize,
-    /// The lengths that a frame may have. Its memory is allocated before it arrives.
+    /// The lengths that a frame may have.
     valid_lens: RangeInclusive<usize>,
 }
 
@@ -74,7 +76,7 @@ impl FrameInput {
             let _ = self.buffer.try_reclaim(self.buffer.capacity() + 1);
         }
         let missing = self.next_size()?.map_or(self.expected, |size| size.saturating_sub(self.buffer.len()));
-        self.buffer.reserve(missing);
+        self.buffer.reserve(missing.min(MAX_RESERVED - self.buffer.len() % MAX_RESERVED));
         Ok(())
     }
 

@@ -30,8 +30,12 @@ pub const SHARE_TURNS: i16 = PEER_KEYS.start + 11;
 /// The private API by which a damaged replica reads from another one.
 pub const REPAIR_READ: i16 = PEER_KEYS.start + 12;
 
+/// The private API by which a follower reports that it is still receiving a response.
+pub const FETCH_PROGRESS: i16 = PEER_KEYS.start + 13;
+
 /// Private APIs that brokers use among themselves.
-pub const BROKER_KEYS: [i16; 5] = [SHARE_STATE, REPLICA_STREAM, ACT_FOR_USER, SHARE_TURNS, REPAIR_READ];
+pub const BROKER_KEYS: [i16; 6] =
+    [SHARE_STATE, REPLICA_STREAM, ACT_FOR_USER, SHARE_TURNS, REPAIR_READ, FETCH_PROGRESS];
 
 /// Whether the API belongs to the metadata quorum, as all private ones do that brokers do not use among themselves. The
 /// memory that is reserved for nodes is for its requests.

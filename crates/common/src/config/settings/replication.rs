@@ -10,6 +10,7 @@ settings! {
         /// The number of replica fetcher threads per source broker, source log directory and local log directory.
         fetchers: usize = int("num.replica.fetchers").default("1").at_least(1),
         /// How long a follower can lag behind the leader before it is removed from the in-sync replicas (ISR).
+        /// Unless this is set explicitly, a follower that is receiving records can lag for up to 30 s.
         lag_time_max: Duration = long("replica.lag.time.max.ms").default("1500"),
         /// The maximum bytes per partition in a follower fetch. The first batch is returned even if it is larger.
         fetch_max_bytes: i32 = int("replica.fetch.max.bytes").default("1048576").at_least(0),

@@ -1,22 +1,32 @@
 //! Maintains the ISR as the leader.
 
 use super::{Inner, Replica};
-use crate::partition::state::{IsrChange, LastFetch, StateUpdate};
+use crate::partition::session_changes::FollowerProcess;
+use crate::partition::state::{IsrChange, IsrReason, LagLimits, LastFetch, StateUpdate};
 use common::metrics::TopicCount;
 use common::types::{BrokerId, ErrorCode, Mono, PartitionEpoch};
 use std::sync::Arc;
-use std::time::Duration;
 
 impl Replica {
     /// Checks for followers that lag. Returns an ISR change to propose. The partition stays dirty for this check while
     /// a follower lags.
-    pub fn isr_tick(&self, now: Mono, lag_max: Duration) -> Option<IsrChange> {
+    pub fn isr_tick(&self, now: Mono, limits: LagLimits) -> Option<IsrChange> {
         let mut inner = self.inner.lock();
         if !inner.state.leads() {
             return None;
         }
-        let moved = inner.state.isr_tick(now, lag_max);
+        let moved = inner.state.isr_tick(now, limits);
         self.publish_moved(&mut inner, moved)
+    }
+
+    /// The replicas that have left or joined the ISR since the last call.
+    pub fn take_isr_events(&self) -> Vec<(BrokerId, IsrReason)> {
+        self.inner.lock().state.take_isr_events()
+    }
+
+    /// The follower is not silent: a long response is arriving, or other partitions fill its responses.
+    pub fn follower_receives(&self, follower: FollowerProcess, at: Mono) {
+        self.inner.lock().state.follower_receives(follower.id, follower.broker_epoch, at);
     }
 
     /// Makes the partition idle for a follower that is in sync and at the log end: until the next change, each fetch in

@@ -386,7 +386,9 @@ impl Replica {
             self.marker.mark_dirty(BackgroundTask::LogMaintenance);
         }
         self.published.publish(inner.offsets(), &mut inner.wake_ups);
-        if !self.marker.is_dirty(BackgroundTask::IsrCheck) && inner.state.has_lagging_follower() {
+        if !self.marker.is_dirty(BackgroundTask::IsrCheck)
+            && (inner.state.has_lagging_follower() || inner.state.has_isr_events())
+        {
             self.marker.mark_dirty(BackgroundTask::IsrCheck);
         }
         if inner.log.has_failed() {

@@ -70,7 +70,7 @@ impl Replica {
         }
         inner.state.set_follower_active(id);
         let fetch = FollowerFetch { broker_epoch, offset: end.log_end, log_start: end.log_start };
-        let moved = inner.state.follower_acknowledged(id, fetch, now)?;
+        let moved = inner.state.follower_fetched(id, fetch, now)?;
         inner.state.set_follower_idle(id, last_fetch);
         self.publish(&mut inner, moved.high_watermark);
         let accepted = inner.state.is_in_sync(id).then_some(acknowledged);

@@ -1,5 +1,6 @@
 //! The leader's view of one follower: its offsets and its lag.
 
+use super::{IsrReason, LagLimits};
 use common::types::{BrokerEpoch, Mono, Offset};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,7 +16,7 @@ impl LastFetch {
         self.0.store(now.ms(), Ordering::Relaxed);
     }
 
-    fn at(&self) -> Mono {
+    pub fn at(&self) -> Mono {
         Mono::from_ms(self.0.load(Ordering::Relaxed))
     }
 }
@@ -33,7 +34,8 @@ pub struct FollowerFetch {
 /// One follower in the current leader epoch.
 ///
 /// Under constant load a follower never reaches the log end. So a fetch that reaches the log end at the time of the
-/// previous fetch counts as caught up at that time.
+/// previous fetch counts as caught up at that time. For a follower that is further behind, `lag` keeps
+/// earlier log ends.
 ///
 /// ```text
 ///   log end         10             14             17
@@ -48,12 +50,17 @@ pub(super) struct FollowerState {
     pub acknowledged: Option<FollowerFetch>,
     /// Time of the last fetch, and the log end at that time.
     last_fetch: Option<(Mono, Offset)>,
-    /// The same for the fetch before.
-    earlier_fetch: Option<(Mono, Offset)>,
     caught_up_at: Option<Mono>,
+    /// When it last acknowledged further records, or was receiving some. A repeated fetch is no progress: the follower
+    /// may be unable to append.
+    progress_at: Mono,
+    /// The first and the last check of the period in which it has been much slower than another follower.
+    slower: (Mono, Mono),
+    /// The reason why this leader has proposed to remove it from the ISR.
+    pub removed_for: Option<IsrReason>,
     /// Set while it has every record, and omits this partition from its fetches: the time of these fetches.
     idle: Option<Arc<LastFetch>>,
-    /// It was caught up within the maximum lag. The high watermark waits for it even outside the ISR: under constant
+    /// It was caught up a moment ago. The high watermark waits for it even outside the ISR: under constant
     /// load it could not join otherwise.
     pub is_keeping_up: bool,
 }
@@ -65,7 +72,9 @@ impl FollowerState {
             broker_epoch,
             acknowledged: None,
             last_fetch: None,
-            earlier_fetch: None,
+            progress_at: Mono::MIN,
+            slower: (Mono::MIN, Mono::MIN),
+            removed_for: None,
             caught_up_at: None,
             idle: None,
             is_keeping_up: false,
@@ -94,20 +103,34 @@ impl FollowerState {
             _ => None,
         };
         self.is_keeping_up |= reached.is_some();
-        self.caught_up_at = self.caught_up_at.max(reached);
-        self.acknowledged = Some(fetch);
-        self.earlier_fetch = self.last_fetch;
+        self.was_caught_up(reached);
+        if self.acknowledged.replace(fetch).is_none_or(|before| before.offset < fetch.offset) {
+            self.progress_at = now;
+        }
         self.last_fetch = Some((now, log_end));
         self.idle = None;
     }
 
-    /// Call this before [`FollowerState::fetched`] for an acknowledgement of a replication stream. Two of them are
-    /// under way: under constant load, each reaches only the log end at the time of the last but one.
-    pub fn streamed_up_to(&mut self, offset: Offset) {
-        if let Some((at, _)) = self.earlier_fetch.filter(|(_, end)| offset >= *end) {
-            self.is_keeping_up = true;
-            self.caught_up_at = self.caught_up_at.max(Some(at));
-        }
+    /// It has all records that the log had at that time.
+    pub fn was_caught_up(&mut self, at: Option<Mono>) {
+        self.caught_up_at = self.caught_up_at.max(at);
+    }
+
+    /// Records of some partition were arriving at that time.
+    pub fn receives(&mut self, log_end: Offset, at: Mono) {
+        self.progress_at = self.progress_at.max(at);
+        self.was_caught_up(self.is_at_end(log_end).then_some(at));
+    }
+
+    /// It is proposed for the ISR.
+    pub fn admit(&mut self, caught_up_at: Mono, now: Mono) {
+        self.was_caught_up(Some(caught_up_at));
+        (self.progress_at, self.removed_for) = (now, None);
+    }
+
+    /// Whether it was removed for its speed, and has not caught up since. It would be removed again at once.
+    pub fn is_still_too_slow(&self) -> bool {
+        matches!(self.removed_for, Some(IsrReason::Lagging | IsrReason::Slower)) && !self.is_keeping_up
     }
 
     /// It has every record, and stays caught up with each fetch that `last_fetch` records.
@@ -118,7 +141,7 @@ impl FollowerState {
     /// Call this before records are appended at `log_end`, or when the follower has to fetch this partition again.
     pub fn set_active(&mut self, log_end: Offset) {
         if let Some(last) = self.idle.take().map(|last_fetch| last_fetch.at()) {
-            self.caught_up_at = self.caught_up_at.max(Some(last));
+            self.was_caught_up(Some(last));
             self.last_fetch = Some((last, log_end));
         }
     }
@@ -138,10 +161,31 @@ impl FollowerState {
         self.acknowledged.is_some_and(|acknowledged| acknowledged.offset >= log_end)
     }
 
-    /// Checks whether it lags by more than `lag_max`.
-    pub fn check_lag(&mut self, log_end: Offset, now: Mono, lag_max: Duration) {
-        self.is_keeping_up =
-            self.is_at_end(log_end) || self.caught_up_at.is_some_and(|at| now.since(at) <= lag_max);
+    /// An upper bound for the age of the oldest record that it lacks.
+    pub fn lag(&self, log_end: Offset, now: Mono) -> Duration {
+        if self.is_at_end(log_end) {
+            Duration::ZERO
+        } else {
+            self.caught_up_at.map_or(Duration::MAX, |at| now.since(at))
+        }
+    }
+
+    pub fn exceeded_limit(&self, log_end: Offset, now: Mono, limits: LagLimits) -> Option<IsrReason> {
+        let lag = self.lag(log_end, now);
+        if lag.min(now.since(self.progress_at)) > limits.silence {
+            Some(IsrReason::Silent)
+        } else {
+            (lag > limits.lag).then_some(IsrReason::Lagging)
+        }
+    }
+
+    /// Records that it is much slower than another follower, and returns for how long. Short breaks do not count: a
+    /// producer that waits for each burst lets it catch up.
+    pub fn note_slower(&mut self, now: Mono, limits: LagLimits) -> Duration {
+        let (first, last) = self.slower;
+        let continues = last > Mono::MIN && now.since(last) <= 2 * limits.silence;
+        self.slower = (if continues { first } else { now }, now);
+        now.since(self.slower.0)
     }
 }
 
@@ -157,9 +201,7 @@ mod tests {
     }
 
     fn is_keeping_up(follower: &FollowerState, log_end: Offset, now: u64) -> bool {
-        let mut follower = follower.clone();
-        follower.check_lag(log_end, time(now), LAG);
-        follower.is_keeping_up
+        follower.lag(log_end, time(now)) <= LAG
     }
 
     #[test]

@@ -1,10 +1,13 @@
 //! A leader's high watermark and ISR, given the fetches of its followers and the answers of the controller.
 
+mod lag;
+
 use super::*;
 use crate::partition::tests::registered;
 use common::testing::time;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 const LAG: Duration = Duration::from_millis(1000);
 
@@ -193,7 +196,8 @@ fn a_member_that_leaves_an_isr_below_the_minimum_is_still_waited_for() {
     for eligible in [3, 4] {
         let _ = fetch(&mut state, eligible, 5, 0);
     }
-    let change = state.isr_tick(time(0).plus(LAG * 2), LAG).isr_change.expect("broker 2 lags");
+    let change =
+        state.isr_tick(time(0).plus(LAG * 2), LagLimits::both(LAG)).isr_change.expect("broker 2 lags");
     assert_eq!(members(&change), [1]);
     let _ = state.isr_answered(&change, Ok(PartitionEpoch(1)));
     assert_eq!(state.high_watermark(), 0);
@@ -320,7 +324,7 @@ impl World {
             }
             Event::Tick { after } => {
                 self.now += after;
-                let moved = self.state.isr_tick(time(self.now), LAG);
+                let moved = self.state.isr_tick(time(self.now), LagLimits::both(LAG));
                 self.note(moved);
             }
             Event::Propose { arrives, is_answered } => self.propose(arrives, is_answered),

@@ -4,6 +4,7 @@
 use super::fetch::{Answer, Follower, log_of};
 use super::*;
 use crate::partition::state::IsrChange;
+use crate::partition::state::LagLimits;
 use futures_util::future::{BoxFuture, OptionFuture};
 use metadata::change::ConfigSet;
 use metadata::image::BrokerRegistration;
@@ -364,7 +365,9 @@ impl Trio {
         for id in BROKERS {
             let Some(replica) = self.replica(id) else { continue };
             let life = self.nodes[&id].lives;
-            self.proposals.extend(replica.isr_tick(self.now.mono, LAG).map(|change| (id, life, change)));
+            self.proposals.extend(
+                replica.isr_tick(self.now.mono, LagLimits::both(LAG)).map(|change| (id, life, change)),
+            );
         }
         self.settle_waits();
     }

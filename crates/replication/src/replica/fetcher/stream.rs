@@ -62,7 +62,8 @@ impl<L: LeaderConnections> Fetcher<L> {
         let Some(mut connection) = self.connection.take() else { return };
         let (mut partitions, start) = self.stream_start();
         let timeout = self.context.settings.fetch_wait_max + RESPONSE_GRACE;
-        let response = connection.call(KEY, VERSION, StreamRequest::Start(start).encode(), timeout).await;
+        let response =
+            connection.call(KEY, VERSION, StreamRequest::Start(start).encode(), timeout, &|| ()).await;
         let end = match response.and_then(StreamFrame::decode) {
             Some(StreamFrame::Parts(_)) => self.receive(connection, &mut partitions, timeout).await,
             Some(StreamFrame::End) => {
@@ -147,13 +148,14 @@ impl<L: LeaderConnections> Fetcher<L> {
         partitions: &[ReceivedPartition],
         timeout: Duration,
     ) -> Result<(), StreamEnd> {
+        let report = || (self.reporter)(self.context.progress(&self.session));
         let response = tokio::select! {
             biased;
             command = self.commands.recv() => {
                 self.deferred.extend(command);
                 return Err(StreamEnd::Fetch);
             }
-            response = connection.receive(timeout) => response,
+            response = connection.receive(timeout, &report) => response,
         };
         match response.and_then(StreamFrame::decode) {
             Some(StreamFrame::Parts(parts)) => self.append_parts(partitions, &parts).ok_or(StreamEnd::Fetch),
@@ -183,7 +185,7 @@ impl<L: LeaderConnections> Fetcher<L> {
     /// Adds the partitions whose log has changed to `ends`, once the change is as durable as it has to be. `None` if a
     /// partition has to be fetched.
     async fn acknowledge_changes(
-        &self,
+        &mut self,
         partitions: &mut [ReceivedPartition],
         ends: &mut Vec<StreamAcknowledgement>,
     ) -> Option<()> {
@@ -204,7 +206,11 @@ impl<L: LeaderConnections> Fetcher<L> {
         let ids: Vec<_> = unsynced.iter().map(|number| partitions[*number].replica.id()).collect();
         self.sync(&ids).await;
         for number in unsynced {
-            let position = partitions[number].position().filter(is_durable)?;
+            let position = partitions[number].position().filter(|position| position.may_acknowledge)?;
+            if !position.is_log_start_checkpointed {
+                // It is checked again after the next frame.
+                partitions[number].replica.published().mark_dirty();
+            }
             ends.extend(partitions[number].move_to(position, number));
         }
         Some(())
@@ -225,7 +231,7 @@ impl ReceivedPartition {
     }
 }
 
-/// Whether the leader may be sent this position.
+/// Whether nothing has to be written before the leader is sent this position.
 fn is_durable(position: &FetchPosition) -> bool {
     position.may_acknowledge && position.is_log_start_checkpointed
 }

@@ -2,22 +2,25 @@
 
 use crate::partition::changes::{ChangeNotifier, PartitionOffsets, Subscription};
 use crate::partition::replica::{LeaderOffsets, Replica};
+use crate::partition::session_changes::FollowerProcess;
+use crate::partition::state::LastFetch;
 use common::metrics::TopicCount;
-use common::types::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionEpoch};
-use std::collections::VecDeque;
+use common::types::{BrokerId, ErrorCode, FetchOrder, LeaderEpoch, Offset, PartitionEpoch, PartitionTurn};
 use std::sync::Arc;
 use storage::disk::FileSlice;
 use transport::wire::replica_stream::{FrameEncoder, StreamPart, StreamStartPartition};
 
 pub(super) struct StreamedPartitions {
-    follower: BrokerId,
+    follower: FollowerProcess,
+    last_fetch: Arc<LastFetch>,
     /// Limit for the records of a frame.
     max_bytes: usize,
     notifier: Arc<ChangeNotifier>,
     /// By their numbers.
     all: Vec<StreamedPartition>,
-    /// Numbers of the partitions that may have something to send, in the order of their turns.
-    changed: VecDeque<usize>,
+    /// Numbers of the partitions that may have something to send.
+    changed: Vec<usize>,
+    order: FetchOrder,
     /// One of them cannot wait until a frame is due.
     has_backlog: bool,
 }
@@ -33,6 +36,7 @@ pub(super) struct StreamedPartition {
     partition_epoch: PartitionEpoch,
     max_bytes: usize,
     is_changed: bool,
+    turn: PartitionTurn,
     _subscription: Subscription,
 }
 
@@ -43,19 +47,26 @@ struct NextRecords {
 }
 
 impl StreamedPartitions {
-    pub fn new(follower: BrokerId, max_bytes: usize, notifier: Arc<ChangeNotifier>) -> StreamedPartitions {
+    pub fn new(
+        follower: FollowerProcess,
+        last_fetch: Arc<LastFetch>,
+        max_bytes: usize,
+        notifier: Arc<ChangeNotifier>,
+    ) -> StreamedPartitions {
         StreamedPartitions {
             follower,
+            last_fetch,
             max_bytes,
             notifier,
             all: vec![],
-            changed: VecDeque::new(),
+            changed: vec![],
+            order: FetchOrder::default(),
             has_backlog: true,
         }
     }
 
     pub fn follower(&self) -> BrokerId {
-        self.follower
+        self.follower.id
     }
 
     pub fn len(&self) -> usize {
@@ -88,33 +99,27 @@ impl StreamedPartitions {
     /// Adds the changes of all partitions to an empty frame, as far as they fit. Fails if the follower has to fetch.
     pub fn fill(&mut self, frame: &mut FrameEncoder) -> Result<(), ErrorCode> {
         self.notifier.drain_dirty().for_each(|number| self.mark_changed(number));
-        let turns = self.changed.len();
-        // Partitions that have had their turn, and have more records.
-        let mut served = 0;
-        for waiting in (0..turns).rev() {
-            let Some(number) = self.changed.pop_front() else { break };
+        self.changed.sort_by_key(|number| self.all[*number].turn);
+        for &number in &self.changed {
             let partition = &mut self.all[number];
-            let offsets = partition.offsets(self.follower)?;
+            let offsets = partition.offsets(self.follower.id)?;
             let next = partition.next_records(&offsets, frame, self.max_bytes)?;
             let has_records = next.is_some();
             partition.add_part(frame, number, &offsets, next);
             partition.is_changed = partition.sent_end < offsets.log_end;
-            if partition.is_changed {
-                self.changed.push_back(number);
-            }
-            if has_records {
-                served = self.changed.len() - waiting;
+            self.order.update(&mut partition.turn, has_records, partition.is_changed);
+            if partition.is_changed && !has_records {
+                partition.replica.follower_receives(self.follower, self.last_fetch.at());
             }
         }
-        // The next frame begins with the partitions for which this one had no room.
-        self.changed.rotate_left(served);
+        self.changed.retain(|number| self.all[*number].is_changed);
         self.has_backlog = !self.changed.is_empty();
         Ok(())
     }
 
     fn mark_changed(&mut self, number: usize) {
         if !std::mem::replace(&mut self.all[number].is_changed, true) {
-            self.changed.push_back(number);
+            self.changed.push(number);
         }
     }
 }
@@ -139,6 +144,7 @@ impl StreamedPartition {
             partition_epoch: seen.partition_epoch,
             max_bytes: target.max_bytes.max(0) as usize,
             is_changed: false,
+            turn: PartitionTurn::default(),
             _subscription: subscription,
         }
     }

@@ -172,7 +172,14 @@ impl LeaderConnections for StreamingLeader {
 }
 
 impl LeaderConnection for StreamingConnection {
-    async fn call(&mut self, key: i16, _version: i16, body: Bytes, _timeout: Duration) -> Option<Bytes> {
+    async fn call(
+        &mut self,
+        key: i16,
+        _version: i16,
+        body: Bytes,
+        _timeout: Duration,
+        _: OnProgress<'_>,
+    ) -> Option<Bytes> {
         if key != replica_stream::KEY {
             return Some(self.to.fetch(body).await);
         }
@@ -195,7 +202,7 @@ impl LeaderConnection for StreamingConnection {
         true
     }
 
-    async fn receive(&mut self, _timeout: Duration) -> Option<Bytes> {
+    async fn receive(&mut self, _timeout: Duration, _: OnProgress<'_>) -> Option<Bytes> {
         Some(self.stream.as_mut().unwrap().receive().await)
     }
 
@@ -286,6 +293,36 @@ async fn a_follower_continues_with_fetches_in_a_new_leader_epoch() {
 }
 
 #[tokio::test]
+async fn a_stalled_checkpoint_delays_only_the_log_start_offset() {
+    let [life, mut follower] = [1, 2].map(|id| broker(id, &[truth(1, 0, &[1, 2])]));
+    let (leader, _inbox) = StreamingLeader::new(&life);
+    let _fetchers = leader.follow(&mut follower);
+    until(|| leader.has_streamed.load(Ordering::Relaxed)).await;
+    leader.append_and_commit().await;
+    let checkpoints = follower.table.checkpoints(follower.replica(TOPIC).dir().id());
+    let (stall, stalled) = std::sync::mpsc::sync_channel::<()>(0);
+    std::thread::spawn(move || {
+        let _locked = checkpoints.lock();
+        stalled.iter().for_each(drop);
+    });
+    stall.send(()).unwrap();
+    leader.leader.replica.delete_records(1).unwrap();
+    let offsets = || leader.leader.replica.published_offsets();
+    for end in 2..5 {
+        leader.append("value", Acks::All);
+        until(|| offsets().high_watermark == end).await;
+    }
+    let read = crate::partition::tests::first_read();
+    let wanted = ReadPosition { offset: 1, ..read.wanted };
+    let third =
+        FollowerRead { from: BrokerId(3), broker_epoch: BrokerEpoch(3), wanted, log_start: 1, ..read };
+    leader.leader.replica.read_as_follower(third, NOW.mono).found.unwrap();
+    assert_eq!(offsets().low_watermark, 0);
+    drop(stall);
+    until(|| offsets().low_watermark == 1).await;
+}
+
+#[tokio::test]
 async fn a_follower_outside_the_isr_fetches() {
     let [life, mut follower] = [1, 2].map(|id| broker(id, &[truth(1, 0, &[1])]));
     let (leader, _inbox) = StreamingLeader::new(&life);
@@ -337,8 +374,8 @@ async fn a_follower_stays_in_the_isr_under_constant_load() {
         now = now.plus(LAG / 3);
         stream.acknowledge(&end(log_end), now);
         assert!(stream.response().await.is_some());
+        assert_eq!(replica.isr_tick(now, LagLimits::both(LAG)), None);
     }
-    assert_eq!(replica.isr_tick(now, LAG), None);
 }
 
 /// The later one may have come on a new connection.
@@ -356,7 +393,11 @@ async fn a_delayed_acknowledgement_does_not_take_back_a_later_one() {
         stream.acknowledge(&end(log_end), NOW.mono);
     }
     let later = NOW.mono.plus(Duration::from_secs(60));
-    assert_eq!(replica.isr_tick(later, Duration::from_secs(1)), None, "the follower has all records");
+    assert_eq!(
+        replica.isr_tick(later, LagLimits::both(Duration::from_secs(1))),
+        None,
+        "the follower has all records"
+    );
 }
 
 #[tokio::test]
@@ -498,6 +539,47 @@ async fn partitions_take_turns_in_full_frames() {
         let parts = stream.next_frame().await.unwrap();
         assert_eq!(parts.iter().map(|part| (part.number, part.log_end)).collect::<Vec<_>>(), [expected]);
     }
+}
+
+/// Every batch exceeds the limit of the second of three busy partitions.
+#[tokio::test]
+async fn an_oversized_batch_opens_the_next_frame() {
+    let life = broker(1, &[truth(1, 0, &[1, 2])]);
+    let (leader, _inbox) = StreamingLeader::new(&life);
+    let mut partitions = start_request(0).partitions.repeat(3);
+    partitions[1].target.max_bytes = 1;
+    let mut stream = OpenStream::start(
+        &leader,
+        &StreamStart { partitions, max_bytes: 10_000, ..start_request(0) },
+        NOW.mono,
+    )
+    .unwrap();
+    for _ in 0..4 {
+        leader.append(&"a".repeat(600), Acks::Leader);
+    }
+    let mut firsts = vec![];
+    for _ in 0..4 {
+        firsts.push(stream.next_frame().await.unwrap()[0].number);
+    }
+    assert_eq!(firsts, [0, 1, 1, 1]);
+}
+
+#[tokio::test]
+async fn a_follower_that_waits_for_its_turn_is_not_silent() {
+    let life = broker(1, &[truth(1, 0, &[1, 2])]);
+    let (leader, _inbox) = StreamingLeader::new(&life);
+    let start =
+        StreamStart { max_bytes: 1, partitions: start_request(0).partitions.repeat(9), ..start_request(0) };
+    let mut stream = OpenStream::start(&leader, &start, NOW.mono).unwrap();
+    leader.append("value", Acks::Leader);
+    let after = |seconds| NOW.mono.plus(Duration::from_secs(seconds));
+    let check = |now| leader.leader.replica.isr_tick(now, LagLimits::of(&BrokerConfig::default()));
+    for second in 1..=5 {
+        stream.acknowledge(&[], after(second));
+        stream.response().await.unwrap();
+        assert_eq!(check(after(second)), None);
+    }
+    assert!(check(after(7)).is_some(), "it has stopped requesting frames");
 }
 
 #[tokio::test(start_paused = true)]

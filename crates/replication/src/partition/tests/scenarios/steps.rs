@@ -6,6 +6,7 @@ use crate::partition::checkpoint;
 use crate::partition::replica::{
     Acks, ConsumerRead, Isolation, LeaderAppend, ReadPosition, ReadRecords, Replica,
 };
+use crate::partition::state::LagLimits;
 use crate::partition::tests::fetch::{self, Answer, Follower, log_of, values};
 use bytes::Bytes;
 use common::config::BrokerConfig;
@@ -249,11 +250,11 @@ impl World {
 
     fn advance(&mut self, ms: u64) {
         self.now = self.now.plus(Duration::from_millis(ms));
-        let lag_max = BrokerConfig::default().replication.lag_time_max;
+        let limits = LagLimits::both(BrokerConfig::default().replication.lag_time_max);
         for id in (1..=4).map(BrokerId) {
             let Some(life) = &self.brokers[&id].life else { continue };
             for replica in life.table.take_dirty(BackgroundTask::IsrCheck) {
-                let isr_change = replica.isr_tick(self.now.mono, lag_max);
+                let isr_change = replica.isr_tick(self.now.mono, limits);
                 self.propose(isr_change.map(|change| self.proposal(id, change)));
             }
         }

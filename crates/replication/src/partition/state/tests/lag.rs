@@ -1,0 +1,131 @@
+//! Followers of different speeds under constant load, with the default limits.
+
+use super::*;
+use common::config::BrokerConfig;
+
+const STEP_MS: u64 = 100;
+
+fn defaults() -> LagLimits {
+    LagLimits::of(&BrokerConfig::default())
+}
+
+/// The behaviour of a follower in each step.
+#[derive(Clone, Copy)]
+enum Follower {
+    /// Acknowledges the records of this many milliseconds ago.
+    Behind(u64),
+    HalfSpeed,
+    /// Receives one response for ever.
+    Receiving,
+    /// Fetches the same offset again, because it cannot append the records.
+    Failing,
+    Silent,
+}
+
+/// Appends one record per millisecond for two minutes. Returns the time and the reasons of the first ISR change.
+fn run(
+    state: &mut State,
+    followers: [Follower; 2],
+    limits: LagLimits,
+) -> Option<(u64, Vec<(i32, IsrReason)>)> {
+    for now in (0..120_000).step_by(STEP_MS as usize) {
+        append_to(state, now as Offset);
+        for (id, follower) in (2..).zip(followers) {
+            match follower {
+                Follower::Behind(lag) if now > lag => _ = fetch(state, id, (now - lag) as Offset, now),
+                Follower::Behind(_) | Follower::Receiving => {
+                    state.follower_receives(BrokerId(id), BrokerEpoch(i64::from(id) + 10), time(now))
+                }
+                Follower::HalfSpeed => _ = fetch(state, id, now as Offset / 2, now),
+                Follower::Failing => _ = fetch(state, id, 0, now),
+                Follower::Silent => {}
+            }
+        }
+        if now % 500 == 0
+            && let Some(change) = state.isr_tick(time(now), limits).isr_change
+        {
+            let _ = state.isr_answered(&change, Ok(PartitionEpoch(1)));
+            return Some((now, state.take_isr_events().into_iter().map(|(id, why)| (id.0, why)).collect()));
+        }
+    }
+    None
+}
+
+#[test]
+fn followers_leave_the_isr_by_silence_lag_and_relative_speed() {
+    use Follower::*;
+    let both = |reason| vec![(2, reason), (3, reason)];
+    let stories = [
+        ("pipelined writes", [Behind(400), Behind(400)], None),
+        ("a backlog for both", [Behind(15_000), Behind(28_000)], None),
+        ("one is a little slower", [Behind(0), Behind(1000)], None),
+        ("one is silent", [Behind(0), Silent], Some((2000, vec![(3, IsrReason::Silent)]))),
+        ("one cannot append", [Behind(0), Failing], Some((2000, vec![(3, IsrReason::Silent)]))),
+        ("one is much slower", [Behind(0), Behind(4000)], Some((12_000, vec![(3, IsrReason::Slower)]))),
+        ("an endless response", [Receiving, Receiving], Some((29_500, both(IsrReason::Lagging)))),
+        ("both fall behind", [HalfSpeed, HalfSpeed], Some((58_500, both(IsrReason::Lagging)))),
+    ];
+    for (story, followers, expected) in stories {
+        assert_eq!(run(&mut leader(&[1, 2, 3]), followers, defaults()), expected, "{story}");
+    }
+}
+
+#[test]
+fn an_explicit_limit_applies_to_silent_and_receiving_followers() {
+    let limits = LagLimits::both(Duration::from_secs(5));
+    let left = run(&mut leader(&[1, 2, 3]), [Follower::Silent, Follower::Receiving], limits);
+    assert_eq!(left, Some((5500, vec![(2, IsrReason::Silent), (3, IsrReason::Lagging)])));
+}
+
+#[test]
+fn a_fetch_that_waits_at_the_leader_is_not_silence() {
+    let mut config = BrokerConfig::default();
+    config.replication.fetch_wait_max = Duration::from_secs(5);
+    assert_eq!(LagLimits::of(&config).silence, Duration::from_secs(6));
+}
+
+#[test]
+fn a_slower_follower_stays_if_writes_would_be_refused_without_it() {
+    let mut state = leader(&[1, 2, 3]);
+    state.set_min_insync(3);
+    assert_eq!(run(&mut state, [Follower::Behind(0), Follower::Behind(4000)], defaults()), None);
+}
+
+/// Below `min.insync.replicas` the high watermark stands still, so reaching it proves nothing.
+#[test]
+fn a_follower_that_has_lagged_rejoins_only_after_it_has_caught_up() {
+    let mut state = leader(&[1, 2, 3]);
+    state.set_min_insync(2);
+    let (now, _) = run(&mut state, [Follower::HalfSpeed; 2], defaults()).unwrap();
+    let beyond = state.high_watermark() + 1;
+    assert_eq!(fetch(&mut state, 2, beyond, now).isr_change, None);
+    assert_eq!(members(&fetch(&mut state, 2, now as Offset, now).isr_change.unwrap()), [1, 2]);
+}
+
+#[test]
+fn a_follower_that_joins_at_the_high_watermark_is_not_removed_by_the_next_check() {
+    let mut state = leader(&[1, 2]);
+    append_to(&mut state, 100);
+    let _ = fetch(&mut state, 2, 50, 5000);
+    let change = fetch(&mut state, 3, 50, 5000).isr_change.unwrap();
+    let _ = state.isr_answered(&change, Ok(PartitionEpoch(1)));
+    assert_eq!(state.isr_tick(time(5500), defaults()).isr_change, None);
+    assert_eq!(state.take_isr_events(), [(BrokerId(3), IsrReason::CaughtUp)]);
+}
+
+#[test]
+fn receiving_is_no_proof_of_leadership() {
+    let mut state = leader(&[1, 2]);
+    let _ = fetch(&mut state, 2, 0, 10);
+    state.follower_receives(BrokerId(2), BrokerEpoch(12), time(900));
+    assert_eq!(state.oldest_candidate_fetch(), Some(time(10)));
+}
+
+#[test]
+fn changes_by_the_controller_have_a_reason_too() {
+    let mut state = leader(&[1, 2, 3]);
+    let (replicas, epochs) = (vec![BrokerId(1), BrokerId(2)], [(1, 11)].map(registered).into());
+    state.apply_assignment(Assignment { replicas, epochs, ..assigned(1, 0, 1, &[1]) }, time(0));
+    let expected = [(BrokerId(2), IsrReason::Unavailable), (BrokerId(3), IsrReason::Reassigned)];
+    assert_eq!(state.take_isr_events(), expected);
+}
