@@ -241,7 +241,8 @@ fn explanation(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::GroupMaxSizeReached => "The group has reached group.consumer.max.size.",
         ErrorCode::UnsupportedAssignor => "The assignor is not in group.consumer.assignors.",
         ErrorCode::InvalidRegularExpression => {
-            "SubscribedTopicRegex is not a valid RE2 expression, or is too large."
+            "SubscribedTopicRegex is not a valid RE2 expression, or its compiled form exceeds 1 MiB. \
+             Correct the syntax, or use smaller repetition counts."
         }
         _ => return None,
     })

@@ -10,8 +10,40 @@ const MEMORY_MAX: usize = 1 << 20;
 pub fn whole_match(pattern: &str) -> Result<Regex, regex::Error> {
     let pattern = without_quotes(pattern);
     let compile = |pattern: &str| RegexBuilder::new(pattern).size_limit(MEMORY_MAX).build();
-    compile(&pattern)?;
-    compile(&format!("^(?:{pattern})$"))
+    // Brackets would hide a class at the end of a range, which is an error. A property does not.
+    compile(&replace_perl_classes(&pattern, |_| r"\p{ASCII}"))?;
+    compile(&format!("^(?:{})$", replace_perl_classes(&pattern, |ascii| ascii)))
+}
+
+/// In RE2 and Java, Perl classes are ASCII, and a hyphen after one is a literal. In the crate `regex` they cover
+/// Unicode, so that each repetition of `\w` takes 50 KB. `replacement` gets the ASCII form of each class.
+fn replace_perl_classes(pattern: &str, replacement: fn(&str) -> &str) -> String {
+    let mut replaced = String::with_capacity(pattern.len());
+    let mut rest = pattern.chars().peekable();
+    while let Some(next) = rest.next() {
+        let escaped = rest.next_if(|_| next == '\\');
+        if let Some(class) = escaped.and_then(ascii_class) {
+            replaced += replacement(class);
+            replaced.extend(rest.next_if_eq(&'-').map(|_| r"\-"));
+        } else {
+            replaced.push(next);
+            replaced.extend(escaped);
+        }
+    }
+    replaced
+}
+
+/// Classes can be nested, so these are also valid between brackets.
+fn ascii_class(letter: char) -> Option<&'static str> {
+    Some(match letter {
+        'd' => "[0-9]",
+        'D' => "[^0-9]",
+        's' => r"[\t\n\f\r\x20]",
+        'S' => r"[^\t\n\f\r\x20]",
+        'w' => "[0-9A-Za-z_]",
+        'W' => "[^0-9A-Za-z_]",
+        _ => return None,
+    })
 }
 
 /// Escapes the characters between `\\Q` and `\\E`, or the end. `Pattern.quote` of Java writes these marks, and the
@@ -60,6 +92,32 @@ mod tests {
         for invalid in ["a)|(?:b", "(?=a)", "[", "(a{1000}){1000}", "a\\E"] {
             assert!(whole_match(invalid).is_err(), "{invalid}");
         }
+    }
+
+    #[test]
+    fn perl_classes_are_ascii() {
+        for (class, ascii, other) in [('w', "_", "é"), ('d', "7", "٧"), ('s', " ", "\u{a0}")] {
+            let negated = class.to_ascii_uppercase();
+            for pattern in [format!(r"\{class}"), format!(r"[\{class}]"), format!(r"[^\{negated}]")] {
+                assert!(matches(&pattern, ascii) && !matches(&pattern, other), "{pattern}");
+            }
+        }
+        assert!(matches(r"\\w", r"\w") && matches(r"\Q\w-\E", r"\w-"));
+    }
+
+    #[test]
+    fn a_class_can_be_repeated_for_the_longest_topic_name() {
+        for class in [r"\w", r"[\w-]", r"\S", "[^.]", "."] {
+            assert!(matches(&format!("{class}{{1,249}}"), &"a".repeat(249)), "{class}");
+        }
+    }
+
+    #[test]
+    fn a_hyphen_after_a_perl_class_is_a_literal() {
+        for pattern in [r"[\w-.]+", r"[.\w-]+", r"[-\w.]+", r"[.a-z-\d]+", r"[.\d-\w]+", r"\w-\d\."] {
+            assert!(matches(pattern, "a-1.") && !matches(pattern, "a/1."), "{pattern}");
+        }
+        assert!(whole_match(r"[.-\w]").is_err());
     }
 
     #[test]
