@@ -36,7 +36,8 @@ pub trait Group {
 
     fn protocol_type(&self) -> String;
 
-    /// The time from which the retention of an offset counts. `None` if the offset cannot expire now.
+    /// The time from which the retention of an offset counts: the later of its commit and the time when the group
+    /// became empty. `None` if the offset cannot expire now.
     fn retained_from(&self, commit: &OffsetCommit) -> Option<Wall>;
 
     /// Removes the records of the group, but not its offsets.

@@ -2,10 +2,18 @@
 
 use crate::codec::{SchemaReader, SchemaWrite};
 use bytes::{BufMut, Bytes, BytesMut};
-use common::types::{TopicPartition, Uuid};
+use common::types::{TopicPartition, Uuid, Wall};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub type PartitionSet = BTreeSet<TopicPartition>;
+
+/// The tag, in the record of a group epoch, of the time when the last member left. Kafka and releases up to 0.4.0
+/// ignore it, and drop it with the next epoch.
+pub const EMPTY_SINCE: u32 = 10_000;
+
+pub fn empty_since_tag(since: Wall) -> (u32, Bytes) {
+    (EMPTY_SINCE, Bytes::copy_from_slice(&since.unix_ms().to_be_bytes()))
+}
 
 /// The outer `None` means malformed, the inner one a tombstone. All values have version 0, which is flexible.
 pub fn decoded<T>(

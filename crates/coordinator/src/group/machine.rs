@@ -154,7 +154,7 @@ impl GroupMachine {
             return StepOutput::reply(ticket, Err(ErrorCode::InconsistentGroupProtocol.into()));
         }
         if self.streams(&group).is_some() {
-            return self.join_instead_of_streams(join, new_member, ticket);
+            return self.join_instead_of_streams(join, new_member, ticket, now);
         }
         self.groups.entry(group.clone()).or_default();
         let outcome =

@@ -29,7 +29,8 @@ settings! {
         metadata_max_bytes: usize = int("offset.metadata.max.bytes").default("4096"),
         /// How long an offset commit waits for replication before it times out.
         commit_timeout: Duration = int("offsets.commit.timeout.ms").default("5000").at_least(1),
-        /// How long committed offsets are retained after a group becomes empty.
+        /// How long committed offsets are retained after their commit or after the group became empty, whichever is
+        /// later. In a group with members, only offsets of unsubscribed topics expire.
         retention: Duration = int("offsets.retention.minutes").default("10080").at_least(1),
         /// How often the group coordinator checks for expired offsets.
         retention_check_interval: Duration = long("offsets.retention.check.interval.ms").default("600000").at_least(1),

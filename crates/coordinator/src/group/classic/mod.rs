@@ -138,12 +138,11 @@ impl Group for ClassicGroup {
         self.protocol_type.clone().unwrap_or_default()
     }
 
-    /// Retention counts from the time when the group became empty. For offsets without a group, and for topics that a
-    /// stable consumer group no longer reads, it counts from the commit.
+    /// While the group has members, only the offsets of topics that a stable consumer group no longer reads expire.
     fn retained_from(&self, commit: &OffsetCommit) -> Option<Wall> {
         match self.state {
             _ if self.protocol_type.is_none() => Some(commit.committed_at),
-            ClassicGroupState::Empty => Some(self.since.unwrap_or(commit.committed_at)),
+            ClassicGroupState::Empty => Some(commit.committed_at).max(self.since),
             ClassicGroupState::Stable if self.is_consumer() && self.knows_subscription() => {
                 Some(commit.committed_at)
             }

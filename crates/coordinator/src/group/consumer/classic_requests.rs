@@ -6,7 +6,8 @@ use super::draft::GroupDraft;
 use crate::group::any::{AnyGroup, Group};
 use crate::group::command::*;
 use crate::group::machine::{GroupMachine, GroupOutput};
-use crate::group::records::GroupEvent;
+use crate::group::records::{GroupEvent, GroupMetadata};
+use crate::group::subscription::CONSUMER;
 use crate::group::timers::{MemberTimer, MemberTimerKind};
 use crate::machine::{StepOutput, Ticket};
 use common::config::GroupMigration;
@@ -26,7 +27,7 @@ impl GroupMachine {
         let is_new = join.member.is_empty();
         if found.is_empty() {
             return if is_new {
-                self.make_way(found.tombstones(&join.group), join, new_member, ticket)
+                self.make_way(found.tombstones(&join.group), join, new_member, ticket, now)
             } else {
                 refuse(ErrorCode::UnknownMemberId, join.member)
             };
@@ -45,7 +46,7 @@ impl GroupMachine {
         if join.heap_size() > limit {
             return refuse(ErrorCode::GroupMaxSizeReached, join.member);
         }
-        let mut draft = GroupDraft::new(found, &image, &config.assignors, now.mono);
+        let mut draft = GroupDraft::new(found, &image, &config.assignors, now);
         let joined = match draft.join(&join, &id, config.consumer.max_size) {
             Ok(_) if draft.group.memory() > limit => {
                 return refuse(ErrorCode::GroupMaxSizeReached, join.member);
@@ -64,11 +65,18 @@ impl GroupMachine {
     /// Removes an empty group. The join then creates a classic one.
     pub(in crate::group) fn make_way(
         &mut self,
-        events: Vec<GroupEvent>,
+        mut events: Vec<GroupEvent>,
         join: JoinGroup,
         new_member: String,
         ticket: Ticket<JoinReply>,
+        now: Now,
     ) -> GroupOutput {
+        // Without a record of the group, retention would count from the commits until the join is complete.
+        if self.offsets.of(&join.group).is_some() {
+            let protocol_type = CONSUMER.to_owned();
+            let empty = GroupMetadata { protocol_type, since: Some(now.wall), ..GroupMetadata::default() };
+            events.push(GroupEvent::Group { group: join.group.clone(), value: Some(empty) });
+        }
         self.deferred.push_back((join, new_member, ticket));
         StepOutput { events, ..StepOutput::default() }
     }
@@ -131,7 +139,7 @@ impl GroupMachine {
         let image = (self.metadata)();
         let config = self.config.clone();
         let Some(found) = self.consumer(&leave.group).cloned() else { return StepOutput::default() };
-        let mut draft = GroupDraft::new(found, &image, &config.assignors, now.mono);
+        let mut draft = GroupDraft::new(found, &image, &config.assignors, now);
         let mut leaving = Vec::new();
         let mut results = Vec::with_capacity(leave.members.len());
         for LeavingMember { member, instance, .. } in leave.members {

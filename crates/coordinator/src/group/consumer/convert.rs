@@ -32,7 +32,7 @@ impl GroupDraft<'_> {
         }
         let epoch = classic.generation;
         let topics_hash = self.group.subscribed.hash(self.image);
-        self.change(ConsumerGroupChange::Epoch(Some(GroupEpoch { epoch, topics_hash })));
+        self.change(ConsumerGroupChange::Epoch(Some(GroupEpoch { epoch, topics_hash, empty_since: None })));
         for (id, assigned) in &assignments {
             self.change(ConsumerGroupChange::Target((*id).clone(), Some(assigned.clone())));
         }

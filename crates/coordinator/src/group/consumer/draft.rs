@@ -4,7 +4,7 @@ use super::assignor::{Assignor, assign};
 use super::reconcile::Reconciliation;
 use super::records::*;
 use super::{ConsumerProtocolGroup, PAUSE_EPOCH};
-use common::types::{ErrorCode, Mono, TopicPartition, Uuid};
+use common::types::{ErrorCode, Now, TopicPartition, Uuid};
 use metadata::MetadataImage;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ pub(super) struct GroupDraft<'a> {
     pub image: &'a MetadataImage,
     /// The first one assigns if the members have no preference.
     pub assignors: &'a [Assignor],
-    pub now: Mono,
+    pub now: Now,
 }
 
 impl<'a> GroupDraft<'a> {
@@ -24,7 +24,7 @@ impl<'a> GroupDraft<'a> {
         group: ConsumerProtocolGroup,
         image: &'a MetadataImage,
         assignors: &'a [Assignor],
-        now: Mono,
+        now: Now,
     ) -> Self {
         GroupDraft { group, changes: Vec::new(), image, assignors, now }
     }
@@ -102,17 +102,18 @@ impl<'a> GroupDraft<'a> {
         if !members_changed && !is_new && topics_hash == self.group.epoch.topics_hash {
             return;
         }
-        let next = self.group.epoch.next(topics_hash);
+        let empty_since = self.group.members.is_empty().then_some(self.now.wall);
+        let next = GroupEpoch { empty_since, ..self.group.epoch.next(topics_hash) };
         self.change(ConsumerGroupChange::Epoch(Some(next)));
     }
 
     /// Computes the target assignment for a new epoch.
     pub fn assign(&mut self) {
-        let epoch = self.group.next_target_epoch(self.now);
+        let epoch = self.group.next_target_epoch(self.now.mono);
         if epoch == self.group.target_epoch {
             return;
         }
-        self.group.assigned_at = Some(self.now);
+        self.group.assigned_at = Some(self.now.mono);
         for (id, target) in assign(&self.group, self.image, self.assignors) {
             if self.group.target.get(&id).is_none_or(|previous| **previous != target) {
                 self.change(ConsumerGroupChange::Target(id, Some(target)));

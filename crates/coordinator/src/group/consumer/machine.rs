@@ -108,10 +108,10 @@ impl GroupMachine {
         assignors: &'a [super::Assignor],
         now: Now,
     ) -> Result<(GroupDraft<'a>, Vec<GroupEvent>), ErrorCode> {
-        let empty = || GroupDraft::new(ConsumerProtocolGroup::default(), image, assignors, now.mono);
+        let empty = || GroupDraft::new(ConsumerProtocolGroup::default(), image, assignors, now);
         match self.group(&heartbeat.group) {
             Some(AnyGroup::Consumer(found)) => {
-                Ok((GroupDraft::new((**found).clone(), image, assignors, now.mono), vec![]))
+                Ok((GroupDraft::new((**found).clone(), image, assignors, now), vec![]))
             }
             _ if heartbeat.epoch != JOIN_EPOCH => Err(ErrorCode::GroupIdNotFound),
             Some(AnyGroup::Share(_) | AnyGroup::Streams(_)) => Err(ErrorCode::GroupIdNotFound),
@@ -238,7 +238,7 @@ impl GroupMachine {
         let image = (self.metadata)();
         let config = self.config.clone();
         let Some(found) = self.consumer(&resolved.group) else { return done };
-        let mut draft = GroupDraft::new(found.clone(), &image, &config.assignors, now.mono);
+        let mut draft = GroupDraft::new(found.clone(), &image, &config.assignors, now);
         let mut has_changed = false;
         for (regex, resolved) in resolved.regexes {
             let previous = draft.group.regexes.get(&regex);
@@ -303,7 +303,7 @@ impl GroupMachine {
         tracing::info!(group, member, timer = ?kind, "a member did not respond in time: removing it");
         let image = (self.metadata)();
         let config = self.config.clone();
-        let mut draft = GroupDraft::new(found, &image, &config.assignors, now.mono);
+        let mut draft = GroupDraft::new(found, &image, &config.assignors, now);
         draft.remove(&[member.to_owned()]);
         let reason = || format!("{member} timed out");
         StepOutput { events: self.finished(group, draft, now, reason), ..StepOutput::default() }

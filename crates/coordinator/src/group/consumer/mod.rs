@@ -119,7 +119,7 @@ impl Group for ConsumerProtocolGroup {
     }
 
     fn retained_from(&self, commit: &OffsetCommit) -> Option<Wall> {
-        Some(commit.committed_at)
+        Some(commit.committed_at).max(self.epoch.empty_since)
     }
 
     fn tombstones(&self, group: &str) -> Vec<GroupEvent> {

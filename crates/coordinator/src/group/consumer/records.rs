@@ -12,11 +12,11 @@
 //! Kafka before release 4.1 also wrote key 4, which has no effect any more.
 
 use crate::codec::{SchemaReader, SchemaWrite};
-pub use crate::group::fields::{PartitionSet, by_topic, numbers_by_topic};
 use crate::group::fields::{
-    decode_partitions, decoded, encode_epoch, encode_partitions, names, numbers, put_names, put_numbers,
-    value,
+    EMPTY_SINCE, decode_partitions, decoded, empty_since_tag, encode_epoch, encode_partitions, names,
+    numbers, put_names, put_numbers, value,
 };
+pub use crate::group::fields::{PartitionSet, by_topic, numbers_by_topic};
 use crate::machine::CoordinatorRecord;
 use bytes::{BufMut, Bytes, BytesMut};
 use common::types::{TopicPartition, Wall};
@@ -53,6 +53,8 @@ pub struct GroupEpoch {
     pub epoch: i32,
     /// A hash of the subscribed topics and their numbers of partitions.
     pub topics_hash: i64,
+    /// When the last member left, if that started this epoch. Offset retention counts from then.
+    pub empty_since: Option<Wall>,
 }
 
 /// A member and its subscription.
@@ -174,7 +176,7 @@ impl ConsumerGroupChange {
 
 impl GroupEpoch {
     pub fn next(self, topics_hash: i64) -> GroupEpoch {
-        GroupEpoch { epoch: self.epoch.max(FIRST_EPOCH).saturating_add(1), topics_hash }
+        GroupEpoch { epoch: self.epoch.max(FIRST_EPOCH).saturating_add(1), topics_hash, empty_since: None }
     }
 
     fn encode(&self) -> Bytes {
@@ -182,19 +184,23 @@ impl GroupEpoch {
         out.put_i32(self.epoch);
         let hash = Bytes::copy_from_slice(&self.topics_hash.to_be_bytes());
         // Kafka omits the default value.
-        out.tags(if self.topics_hash == 0 { &[] } else { std::slice::from_ref(&hash) });
+        let hash = (self.topics_hash != 0).then_some((0, hash));
+        let tags: Vec<_> = hash.into_iter().chain(self.empty_since.map(empty_since_tag)).collect();
+        out.numbered_tags(&tags);
         out.freeze()
     }
 
     fn decode(value: &mut SchemaReader) -> Option<Self> {
-        let epoch = value.i32()?;
-        let mut topics_hash = 0;
+        let mut epoch = GroupEpoch { epoch: value.i32()?, ..GroupEpoch::default() };
         value.tags(|tag, bytes| {
-            if tag == 0 {
-                topics_hash = SchemaReader::new(bytes.clone()).i64().unwrap_or_default();
+            let number = SchemaReader::new(bytes.clone()).i64();
+            match tag {
+                0 => epoch.topics_hash = number.unwrap_or_default(),
+                EMPTY_SINCE => epoch.empty_since = number.map(Wall::from_unix_ms),
+                _ => {}
             }
         })?;
-        Some(GroupEpoch { epoch, topics_hash })
+        Some(epoch)
     }
 }
 

@@ -124,7 +124,7 @@ fn encode_group_epoch(epoch: &GroupEpoch) -> Bytes {
 }
 
 fn decode_group_epoch(value: &mut SchemaReader) -> Option<GroupEpoch> {
-    Some(GroupEpoch { epoch: value.i32()?, topics_hash: value.i64()? })
+    Some(GroupEpoch { epoch: value.i32()?, topics_hash: value.i64()?, empty_since: None })
 }
 
 impl ShareGroupMember {

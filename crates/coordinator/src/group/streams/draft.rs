@@ -11,7 +11,7 @@ use crate::group::consumer::JOIN_EPOCH;
 use crate::group::consumer::reconcile::Reconciliation;
 use crate::group::consumer::records::FIRST_EPOCH;
 use common::config::StreamsGroupSettings;
-use common::types::{ErrorCode, Mono};
+use common::types::{ErrorCode, Now};
 use metadata::MetadataImage;
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub(super) struct StreamsDraft<'a> {
     pub changes: Vec<StreamsGroupChange>,
     pub image: &'a MetadataImage,
     pub settings: StreamsGroupSettings,
-    pub now: Mono,
+    pub now: Now,
     /// The first assignment waits for more members.
     pub is_delayed: bool,
 }
@@ -156,6 +156,7 @@ impl StreamsDraft<'_> {
             topics_hash: plan.topics_hash,
             validated_topology: epoch.filter(|_| plan.is_ready()),
             standby_replicas: Some(self.settings.standby_replicas),
+            empty_since: self.group.members.is_empty().then_some(self.now.wall),
         };
         if has_changed || newest != known {
             let epoch = known.epoch.max(FIRST_EPOCH).saturating_add(1);
@@ -168,14 +169,14 @@ impl StreamsDraft<'_> {
         let interval = self.settings.assignment_interval;
         let is_alone = self.group.members.size() == 1;
         let last = self.group.volatile.assigned_at;
-        let is_early = !is_alone && last.is_some_and(|at| self.now < at.plus(interval));
+        let is_early = !is_alone && last.is_some_and(|at| self.now.mono < at.plus(interval));
         let epoch = self.group.epoch.epoch;
         if epoch == self.group.target_epoch || is_early || self.is_delayed {
             return;
         }
         let plan = self.plan();
         // The first tasks must not wait because there were none before.
-        self.group.volatile.assigned_at = plan.is_ready().then_some(self.now);
+        self.group.volatile.assigned_at = plan.is_ready().then_some(self.now.mono);
         for (id, target) in self.targets(&plan) {
             if self.group.target.get(&id).is_none_or(|previous| **previous != target) {
                 self.change(StreamsGroupChange::Target(id, Some(target)));

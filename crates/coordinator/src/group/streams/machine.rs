@@ -106,7 +106,7 @@ impl GroupMachine {
     ) -> StreamsDraft<'a> {
         let settings = image.configs.streams_group(id, &self.config.streams);
         let is_delayed = self.member_timers.contains(&first_assignment(id));
-        StreamsDraft { group, changes: Vec::new(), image, settings, now: now.mono, is_delayed }
+        StreamsDraft { group, changes: Vec::new(), image, settings, now, is_delayed }
     }
 
     /// Renews the session of a member, and limits the time in which it must revoke tasks.
@@ -190,12 +190,13 @@ impl GroupMachine {
         join: JoinGroup,
         new_member: String,
         ticket: Ticket<JoinReply>,
+        now: Now,
     ) -> GroupOutput {
         let found = self.streams(&join.group).filter(|found| found.is_empty());
         let removed = found.map(|found| found.tombstones(&join.group));
         let error = match removed {
             Some(removed) if join.member.is_empty() => {
-                return self.make_way(removed, join, new_member, ticket);
+                return self.make_way(removed, join, new_member, ticket, now);
             }
             Some(_) => ErrorCode::UnknownMemberId,
             None => ErrorCode::InconsistentGroupProtocol,

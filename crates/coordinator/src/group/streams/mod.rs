@@ -114,7 +114,7 @@ impl Group for StreamsProtocolGroup {
     }
 
     fn retained_from(&self, commit: &OffsetCommit) -> Option<Wall> {
-        Some(commit.committed_at)
+        Some(commit.committed_at).max(self.epoch.empty_since)
     }
 
     fn tombstones(&self, group: &str) -> Vec<GroupEvent> {

@@ -13,9 +13,12 @@ use super::tasks::{Task, TaskRole, TaskSet};
 use super::topology::StreamsTopology;
 use crate::codec::{SchemaReader, SchemaWrite};
 use crate::group::consumer::records::{CurrentAssignment, ReconciliationState};
-use crate::group::fields::{decoded, encode_epoch, numbers, put_numbers, value};
+use crate::group::fields::{
+    EMPTY_SINCE, decoded, empty_since_tag, encode_epoch, numbers, put_numbers, value,
+};
 use crate::machine::CoordinatorRecord;
 use bytes::{BufMut, Bytes, BytesMut};
+use common::types::Wall;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -53,6 +56,8 @@ pub struct StreamsGroupEpoch {
     pub validated_topology: Option<i32>,
     /// The number of standby tasks for each task with state.
     pub standby_replicas: Option<i32>,
+    /// When the last member left, if that started this epoch. Offset retention counts from then.
+    pub empty_since: Option<Wall>,
 }
 
 /// A member: a thread of a process that runs the application.
@@ -145,7 +150,8 @@ impl StreamsGroupEpoch {
             put_pairs(&mut settings, [(STANDBY_REPLICAS, &*count.to_string())]);
             (1, settings.freeze())
         });
-        let tags: Vec<(u32, Bytes)> = validated.into_iter().chain(settings).collect();
+        let tags: Vec<(u32, Bytes)> =
+            validated.into_iter().chain(settings).chain(self.empty_since.map(empty_since_tag)).collect();
         out.numbered_tags(&tags);
         out.freeze()
     }
@@ -166,6 +172,7 @@ impl StreamsGroupEpoch {
                     let found = settings.iter().find(|(name, _)| name == STANDBY_REPLICAS);
                     epoch.standby_replicas = found.and_then(|(_, count)| count.parse().ok());
                 }
+                EMPTY_SINCE => epoch.empty_since = bytes.i64().map(Wall::from_unix_ms),
                 _ => {}
             }
         })?;

@@ -115,7 +115,9 @@ fn at(partition: i32) -> TopicPartition {
 #[test]
 fn records_of_the_consumer_protocol_are_identical_to_kafkas() {
     let golden = golden();
-    let epoch = |topics_hash| ConsumerGroupChange::Epoch(Some(GroupEpoch { epoch: 4, topics_hash }));
+    let epoch = |topics_hash| {
+        ConsumerGroupChange::Epoch(Some(GroupEpoch { epoch: 4, topics_hash, empty_since: None }))
+    };
     let member = ConsumerMember {
         instance: Some("i".into()),
         rack: Some("r".into()),
@@ -185,7 +187,10 @@ fn records_of_share_groups_are_identical_to_kafkas() {
     let expected = [
         ("share-member", ShareGroupChange::Member(m(), Some(member))),
         ("share-member-tombstone", ShareGroupChange::Member(m(), None)),
-        ("share-group", ShareGroupChange::Epoch(Some(GroupEpoch { epoch: 4, topics_hash: -5 }))),
+        (
+            "share-group",
+            ShareGroupChange::Epoch(Some(GroupEpoch { epoch: 4, topics_hash: -5, empty_since: None })),
+        ),
         ("share-target-epoch", ShareGroupChange::TargetEpoch(Some(4))),
         ("share-target", ShareGroupChange::Target(m(), Some(assigned))),
         ("share-current", ShareGroupChange::Current(m(), Some(current))),
