@@ -2,6 +2,8 @@
 //! (`group.consumer.migration.policy`).
 //!
 //! The epochs continue from the generation, so that commits stay valid. The targets begin with the last assignments.
+//! A cooperative member may also still read the partitions that it owned when it last joined (KIP-429). No other member
+//! gets them until it rejoins without them, or is removed.
 
 use super::ConsumerProtocolGroup;
 use super::classic_members::{serialised, with_ids};
@@ -11,6 +13,10 @@ use crate::group::any::Group;
 use crate::group::classic::{ClassicGroup, ReturningMember};
 use crate::group::subscription::{self, ConsumerSubscription};
 use metadata::MetadataImage;
+
+/// No group has this hash, so an epoch starts even if a static member only changes its protocol. During a rebalance,
+/// the last assignments do not cover all partitions.
+const OUTDATED_HASH: i64 = -1;
 
 impl GroupDraft<'_> {
     /// Fills an empty draft with the members of a classic group. `None` if they are not consumers, or use an assignor
@@ -23,25 +29,31 @@ impl GroupDraft<'_> {
             let subscription = ConsumerSubscription::parse(metadata)?;
             let assigned = subscription::assigned(&member.assignment, classic.protocol.as_deref())?;
             let assigned = with_ids(&assigned, self.image);
+            let revoking = &with_ids(&subscription.owned, self.image) - &assigned;
             let member = ConsumerMember::classic(member, subscription);
             self.change(ConsumerGroupChange::Member(id.clone(), Some(member)));
-            assignments.push((id, assigned));
+            assignments.push((id, assigned, revoking));
         }
         if assignments.is_empty() {
             return None;
         }
         let epoch = classic.generation;
-        let topics_hash = self.group.subscribed.hash(self.image);
-        self.change(ConsumerGroupChange::Epoch(Some(GroupEpoch { epoch, topics_hash, empty_since: None })));
-        for (id, assigned) in &assignments {
+        self.change(ConsumerGroupChange::Epoch(Some(GroupEpoch {
+            epoch,
+            topics_hash: OUTDATED_HASH,
+            empty_since: None,
+        })));
+        for (id, assigned, _) in &assignments {
             self.change(ConsumerGroupChange::Target((*id).clone(), Some(assigned.clone())));
         }
         self.change(ConsumerGroupChange::TargetEpoch(Some(epoch)));
-        for (id, assigned) in assignments {
+        for (id, assigned, revoking) in assignments {
             let epoch = classic.generation_of(id);
-            let assigned = assigned.into_iter().map(|at| (at, epoch)).collect();
-            let current =
-                CurrentAssignment { epoch, previous_epoch: epoch, assigned, ..CurrentAssignment::default() };
+            let state =
+                if revoking.is_empty() { ReconciliationState::Stable } else { ReconciliationState::Revoking };
+            let [assigned, revoking] =
+                [assigned, revoking].map(|set| set.into_iter().map(|at| (at, epoch)).collect());
+            let current = CurrentAssignment { epoch, previous_epoch: epoch, state, assigned, revoking };
             self.change(ConsumerGroupChange::Current(id.clone(), Some(current)));
         }
         Some(())

@@ -137,8 +137,9 @@ impl<'a> GroupDraft<'a> {
         let topics = self.group.topics_of(id, self.image);
         let target = self.group.target.get(id).cloned().unwrap_or_default();
         let is_subscribed = |at: &TopicPartition| topics.contains(&at.topic);
-        let owners = &self.group.owners;
-        let is_free = |at: &TopicPartition| owners.get(at).is_none_or(|owner| **owner == *id);
+        let owns =
+            |at: &TopicPartition| current.assigned.contains_key(at) || current.revoking.contains_key(at);
+        let is_free = |at: &TopicPartition| self.group.owner_count(at) == usize::from(owns(at));
         let reconciliation = Reconciliation {
             current: &current,
             target_epoch,

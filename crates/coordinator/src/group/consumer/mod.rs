@@ -55,8 +55,9 @@ pub struct ConsumerProtocolGroup {
     target: RedBlackTreeMapSync<String, Arc<PartitionSet>>,
     current: RedBlackTreeMapSync<String, Arc<CurrentAssignment>>,
     regexes: RedBlackTreeMapSync<String, Arc<ResolvedRegex>>,
-    /// The member that reads each partition: it is assigned, or not revoked yet.
-    owners: RedBlackTreeMapSync<TopicPartition, Arc<str>>,
+    /// The number of members that may read each partition: it is assigned, or not revoked yet. Above 1 only while a
+    /// compacted log is loaded, or if several members of a converted classic group have claimed the partition.
+    owners: RedBlackTreeMapSync<TopicPartition, usize>,
     /// Member id by instance id.
     instances: RedBlackTreeMapSync<String, String>,
     /// The topics that members or regular expressions name.
@@ -213,6 +214,10 @@ impl ConsumerProtocolGroup {
         self.current.get(member).cloned().unwrap_or_default()
     }
 
+    fn owner_count(&self, at: &TopicPartition) -> usize {
+        self.owners.get(at).copied().unwrap_or_default()
+    }
+
     fn set_target_epoch(&mut self, epoch: i32) {
         self.target_epoch = epoch;
         self.unreconciled = self.current.values().filter(|current| !current.has_reached(epoch)).count();
@@ -246,14 +251,13 @@ impl ConsumerProtocolGroup {
     fn put_current(&mut self, id: &str, value: &Option<CurrentAssignment>) {
         let previous = self.current(id);
         for at in previous.assigned.keys().chain(previous.revoking.keys()) {
-            // After compaction, another member may have got the partition before this one's record was replaced.
-            if self.owners.get(at).is_some_and(|owner| &**owner == id) {
-                self.owners.remove_mut(at);
+            match self.owner_count(at) {
+                0 | 1 => _ = self.owners.remove_mut(at),
+                owners => self.owners.insert_mut(*at, owners - 1),
             }
         }
-        let owner: Arc<str> = id.into();
         for at in value.iter().flat_map(|value| value.assigned.keys().chain(value.revoking.keys())) {
-            self.owners.insert_mut(*at, owner.clone());
+            self.owners.insert_mut(*at, self.owner_count(at) + 1);
         }
         let is_behind = |current: &CurrentAssignment| !current.has_reached(self.target_epoch);
         self.unreconciled -= usize::from(self.current.contains_key(id) && is_behind(&previous));

@@ -7,6 +7,7 @@ use super::driver::TicketId;
 use super::driver::{Driver, Outcome, config};
 use super::share_runner;
 use super::streams_runner;
+use crate::codec::SchemaWrite;
 use crate::group::command::*;
 use crate::group::records::{GroupEvent, GroupMetadata};
 use crate::group::share::command::ShareStateWork;
@@ -233,7 +234,7 @@ impl Args<'_> {
     }
 
     /// `range:t1+t2,sticky:t1`: protocols, each with the subscribed topics. `raw` stands for metadata in another
-    /// format. `more-protocols=9` adds nine protocols.
+    /// format. `more-protocols=9` adds nine protocols. `owned=t1/0,t1/1` has the partitions that the client reads.
     fn protocols(&self) -> Vec<(String, Bytes)> {
         let more = (0..self.number("more-protocols", 0)).map(|at| (format!("p{at}"), Bytes::new()));
         let list = self.text("protocols", "range:t1");
@@ -241,7 +242,7 @@ impl Args<'_> {
         entries
             .map(|entry| {
                 let (name, topics) = entry.split_once(':').unwrap_or((entry, ""));
-                (name.to_owned(), subscription(topics))
+                (name.to_owned(), subscription(topics, self.optional("owned")))
             })
             .chain(more)
             .collect()
@@ -249,8 +250,8 @@ impl Args<'_> {
 
     fn sync(&self) -> SyncGroup {
         let assignments = self.list("assign").into_iter().map(|entry| {
-            let (member, assignment) = entry.split_once(':').unwrap();
-            (member.to_owned(), Bytes::copy_from_slice(assignment.as_bytes()))
+            let (member, assigned) = entry.split_once(':').unwrap();
+            (member.to_owned(), assignment(assigned))
         });
         SyncGroup {
             group: self.group(),
@@ -324,20 +325,31 @@ fn topics(list: &str) -> Vec<(String, Vec<i32>)> {
         .collect()
 }
 
-fn subscription(topics: &str) -> Bytes {
-    if topics == "raw" {
+fn subscription(names: &str, owned: Option<String>) -> Bytes {
+    if names == "raw" {
         return Bytes::from_static(b"raw");
     }
-    let names: Vec<&str> = topics.split('+').filter(|name| !name.is_empty()).collect();
+    let names: Vec<&str> = names.split('+').filter(|name| !name.is_empty()).collect();
     let mut out = BytesMut::new();
-    out.put_i16(0);
+    out.put_i16(owned.is_some().into());
     out.put_i32(names.len() as i32);
-    for name in names {
-        out.put_i16(name.len() as i16);
-        out.put_slice(name.as_bytes());
-    }
+    names.iter().for_each(|name| out.string(name));
     out.put_i32(-1);
+    if let Some(owned) = owned {
+        // An assignment has the same list between its version and its user data.
+        let encoded = assignment(&owned);
+        out.put_slice(&encoded[2..encoded.len() - 4]);
+    }
     out.freeze()
+}
+
+/// `t1/0+t1/1` is encoded as by a consumer. Any other text stands for itself.
+fn assignment(text: &str) -> Bytes {
+    if text.contains('/') {
+        crate::group::subscription::assignment(0, topics(&text.replace('+', ",")))
+    } else {
+        Bytes::copy_from_slice(text.as_bytes())
+    }
 }
 
 fn format_event(event: &GroupEvent) -> String {
