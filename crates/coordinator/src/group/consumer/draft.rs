@@ -95,10 +95,11 @@ impl<'a> GroupDraft<'a> {
         self.change(ConsumerGroupChange::Current(id.to_owned(), Some(current)));
     }
 
-    /// Starts the next group epoch if the members or the subscribed topics have changed.
+    /// Starts the next group epoch if the members, the subscribed topics or the assignor have changed.
     pub fn start_epoch(&mut self, members_changed: bool) {
         let is_new = self.group.epoch.epoch == 0;
         let topics_hash = self.group.subscribed.hash(self.image);
+        let topics_hash = self.group.epoch_hash(topics_hash, self.assignors);
         if !members_changed && !is_new && topics_hash == self.group.epoch.topics_hash {
             return;
         }

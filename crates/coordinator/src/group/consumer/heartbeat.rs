@@ -2,7 +2,7 @@
 
 use super::draft::GroupDraft;
 use super::records::*;
-use super::{ConsumerProtocolGroup, JOIN_EPOCH, PAUSE_EPOCH};
+use super::{Assignor, ConsumerProtocolGroup, JOIN_EPOCH, PAUSE_EPOCH};
 use crate::group::command::{ConsumerHeartbeat, SessionRenewal};
 use common::types::ErrorCode;
 use metadata::MetadataImage;
@@ -32,7 +32,7 @@ impl GroupDraft<'_> {
     /// Adds or updates the member. Returns whether its subscription has changed.
     fn update(&mut self, heartbeat: &ConsumerHeartbeat) -> bool {
         let known = self.group.members.get(&heartbeat.member);
-        if known.is_some_and(|member| !heartbeat.changes(member)) {
+        if heartbeat.epoch != JOIN_EPOCH && known.is_some_and(|member| !heartbeat.changes(member)) {
             return false;
         }
         let member = known.map(|member| (**member).clone()).unwrap_or_default();
@@ -92,13 +92,19 @@ impl GroupDraft<'_> {
 impl ConsumerProtocolGroup {
     /// Whether a heartbeat of a member would change nothing, and get no assignment. A new client id or host of the
     /// member does not count; the next heartbeat with news records it. The caller checks that the member has a session.
-    pub fn has_no_news_for(&self, renewal: &SessionRenewal<'_>, image: &MetadataImage) -> bool {
+    pub fn has_no_news_for(
+        &self,
+        renewal: &SessionRenewal<'_>,
+        image: &MetadataImage,
+        assignors: &[Assignor],
+    ) -> bool {
+        let hash = self.subscribed.known_hash(image).map(|hash| self.epoch_hash(hash, assignors));
         let is_holder = |instance| self.instances.get(instance).is_some_and(|id| id == renewal.member);
         renewal.epoch == self.epoch.epoch
             && self.has_all_reconciled()
             && self.classic_members == 0
             && self.regexes.is_empty()
-            && self.subscribed.known_hash(image) == Some(self.epoch.topics_hash)
+            && hash == Some(self.epoch.topics_hash)
             && renewal.instance.is_none_or(is_holder)
     }
 }
@@ -133,6 +139,10 @@ impl ConsumerHeartbeat {
     fn updated(&self, mut member: ConsumerMember) -> ConsumerMember {
         fn update<T: Clone>(field: &mut T, value: &Option<T>) {
             value.iter().for_each(|value| field.clone_from(value));
+        }
+        // A join is complete: a static member inherits no subscription or assignor from its previous process.
+        if self.epoch == JOIN_EPOCH {
+            member = ConsumerMember { instance: member.instance, ..ConsumerMember::default() };
         }
         update(&mut member.topics, &self.topics);
         update(&mut member.regex, &self.regex);

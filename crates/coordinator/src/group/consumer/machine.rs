@@ -43,7 +43,8 @@ impl GroupMachine {
         image: &MetadataImage,
         now: Mono,
     ) -> Option<Duration> {
-        self.consumer(renewal.group).filter(|found| found.has_no_news_for(renewal, image))?;
+        self.consumer(renewal.group)
+            .filter(|found| found.has_no_news_for(renewal, image, &self.config.assignors))?;
         let settings = image.configs.of(&ConfigResource::group(renewal.group)).map(|settings| &**settings);
         let session = MemberTimer::session(renewal.group, renewal.member);
         let end = now.plus(self.config.consumer.session_timeout(settings));
@@ -327,7 +328,7 @@ impl ConsumerHeartbeat {
         match self.epoch {
             JOIN_EPOCH => format!("{} joined", self.client_id),
             LEAVE_EPOCH => format!("{} left", self.client_id),
-            _ => "the subscribed topics have changed".into(),
+            _ => "the subscribed topics or the assignor have changed".into(),
         }
     }
 

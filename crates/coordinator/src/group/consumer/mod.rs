@@ -64,6 +64,8 @@ pub struct ConsumerProtocolGroup {
     subscribed: SubscribedTopics,
     /// The number of members with each regular expression.
     regex_members: NameCounts,
+    /// The number of members that prefer each assignor.
+    assignor_votes: NameCounts,
     /// The number of members that use the classic protocol.
     classic_members: usize,
     /// The number of entries in `current` that have not reached `target_epoch`.
@@ -176,6 +178,15 @@ impl ConsumerProtocolGroup {
         if is_early && self.is_large() { self.target_epoch } else { self.epoch.epoch }
     }
 
+    /// Adds the assignor to the 32-bit hash of the topics. So another assignor starts an epoch, whether the members or
+    /// the configuration of a new coordinator have chosen it.
+    fn epoch_hash(&self, topics_hash: i64, assignors: &[Assignor]) -> i64 {
+        match assignor::preferred(self, assignors) {
+            Assignor::Uniform => topics_hash,
+            Assignor::Range => topics_hash | (1 << 32),
+        }
+    }
+
     /// Whether all members use the classic protocol, so that the group can be converted to a classic one.
     pub fn is_classic_only(&self) -> bool {
         !self.is_empty() && self.classic_members == self.members.size()
@@ -230,6 +241,7 @@ impl ConsumerProtocolGroup {
             self.classic_members -= usize::from(previous.classic.is_some());
             self.subscribed.remove(&previous.topics);
             count(&mut self.regex_members, &previous.regex, false);
+            count(&mut self.assignor_votes, previous.assignor.as_deref().unwrap_or_default(), false);
             if let Some(instance) = &previous.instance
                 && self.instances.get(instance).is_some_and(|member| member == id)
             {
@@ -241,6 +253,7 @@ impl ConsumerProtocolGroup {
             self.classic_members += usize::from(member.classic.is_some());
             self.subscribed.add(&member.topics);
             count(&mut self.regex_members, &member.regex, true);
+            count(&mut self.assignor_votes, member.assignor.as_deref().unwrap_or_default(), true);
             if let Some(instance) = &member.instance {
                 self.instances.insert_mut(instance.clone(), id.to_owned());
             }

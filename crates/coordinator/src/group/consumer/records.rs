@@ -51,7 +51,7 @@ pub enum ConsumerGroupChange {
 pub struct GroupEpoch {
     /// Rises with each change of the members, their subscriptions or the subscribed topics.
     pub epoch: i32,
-    /// A hash of the subscribed topics and their numbers of partitions.
+    /// A hash of the subscribed topics, their numbers of partitions, and the settings of the assignment.
     pub topics_hash: i64,
     /// When the last member left, if that started this epoch. Offset retention counts from then.
     pub empty_since: Option<Wall>,

@@ -9,6 +9,7 @@ use super::share_runner;
 use super::streams_runner;
 use crate::codec::SchemaWrite;
 use crate::group::command::*;
+use crate::group::consumer::Assignor;
 use crate::group::records::{GroupEvent, GroupMetadata};
 use crate::group::share::command::ShareStateWork;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -70,6 +71,9 @@ impl Runner {
         config.share.max_size = args.number("max-size", i64::MAX) as usize;
         config.streams.max_size = args.number("max-size", i64::MAX) as usize;
         config.streams.standby_replicas = args.number("standbys", 0) as i32;
+        if let Some(name) = args.optional("assignor") {
+            config.assignors = vec![Assignor::from_name(&name).unwrap()];
+        }
         match &*args.text("migration", "bidirectional") {
             "disabled" => config.consumer.migration = GroupMigration::DISABLED,
             "upgrade" => config.consumer.migration.downgrade = false,

@@ -83,10 +83,7 @@ pub(super) fn assign(
 
 /// The assignor that most members prefer, otherwise the first one of the configuration.
 pub(super) fn preferred(group: &ConsumerProtocolGroup, assignors: &[Assignor]) -> Assignor {
-    let votes = |assignor: &Assignor| {
-        let name = Some(assignor.name());
-        group.members.values().filter(|member| member.assignor.as_deref() == name).count()
-    };
+    let votes = |assignor: &Assignor| group.assignor_votes.get(assignor.name());
     // Of several maxima, `max_by_key` returns the last.
     assignors.iter().rev().copied().max_by_key(votes).unwrap_or(Assignor::Uniform)
 }
