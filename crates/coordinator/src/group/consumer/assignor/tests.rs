@@ -78,6 +78,36 @@ fn moved(before: &[PartitionSet], after: &[PartitionSet]) -> usize {
     before.iter().zip(after).map(|(before, after)| before.difference(after).count()).sum()
 }
 
+/// The largest difference between two members in their number of partitions of one of these topics.
+fn topic_spread(topics: &BTreeSet<u8>, targets: &[PartitionSet]) -> usize {
+    let held = |number, target: &PartitionSet| target.iter().filter(|at| at.topic == topic(number)).count();
+    let spreads = topics.iter().map(|number| spread(targets.iter().map(|target| held(*number, target))));
+    spreads.max().unwrap_or_default()
+}
+
+#[test]
+fn uniform_spreads_each_topic_while_members_join_and_leave() {
+    for (counts, most) in [(vec![6; 3], 3), (vec![6; 6], 7), (vec![120, 12], 4)] {
+        let topics: BTreeSet<u8> = (0..counts.len() as u8).collect();
+        let mut targets = vec![];
+        for members in (1..=most).chain([most - 1]) {
+            let case = Case { subscriptions: vec![topics.clone(); members], counts: counts.clone() };
+            targets = case.assign(uniform::assign, &targets);
+            assert!(topic_spread(&topics, &targets) <= 1, "{members} members, {counts:?}: {targets:?}");
+        }
+    }
+}
+
+#[test]
+fn uniform_spreads_the_common_topics_of_different_subscriptions() {
+    let common = BTreeSet::from([0, 1, 2]);
+    let mut case = Case { subscriptions: vec![common.clone()], counts: vec![6, 6, 6, 1] };
+    let before = case.assign(uniform::assign, &[]);
+    case.subscriptions.push([0, 1, 2, 3].into());
+    let after = case.assign(uniform::assign, &before);
+    assert_eq!((moved(&before, &after), topic_spread(&common, &after)), (8, 2));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
@@ -95,6 +125,7 @@ proptest! {
         prop_assume!(case.has_equal_subscriptions());
         let before = case.assign(uniform::assign, &[]);
         prop_assert!(spread(before.iter().map(PartitionSet::len)) <= 1);
+        prop_assert!(topic_spread(&case.subscriptions[0], &before) <= 1);
         prop_assert_eq!(&case.assign(uniform::assign, &before), &before);
         let subscriptions = vec![case.subscriptions[0].clone(); next];
         let resized = Case { subscriptions, ..case };

@@ -1,9 +1,11 @@
-//! The assignor `uniform`.
+//! The assignor `uniform`. Its goals, in this order: members have equally many partitions, few partitions move, and
+//! each topic is spread over the members, because one topic may have most of the traffic.
 
 use super::{PartitionCounts, Subscriber, have_equal_topics};
-use crate::group::consumer::records::PartitionSet;
+use crate::group::consumer::records::{PartitionSet, numbers_by_topic};
 use common::types::{TopicPartition, Uuid};
-use std::collections::{BTreeMap, BTreeSet};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap, btree_set};
 
 /// Limit of the passes that even out different subscriptions. More passes move partitions for little.
 const PASSES_MAX: usize = 16;
@@ -27,54 +29,132 @@ fn assign_evenly(subscribers: &[Subscriber<'_>], mut free: PartitionSet) -> Vec<
     if subscribers.is_empty() {
         return vec![];
     }
-    // Some members get one partition more than the others: first of all members that already have it.
-    let share = free.len() / subscribers.len();
-    let mut extra = free.len() % subscribers.len();
-    let mut targets = Vec::with_capacity(subscribers.len());
-    for subscriber in subscribers {
-        let mut kept = kept(subscriber, &free);
-        let has_extra = kept.len() > share && extra > 0;
-        extra -= usize::from(has_extra);
-        kept = kept.into_iter().take(share + usize::from(has_extra)).collect();
-        kept.iter().for_each(|at| _ = free.remove(at));
-        targets.push(kept);
+    let total = free.len();
+    let shares = numbers_by_topic(&free).into_iter();
+    let shares = shares.map(|(topic, all)| (topic, (all.len() / subscribers.len()) as isize)).collect();
+    let mut targets = keep_previous(subscribers, &mut free);
+    let quotas = quotas(total, &targets);
+    let mut surplus = Surplus { shares, released: BTreeMap::new() };
+    let mut takers = BTreeSet::new();
+    for (member, (target, quota)) in targets.iter_mut().zip(quotas).enumerate() {
+        if target.len() > quota {
+            surplus.release(target, quota, &mut free);
+        } else if target.len() < quota {
+            takers.insert(Taker { held: 0, room: Reverse(quota - target.len()), member });
+        }
     }
-    for target in &mut targets {
-        let has_extra = target.len() <= share && extra > 0;
-        extra -= usize::from(has_extra);
-        while target.len() < share + usize::from(has_extra)
-            && let Some(next) = free.pop_first()
-        {
-            target.insert(next);
+    for (topic, partitions) in numbers_by_topic(&free) {
+        let members = choose_takers(topic, partitions.len(), &mut takers, &targets);
+        for (member, partition) in members.into_iter().zip(partitions) {
+            targets[member].insert(TopicPartition { topic, partition });
         }
     }
     targets
 }
 
+/// The number of partitions for each member. Some get one more than the others: first those that already have it.
+fn quotas(total: usize, kept: &[PartitionSet]) -> Vec<usize> {
+    let share = total / kept.len();
+    let mut order: Vec<usize> = (0..kept.len()).collect();
+    order.sort_by_key(|member| kept[*member].len() <= share);
+    let mut quotas = vec![share; kept.len()];
+    order[..total % kept.len()].iter().for_each(|member| quotas[*member] += 1);
+    quotas
+}
+
+/// Chooses the partitions that members above their quota give up.
+struct Surplus {
+    /// The partitions per member of each topic, rounded down.
+    shares: BTreeMap<Uuid, isize>,
+    /// The number of partitions of each topic that members have given up so far.
+    released: BTreeMap<Uuid, isize>,
+}
+
+impl Surplus {
+    fn release(&mut self, target: &mut PartitionSet, quota: usize, free: &mut PartitionSet) {
+        let topics = numbers_by_topic(&*target).into_iter();
+        let mut topics: BinaryHeap<_> =
+            topics.map(|(topic, held)| (self.rank(topic, held.len()), topic, held)).collect();
+        while target.len() > quota
+            && let Some((_, topic, mut held)) = topics.pop()
+        {
+            let Some(partition) = held.pop() else { continue };
+            free.extend(target.take(&TopicPartition { topic, partition }));
+            *self.released.entry(topic).or_default() += 1;
+            topics.push((self.rank(topic, held.len()), topic, held));
+        }
+    }
+
+    /// Highest for the topic in which the member is furthest above its share. On a tie, members give up different
+    /// topics, since one new member may get all that they release.
+    fn rank(&self, topic: Uuid, held: usize) -> (isize, isize) {
+        let share = self.shares[&topic];
+        (held as isize - share, share - self.released.get(&topic).unwrap_or(&0))
+    }
+}
+
+/// A member below its quota. The first in this order gets the next partition.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Taker {
+    /// Its partitions of the current topic. 0 until its first turn, so that a small topic does not visit every member.
+    held: usize,
+    room: Reverse<usize>,
+    member: usize,
+}
+
+/// The members for `count` free partitions of a topic, in ascending order.
+fn choose_takers(
+    topic: Uuid,
+    count: usize,
+    takers: &mut BTreeSet<Taker>,
+    targets: &[PartitionSet],
+) -> Vec<usize> {
+    let mut chosen = Vec::with_capacity(count);
+    while chosen.len() < count
+        && let Some(mut taker) = takers.pop_first()
+    {
+        let mut kept = of_topic(topic, &targets[taker.member]).peekable();
+        if taker.held == 0 && kept.peek().is_some() {
+            taker.held = kept.count();
+        } else {
+            chosen.push(taker.member);
+            taker.held += 1;
+            taker.room.0 -= 1;
+        }
+        if taker.room.0 > 0 {
+            takers.insert(taker);
+        }
+    }
+    let visited = takers.split_off(&Taker { held: 1, room: Reverse(usize::MAX), member: 0 });
+    takers.extend(visited.into_iter().map(|taker| Taker { held: 0, ..taker }));
+    chosen.sort_unstable();
+    chosen
+}
+
 /// For different subscriptions: gives each free partition to the subscriber with the fewest partitions, then moves
 /// partitions between subscribers of the same topic until their numbers are even.
 fn assign_by_topic(subscribers: &[Subscriber<'_>], mut free: PartitionSet) -> Vec<PartitionSet> {
-    let mut targets: Vec<PartitionSet> = Vec::with_capacity(subscribers.len());
-    for subscriber in subscribers {
-        let kept = kept(subscriber, &free);
-        kept.iter().for_each(|at| _ = free.remove(at));
-        targets.push(kept);
-    }
+    let mut targets = keep_previous(subscribers, &mut free);
     let mut members: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
     for (at, subscriber) in subscribers.iter().enumerate() {
         subscriber.topics.iter().for_each(|topic| members.entry(*topic).or_default().push(at));
     }
     for (topic, members) in &members {
         let mut loads = loads(members, &targets);
-        for next in free.range(first_of(*topic)..).take_while(|at| at.topic == *topic) {
+        for next in of_topic(*topic, &free) {
             let Some((load, least)) = loads.pop_first() else { break };
             targets[least].insert(*next);
             loads.insert((load + 1, least));
         }
     }
+    // At first, members keep their share of each topic. Otherwise the first topics would move as a whole.
+    for (topic, members) in &members {
+        let total: usize = members.iter().map(|at| of_topic(*topic, &targets[*at]).count()).sum();
+        even_out(*topic, members, total.div_ceil(members.len()), &mut targets);
+    }
     for _ in 0..PASSES_MAX {
         let moved: usize =
-            members.iter().map(|(topic, members)| even_out(*topic, members, &mut targets)).sum();
+            members.iter().map(|(topic, members)| even_out(*topic, members, 0, &mut targets)).sum();
         if moved == 0 {
             break;
         }
@@ -83,7 +163,9 @@ fn assign_by_topic(subscribers: &[Subscriber<'_>], mut free: PartitionSet) -> Ve
 }
 
 /// Moves partitions of one topic from the members with the most partitions to those with the fewest. Returns how many.
-fn even_out(topic: Uuid, members: &[usize], targets: &mut [PartitionSet]) -> usize {
+/// Each member keeps its first `keep` partitions of the topic.
+fn even_out(topic: Uuid, members: &[usize], keep: usize, targets: &mut [PartitionSet]) -> usize {
+    let mut first_spare = BTreeMap::new();
     let mut loads = loads(members, targets);
     let mut moved = 0;
     // A member that has nothing left to give leaves the loop, but can still receive.
@@ -93,7 +175,11 @@ fn even_out(topic: Uuid, members: &[usize], targets: &mut [PartitionSet]) -> usi
             break;
         }
         givers.pop_last();
-        let Some(next) = last_of(topic, &targets[giver]) else { continue };
+        let mut held = of_topic(topic, &targets[giver]).copied();
+        let first = *first_spare.entry(giver).or_insert_with(|| held.clone().nth(keep));
+        let Some(next) = held.next_back().filter(|last| first.is_some_and(|first| first <= *last)) else {
+            continue;
+        };
         targets[giver].remove(&next);
         targets[taker].insert(next);
         for (before, at, after) in [(most, giver, most - 1), (fewest, taker, fewest + 1)] {
@@ -113,21 +199,19 @@ fn loads(members: &[usize], targets: &[PartitionSet]) -> BTreeSet<(usize, usize)
     members.iter().map(|at| (targets[*at].len(), *at)).collect()
 }
 
-/// The partitions that the member had and can keep: it still subscribes to them, and no one else got them.
-fn kept(subscriber: &Subscriber<'_>, free: &PartitionSet) -> PartitionSet {
-    let previous = subscriber.previous.into_iter().flatten();
-    previous.filter(|at| subscriber.topics.contains(&at.topic) && free.contains(at)).copied().collect()
+/// Takes the partitions out of `free` that each member had and still subscribes to.
+fn keep_previous(subscribers: &[Subscriber<'_>], free: &mut PartitionSet) -> Vec<PartitionSet> {
+    let keep = |subscriber: &Subscriber<'_>| {
+        let previous = subscriber.previous.into_iter().flatten();
+        previous.filter(|at| subscriber.topics.contains(&at.topic) && free.remove(at)).copied().collect()
+    };
+    subscribers.iter().map(keep).collect()
 }
 
 fn partitions(topic: Uuid, count: i32) -> impl Iterator<Item = TopicPartition> {
     (0..count).map(move |partition| TopicPartition { topic, partition })
 }
 
-fn first_of(topic: Uuid) -> TopicPartition {
-    TopicPartition { topic, partition: 0 }
-}
-
-fn last_of(topic: Uuid, target: &PartitionSet) -> Option<TopicPartition> {
-    let last = TopicPartition { topic, partition: i32::MAX };
-    target.range(first_of(topic)..=last).next_back().copied()
+fn of_topic(topic: Uuid, partitions: &PartitionSet) -> btree_set::Range<'_, TopicPartition> {
+    partitions.range(TopicPartition { topic, partition: 0 }..=TopicPartition { topic, partition: i32::MAX })
 }
