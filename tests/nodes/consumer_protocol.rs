@@ -1,5 +1,6 @@
 //! Groups of the consumer protocol (KIP-848), as clients and tools see them. Apache Kafka gives the same responses.
 
+use crate::command_line::User;
 use crate::coordinator::coordinator;
 use crate::support::broker::Broker;
 use crate::support::cluster::Cluster;
@@ -242,4 +243,27 @@ fn java_consumers_use_the_consumer_protocol() {
     let offsets = ["--bootstrap-server", &address, "--describe", "--group", "readers"];
     let offsets = tool("kafka-consumer-groups", &offsets, "").ok();
     assert!(offsets.contains("readers"), "{offsets}");
+}
+
+#[test]
+fn a_refused_member_learns_which_limit_its_group_has_reached() {
+    const MEMORY: &str = "drave.group.member.memory.bytes";
+    const SIZE: &str = "group.consumer.max.size";
+    let broker = Broker::start(&[(MEMORY, "10000"), (SIZE, "1")]);
+    let mut wire = Story::begin(&broker.address()).wire;
+    let mut join = |group: &str, member: &str, topics: usize| {
+        let topics = (0..topics).map(|topic| TopicName(text(format!("t{topic}"))));
+        let request = ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(GroupId(text(group)))
+            .with_member_id(text(member))
+            .with_rebalance_timeout_ms(60_000)
+            .with_subscribed_topic_names(Some(topics.collect()))
+            .with_topic_partitions(Some(vec![]));
+        coordinated(|| wire.call(1, &request), |answer| answer.error_code).error_message
+    };
+    assert!(join("large", "a", 200).unwrap().contains(MEMORY));
+    assert_eq!(join("small", "a", 1), None);
+    assert!(join("small", "b", 1).unwrap().contains(SIZE));
+    let status = User::of(&broker.address()).drave("status").out;
+    assert!(status.contains("group large") && status.contains(MEMORY), "{status}");
 }

@@ -55,6 +55,20 @@ where
     ApiReply::of(async move { response(reply.await) }).await
 }
 
+/// GROUP_MAX_SIZE_REACHED stands for two limits. Call this before a heartbeat runs; the result takes the error code and
+/// message of its response, and names the memory limit if that was the cause.
+fn limit_explainer(cx: &Context, group: &str) -> impl FnOnce(i16, &mut Option<StrBytes>) + use<> {
+    let (groups, group, since) = (cx.node.services.groups.clone(), group.to_owned(), cx.now().mono);
+    move |code, message| {
+        if code == ErrorCode::GroupMaxSizeReached.code() && groups.has_reached_memory_limit(&group, since) {
+            *message = Some(text(
+                "The group has reached its coordinator's memory limit for group members. Raise \
+                 drave.group.member.memory.bytes on the brokers.",
+            ));
+        }
+    }
+}
+
 /// Checks the right to one group.
 fn authorize(cx: &Context, operation: Operation, group: &str) -> Result<Authorized, ErrorCode> {
     cx.authorize(operation, Resource::Group(group))

@@ -1,6 +1,6 @@
 //! ShareGroupHeartbeat (KIP-932).
 
-use super::{authorize, call, client_host, client_id, find_coordinator, string, text};
+use super::{authorize, call, client_host, client_id, find_coordinator, limit_explainer, string, text};
 use crate::api::authorizer::{Authorized, Resource};
 use crate::api::context::Context;
 use crate::api::{Api, ApiReply, Handled};
@@ -29,7 +29,13 @@ impl Api for ShareGroupHeartbeatRequest {
         let heartbeat = command(&cx, self);
         find_coordinator::loaded(&cx, &heartbeat.group).await;
         let member = heartbeat.member.clone();
-        Ok(call(&cx, right, |groups| execute(groups, heartbeat), |reply| response(member, reply)).await)
+        let explain = limit_explainer(&cx, &heartbeat.group);
+        let respond = |reply| {
+            let mut response = response(member, reply);
+            explain(response.error_code, &mut response.error_message);
+            response
+        };
+        Ok(call(&cx, right, |groups| execute(groups, heartbeat), respond).await)
     }
 
     fn refuse(code: ErrorCode) -> ShareGroupHeartbeatResponse {

@@ -31,6 +31,7 @@ const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     (problems::DISK, node::disks),
     ("balancer", |node| balancer::problems(&node.services)),
     ("coordinator", node::failed_coordinators),
+    ("coordinator", |node| node.services.groups.problems()),
     ("damage", damage::damaged_replicas),
     ("damage", damage::recent_repair),
     ("mirror", |node| mirror::problems(&node.services)),

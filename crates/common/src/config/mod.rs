@@ -53,10 +53,11 @@ pub use read::QuorumVoter;
 pub use security::{Secret, SecurityConfig};
 pub use settings::{
     AddressRanges, BalancerSettings, ClassicGroupSettings, CleanerSettings, CompactionConfig,
-    CompressionConfig, ConsoleAccess, ConsumerGroupSettings, GroupDeadLetters, GroupMigration,
-    LogMaintenanceSettings, MonitoringSettings, OffsetSettings, RemoteConsoleSettings, RemoteStorageSettings,
-    ReplicaSelector, ReplicationSettings, SchemaRegistrySettings, ShareGroupDefaults, ShareGroupSettings,
-    ShareStateSettings, StreamsGroupDefaults, StreamsGroupSettings, Temporality, TieringConfig, TopicConfig,
+    CompressionConfig, ConsoleAccess, ConsumerGroupSettings, GroupCoordinatorSettings, GroupDeadLetters,
+    GroupMigration, LogMaintenanceSettings, MonitoringSettings, OffsetSettings, RemoteConsoleSettings,
+    RemoteStorageSettings, ReplicaSelector, ReplicationSettings, SchemaRegistrySettings, ShareGroupDefaults,
+    ShareGroupSettings, ShareStateSettings, StreamsGroupDefaults, StreamsGroupSettings, Temporality,
+    TieringConfig, TopicConfig,
 };
 pub use share_filter::ShareFilter;
 pub use topic::{

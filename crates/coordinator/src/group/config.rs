@@ -6,11 +6,6 @@ use common::config::{
     StreamsGroupDefaults,
 };
 
-/// Limit for the memory that the members of one shard use: their protocols, assignments and ids. A broker has one shard
-/// for each partition of `__consumer_offsets` that it leads. A generation must fit into one record anyway, so this
-/// suffices for dozens of groups of the largest possible size.
-const MEMBER_MEMORY_MAX_BYTES: usize = 64 << 20;
-
 #[derive(Clone, Debug)]
 pub struct GroupConfig {
     pub classic: ClassicGroupSettings,
@@ -20,7 +15,7 @@ pub struct GroupConfig {
     pub share: ShareGroupDefaults,
     pub streams: StreamsGroupDefaults,
     pub offsets: OffsetSettings,
-    /// Limit for the memory of all members of a shard. Not configurable.
+    /// Limit for the memory of all members of a shard: their ids, subscriptions and classic assignments.
     pub member_memory_max_bytes: usize,
 }
 
@@ -35,7 +30,7 @@ impl From<&BrokerConfig> for GroupConfig {
             share: config.share_groups.clone(),
             streams: config.streams_groups.clone(),
             offsets: config.offsets.clone(),
-            member_memory_max_bytes: MEMBER_MEMORY_MAX_BYTES,
+            member_memory_max_bytes: config.group_coordinator.member_memory_bytes,
         }
     }
 }

@@ -5,12 +5,14 @@ use super::command::*;
 use super::config::GroupConfig;
 use super::hash;
 use super::machine::{GroupMachine, GroupOutput, MetadataSource};
+use super::memory::MemoryRefusals;
 use super::share::command::{ShareStateOutcome, ShareStateWork};
 use crate::log::ShardLog;
 use crate::machine::{StepOutput, Ticket};
 use crate::runtime::CoordinatorRuntime;
+use common::problems::Problem;
 use common::seam::Clock;
-use common::types::{ErrorCode, LeaderEpoch, Now, Uuid};
+use common::types::{ErrorCode, LeaderEpoch, Mono, Now, Uuid};
 use metadata::MetadataImage;
 use replication::partition::replica::TransactionMarker;
 use std::collections::BTreeSet;
@@ -25,6 +27,8 @@ use std::time::Duration;
 pub struct GroupCoordinator {
     shards: CoordinatorRuntime<GroupMachine>,
     partitions: AtomicI32,
+    refusals: Arc<MemoryRefusals>,
+    clock: Clock,
 }
 
 impl GroupCoordinator {
@@ -38,9 +42,24 @@ impl GroupCoordinator {
         let commit_timeout = config.offsets.commit_timeout;
         let config = Arc::new(config);
         let metadata: MetadataSource = Arc::new(metadata);
-        let machine = move || GroupMachine::new(config.clone(), metadata.clone());
+        let refusals = Arc::<MemoryRefusals>::default();
+        let shared = refusals.clone();
+        let machine = move || {
+            let mut machine = GroupMachine::new(config.clone(), metadata.clone());
+            machine.refusals = shared.clone();
+            machine
+        };
         let shards = CoordinatorRuntime::new(machine, clock, commit_timeout);
-        GroupCoordinator { shards, partitions }
+        GroupCoordinator { shards, partitions, refusals, clock }
+    }
+
+    /// Whether the memory limit has refused a member of the group since this time.
+    pub fn has_reached_memory_limit(&self, group: &str, since: Mono) -> bool {
+        self.refusals.has_refused(group, since)
+    }
+
+    pub fn problems(&self) -> Vec<Problem> {
+        self.refusals.problems(self.clock.mono())
     }
 
     /// Sets the partition count of the existing `__consumer_offsets` topic, which may differ from the configuration.

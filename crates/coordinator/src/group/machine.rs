@@ -7,6 +7,7 @@ use super::command::*;
 use super::config::GroupConfig;
 use super::consumer::ConsumerProtocolGroup;
 use super::history::RebalanceHistory;
+use super::memory::MemoryRefusals;
 use super::offsets::GroupOffsets;
 use super::records::{GroupEvent, GroupMetadata};
 use super::share::ShareWorkQueue;
@@ -33,6 +34,7 @@ pub struct GroupMachine {
     pub(super) cleanup: Cleanup,
     /// Approximate memory of the members of all groups, in bytes.
     pub(super) member_memory: usize,
+    pub(super) refusals: Arc<MemoryRefusals>,
     /// The timers of all groups but classic ones.
     pub(super) member_timers: MemberTimers,
     pub(super) share_work: ShareWorkQueue,
@@ -63,6 +65,7 @@ impl GroupMachine {
             offsets: GroupOffsets::default(),
             cleanup: Cleanup::default(),
             member_memory: 0,
+            refusals: Arc::default(),
             member_timers: MemberTimers::default(),
             share_work: ShareWorkQueue::default(),
             conversions: BTreeSet::new(),
@@ -94,10 +97,11 @@ impl GroupMachine {
         now: Now,
         work: impl FnOnce(&mut ClassicGroup, &mut GroupStep<'_>) -> T,
     ) -> Option<(T, GroupOutput)> {
+        let free_memory = self.free_memory(group);
         let entry = self.groups.get_mut(group)?;
         let memory = entry.memory(group);
         let AnyGroup::Classic(classic) = &mut entry.group else { return None };
-        let mut step = GroupStep::new(group, &self.config, now, self.member_memory);
+        let mut step = GroupStep::new(group, &self.config, now, free_memory, &self.refusals);
         let result = work(classic, &mut step);
         let is_removable = classic.is_removable();
         self.member_memory = self.member_memory - memory + entry.memory(group);

@@ -17,6 +17,7 @@ pub mod groups;
 pub mod hash;
 pub mod history;
 pub mod machine;
+mod memory;
 mod offsets;
 pub mod records;
 pub mod share;
@@ -27,6 +28,7 @@ mod subscription;
 mod timers;
 
 pub use offsets::displaced_name;
+pub use subscribed::TopicNames;
 
 #[cfg(test)]
 mod tests;

@@ -3,6 +3,7 @@
 use super::command::{JoinRefused, JoinReply, JoinedGroup, SyncReply};
 use super::config::GroupConfig;
 use super::machine::GroupOutput;
+use super::memory::MemoryRefusals;
 use crate::machine::Ticket;
 use common::types::{ErrorCode, Mono, Now};
 use std::time::Duration;
@@ -13,8 +14,9 @@ pub struct GroupStep<'a> {
     pub group: &'a str,
     pub config: &'a GroupConfig,
     pub now: Now,
-    /// Memory left for members of the shard, in bytes.
+    /// The bytes by which the group may grow.
     pub free_memory: usize,
+    refusals: &'a MemoryRefusals,
     pub out: GroupOutput,
     /// The earliest deadline that this step set.
     pub next_deadline: Option<Mono>,
@@ -23,10 +25,20 @@ pub struct GroupStep<'a> {
 }
 
 impl<'a> GroupStep<'a> {
-    pub fn new(group: &'a str, config: &'a GroupConfig, now: Now, memory: usize) -> Self {
-        let free_memory = config.member_memory_max_bytes.saturating_sub(memory);
+    pub(super) fn new(
+        group: &'a str,
+        config: &'a GroupConfig,
+        now: Now,
+        free_memory: usize,
+        refusals: &'a MemoryRefusals,
+    ) -> Self {
         let out = GroupOutput::default();
-        GroupStep { group, config, now, free_memory, out, next_deadline: None, rebalance: None }
+        GroupStep { group, config, now, free_memory, refusals, out, next_deadline: None, rebalance: None }
+    }
+
+    /// Reports that the group has reached the memory limit. Returns the error for the client.
+    pub fn out_of_memory(&self) -> ErrorCode {
+        self.refusals.refuse(self.group, self.now.mono)
     }
 
     pub fn reply<R: Send + 'static>(&mut self, ticket: Ticket<R>, reply: R) {

@@ -4,6 +4,7 @@ use metadata::MetadataImage;
 use metadata::image::TopicImage;
 use rpds::RedBlackTreeMapSync;
 use std::collections::BTreeSet;
+use std::ops::Deref;
 use std::sync::Arc;
 
 /// Approximate memory of a name in a collection, without its text.
@@ -12,24 +13,85 @@ pub const NAME_OVERHEAD_BYTES: usize = 48;
 /// The number of members with each name. Its clones share all entries.
 pub type NameCounts = RedBlackTreeMapSync<String, usize>;
 
+/// The topics that a member subscribes to by name. Members of a group with equal subscriptions share one copy.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct TopicNames(Arc<BTreeSet<String>>);
+
+impl<T: Into<BTreeSet<String>>> From<T> for TopicNames {
+    fn from(names: T) -> Self {
+        TopicNames(Arc::new(names.into()))
+    }
+}
+
+impl Deref for TopicNames {
+    type Target = BTreeSet<String>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
+}
+
+impl TopicNames {
+    /// Identifies a subscription among the members of one group, without reading the names.
+    pub(super) fn identity(&self) -> usize {
+        Arc::as_ptr(&self.0).addr()
+    }
+}
+
 /// Its clones share all entries.
 #[derive(Clone, Debug, Default)]
 pub struct SubscribedTopics {
+    /// The number of different subscriptions and regular expressions with each topic.
     subscribers: NameCounts,
+    /// The number of members with each subscription.
+    subscriptions: RedBlackTreeMapSync<TopicNames, usize>,
+    memory: usize,
     /// The hash of the topics at one entry of the metadata log. Cleared when the subscriptions change.
     hash: Option<(u64, i64)>,
 }
 
 impl SubscribedTopics {
-    /// Adds the subscription of one member.
-    pub fn add<'a>(&mut self, topics: impl IntoIterator<Item = &'a String>) {
-        topics.into_iter().for_each(|topic| count(&mut self.subscribers, topic, true));
+    /// Adds the subscription of one member. Returns the copy that the member must keep.
+    pub fn add_member(&mut self, topics: &TopicNames) -> TopicNames {
+        let (shared, members) = self.shared(topics);
+        if members == 0 {
+            self.add(topics);
+        }
+        self.subscriptions.insert_mut(shared.clone(), members + 1);
+        shared
+    }
+
+    pub fn remove_member(&mut self, topics: &TopicNames) {
+        let (shared, members) = self.shared(topics);
+        if members > 1 {
+            self.subscriptions.insert_mut(shared, members - 1);
+        } else if self.subscriptions.remove_mut(topics) {
+            self.remove(topics);
+        }
+    }
+
+    /// The group's copy of a subscription, and its number of members.
+    fn shared(&self, topics: &TopicNames) -> (TopicNames, usize) {
+        let (shared, members) = self.subscriptions.get_key_value(topics).unwrap_or((topics, &0));
+        (shared.clone(), *members)
+    }
+
+    /// Adds a set of names that takes memory of its own.
+    pub fn add(&mut self, topics: &BTreeSet<String>) {
+        topics.iter().for_each(|topic| count(&mut self.subscribers, topic, true));
+        self.memory += names_size(topics);
         self.hash = None;
     }
 
-    pub fn remove<'a>(&mut self, topics: impl IntoIterator<Item = &'a String>) {
-        topics.into_iter().for_each(|topic| count(&mut self.subscribers, topic, false));
+    pub fn remove(&mut self, topics: &BTreeSet<String>) {
+        topics.iter().for_each(|topic| count(&mut self.subscribers, topic, false));
+        self.memory -= names_size(topics);
         self.hash = None;
+    }
+
+    /// Approximate memory of the names, in bytes.
+    pub fn memory(&self) -> usize {
+        self.memory
     }
 
     pub fn contains(&self, topic: &str) -> bool {

@@ -4,7 +4,7 @@ mod describe;
 mod internal_topics;
 mod topology;
 
-use super::{authorize, call, client_host, client_id, find_coordinator, string, text};
+use super::{authorize, call, client_host, client_id, find_coordinator, limit_explainer, string, text};
 use crate::api::authorizer::{Authorized, Resource};
 use crate::api::context::Context;
 use crate::api::reply::message;
@@ -41,9 +41,15 @@ impl Api for StreamsGroupHeartbeatRequest {
         };
         find_coordinator::loaded(&cx, &heartbeat.group).await;
         let member = heartbeat.member.clone();
+        let explain = limit_explainer(&cx, &heartbeat.group);
+        let respond = |reply| {
+            let mut response = response(member, reply);
+            explain(response.error_code, &mut response.error_message);
+            response
+        };
         let client = cx.clone();
         let run = |groups| execute(groups, client, heartbeat);
-        Ok(call(&cx, right, run, |reply| response(member, reply)).await)
+        Ok(call(&cx, right, run, respond).await)
     }
 
     fn refuse(code: ErrorCode) -> StreamsGroupHeartbeatResponse {

@@ -38,6 +38,15 @@ settings! {
 }
 
 settings! {
+    /// Groups of all protocols.
+    pub struct GroupCoordinatorSettings {
+        /// The memory limit for group members and their subscriptions, per partition of __consumer_offsets. One group
+        /// can use at most half of the memory that the other groups leave.
+        member_memory_bytes: usize = long("drave.group.member.memory.bytes").default("134217728").at_least(1024),
+    }
+}
+
+settings! {
     /// Groups of the classic protocol.
     pub struct ClassicGroupSettings {
         /// How long an empty group waits for more members to join before its first rebalance.

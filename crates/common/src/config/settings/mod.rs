@@ -28,7 +28,9 @@ pub use balancer::BalancerSettings;
 pub use connections::{FetchSettings, ReplicaSelector, SocketSettings};
 pub use console::{AddressRanges, RemoteConsoleSettings};
 pub use controllers::ControllerSettings;
-pub use groups::{ClassicGroupSettings, ConsumerGroupSettings, GroupMigration, OffsetSettings};
+pub use groups::{
+    ClassicGroupSettings, ConsumerGroupSettings, GroupCoordinatorSettings, GroupMigration, OffsetSettings,
+};
 pub use logs::{CleanerSettings, LogMaintenanceSettings, ScrubSettings};
 pub use monitoring::{ConsoleAccess, MonitoringSettings, TelemetrySettings, Temporality};
 pub use replication::{ReplicationSettings, ThrottledRates};
@@ -59,6 +61,7 @@ pub(super) const BROKER_KEYS: &[&[Key]] = &[
     CleanerSettings::KEYS,
     ScrubSettings::KEYS,
     RemoteStorageSettings::KEYS,
+    GroupCoordinatorSettings::KEYS,
     ClassicGroupSettings::KEYS,
     ConsumerGroupSettings::KEYS,
     ShareGroupDefaults::KEYS,

@@ -27,7 +27,7 @@ impl ClassicGroup {
             return self.maybe_complete_join(step);
         }
         if !self.has_memory(&join, step) {
-            return step.refuse_join(ticket, ErrorCode::GroupMaxSizeReached, &join.member);
+            return step.refuse_join(ticket, step.out_of_memory(), &join.member);
         }
         if !self.supports(&join) {
             return step.refuse_join(ticket, ErrorCode::InconsistentGroupProtocol, &join.member);
@@ -99,7 +99,8 @@ impl ClassicGroup {
         step: &mut GroupStep<'_>,
     ) {
         if self.pending.len() >= PENDING_MEMBER_IDS_MAX {
-            return step.refuse_join(ticket, ErrorCode::GroupMaxSizeReached, "");
+            // The ids are used or expire soon. Clients retry after this error, with a backoff.
+            return step.refuse_join(ticket, ErrorCode::CoordinatorLoadInProgress, "");
         }
         step.refuse_join(ticket, ErrorCode::MemberIdRequired, &new_member);
         let deadline = step.deadline(join.session_timeout);

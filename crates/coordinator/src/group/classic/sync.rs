@@ -45,7 +45,7 @@ impl ClassicGroup {
         match self.state {
             ClassicGroupState::PreparingRebalance => Err(ErrorCode::RebalanceInProgress),
             ClassicGroupState::CompletingRebalance if !self.has_memory_for(&sync.assignments, step) => {
-                Err(ErrorCode::GroupMaxSizeReached)
+                Err(step.out_of_memory())
             }
             _ => Ok(()),
         }

@@ -139,7 +139,7 @@ impl ConsumerMember {
             rack: subscription.rack,
             client_id: member.client_id.clone(),
             client_host: member.client_host.clone(),
-            topics: subscription.topics,
+            topics: subscription.topics.into(),
             regex: String::new(),
             rebalance_timeout_ms: as_millis(member.rebalance_timeout),
             assignor: None,

@@ -41,15 +41,15 @@ impl GroupMachine {
         }
         let image = (self.metadata)();
         let config = self.config.clone();
-        let limit = found.memory().saturating_add(self.free_memory());
+        let limit = found.memory().saturating_add(self.free_memory(&join.group));
         // Checked before the metadata is parsed, which takes several times its size.
         if join.heap_size() > limit {
-            return refuse(ErrorCode::GroupMaxSizeReached, join.member);
+            return refuse(self.refusals.refuse(&join.group, now.mono), join.member);
         }
         let mut draft = GroupDraft::new(found, &image, &config.assignors, now);
         let joined = match draft.join(&join, &id, config.consumer.max_size) {
             Ok(_) if draft.group.memory() > limit => {
-                return refuse(ErrorCode::GroupMaxSizeReached, join.member);
+                return refuse(self.refusals.refuse(&join.group, now.mono), join.member);
             }
             Ok(joined) => joined,
             Err(error) => return refuse(error, join.member),

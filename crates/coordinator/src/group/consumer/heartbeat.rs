@@ -124,7 +124,7 @@ impl ConsumerHeartbeat {
         fn replaces(value: &Option<String>, known: &Option<String>) -> bool {
             value.is_some() && value != known
         }
-        differs(&self.topics, &member.topics)
+        differs(&self.topics, &*member.topics)
             || differs(&self.regex, &member.regex)
             || differs(&self.rebalance_timeout_ms, &member.rebalance_timeout_ms)
             || replaces(&self.instance, &member.instance)
@@ -144,7 +144,7 @@ impl ConsumerHeartbeat {
         if self.epoch == JOIN_EPOCH {
             member = ConsumerMember { instance: member.instance, ..ConsumerMember::default() };
         }
-        update(&mut member.topics, &self.topics);
+        member.topics = self.topics.clone().map_or(member.topics, Into::into);
         update(&mut member.regex, &self.regex);
         update(&mut member.rebalance_timeout_ms, &self.rebalance_timeout_ms);
         member.instance = self.instance.clone().or(member.instance);

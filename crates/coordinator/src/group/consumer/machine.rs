@@ -67,9 +67,7 @@ impl GroupMachine {
         } else {
             draft.heartbeat(heartbeat, config.consumer.max_size)?
         };
-        if draft.group.memory() > before.saturating_add(self.free_memory()) {
-            return Err(ErrorCode::GroupMaxSizeReached);
-        }
+        self.check_memory(&heartbeat.group, before, draft.group.memory(), now.mono)?;
         let epoch = if leaves {
             heartbeat.epoch
         } else {
@@ -207,10 +205,6 @@ impl GroupMachine {
         if fits && self.config.consumer.migration.downgrade && found.is_classic_only() {
             self.conversions.insert(group.to_owned());
         }
-    }
-
-    pub(in crate::group) fn free_memory(&self) -> usize {
-        self.config.member_memory_max_bytes.saturating_sub(self.member_memory)
     }
 
     /// The regular expressions of the group, if they are due: after new metadata, and regularly for changed rights.

@@ -24,7 +24,7 @@ use super::any::{Group, MemberEpochs};
 use super::classic::MEMBER_OVERHEAD_BYTES;
 use super::command::CommitOffsets;
 use super::records::{GroupEvent, OffsetCommit};
-use super::subscribed::{NameCounts, SubscribedTopics, count, names_size};
+use super::subscribed::{NameCounts, SubscribedTopics, count};
 use super::subscription;
 pub use assignor::Assignor;
 use common::types::{ErrorCode, Mono, TopicPartition, Wall};
@@ -92,7 +92,7 @@ impl Group for ConsumerProtocolGroup {
 
     /// Includes regular expressions.
     fn memory(&self) -> usize {
-        self.memory
+        self.memory + self.subscribed.memory()
     }
 
     fn member_count(&self) -> usize {
@@ -239,7 +239,7 @@ impl ConsumerProtocolGroup {
             self.members.remove_mut(id);
             self.memory -= heap_size(id, &previous);
             self.classic_members -= usize::from(previous.classic.is_some());
-            self.subscribed.remove(&previous.topics);
+            self.subscribed.remove_member(&previous.topics);
             count(&mut self.regex_members, &previous.regex, false);
             count(&mut self.assignor_votes, previous.assignor.as_deref().unwrap_or_default(), false);
             if let Some(instance) = &previous.instance
@@ -251,13 +251,13 @@ impl ConsumerProtocolGroup {
         if let Some(member) = value {
             self.memory += heap_size(id, member);
             self.classic_members += usize::from(member.classic.is_some());
-            self.subscribed.add(&member.topics);
+            let topics = self.subscribed.add_member(&member.topics);
             count(&mut self.regex_members, &member.regex, true);
             count(&mut self.assignor_votes, member.assignor.as_deref().unwrap_or_default(), true);
             if let Some(instance) = &member.instance {
                 self.instances.insert_mut(instance.clone(), id.to_owned());
             }
-            self.members.insert_mut(id.to_owned(), Arc::new(member.clone()));
+            self.members.insert_mut(id.to_owned(), Arc::new(ConsumerMember { topics, ..member.clone() }));
         }
     }
 
@@ -280,11 +280,11 @@ impl ConsumerProtocolGroup {
 
     fn put_regex(&mut self, regex: &str, value: &Option<ResolvedRegex>) {
         if let Some(previous) = self.regexes.get(regex).cloned() {
-            self.memory -= regex_heap_size(regex, &previous);
+            self.memory -= regex.len();
             self.subscribed.remove(&previous.topics);
         }
         if let Some(resolved) = value {
-            self.memory += regex_heap_size(regex, resolved);
+            self.memory += regex.len();
             self.subscribed.add(&resolved.topics);
         }
         put(&mut self.regexes, regex, value);
@@ -298,20 +298,16 @@ pub(super) fn put<V: Clone>(map: &mut RedBlackTreeMapSync<String, Arc<V>>, key: 
     }
 }
 
-/// Approximate memory of a member, in bytes.
+/// Approximate memory of a member without its topics, in bytes.
 fn heap_size(id: &str, member: &ConsumerMember) -> usize {
     let optional = [&member.instance, &member.rack, &member.assignor].into_iter().flatten().map(String::len);
     let classic = member.classic.iter().flat_map(|classic| &classic.protocols);
     let classic = classic.map(|(name, metadata)| name.len() + metadata.len());
-    let texts = optional.chain(classic).sum::<usize>() + names_size(&member.topics);
+    let texts = optional.chain(classic).sum::<usize>();
     MEMBER_OVERHEAD_BYTES
         + 4 * id.len()
         + member.client_id.len()
         + member.client_host.len()
         + texts
         + member.regex.len()
-}
-
-fn regex_heap_size(regex: &str, resolved: &ResolvedRegex) -> usize {
-    regex.len() + names_size(&resolved.topics)
 }

@@ -17,6 +17,7 @@ use crate::group::fields::{
     numbers, put_names, put_numbers, value,
 };
 pub use crate::group::fields::{PartitionSet, by_topic, numbers_by_topic};
+use crate::group::subscribed::TopicNames;
 use crate::machine::CoordinatorRecord;
 use bytes::{BufMut, Bytes, BytesMut};
 use common::types::{TopicPartition, Wall};
@@ -66,7 +67,7 @@ pub struct ConsumerMember {
     pub client_id: String,
     /// In the format of DescribeGroups: `/127.0.0.1`.
     pub client_host: String,
-    pub topics: BTreeSet<String>,
+    pub topics: TopicNames,
     /// Subscribes to all topics whose whole name matches. Empty if there is none.
     pub regex: String,
     pub rebalance_timeout_ms: i32,
@@ -226,7 +227,7 @@ impl ConsumerMember {
             rack: value.nullable_string()?,
             client_id: value.string()?,
             client_host: value.string()?,
-            topics: names(value)?,
+            topics: names(value)?.into(),
             regex: value.nullable_string()?.unwrap_or_default(),
             rebalance_timeout_ms: value.i32()?,
             assignor: value.nullable_string()?,

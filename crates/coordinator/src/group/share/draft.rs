@@ -80,7 +80,7 @@ impl ShareDraft<'_> {
             rack: heartbeat.rack.clone().or(known.rack),
             client_id: heartbeat.client_id.clone(),
             client_host: heartbeat.client_host.clone(),
-            topics: heartbeat.topics.clone().unwrap_or(known.topics),
+            topics: heartbeat.topics.clone().map_or(known.topics, Into::into),
         };
         let has_changed = previous.is_none_or(|previous| previous.topics != member.topics);
         self.change(ShareGroupChange::Member(heartbeat.member.clone(), Some(member)));
@@ -192,7 +192,7 @@ impl ShareHeartbeat {
         self.rack.is_some() && self.rack != member.rack
             || self.client_id != member.client_id
             || self.client_host != member.client_host
-            || self.topics.as_ref().is_some_and(|topics| *topics != member.topics)
+            || self.topics.as_ref().is_some_and(|topics| *topics != *member.topics)
     }
 }
 
@@ -206,7 +206,7 @@ impl ShareProtocolGroup {
 
     /// The existing topics to which a member subscribes.
     fn topics_of(&self, id: &str, image: &MetadataImage) -> BTreeSet<Uuid> {
-        let names = self.members.get(id).into_iter().flat_map(|member| &member.topics);
+        let names = self.members.get(id).into_iter().flat_map(|member| member.topics.iter());
         names.filter_map(|name| Some(image.topics.by_name(name)?.id)).collect()
     }
 
@@ -219,7 +219,7 @@ impl ShareProtocolGroup {
     ) -> Vec<(String, PartitionSet)> {
         let mut by_subscription: HashMap<_, Arc<BTreeSet<Uuid>>> = HashMap::new();
         let subscribers = self.members.iter().map(|(id, member)| {
-            let topics = by_subscription.entry(&member.topics);
+            let topics = by_subscription.entry(member.topics.identity());
             let topics = topics.or_insert_with(|| Arc::new(self.topics_of(id, image))).clone();
             Subscriber { id, instance: None, topics, previous: self.target.get(id).map(|target| &**target) }
         });

@@ -66,9 +66,7 @@ impl GroupMachine {
             let assignment = draft.heartbeat(heartbeat, self.config.share.max_size)?;
             (draft.group.current(&heartbeat.member).epoch, assignment)
         };
-        if draft.group.memory() > before.saturating_add(self.free_memory()) {
-            return Err(ErrorCode::GroupMaxSizeReached);
-        }
+        self.check_memory(&heartbeat.group, before, draft.group.memory(), now.mono)?;
         if heartbeat.epoch != LEAVE_EPOCH {
             let session = MemberTimer::session(&heartbeat.group, &heartbeat.member);
             self.member_timers.set(session, now.mono.plus(settings.session_timeout));

@@ -25,7 +25,7 @@ use super::consumer::put;
 use super::consumer::records::GroupEpoch;
 use super::fields::PartitionSet;
 use super::records::{GroupEvent, OffsetCommit};
-use super::subscribed::{SubscribedTopics, names_size};
+use super::subscribed::SubscribedTopics;
 pub use assignor::SIMPLE;
 use command::{ShareGroupDescription, ShareMemberDescription};
 use common::types::{Mono, Wall};
@@ -73,7 +73,7 @@ impl Group for ShareProtocolGroup {
     }
 
     fn memory(&self) -> usize {
-        self.memory
+        self.memory + self.subscribed.memory()
     }
 
     fn member_count(&self) -> usize {
@@ -128,13 +128,14 @@ impl ShareProtocolGroup {
     fn put_member(&mut self, id: &str, value: &Option<ShareGroupMember>) {
         if let Some(previous) = self.members.get(id) {
             self.memory -= heap_size(id, previous);
-            self.subscribed.remove(&previous.topics);
+            self.subscribed.remove_member(&previous.topics);
         }
-        if let Some(member) = value {
+        let mut value = value.clone();
+        if let Some(member) = &mut value {
             self.memory += heap_size(id, member);
-            self.subscribed.add(&member.topics);
+            member.topics = self.subscribed.add_member(&member.topics);
         }
-        put(&mut self.members, id, value);
+        put(&mut self.members, id, &value);
     }
 
     fn current(&self, member: &str) -> Arc<ShareMemberAssignment> {
@@ -165,9 +166,9 @@ impl ShareProtocolGroup {
     }
 }
 
-/// Approximate memory of a member, in bytes.
+/// Approximate memory of a member without its topics, in bytes.
 fn heap_size(id: &str, member: &ShareGroupMember) -> usize {
     let texts =
         member.client_id.len() + member.client_host.len() + member.rack.as_ref().map_or(0, String::len);
-    MEMBER_OVERHEAD_BYTES + 4 * id.len() + texts + names_size(&member.topics)
+    MEMBER_OVERHEAD_BYTES + 4 * id.len() + texts
 }

@@ -16,10 +16,11 @@ use crate::group::fields::{
     PartitionSet, decode_partitions, decoded, encode_epoch, encode_partitions, names, numbers, put_names,
     put_numbers, put_partitions, value,
 };
+use crate::group::subscribed::TopicNames;
 use crate::machine::CoordinatorRecord;
 use bytes::{BufMut, Bytes, BytesMut};
 use common::types::Uuid;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 const MEMBER_KEY: i16 = 10;
 const EPOCH_KEY: i16 = 11;
@@ -49,7 +50,7 @@ pub struct ShareGroupMember {
     pub client_id: String,
     /// In the format of DescribeGroups: `/127.0.0.1`.
     pub client_host: String,
-    pub topics: BTreeSet<String>,
+    pub topics: TopicNames,
 }
 
 /// The partitions that a member reads.
@@ -143,7 +144,7 @@ impl ShareGroupMember {
             rack: value.nullable_string()?,
             client_id: value.string()?,
             client_host: value.string()?,
-            topics: names(value)?,
+            topics: names(value)?.into(),
         })
     }
 }

@@ -65,9 +65,7 @@ impl GroupMachine {
         let delay = draft.settings.initial_rebalance_delay;
         draft.is_delayed |= is_first && !delay.is_zero();
         let tasks = draft.heartbeat(heartbeat, self.config.streams.max_size)?;
-        if draft.group.memory() > before.saturating_add(self.free_memory()) {
-            return Err(ErrorCode::GroupMaxSizeReached);
-        }
+        self.check_memory(&heartbeat.group, before, draft.group.memory(), now.mono)?;
         if is_first && draft.is_delayed {
             self.member_timers.set(first_assignment(group), now.mono.plus(delay));
         }

@@ -6,6 +6,7 @@ mod consumer_soak;
 mod driver;
 mod golden;
 mod large_group;
+mod memory;
 mod renewals;
 mod runner;
 mod scenarios;

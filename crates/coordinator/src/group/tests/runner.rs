@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 pub struct Runner {
-    driver: Driver,
+    pub driver: Driver,
     callers: BTreeMap<TicketId, String>,
     assigned_ids: u32,
     /// The last work for the share coordinators.

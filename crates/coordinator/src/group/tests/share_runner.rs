@@ -65,7 +65,7 @@ pub fn format_change(group: &str, change: &ShareGroupChange) -> String {
             format!("target epoch {}", or_tombstone(value, i32::to_string))
         }
         ShareGroupChange::Member(id, value) => {
-            let topics = |member: &ShareGroupMember| Vec::from_iter(member.topics.clone()).join("+");
+            let topics = |member: &ShareGroupMember| Vec::from_iter(member.topics.iter().cloned()).join("+");
             format!("member {id} {}", or_tombstone(value, |member| format!("topics={}", topics(member))))
         }
         ShareGroupChange::Target(id, value) => {

@@ -67,7 +67,7 @@ pub(super) fn assign(
     let mut by_subscription: HashMap<_, Arc<BTreeSet<Uuid>>> = HashMap::new();
     let mut subscribers = Vec::with_capacity(group.members.size());
     for (id, member) in group.members.iter() {
-        let topics = by_subscription.entry((&member.topics, &member.regex));
+        let topics = by_subscription.entry((member.topics.identity(), &member.regex));
         let topics = topics.or_insert_with(|| Arc::new(group.topics_of(id, image))).clone();
         let previous = group.target.get(id).map(|target| &**target);
         subscribers.push(Subscriber { id, instance: member.instance.as_deref(), topics, previous });
