@@ -32,6 +32,13 @@ pub enum SnapshotError {
 }
 
 impl Producers {
+    pub(crate) const SNAPSHOT_HEAD_LEN: usize = HEAD_LEN;
+
+    /// The size of an intact snapshot file that begins with these bytes.
+    pub(crate) fn snapshot_len([.., a, b, c, d]: [u8; HEAD_LEN]) -> u64 {
+        HEAD_LEN as u64 + i32::from_be_bytes([a, b, c, d]).max(0) as u64 * ENTRY_LEN as u64
+    }
+
     /// Encodes the snapshot file, whose name contains [`Producers::end`].
     pub fn encode_snapshot(&self) -> Vec<u8> {
         let mut body = Vec::with_capacity(HEAD_LEN - CRC_END + self.states.len() * ENTRY_LEN);

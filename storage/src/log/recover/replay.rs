@@ -18,9 +18,6 @@ use crate::segment::names::{SNAPSHOT, file_name, parse_name};
 use crate::segment::scan::{Scan, ScanError, read_batch};
 use crate::segment::verify::{Expected, Verifier};
 
-/// Size limit for reading a snapshot, in bytes: more than a million producers.
-const SNAPSHOT_MAX_BYTES: u64 = 64 << 20;
-
 #[derive(Debug)]
 pub struct ReplayedProducers {
     pub producers: Producers,
@@ -106,8 +103,11 @@ pub fn read_snapshot(dir: &Directory, offset: Offset) -> io::Result<Producers> {
     let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
     let file = dir.open_file(&file_name(offset, SNAPSHOT), Open::Read)?;
     let len = file.len()?;
-    if len > SNAPSHOT_MAX_BYTES {
-        return Err(invalid(format!("snapshot of {len} bytes is too large")));
+    // A damaged length must not be allocated.
+    let mut head = [0; Producers::SNAPSHOT_HEAD_LEN];
+    file.read_exact_at(&mut head[..len.min(Producers::SNAPSHOT_HEAD_LEN as u64) as usize], 0)?;
+    if len != Producers::snapshot_len(head) {
+        return Err(invalid(format!("snapshot of {len} bytes does not match its number of entries")));
     }
     let mut bytes = vec![0; len as usize];
     file.read_exact_at(&mut bytes, 0)?;

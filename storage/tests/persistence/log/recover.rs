@@ -407,6 +407,21 @@ fn oversized_snapshots_and_indexes_are_not_read() {
     assert_eq!(read_all(&fixture.open(CLEAN), 0, 500), all);
 }
 
+/// Short-lived producers add up during `producer.id.expiration.ms`.
+#[test]
+#[ignore = "slow"]
+fn a_snapshot_with_millions_of_producers_is_read() {
+    let (fixture, _) = filled();
+    let mut producers = storage::producers::Producers::default();
+    let mut header = from_producer(0, 0, false).header;
+    for id in 0..1_500_000 {
+        header.producer_id = id;
+        producers.apply(&header, None);
+    }
+    fs::write(segment(&fixture, 12, "snapshot"), producers.encode_snapshot()).unwrap();
+    assert_eq!(fixture.open(CLEAN).producers().len(), producers.len());
+}
+
 #[test]
 fn unneeded_snapshots_are_removed() {
     let (fixture, _) = filled();
