@@ -10,12 +10,15 @@
 
 mod build;
 mod header;
+mod outline;
 mod prepared;
 mod record;
 mod stream;
 
 pub use build::{BatchBuilder, BuildError, EndTxn, Outcome, ProducerFields};
 pub use header::{Attributes, BatchError, BatchHeader, TimestampType, next_sequence};
+pub use outline::RecordOutlines;
+pub(crate) use outline::retain_records;
 pub use prepared::Prepared;
 pub use record::{Header, Headers, Record, RecordError, Records, records};
 pub(crate) use record::{RecordFields, Slice, Source, count, parse};

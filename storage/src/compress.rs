@@ -153,6 +153,12 @@ impl<'a> Decompressor<'a> {
         self.buf[self.at]
     }
 
+    /// The first bytes of a chunk that has at least `len`.
+    #[inline]
+    pub(crate) fn peek_slice(&self, len: usize) -> &[u8] {
+        &self.buf[self.at..][..len]
+    }
+
     #[inline]
     pub fn consume(&mut self, len: usize) {
         self.at = (self.at + len).min(self.buf.len());

@@ -83,13 +83,14 @@ impl RemoteCompaction {
         let Ok(_permit) = log.store.compactions.clone().try_acquire_owned() else { return Ok(None) };
         // A restore aborts the transactions whose markers are not uploaded, so their records must not replace others.
         let first_open = log.start_at(head, head.end()).await?.producers.first_open();
+        let follows_own_round = *log.compacted_here.lock() == head.compacted_end;
         Ok(due_below(first_open.unwrap_or(Offset::MAX)).map(|dirty| {
             let compactor = BatchCompactor::new(rules, OffsetMap::new(map_bytes, random()), dirty.clone());
             let compactor = Arc::new(Mutex::new(compactor));
             RemoteCompaction {
                 log: log.clone(),
                 compactor,
-                indexed_end: dirty.start,
+                indexed_end: if follows_own_round { dirty.start } else { head.log_start },
                 filtered_end: 0,
                 _permit,
             }
@@ -121,6 +122,9 @@ impl RemoteCompaction {
         let mut object = NewObject::begin(&self.log, first.id.start, head.leader_epoch).await;
         let end = self.rewrite(group, &mut object, guard).await;
         let segment = object.finish(end).await?;
+        if self.is_done() {
+            *self.log.compacted_here.lock() = self.end();
+        }
         // Records without a timestamp expire by this time.
         let uploaded_at = group.iter().map(|old| old.uploaded_at).fold(0, i64::max);
         Ok(Some(RemoteSegment { uploaded_at, ..segment }))

@@ -33,6 +33,8 @@ pub struct RemoteLog {
     /// The failure of the task that maintains this state.
     pub failure: TierFailure,
     pub compaction_failure: TierFailure,
+    /// The end of the last round of compaction that this process has completed.
+    pub(crate) compacted_here: Mutex<Offset>,
     read_failure: Mutex<Option<FailedRead>>,
 }
 
@@ -49,8 +51,17 @@ struct FailedRead {
 impl RemoteLog {
     pub fn new(store: Arc<RemoteStore>, id: TopicPartition, counters: Arc<TopicCounters>) -> Arc<RemoteLog> {
         let prefix = partition_prefix(id);
-        let (known, failure, compaction_failure, read_failure) = Default::default();
-        Arc::new(RemoteLog { store, prefix, counters, known, failure, compaction_failure, read_failure })
+        let (known, failure, compaction_failure, compacted_here, read_failure) = Default::default();
+        Arc::new(RemoteLog {
+            store,
+            prefix,
+            counters,
+            known,
+            failure,
+            compaction_failure,
+            compacted_here,
+            read_failure,
+        })
     }
 
     pub(crate) fn head_name(&self) -> String {

@@ -79,6 +79,13 @@ pub(crate) fn parse<S: Source>(source: &mut S) -> Result<RecordFields<S::Span>, 
     let offset_delta = varint(source)?;
     let key = nullable(source)?;
     let value = nullable(source)?;
+    let (header_count, headers) = parse_headers(source)?;
+    Ok(RecordFields { timestamp_delta, offset_delta, key, value, header_count, headers })
+}
+
+/// Checks the headers, with which a record ends. Returns their number and their bytes.
+#[inline(always)]
+pub(super) fn parse_headers<S: Source>(source: &mut S) -> Result<(u32, S::Span), RecordError> {
     let header_count = count(source)?;
     let headers = source.remaining();
     for _ in 0..header_count {
@@ -87,17 +94,25 @@ pub(crate) fn parse<S: Source>(source: &mut S) -> Result<RecordFields<S::Span>, 
         nullable(source)?;
     }
     match source.remaining_len() {
-        0 => Ok(RecordFields { timestamp_delta, offset_delta, key, value, header_count, headers }),
+        0 => Ok((header_count, headers)),
         left => Err(RecordError::Rest(left)),
     }
 }
 
 #[inline(always)]
-fn nullable<S: Source>(source: &mut S) -> Result<Option<S::Span>, RecordError> {
+pub(super) fn nullable<S: Source>(source: &mut S) -> Result<Option<S::Span>, RecordError> {
+    match nullable_len(source)? {
+        None => Ok(None),
+        Some(len) => source.take(len).map(Some),
+    }
+}
+
+#[inline(always)]
+pub(super) fn nullable_len<S: Source>(source: &mut S) -> Result<Option<usize>, RecordError> {
     match varint(source)? {
         -1 => Ok(None),
         len if len < -1 => Err(RecordError::Length(len)),
-        len => source.take(len as usize).map(Some),
+        len => Ok(Some(len as usize)),
     }
 }
 
@@ -109,7 +124,7 @@ pub(crate) fn count<S: Source>(source: &mut S) -> Result<u32, RecordError> {
 }
 
 #[inline(always)]
-fn varint<S: Source>(source: &mut S) -> Result<i32, RecordError> {
+pub(super) fn varint<S: Source>(source: &mut S) -> Result<i32, RecordError> {
     Ok(zigzag(i32::BITS, || source.byte())? as i32)
 }
 
@@ -272,7 +287,7 @@ impl<'a> RecordFields<&'a [u8]> {
     }
 
     #[inline]
-    fn in_batch(&self, header: &BatchHeader) -> Record<'a> {
+    pub(super) fn in_batch(&self, header: &BatchHeader) -> Record<'a> {
         Record {
             offset: header.base_offset.wrapping_add(i64::from(self.offset_delta)),
             timestamp: header.timestamp_of(self.timestamp_delta),

@@ -1,4 +1,4 @@
-//! Reads timestamps and offsets from compressed records in bounded memory.
+//! Reads compressed records in bounded memory.
 
 use super::record::{RecordError, RecordFields, Source, count, parse};
 use super::{HEADER_LEN, RawBatch};
@@ -6,6 +6,12 @@ use crate::compress::{Codec, Decompressor};
 
 /// Maximum size of a record's length.
 const MAX_VARINT_LEN: usize = 5;
+/// Limit for the decompressed records of a stored batch: the size of the largest uncompressed batch. Imports and
+/// mirrors can bring batches above the limit for producers.
+const MAX_STORED_BYTES: usize = i32::MAX as usize;
+
+/// The records of a batch in a log.
+pub(super) type StoredRecords<'a> = RecordStream<'a, fn(&[u8]) -> Result<(), RecordError>>;
 
 /// Decompresses and skips over records. `tap` receives all decompressed bytes.
 pub(crate) struct RecordStream<'a, T> {
@@ -17,6 +23,14 @@ pub(crate) struct RecordStream<'a, T> {
     tap: T,
 }
 
+impl<'a> StoredRecords<'a> {
+    pub(super) fn stored(batch: &'a RawBatch) -> Result<Self, RecordError> {
+        let attributes = batch.header.attributes;
+        let codec = attributes.codec().ok_or(RecordError::Codec(attributes.0 & 7))?;
+        Self::new(codec, &batch.bytes[HEADER_LEN..], MAX_STORED_BYTES, |_| Ok(()))
+    }
+}
+
 impl<'a, T: FnMut(&[u8]) -> Result<(), RecordError>> RecordStream<'a, T> {
     /// `body` may decompress to at most `limit` bytes.
     pub fn new(codec: Codec, body: &'a [u8], limit: usize, tap: T) -> Result<Self, RecordError> {
@@ -25,13 +39,50 @@ impl<'a, T: FnMut(&[u8]) -> Result<(), RecordError>> RecordStream<'a, T> {
 
     /// Parses the next record.
     pub fn record(&mut self) -> Result<RecordFields<()>, RecordError> {
-        self.left = MAX_VARINT_LEN;
-        self.left = count(self)? as usize;
+        self.begin()?;
         parse(self)
     }
 
+    /// Reads the length of the next record.
+    #[inline]
+    pub(super) fn begin(&mut self) -> Result<(), RecordError> {
+        self.left = MAX_VARINT_LEN;
+        self.left = count(self)? as usize;
+        Ok(())
+    }
+
+    /// Checks that nothing follows the last record.
+    pub fn end(&mut self) -> Result<(), RecordError> {
+        match self.available()? {
+            0 => Ok(()),
+            more => Err(RecordError::Trailing(more)),
+        }
+    }
+
+    /// Passes the next `len` bytes of the current record to `sink`, in pieces.
+    #[inline]
+    pub(super) fn pipe(
+        &mut self,
+        mut len: usize,
+        mut sink: impl FnMut(&[u8]) -> Result<(), RecordError>,
+    ) -> Result<(), RecordError> {
+        if len > self.left {
+            return Err(RecordError::Short);
+        }
+        while len > 0 {
+            let n = len.min(self.available()?);
+            if n == 0 {
+                return Err(RecordError::Short);
+            }
+            sink(self.inner.peek_slice(n))?;
+            self.consume(n);
+            len -= n;
+        }
+        Ok(())
+    }
+
     /// Number of available bytes, 0 only at the end of the stream.
-    pub fn available(&mut self) -> Result<usize, RecordError> {
+    fn available(&mut self) -> Result<usize, RecordError> {
         if self.chunk == 0 {
             let chunk = self.inner.chunk()?;
             (self.tap)(chunk)?;
@@ -61,19 +112,8 @@ impl<T: FnMut(&[u8]) -> Result<(), RecordError>> Source for RecordStream<'_, T> 
         Ok(byte)
     }
 
-    fn take(&mut self, mut len: usize) -> Result<(), RecordError> {
-        if len > self.left {
-            return Err(RecordError::Short);
-        }
-        while len > 0 {
-            let n = len.min(self.available()?);
-            if n == 0 {
-                return Err(RecordError::Short);
-            }
-            self.consume(n);
-            len -= n;
-        }
-        Ok(())
+    fn take(&mut self, len: usize) -> Result<(), RecordError> {
+        self.pipe(len, |_| Ok(()))
     }
 
     fn remaining(&self) {}
@@ -83,15 +123,12 @@ impl<T: FnMut(&[u8]) -> Result<(), RecordError>> Source for RecordStream<'_, T> 
     }
 }
 
-/// The timestamp and offset of each record of a batch, read in bounded memory. Ends after the first error. The records
-/// may decompress to at most `limit` bytes.
+/// The timestamp and offset of each record of a batch, read in bounded memory. Ends after the first error.
 pub(crate) fn record_times(
     batch: &RawBatch,
-    limit: usize,
 ) -> Result<impl Iterator<Item = Result<(i64, i64), RecordError>>, RecordError> {
     let header = batch.header;
-    let codec = header.attributes.codec().ok_or(RecordError::Codec(header.attributes.0 & 7))?;
-    let mut stream = RecordStream::new(codec, &batch.bytes[HEADER_LEN..], limit, |_: &[u8]| Ok(()))?;
+    let mut stream = RecordStream::stored(batch)?;
     let mut is_valid = true;
     Ok((0..header.count).map_while(move |_| {
         if !is_valid {

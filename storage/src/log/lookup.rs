@@ -11,10 +11,6 @@ use super::error::ReadError;
 use super::reader::{LogReader, ViewError};
 use super::view::LogView;
 
-/// Limit for the decompressed records of one batch, far above the limit for producers. The records are streamed, not
-/// held in memory.
-const DECOMPRESSED_LIMIT: usize = 1 << 30;
-
 /// The result of a lookup by timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimestampedOffset {
@@ -104,7 +100,7 @@ pub fn first_record(
     batch: &RawBatch,
     wanted: impl Fn(i64, Offset) -> bool,
 ) -> Result<Option<TimestampedOffset>, ReadError> {
-    for record in record_times(batch, DECOMPRESSED_LIMIT)? {
+    for record in record_times(batch)? {
         let (timestamp, offset) = record?;
         if wanted(timestamp, offset) {
             let leader_epoch = batch.header.partition_leader_epoch;

@@ -38,6 +38,8 @@ pub struct LogWriter {
     pub(super) removed: Vec<Removed>,
     /// Everything below is compacted.
     pub(super) compacted_end: Offset,
+    /// A round has completed since the log was opened.
+    pub(super) has_compacted: bool,
     /// Files of a compaction round may be about to replace segments.
     pub(super) has_staged_compaction: bool,
     pub(super) file_changes: u64,
@@ -69,6 +71,7 @@ impl LogWriter {
             pending,
             removed: Vec::new(),
             compacted_end: 0,
+            has_compacted: false,
             has_staged_compaction: false,
             file_changes: view.file_changes,
             snapshot_at,

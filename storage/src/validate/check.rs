@@ -83,10 +83,7 @@ fn check_stream(
     for index in 0..check.header.count {
         check.record(index, &stream.record()?);
     }
-    match stream.available()? {
-        0 => Ok(()),
-        more => Err(RecordError::Trailing(more)),
-    }
+    stream.end()
 }
 
 /// The checks of single records, and their results.

@@ -9,24 +9,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::batch::{BatchBuilder, BatchHeader, Prepared, RawBatch, Record, RecordError, Records, records};
-use crate::compress::{Codec, CompressError, Compression};
+use crate::batch::{
+    BatchBuilder, BatchHeader, BuildError, Prepared, RawBatch, Record, RecordOutlines, retain_records,
+};
+use crate::compress::Compression;
 use crate::index::AbortedTxn;
 use crate::log::Offset;
 
 use super::offset_map::OffsetMap;
 use super::{CompactionError, CompactionRules};
-
-/// The limit for the decompressed records of one batch, which are in memory at once.
-const MAX_DECOMPRESSED_BYTES: usize = 32 << 20;
-
-/// The records of a batch. `None` if they need too much memory: the batch then stays as it is.
-pub(super) fn records_of(batch: &RawBatch) -> Result<Option<Records>, RecordError> {
-    match records(batch, MAX_DECOMPRESSED_BYTES) {
-        Err(RecordError::Compress(CompressError::TooLarge { .. })) => Ok(None),
-        found => found.map(Some),
-    }
-}
 
 /// The part of a batch that stays.
 pub(super) enum Kept {
@@ -35,22 +26,18 @@ pub(super) enum Kept {
     Nothing,
 }
 
-/// The aborted transactions of a log.
-pub(super) struct AbortedTxns(BTreeMap<i64, Vec<AbortedTxn>>);
+/// The aborted transactions of a log, by producer and last offset. Those of one producer never overlap.
+pub(super) struct AbortedTxns(BTreeMap<(i64, Offset), AbortedTxn>);
 
 impl AbortedTxns {
     pub fn new(aborted: Vec<AbortedTxn>) -> AbortedTxns {
-        let mut by_producer: BTreeMap<i64, Vec<AbortedTxn>> = BTreeMap::new();
-        for txn in aborted {
-            by_producer.entry(txn.producer_id).or_default().push(txn);
-        }
-        AbortedTxns(by_producer)
+        AbortedTxns(aborted.into_iter().map(|txn| ((txn.producer_id, txn.last_offset), txn)).collect())
     }
 
     /// Whether the data batch belongs to one of them.
     pub fn contain(&self, header: &BatchHeader) -> bool {
-        header.attributes.is_transactional()
-            && self.0.get(&header.producer_id).is_some_and(|txns| txns.iter().any(|txn| txn.includes(header)))
+        let next = || self.0.range((header.producer_id, header.base_offset)..).next();
+        header.attributes.is_transactional() && next().is_some_and(|(_, txn)| txn.includes(header))
     }
 }
 
@@ -63,8 +50,6 @@ pub(super) struct Filter<'a> {
     pub aborted: &'a AbortedTxns,
     /// Producers with a batch since their last marker. Such a transaction is not empty.
     pub with_data: BTreeSet<i64>,
-    /// A batch was too large to be read. It may have values for which later tombstones have to stay.
-    pub has_unread: bool,
 }
 
 impl Filter<'_> {
@@ -95,40 +80,27 @@ impl Filter<'_> {
             _ if header.count == 0 => Ok(Kept::Nothing),
             Some(horizon) if self.rules.now.unix_ms() >= horizon => Ok(Kept::Nothing),
             Some(_) => Ok(Kept::All),
-            None => {
-                let horizon = Some(self.new_horizon());
-                let records = records(batch, MAX_DECOMPRESSED_BYTES)?;
-                let all = records.iter().collect::<Result<Vec<_>, _>>()?;
-                rebuilt(header, horizon, &all).map(Kept::Some)
-            }
+            None => rebuilt(batch, &select(batch, |_| true)?, Some(self.new_horizon())),
         }
     }
 
-    fn data(&mut self, batch: &RawBatch) -> Result<Kept, CompactionError> {
+    fn data(&self, batch: &RawBatch) -> Result<Kept, CompactionError> {
         let header = &batch.header;
-        let Some(records) = records_of(batch)? else {
-            self.has_unread = true;
-            return Ok(Kept::All);
-        };
-        let has_passed = |horizon| self.rules.now.unix_ms() >= horizon;
-        let is_expired = !self.has_unread && header.delete_horizon().is_some_and(has_passed);
-        let mut kept = Vec::with_capacity(header.count.max(0) as usize);
-        for record in &records {
-            let record = record?;
-            if self.stays(&record, is_expired) {
-                kept.push(record);
-            }
-        }
-        if kept.is_empty() {
+        let is_expired = header.delete_horizon().is_some_and(|horizon| self.rules.now.unix_ms() >= horizon);
+        let mut has_tombstone = false;
+        let kept = select(batch, |record| {
+            let stays = self.stays(record, is_expired);
+            has_tombstone |= stays && record.value.is_none();
+            stays
+        })?;
+        if !kept.contains(&true) {
             return self.without_records(header);
         }
-        let has_tombstone = kept.iter().any(|record| record.value.is_none());
         let needs_horizon = has_tombstone && header.delete_horizon().is_none();
-        if kept.len() == header.count as usize && !needs_horizon {
+        if !kept.contains(&false) && !needs_horizon {
             return Ok(Kept::All);
         }
-        let horizon = header.delete_horizon().or(needs_horizon.then(|| self.new_horizon()));
-        rebuilt(header, horizon, &kept).map(Kept::Some)
+        rebuilt(batch, &kept, header.delete_horizon().or(needs_horizon.then(|| self.new_horizon())))
     }
 
     fn stays(&self, record: &Record<'_>, tombstones_expired: bool) -> bool {
@@ -160,19 +132,22 @@ impl Filter<'_> {
 
 /// The batch without records. It still contains its offsets, and the sequence and epoch of its producer.
 pub(super) fn emptied(header: &BatchHeader) -> Result<Prepared, CompactionError> {
-    rebuilt(header, None, &[])
+    Ok(BatchBuilder::new(Compression::NONE).finish_as(header)?)
 }
 
-fn rebuilt(
-    header: &BatchHeader,
-    horizon: Option<i64>,
-    records: &[Record<'_>],
-) -> Result<Prepared, CompactionError> {
-    let codec = header.attributes.codec().unwrap_or(Codec::None);
-    let mut builder = BatchBuilder::new(Compression::from(codec));
-    if let Some(horizon) = horizon {
-        builder = builder.delete_horizon(horizon);
+/// The decision for each record.
+fn select(
+    batch: &RawBatch,
+    mut stays: impl FnMut(&Record<'_>) -> bool,
+) -> Result<Vec<bool>, CompactionError> {
+    let (mut records, mut kept) = (RecordOutlines::new(batch)?, Vec::new());
+    while let Some(record) = records.next_record()? {
+        kept.push(stays(&record));
     }
-    records.iter().for_each(|record| builder.keep(record, header.base_offset));
-    Ok(builder.finish_as(header)?)
+    Ok(kept)
+}
+
+fn rebuilt(batch: &RawBatch, kept: &[bool], horizon: Option<i64>) -> Result<Kept, CompactionError> {
+    let (header, body) = retain_records(batch, kept, horizon)?;
+    Ok(Kept::Some(Prepared::sealed(header, body.into()).map_err(BuildError::from)?))
 }

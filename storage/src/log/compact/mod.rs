@@ -14,6 +14,7 @@
 //! different times.
 
 mod filter;
+mod keys;
 mod offset_map;
 mod output;
 mod remote;
@@ -56,6 +57,10 @@ pub enum CompactionError {
     Records(#[from] RecordError),
     #[error("a compacted batch cannot be written: {0}")]
     Build(#[from] BuildError),
+    #[error(
+        "the keys of its batches above 32 MiB do not fit into memory: raise log.cleaner.dedupe.buffer.size"
+    )]
+    MapTooSmall,
     #[error(transparent)]
     Io(io::Error),
 }
@@ -191,6 +196,8 @@ pub struct CompactionRules {
     config: LogConfig,
     last_batches: BTreeMap<i64, LastBatch>,
     now: Wall,
+    /// Since the log was opened, so an earlier release may have run the previous one.
+    is_first_round: bool,
 }
 
 impl LogWriter {
@@ -201,7 +208,12 @@ impl LogWriter {
             data: state.last_batch().map(|batch| batch.last_offset),
         };
         let last_batches = self.producers.iter().map(|(id, state)| (id, last(state))).collect();
-        CompactionRules { config: self.config.clone(), last_batches, now }
+        CompactionRules {
+            config: self.config.clone(),
+            last_batches,
+            now,
+            is_first_round: !self.has_compacted,
+        }
     }
 
     /// Everything below is compacted. 0 before the first round.

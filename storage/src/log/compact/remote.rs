@@ -8,23 +8,23 @@ use crate::index::AbortedTxn;
 use crate::log::Offset;
 
 use super::filter::{AbortedTxns, Filter, Kept, emptied};
-use super::round::add_keys;
+use super::keys::add_keys;
 use super::{CompactionError, CompactionRules, OffsetMap};
 
-/// First indexes the dirty batches, and then filters all batches from the start of the log, both in order.
+/// First indexes the dirty batches, and then filters all batches from the start of the log, both in order. If an
+/// earlier release may have run the previous round, the clean batches must be indexed too.
 pub struct BatchCompactor {
     rules: CompactionRules,
     latest: OffsetMap,
     dirty: Range<Offset>,
     aborted: AbortedTxns,
     with_data: BTreeSet<i64>,
-    has_unread: bool,
 }
 
 impl BatchCompactor {
     pub fn new(rules: CompactionRules, latest: OffsetMap, dirty: Range<Offset>) -> BatchCompactor {
         let aborted = AbortedTxns::new(vec![]);
-        BatchCompactor { rules, latest, dirty, aborted, with_data: BTreeSet::new(), has_unread: false }
+        BatchCompactor { rules, latest, dirty, aborted, with_data: BTreeSet::new() }
     }
 
     /// The end of the round. It falls when the map becomes full.
@@ -59,10 +59,9 @@ impl BatchCompactor {
             end: self.dirty.end,
             aborted: &self.aborted,
             with_data: std::mem::take(&mut self.with_data),
-            has_unread: self.has_unread,
         };
         let kept = filter.apply(&batch)?;
-        (self.with_data, self.has_unread) = (filter.with_data, filter.has_unread);
+        self.with_data = filter.with_data;
         let rest = match kept {
             Kept::All => return Ok(Some(batch)),
             Kept::Some(rest) => rest,

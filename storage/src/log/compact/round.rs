@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::batch::{RawBatch, Record};
 use crate::log::Offset;
 use crate::log::append::marker_of;
 use crate::segment::Segment;
 
-use super::filter::{AbortedTxns, Filter, Kept, records_of};
+use super::filter::{AbortedTxns, Filter, Kept};
+use super::keys::add_keys;
 use super::offset_map::OffsetMap;
 use super::output::Output;
 use super::swap::Compacted;
@@ -31,17 +31,11 @@ impl Compactable {
             self.view.aborted_transactions(self.view.segments[0].base_offset(), self.end())?,
         );
         map.clear();
-        let end = self.fill(map, &aborted, pace)?;
+        let from = if rules.is_first_round { self.view.segments[0].base_offset() } else { self.first_dirty };
+        let end = self.fill(from, map, &aborted, pace)?;
         let count = self.segments().iter().take_while(|segment| segment.base_offset() < end).count();
         let mut compacted = Compacted::new(self.shared.clone(), self.segments()[..count].to_vec(), end);
-        let filter = Filter {
-            rules,
-            latest: map,
-            end,
-            aborted: &aborted,
-            with_data: BTreeSet::new(),
-            has_unread: false,
-        };
+        let filter = Filter { rules, latest: map, end, aborted: &aborted, with_data: BTreeSet::new() };
         match self.rewrite(count, filter, rules, pace) {
             Ok(segments) => compacted.set_segments(segments)?,
             Err(error) => {
@@ -52,18 +46,19 @@ impl Compactable {
         Ok(compacted)
     }
 
-    /// Adds the keys of the dirty records to the map. Returns the offset after the last one.
+    /// Adds the batches from offset `from` on to the map. Returns the offset after the last added record.
     fn fill(
         &self,
+        from: Offset,
         map: &mut OffsetMap,
         aborted: &AbortedTxns,
         pace: Pace<'_>,
     ) -> Result<Offset, CompactionError> {
         for nth in 0..self.count {
-            if self.view.end_offset_of(nth) <= self.first_dirty {
+            if self.view.end_offset_of(nth) <= from {
                 continue;
             }
-            let mut source = self.view.batches(nth, self.first_dirty)?;
+            let mut source = self.view.batches(nth, from)?;
             while let Some(batch) = source.next_batch()? {
                 proceed(pace, batch.bytes.len())?;
                 if let Some(end) = add_keys(map, &batch, self.first_dirty, aborted)? {
@@ -98,26 +93,6 @@ impl Compactable {
         }
         output.finish()
     }
-}
-
-/// Returns the offset of the first key for which the map has no room.
-pub(super) fn add_keys(
-    map: &mut OffsetMap,
-    batch: &RawBatch,
-    first_dirty: Offset,
-    aborted: &AbortedTxns,
-) -> Result<Option<Offset>, CompactionError> {
-    if batch.header.attributes.is_control() || aborted.contain(&batch.header) {
-        return Ok(None);
-    }
-    let Some(records) = records_of(batch)? else { return Ok(None) };
-    for record in &records {
-        let Record { offset, key, .. } = record?;
-        if offset >= first_dirty && key.is_some_and(|key| !map.insert(key, offset)) {
-            return Ok(Some(offset));
-        }
-    }
-    Ok(None)
 }
 
 fn proceed(pace: Pace<'_>, bytes: usize) -> Result<(), CompactionError> {

@@ -180,6 +180,7 @@ impl LogWriter {
         let old = first..first + compacted.sources.len();
         Arc::make_mut(&mut self.segments).splice(old, compacted.segments.iter().cloned());
         self.compacted_end = compacted.end;
+        self.has_compacted = true;
         self.pending.names_changed();
         Ok(())
     }

@@ -11,6 +11,7 @@ use storage::batch::{BatchBuilder, Outcome, ProducerFields, batches, next_sequen
 use storage::compress::Codec;
 use storage::disk::fault::FaultDisk;
 use storage::log::{CompactionError, CompactionLimits, LogCheckpoint, LogConfig, LogWriter, OffsetMap};
+use storage::producers::{AppendDecision, AppendOrigin};
 use storage::time::Wall;
 
 use super::fixture::*;
@@ -443,20 +444,77 @@ fn an_epoch_keeps_its_start_although_its_first_batches_were_removed() {
     assert_eq!((latest.epoch.0, latest.start_offset), (2, 5));
 }
 
-/// A few kilobytes may decompress to more than the memory of the machine.
-#[test]
-fn a_batch_that_needs_too_much_memory_stays_with_later_tombstones() {
-    let mut world = World::new();
-    world.log.borrow_mut().set_config(LogConfig { segment_bytes: 50_000, ..config() });
-    append(&mut world.log.borrow_mut(), keyed(1, Some(&vec![0; 33 << 20]), Codec::Zstd), 1);
-    append(&mut world.log.borrow_mut(), keyed(1, None, Codec::None), 1);
-    world.log.borrow_mut().set_config(config());
-    for _ in 0..3 {
-        (0..10)
-            .for_each(|_| _ = append(&mut world.log.borrow_mut(), keyed(2, Some(&[0; 60]), Codec::None), 1));
-        world.now += 10 * DELETE_RETENTION_MS as i64;
-        assert!(world.compact(100).unwrap());
+impl World {
+    /// Appends a batch that decompresses to more than 32 MiB: a large value of key 1, a tombstone of key 3, and key 4.
+    fn put_large(&mut self) {
+        let mut batch = BatchBuilder::new(Codec::Zstd.into());
+        batch.push(1, Some(&[1]), Some(&vec![0; 33 << 20]), &[]);
+        batch.push(1, Some(&[3]), None, &[]);
+        batch.push(1, Some(&[4]), Some(b"stays"), &[]);
+        let mut log = self.log.borrow_mut();
+        log.set_config(LogConfig { segment_bytes: 50_000, ..config() });
+        append(&mut log, batch.finish().unwrap(), 1);
+        log.set_config(config());
     }
-    let found = world.read_committed();
-    assert!(found[&0].value.is_some() && found[&1].value.is_none());
+
+    /// Fills a segment with key 2, and compacts the log after all delete horizons.
+    fn compact_later(&mut self, entries: usize) -> Result<bool, CompactionError> {
+        (0..10).for_each(|_| self.put(0, false, &[(2, true)], Codec::None));
+        self.now += 10 * DELETE_RETENTION_MS as i64;
+        self.compact(entries)
+    }
+
+    fn keys(&self) -> BTreeSet<u8> {
+        self.read_committed().values().map(|put| put.key).collect()
+    }
+}
+
+/// Release 0.4.0 counted such a batch as clean without reading it.
+#[test]
+fn deletions_apply_to_a_large_batch_even_if_it_counts_as_clean() {
+    for is_clean in [false, true] {
+        let mut world = World::new();
+        world.put(0, false, &[(3, true)], Codec::None);
+        world.put_large();
+        world.put(0, false, &[(1, false), (5, true), (6, true), (7, true)], Codec::None);
+        if is_clean {
+            world.log.borrow_mut().set_compacted_end(i64::MAX);
+            assert!(matches!(world.compact_later(3), Err(CompactionError::MapTooSmall)));
+        }
+        (0..3).for_each(|_| assert!(world.compact_later(5).unwrap()));
+        assert_eq!(world.keys(), [2, 4, 5, 6, 7].into());
+    }
+}
+
+/// They were written before the topic became a compacted one.
+#[test]
+fn records_without_a_key_are_removed() {
+    let mut world = World::new();
+    append(&mut world.log.borrow_mut(), batch(3, 10, 1), 1);
+    assert!(world.compact_later(100).unwrap());
+    assert!(world.read_committed().keys().all(|offset| *offset >= 3));
+}
+
+#[test]
+fn a_marker_does_not_replace_a_record_with_the_same_key() {
+    let mut world = World::new();
+    let mut batch = BatchBuilder::new(Codec::None.into());
+    batch.push(1, Some(&[0, 0, 0, 1]), Some(b"value"), &[]);
+    append(&mut world.log.borrow_mut(), batch.finish().unwrap(), 1);
+    world.put(1, true, &[(1, true)], Codec::None);
+    world.end(1, true);
+    assert!(world.compact_later(100).unwrap());
+    assert_eq!(world.keys(), [0, 1, 2].into());
+}
+
+#[test]
+fn a_retry_is_a_duplicate_although_its_records_were_removed() {
+    let mut world = World::new();
+    append(&mut world.log.borrow_mut(), from_producer(7, 0, false), 1);
+    assert!(world.compact_later(100).unwrap());
+    sync(&mut world.log.borrow_mut());
+    world.restart(CRASHED);
+    let decision =
+        world.log.borrow().producers().check(&from_producer(7, 0, false).header, AppendOrigin::Client);
+    assert!(matches!(decision, Ok(AppendDecision::Duplicate(first)) if first.last_offset == 0));
 }

@@ -122,3 +122,26 @@ async fn a_transaction_that_a_restore_would_abort_replaces_no_value() {
     restored.steps(1).await;
     assert_eq!(restored.entries().await, [(1, Some(1))]);
 }
+
+/// Release 0.4.0 counted such a batch as clean without reading it.
+#[tokio::test(start_paused = true)]
+async fn a_deletion_applies_to_a_large_batch_that_counts_as_clean() {
+    let (_bucket, mut leader, _) = pair().await;
+    leader.learn(1, 0, "internal.segment.bytes=50000");
+    let mut large = BatchBuilder::new(storage::compress::Codec::Zstd.into());
+    large.push(NOW.wall.unix_ms(), Some(&[1]), Some(&vec![0; 33 << 20]), &[]);
+    let records = large.finish().unwrap().to_bytes();
+    leader.replica.append(LeaderAppend { records, acks: Acks::All }, NOW).unwrap();
+    leader.put((1, None), None);
+    assert_eq!(leader.tier().await, Ok(2));
+    let (log, local) = (leader.replica.remote_log().unwrap(), leader.replica.reader().view());
+    let writer = tiered::HeadWriter::claim(log, log.load_head().await.unwrap(), LeaderEpoch(0), &local).await;
+    writer.unwrap().update_compacted(None, 2, &local).await.unwrap();
+    leader.learn(1, 1, COMPACTED);
+    for _ in 0..2 {
+        leader.put((9, Some(9)), None);
+        leader.tier().await.unwrap();
+        leader.steps(20).await;
+    }
+    assert_eq!(leader.entries().await, [(9, Some(9))]);
+}
