@@ -2,6 +2,9 @@
 //!
 //! Each round runs on a thread of its own with a low priority, up to `log.cleaner.threads` at a time. Producers and
 //! consumers continue meanwhile.
+//!
+//! Retention voids a round by deleting one of its segments, which could happen to every round of a large log. So the
+//! two take turns: after a voided round, retention waits for the next one.
 
 use super::changes::BackgroundTask;
 use super::checkpoint;
@@ -16,7 +19,7 @@ use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::checkpoint::OffsetFile;
-use storage::log::{Compactable, CompactionError, OffsetMap};
+use storage::log::{CompactionError, OffsetMap};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
@@ -32,10 +35,12 @@ pub struct LogCleaner {
     context: RoundContext,
     /// Logs with the cleanup policy `compact`. The others, often nearly all, are never visited.
     compacted: BTreeSet<TopicPartition>,
-    /// Logs in a running round. A round that panicked stays here, so that its log is not compacted again.
+    /// Logs in a running round.
     running: HashSet<TopicPartition>,
     /// Logs whose last round failed, with the time of the next one. `Mono::MAX` for logs that cannot be read.
     skipped: HashMap<TopicPartition, Mono>,
+    /// Logs whose next round pauses retention.
+    voided: HashSet<TopicPartition>,
 }
 
 /// The parts of the broker that a round uses.
@@ -47,29 +52,31 @@ struct RoundContext {
     stopping: watch::Receiver<bool>,
 }
 
-/// A log and the part of it to compact.
+/// One compaction of a log.
 struct Round {
     context: RoundContext,
     replica: Arc<Replica>,
-    segments: Compactable,
     map_bytes: usize,
 }
 
 /// The end of a round.
 enum RoundEnd {
     Finished,
+    /// The log has changed its segments.
+    Voided,
     /// The disk is full or fails.
     Failed,
     /// A batch cannot be read.
     Unreadable,
 }
 
-type Rounds = JoinSet<Result<(TopicPartition, RoundEnd), JoinError>>;
+type Rounds = JoinSet<(Arc<Replica>, Result<RoundEnd, JoinError>)>;
 
 impl LogCleaner {
     pub fn new(table: Arc<PartitionTable>, clock: Clock, stopping: watch::Receiver<bool>) -> LogCleaner {
         let context = RoundContext { table, clock, throttle: Arc::default(), stopping };
-        LogCleaner { context, compacted: BTreeSet::new(), running: HashSet::new(), skipped: HashMap::new() }
+        let (compacted, running, skipped, voided) = Default::default();
+        LogCleaner { context, compacted, running, skipped, voided }
     }
 
     /// Runs until the broker stops, and lets running rounds end.
@@ -83,7 +90,7 @@ impl LogCleaner {
             self.start_rounds(&mut rounds, &current).await;
             let backoff = current.backoff.max(MIN_BACKOFF);
             tokio::select! {
-                Some(ended) = rounds.join_next() => self.round_ended(ended.flatten(), backoff),
+                Some(Ok((replica, end))) = rounds.join_next() => self.round_ended(&replica, end, backoff),
                 _ = config.changed() => {}
                 _ = stopping.changed() => {}
                 () = sleep(backoff) => {}
@@ -96,16 +103,18 @@ impl LogCleaner {
     async fn start_rounds(&mut self, rounds: &mut Rounds, config: &CleanerSettings) {
         self.context.throttle.set_rate(config.max_bytes_per_second as i64, self.context.clock.mono());
         while config.enabled && rounds.len() < config.threads {
-            let Some((replica, segments)) = self.dirtiest().await else { return };
+            let Some(replica) = self.dirtiest().await else { return };
             self.running.insert(replica.id());
             let context = self.context.clone();
             let map_bytes = config.map_bytes();
-            let round = Round { context, replica, segments, map_bytes };
-            rounds.spawn(seam::background(move || round.run()));
+            replica.pause_retention(self.voided.contains(&replica.id()));
+            let round = Round { context, replica: replica.clone(), map_bytes };
+            let running = seam::background(move || round.run());
+            rounds.spawn(async move { (replica, running.await) });
         }
     }
 
-    async fn dirtiest(&mut self) -> Option<(Arc<Replica>, Compactable)> {
+    async fn dirtiest(&mut self) -> Option<Arc<Replica>> {
         let now = self.context.clock.now();
         self.skipped.retain(|_, until| *until > now.mono);
         let mut replicas = self.compacted_logs();
@@ -124,20 +133,29 @@ impl LogCleaner {
         let replicas: Vec<_> = open.filter(|replica| replica.is_compacted()).collect();
         if replicas.len() < self.compacted.len() {
             self.compacted = replicas.iter().map(|replica| replica.id()).collect();
+            self.voided.retain(|id| self.compacted.contains(id));
         }
         replicas
     }
 
-    fn round_ended(&mut self, ended: Result<(TopicPartition, RoundEnd), JoinError>, backoff: Duration) {
-        let Ok((id, end)) = ended.inspect_err(
-            |error| tracing::error!(%error, "log compaction panicked: this is a bug, please report it"),
-        ) else {
-            return;
-        };
+    fn round_ended(&mut self, replica: &Replica, end: Result<RoundEnd, JoinError>, backoff: Duration) {
+        let end = end.unwrap_or_else(|error| {
+            tracing::error!(%error, "log compaction panicked: this is a bug, please report it");
+            replica.set_fault(LogFault::Compaction, Some(error.to_string()));
+            RoundEnd::Unreadable
+        });
+        let id = replica.id();
         self.running.remove(&id);
+        replica.pause_retention(false);
+        let has_paused_retention = self.voided.remove(&id);
         let next = match end {
             RoundEnd::Finished => return,
-            RoundEnd::Failed => self.context.clock.mono().plus(backoff),
+            RoundEnd::Voided if !has_paused_retention => {
+                self.voided.insert(id);
+                return;
+            }
+            // The log is still the dirtiest, and would keep the others waiting.
+            RoundEnd::Voided | RoundEnd::Failed => self.context.clock.mono().plus(backoff),
             RoundEnd::Unreadable => Mono::MAX,
         };
         self.skipped.insert(id, next);
@@ -145,21 +163,21 @@ impl LogCleaner {
 }
 
 /// Blocks.
-fn dirtiest_of(replicas: Vec<Arc<Replica>>, now: Now) -> Option<(Arc<Replica>, Compactable)> {
+fn dirtiest_of(replicas: Vec<Arc<Replica>>, now: Now) -> Option<Arc<Replica>> {
     // An unreadable index is reported by the readers of the log.
     let dirty = replicas.into_iter().filter_map(|replica| Some((replica.compactable(now).ok()??, replica)));
     let dirtiest = dirty.max_by(|(a, _), (b, _)| a.dirty_ratio().total_cmp(&b.dirty_ratio()));
-    dirtiest.map(|(segments, replica)| (replica, segments))
+    dirtiest.map(|(_, replica)| replica)
 }
 
 impl Round {
-    fn run(self) -> (TopicPartition, RoundEnd) {
-        let id = self.replica.id();
+    fn run(self) -> RoundEnd {
         let partition = self.replica.name();
         let outcome = self.compact();
         let error = outcome.as_ref().err().map(ToString::to_string);
         let end = match outcome {
-            Ok(()) | Err(CompactionError::Stopped | CompactionError::Outdated) => RoundEnd::Finished,
+            Ok(()) | Err(CompactionError::Stopped) => RoundEnd::Finished,
+            Err(CompactionError::Outdated) => RoundEnd::Voided,
             Err(CompactionError::Io(error)) => {
                 tracing::warn!(%partition, %error, "log could not be compacted; compaction will be retried");
                 self.replica.dir().handle_error(&error);
@@ -173,13 +191,16 @@ impl Round {
                 RoundEnd::Unreadable
             }
         };
-        self.replica.set_fault(LogFault::Compaction, error.filter(|_| !matches!(end, RoundEnd::Finished)));
-        (id, end)
+        let has_failed = matches!(end, RoundEnd::Failed | RoundEnd::Unreadable);
+        self.replica.set_fault(LogFault::Compaction, error.filter(|_| has_failed));
+        end
     }
 
     fn compact(&self) -> Result<(), CompactionError> {
-        let Round { context, replica, segments, map_bytes } = self;
+        let Round { context, replica, map_bytes } = self;
         let start = context.clock.now();
+        // Retention may have run between the choice of this log and the pause.
+        let segments = replica.compactable(start).ok().flatten().ok_or(CompactionError::Outdated)?;
         let mut map = OffsetMap::new(*map_bytes, RandomState::new().build_hasher().finish());
         let rules = replica.compaction_rules(start);
         let mut since_yield = 0;
@@ -195,13 +216,12 @@ impl Round {
         let (before, after) = compacted.sizes();
         let end = compacted.end();
         // An error was logged, and has taken the log offline.
-        if replica.install_compacted(compacted).unwrap_or(false) {
-            let ms = context.clock.mono().since(start.mono).as_millis() as u64;
-            tracing::info!(partition = %replica.name(), end, before, after, ms, "compacted a log");
-            checkpoint::write(&context.table, &replica.dir(), &[OffsetFile::Cleaner])
-                .map_err(CompactionError::Io)?;
+        if !replica.install_compacted(compacted).unwrap_or(false) {
+            return Err(CompactionError::Outdated);
         }
-        Ok(())
+        let ms = context.clock.mono().since(start.mono).as_millis() as u64;
+        tracing::info!(partition = %replica.name(), end, before, after, ms, "compacted a log");
+        checkpoint::write(&context.table, &replica.dir(), &[OffsetFile::Cleaner]).map_err(CompactionError::Io)
     }
 }
 

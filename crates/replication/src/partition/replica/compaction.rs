@@ -4,6 +4,7 @@
 use super::Replica;
 use crate::partition::changes::BackgroundTask;
 use common::types::{Now, Wall};
+use std::sync::atomic::Ordering;
 use storage::log::{Compactable, Compacted, CompactionLimits, CompactionRules, LogError, ReadError};
 
 impl Replica {
@@ -41,6 +42,17 @@ impl Replica {
         if self.is_compacted() {
             self.marker.mark_dirty(BackgroundTask::Cleaner);
         }
+    }
+
+    pub(in crate::partition) fn pause_retention(&self, is_paused: bool) {
+        self.is_retention_paused.store(is_paused, Ordering::Relaxed);
+    }
+
+    /// A nearly full disk cannot wait.
+    pub(super) fn retention_awaits_compaction(&self) -> bool {
+        self.is_retention_paused.load(Ordering::Relaxed)
+            && self.is_compacted()
+            && !self.dir().space().is_low()
     }
 
     pub(in crate::partition) fn compaction_rules(&self, now: Now) -> CompactionRules {

@@ -131,8 +131,8 @@ impl Replica {
     /// Blocks.
     pub fn retain(&self, now: Now) -> Result<Retained, LogError> {
         let mut inner = self.inner.lock();
-        if inner.shadow.is_some() {
-            // The copy has all segments until it replaces the log.
+        // The copy has all segments until it replaces the log.
+        if inner.shadow.is_some() || self.retention_awaits_compaction() {
             return Ok(Retained { log_start_offset: inner.log.log_start_offset(), ..Retained::default() });
         }
         let high_watermark = inner.state.high_watermark();

@@ -84,6 +84,8 @@ pub struct Replica {
     had_lost_tail: bool,
     /// See `throttled`.
     is_balancer_copy: AtomicBool,
+    /// Retention waits for a round of compaction.
+    is_retention_paused: AtomicBool,
     /// Set once a record is validated against the schema registry.
     schemas: OnceLock<Box<schemas::SchemaValidation>>,
     traffic: RecentTraffic,
@@ -178,6 +180,7 @@ impl Replica {
             tier: OnceLock::new(),
             schemas: OnceLock::new(),
             is_balancer_copy: AtomicBool::new(false),
+            is_retention_paused: AtomicBool::new(false),
             traffic: RecentTraffic::default(),
             marker,
             inner: ReplicaLock::new(inner),

@@ -15,6 +15,7 @@ fn with_policy(index: u64, policy: &str) -> Arc<MetadataImage> {
     let settings = [
         set("cleanup.policy", policy),
         set("internal.segment.bytes", "300"),
+        set("retention.bytes", "2000"),
         set("min.cleanable.dirty.ratio", "0"),
     ];
     image(index, &[created(TOPIC, 0), settings.into(), vec![Change::ConfigSet(fast)]].concat())
@@ -83,4 +84,24 @@ async fn the_cleaner_follows_the_cleanup_policy_of_an_open_log() {
         life.reconciler.reconcile(with_policy(index + 1, "delete"), NOW);
         tokio::task::yield_now().await;
     }
+}
+
+#[tokio::test]
+async fn retention_cannot_void_every_round() {
+    let mut life = BrokerProcess::begin(&Arc::new(FaultDisk::new(50)));
+    life.reconciler.reconcile(with_policy(1, "compact,delete"), NOW);
+    // A round reads the log twice, which takes about a second.
+    life.table.cleaner_config().send_modify(|cleaner| cleaner.max_bytes_per_second = 3_000.0);
+    let (replica, keys) = (life.replica(TOPIC), std::cell::Cell::new(0));
+    let write_and_retain = || {
+        (0..10).for_each(|_| put(&replica, &keys.replace(keys.get() + 1).to_string(), "value"));
+        replica.sync().unwrap();
+        replica.retain(NOW).unwrap().segments > 0
+    };
+    until(write_and_retain).await;
+    let (_stop, stopping) = watch::channel(false);
+    tokio::spawn(LogCleaner::new(life.table.clone(), Clock::start(), stopping).run());
+    until(|| !write_and_retain()).await;
+    until(|| replica.marked().compacted_end > 0).await;
+    until(write_and_retain).await;
 }
