@@ -12,7 +12,7 @@ use super::internal_producer::InternalProducer;
 use super::{auto_create, configs};
 use batch::LetterBatch;
 use bytes::Bytes;
-use common::config::GroupDeadLetters;
+use common::config::{CompressionType, GroupDeadLetters};
 use common::seam;
 use common::types::{ErrorCode, GivenUpRange, LeaderEpoch, Offset, SharePartitionKey, TopicPartition};
 use futures_util::future::{BoxFuture, FutureExt};
@@ -155,7 +155,9 @@ impl DeadLetterProducer {
         let partition = key.partition.partition % found.partition_count().max(1);
         let at = TopicPartition { topic: found.id, partition };
         let max_bytes = settings.max_message_bytes.max(0) as usize;
-        let batch = LetterBatch::new(key, &source.name, copies_records, max_bytes, broker.clock.now().wall);
+        let mut batch =
+            LetterBatch::new(key, &source.name, copies_records, max_bytes, broker.clock.now().wall);
+        batch.keeps_codec = settings.compression.codec == CompressionType::Producer;
         Ok(Destination { topic, at, batch })
     }
 }

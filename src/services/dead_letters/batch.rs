@@ -8,8 +8,8 @@ use common::types::{
 use replication::partition::replica::{BatchSelection, Isolation};
 use share::leader::GivenUpRecords;
 use share::{DeadLetterReason, DeadLetters, OffsetRange};
-use storage::batch::{BatchBuilder, HEADER_LEN, RawBatch, Record, batches, records};
-use storage::compress::Compression;
+use storage::batch::{BatchBuilder, HEADER_LEN, Header, RawBatch, Record, batches, records};
+use storage::compress::{Codec, Compression};
 use storage::kafka_uuid;
 
 /// Bytes per read of the log.
@@ -18,6 +18,8 @@ const READ_BYTES: usize = 1 << 20;
 pub const DECOMPRESSED_BATCH_MAX_BYTES: usize = 256 << 20;
 /// The bytes of a batch that has no room for another dead letter. A single one may have more.
 const BATCH_BYTES: usize = 1 << 20;
+/// Every topic accepts a batch that decompresses to this size, even one that inspects its records.
+const MAX_COMPRESSED_LETTER_BYTES: usize = 32 << 20;
 /// More bytes than a record has beside its key, its value and its headers.
 const RECORD_OVERHEAD: usize = 40;
 /// More bytes than a header has beside its name and its value.
@@ -32,6 +34,8 @@ pub struct LetterBatch {
     copies_records: bool,
     /// The most bytes of all records.
     max_bytes: usize,
+    /// The topic for dead letters stores batches with the codec of their producer.
+    pub keeps_codec: bool,
     now: Wall,
     records: BatchBuilder,
     contents: LetterContents,
@@ -83,6 +87,7 @@ impl LetterBatch {
             topic: topic.to_owned(),
             copies_records,
             max_bytes: max_bytes.saturating_sub(HEADER_LEN),
+            keeps_codec: false,
             now,
             records: BatchBuilder::new(Compression::NONE),
             contents: LetterContents::default(),
@@ -143,7 +148,15 @@ impl LetterBatch {
             return None;
         }
         let decoded = records(batch, DECOMPRESSED_BATCH_MAX_BYTES).ok();
-        let all = decoded.as_ref().and_then(|records| records.iter().collect::<Result<Vec<_>, _>>().ok());
+        // A batch can have millions of other records.
+        let is_other = |record: &Record<'_>| find(letters, record.offset).is_none();
+        let all = decoded.as_ref().and_then(|records| {
+            records
+                .iter()
+                .filter(|record| !record.as_ref().is_ok_and(is_other))
+                .collect::<Result<Vec<_>, _>>()
+                .ok()
+        });
         let originals: Vec<Original<'_>> = match &all {
             Some(all) => all.iter().map(|record| (record.offset, Some(record))).collect(),
             // Consumers cannot read such a batch either.
@@ -156,7 +169,7 @@ impl LetterBatch {
         };
         for original in originals {
             if let Some(letters) = find(letters, original.0)
-                && !self.push(letters, original)
+                && !self.push(letters, original, header.attributes.codec().unwrap_or_default())
             {
                 return Some(original.0);
             }
@@ -165,7 +178,7 @@ impl LetterBatch {
     }
 
     /// Returns false if the batch has no room for the dead letter.
-    fn push(&mut self, letters: &DeadLetters, (offset, record): Original<'_>) -> bool {
+    fn push(&mut self, letters: &DeadLetters, (offset, record): Original<'_>, codec: Codec) -> bool {
         let texts = [
             ("topic", self.topic.clone()),
             ("partition", self.key.partition.partition.to_string()),
@@ -188,15 +201,36 @@ impl LetterBatch {
         if !self.records.is_empty() && self.records.len() + bytes > self.max_bytes.min(BATCH_BYTES) {
             return false;
         }
-        // The log keeps a record that is too large for the topic.
-        let copy = copy.filter(|_| bytes <= self.max_bytes);
-        let headers: Vec<_> =
-            headers.take(if copy.is_some() { usize::MAX } else { texts.len() - 1 }).collect();
+        let may_compress = self.keeps_codec && codec != Codec::None && bytes <= MAX_COMPRESSED_LETTER_BYTES;
+        let copy = copy.filter(|_| bytes <= self.max_bytes || may_compress);
+        let own_count = texts.len() - 1;
+        let headers: Vec<_> = headers.take(if copy.is_some() { usize::MAX } else { own_count }).collect();
         let headers: Vec<_> = headers.iter().map(|(name, value)| (&name[..], *value)).collect();
-        let (key, value) = copy.map_or((None, None), |record| (record.key, record.value));
-        self.records.push(self.now.unix_ms(), key, value, &headers);
-        self.contents.letters.push((offset, copy.is_some()));
+        let is_copied = match copy {
+            Some(record) if bytes <= self.max_bytes => {
+                self.records.push(self.now.unix_ms(), record.key, record.value, &headers);
+                true
+            }
+            Some(record) => self.begin_compressed(record, &headers, codec),
+            None => false,
+        };
+        // The log keeps a record that is too large for the topic.
+        if !is_copied {
+            self.records.push(self.now.unix_ms(), None, None, &headers[..own_count]);
+        }
+        self.contents.letters.push((offset, is_copied));
         true
+    }
+
+    /// Makes the record the only dead letter of this empty batch, if it fits with the codec of its producer.
+    fn begin_compressed(&mut self, record: &Record<'_>, headers: &[Header<'_>], codec: Codec) -> bool {
+        let mut alone = BatchBuilder::new(codec.into());
+        alone.push(self.now.unix_ms(), record.key, record.value, headers);
+        let fits = alone.clone().finish().is_ok_and(|batch| batch.body.len() <= self.max_bytes);
+        if fits {
+            (self.records, self.max_bytes) = (alone, 0);
+        }
+        fits
     }
 }
 
@@ -227,7 +261,6 @@ mod tests {
     use super::super::copy::restore;
     use super::*;
     use common::types::Uuid;
-    use storage::batch::Header;
 
     const ROOM: usize = 1 << 20;
 
@@ -307,6 +340,21 @@ mod tests {
         let sources = sources.map(|(offset, source)| OffsetRange::single(offset).with_source(Some(source)));
         assert_eq!(second.contents.sources(at, epoch, 100), sources);
         assert_eq!(content(second), ["-=-", "key=c"]);
+    }
+
+    #[test]
+    fn a_record_that_fits_only_with_its_compression_is_copied() {
+        let mut original = BatchBuilder::new(Codec::Zstd.into());
+        (0..2).for_each(|_| original.push(1, None, Some(&[b'b'; 9_000]), &[]));
+        let original = RawBatch::first(&original.finish().unwrap().to_bytes()).unwrap();
+        for (keeps_codec, max_bytes, is_copied) in
+            [(true, 1_000, true), (false, 1_000, false), (true, 99, false)]
+        {
+            let mut batch = LetterBatch { keeps_codec, ..empty(true, max_bytes) };
+            assert_eq!(batch.add(&original, &[given_up(0, 1, DeadLetterReason::Rejected)]), Some(1));
+            assert_eq!(batch.contents.letters, [(0, is_copied)]);
+            assert_eq!(show(batch)[0].ends_with(&"b".repeat(9_000)), is_copied);
+        }
     }
 
     #[test]

@@ -41,7 +41,8 @@ pub fn restore(
     let first = wanted.first()?.1;
     for batch in batches(letters) {
         let batch = batch.ok()?;
-        if batch.header.partition_leader_epoch > epoch {
+        let is_full = bytes >= RESTORED_BYTES && batch.header.base_offset > first;
+        if is_full || batch.header.partition_leader_epoch > epoch {
             break;
         }
         for letter in &records(&batch, DECOMPRESSED_BATCH_MAX_BYTES).ok()? {

@@ -8,11 +8,8 @@ use common::seam;
 use common::types::Offset;
 use std::ops::Range;
 use std::sync::Arc;
-use storage::batch::{BatchHeader, batches, records};
+use storage::batch::{RawBatch, RecordError, RecordOutlines, batches};
 use storage::log::BatchRead;
-
-/// The most bytes of decompressed records. Of larger batches, only the header counts.
-const MAX_BATCH_BYTES: usize = 32 << 20;
 
 /// Ranges in ascending order.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -53,38 +50,41 @@ impl RecordChecks {
     pub fn check_records(&self, bytes: &Bytes) -> WithheldRecords {
         let mut withheld = WithheldRecords::default();
         for batch in batches(bytes).map_while(Result::ok) {
-            let header = &batch.header;
-            if header.attributes.is_control() {
-                add(&mut withheld.unwanted, header, header.base_offset..header.next_offset());
-                continue;
+            if let Ok(WithheldRecords { expired, unwanted }) = self.check_batch(&batch) {
+                withheld.expired.extend(expired);
+                withheld.unwanted.extend(unwanted);
             }
-            let Ok(records) = records(&batch, MAX_BATCH_BYTES) else { continue };
-            let Ok(records) = records.iter().collect::<Result<Vec<_>, _>>() else { continue };
-            let mut next = header.base_offset;
-            for record in records {
-                // Compaction has removed the records before it.
-                add(&mut withheld.unwanted, header, next..record.offset);
-                next = record.offset + 1;
-                if self.filter.as_ref().is_some_and(|filter| !filter.accepts(record.key, record.headers)) {
-                    add(&mut withheld.unwanted, header, record.offset..next);
-                } else if self.expiry.has_record_expired(&record) {
-                    add(&mut withheld.expired, header, record.offset..next);
-                }
-            }
-            add(&mut withheld.unwanted, header, next..header.next_offset());
         }
         withheld
     }
+
+    /// A range ends with its batch, so that all ranges stay in the order of the batches.
+    fn check_batch(&self, batch: &RawBatch) -> Result<WithheldRecords, RecordError> {
+        let (header, mut withheld) = (&batch.header, WithheldRecords::default());
+        let mut next = header.base_offset;
+        if !header.attributes.is_control() {
+            let mut records = RecordOutlines::new(batch)?;
+            while let Some(record) = records.next_record()? {
+                // Compaction has removed the records before it.
+                add(&mut withheld.unwanted, next..record.offset);
+                next = record.offset + 1;
+                if self.filter.as_ref().is_some_and(|filter| !filter.accepts(record.key, record.headers)) {
+                    add(&mut withheld.unwanted, record.offset..next);
+                } else if self.expiry.has_record_expired(&record) {
+                    add(&mut withheld.expired, record.offset..next);
+                }
+            }
+        }
+        add(&mut withheld.unwanted, next..header.next_offset());
+        Ok(withheld)
+    }
 }
 
-/// Adds records of a batch. A range ends with its batch, so that all ranges stay in the order of the batches.
-fn add(ranges: &mut Vec<OffsetRange>, batch: &BatchHeader, offsets: Range<Offset>) {
+fn add(ranges: &mut Vec<OffsetRange>, offsets: Range<Offset>) {
     if offsets.is_empty() {
         return;
     }
-    let is_continued =
-        |range: &&mut OffsetRange| range.last + 1 == offsets.start && range.first >= batch.base_offset;
-    match ranges.last_mut().filter(is_continued) {
+    match ranges.last_mut().filter(|range| range.last + 1 == offsets.start) {
         Some(range) => range.last = offsets.end - 1,
         None => ranges.push(OffsetRange { first: offsets.start, last: offsets.end - 1 }),
     }

@@ -114,3 +114,14 @@ fn markers_and_compacted_offsets_are_no_probes() {
     let compacted = compacted.finish_as(&whole.header).unwrap().to_bytes();
     assert_eq!(checks.check_records(&compacted).unwanted, [range(0, 1), range(3, 3)]);
 }
+
+#[test]
+fn filters_and_expiry_apply_to_batches_of_any_size() {
+    let mut batch = BatchBuilder::new(Codec::Zstd.into());
+    batch.push(1_000, None, Some(&vec![0; 33 << 20]), &[(b"type", Some(b"sms"))]);
+    batch.push(1_000, None, None, &[(b"drave.ttl.ms", Some(b"0"))]);
+    batch.push(1_000, None, None, &[]);
+    let checks = RecordChecks { expiry: EXPIRY, filter: filter("header.type!=sms"), is_probe: false };
+    let withheld = checks.check_records(&batch.finish().unwrap().to_bytes());
+    assert_eq!(withheld, WithheldRecords { expired: vec![range(1, 1)], unwanted: vec![range(0, 0)] });
+}
