@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
+use storage::disk::out_of_descriptors;
 use storage::sync::Mutex;
 use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
@@ -114,12 +115,18 @@ impl PeerClient {
     /// Whether a process accepts connections at the address. Opens a new connection and checks that it stays open, each
     /// within `limit`. The kernel still accepts connections for a process that is dying, and resets them when it closes
     /// the listener. A process with too many connections closes them too, but accepts the next one.
+    ///
+    /// Also `true` if this node lacks the resources to find out. The peer's heartbeats decide then.
     pub async fn dial(&self, limit: Duration) -> bool {
-        let Ok(Ok(stream)) = timeout(limit, connect(&self.address)).await else { return false };
+        let attempt = || async { timeout(limit, connect(&self.address)).await? };
+        let stream = match attempt().await {
+            Ok(stream) => stream,
+            Err(error) => return is_local_failure(&error),
+        };
         let (mut input, _output) = stream.into_split();
         // The peer has nothing to send, but any byte proves that it is alive.
         let is_alive = timeout(limit, input.read_u8()).await.map_or(true, |ended| ended.is_ok());
-        is_alive || matches!(timeout(limit, connect(&self.address)).await, Ok(Ok(_)))
+        is_alive || attempt().await.err().is_none_or(|error| is_local_failure(&error))
     }
 
     async fn connection_or_open(&self) -> io::Result<Arc<OpenConnection>> {
@@ -145,6 +152,12 @@ impl PeerClient {
     fn unreachable(&self, reason: String, unsent: bool) -> PeerUnreachable {
         PeerUnreachable { address: self.address.to_string(), reason, unsent }
     }
+}
+
+/// Whether this machine has no descriptor, memory or port for a connection.
+fn is_local_failure(error: &io::Error) -> bool {
+    out_of_descriptors(error)
+        || matches!(error.kind(), io::ErrorKind::OutOfMemory | io::ErrorKind::AddrNotAvailable)
 }
 
 /// All current addresses of a host name; empty if there is none.
@@ -382,6 +395,24 @@ pub(super) mod tests {
         };
         let (is_alive, ()) = tokio::join!(client.dial(TIMEOUT), dies);
         assert!(!is_alive);
+    }
+
+    /// Runs in a child process with a low limit on open files.
+    #[tokio::test]
+    async fn a_lack_of_descriptors_is_no_evidence_against_a_peer() {
+        const CHILD: &str = "NO_DESCRIPTORS_CHILD";
+        if std::env::var_os(CHILD).is_some() {
+            let (_listener, client) = listen().await;
+            let _all: Vec<_> = std::iter::from_fn(|| std::fs::File::open("/dev/null").ok()).collect();
+            return assert!(client.dial(TIMEOUT).await);
+        }
+        let child = std::process::Command::new("sh")
+            .args(["-c", "ulimit -n 64; exec \"$0\" a_lack_of_descriptors_is_no_evidence"])
+            .arg(std::env::current_exe().unwrap())
+            .env(CHILD, "1")
+            .output()
+            .unwrap();
+        assert!(String::from_utf8_lossy(&child.stdout).contains("1 passed"), "{child:?}");
     }
 
     #[tokio::test]

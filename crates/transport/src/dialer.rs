@@ -111,6 +111,10 @@ pub async fn connect(address: &HostPort) -> io::Result<TcpStream> {
                 stream.set_nodelay(true)?;
                 return Ok(stream);
             }
+            // A machine without IPv6 cannot use such an address, which says less about the host than a refusal.
+            Err(error)
+                if error.kind() == io::ErrorKind::AddrNotAvailable
+                    && last.kind() == io::ErrorKind::ConnectionRefused => {}
             Err(error) => last = error,
         }
     }
