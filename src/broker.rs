@@ -79,21 +79,16 @@ impl Broker {
         let metadata_locks = metadata_dir::lock(&components).await?;
         check_settings(&components)?;
         let client_quotas = components.client_quotas.clone();
-        let server =
-            Server::new(ConnectionSettings { client_quotas, ..components::server_settings(&config) });
+        let settings = ConnectionSettings { client_quotas, ..components::server_settings(&config) };
+        let server = Server::within(settings, components.descriptors.clone());
         let listeners = components::bind(&config, &components.protections)?;
         let advertised = components::advertised(&config, &listeners)?;
         let metadata = MetadataRuntime::start(&components, metadata_locks, loaded.cluster_id).await?;
         full_disks::watch(&components.reserving, config.log_maintenance.min_free_bytes, components.clock);
         hanging_disks::watch(&components.reserving, &metadata, components.clock);
         let handles = metadata.handles();
-        let controller = Arc::new(ControllerContext::new(
-            config.clone(),
-            handles.metadata.clone(),
-            handles.service.admin.clone(),
-            components.client_quotas.clone(),
-            components.protections.clone(),
-        ));
+        let controller =
+            Arc::new(components.controller_context(handles.metadata.clone(), handles.service.admin.clone()));
         let nodes = controller.clone();
         let nodes = NodeCheck::new(move |client| nodes.is_peer(client));
         let gate = Arc::new(RequestGate::new(handles.service.clone(), controller.clone()));

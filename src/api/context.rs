@@ -16,6 +16,7 @@ use common::types::{BrokerId, ErrorCode, Now, TopicPartition};
 use metadata::change::Operation;
 use metadata::image::{BrokerRegistration, TopicImage};
 use metadata::{Metadata, MetadataImage};
+use net::DescriptorBudget;
 use peer::{MemberAddress, QuorumAdmin};
 use replication::partition::replica::Replica;
 use replication::partition::table::PartitionTable;
@@ -42,6 +43,7 @@ pub struct ControllerContext {
     pub protections: Protections,
     /// `None` if there are no delegation tokens.
     pub token_key: Option<Arc<DelegationTokenKey>>,
+    pub descriptors: Arc<DescriptorBudget>,
     pub problems: Arc<ProblemRegistry>,
     /// Set once the node serves.
     pub reports: Arc<OnceLock<NodeReports>>,
@@ -140,8 +142,18 @@ impl ControllerContext {
     ) -> ControllerContext {
         let secret = config.security.delegation_tokens.secret.as_ref();
         let token_key = secret.map(|secret| Arc::new(DelegationTokenKey::new(secret)));
-        let (problems, reports) = Default::default();
-        ControllerContext { config, metadata, quorum, quotas, protections, token_key, problems, reports }
+        let (descriptors, problems, reports) = Default::default();
+        ControllerContext {
+            config,
+            metadata,
+            quorum,
+            quotas,
+            protections,
+            token_key,
+            descriptors,
+            problems,
+            reports,
+        }
     }
 
     /// The name of the listener on which controllers are reached.

@@ -14,7 +14,7 @@ use common::types::{BrokerEpoch, BrokerId, ErrorCode, TopicPartition};
 use metadata::Metadata;
 use metadata::controller::{AlterPartition, IsrProposal};
 use metadata::image;
-use net::{BindError, BoundListener, ConnectionSettings, budget};
+use net::{BindError, BoundListener, ConnectionSettings, DescriptorBudget, budget};
 use peer::{BrokerConnector, QuorumAdmin};
 use replication::partition::moves;
 use replication::partition::repair::RepairContext;
@@ -39,9 +39,6 @@ use tokio::sync::watch;
 use transport::dialer::Dialers;
 use transport::tls::report_own_certificates;
 
-/// One in this many file descriptors may be for log files. The others are for sockets and everything else.
-const FILE_SHARE: usize = 2;
-
 /// The parts that all others share.
 pub struct BrokerComponents {
     pub config: Arc<BrokerConfig>,
@@ -59,6 +56,7 @@ pub struct BrokerComponents {
     pub dialers: Dialers,
     pub protections: Protections,
     pub client_quotas: Arc<ClientQuotas>,
+    pub descriptors: Arc<DescriptorBudget>,
     failures: watch::Receiver<usize>,
     remote_store: Option<Arc<RemoteStore>>,
 }
@@ -79,7 +77,9 @@ impl BrokerComponents {
             config.log_dirs.iter().chain(metadata_dir).cloned(),
         ));
         let disk: Arc<dyn Disk> = reserving.clone();
-        let files = Arc::new(FileCache::new(disk.clone(), descriptors / FILE_SHARE));
+        let files = Arc::new(FileCache::new(disk.clone(), descriptors));
+        let descriptors =
+            DescriptorBudget::new(descriptors, config.listeners.len()).with_files(files.clone());
         let (failed, failures) = watch::channel(0);
         let on_failure = Arc::new(move |_: &_| failed.send_modify(|count| *count += 1));
         let dirs =
@@ -91,6 +91,7 @@ impl BrokerComponents {
             dialers,
             protections,
             client_quotas: Arc::default(),
+            descriptors: Arc::new(descriptors),
             clock: Clock::start(),
             env: LogEnv { disk, files },
             reserving,
@@ -277,16 +278,17 @@ impl BrokerComponents {
         }
     }
 
+    /// The context of the request handlers that need no broker.
+    pub fn controller_context(&self, metadata: Metadata, quorum: QuorumAdmin) -> ControllerContext {
+        let (quotas, protections) = (self.client_quotas.clone(), self.protections.clone());
+        let context = ControllerContext::new(self.config.clone(), metadata, quorum, quotas, protections);
+        ControllerContext { descriptors: self.descriptors.clone(), ..context }
+    }
+
     /// The context of the request handlers.
     pub fn context(&self, metadata: Metadata, quorum: QuorumAdmin, isr: IsrProposals) -> Arc<BrokerContext> {
         let config = self.config.clone();
-        let controller = ControllerContext::new(
-            config.clone(),
-            metadata.clone(),
-            quorum,
-            self.client_quotas.clone(),
-            self.protections.clone(),
-        );
+        let controller = self.controller_context(metadata.clone(), quorum);
         let broker = LocalBroker {
             id: config.node_id,
             config: config.clone(),

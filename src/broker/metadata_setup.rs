@@ -37,6 +37,7 @@ pub struct MetadataSetup {
     pub listeners: Vec<(String, HostPort)>,
     pub backlog: i32,
     pub server: net::ConnectionSettings,
+    pub descriptors: Arc<net::DescriptorBudget>,
     /// `inter.broker.listener.name`.
     pub broker_listener: String,
     /// The session timeout of brokers.
@@ -95,6 +96,7 @@ impl MetadataSetup {
             listeners: listeners.map(|listener| (listener.name.clone(), listener.address.clone())).collect(),
             backlog: config.sockets.listen_backlog,
             server: components::server_settings(config),
+            descriptors: components.descriptors.clone(),
             broker_listener: config.inter_broker_listener_name.clone(),
             session: Duration::from_millis(config.heartbeats.session_timeout_ms.max(1) as u64),
             rebalance_interval: config.controllers.leader_rebalance_interval(),

@@ -54,7 +54,7 @@ pub async fn run(
 ) {
     let bootstrap = setup.bootstrap.clone();
     let auto_join = setup.auto_join;
-    let server = Server::new(setup.server.clone());
+    let server = Server::within(setup.server.clone(), setup.descriptors.clone());
     let handles = match start(setup, &server).await {
         Ok(handles) => handles,
         Err(error) => return drop(started.send(Err(error))),
@@ -163,6 +163,10 @@ struct ControllerService {
 }
 
 impl RequestHandler for ControllerService {
+    fn is_node(&self, peer: &ClientInfo) -> bool {
+        self.context.is_node(peer)
+    }
+
     fn call(&self, peer: Arc<ClientInfo>, frame: RequestFrame) -> BoxFuture<'_, Outgoing> {
         if !PEER_KEYS.contains(&frame.header.api_key) {
             Box::pin(api::serve(Node::Controller(self.context.clone()), peer, frame))

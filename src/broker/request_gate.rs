@@ -95,6 +95,10 @@ impl RequestGate {
 }
 
 impl RequestHandler for RequestGate {
+    fn is_node(&self, peer: &ClientInfo) -> bool {
+        self.is_broker(peer)
+    }
+
     fn call_at_once(&self, peer: &Arc<ClientInfo>, frame: &RequestFrame) -> Option<Outgoing> {
         api::serve_usual(self.context.get()?, peer, frame)
     }

@@ -17,6 +17,7 @@ use common::quota::WaitingClients;
 use common::types::{BrokerId, Wall};
 use metadata::MetadataImage;
 use metadata::image::{PartitionImage, ReplicaPlacement};
+use net::ConnectionUsage;
 use raft::QuorumStatus;
 use replication::partition::changes::PartitionOffsets;
 use replication::partition::replica::{Replica, TierUsage};
@@ -102,6 +103,7 @@ pub struct Observation {
     pub balancing: (usize, usize, u64),
     /// The number of problems by kind and severity.
     pub problems: BTreeMap<(&'static str, Severity), usize>,
+    pub connections: ConnectionUsage,
     pub fetch_sessions: usize,
     /// Clients that exceed a quota.
     pub waiting_clients: Vec<WaitingClients>,
@@ -220,6 +222,7 @@ impl Observation {
             waiting_clients: broker.map_or(vec![], |broker| broker.quotas.waiting()),
             fetch_sessions: broker
                 .map_or(0, |broker| broker.fetch_sessions.count() + broker.follower_sessions.count()),
+            connections: node.map(|node| node.descriptors.usage()).unwrap_or_default(),
             problems: node.map(|node| node.problems.counts()).unwrap_or_default(),
             counters: process.counters,
             process: process.process,

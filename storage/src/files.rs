@@ -15,14 +15,14 @@ use crate::sync::Mutex;
 #[derive(Debug)]
 pub struct FileCache {
     disk: Arc<dyn Disk>,
-    /// Maximum number of files.
-    capacity: usize,
     state: Mutex<State>,
     pub(crate) tail_budget: TailBudget,
 }
 
 #[derive(Debug, Default)]
 struct State {
+    /// Maximum number of files.
+    capacity: usize,
     files: HashMap<PathBuf, Slot>,
     /// Path by time of last use, the oldest first.
     uses: BTreeMap<u64, PathBuf>,
@@ -43,10 +43,16 @@ impl FileCache {
     pub fn new(disk: Arc<dyn Disk>, capacity: usize) -> FileCache {
         FileCache {
             disk,
-            capacity: capacity.max(1),
-            state: Mutex::default(),
+            state: Mutex::new(State { capacity: capacity.max(1), ..State::default() }),
             tail_budget: TailBudget::default(),
         }
+    }
+
+    /// Changes the capacity, and evicts the files beyond it.
+    pub fn set_capacity(&self, capacity: usize) {
+        let mut state = self.state.lock();
+        state.capacity = capacity.max(1);
+        state.close_surplus();
     }
 
     pub fn disk(&self) -> &Arc<dyn Disk> {
@@ -67,7 +73,7 @@ impl FileCache {
         let slot = Slot { file: file.clone(), writable: how != Open::Read, used: 0 };
         let mut state = self.state.lock();
         if state.forgets == forgets {
-            state.put(path, slot, self.capacity);
+            state.put(path, slot);
         }
         Ok(file)
     }
@@ -118,20 +124,20 @@ impl State {
         Some(slot.file.clone())
     }
 
-    fn put(&mut self, path: &Path, slot: Slot, capacity: usize) {
+    fn put(&mut self, path: &Path, slot: Slot) {
         self.clock += 1;
         let used = self.clock;
         self.uses.insert(used, path.to_owned());
         if let Some(old) = self.files.insert(path.to_owned(), Slot { used, ..slot }) {
             self.uses.remove(&old.used);
         }
-        while self.files.len() > capacity {
-            self.close_oldest();
-        }
+        self.close_surplus();
     }
 
-    fn close_oldest(&mut self) {
-        if let Some((_, path)) = self.uses.pop_first() {
+    fn close_surplus(&mut self) {
+        while self.files.len() > self.capacity
+            && let Some((_, path)) = self.uses.pop_first()
+        {
             self.files.remove(&path);
         }
     }

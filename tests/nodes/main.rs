@@ -57,6 +57,7 @@ mod migration;
 mod mirrors;
 mod nearest;
 mod odd_kernels;
+mod open_file_limit;
 mod open_transactions;
 mod parked_fetch;
 mod process;

@@ -11,6 +11,7 @@ use tracing::debug;
 use super::connection::{self, AcceptedClient};
 use super::listener::BoundListener;
 use super::server::{ConnectionContext, ConnectionSettings, RequestHandler};
+use super::surplus::SurplusConnections;
 use common::metrics::{CONNECTIONS, ConnectionGroup};
 use common::seam::CatchPanic;
 use common::seam::net::{TcpStream, tune};
@@ -26,6 +27,7 @@ pub(super) async fn run(
     shared: Arc<ConnectionContext>,
     mut stop: watch::Receiver<bool>,
 ) {
+    let surplus = SurplusConnections::new(shared.descriptors.clone());
     loop {
         let accepted = tokio::select! {
             biased;
@@ -33,7 +35,9 @@ pub(super) async fn run(
             accepted = listener.socket.accept() => accepted,
         };
         match accepted {
-            Ok((stream, remote)) => start_connection(stream, remote, &listener, &service, &shared),
+            Ok((stream, remote)) => {
+                start_connection(stream, remote, &listener, &surplus, &service, &shared).await
+            }
             Err(e) if is_client_error(&e) => debug!("accept failed: {e}"),
             Err(e) => {
                 shared
@@ -51,10 +55,11 @@ fn is_client_error(error: &io::Error) -> bool {
     matches!(error.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset | Interrupted)
 }
 
-fn start_connection(
+async fn start_connection(
     stream: TcpStream,
     remote: SocketAddr,
     listener: &BoundListener,
+    surplus: &Arc<SurplusConnections>,
     service: &Arc<dyn RequestHandler>,
     shared: &Arc<ConnectionContext>,
 ) {
@@ -77,10 +82,11 @@ fn start_connection(
              address",
             listener.name()
         ));
+        let Some(descriptor) = shared.descriptors.take(remote.ip()) else { return };
         // The client would try again at once.
         tokio::spawn(async move {
             tokio::time::sleep(delay).await;
-            drop((stream, slot));
+            drop((stream, slot, descriptor));
         });
         return;
     }
@@ -88,8 +94,10 @@ fn start_connection(
     if let Err(e) = tune(&stream, send_buffer, receive_buffer) {
         return debug!("{remote}: {e}");
     }
+    let Some(class) = surplus.admit(&slot, remote.ip()).await else { return };
     let counted = CONNECTIONS.open(ConnectionGroup::Listener(listener.terms.name.clone()));
-    let accepted = AcceptedClient { socket: stream, remote, listener: listener.terms.clone(), slot, counted };
+    let accepted =
+        AcceptedClient { socket: stream, remote, listener: listener.terms.clone(), slot, class, counted };
     let serving = connection::run(accepted, service.clone(), shared.clone());
     tokio::spawn(CatchPanic(Box::pin(serving)));
 }

@@ -28,6 +28,8 @@ pub(super) enum CloseReason {
     Handshake(#[from] HandshakeError),
     #[error("the client did not authenticate within {} s", LOGIN_TIMEOUT.as_secs())]
     NoLogin,
+    #[error("the open file limit allows no more connections; `drave status` shows the busiest address")]
+    NoDescriptor,
     #[error("no complete request within connections.max.idle.ms")]
     Idle,
     #[error("responses not received within connections.max.idle.ms")]
@@ -54,6 +56,7 @@ impl CloseReason {
             | CloseReason::StreamFrameLength
             | CloseReason::Handshake(_)
             | CloseReason::NoLogin
+            | CloseReason::NoDescriptor
             | CloseReason::Stalled => true,
         }
     }

@@ -32,6 +32,7 @@ use super::registry::{ConnectionSlot, ShutdownPhase};
 use super::replies::Replies;
 use super::server::{ConnectionContext, RequestHandler};
 use super::stream::{SocketOutput, receive_requests};
+use super::surplus::ConnectionClass;
 use common::metrics::{CONNECTIONS, CountedConnection};
 use common::quota::ClientPace;
 use common::seam::net::TcpStream;
@@ -47,6 +48,7 @@ pub(super) struct AcceptedClient {
     pub remote: SocketAddr,
     pub listener: ListenerTerms,
     pub slot: ConnectionSlot,
+    pub class: ConnectionClass,
     pub counted: Option<CountedConnection>,
 }
 
@@ -81,7 +83,7 @@ async fn open(
     accepted: AcceptedClient,
     shared: &Arc<ConnectionContext>,
 ) -> Result<(Connection, FrameReader, Stream), CloseReason> {
-    let AcceptedClient { socket, remote, listener, slot, .. } = accepted;
+    let AcceptedClient { socket, remote, listener, slot, class, .. } = accepted;
     let tls = listener.protection.tls();
     let sasl = listener.protection.sasl();
     let pending_login = (tls.is_some() || sasl.is_some()).then(|| shared.logins.add(&slot));
@@ -111,6 +113,7 @@ async fn open(
         idle: IdleTimer::new(max_idle),
         disconnect: DisconnectDetector::default(),
         slot,
+        class,
         listener,
         pending_login,
         stream_handler: None,
@@ -147,6 +150,7 @@ struct Connection {
     idle: IdleTimer,
     disconnect: DisconnectDetector,
     slot: ConnectionSlot,
+    class: ConnectionClass,
     listener: ListenerTerms,
     /// Set until the client has identified itself.
     pending_login: Option<PendingLogin>,
@@ -250,6 +254,7 @@ impl Connection {
         service: &dyn RequestHandler,
     ) -> Result<BegunRequest, CloseReason> {
         let frame = self.read_group(reader, bytes)?;
+        self.class.check(&self.peer, &frame.header, service)?;
         let grouped = frame.following.len();
         let group = std::iter::once(&frame).chain(&frame.following);
         let produced =

@@ -8,6 +8,7 @@ mod accept;
 pub mod budget;
 mod close;
 mod connection;
+mod descriptors;
 mod disconnect;
 mod idle;
 pub mod listener;
@@ -20,8 +21,10 @@ mod replies;
 mod send;
 pub mod server;
 mod stream;
+mod surplus;
 #[cfg(test)]
 mod tests;
 
+pub use descriptors::{ConnectionUsage, DescriptorBudget};
 pub use listener::{BindError, BoundListener, NodeCheck};
 pub use server::{ConnectionSettings, Server};

@@ -13,6 +13,7 @@ use tokio::time::timeout;
 
 use super::accept;
 use super::budget::MemoryBudgets;
+use super::descriptors::DescriptorBudget;
 use super::listener::BoundListener;
 use super::login::PendingLogins;
 use super::registry::{ConnectionLimits, ConnectionRegistry, ShutdownPhase};
@@ -32,6 +33,11 @@ pub trait RequestHandler: Send + Sync + 'static {
     }
 
     fn call(&self, peer: Arc<ClientInfo>, frame: RequestFrame) -> BoxFuture<'_, Outgoing>;
+
+    /// Whether an identified client may use the descriptors that are reserved for other nodes.
+    fn is_node(&self, _peer: &ClientInfo) -> bool {
+        false
+    }
 }
 
 #[cfg(test)]
@@ -82,6 +88,7 @@ pub struct Server {
 pub(super) struct ConnectionContext {
     pub settings: ConnectionSettings,
     pub budgets: MemoryBudgets,
+    pub descriptors: Arc<DescriptorBudget>,
     pub registry: Arc<ConnectionRegistry>,
     pub logins: Arc<PendingLogins>,
     pub clients: Arc<OpenClients>,
@@ -90,6 +97,11 @@ pub(super) struct ConnectionContext {
 
 impl Server {
     pub fn new(settings: ConnectionSettings) -> Server {
+        Server::within(settings, Arc::default())
+    }
+
+    /// A server whose connections count against a budget.
+    pub fn within(settings: ConnectionSettings, descriptors: Arc<DescriptorBudget>) -> Server {
         let limits = ConnectionLimits {
             all: settings.max_connections,
             per_ip: settings.max_connections_per_ip,
@@ -98,6 +110,7 @@ impl Server {
         let shared = ConnectionContext {
             budgets: MemoryBudgets::new(settings.queued_max_request_bytes),
             registry: Arc::new(ConnectionRegistry::new(limits)),
+            descriptors,
             logins: Arc::default(),
             clients: Arc::default(),
             warnings: LogThrottle::default(),

@@ -1,9 +1,9 @@
 //! Connections, by listener. All belong to the same threads, so that `networkProcessor` is always 0.
 
-use super::{Metric, gauge};
+use super::{Metric, counter, gauge};
 use crate::monitoring::names::MetricName;
 use crate::monitoring::observation::Observation;
-use crate::monitoring::page::Samples;
+use crate::monitoring::page::{Counted, Samples};
 use common::metrics::{ConnectionGroup, ConnectionTotals};
 
 /// Each client may have an id of its own.
@@ -84,6 +84,16 @@ pub(super) const METRICS: &[Metric] = &[
         },
     )
     .by(&["clientSoftwareName", "clientSoftwareVersion", "listener", "networkProcessor"]),
+    gauge(
+        MetricName::Plain("drave_connections_limit"),
+        "The number of connections that the open file limit allows, for all listeners together.",
+        |at, out| out.gauge(&[], at.connections.max_connections),
+    ),
+    counter(
+        MetricName::Plain("drave_connections_rejected_total"),
+        "Connections that were closed because the node had reached `drave_connections_limit`.",
+        |at, out| out.counter(&[], Counted { total: at.connections.rejected, per_second: 0.0 }),
+    ),
     gauge(
         MetricName::Plain("drave_client_wait_seconds"),
         "The current throttle time of clients that exceed a quota, for the 100 most throttled.",

@@ -18,6 +18,7 @@ const NODE_CHECKS: &[Check<ControllerContext>] = &[
     (problems::AVAILABILITY, cluster::availability),
     ("address", cluster::duplicate_addresses),
     ("certificate", node::certificates),
+    ("connections", node::connection_limit),
     ("damage", |node| node.quorum.file_problems()),
     ("jwks", node::token_keys),
     ("quorum", cluster::no_controller),

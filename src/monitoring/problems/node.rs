@@ -5,7 +5,12 @@ use common::problems::{CERTIFICATE_NOTICE, MAX_DISK_SILENCE, Problem};
 use common::seam::Clock;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use metadata::image::ConfigResource;
+use net::ConnectionUsage;
+use std::time::Duration;
 use storage::dirs::DirHandle;
+
+/// How long a rejected connection remains a warning.
+const REJECTION_NOTICE: Duration = Duration::from_secs(10 * 60);
 
 pub(super) fn disks(node: &BrokerContext) -> Vec<Problem> {
     node.dirs.all().iter().filter_map(|dir| disk(dir)).collect()
@@ -23,6 +28,29 @@ fn disk(dir: &DirHandle) -> Option<Problem> {
     };
     let path = dir.path().display().to_string();
     Some(Problem::new(format!("log directory {path} {state}"), consequence, remedy).key(path))
+}
+
+pub(super) fn connection_limit(node: &ControllerContext) -> Vec<Problem> {
+    let ConnectionUsage { descriptors, connections, max_connections, since_rejection, .. } =
+        node.descriptors.usage();
+    let is_full = connections == max_connections;
+    if !is_full && since_rejection.is_none_or(|time| time > REJECTION_NOTICE) {
+        return vec![];
+    }
+    let busiest = node.descriptors.busiest_address();
+    let summary = format!(
+        "node {} has {connections} of the {max_connections} connections that its open file limit of \
+         {descriptors} allows{}",
+        node.config.node_id,
+        busiest.map_or(String::new(), |(address, count)| format!("; {count} are from {address}")),
+    );
+    let remedy = "restart the application that leaks connections; if none does, raise the open file limit \
+                  (ulimit -n, LimitNOFILE) and restart the node";
+    vec![if is_full {
+        Problem::new(summary, "new clients cannot connect", remedy)
+    } else {
+        Problem::new(summary, "it has recently reached the limit, and rejected new clients", remedy).warning()
+    }]
 }
 
 pub(super) fn contradictory_settings(node: &ControllerContext) -> Vec<Problem> {

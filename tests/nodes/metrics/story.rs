@@ -37,6 +37,8 @@ const UNCHANGED: &[&str] = &[
     "drave_schema_registry_leader",
     "drave_schema_registry_successful_requests_total",
     "drave_schema_registry_failed_requests_total",
+    // Needs too many connections: see `open_file_limit`.
+    "drave_connections_rejected_total",
     // Need a failed disk.
     "kafka_log_logmanager_logdirectoryoffline",
     "kafka_log_logmanager_offlinelogdirectorycount",

@@ -13,6 +13,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use transport::messages::apis::name_or_key;
 use transport::wire::codec::decode_response;
+use transport::wire::header::COMMAND_CLIENT_ID;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// For the first response, after which others may take longer. The system accepts connections for a node that hangs.
@@ -20,7 +21,6 @@ const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Far below the 10 minutes after which brokers close idle connections by default.
 const MAX_IDLE: Duration = Duration::from_secs(60);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
-const CLIENT_ID: &str = "drave";
 /// First version with the name and version of the client's software.
 const VERSIONS_WITH_SOFTWARE: i16 = 3;
 /// UNSUPPORTED_VERSION. The response has version 0 then (KIP-511).
@@ -85,7 +85,7 @@ impl ClientConnection {
 
     async fn negotiate(&mut self) -> Result<(), ClientError> {
         let request = ApiVersionsRequest::default()
-            .with_client_software_name(StrBytes::from_static_str(CLIENT_ID))
+            .with_client_software_name(StrBytes::from_static_str(COMMAND_CLIENT_ID))
             .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
         let mut response = self.exchange(VERSIONS_WITH_SOFTWARE, &request).await?;
         let version = if response.starts_with(&UNSUPPORTED) { 0 } else { VERSIONS_WITH_SOFTWARE };
@@ -148,7 +148,7 @@ impl ClientConnection {
             .with_request_api_key(R::KEY)
             .with_request_api_version(version)
             .with_correlation_id(self.correlation_id)
-            .with_client_id(Some(StrBytes::from_static_str(CLIENT_ID)));
+            .with_client_id(Some(StrBytes::from_static_str(COMMAND_CLIENT_ID)));
         let mut frame = BytesMut::from(&[0; 4][..]);
         header.encode(&mut frame, R::header_version(version)).map_err(|error| error.to_string())?;
         request.encode(&mut frame, version).map_err(|error| error.to_string())?;

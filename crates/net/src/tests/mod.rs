@@ -1,6 +1,7 @@
 //! Tests of a server on the loopback interface with a test service.
 
 mod closing;
+mod descriptors;
 mod flow;
 mod limits;
 pub(super) mod service;

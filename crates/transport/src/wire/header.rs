@@ -37,6 +37,9 @@ pub const FETCH_PROGRESS: i16 = PEER_KEYS.start + 13;
 pub const BROKER_KEYS: [i16; 6] =
     [SHARE_STATE, REPLICA_STREAM, ACT_FOR_USER, SHARE_TURNS, REPAIR_READ, FETCH_PROGRESS];
 
+/// The client id of the `drave` commands.
+pub const COMMAND_CLIENT_ID: &str = "drave";
+
 /// Whether the API belongs to the metadata quorum, as all private ones do that brokers do not use among themselves. The
 /// memory that is reserved for nodes is for its requests.
 pub fn is_quorum_api(api_key: i16) -> bool {
