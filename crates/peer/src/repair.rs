@@ -32,6 +32,7 @@ pub struct RepairRange {
     /// The current leader epoch, if the replica is in the ISR.
     pub in_sync_epoch: Option<LeaderEpoch>,
     pub log: Range<Offset>,
+    /// Changes with each step of a compaction. Only compared with that of the previous response.
     pub compacted_end: Offset,
     /// The base offsets of the aborted batches. The list is complete below `decided_end`.
     pub aborted: Vec<Offset>,

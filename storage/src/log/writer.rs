@@ -38,7 +38,9 @@ pub struct LogWriter {
     pub(super) removed: Vec<Removed>,
     /// Everything below is compacted.
     pub(super) compacted_end: Offset,
-    /// A round has completed since the log was opened.
+    /// The steps of compaction that have not raised `compacted_end`.
+    pub(super) steps_within_clean: i64,
+    /// A round has passed the clean part of the log since it was opened.
     pub(super) has_compacted: bool,
     /// Files of a compaction round may be about to replace segments.
     pub(super) has_staged_compaction: bool,
@@ -71,6 +73,7 @@ impl LogWriter {
             pending,
             removed: Vec::new(),
             compacted_end: 0,
+            steps_within_clean: 0,
             has_compacted: false,
             has_staged_compaction: false,
             file_changes: view.file_changes,

@@ -19,7 +19,7 @@ use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::checkpoint::OffsetFile;
-use storage::log::{CompactionError, OffsetMap};
+use storage::log::{Compacted, CompactionError, OffsetMap};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
@@ -204,23 +204,31 @@ impl Round {
         let mut map = OffsetMap::new(*map_bytes, RandomState::new().build_hasher().finish());
         let rules = replica.compaction_rules(start);
         let mut since_yield = 0;
-        let compacted = segments.compact(&rules, &mut map, &mut |bytes| {
+        let mut pace = |bytes| {
             since_yield += bytes;
             if since_yield >= seam::YIELD_BYTES as u64 {
                 since_yield = 0;
                 std::thread::yield_now();
             }
             context.proceed(bytes)
+        };
+        let (mut before, mut after, mut end) = (0, 0, 0);
+        segments.compact_in_steps(&rules, &mut map, &mut pace, &mut |step| {
+            let (old, new) = step.sizes();
+            (before, after, end) = (before + old, after + new, step.end());
+            self.install(step)
         })?;
-        drop(map);
-        let (before, after) = compacted.sizes();
-        let end = compacted.end();
-        // An error was logged, and has taken the log offline.
-        if !replica.install_compacted(compacted).unwrap_or(false) {
-            return Err(CompactionError::Outdated);
-        }
         let ms = context.clock.mono().since(start.mono).as_millis() as u64;
         tracing::info!(partition = %replica.name(), end, before, after, ms, "compacted a log");
+        Ok(())
+    }
+
+    fn install(&self, step: Compacted) -> Result<(), CompactionError> {
+        let Round { context, replica, .. } = self;
+        // An error was logged, and has taken the log offline.
+        if !replica.install_compacted(step).unwrap_or(false) {
+            return Err(CompactionError::Outdated);
+        }
         checkpoint::write(&context.table, &replica.dir(), &[OffsetFile::Cleaner]).map_err(CompactionError::Io)
     }
 }

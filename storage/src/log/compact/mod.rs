@@ -10,6 +10,9 @@
 //! new segment ends exactly where the next one begins: its last batch stays, without records if necessary. Recovery can
 //! therefore tell compacted records from lost ones.
 //!
+//! A round replaces segments in steps from the start of the log on, so it needs little free space. If it ends early, no
+//! tombstone or marker has been removed before the records that it applies to.
+//!
 //! A round merges small segments. With `delete` in the policy it keeps those apart whose records must expire at
 //! different times.
 
@@ -44,7 +47,7 @@ pub use offset_map::OffsetMap;
 pub use remote::BatchCompactor;
 pub use swap::Compacted;
 
-/// A compaction round ended without a result. The log is unchanged.
+/// A compaction round ended early. Only its completed steps have changed the log.
 #[derive(Debug, Error)]
 pub enum CompactionError {
     /// The caller of the round asked for it.
@@ -219,6 +222,11 @@ impl LogWriter {
     /// Everything below is compacted. 0 before the first round.
     pub fn compacted_end(&self) -> Offset {
         self.compacted_end
+    }
+
+    /// A number that changes whenever compaction replaces segments, even if [`Self::compacted_end`] does not.
+    pub fn compaction_mark(&self) -> i64 {
+        self.compacted_end.wrapping_add(self.steps_within_clean)
     }
 
     /// Restores the end of the last round from a checkpoint.

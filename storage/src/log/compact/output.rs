@@ -25,6 +25,8 @@ pub(super) struct Output<'a> {
     now: Wall,
     current: Option<OpenSegment>,
     done: Vec<Arc<Segment>>,
+    /// The size of all new segments.
+    bytes: u64,
     /// Finds the aborted transactions whose data is left, like recovery.
     producers: Producers,
     /// The times of the source segment.
@@ -49,6 +51,7 @@ impl<'a> Output<'a> {
             now: rules.now,
             current: None,
             done: Vec::new(),
+            bytes: 0,
             producers: Producers::starting_at(start),
             source: SegmentTimes::default(),
             removed: None,
@@ -60,15 +63,25 @@ impl<'a> Output<'a> {
     /// size and the times of its records, otherwise in another.
     pub fn begin_source(&mut self, source: &Segment, end: Offset) -> Result<(), CompactionError> {
         self.source = SegmentTimes::of(source).inspect_err(|error| source.note_error(error))?;
-        let can_merge = |current: &&mut OpenSegment| {
-            current.has_space_for(source, end, self.config)
-                && current.times.can_merge(self.source, self.config, self.now)
-        };
-        match self.current.as_mut().filter(can_merge) {
+        let can_merge = self.can_merge(source, self.source, end);
+        match self.current.as_mut().filter(|_| can_merge) {
             Some(current) => current.times = current.times.merged(self.source),
             None => self.start_segment(source.base_offset())?,
         }
         Ok(())
+    }
+
+    /// Whether the output has the size of a segment, and would continue with a new one for this source.
+    pub fn is_full_before(&self, source: &Segment, end: Offset) -> bool {
+        self.bytes >= u64::from(self.config.segment_bytes)
+            && SegmentTimes::of(source).is_ok_and(|times| !self.can_merge(source, times, end))
+    }
+
+    fn can_merge(&self, source: &Segment, times: SegmentTimes, end: Offset) -> bool {
+        self.current.as_ref().is_some_and(|current| {
+            current.has_space_for(source, end, self.config)
+                && current.times.can_merge(times, self.config, self.now)
+        })
     }
 
     /// Adds a batch.
@@ -86,6 +99,7 @@ impl<'a> Output<'a> {
         if self.current.as_ref().is_none_or(is_too_large) {
             self.start_segment(self.end)?;
         }
+        self.bytes += bytes.len() as u64;
         let aborted = self.producers.apply(header, marker);
         if let Some(current) = &mut self.current {
             current.builder.push(header, bytes)?;

@@ -1,6 +1,7 @@
 //! One round: builds the offset map from the dirty segments, then filters all segments up to its end.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use crate::log::Offset;
@@ -11,12 +12,15 @@ use super::filter::{AbortedTxns, Filter, Kept};
 use super::keys::add_keys;
 use super::offset_map::OffsetMap;
 use super::output::Output;
-use super::swap::Compacted;
+use super::swap::{Compacted, discard_new_files};
 use super::{Compactable, CompactionError, CompactionRules};
 
 /// Called with each number of bytes that was read or written. Returns `false` to stop the round, and may wait to slow
 /// it down.
 pub type Pace<'a> = &'a mut dyn FnMut(u64) -> bool;
+
+/// Installs the result of a step. An error ends the round.
+pub type InstallStep<'a> = &'a mut dyn FnMut(Compacted) -> Result<(), CompactionError>;
 
 impl Compactable {
     /// Writes the compacted segments next to the old ones. `map` is cleared first. If it becomes full, the round covers
@@ -27,6 +31,29 @@ impl Compactable {
         map: &mut OffsetMap,
         pace: Pace<'_>,
     ) -> Result<Compacted, CompactionError> {
+        self.run(rules, map, pace, None)
+    }
+
+    /// Like [`Self::compact`], but installs about two segments at a time, which frees the space of the old ones.
+    pub fn compact_in_steps(
+        &self,
+        rules: &CompactionRules,
+        map: &mut OffsetMap,
+        pace: Pace<'_>,
+        install: InstallStep<'_>,
+    ) -> Result<(), CompactionError> {
+        let last = self.run(rules, map, pace, Some(&mut *install))?;
+        install(last)
+    }
+
+    /// Returns the last step, which is the only one without `install`.
+    fn run(
+        &self,
+        rules: &CompactionRules,
+        map: &mut OffsetMap,
+        pace: Pace<'_>,
+        mut install: Option<InstallStep<'_>>,
+    ) -> Result<Compacted, CompactionError> {
         let aborted = AbortedTxns::new(
             self.view.aborted_transactions(self.view.segments[0].base_offset(), self.end())?,
         );
@@ -34,16 +61,23 @@ impl Compactable {
         let from = if rules.is_first_round { self.view.segments[0].base_offset() } else { self.first_dirty };
         let end = self.fill(from, map, &aborted, pace)?;
         let count = self.segments().iter().take_while(|segment| segment.base_offset() < end).count();
-        let mut compacted = Compacted::new(self.shared.clone(), self.segments()[..count].to_vec(), end);
-        let filter = Filter { rules, latest: map, end, aborted: &aborted, with_data: BTreeSet::new() };
-        match self.rewrite(count, filter, rules, pace) {
-            Ok(segments) => compacted.set_segments(segments)?,
-            Err(error) => {
-                compacted.discard();
-                return Err(error);
+        let mut filter = Filter { rules, latest: map, end, aborted: &aborted, with_data: BTreeSet::new() };
+        let (mut installed, mut first) = (Vec::new(), 0);
+        loop {
+            let rewritten = self.rewrite(first..count, &mut filter, install.is_some(), pace);
+            let (segments, next) = rewritten.inspect_err(|_| discard_new_files(&self.shared.dir))?;
+            let basis = [&installed[..], &self.segments()[first..count]].concat();
+            let sources = self.segments()[first..next].to_vec();
+            let step_end = end.min(self.view.end_offset_of(next - 1));
+            let mut step = Compacted::new(self.shared.clone(), basis, sources, step_end);
+            installed.extend_from_slice(&segments);
+            step.set_segments(segments).inspect_err(|_| step.discard())?;
+            match &mut install {
+                Some(install) if next < count => install(step)?,
+                _ => return Ok(step),
             }
+            first = next;
         }
-        Ok(compacted)
     }
 
     /// Adds the batches from offset `from` on to the map. Returns the offset after the last added record.
@@ -69,18 +103,24 @@ impl Compactable {
         Ok(self.end())
     }
 
-    /// Copies the first `count` segments through the filter. Returns the new segments.
+    /// Copies the segments at these indexes through the filter, or only the first ones if it `may_end_early`. Returns
+    /// the new segments, and the index of the next source.
     fn rewrite(
         &self,
-        count: usize,
-        mut filter: Filter<'_>,
-        rules: &CompactionRules,
+        sources: Range<usize>,
+        filter: &mut Filter<'_>,
+        may_end_early: bool,
         pace: Pace<'_>,
-    ) -> Result<Vec<Arc<Segment>>, CompactionError> {
-        let start = self.view.segments[0].base_offset();
-        let mut output = Output::new(self.shared.dir.clone(), rules, start);
-        for (nth, segment) in self.segments()[..count].iter().enumerate() {
-            output.begin_source(segment, self.view.end_offset_of(nth))?;
+    ) -> Result<(Vec<Arc<Segment>>, usize), CompactionError> {
+        let start = self.view.segments[sources.start].base_offset();
+        let mut output = Output::new(self.shared.dir.clone(), filter.rules, start);
+        for nth in sources.clone() {
+            let (segment, end) = (&self.view.segments[nth], self.view.end_offset_of(nth));
+            // The records of an aborted transaction must be replaced together with its entry in a later index.
+            if may_end_early && filter.with_data.is_empty() && output.is_full_before(segment, end) {
+                return Ok((output.finish()?, nth));
+            }
+            output.begin_source(segment, end)?;
             let mut source = self.view.batches(nth, segment.base_offset())?;
             while let Some(batch) = source.next_batch()? {
                 proceed(pace, batch.bytes.len())?;
@@ -91,7 +131,7 @@ impl Compactable {
                 }
             }
         }
-        output.finish()
+        Ok((output.finish()?, sources.end))
     }
 }
 

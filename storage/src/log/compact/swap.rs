@@ -29,11 +29,13 @@ use super::CompactionError;
 /// of another log file would be wrong.
 const KINDS: [&str; 4] = [OFFSET_INDEX, TIME_INDEX, TXN_INDEX, LOG];
 
-/// The durable result of a round, which is not part of the log yet.
+/// The durable result of a round or of one of its steps, which is not part of the log yet.
 #[derive(Debug)]
 #[must_use = "the log is compacted by `install`"]
 pub struct Compacted {
     shared: Arc<Shared>,
+    /// All segments of the round before this step. Its decisions are void if any of them has changed.
+    basis: Vec<Arc<Segment>>,
     /// The old segments.
     sources: Vec<Arc<Segment>>,
     /// The new segments.
@@ -45,8 +47,13 @@ pub struct Compacted {
 pub type WithWriter<'a> = &'a dyn Fn(&mut dyn FnMut(&mut LogWriter));
 
 impl Compacted {
-    pub(super) fn new(shared: Arc<Shared>, sources: Vec<Arc<Segment>>, end: Offset) -> Compacted {
-        Compacted { shared, sources, segments: Vec::new(), end }
+    pub(super) fn new(
+        shared: Arc<Shared>,
+        basis: Vec<Arc<Segment>>,
+        sources: Vec<Arc<Segment>>,
+        end: Offset,
+    ) -> Compacted {
+        Compacted { shared, basis, sources, segments: Vec::new(), end }
     }
 
     pub(super) fn set_segments(&mut self, segments: Vec<Arc<Segment>>) -> Result<(), CompactionError> {
@@ -100,9 +107,7 @@ impl Compacted {
 
     /// Removes the new files.
     pub fn discard(&self) {
-        if let Err(error) = remove_files(&self.shared.dir, CLEANED) {
-            tracing::warn!(dir = %self.shared.dir.path().display(), %error, "files of an abandoned compaction could not be removed");
-        }
+        discard_new_files(&self.shared.dir);
     }
 
     /// The base offsets of all new files, ascending.
@@ -135,9 +140,8 @@ impl Compacted {
 impl LogWriter {
     /// Whether the log still has the old segments. Until they are replaced, other changes of its files void the round.
     fn accept(&mut self, compacted: &Compacted) -> bool {
-        self.has_staged_compaction = !self.has_failed()
-            && !self.view().needs_repair()
-            && self.position_of(&compacted.sources).is_some();
+        self.has_staged_compaction =
+            !self.has_failed() && !self.view().needs_repair() && self.position_of(&compacted.basis).is_some();
         self.has_staged_compaction
     }
 
@@ -179,8 +183,11 @@ impl LogWriter {
         self.drop_snapshots(merged)?;
         let old = first..first + compacted.sources.len();
         Arc::make_mut(&mut self.segments).splice(old, compacted.segments.iter().cloned());
-        self.compacted_end = compacted.end;
-        self.has_compacted = true;
+        if compacted.end > self.compacted_end {
+            (self.compacted_end, self.has_compacted) = (compacted.end, true);
+        } else {
+            self.steps_within_clean += 1;
+        }
         self.pending.names_changed();
         Ok(())
     }
@@ -195,6 +202,12 @@ impl LogWriter {
             dir.sync().inspect_err(|error| self.shared.sync_failed(error))?;
         }
         Ok(())
+    }
+}
+
+pub(super) fn discard_new_files(dir: &Directory) {
+    if let Err(error) = remove_files(dir, CLEANED) {
+        tracing::warn!(dir = %dir.path().display(), %error, "files of an abandoned compaction could not be removed");
     }
 }
 

@@ -48,13 +48,14 @@ enum Step {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let records = prop::collection::vec((0u8..6, prop::bool::weighted(0.7)), 1..4);
+    let records =
+        prop::collection::vec((prop_oneof![3 => 0u8..6, 1 => 6u8..60], prop::bool::weighted(0.7)), 1..4);
     prop_oneof![
         12 => (0i64..4, any::<bool>(), records, 0usize..5)
             .prop_map(|(producer, transactional, records, codec)| Step::Put { producer, transactional, records, codec }),
         5 => (1i64..4, any::<bool>()).prop_map(|(producer, outcome)| Step::End { producer, outcome }),
         1 => (0i64..150).prop_map(|ms| Step::Wait { ms }),
-        2 => (1usize..10).prop_map(|entries| Step::Compact { entries }),
+        2 => prop_oneof![1usize..10, Just(100)].prop_map(|entries| Step::Compact { entries }),
         1 => (0u64..60, any::<bool>())
             .prop_map(|(changes, forgets_recovery_point)| Step::CompactAndCrash { changes, forgets_recovery_point }),
         1 => Just(Step::Restart),
@@ -111,7 +112,7 @@ impl World {
             }
             Step::End { producer, outcome } => self.end(producer, outcome),
             Step::Wait { ms } => self.now += ms,
-            Step::Compact { entries } => _ = self.compact(entries).unwrap(),
+            Step::Compact { entries } => _ = self.compact_with(entries, |_| self.check()).unwrap(),
             Step::CompactAndCrash { changes, forgets_recovery_point } => {
                 self.compact_and_crash(changes, forgets_recovery_point);
             }
@@ -161,6 +162,11 @@ impl World {
 
     /// Runs a round if there is anything to compact. Returns whether the log has changed.
     fn compact(&self, entries: usize) -> Result<bool, CompactionError> {
+        self.compact_with(entries, |_| {})
+    }
+
+    /// Calls `after_step` with the bytes that each step has written.
+    fn compact_with(&self, entries: usize, mut after_step: impl FnMut(u64)) -> Result<bool, CompactionError> {
         let end = self.log.borrow().log_end_offset();
         self.log.borrow_mut().on_high_watermark(end);
         let view = self.log.borrow().view();
@@ -173,10 +179,18 @@ impl World {
         let Some(found) = found else { return Ok(false) };
         let rules = self.log.borrow().compaction_rules(Wall::from_unix_ms(self.now));
         let mut map = OffsetMap::new(entries * ENTRY, 3);
-        let compacted = found.compact(&rules, &mut map, &mut |_| true)?;
-        assert!(compacted.end() > first_dirty, "a round makes progress");
-        let installed = compacted.install(&|work| work(&mut self.log.borrow_mut()));
-        installed.map_err(|error| failed(error.to_string()))
+        found.compact_in_steps(&rules, &mut map, &mut |_| true, &mut |step| {
+            let (mark, (_, written)) = (self.log.borrow().compaction_mark(), step.sizes());
+            let installed = step.install(&|work| work(&mut self.log.borrow_mut()));
+            if !installed.map_err(|error| failed(error.to_string()))? {
+                return Err(CompactionError::Outdated);
+            }
+            assert!(self.log.borrow().compaction_mark() > mark, "a repair notices each step");
+            after_step(written);
+            Ok(())
+        })?;
+        assert!(self.log.borrow().compacted_end() > first_dirty, "a round makes progress");
+        Ok(true)
     }
 
     fn compact_and_crash(&mut self, changes: u64, forgets_recovery_point: bool) {
@@ -517,4 +531,50 @@ fn a_retry_is_a_duplicate_although_its_records_were_removed() {
     let decision =
         world.log.borrow().producers().check(&from_producer(7, 0, false).header, AppendOrigin::Client);
     assert!(matches!(decision, Ok(AppendDecision::Duplicate(first)) if first.last_offset == 0));
+}
+
+/// A log that takes several steps. Its last records replace or delete the first ones, and some are aborted.
+fn with_many_keys() -> World {
+    let mut world = World::new();
+    for key in 10..46 {
+        world.put(i64::from(key % 6 == 0), true, &[(key, true)], Codec::None);
+        if key % 6 == 1 {
+            world.end(1, key % 12 == 1);
+        }
+    }
+    (10..20).for_each(|key| world.put(0, false, &[(key, key % 2 == 0)], Codec::None));
+    world
+}
+
+#[test]
+fn a_round_needs_space_for_only_a_few_segments() {
+    let (world, mut steps) = (with_many_keys(), vec![]);
+    assert!(world.compact_with(100, |written| steps.push(written)).unwrap());
+    assert!(steps.len() > 2 && steps.iter().all(|bytes| *bytes <= 3 * 500), "{steps:?}");
+    world.check();
+}
+
+#[test]
+fn the_power_may_fail_in_any_step() {
+    for changes in 0.. {
+        let mut world = with_many_keys();
+        let sealed_end = world.log.borrow().view().active_base_offset();
+        world.compact_and_crash(changes, changes % 2 == 0);
+        world.check();
+        if world.log.borrow().compacted_end() == sealed_end {
+            return;
+        }
+        (0..2).for_each(|_| assert!(world.compact_later(100).unwrap()));
+        world.check();
+    }
+}
+
+#[test]
+fn a_truncation_voids_the_steps_before_it_too() {
+    let (world, mut steps) = (with_many_keys(), 0);
+    let outcome = world.compact_with(100, |_| {
+        steps += 1;
+        world.log.borrow_mut().truncate_to(42, at(0)).unwrap();
+    });
+    assert!(matches!((outcome, steps), (Err(CompactionError::Outdated), 1)));
 }

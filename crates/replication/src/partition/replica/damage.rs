@@ -129,8 +129,8 @@ impl Replica {
     /// Reads the beginning of `wanted` for another replica, in any role. Blocks.
     pub fn read_for_repair(&self, wanted: Range<Offset>) -> RepairResponse {
         self.check_dir().map_err(|_| RepairRefusal::Offline)?;
-        let (offsets, view, compacted_end) =
-            (self.published_offsets(), self.reader.view(), self.compacted_end());
+        let (offsets, view) = (self.published_offsets(), self.reader.view());
+        let compaction_mark = self.inner.lock().log.compaction_mark();
         let log = view.log_start_offset..view.log_end_offset;
         let local_start = view.local_log_start_offset();
         let StoredRange { end, batches } = match wanted.start {
@@ -158,7 +158,7 @@ impl Replica {
             last_epoch: view.epochs.epoch_at(end.saturating_sub(1)),
             in_sync_epoch,
             log,
-            compacted_end: compacted_end.unwrap_or(0),
+            compacted_end: compaction_mark,
             decided_end: if aborted.is_some() { offsets.last_stable } else { 0 },
             aborted: aborted.unwrap_or_default(),
             records: Bytes::from(found.iter().map(|batch| &batch.bytes[..]).collect::<Vec<_>>().concat()),

@@ -102,6 +102,7 @@ async fn retention_cannot_void_every_round() {
     let (_stop, stopping) = watch::channel(false);
     tokio::spawn(LogCleaner::new(life.table.clone(), Clock::start(), stopping).run());
     until(|| !write_and_retain()).await;
-    until(|| replica.marked().compacted_end > 0).await;
+    let start = replica.published_offsets().log_start;
+    until(|| replica.marked().compacted_end > start).await;
     until(write_and_retain).await;
 }
