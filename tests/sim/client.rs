@@ -11,6 +11,7 @@ pub mod holder;
 pub mod job_consumer;
 pub mod job_producer;
 pub mod job_worker;
+pub mod load;
 pub mod member;
 pub mod producer;
 pub mod queue;

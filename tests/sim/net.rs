@@ -1,4 +1,4 @@
-//! The network. Connections keep order and lose nothing; links can be delayed or held.
+//! The network. Connections keep order and lose nothing; links can be delayed, held or limited in bandwidth.
 //!
 //! ```text
 //!   try_write ─► packet, in flight ─► (link held? kept, in order) ─► the other end ─► try_read
@@ -7,10 +7,13 @@
 //! ```
 //! A machine without power receives and sends nothing. The connections of a dead process are reset.
 
+mod send_queue;
+
 use bytes::{Buf, Bytes, BytesMut};
 use common::seam::simulation::{SimulatedListener, SimulatedStream};
 use futures_util::future::{BoxFuture, FutureExt};
 use parking_lot::Mutex;
+use send_queue::SendQueue;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use std::fmt;
@@ -49,6 +52,8 @@ struct State {
     sent: u64,
     in_flight: BinaryHeap<Reverse<(u64, u64, Packet)>>,
     links: BTreeMap<(Machine, Machine), Link>,
+    /// By connection and receiving end, while a link with limited bandwidth is busy with it.
+    send_queues: BTreeMap<(u64, usize), SendQueue>,
     unpowered: BTreeSet<Machine>,
     listening: BTreeMap<SocketAddr, Backlog>,
     connections: BTreeMap<u64, [End; 2]>,
@@ -64,6 +69,8 @@ struct State {
 struct Link {
     /// Maximum extra delay of a packet, ms. Each takes at least one.
     delay: u64,
+    /// Bytes per second of each connection.
+    bandwidth: Option<u64>,
     is_held: bool,
     held: Vec<Packet>,
 }
@@ -127,6 +134,7 @@ impl Net {
             sent: 0,
             in_flight: BinaryHeap::new(),
             links: BTreeMap::new(),
+            send_queues: BTreeMap::new(),
             unpowered: BTreeSet::new(),
             listening: BTreeMap::new(),
             connections: BTreeMap::new(),
@@ -153,6 +161,7 @@ impl Net {
     pub fn advance(&self, now: u64) {
         self.with(|state| {
             state.now = now;
+            state.transmit_queued();
             while state.in_flight.peek().is_some_and(|Reverse((due, ..))| *due <= now) {
                 if let Some(Reverse((_, _, packet))) = state.in_flight.pop() {
                     state.arrive(packet);
@@ -169,6 +178,11 @@ impl Net {
     /// Delays packets in this direction by up to `delay` ms.
     pub fn slow(&self, from: Machine, to: Machine, delay: u64) {
         self.with(|state| state.link(from, to).delay = delay);
+    }
+
+    /// Limits each connection in this direction to `bandwidth` bytes per second, also for data that is queued already.
+    pub fn limit(&self, from: Machine, to: Machine, bandwidth: u64) {
+        self.with(|state| state.link(from, to).bandwidth = Some(bandwidth));
     }
 
     /// Holds back all packets in this direction. None is lost.
@@ -279,7 +293,34 @@ impl State {
         {
             *self.requests.entry(i16::from_be_bytes([high, low])).or_default() += 1;
         }
-        self.transmit(Packet { connection, to, payload });
+        // As in TCP, window updates and resets do not wait behind data.
+        if matches!(payload, Payload::Data(_) | Payload::End) && self.bandwidth(connection, to).is_some() {
+            self.send_queues
+                .entry((connection, to))
+                .or_insert_with(|| SendQueue::new(self.now))
+                .push(payload);
+        } else {
+            self.transmit(Packet { connection, to, payload });
+        }
+    }
+
+    /// `None` if there is no limit, or the connection is gone.
+    fn bandwidth(&self, connection: u64, to: usize) -> Option<u64> {
+        let ends = self.connections.get(&connection)?;
+        self.links.get(&(machine(ends[1 - to].at), machine(ends[to].at)))?.bandwidth
+    }
+
+    /// Transmits as much queued data as the bandwidths allow. An idle connection saves none up.
+    fn transmit_queued(&mut self) {
+        let mut queues = std::mem::take(&mut self.send_queues);
+        queues.retain(|&(connection, to), queue| {
+            let Some(bandwidth) = self.bandwidth(connection, to) else { return false };
+            while let Some(payload) = queue.pop(self.now, bandwidth) {
+                self.transmit(Packet { connection, to, payload });
+            }
+            !queue.is_free(self.now)
+        });
+        self.send_queues = queues;
     }
 
     fn transmit(&mut self, packet: Packet) {

@@ -6,6 +6,7 @@
 use std::cell::Cell;
 use std::fs::File;
 use std::io::Read;
+use storage::disk::fault::Rng;
 
 thread_local! {
     static STATE: Cell<Option<u64>> = const { Cell::new(None) };
@@ -14,6 +15,10 @@ thread_local! {
 /// Seeds the randomness of this thread.
 pub fn seed(seed: u64) {
     STATE.set(Some(seed));
+}
+
+pub fn choose<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
+    choices[rng.below(choices.len())]
 }
 
 fn next(state: u64) -> (u64, u64) {

@@ -17,6 +17,7 @@ mod silent_broker;
 mod slow_links;
 mod stalled_disk;
 mod stops;
+mod sustained_load;
 mod tiering;
 mod trouble;
 mod two_stops;
@@ -30,6 +31,7 @@ use crate::client::{
 use crate::history::Counts;
 use crate::invariants::dead_letters;
 use crate::invariants::progress::{self, Expected};
+use crate::net::Machine;
 use crate::setup::Setup;
 use crate::world::World;
 use futures_util::future::{BoxFuture, FutureExt};
@@ -80,7 +82,7 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 21] = [
+pub const SCENARIOS: [Scenario; 22] = [
     ("trouble", trouble::run),
     ("combined", combined::run),
     ("stalled_disk", stalled_disk::run),
@@ -102,6 +104,7 @@ pub const SCENARIOS: [Scenario; 21] = [
     ("mirroring", mirroring::run),
     ("slow_links", slow_links::run),
     ("silent_broker", silent_broker::run),
+    ("sustained_load", sustained_load::run),
 ];
 
 type Work = Vec<BoxFuture<'static, ()>>;
@@ -216,6 +219,10 @@ fn cut_off(world: &World, at: usize, is_cut: bool) {
             if is_cut { world.net.hold(from, to) } else { world.net.release(from, to) }
         }
     }
+}
+
+fn place_of(broker: Machine) -> usize {
+    usize::from(broker - 1)
 }
 
 fn partitions() -> impl Iterator<Item = (String, i32)> {

@@ -44,8 +44,9 @@ const MINIMUM: &[(&str, u64)] = &[
     ("held_stream", 1),
 ];
 
-/// The seeds of `combined` that each run covers: those that faults.md names.
-const COMBINED_SEEDS: &[u64] = &[2, 3, 4, 5, 10, 11, 14, 27];
+/// Further seeds that each run covers: those that faults.md names.
+const NAMED_SEEDS: &[(&str, &[u64])] =
+    &[("combined", &[2, 3, 4, 5, 10, 11, 14, 27]), ("sustained_load", &[1, 7, 13])];
 
 /// A scenario and its seed.
 type Run = (String, u64);
@@ -116,7 +117,9 @@ fn seeds() -> (Vec<Run>, impl Fn(usize) -> Run) {
         .flat_map(|(name, count)| (first..first + count).map(move |seed| (name.clone(), seed)))
         .collect();
     if only.is_none() && number(SEEDS).is_none() {
-        seeds.extend(COMBINED_SEEDS.iter().map(|seed| ("combined".to_owned(), first + seed)));
+        for (name, named) in NAMED_SEEDS {
+            seeds.extend(named.iter().map(|seed| ((*name).to_owned(), first + seed)));
+        }
     }
     (seeds, move |further| (last.0.clone(), first + last.1 + further as u64))
 }

@@ -9,7 +9,9 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
+};
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, DeleteRecordsRequest,
@@ -32,6 +34,25 @@ pub async fn create(client: &Client, topic: &str, partitions: i32, replicas: i16
     client.until_done(|| try_create(client, topic, partitions, replicas, configs)).await;
 }
 
+/// Creates a topic whose partitions all have these replicas, with the leader first.
+pub async fn create_on(client: &Client, topic: &str, partitions: i32, brokers: &[Machine]) {
+    let assignment = |partition| {
+        CreatableReplicaAssignment::default()
+            .with_partition_index(partition)
+            .with_broker_ids(broker_ids(brokers))
+    };
+    let wanted = CreatableTopic::default()
+        .with_name(TopicName(text(topic)))
+        .with_num_partitions(-1)
+        .with_replication_factor(-1)
+        .with_assignments((0..partitions).map(assignment).collect());
+    client.until_done(|| request_topic(client, wanted.clone())).await;
+}
+
+fn broker_ids(brokers: &[Machine]) -> Vec<BrokerId> {
+    brokers.iter().map(|broker| BrokerId((*broker).into())).collect()
+}
+
 pub(super) async fn try_create(
     client: &Client,
     topic: &str,
@@ -47,6 +68,10 @@ pub(super) async fn try_create(
         .with_num_partitions(partitions)
         .with_replication_factor(replicas)
         .with_configs(configs.iter().map(config).collect());
+    request_topic(client, wanted).await
+}
+
+async fn request_topic(client: &Client, wanted: CreatableTopic) -> io::Result<()> {
     let request = CreateTopicsRequest::default().with_topics(vec![wanted]).with_timeout_ms(3_000);
     let answer = client.any_broker().await?.call(CREATE, &request).await?;
     match ResponseError::try_from_code(answer.topics[0].error_code) {
@@ -123,7 +148,7 @@ pub async fn reassign(client: Client, partitions: Vec<(String, i32)>) {
 pub async fn try_reassign(client: &Client, topic: &str, partition: i32, brokers: &[Machine]) {
     let wanted = ReassignablePartition::default()
         .with_partition_index(partition)
-        .with_replicas(Some(brokers.iter().map(|broker| BrokerId((*broker).into())).collect()));
+        .with_replicas(Some(broker_ids(brokers)));
     let wanted = ReassignableTopic::default().with_name(TopicName(text(topic))).with_partitions(vec![wanted]);
     let request =
         AlterPartitionReassignmentsRequest::default().with_timeout_ms(3_000).with_topics(vec![wanted]);

@@ -25,7 +25,7 @@ const LIST_ONE_IN: usize = 4;
 /// One connection in this many goes to a random broker.
 const RANDOM_BROKER_ONE_IN: usize = 6;
 /// `fetch.max.wait.ms`.
-const MAX_WAIT_MS: i32 = 500;
+pub(super) const MAX_WAIT_MS: i32 = 500;
 /// Maximum bytes of a response.
 const MAX_BYTES: i32 = 16 << 10;
 /// Maximum decompressed size of a batch, bytes.
@@ -186,7 +186,8 @@ async fn fetch(
     }
 }
 
-fn take(client: &Client, topic: &str, partition: i32, bytes: &Bytes, position: &mut i64) {
+/// Adds the records from `position` on to the history, and advances it.
+pub(super) fn take(client: &Client, topic: &str, partition: i32, bytes: &Bytes, position: &mut i64) {
     for batch in batches(bytes) {
         // The last batch of a response may be truncated.
         let Ok(batch) = batch else { return };

@@ -22,9 +22,17 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
 pub struct Wire {
     /// The address of the other end.
     pub to: SocketAddr,
-    input: OwnedReadHalf,
+    responses: ResponseReader,
+    requests: RequestWriter,
+}
+
+pub struct RequestWriter {
     output: OwnedWriteHalf,
     sent: i32,
+}
+
+pub struct ResponseReader {
+    input: OwnedReadHalf,
     answered: i32,
 }
 
@@ -32,7 +40,11 @@ impl Wire {
     pub async fn connect(to: SocketAddr) -> io::Result<Wire> {
         let stream = with_timeout(net::connect(to)).await?;
         let (input, output) = stream.into_split();
-        Ok(Wire { to, input, output, sent: 0, answered: 0 })
+        Ok(Wire {
+            to,
+            responses: ResponseReader { input, answered: 0 },
+            requests: RequestWriter { output, sent: 0 },
+        })
     }
 
     /// Logs in. Fails with `PermissionDenied` if the broker refuses the user or the password.
@@ -54,6 +66,27 @@ impl Wire {
     }
 
     pub async fn send<R: Request>(&mut self, version: i16, request: &R) -> io::Result<()> {
+        with_timeout(self.requests.send(version, request)).await
+    }
+
+    /// Reads the response to the oldest outstanding request.
+    pub async fn receive<R: Request>(&mut self, version: i16) -> io::Result<R::Response> {
+        with_timeout(self.responses.receive::<R>(version)).await
+    }
+
+    pub async fn call<R: Request>(&mut self, version: i16, request: &R) -> io::Result<R::Response> {
+        self.send(version, request).await?;
+        self.receive::<R>(version).await
+    }
+
+    /// The two directions, for concurrent use. They have no timeouts.
+    pub fn split(self) -> (RequestWriter, ResponseReader) {
+        (self.requests, self.responses)
+    }
+}
+
+impl RequestWriter {
+    pub async fn send<R: Request>(&mut self, version: i16, request: &R) -> io::Result<()> {
         self.sent += 1;
         let header = RequestHeader::default()
             .with_request_api_key(R::KEY)
@@ -64,12 +97,13 @@ impl Wire {
         header.encode(&mut frame, R::header_version(version)).map_err(io::Error::other)?;
         request.encode(&mut frame, version).map_err(io::Error::other)?;
         let bytes = [&(frame.len() as u32).to_be_bytes(), &frame[..]].concat();
-        with_timeout(self.output.write_all(&bytes)).await
+        self.output.write_all(&bytes).await
     }
+}
 
-    /// Reads the response to the oldest outstanding request.
+impl ResponseReader {
     pub async fn receive<R: Request>(&mut self, version: i16) -> io::Result<R::Response> {
-        let mut frame = with_timeout(read_frame(&mut self.input)).await?;
+        let mut frame = read_frame(&mut self.input).await?;
         self.answered += 1;
         let header = ResponseHeader::decode(&mut frame, R::Response::header_version(version));
         assert_eq!(
@@ -80,11 +114,6 @@ impl Wire {
         let response = R::Response::decode(&mut frame, version).expect("a valid response");
         assert!(!frame.has_remaining(), "the response of API {} v{version} has trailing bytes", R::KEY);
         Ok(response)
-    }
-
-    pub async fn call<R: Request>(&mut self, version: i16, request: &R) -> io::Result<R::Response> {
-        self.send(version, request).await?;
-        self.receive::<R>(version).await
     }
 }
 

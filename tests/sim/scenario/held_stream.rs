@@ -6,7 +6,7 @@
 //! ```
 //! The replicas are on brokers without a vote, so that the quorum is not disturbed.
 
-use super::{Cluster, Outcome, TOPICS};
+use super::{Cluster, Outcome, TOPICS, place_of};
 use crate::client::{Client, admin};
 use crate::disk::Speed;
 use crate::net::Machine;
@@ -169,10 +169,6 @@ fn hide_new_leader(world: &mut World, placement: &Placement) {
         "the stream of leader epoch {epoch} has sent records of a later one"
     );
     controllers.iter().for_each(|controller| world.net.release(*controller, FOLLOWER));
-}
-
-fn place_of(broker: Machine) -> usize {
-    usize::from(broker - 1)
 }
 
 fn replica(world: &World, broker: Machine) -> Option<Arc<Replica>> {

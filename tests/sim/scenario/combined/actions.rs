@@ -1,9 +1,10 @@
 //! The steps that producers and operators take on purpose.
 
 use super::Run;
-use super::plan::{LONG_BACKOFF, QUEUE_LIMIT, choose};
+use super::plan::{LONG_BACKOFF, QUEUE_LIMIT};
 use crate::client::job_producer::SCHEDULE;
 use crate::invariants::jobs::{Account, Conduct, End, Job, TOPICS, TopicKind};
+use crate::random::choose;
 
 const MAX_BATCH: usize = 8;
 /// Few enough for compaction to remove many jobs.

@@ -2,6 +2,7 @@
 
 use crate::client::job_producer::OLD_MS;
 use crate::invariants::jobs::{GroupRules, TopicKind};
+use crate::random::choose;
 use crate::setup::{DELIVERY_LIMIT, RECORD_LOCK_MS, Setup};
 use storage::disk::fault::Rng;
 
@@ -50,10 +51,6 @@ pub struct GroupPlan {
     pub has_short_locks: bool,
     pub has_long_backoff: bool,
     pub settings: Vec<String>,
-}
-
-pub fn choose<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
-    choices[rng.below(choices.len())]
 }
 
 impl Plan {
