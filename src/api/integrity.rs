@@ -7,14 +7,18 @@ use super::metadata::topic_name;
 use crate::services::scrub::checks::{
     ABANDONED_AFTER, CheckJob, MAX_CHECKS, check_metadata_log, unrepaired_damage,
 };
+use common::seam;
 use common::types::{ErrorCode, LeaderEpoch, Uuid};
 use kafka_protocol::messages::DescribeClusterResponse;
 use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;
+use replication::partition::replica::Replica;
 use transport::wire::integrity::{
     CheckReport, CheckState, IntegrityRequest, IntegrityResponse, LossConsent, UnrepairedDamage,
 };
 use transport::wire::tagged;
+
+const MAX_LISTED_TRANSACTIONS: usize = 100;
 
 /// An error code and its message.
 struct Refusal(ErrorCode, Option<String>);
@@ -41,7 +45,9 @@ async fn serve(cx: Context<Node>, field: &[u8]) -> Result<IntegrityResponse, Ref
     let request = IntegrityRequest::decode(field).ok_or(ErrorCode::InvalidRequest)?;
     let Context { node, peer, header, timer } = cx;
     match (node, request) {
-        (Node::Broker(node), request) => serve_as_broker(&Context { node, peer, header, timer }, request),
+        (Node::Broker(node), request) => {
+            serve_as_broker(&Context { node, peer, header, timer }, request).await
+        }
         (Node::Controller(node), IntegrityRequest::StartCheck { topic: None }) => {
             let rows = check_metadata_log(&node.quorum, &node.config).await;
             let node = node.config.node_id.0;
@@ -51,7 +57,7 @@ async fn serve(cx: Context<Node>, field: &[u8]) -> Result<IntegrityResponse, Ref
     }
 }
 
-fn serve_as_broker(cx: &Context, request: IntegrityRequest) -> Result<IntegrityResponse, Refusal> {
+async fn serve_as_broker(cx: &Context, request: IntegrityRequest) -> Result<IntegrityResponse, Refusal> {
     match request {
         IntegrityRequest::StartCheck { topic } => start_check(cx, topic).map(IntegrityResponse::Check),
         IntegrityRequest::PollCheck { id } => {
@@ -63,7 +69,7 @@ fn serve_as_broker(cx: &Context, request: IntegrityRequest) -> Result<IntegrityR
             })
         }
         IntegrityRequest::Loss { topic, partition, accept } => {
-            loss(cx, topic, partition, accept).map(IntegrityResponse::Loss)
+            loss(cx, topic, partition, accept).await.map(IntegrityResponse::Loss)
         }
     }
 }
@@ -88,7 +94,7 @@ fn start_check(cx: &Context, topic: Option<String>) -> Result<CheckReport, Refus
     })
 }
 
-fn loss(
+async fn loss(
     cx: &Context,
     topic: Uuid,
     partition: i32,
@@ -99,8 +105,13 @@ fn loss(
     let replica = cx.replica(topic, partition)?;
     replica.check_leader(LeaderEpoch::NONE)?;
     let repairs = cx.node.replicas.repairs();
-    let Some(damage) = unrepaired_damage(&replica, &repairs.damaged()) else { return Ok(None) };
-    let Some(consent) = accept else { return Ok(Some(damage)) };
+    let Some(mut damage) = unrepaired_damage(&replica, &repairs.damaged()) else { return Ok(None) };
+    let Some(consent) = accept else {
+        if matches!(damage.state, CheckState::Lost | CheckState::Waiting) {
+            damage.detail += &seam::run_blocking(move || transactions_in_doubt(&replica)).await;
+        }
+        return Ok(Some(damage));
+    };
     if let Some(why) = damage.objection(&consent) {
         // The client retries until the running attempt has ended.
         let is_running = damage.state == CheckState::Repairing;
@@ -120,4 +131,24 @@ fn loss(
     );
     repairs.accept_loss(replica.id(), consent);
     Ok(Some(damage))
+}
+
+/// The part of the prompt that lists the intact records that an accepted loss can abort. Blocks.
+fn transactions_in_doubt(replica: &Replica) -> String {
+    let found = match replica.transactions_in_doubt() {
+        Ok(found) if found.is_empty() => return String::new(),
+        Ok(found) => found,
+        Err(error) => return format!("; transactions may be aborted, and cannot be listed: {error}"),
+    };
+    let listed = found.iter().take(MAX_LISTED_TRANSACTIONS);
+    let mut listed: Vec<_> = listed
+        .map(|(id, offsets)| format!("producer {id} at offsets {}-{}", offsets.start, offsets.end - 1))
+        .collect();
+    if found.len() > listed.len() {
+        listed.push(format!("and {} more", found.len() - listed.len()));
+    }
+    format!(
+        "; these intact records can be aborted, because the outcome of their transactions is unknown: {}",
+        listed.join(", ")
+    )
 }

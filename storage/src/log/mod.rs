@@ -23,6 +23,7 @@ mod flush;
 mod group;
 mod invariants;
 mod lookup;
+mod lost_markers;
 mod reader;
 mod recover;
 mod removed;

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use super::append::marker_of;
 use super::error::LogError;
+use super::lost_markers::LostMarker;
 use super::reader::LogReader;
 use super::recover::{ReplayedProducers, replay, snapshots_in};
 use super::writer::LogWriter;
@@ -21,7 +22,6 @@ use crate::compress::Compression;
 use crate::disk::FileSlice;
 use crate::epochs::{EpochEntry, LeaderEpoch};
 use crate::index::AbortedTxn;
-use crate::producers::ProducerState;
 use crate::segment::Segment;
 use crate::segment::builder::SegmentBuilder;
 use crate::segment::directory::if_exists;
@@ -35,6 +35,7 @@ const MAX_KEPT_BYTES: u64 = 16 << 20;
 /// may be several segments.
 #[derive(Debug)]
 pub struct SegmentRewrite {
+    reader: LogReader,
     view: Arc<LogView>,
     source: Arc<Segment>,
     /// The directory of the new files. The log may move to another one meanwhile.
@@ -73,6 +74,7 @@ impl LogReader {
         Ok(Some(SegmentRewrite {
             known_aborted: source.aborted_txns().ok().filter(|_| is_verified),
             source,
+            reader: self.clone(),
             view,
             path: dir.path(),
             config,
@@ -167,28 +169,23 @@ impl SegmentRewrite {
         Ok(())
     }
 
-    /// Turns a damaged range into a gap, and replaces the markers that it may have contained. Otherwise the outcome of
-    /// a producer's next transaction would apply to the earlier records too. `open` has the producer id and first
-    /// offset of each transaction that has not ended yet.
+    /// Turns a damaged range into a gap, and replaces the markers that it contained. `open` has the producer id and
+    /// first offset of each transaction that has not ended yet.
     pub fn skip_lost(&mut self, offsets: Range<Offset>, open: &[(i64, Offset)]) -> io::Result<()> {
         // Without the producer state, the new markers may not match the index.
         self.known_aborted.take_if(|_| !self.state.is_complete);
-        let aborted = self.view.known_aborted(&offsets);
-        let knows_outcomes = self.source.aborted_txns().is_ok();
-        let outcome = |(id, state): (i64, &ProducerState)| {
-            state.txn_first_offset?;
-            let is_open = open.iter().any(|(other, first)| *other == id && *first < offsets.start);
-            let outcome =
-                match aborted.iter().find(|txn| txn.producer_id == id && txn.first_offset < offsets.start) {
-                    Some(txn) => (txn.last_offset < offsets.end).then_some(Outcome::Abort)?,
-                    None if is_open => return None,
-                    None if knows_outcomes => Outcome::Commit,
-                    None => Outcome::Abort,
-                };
+        let lost = self.reader.lost_markers(&self.state.producers, &offsets, open)?;
+        let replacement = |(id, lost)| {
+            let state = self.state.producers.get(id)?;
+            let outcome = match lost {
+                LostMarker::Known(outcome) => outcome,
+                LostMarker::Unknown => Outcome::Abort,
+                LostMarker::Undecided => return None,
+            };
             let marker = EndTxn { outcome, coordinator_epoch: state.coordinator_epoch };
             Some((outcome == Outcome::Commit, marker.batch(id, state.epoch, state.last_timestamp)))
         };
-        let mut markers: Vec<_> = self.state.producers.iter().filter_map(outcome).collect();
+        let mut markers: Vec<_> = lost.into_iter().filter_map(replacement).collect();
         // Aborts first, in case there are too few offsets.
         markers.sort_by_key(|(is_commit, _)| *is_commit);
         offsets.zip(markers).try_for_each(|(offset, (_, marker))| self.push_new(marker, offset))

@@ -76,6 +76,11 @@ impl Replica {
         known.filter_map(|(id, state)| Some((id, state.txn_first_offset?))).collect()
     }
 
+    /// See [`storage::log::LogReader::transactions_in_doubt`]. Blocks.
+    pub fn transactions_in_doubt(&self) -> Result<Vec<(i64, Range<Offset>)>, LogError> {
+        self.reader.transactions_in_doubt(&self.open_transactions())
+    }
+
     /// Changes the log unless it is closed or about to switch to a copy. Blocks.
     pub(in crate::partition) fn change_for_repair(
         &self,

@@ -1,3 +1,4 @@
+mod lost_markers;
 mod replicas;
 
 use super::RepairState;
