@@ -62,6 +62,9 @@ impl Api<Node> for DescribeClusterRequest {
         if let Some(field) = self.unknown_tagged_fields.get(&tagged::INTEGRITY) {
             return Ok(ApiReply::Now(Box::pin(integrity::respond(cx, field)).await));
         }
+        if let Some(field) = self.unknown_tagged_fields.get(&tagged::TRANSACTION) {
+            return Box::pin(super::transactions::serve_broker_call(cx, field)).await;
+        }
         if let Some((tag, field)) =
             self.unknown_tagged_fields.range(tagged::BACKUP..=tagged::SCHEMA_LOG).next()
         {

@@ -275,12 +275,17 @@ async fn append(
     SharedFields { acks, id, now }: SharedFields<'_>,
     slice: &mut TimeSlice,
 ) -> Result<AppendOutcome, AppendRejected> {
-    let (replica, acks) = find_replica(cx, topic, partition.index, acks?)?;
     let records = partition.records.unwrap_or_default();
+    let note = |at, code: &ErrorCode| cx.node.replicas.refused_batches().note(at, &records, *code, now.mono);
+    let (replica, acks) =
+        find_replica(cx, topic, partition.index, acks?).inspect_err(|code| note(None, code))?;
     check_codec(cx, &records)?;
     let guard = match id {
         // Boxed, because other requests need no memory for it.
-        Some(id) => slice.run(Box::pin(verified(cx, &replica, id, &records)).as_mut()).await?,
+        Some(id) => {
+            let guard = slice.run(Box::pin(verified(cx, &replica, id, &records)).as_mut()).await;
+            guard.inspect_err(|code| note(Some(replica.id()), code))?
+        }
         None => None,
     };
     let (append, mut has_updated) = (LeaderAppend { records, acks }, false);

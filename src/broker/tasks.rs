@@ -10,8 +10,8 @@ use super::metadata_runtime::MetadataRuntime;
 use super::registration::Registration;
 use crate::api::BrokerContext;
 use crate::services::{
-    Services, activity, balancer, events, group_lag, mirror, queues, scrub, share_figures, share_state,
-    tiering,
+    Services, activity, balancer, events, group_lag, hanging_transactions, mirror, queues, scrub,
+    share_figures, share_state, tiering,
 };
 use common::seam;
 use common::types::{BrokerEpoch, BrokerId, ErrorCode};
@@ -99,6 +99,8 @@ pub fn spawn(
         // Damaged files.
         seam::spawn(scrub::run(services.clone(), dirs.clone())),
         seam::spawn(repair::run(components.repairer(metadata.clone(), epoch))),
+        // Transactions whose marker or coordinator state was lost.
+        seam::spawn(hanging_transactions::run(services.clone())),
         // Failed and full log directories.
         seam::spawn(step_down_offline(table, role_changes, components.failures())),
         seam::spawn(report_failed_dirs(

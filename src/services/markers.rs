@@ -1,9 +1,11 @@
 //! Transaction markers: written by this broker as the leader of partitions, and sent by it as a coordinator.
 
 use super::Services;
+use super::durable_transactions::{is_durable, sync_all, sync_state};
+use super::hanging_transactions::abort_older;
 use super::leader_calls::leader_of_any;
 use super::metadata_wait::catch_up;
-use common::types::{BrokerId, ErrorCode, LeaderEpoch, TopicPartition};
+use common::types::{BrokerId, ErrorCode, LeaderEpoch, ProducerIdAndEpoch, TopicPartition};
 use coordinator::transaction::command::{EndingTransaction, MarkedPartitions};
 use coordinator::transaction::record::NamedPartition;
 use futures_util::future::join_all;
@@ -25,8 +27,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Between two attempts to write a marker.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Writes a marker to a partition that this broker leads, and waits until it is committed. In `__consumer_offsets` the
-/// group coordinator writes it, because the offsets of the transaction take effect with it.
+/// Writes a marker to a partition that this broker leads, and waits until it is committed.
 pub async fn write(
     services: &Services,
     marker: TransactionMarker,
@@ -36,13 +37,32 @@ pub async fn write(
     let image = services.broker.metadata.image();
     let found = image.topics.by_name(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     found.partition(partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let at = TopicPartition { topic: found.id, partition };
+    // A transaction may have added the partition without writing to it. Its commit must not apply to an older one.
+    if marker.committed
+        && let Ok(replica) = services.broker.replicas.get(at)
+    {
+        let epoch = marker.producer.epoch.saturating_sub(marker.bumps_epoch.into());
+        abort_older(services, &replica, ProducerIdAndEpoch { epoch, ..marker.producer }).await?;
+    }
+    append(services, marker, topic, at).await
+}
+
+/// In `__consumer_offsets` the group coordinator appends the marker, because the offsets of the transaction take effect
+/// with it.
+pub(super) async fn append(
+    services: &Services,
+    marker: TransactionMarker,
+    topic: &str,
+    at: TopicPartition,
+) -> Result<(), ErrorCode> {
     if topic == OFFSETS_TOPIC {
-        return services.groups.end_transaction(partition, marker).await.map_err(|code| match code {
+        return services.groups.end_transaction(at.partition, marker).await.map_err(|code| match code {
             ErrorCode::NotCoordinator => ErrorCode::NotLeaderOrFollower,
             code => code,
         });
     }
-    let replica = services.broker.replicas.get(TopicPartition { topic: found.id, partition })?;
+    let replica = services.broker.replicas.get(at)?;
     let (end, epoch) = replica.append_marker(marker, None, services.broker.clock.now())?;
     let committed = replica.published().clone().wait_for_commit(end, epoch);
     timeout(COMMIT_TIMEOUT, committed).await.unwrap_or(Err(ErrorCode::RequestTimedOut))
@@ -57,8 +77,14 @@ pub async fn send_markers(services: Arc<Services>, partition: i32, epoch: Leader
         match services.transactions.ending(partition, again).await {
             Ok(ending) => {
                 again = false;
-                let writer = MarkerWriter { services: services.clone(), partition, epoch };
-                rounds.spawn(writer.finish(ending));
+                let (durable, others): (Vec<_>, Vec<_>) =
+                    ending.into_iter().partition(|it| is_durable(&services, &it.partitions));
+                for (ending, syncs) in [(durable, true), (others, false)] {
+                    if !ending.is_empty() {
+                        let writer = MarkerWriter { services: services.clone(), partition, epoch, syncs };
+                        rounds.spawn(writer.finish(ending));
+                    }
+                }
             }
             // The log refused the decision on a transaction, which has not happened then.
             Err(ErrorCode::CoordinatorNotAvailable) => sleep(RETRY_INTERVAL).await,
@@ -80,11 +106,16 @@ struct MarkerWriter {
     /// The partition of `__transaction_state`, and its leader epoch.
     partition: i32,
     epoch: LeaderEpoch,
+    /// The transactions must survive a power failure.
+    syncs: bool,
 }
 
 impl MarkerWriter {
     /// Sends markers until all partitions have theirs.
     async fn finish(self, mut ending: Vec<EndingTransaction>) {
+        while self.syncs && sync_state(&self.services, self.partition).await.is_err() {
+            sleep(RETRY_INTERVAL).await;
+        }
         loop {
             let marked = self.send(&ending).await;
             for (transaction, partitions) in ending.iter_mut().zip(&marked) {
@@ -125,6 +156,9 @@ impl MarkerWriter {
             marked[place].insert(partition);
         }
         for (transaction, marked) in ending.iter().zip(&mut marked) {
+            if self.syncs && sync_all(&self.services, marked).await.is_err() {
+                marked.clear();
+            }
             if !marked.is_empty() && self.record_missed_commits(transaction).await.is_err() {
                 marked.clear();
             }

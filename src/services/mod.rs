@@ -16,8 +16,10 @@ pub mod balancer;
 pub mod configs;
 mod copy_permission;
 mod dead_letters;
+pub mod durable_transactions;
 pub mod events;
 pub mod group_lag;
+pub mod hanging_transactions;
 mod internal_producer;
 pub mod leader_calls;
 mod leader_tasks;
@@ -36,12 +38,13 @@ pub mod share_offsets;
 pub mod share_state;
 mod share_work;
 pub mod tiering;
+pub mod transaction_calls;
 pub mod transaction_client;
 
 use activity::ActivityHistory;
 use backup::Backups;
 use balancer::BalancerStatus;
-use common::config::BrokerConfig;
+use common::config::{BrokerConfig, Overrides, TopicConfig};
 use common::seam::Clock;
 use common::types::BrokerId;
 use coordinator::group::config::GroupConfig;
@@ -109,6 +112,10 @@ pub struct Services {
     /// The shared connections to other brokers.
     pub brokers: Arc<BrokerConnector>,
     leaders: LeaderClient,
+    /// Connections for `transaction_calls` alone, because responses on the shared ones wait for these calls.
+    transaction_peers: LeaderClient,
+    /// `log.flush.interval.messages` in the configuration file.
+    static_flush_messages: i64,
     coordinator_tasks: LeaderTasks,
 }
 
@@ -162,6 +169,8 @@ impl Services {
             lag_wanted: Notify::new(),
             activity: Mutex::default(),
             leaders: leaders(brokers.clone()),
+            transaction_peers: leaders(Arc::new(connector())),
+            static_flush_messages: TopicConfig::resolve(&config, &Overrides::new()).flush_messages,
             brokers,
             coordinator_tasks: LeaderTasks::default(),
             broker,

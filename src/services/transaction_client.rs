@@ -1,6 +1,6 @@
 //! The coordinator of a transactional id, on this broker or another one.
 
-use super::{Services, leader_calls};
+use super::{Services, durable_transactions, leader_calls};
 use common::types::{BrokerId, ErrorCode, ProducerIdAndEpoch};
 use coordinator::transaction::command::{TransactionAction, TransactionOutcome, TransactionRequest};
 use coordinator::transaction::record::NamedPartition;
@@ -49,7 +49,7 @@ pub async fn include(
     } else {
         TransactionAction::Verify { producer, partitions }
     };
-    match services.transactions.request(TransactionRequest { id: id.to_owned(), action }).await {
+    match durable_transactions::request(services, TransactionRequest { id: id.to_owned(), action }).await {
         TransactionOutcome::Refused(code) => Err(code),
         TransactionOutcome::Missing(missing) if !missing.is_empty() => Err(ErrorCode::TransactionAbortable),
         _ => Ok(()),

@@ -95,6 +95,7 @@ mod three_nodes;
 mod throttle;
 mod tiered_storage;
 mod tokens;
+mod transaction_recovery;
 mod transaction_requests;
 mod transactions;
 mod upgrade;

@@ -115,7 +115,7 @@ pub fn coordinator_loss(topic: &str) -> Option<&'static str> {
         }
         "__share_group_state" => "share groups can receive finished records again, or lose their position",
         "__transaction_state" => {
-            "transactions can remain open: find them with kafka-transactions.sh find-hanging"
+            "transactions whose state is lost are aborted in the partitions where they are still open"
         }
         _ => return None,
     })

@@ -153,6 +153,11 @@ impl<M: CoordinatorMachine> CoordinatorRuntime<M> {
         self.shard(partition)?.run_at_once(operation)
     }
 
+    /// Reads from the machine of `partition` without waiting until its state is committed.
+    pub fn peek<R>(&self, partition: i32, read: impl FnOnce(&M) -> R) -> Result<R, ErrorCode> {
+        self.shard(partition).ok_or(ErrorCode::NotCoordinator)?.peek(read)
+    }
+
     /// The leader epoch in which this broker coordinates the partition.
     pub fn epoch(&self, partition: i32) -> Option<LeaderEpoch> {
         self.shard(partition).map(|shard| shard.epoch)

@@ -146,14 +146,7 @@ impl<M: CoordinatorMachine> Shard<M> {
         operation: impl FnOnce(&mut M, Ticket<R>, Now) -> StepOutput<M::Event>,
     ) -> Result<PendingReply<R>, ErrorCode> {
         let mut state = self.state.lock();
-        let active = match &mut *state {
-            State::Loading(Loading { has_failed: false, .. }) => {
-                return Err(ErrorCode::CoordinatorLoadInProgress);
-            }
-            State::Loading(_) => return Err(ErrorCode::NotCoordinator),
-            State::Closed => return Err(ErrorCode::NotCoordinator),
-            State::Active(active) => active,
-        };
+        let active = state.active()?;
         let deadline_before = active.machine.next_deadline().unwrap_or(Mono::MAX);
         let (ticket, reply) = active.ticket();
         let now = self.clock.now();
@@ -178,6 +171,10 @@ impl<M: CoordinatorMachine> Shard<M> {
             return None;
         }
         operation(&mut active.machine, self.clock.mono())
+    }
+
+    pub(super) fn peek<R>(&self, read: impl FnOnce(&M) -> R) -> Result<R, ErrorCode> {
+        Ok(read(&self.state.lock().active()?.machine))
     }
 
     /// Runs `notification`. A shard that is loading runs it afterwards.
@@ -361,6 +358,14 @@ fn is_producer_error(error: ErrorCode) -> bool {
 }
 
 impl<M: CoordinatorMachine> State<M> {
+    fn active(&mut self) -> Result<&mut Active<M>, ErrorCode> {
+        match self {
+            State::Loading(Loading { has_failed: false, .. }) => Err(ErrorCode::CoordinatorLoadInProgress),
+            State::Loading(_) | State::Closed => Err(ErrorCode::NotCoordinator),
+            State::Active(active) => Ok(active),
+        }
+    }
+
     fn loading() -> Self {
         State::Loading(Loading { queued: Vec::new(), has_failed: false })
     }

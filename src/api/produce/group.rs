@@ -64,11 +64,13 @@ async fn append(group: &[Member]) -> Vec<Result<AppendOutcome, AppendRejected>> 
     let acks = group.iter().find_map(|member| member.acks.ok()).flatten();
     let records = group.iter().map(Member::records);
     let checked = async {
-        let (replica, acks) = find_replica(cx, &found, partition.index, acks)?;
+        let (replica, acks) = find_replica(cx, &found, partition.index, acks).map_err(|code| (None, code))?;
         let guard = match &group[0].transactional_id {
             Some(id) => {
                 let records = partition.records.as_deref().unwrap_or_default();
-                Box::pin(verified(cx, &replica, id, records)).await?
+                Box::pin(verified(cx, &replica, id, records))
+                    .await
+                    .map_err(|code| (Some(replica.id()), code))?
             }
             None => None,
         };
@@ -85,8 +87,12 @@ async fn append(group: &[Member]) -> Vec<Result<AppendOutcome, AppendRejected>> 
             cx.node.services.schemas.update_accepted(&replica).await;
             append()
         }
-        Err::<_, ErrorCode>(code) => {
-            records.map(|records| Err(records.err().unwrap_or(code.into()))).collect()
+        Err((at, code)) => {
+            let refuse = |records: Result<Bytes, AppendRejected>| {
+                cx.node.replicas.refused_batches().note(at, &records?, code, now.mono);
+                Err(code.into())
+            };
+            records.map(refuse).collect()
         }
     }
 }

@@ -6,11 +6,13 @@
 //! ```
 
 mod admin;
+mod broker_calls;
 mod coordinator_broker;
 mod markers;
 mod requests;
 mod verification;
 
+pub(super) use broker_calls::serve as serve_broker_call;
 pub(super) use coordinator_broker::loaded;
 pub(super) use markers::serve as write_markers;
 pub(super) use verification::{Verification, verify};

@@ -6,6 +6,7 @@ use crate::api::context::Context;
 use crate::api::request_merge::{MergedTopics, merged};
 use crate::api::topics::by_name;
 use crate::api::{Api, ApiReply, Handled, auto_create, metadata_lag};
+use crate::services::durable_transactions;
 use common::types::{ErrorCode, ProducerIdAndEpoch};
 use coordinator::transaction::command::{TransactionAction, TransactionOutcome, TransactionRequest};
 use coordinator::transaction::record::NamedPartition;
@@ -106,7 +107,7 @@ async fn ask(
     id: &TransactionalId,
     action: TransactionAction,
 ) -> TransactionOutcome {
-    cx.node.services.transactions.request(TransactionRequest { id: id.to_string(), action }).await
+    durable_transactions::request(&cx.node.services, TransactionRequest { id: id.to_string(), action }).await
 }
 
 impl Api for AddPartitionsToTxnRequest {

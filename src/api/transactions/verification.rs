@@ -1,6 +1,7 @@
 //! Before the first batch of a transaction, the partition's leader asks the coordinator for it (KIP-890).
 
 use crate::api::context::BrokerContext;
+use crate::services::hanging_transactions::abort_older;
 use crate::services::transaction_client::include;
 use common::types::{ErrorCode, ProducerIdAndEpoch};
 use coordinator::transaction::record::NamedPartition;
@@ -29,9 +30,13 @@ pub async fn verify(
     let Some(guard) = replica.begin_verification(batch.producer, lowest_sequence)? else { return Ok(None) };
     let partition: NamedPartition = (replica.topic().to_string(), replica.id().partition);
     let included = include(&node.services, batch.id, batch.producer, partition, batch.adds).await;
-    included.map(|()| Some(guard)).map_err(|code| match code {
+    included.map_err(|code| match code {
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
         ErrorCode::TransactionAbortable if !batch.knows_abortable => ErrorCode::InvalidTxnState,
         code => code,
-    })
+    })?;
+    abort_older(&node.services, replica, batch.producer)
+        .await
+        .map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
+    Ok(Some(guard))
 }

@@ -3,13 +3,15 @@
 use super::command::*;
 use super::config::TransactionConfig;
 use super::machine::TransactionMachine;
+use super::record::TransactionRecord;
 use crate::group::hash;
 use crate::group::machine::MetadataSource;
 use crate::log::ShardLog;
 use crate::machine::StepOutput;
 use crate::runtime::CoordinatorRuntime;
 use common::seam::Clock;
-use common::types::{ErrorCode, LeaderEpoch};
+use common::types::{ErrorCode, LeaderEpoch, ProducerIdAndEpoch};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
@@ -84,6 +86,40 @@ impl TransactionCoordinator {
         let describe =
             |machine: &mut TransactionMachine, ticket, _| StepOutput::reply(ticket, machine.describe(&id));
         self.shards.execute(partition, describe).await
+    }
+
+    /// Reads the state of a transactional id at once, even if it is not committed yet.
+    pub fn peek<R>(
+        &self,
+        id: &str,
+        read: impl FnOnce(&TransactionRecord) -> Option<R>,
+    ) -> Result<Option<R>, ErrorCode> {
+        self.shards.peek(self.partition_of(id), |machine| machine.record(id).and_then(read))
+    }
+
+    /// The transactional ids of these producers in a partition that this broker coordinates in `epoch`.
+    pub async fn find_producers(
+        &self,
+        partition: i32,
+        epoch: LeaderEpoch,
+        producers: &BTreeSet<i64>,
+    ) -> Result<Vec<(String, TransactionRecord)>, ErrorCode> {
+        if !self.coordinates(partition, epoch) {
+            return Err(ErrorCode::NotCoordinator);
+        }
+        self.shards
+            .execute(partition, |machine, ticket, _| {
+                StepOutput::reply(ticket, machine.find_producers(producers))
+            })
+            .await
+    }
+
+    /// Ensures that `producer` can commit nothing more in its epoch.
+    pub async fn fence(&self, id: String, producer: ProducerIdAndEpoch) -> Result<(), ErrorCode> {
+        let partition = self.partition_of(&id);
+        self.shards
+            .execute(partition, |machine, ticket, now| machine.fence(id, producer, ticket, now.wall))
+            .await?
     }
 
     /// The transactions of all shards on this broker. Fails with `CoordinatorLoadInProgress` while a shard is loading.

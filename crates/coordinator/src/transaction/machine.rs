@@ -83,7 +83,7 @@ impl TransactionMachine {
         features::has_transaction_epochs(&(self.metadata)())
     }
 
-    fn record(&self, id: &str) -> Option<&TransactionRecord> {
+    pub(super) fn record(&self, id: &str) -> Option<&TransactionRecord> {
         self.transactions.get(id).map(|transaction| &transaction.record)
     }
 
@@ -319,6 +319,34 @@ impl TransactionMachine {
             status: record.status,
         });
         listed.collect()
+    }
+
+    /// The transactional ids of these producers, with their state.
+    pub(super) fn find_producers(&self, producers: &BTreeSet<i64>) -> Vec<(String, TransactionRecord)> {
+        let found = self.transactions.iter().filter(|(_, it)| producers.contains(&it.record.producer.id));
+        found.map(|(id, transaction)| (id.clone(), transaction.record.clone())).collect()
+    }
+
+    /// Aborts the transaction of `producer` like one that has timed out, although its record was lost. The id continues
+    /// after that epoch, which may have been lost too.
+    pub(super) fn fence(
+        &mut self,
+        id: String,
+        producer: ProducerIdAndEpoch,
+        ticket: Ticket<Result<(), ErrorCode>>,
+        now: Wall,
+    ) -> Output {
+        let record = self
+            .record(&id)
+            .filter(|it| it.producer.id == producer.id && it.producer.epoch <= producer.epoch);
+        let Some(record) = record else { return StepOutput::reply(ticket, Ok(())) };
+        if record.status.is_ending() {
+            return StepOutput::reply(ticket, Err(ErrorCode::ConcurrentTransactions));
+        }
+        let fenced = TransactionRecord { producer, ..record.clone() }.fenced(self.bumps_epoch(), now);
+        let mut out = StepOutput::reply(ticket, Ok(()));
+        self.change(id, fenced, &mut out);
+        out
     }
 
     /// Lets requests continue that waited for the end of this transaction.

@@ -5,7 +5,7 @@ use super::checkpoint::CachedCheckpoints;
 use super::data_loss::DataLosses;
 use super::moves::Moves;
 use super::repair::ReplicaRepairs;
-use super::replica::{CheckpointValues, Replica};
+use super::replica::{CheckpointValues, RefusedBatches, Replica};
 use super::topic_replicas::TopicReplicas;
 use common::config::{BrokerConfig, CleanerSettings};
 use common::metrics::TopicTraffic;
@@ -92,6 +92,7 @@ pub struct PartitionTable {
     dirty: Arc<DirtyByTask>,
     moves: Moves,
     repairs: Arc<ReplicaRepairs>,
+    refused: Arc<RefusedBatches>,
     /// The settings of the cleaner, as of the newest image.
     cleaner_config: watch::Sender<CleanerSettings>,
 }
@@ -112,6 +113,7 @@ impl Default for PartitionTable {
             dirty: Arc::default(),
             moves: Moves::default(),
             repairs: Arc::default(),
+            refused: Arc::default(),
             cleaner_config: watch::Sender::new(BrokerConfig::default().cleaner),
         }
     }
@@ -153,6 +155,10 @@ impl PartitionTable {
 
     pub fn repairs(&self) -> &ReplicaRepairs {
         &self.repairs
+    }
+
+    pub fn refused_batches(&self) -> &RefusedBatches {
+        &self.refused
     }
 
     pub fn data_losses(&self) -> &DataLosses {
@@ -240,6 +246,7 @@ impl PartitionTable {
                 }
             }
         }
+        opened.iter().for_each(|replica| replica.share_refused(&self.refused));
         self.slots.store(Arc::new(next));
         // After the store: a background task skips a dirty partition that is not in the table.
         opened.iter().for_each(|replica| replica.mark_dirty_for_all());

@@ -79,6 +79,8 @@ pub const SCHEMA_REQUEST: i32 = 10_011;
 pub const SCHEMA_CHANGE: i32 = 10_012;
 /// Likewise, for a broker to read `_schemas` from its leader.
 pub const SCHEMA_LOG: i32 = 10_013;
+/// Likewise, for a broker to have the partitions of a transaction synced, or to ask a coordinator about its producers.
+pub const TRANSACTION: i32 = 10_020;
 
 /// A field of a topic in CreateTopics. With it, a request restores the deleted topic of this name. The value is its id,
 /// or empty if no other deleted topic has the name. Such a request asks for a validation only, so that Kafka and

@@ -105,6 +105,9 @@ impl Replica {
         unsent: &mut UnsentAppends,
     ) -> Result<AppendOutcome, AppendRejected> {
         let outcome = self.try_append(append, guard, now, unsent);
+        if let Err(rejected) = &outcome {
+            self.refused().note(Some(self.id), &append.records, rejected.code, now.mono);
+        }
         self.count_request(&outcome);
         outcome
     }
@@ -140,31 +143,39 @@ impl Replica {
     ) -> Vec<Result<AppendOutcome, AppendRejected>> {
         let settings = self.settings.load();
         let mut batches = Vec::with_capacity(group.len());
-        let check = |records: Result<Bytes, AppendRejected>| {
+        let mut check = |records: &Bytes| {
             self.check_space()?;
             self.check_queue(&settings)?;
-            let records = records?;
-            match self.prepare(&records, &settings, now) {
+            match self.prepare(records, &settings, now) {
                 Ok(batch) => batches.push(batch),
-                Err(rejected) => return self.reject_unless_stored(&records, acks, rejected).map(Some),
+                Err(rejected) => return self.reject_unless_stored(records, acks, rejected).map(Some),
             }
             Ok(None)
         };
+        let check_and_note = |records: Result<Bytes, AppendRejected>| {
+            let records = records?;
+            check(&records)
+                .inspect_err(|rejected| self.refused().note(Some(self.id), &records, rejected.code, now.mono))
+        };
         let checked: Vec<Result<Option<AppendOutcome>, AppendRejected>> =
-            group.into_iter().map(check).collect();
+            group.into_iter().map(check_and_note).collect();
+        let note =
+            |batch: &Prepared, code| self.refused().note_batch(Some(self.id), &batch.header, code, now.mono);
         // Later batches must not overtake one that will be appended again.
         if let Some(rejected) =
             checked.iter().filter_map(|it| it.as_ref().err()).find(|it| it.needs_schemas())
         {
+            batches.iter().for_each(|batch| note(batch, rejected.code));
             return checked.iter().map(|_| Err(rejected.clone())).collect();
         }
-        let mut appended = self.append_batches(batches, guard, acks, now).into_iter();
+        let mut appended = self.append_batches(&mut batches, guard, acks, now).into_iter().zip(&batches);
         let outcomes = checked.into_iter().map(|checked| {
             if let Some(stored) = checked? {
                 return Ok(stored);
             }
             // Every batch has an outcome.
-            let (appended, epoch) = appended.next().ok_or(ErrorCode::UnknownServerError)??;
+            let (appended, batch) = appended.next().ok_or(ErrorCode::UnknownServerError)?;
+            let (appended, epoch) = appended.inspect_err(|rejected| note(batch, rejected.code))?;
             Ok(self.outcome(appended, epoch, acks, &settings))
         });
         outcomes.inspect(|outcome| self.count_request(outcome)).collect()
@@ -286,6 +297,7 @@ impl Replica {
     ) -> Result<Written, AppendRejected> {
         let mut inner = self.inner.lock();
         let epoch = inner.check_append(terms.required_epoch, terms.acks)?;
+        self.check_order(&inner, std::slice::from_ref(batch), now.mono)?;
         inner.check_transaction(&batch.header, terms.guard)?;
         let appended = match inner.log.append(batch, terms.origin, epoch, now) {
             Ok(LogAppend::Done(appended)) => appended,
@@ -306,17 +318,20 @@ impl Replica {
     /// Like [`Replica::append_batch`] for the batches of a group. Returns an outcome for each.
     fn append_batches(
         self: &Arc<Self>,
-        mut batches: Vec<Prepared>,
+        batches: &mut [Prepared],
         guard: Option<VerificationGuard>,
         acks: Acks,
         now: Now,
     ) -> Vec<Result<(LogAppended, LeaderEpoch), AppendRejected>> {
         let mut inner = self.inner.lock();
-        let checked = inner.check_append(None, acks);
-        let checked = checked.and_then(|epoch| inner.check_transactions(&batches, guard).map(|()| epoch));
+        let checked = inner.check_append(None, acks).map_err(AppendRejected::from).and_then(|epoch| {
+            self.check_order(&inner, batches, now.mono)?;
+            inner.check_transactions(batches, guard)?;
+            Ok(epoch)
+        });
         let epoch = match checked {
             Ok(epoch) => epoch,
-            Err(code) => return vec![Err(code.into()); batches.len()],
+            Err(rejected) => return vec![Err(rejected); batches.len()],
         };
         let mut outcomes = Vec::with_capacity(batches.len());
         while outcomes.len() < batches.len() {

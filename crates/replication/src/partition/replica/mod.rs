@@ -16,6 +16,7 @@ mod lock;
 mod maintenance;
 mod mirror;
 mod offsets;
+mod overtaking;
 mod queue;
 mod read;
 mod rejected;
@@ -25,6 +26,7 @@ mod schemas;
 mod settings;
 mod shadow;
 mod stream;
+mod sync_on_request;
 mod throttled;
 mod tier;
 mod transactions;
@@ -36,6 +38,7 @@ pub use faults::LogFault;
 pub(super) use follow::Truncation;
 pub use follow::{FetchPosition, FetchedAt, LeaderOffsets};
 pub use maintenance::CheckpointValues;
+pub use overtaking::RefusedBatches;
 pub use read::{ConsumerRead, FollowerRead, FollowerReadResult, Isolation, ReadPosition, ReadRecords};
 pub use rejected::AppendRejected;
 pub use schemas::AcceptedSchemas;
@@ -45,13 +48,13 @@ pub(crate) use stream::FollowerEnd;
 pub(super) use tier::ReplicaTier;
 pub use tier::TierUsage;
 pub use tiered::Downloads;
-pub use transactions::{TransactionMarker, VerificationGuard};
+pub use transactions::{TransactionMarker, UnmarkedTransaction, VerificationGuard};
 pub use unsent::UnsentAppends;
 
 use super::changes::{BackgroundTask, DirtyMarker, PartitionOffsets, PublishedOffsets, WakeUps};
 use super::state::{Assignment, LogOffsets, RoleTransition, State};
 use common::metrics::{RecentTraffic, TopicCounters};
-use common::types::{BrokerId, ErrorCode, LeaderEpoch, Now, Offset, TopicPartition};
+use common::types::{BrokerId, ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicPartition};
 use lock::ReplicaLock;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 pub use queue::QueueBacklog;
@@ -75,6 +78,10 @@ pub struct Replica {
     settings: ArcSwap<ReplicaSettings>,
     /// See `maintenance`.
     flush_state: AtomicU8,
+    /// See `sync_on_request`.
+    sync_turn: Arc<tokio::sync::Mutex<()>>,
+    /// See `overtaking`.
+    refused: OnceLock<Arc<RefusedBatches>>,
     backlog: storage::sync::Mutex<QueueBacklog>,
     /// In a schedule topic: the number of offsets, from 0 on, that are known to have no pending record.
     settled_records: AtomicI64,
@@ -112,6 +119,8 @@ struct Inner {
     shadow: Option<Shadow>,
     /// Transactions whose first batch here waits for the coordinator.
     verifications: Verifications,
+    /// When this replica last began a leader epoch.
+    elected: Mono,
     /// The partition was removed from this broker, and its directory renamed.
     is_retired: bool,
     /// Recovery has found a lost tail, and the replica has neither led nor fetched since.
@@ -159,6 +168,7 @@ impl Replica {
             max_recovery_point,
             shadow: None,
             verifications: Verifications::default(),
+            elected: Mono::default(),
             is_retired: false,
             has_unclaimed_tail: view.lost_tail().is_some(),
             wake_ups: WakeUps::default(),
@@ -172,6 +182,8 @@ impl Replica {
             published: Arc::new(PublishedOffsets::new(inner.offsets())),
             settings: ArcSwap::new(settings),
             flush_state: AtomicU8::new(0),
+            sync_turn: Arc::default(),
+            refused: OnceLock::new(),
             backlog: Default::default(),
             faults: Default::default(),
             has_blocked_client: AtomicBool::new(false),
@@ -245,6 +257,7 @@ impl Replica {
             RoleTransition::Leads => {
                 let epoch = inner.state.assignment().leader_epoch;
                 inner.log.begin_epoch(epoch);
+                inner.elected = now.mono;
                 inner.has_unclaimed_tail = false;
                 self.end_interrupted(&mut inner, now);
                 self.flush_if_due(&inner);

@@ -5,7 +5,7 @@ use common::metrics::TopicCount;
 use common::timing::{RecordFault, TimingError};
 use common::types::{ErrorCode, Offset};
 use std::sync::atomic::Ordering;
-use storage::batch::{BatchHeader, Prepared};
+use storage::batch::Prepared;
 
 impl Replica {
     /// Notes that `pending` of the records below `applied` are not delivered yet. All later ones count as pending, so
@@ -32,7 +32,7 @@ impl Replica {
         let Some(timing) = &settings.timing else { return Ok(()) };
         let checked = timing.apply(batch, &settings.rules);
         let adds_records = checked.inspect_err(|_| self.topic.add(TopicCount::InvalidBatches, 1))?;
-        if self.is_full_schedule() && (adds_records || self.may_overtake(&batch.header)) {
+        if self.is_full_schedule() && adds_records {
             let message = "the schedule topic is full (drave.schedule.max.records) until pending records \
              are delivered or cancelled";
             // Clients retry after this error.
@@ -42,11 +42,6 @@ impl Replica {
             });
         }
         Ok(())
-    }
-
-    /// The log accepts any sequence from an unknown producer, so its cancellation could pass a record that has to wait.
-    fn may_overtake(&self, batch: &BatchHeader) -> bool {
-        batch.base_sequence > 0 && self.inner.lock().log.producers().get(batch.producer_id).is_none()
     }
 }
 

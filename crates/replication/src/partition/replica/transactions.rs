@@ -30,6 +30,27 @@ pub struct TransactionMarker {
     pub bumps_epoch: bool,
 }
 
+/// A transaction that is open in a partition that this broker leads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UnmarkedTransaction {
+    pub producer: ProducerIdAndEpoch,
+    pub first_offset: Offset,
+    coordinator_epoch: LeaderEpoch,
+}
+
+impl UnmarkedTransaction {
+    /// A marker with the next producer epoch. It fences the producer, and the log refuses it for a later epoch.
+    pub fn marker(&self, committed: bool) -> TransactionMarker {
+        let producer = ProducerIdAndEpoch { epoch: self.producer.epoch.saturating_add(1), ..self.producer };
+        TransactionMarker {
+            producer,
+            committed,
+            coordinator_epoch: self.coordinator_epoch,
+            bumps_epoch: true,
+        }
+    }
+}
+
 /// The verifications under way, by producer id.
 #[derive(Debug, Default)]
 pub(super) struct Verifications {
@@ -97,6 +118,21 @@ impl Replica {
         inner.verifications.begin(producer, sequence).map(Some)
     }
 
+    /// A producer's open transaction, if this replica may end it.
+    pub fn unmarked_transaction(&self, producer_id: i64) -> Option<UnmarkedTransaction> {
+        self.inner.lock().unmarked_transaction(producer_id)
+    }
+
+    /// Likewise for all producers, if a transaction holds back consumers.
+    pub fn unmarked_transactions(&self) -> Vec<UnmarkedTransaction> {
+        let offsets = self.published_offsets();
+        if !offsets.leads || offsets.last_stable >= offsets.high_watermark {
+            return vec![];
+        }
+        let inner = self.inner.lock();
+        inner.log.producers().iter().filter_map(|(id, _)| inner.unmarked_transaction(id)).collect()
+    }
+
     /// Appends a marker, if this broker leads, in `required_epoch` if given. Returns the offset to be committed and the
     /// leader epoch.
     pub fn append_marker(
@@ -159,6 +195,17 @@ impl Replica {
 }
 
 impl Inner {
+    /// Followers and mirrors only copy markers. After damage, a repair may still bring the marker back.
+    fn unmarked_transaction(&self, id: i64) -> Option<UnmarkedTransaction> {
+        let may_end = self.state.leads() && !self.is_read_only() && !self.log.lacks_producer_state();
+        let state = self.log.producers().get(id).filter(|_| may_end)?;
+        Some(UnmarkedTransaction {
+            producer: ProducerIdAndEpoch { id, epoch: state.epoch },
+            first_offset: state.txn_first_offset?,
+            coordinator_epoch: state.coordinator_epoch.max(LeaderEpoch(0)),
+        })
+    }
+
     /// The producers with an open transaction from before a leader epoch.
     fn transactions_before(&self, epoch: LeaderEpoch) -> Vec<(i64, ProducerState)> {
         let is_earlier = |first: Offset| self.log.epochs().epoch_at(first).is_none_or(|began| began < epoch);
@@ -204,6 +251,10 @@ impl Inner {
         let verification = verification
             .filter(|known| known.epoch == producer.epoch && Some(known.guard) == guard)
             .ok_or(ErrorCode::InvalidTxnState)?;
+        // A transaction never spans producer epochs. The verification of the retry aborts the older one.
+        if self.unmarked_transaction(producer.id).is_some() {
+            return Err(ErrorCode::NotEnoughReplicas);
+        }
         // The log accepts any sequence of a producer that it does not know.
         if header.base_sequence > verification.lowest_sequence
             && self.log.producers().get(producer.id).is_none()

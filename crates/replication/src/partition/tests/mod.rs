@@ -9,6 +9,7 @@ mod groups;
 mod large;
 mod maintenance;
 mod moves;
+mod overtaking;
 mod pair;
 mod restored_topics;
 mod scenarios;

@@ -55,7 +55,10 @@ fn a_full_schedule_takes_only_cancellations() {
     let full = Err(ErrorCode::NotEnoughReplicas);
     assert_eq!(["a", "b", "c"].map(|value| append(&replica, value)), [Ok(0), Ok(1), full]);
     assert_eq!(append_twice(&replica, tombstone(&[])), [Ok(2), Ok(3)]);
-    let second = ProducerFields { id: 7, epoch: 0, base_sequence: 1 };
+    let mut first = tombstone(&[]).producer(ProducerFields { id: 7, epoch: 0, base_sequence: 0 });
+    first.push(0, None, Some(b"value"), &[]);
+    assert_eq!(append_twice(&replica, first), [full; 2]);
+    let second = ProducerFields { id: 7, epoch: 0, base_sequence: 2 };
     assert_eq!(append_twice(&replica, tombstone(&[]).producer(second)), [full; 2]);
     replica.note_pending(1, 4);
     assert_eq!(["c", "d"].map(|value| append(&replica, value)), [Ok(4), full]);

@@ -141,3 +141,18 @@ fn a_restore_fences_no_producer_once_coordinators_know_of_deletions() {
     assert_eq!((last_stable(&replica), send(&replica, 0, 1, None)), (2, Err(ErrorCode::InvalidTxnState)));
     assert_eq!(send(&replica, 0, 1, verify(&replica, 0, 1).unwrap()), Ok(2));
 }
+
+#[test]
+fn a_transaction_never_spans_producer_epochs() {
+    let life = led(&Arc::new(FaultDisk::new(1)), 0);
+    let replica = life.replica(TOPIC);
+    send(&replica, 0, 0, verify(&replica, 0, 0).unwrap()).unwrap();
+    let guard = verify(&replica, 1, 0).unwrap();
+    assert_eq!(send(&replica, 1, 0, guard), Err(ErrorCode::NotEnoughReplicas));
+    let abort = replica.unmarked_transaction(P).unwrap().marker(false);
+    replica.append_marker(abort, None, NOW).unwrap();
+    assert_eq!((send(&replica, 1, 0, guard), last_stable(&replica)), (Ok(2), 2));
+    assert_eq!(replica.append_marker(abort, None, NOW), Err(ErrorCode::InvalidProducerEpoch));
+    replica.step_down();
+    assert_eq!(replica.unmarked_transaction(P), None, "only a leader ends transactions");
+}

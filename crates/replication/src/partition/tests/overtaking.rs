@@ -1,0 +1,94 @@
+//! No batch overtakes one that its producer will retry.
+
+use super::*;
+
+const RETRY: Result<Offset, ErrorCode> = Err(ErrorCode::NotEnoughReplicas);
+
+fn numbered(id: i64, base_sequence: i32) -> Bytes {
+    let mut batch =
+        BatchBuilder::new(Compression::NONE).producer(ProducerFields { id, epoch: 0, base_sequence });
+    batch.push(NOW.wall.unix_ms(), None, Some(b"value"), &[]);
+    batch.finish().unwrap().to_bytes()
+}
+
+struct Leader {
+    life: BrokerProcess,
+    in_groups: bool,
+    now: Now,
+}
+
+impl Leader {
+    /// One for each way to append.
+    fn both(epoch: i32) -> [Leader; 2] {
+        [false, true].map(|in_groups| {
+            let mut life = BrokerProcess::begin(&Arc::new(FaultDisk::new(1)));
+            life.reconciler.reconcile(image(1, &created(TOPIC, epoch)), NOW);
+            Leader { life, in_groups, now: NOW }
+        })
+    }
+
+    fn send(&self, sequence: i32) -> Result<Offset, ErrorCode> {
+        let (replica, records) = (self.life.replica(TOPIC), numbered(7, sequence));
+        let outcome = if self.in_groups {
+            replica.append_group(vec![Ok(records)], None, Acks::All, self.now).remove(0)
+        } else {
+            replica.append(LeaderAppend { records, acks: Acks::All }, self.now)
+        };
+        outcome.map(|done| done.base_offset).map_err(|rejected| rejected.code)
+    }
+
+    /// Has a queue with one record refuse a batch, and then makes room.
+    fn refuse(&mut self, sequence: i32) {
+        let queue = vec![set("drave.queue.groups", "workers"), set("drave.queue.max.records", "1")];
+        self.life.reconciler.reconcile(image(2, &[created(TOPIC, 0), queue].concat()), NOW);
+        append(&self.life.replica(TOPIC), "job").unwrap();
+        assert_eq!(self.send(sequence), RETRY);
+        self.life.reconciler.reconcile(image(3, &created(TOPIC, 0)), NOW);
+    }
+}
+
+#[test]
+fn later_batches_wait_for_one_that_a_full_queue_has_refused() {
+    for (first, second) in [(0, 1), (40, 41), (i32::MAX, 0)] {
+        for mut leader in Leader::both(0) {
+            leader.refuse(first);
+            assert_eq!(
+                [second, second, first, second].map(|it| leader.send(it)),
+                [RETRY, RETRY, Ok(1), Ok(2)]
+            );
+        }
+    }
+}
+
+#[test]
+fn a_producer_may_give_up_a_refused_batch() {
+    for mut leader in Leader::both(0) {
+        leader.refuse(0);
+        leader.now.mono = NOW.mono.plus(Duration::from_secs(31));
+        assert_eq!([1, 2, 1, 2].map(|it| leader.send(it)), [RETRY, RETRY, Ok(1), Ok(2)]);
+    }
+}
+
+#[test]
+fn a_new_leader_has_an_unknown_producer_retry_in_order() {
+    for first in [0, 1] {
+        for leader in Leader::both(1) {
+            assert_eq!([1, 2, first, first + 1].map(|it| leader.send(it)), [RETRY, RETRY, Ok(0), Ok(1)]);
+        }
+    }
+    for mut leader in Leader::both(1) {
+        leader.now.mono = NOW.mono.plus(Duration::from_secs(301));
+        assert_eq!(leader.send(40), Ok(0), "the producer's state may have expired");
+    }
+}
+
+#[test]
+fn a_refusal_without_a_replica_counts_even_after_the_table_was_full() {
+    for (leader, others) in Leader::both(0).into_iter().zip([0, 50_000]) {
+        for id in 7..=7 + others {
+            let refused = leader.life.table.refused_batches();
+            refused.note(None, &numbered(id, 0), ErrorCode::UnknownTopicOrPartition, NOW.mono);
+        }
+        assert_eq!([1, 0, 1].map(|it| leader.send(it)), [RETRY, Ok(0), Ok(1)]);
+    }
+}

@@ -1,0 +1,109 @@
+//! Keeps a transaction atomic across a power failure if one of its topics has `flush.messages=1`.
+//!
+//! Each step of such a transaction is synced on all in-sync replicas before the next one begins:
+//!
+//! ```text
+//!   registration ─► records and offsets ─► decision ─► markers ─► the coordinator forgets the transaction
+//! ```
+//! Other transactions cause no fsync.
+
+use super::Services;
+use super::transaction_calls::TransactionCall;
+use common::types::{BrokerId, ErrorCode, Offset, TopicPartition};
+use coordinator::transaction::command::{TransactionAction, TransactionOutcome, TransactionRequest};
+use coordinator::transaction::record::NamedPartition;
+use futures_util::future::try_join_all;
+use metadata::MetadataImage;
+use metadata::controller::TRANSACTIONS_TOPIC;
+use metadata::image::ConfigResource;
+use std::collections::BTreeSet;
+
+/// Sends a request to the coordinator on this broker, with the syncs that its transaction needs.
+pub async fn request(services: &Services, request: TransactionRequest) -> TransactionOutcome {
+    try_request(services, request).await.unwrap_or_else(TransactionOutcome::Refused)
+}
+
+async fn try_request(
+    services: &Services,
+    request: TransactionRequest,
+) -> Result<TransactionOutcome, ErrorCode> {
+    let coordinator = &services.transactions;
+    let durable_partitions = coordinator.peek(&request.id, |record| {
+        is_durable(services, &record.partitions).then(|| record.partitions.clone())
+    })?;
+    let needs_sync = match (&request.action, &durable_partitions) {
+        (TransactionAction::End { committed: true, .. }, Some(partitions)) => {
+            sync_all(services, partitions).await?;
+            true
+        }
+        (TransactionAction::Add { partitions, .. } | TransactionAction::Verify { partitions, .. }, None) => {
+            is_durable(services, partitions)
+        }
+        (_, partitions) => partitions.is_some(),
+    };
+    let partition = coordinator.partition_of(&request.id);
+    let outcome = coordinator.request(request).await;
+    if needs_sync && !matches!(outcome, TransactionOutcome::Refused(_)) {
+        sync_state(services, partition).await?;
+    }
+    Ok(outcome)
+}
+
+/// Whether a transaction with these partitions must survive a power failure.
+pub(super) fn is_durable(services: &Services, partitions: &BTreeSet<NamedPartition>) -> bool {
+    let (image, mut previous) = (services.broker.metadata.image(), None);
+    let mut topics = partitions.iter().map(|(topic, _)| topic);
+    topics.any(|topic| previous.replace(topic) != Some(topic) && syncs_appends(services, &image, topic))
+}
+
+/// Whether the topic has `flush.messages=1`. Resolving all its settings would take too long for each request.
+fn syncs_appends(services: &Services, image: &MetadataImage, topic: &str) -> bool {
+    let own = image.configs.get(&ConfigResource::topic(topic), "flush.messages");
+    let set =
+        own.or_else(|| image.configs.get(&ConfigResource::all_brokers(), "log.flush.interval.messages"));
+    set.and_then(|value| value.trim().parse().ok()).unwrap_or(services.static_flush_messages) == 1
+}
+
+/// Syncs a partition of `__transaction_state`.
+pub(super) async fn sync_state(services: &Services, partition: i32) -> Result<(), ErrorCode> {
+    sync_all(services, &BTreeSet::from([(TRANSACTIONS_TOPIC.to_owned(), partition)])).await
+}
+
+/// Makes all acknowledged records of the partitions durable. Clients retry after the error.
+pub(super) async fn sync_all(
+    services: &Services,
+    partitions: &BTreeSet<NamedPartition>,
+) -> Result<(), ErrorCode> {
+    let image = services.broker.metadata.image();
+    let unsynced = partitions.iter().filter(|(topic, _)| !syncs_appends(services, &image, topic));
+    let existing = unsynced.filter_map(|(topic, partition)| {
+        let topic = image.topics.by_name(topic)?;
+        Some((TopicPartition { topic: topic.id, partition: *partition }, topic.partition(*partition)?.leader))
+    });
+    let syncs: Vec<_> = existing.map(|(at, leader)| sync(services, at, leader)).collect();
+    try_join_all(syncs).await.map(drop).map_err(|code| {
+        tracing::debug!(%code, "failed to sync a partition of a transaction");
+        ErrorCode::CoordinatorNotAvailable
+    })
+}
+
+/// Skips brokers of earlier releases, so that transactions continue during a rolling upgrade.
+async fn sync(services: &Services, at: TopicPartition, leader: Option<BrokerId>) -> Result<(), ErrorCode> {
+    let leader = leader.ok_or(ErrorCode::LeaderNotAvailable)?;
+    let leads =
+        |image: &MetadataImage| image.topics.partition(at).is_some_and(|it| it.leader == Some(leader));
+    let (end, isr): (Offset, Vec<BrokerId>) =
+        match TransactionCall::CommittedEnd(at).send(services, leader, leads).await {
+            Err(ErrorCode::UnsupportedVersion) => return Ok(()),
+            committed => committed?,
+        };
+    let syncs = isr.into_iter().map(|member| async move {
+        let is_in_sync =
+            |image: &MetadataImage| image.topics.partition(at).is_some_and(|it| it.isr.contains(&member));
+        match TransactionCall::Sync(at, end).send(services, member, is_in_sync).await {
+            Err(ErrorCode::UnsupportedVersion) => Ok(()),
+            synced => synced,
+        }
+    });
+    try_join_all(syncs).await.map(drop)
+}
