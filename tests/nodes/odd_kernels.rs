@@ -51,6 +51,7 @@ fn old_and_new_records_are_read_without_optional_system_calls() {
     let all = [Call::CACHESTAT, Call::FADVISE, Call::PREADV2, Call::PWRITEV, Call::SENDFILE];
     let cases = [
         vec![(Call::PREADV2, Errno::PERM), (Call::SENDFILE, Errno::NOSYS)],
+        vec![(Call::CACHESTAT, Errno::NOSYS), (Call::MINCORE, Errno::PERM)],
         all.map(|call| (call, Errno::PERM)).to_vec(),
         all.map(|call| (call, Errno::INVAL)).to_vec(),
     ];

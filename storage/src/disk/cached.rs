@@ -4,7 +4,9 @@ use std::fs;
 use std::io::{self, IoSliceMut};
 use std::num::NonZeroU64;
 use std::os::fd::AsRawFd;
+use std::sync::OnceLock;
 
+use memmap2::MmapOptions;
 use rustix::fs::{Advice, fadvise};
 use rustix::io::{Errno, ReadWriteFlags, preadv2, retry_on_intr};
 use rustix::param::page_size;
@@ -13,6 +15,8 @@ use super::optional::Optional;
 
 /// The number of the system call `cachestat` (Linux 6.5), the same on every architecture.
 pub(super) const CACHESTAT: libc::c_long = 451;
+/// A position beyond the end of every file.
+const BEYOND_END: u64 = 1 << 40;
 
 #[repr(C)]
 struct Range {
@@ -43,22 +47,27 @@ fn without_early_end(read: Result<usize, Errno>, at: u64, end: impl FnOnce() -> 
     if read == Ok(0) && at < end() { Err(Errno::AGAIN) } else { read }
 }
 
-/// Whether the pages with `len` bytes from `at` are cached. Uses `cachestat` if available. Otherwise it tests the first
-/// and the last byte with a non-blocking `pread`, which also starts a readahead.
-pub(super) fn is_cached(
-    file: &fs::File,
-    at: u64,
-    len: usize,
-    cachestat: &Optional,
-    pread: &Optional,
-) -> bool {
-    if len == 0 {
-        return true;
-    }
-    let end = at + len as u64;
-    match cachestat.call(|| cached_pages(file, at, len as u64)) {
-        Some(Ok(cached)) => cached >= pages(at, end),
-        _ => is_byte_cached(file, at, pread) && is_byte_cached(file, end - 1, pread),
+/// The calls that report the cached pages of one file.
+#[derive(Debug, Default)]
+pub(super) struct CacheProbe {
+    cachestat: Optional,
+    /// Some sandboxes report every page as cached, and so does Linux for a file that the user may not write.
+    is_mincore_exact: OnceLock<bool>,
+}
+
+impl CacheProbe {
+    /// Whether all pages with `len` bytes from `at` are cached. `false` if unknown, because cached bytes may be served
+    /// without a check.
+    pub fn is_cached(&self, file: &fs::File, at: u64, len: usize) -> bool {
+        if len == 0 {
+            return true;
+        }
+        let count = pages(at, at + len as u64);
+        if let Some(Ok(cached)) = self.cachestat.call(|| cached_pages(file, at, len as u64)) {
+            return cached >= count;
+        }
+        *self.is_mincore_exact.get_or_init(|| are_resident(file, BEYOND_END, 1) == Some(false))
+            && are_resident(file, at, count as usize) == Some(true)
     }
 }
 
@@ -90,9 +99,14 @@ fn cached_pages(file: &fs::File, at: u64, len: u64) -> Result<u64, Errno> {
     }
 }
 
-/// Counts as cached if the non-blocking read is unsupported.
-fn is_byte_cached(file: &fs::File, at: u64, pread: &Optional) -> bool {
-    matches!(pread.call(|| pread_cached(file, &mut [0], at)), None | Some(Ok(1)))
+/// Asks `mincore` about `count` pages from the one with byte `at` on. `None` if a call fails.
+fn are_resident(file: &fs::File, at: u64, count: usize) -> Option<bool> {
+    let start = at - at % page_size() as u64;
+    let map = MmapOptions::new().offset(start).len(count * page_size()).map_raw_read_only(file).ok()?;
+    let mut states = vec![0_u8; count];
+    // SAFETY: the kernel writes one byte for each page of the mapping, and does not access the pages.
+    let result = unsafe { libc::mincore(map.as_mut_ptr().cast(), map.len(), states.as_mut_ptr()) };
+    (result == 0).then(|| states.iter().all(|state| state & 1 == 1))
 }
 
 #[cfg(test)]
@@ -111,13 +125,31 @@ mod tests {
         assert_eq!(given(Err(Errno::IO), 99), Err(Errno::IO));
     }
 
-    /// Both ends are cached, the middle is not.
     #[test]
     fn uncached_ranges_between_cached_pages_are_detected() {
+        check_uncached_middle(&CacheProbe::default());
+    }
+
+    #[test]
+    fn uncached_ranges_are_detected_without_cachestat() {
+        let probe = CacheProbe::default();
+        probe.cachestat.set_unsupported();
+        check_uncached_middle(&probe);
+    }
+
+    #[test]
+    fn nothing_counts_as_cached_without_an_exact_call() {
         let mut file = tempfile::tempfile().unwrap();
-        let cachestat = Optional::default();
-        let pread = Optional::default();
-        let is_cached = |file, at, len| is_cached(file, at, len, &cachestat, &pread);
+        file.write_all(b"cached").unwrap();
+        let probe = CacheProbe { is_mincore_exact: false.into(), ..CacheProbe::default() };
+        probe.cachestat.set_unsupported();
+        assert!(!probe.is_cached(&file, 0, 6));
+    }
+
+    /// Both ends are cached, the middle is not.
+    fn check_uncached_middle(probe: &CacheProbe) {
+        let mut file = tempfile::tempfile().unwrap();
+        let is_cached = |file, at, len| probe.is_cached(file, at, len);
         file.write_all(&vec![1; 4 << 20]).unwrap();
         assert!(is_cached(&file, 0, 4 << 20) && is_cached(&file, 5, 0) && !is_cached(&file, 5, 5 << 20));
         file.sync_all().unwrap();

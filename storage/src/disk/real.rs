@@ -46,7 +46,7 @@ struct RealFile {
 struct Calls {
     pread_cached: Optional,
     pwritev: Optional,
-    cachestat: Optional,
+    cache: cached::CacheProbe,
     direct: Optional,
     sendfile: Optional,
 }
@@ -211,7 +211,7 @@ impl File for RealFile {
     }
 
     fn is_cached(&self, at: u64, len: usize) -> bool {
-        cached::is_cached(&self.file, at, len, &self.calls.cachestat, &self.calls.pread_cached)
+        self.calls.cache.is_cached(&self.file, at, len)
     }
 
     fn load(&self, at: u64, len: usize) -> Option<Bytes> {

@@ -28,6 +28,7 @@ impl Call {
     pub const FLOCK: Call = Call::all(libc::SYS_flock);
     /// Locks of an open file description.
     pub const LOCK_DESCRIPTION: Call = Call::all(libc::SYS_fcntl).with_argument(1, libc::F_OFD_SETLK);
+    pub const MINCORE: Call = Call::all(libc::SYS_mincore);
     pub const NON_BLOCKING_READ: Call = Call::PREADV2.with_argument(5, libc::RWF_NOWAIT);
     pub const PREADV2: Call = Call::all(libc::SYS_preadv2);
     pub const PWRITEV: Call = Call::all(libc::SYS_pwritev);
