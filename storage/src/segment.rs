@@ -65,6 +65,8 @@ struct LatestTimestamp {
     entry: Option<TimeEntry>,
     /// Number of resets.
     resets: u32,
+    /// The entry relies on the time index, which has no checksum, so a batch may have a later timestamp.
+    is_unverified: bool,
 }
 
 impl LatestTimestamp {
@@ -120,7 +122,7 @@ impl Segment {
     pub(crate) fn reset(&self, len: u64) {
         self.set_len(len);
         let mut latest = self.latest.lock();
-        (latest.entry, latest.resets) = (None, latest.resets.wrapping_add(1));
+        *latest = LatestTimestamp { resets: latest.resets.wrapping_add(1), ..LatestTimestamp::default() };
         drop(latest);
         self.recent.clear();
         self.tail.clear();
@@ -183,6 +185,9 @@ impl Segment {
             Err(IndexError::Io(e)) if !is_damaged(&e) => Err(e),
             Err(_) => Ok(false),
         };
+        if self.known_latest().is_none() && !self.is_empty() {
+            self.distrust_latest();
+        }
         let Traits { index_crc, aborted, .. } = self.traits();
         let loaded_aborted = || self.aborted.in_memory(Index::checksum).map(AbortedIndex::Crc);
         Ok(is_valid(self.offsets.load(&self.dir, max_bytes))?
@@ -290,6 +295,17 @@ impl Segment {
     /// The latest timestamp, if it is in memory.
     pub(crate) fn known_latest(&self) -> Option<TimeEntry> {
         self.latest.lock().entry
+    }
+
+    /// Like [`Self::known_latest`], unless the timestamp relies on the time index.
+    pub(crate) fn verified_latest(&self) -> Option<TimeEntry> {
+        let latest = self.latest.lock();
+        latest.entry.filter(|_| !latest.is_unverified)
+    }
+
+    /// Requires a scan of the batches before they are deleted by age.
+    pub(crate) fn distrust_latest(&self) {
+        self.latest.lock().is_unverified = true;
     }
 }
 

@@ -31,12 +31,12 @@ impl LogWriter {
         self.check_alive()?;
         let unchanged = self.synced_end_offset >= self.log_end_offset && self.pending.is_empty();
         if unchanged && !self.pending.has_epochs() && self.snapshot_at == Some(self.log_end_offset) {
-            return Ok(self.shared.store_list()?);
+            return Ok(self.shared.store_final_list()?);
         }
         self.close_active()?;
         let synced = self.take_unsynced().sync()?;
         self.synced(synced);
-        Ok(())
+        Ok(self.shared.store_final_list()?)
     }
 
     /// Advances the recovery point and publishes it.

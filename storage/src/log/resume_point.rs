@@ -206,6 +206,8 @@ impl ResumePoint {
         segment.times.in_memory(|index| self.times.iter().all(|entry| index.push(*entry)));
         self.aborted.iter().for_each(|txn| segment.add_aborted(*txn));
         segment.observe_timestamp(self.mark.latest);
+        // The process that saved the mark may have taken the timestamp from the time index.
+        segment.distrust_latest();
         let (header, at) = (&self.last_batch, self.mark.last_batch_at);
         segment.recent.push(header.base_offset, header.last_offset(), at);
         segment.set_len(at + header.size() as u64);

@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use crate::segment::Segment;
 use crate::segment::scan::ScanError;
-use crate::time::{Mono, Now};
+use crate::time::{Mono, Now, Wall};
 
-use super::Offset;
 use super::error::LogError;
 use super::removed::{OldFiles, Removed};
+use super::view::LogView;
 use super::writer::LogWriter;
+use super::{LogConfig, Offset};
 
 /// The outcome of a retention run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -23,6 +24,22 @@ pub struct Retained {
     pub log_start_offset: Offset,
     /// More segments can be removed after a sync.
     pub awaits_sync: bool,
+}
+
+impl LogView {
+    /// Verifies the timestamps of expired segments, so that retention need not scan them while appends wait. Leaves
+    /// errors for retention to report. Blocks.
+    pub fn verify_expired(&self, config: &LogConfig, now: Wall) {
+        if config.retention_ms.is_none() || !config.delete {
+            return;
+        }
+        let has_expired = |time| config.has_expired(time, now);
+        for segment in self.segments.iter() {
+            if !segment.verified_retention_time(has_expired).is_ok_and(|time| time.is_none_or(has_expired)) {
+                return;
+            }
+        }
+    }
 }
 
 impl LogWriter {
@@ -160,7 +177,7 @@ impl LogWriter {
             return Ok(false);
         }
         for (later, segment) in self.segments[nth..].iter().enumerate() {
-            let time = match segment.retention_time() {
+            let time = match segment.verified_retention_time(|time| self.config.has_expired(time, now.wall)) {
                 Err(error) if error.is_damage() => return Ok(false),
                 Ok(None) if later > 0 => Some(segment.modified()?.unix_ms()),
                 time => time?,
@@ -211,9 +228,8 @@ mod tests {
     use crate::disk::fault::FaultDisk;
     use crate::epochs::LeaderEpoch;
     use crate::files::FileCache;
-    use crate::log::{LogCheckpoint, LogConfig, LogEnv};
+    use crate::log::{LogCheckpoint, LogEnv};
     use crate::producers::AppendOrigin;
-    use crate::time::Wall;
 
     const NONE: i64 = -1;
 
@@ -277,7 +293,42 @@ mod tests {
         assert_eq!(retain(&mut log), (1, false));
     }
 
-    /// The expiry clock starts from this time.
+    /// A fresh record and five late events of `bytes` each, after a clean restart with an empty time index.
+    fn without_time_index(bytes: usize) -> LogWriter {
+        let disk: Arc<dyn crate::disk::Disk> = Arc::new(FaultDisk::new(1));
+        let open = |start| {
+            let env = LogEnv { files: Arc::new(FileCache::new(disk.clone(), 8)), disk: disk.clone() };
+            let config = LogConfig { retention_ms: Some(1000), ..LogConfig::default() };
+            LogWriter::open(env, "/t-0".into(), config, start, at(5000)).unwrap()
+        };
+        let mut log = open(LogCheckpoint::default());
+        for timestamp in [5000, 10, 10, 10, 10, 10] {
+            let mut batch = BatchBuilder::new(Compression::NONE);
+            batch.push(timestamp, None, Some(&vec![0; bytes]), &[]);
+            log.append(&mut batch.finish().unwrap(), AppendOrigin::Client, LeaderEpoch(0), at(5000)).unwrap();
+        }
+        log.close().unwrap();
+        drop(log);
+        crate::disk::replace_file(&*disk, "/t-0/00000000000000000000.timeindex".as_ref(), b"").unwrap();
+        open(LogCheckpoint { clean: true, recovery_point: 6, ..LogCheckpoint::default() })
+    }
+
+    #[test]
+    fn an_empty_time_index_does_not_expire_fresh_records() {
+        let mut log = without_time_index(5000);
+        assert_eq!(log.segments[0].verified_latest(), None);
+        assert_eq!(log.retain(at(5500), 6).unwrap().segments, 0);
+        assert_eq!((log.newest_timestamp().unwrap(), log.view().needs_repair()), (Some(5000), true));
+    }
+
+    #[test]
+    fn a_large_active_segment_keeps_its_latest_timestamp_without_a_scan() {
+        let mut log = without_time_index(800_000);
+        assert_eq!(log.segments[0].verified_latest().map(|latest| latest.timestamp), Some(5000));
+        assert_eq!([5500, 6001].map(|now| log.retain(at(now), 6).unwrap().segments), [0, 1]);
+    }
+
+    /// The guarded clock starts from this time if it has none stored.
     #[test]
     fn newest_timestamp_falls_back_to_the_file_time() {
         assert_eq!(log(&[NONE], 5000).newest_timestamp().unwrap(), Some(5000));

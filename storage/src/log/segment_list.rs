@@ -25,6 +25,8 @@ use crate::segment::health::{AbortedIndex, Traits};
 pub const SEGMENT_LIST: &str = "09223372036854775807.segments.deleted";
 /// Enough for more than half a million segments.
 const MAX_LIST_BYTES: u64 = 64 << 20;
+/// Scanning a smaller active segment for its latest timestamp costs less than syncing a list at shutdown.
+const MIN_LISTED_ACTIVE_BYTES: u64 = 4 << 20;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct SegmentList {
@@ -43,15 +45,19 @@ pub(super) struct Row {
 
 impl SegmentList {
     /// Lists the active segment only if it has something to check, so that most small logs need no list.
-    fn of(view: &LogView) -> SegmentList {
+    fn of(view: &LogView, is_closed: bool) -> SegmentList {
         let row = |nth: usize| {
             let segment = &view.segments[nth];
             let traits = Traits { is_suspect: segment.needs_repair(), ..segment.traits() };
             let (end, len) = (view.end_offset_of(nth), view.len_of(nth));
-            Row { base: segment.base_offset(), end, len, traits, latest: segment.known_latest() }
+            Row { base: segment.base_offset(), end, len, traits, latest: segment.verified_latest() }
         };
         let mut rows: Vec<Row> = (0..view.segments.len()).map(row).collect();
-        rows.pop_if(|active| matches!(active.traits.aborted, AbortedIndex::Unknown | AbortedIndex::EMPTY));
+        rows.pop_if(|active| {
+            let keeps_timestamp =
+                is_closed && active.latest.is_some() && active.len >= MIN_LISTED_ACTIVE_BYTES;
+            !keeps_timestamp && matches!(active.traits.aborted, AbortedIndex::Unknown | AbortedIndex::EMPTY)
+        });
         SegmentList { rows }
     }
 
@@ -177,13 +183,22 @@ impl Shared {
             && claim().is_ok()
             && let Ok(file) = self.dir.disk().open(&self.dir.join(SEGMENT_LIST), Open::CreateNew)
         {
-            let _ = file.write_at(&[IoSlice::new(SegmentList::of(&view).text().as_bytes())], 0);
+            let _ = file.write_at(&[IoSlice::new(SegmentList::of(&view, false).text().as_bytes())], 0);
         }
     }
 
     /// The caller excludes other syncs.
     pub fn store_list_in_sync(&self) -> io::Result<()> {
-        let list = SegmentList::of(&self.view());
+        self.replace_list(&SegmentList::of(&self.view(), false))
+    }
+
+    /// Like [`Self::store_list`], after the last append. Also lists the latest timestamp of a large active segment.
+    pub fn store_final_list(&self) -> io::Result<()> {
+        let _between_syncs = self.between_syncs();
+        self.replace_list(&SegmentList::of(&self.view(), true))
+    }
+
+    fn replace_list(&self, list: &SegmentList) -> io::Result<()> {
         // The files of a failed log may belong to its successor by now.
         if !self.has_failed() && list.crc() != self.list_crc.load(Ordering::SeqCst) {
             self.list_crc.store(u64::MAX, Ordering::SeqCst);

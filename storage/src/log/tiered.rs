@@ -47,6 +47,8 @@ impl LogView {
             let segment = &self.segments[nth];
             let is_final = nth + 1 < self.segments.len() && !segment.needs_repair();
             let time = is_final.then(|| segment.retention_time().ok()).flatten();
+            // Local retention, which is never the longer one, verifies the time once it has expired.
+            let time = time.filter(|time| time.is_none() || segment.verified_latest().is_some());
             let offsets = segment.base_offset()..self.end_offset_of(nth);
             SegmentExtent { offsets, bytes: self.len_of(nth), newest: time.map(|time| time.unwrap_or(0)) }
         };

@@ -140,7 +140,7 @@ impl Segment {
 
     /// The latest timestamp, with the last offset of its batch.
     pub(crate) fn latest_timestamp(&self) -> Result<Option<TimeEntry>, ScanError> {
-        let LatestTimestamp { entry, resets } = *self.latest.lock();
+        let LatestTimestamp { entry, resets, .. } = *self.latest.lock();
         if entry.is_some() {
             return Ok(entry);
         }
@@ -156,10 +156,49 @@ impl Segment {
 
     /// The time index of a sealed segment ends with its latest timestamp. Without an index the batches are scanned.
     fn find_latest_timestamp(&self) -> Result<Option<TimeEntry>, ScanError> {
-        let mut latest = self.time_entry(i64::MAX)?;
-        if latest.is_some() || !self.health.lock().damage.is_empty() {
-            return Ok(latest);
+        let indexed = self.time_entry(i64::MAX)?;
+        if indexed.is_some() || !self.health.lock().damage.is_empty() {
+            self.distrust_latest();
+            return Ok(indexed);
         }
+        self.scan_latest_timestamp()
+    }
+
+    /// Corrects a latest timestamp that relies on the time index, by one scan of the batch headers. A segment with known
+    /// damage cannot be scanned.
+    pub(crate) fn verify_latest(&self) -> Result<(), ScanError> {
+        let LatestTimestamp { is_unverified, resets, .. } = *self.latest.lock();
+        if !is_unverified || !self.health.lock().damage.is_empty() {
+            return Ok(());
+        }
+        let found = self.scan_latest_timestamp().inspect_err(|error| self.note_error(error))?;
+        let mut latest = self.latest.lock();
+        let indexed = latest.entry;
+        if latest.resets == resets {
+            found.into_iter().for_each(|found| latest.observe(found));
+            latest.is_unverified = false;
+        }
+        let was_wrong = latest.entry != indexed;
+        drop(latest);
+        if was_wrong {
+            self.suspect();
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::retention_time`], but verifies a time for which the records would be deleted.
+    pub(crate) fn verified_retention_time(
+        &self,
+        has_expired: impl Fn(i64) -> bool,
+    ) -> Result<Option<i64>, ScanError> {
+        if self.retention_time()?.is_none_or(has_expired) {
+            self.verify_latest()?;
+        }
+        self.retention_time()
+    }
+
+    fn scan_latest_timestamp(&self) -> Result<Option<TimeEntry>, ScanError> {
+        let mut latest: Option<TimeEntry> = None;
         for found in self.scan(0, self.len())? {
             let header = found?.header;
             if header.count > 0 && latest.is_none_or(|l| header.max_timestamp > l.timestamp) {

@@ -177,7 +177,12 @@ fn count_compactable(
 
 fn is_too_new(segment: &Segment, newest: Option<Wall>) -> Result<bool, ScanError> {
     let Some(newest) = newest else { return Ok(false) };
-    Ok(segment.latest_timestamp()?.is_some_and(|latest| latest.timestamp > newest.unix_ms()))
+    let is_new =
+        || segment.latest_timestamp().map(|found| found.is_some_and(|at| at.timestamp > newest.unix_ms()));
+    if !is_new()? {
+        segment.verify_latest()?;
+    }
+    is_new()
 }
 
 fn first_timestamp(segment: &Segment) -> Result<Wall, ScanError> {
@@ -201,6 +206,15 @@ pub struct CompactionRules {
     now: Wall,
     /// Since the log was opened, so an earlier release may have run the previous one.
     is_first_round: bool,
+}
+
+impl CompactionRules {
+    /// Counts new delete horizons from `latest`, if the time of the round may be behind.
+    pub fn with_horizons_from(mut self, latest: Wall) -> CompactionRules {
+        let lag_ms = latest.since(self.now).as_millis() as u64;
+        self.config.delete_retention_ms = self.config.delete_retention_ms.saturating_add(lag_ms);
+        self
+    }
 }
 
 impl LogWriter {

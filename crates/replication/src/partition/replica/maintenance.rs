@@ -123,13 +123,14 @@ impl Replica {
     }
 
     /// The timestamp of the newest record. `None` without records, or if they cannot be read.
-    pub(in crate::partition) fn newest(&self) -> Option<Wall> {
+    pub fn newest(&self) -> Option<Wall> {
         self.inner.lock().log.newest_timestamp().ok().flatten().map(Wall::from_unix_ms)
     }
 
     /// Applies retention: removes old segments from the log. [`Replica::delete_old_files`] deletes their files later.
     /// Blocks.
     pub fn retain(&self, now: Now) -> Result<Retained, LogError> {
+        self.reader.view().verify_expired(&self.settings.load().log, now.wall);
         let mut inner = self.inner.lock();
         // The copy has all segments until it replaces the log.
         if inner.shadow.is_some() || self.retention_awaits_compaction() {
