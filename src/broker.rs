@@ -7,6 +7,7 @@
 //!         ─► groups closed ─► fenced ─► logs closed and marked clean ─► quorum stopped
 //! ```
 
+mod clock_keeper;
 mod components;
 mod deleted_topics;
 mod directory_locks;
@@ -26,8 +27,9 @@ mod tasks;
 pub use error::BrokerError;
 
 use crate::api::{ControllerContext, Node};
+use clock_keeper::ClockKeeper;
 use common::config::{Loaded, METADATA_DIR};
-use common::seam;
+use common::seam::{self, Clock, ClockGuard};
 use components::BrokerComponents;
 use directory_locks::DirectoryLocks;
 use futures_util::future::BoxFuture;
@@ -72,12 +74,14 @@ impl Broker {
         let config = Arc::new(loaded.config);
         let locks = DirectoryLocks { dirs: &config.log_dirs, kind: "log directory", key: "log.dirs" };
         locks.wait(&*seam::disk()).await?;
-        let components = BrokerComponents::open(config.clone())?;
+        let guard = ClockGuard::new(Clock::start());
+        let components = BrokerComponents::open(config.clone(), guard.clock())?;
         for dir in components.dirs.all().iter().filter(|dir| dir.is_online()) {
             components.table.data_losses().load(&*components.env.disk, dir);
         }
         let metadata_locks = metadata_dir::lock(&components).await?;
         check_settings(&components)?;
+        let clock = ClockKeeper::load(guard, &components);
         let client_quotas = components.client_quotas.clone();
         let settings = ConnectionSettings { client_quotas, ..components::server_settings(&config) };
         let server = Server::within(settings, components.descriptors.clone());
@@ -104,8 +108,9 @@ impl Broker {
             metadata.join(&components).await?;
             seam::spawn(components.protections.clone().follow(config.clone(), metadata.metadata()));
             if config.roles.broker {
-                RegisteredBroker::start(&components, &metadata, advertised).await.map(Some)
+                RegisteredBroker::start(&components, &metadata, advertised, clock).await.map(Some)
             } else {
+                clock.start(&components, &metadata).await;
                 Ok(None)
             }
         };

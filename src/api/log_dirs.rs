@@ -59,7 +59,7 @@ impl Api for DescribeLogDirsRequest {
             response
         });
         let failed = cx.node.dirs.broken_at_start().iter().map(|(path, _)| offline(path));
-        let clock = tagged::encode_numbers([cx.now().wall.unix_ms()]);
+        let clock = tagged::encode_numbers([seam::Clock::wall().unix_ms()]);
         let response = DescribeLogDirsResponse::default()
             .with_results(dirs.chain(failed).collect())
             .with_unknown_tagged_field(tagged::CLOCK, clock);

@@ -63,7 +63,7 @@ pub struct BrokerComponents {
 
 impl BrokerComponents {
     /// Locks and reads the log directories; formats empty ones.
-    pub fn open(config: Arc<BrokerConfig>) -> Result<BrokerComponents, BrokerError> {
+    pub fn open(config: Arc<BrokerConfig>, clock: Clock) -> Result<BrokerComponents, BrokerError> {
         let remote_store = RemoteStore::open(&config.remote_storage)?;
         let descriptors = raise_descriptor_limit();
         // The metadata directory is usually one of the log directories, or in one.
@@ -92,7 +92,7 @@ impl BrokerComponents {
             protections,
             client_quotas: Arc::default(),
             descriptors: Arc::new(descriptors),
-            clock: Clock::start(),
+            clock,
             env: LogEnv { disk, files },
             reserving,
             isolating,

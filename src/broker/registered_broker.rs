@@ -1,5 +1,6 @@
 //! The broker role of a node: from the registration with the controller until its logs are closed.
 
+use super::clock_keeper::ClockKeeper;
 use super::components::{Advertised, BrokerComponents};
 use super::error::{BrokerError, MetadataRuntimeError};
 use super::hanging_disks::HangingDiskFence;
@@ -42,6 +43,7 @@ impl RegisteredBroker {
         components: &BrokerComponents,
         metadata: &MetadataRuntime,
         advertised: Advertised,
+        clock: ClockKeeper,
     ) -> Result<RegisteredBroker, BrokerError> {
         let (mut reconciler, queues) = tasks::reconciler(components)?;
         reconciler.detect_process_crash(&components.boot_id);
@@ -49,6 +51,7 @@ impl RegisteredBroker {
         let registration = register(components, metadata, advertised, intact).await?;
         components.record_boot(registration.epoch);
         let (context, tasks) = tasks::spawn(components, metadata, registration, reconciler, queues);
+        clock.start(components, metadata).await;
         let desired = watch::Sender::new(DesiredState::Serving);
         let broker = RegisteredBroker { context, registration, tasks, desired };
         broker.activate(components, metadata).await?;

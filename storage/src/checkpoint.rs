@@ -5,6 +5,7 @@
 //! The last row of a checkpoint ends with the CRC-32C of all text before it, as 32 spaces (0) and tabs (1). Kafka and
 //! earlier releases ignore trailing whitespace, and write files without a checksum.
 
+mod clock;
 mod deletion;
 mod epochs;
 mod meta;
@@ -19,6 +20,7 @@ use thiserror::Error;
 
 use crate::disk::{Disk, Open, is_unreadable};
 
+pub use clock::ClockCheckpoint;
 pub use deletion::{read_deletion_offsets, remove_deletion_offsets, write_deletion_offsets};
 pub(crate) use epochs::EPOCH_CHECKPOINT;
 pub use epochs::{read_epochs, write_epochs};

@@ -96,6 +96,8 @@ impl Now {
 /// The clock for expiry. A wall clock may jump forward by days, rightly or not, and deleted data cannot be restored. A
 /// jump therefore counts only after [`ExpiryClock::JUMP_CONFIRMATION_MS`]. The same applies to a clock that is far
 /// ahead of the newest known record.
+///
+/// For programs that use this crate alone. A node has `seam::ClockGuard` instead, which also survives restarts.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ExpiryClock {
     /// The last trusted reading.

@@ -10,6 +10,7 @@ mod check_command;
 mod clean_stops;
 mod clients;
 mod clients_page;
+mod clocks;
 mod cluster;
 mod cold;
 mod command_guards;

@@ -7,6 +7,7 @@
 
 pub mod bucket;
 mod clock;
+mod clock_guard;
 mod dedicated;
 mod isolated;
 mod machine;
@@ -18,6 +19,7 @@ mod steady_clock;
 mod work;
 
 pub use clock::Clock;
+pub use clock_guard::{ClockDoubt, ClockGuard, ClockReading};
 pub use dedicated::{run_dedicated, spawn_dedicated};
 pub use isolated::IsolatingDisk;
 pub use machine::{boot_id, disk};

@@ -6,6 +6,7 @@ use replication::partition::replica::{TransactionMarker, VerificationGuard};
 use std::any::Any;
 use std::fmt;
 use std::marker::PhantomData;
+use std::time::Duration;
 
 /// A request that waits for a reply of type `R`. It is answered once. Replies to callers that left are dropped.
 pub struct Ticket<R> {
@@ -75,6 +76,8 @@ pub trait CoordinatorMachine: Send + 'static {
     /// The offset of the record whose event is applied next, for a machine that decides which records may be deleted.
     /// Meaningless if the step writes a marker.
     fn set_offset(&mut self, _offset: Offset) {}
+    /// How far the time for expiry is behind the `now` of the next `tick` and `reconcile`, while the clock is in doubt.
+    fn set_expiry_lag(&mut self, _lag: Duration) {}
     /// When the next [`CoordinatorMachine::tick`] is due. May be too early, never too late.
     fn next_deadline(&self) -> Option<Mono>;
     /// Loading has reached the end of the log. The next calls are live.

@@ -286,6 +286,7 @@ impl<M: CoordinatorMachine> Shard<M> {
         let queued = std::mem::take(&mut loading.queued);
         let now = self.clock.now();
         machine.loaded(now);
+        machine.set_expiry_lag(self.clock.expiry_lag(now));
         machine.reconcile(now);
         queued.into_iter().for_each(|notification| notification(&mut machine, now));
         *state = State::Active(Active::new(machine, end, now));
@@ -332,6 +333,7 @@ impl<M: CoordinatorMachine> Shard<M> {
                 Some(deadline) if deadline <= now.mono => {}
                 deadline => return TimerAction::Sleep(deadline.map(|deadline| deadline.since(now.mono))),
             }
+            active.machine.set_expiry_lag(self.clock.expiry_lag(now));
             if active.reconcile_at.take_if(|at| *at <= now.mono).is_some() {
                 active.machine.reconcile(now);
             }

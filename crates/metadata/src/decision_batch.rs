@@ -53,6 +53,7 @@ impl DecisionBatch {
     ) -> Result<(), RejectedDecision> {
         let mut inputs = Inputs {
             now: env.clock.now(),
+            expiry_time: env.clock.for_expiry(env.clock.now()).wall,
             index: self.entry.predecessor + 1,
             seed: (env.fresh_id)().as_u64_pair().1,
             fresh_id: &mut *env.fresh_id,

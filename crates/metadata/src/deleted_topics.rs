@@ -4,7 +4,7 @@ use super::Metadata;
 use super::controller::FinishDeletions;
 use super::image::{RestorableTopic, TopicsImage};
 use common::seam::Clock;
-use common::types::{ExpiryClock, Uuid, Wall};
+use common::types::{Uuid, Wall};
 use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,10 +19,9 @@ const MAX_RESTORABLE: usize = 1000;
 /// Runs until this node's quorum stops, and acts while this node leads it. Failures are retried at the next interval.
 pub async fn finish_deletions(metadata: Metadata, restore_time: Duration, clock: Clock) {
     let status = metadata.status();
-    let mut calendar = ExpiryClock::begin(None, clock.now());
     while status.has_changed().is_ok() {
         sleep_until(clock.next_tick(INTERVAL)).await;
-        let now = calendar.time(clock.now());
+        let now = clock.for_expiry(clock.now()).wall;
         let is_leader = status.borrow().leader_ready;
         let topics = if is_leader { due(&metadata.image().topics, restore_time, now) } else { vec![] };
         if !topics.is_empty() {

@@ -1,5 +1,7 @@
 //! The quorum for administrators. Any node can be asked, and forwards the request to the leader.
 
+mod clocks;
+
 use super::member_address::MemberAddress;
 use super::message::{decode, encode};
 use super::quorum_client::QuorumClient;
@@ -42,13 +44,15 @@ enum AdminRequest {
     Remove(ReplicaKey),
     /// Name the supported features. Every member answers, whether or not it leads.
     Features,
+    /// Read the clock. Every member answers. Releases up to 0.4.0 refuse it.
+    Clock,
 }
 
 impl AdminRequest {
     /// Whether the refusal may mean that the change was already made.
     fn may_be_done(&self, refusal: ErrorCode) -> bool {
         match self {
-            AdminRequest::Describe | AdminRequest::Features => false,
+            AdminRequest::Describe | AdminRequest::Features | AdminRequest::Clock => false,
             AdminRequest::Add(..) => refusal == ErrorCode::DuplicateVoter,
             AdminRequest::Remove(_) => refusal == ErrorCode::VoterNotFound,
         }
@@ -58,7 +62,7 @@ impl AdminRequest {
     fn is_done(&self, voters: &[QuorumReplica]) -> bool {
         let is_voter = |voter: &ReplicaKey| voters.iter().any(|replica| replica.matches(*voter));
         match self {
-            AdminRequest::Describe | AdminRequest::Features => false,
+            AdminRequest::Describe | AdminRequest::Features | AdminRequest::Clock => false,
             AdminRequest::Add(voter, _) => is_voter(voter),
             AdminRequest::Remove(voter) => !is_voter(voter),
         }
@@ -278,6 +282,7 @@ impl QuorumAdmin {
         match decode(request) {
             Some(AdminRequest::Describe) => encode(&self.description()),
             Some(AdminRequest::Features) => encode(&Ok::<_, QuorumError>(&*self.supported)),
+            Some(AdminRequest::Clock) => clocks::encode_reading(self.clock.reading()),
             Some(AdminRequest::Add(voter, limit)) => {
                 encode(&self.handle_add(voter, Instant::now() + limit.min(MAX_ADD_VOTER_TIMEOUT)).await)
             }

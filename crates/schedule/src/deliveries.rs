@@ -102,7 +102,7 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
             let due = deliveries.schedule.until(&pending.after);
             deliveries.report();
             let pass = load(host, &due, progress.applied, usize::MAX).await?;
-            let batch = RecordCopies::for_target(&pass.loaded(&due), None, host.now().wall);
+            let batch = RecordCopies::for_target(&pass.loaded(&due), None, host.timestamp());
             // If a client has deleted some of the records, the target cannot recognise the batch, and gets the others
             // again.
             if batch.count() == pending.count {
@@ -179,7 +179,7 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
         // The others were delivered or cancelled meanwhile.
         old.retain(|record| self.schedule.waits(record));
         let pass = load(self.host, &old, self.schedule.applied(), MAX_COPY_BYTES).await?;
-        let copies = RecordCopies::for_log(&pass.loaded(&old), self.host.now().wall, |at, record| {
+        let copies = RecordCopies::for_log(&pass.loaded(&old), self.host.timestamp(), |at, record| {
             Some(record.clone().due_at(at.due))
         });
         let (copied, others) = old.split_at(copies.covered);
@@ -252,8 +252,11 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
         let due: Vec<_> =
             self.schedule.upcoming(now_ms).take(self.max_records.min(target.max_records)).collect();
         self.read_ahead.prepare(&due, &self.schedule, now_ms).await?;
-        let batch =
-            RecordCopies::for_target(&self.read_ahead.ready(&due), Some(&target.rules), self.host.now().wall);
+        let batch = RecordCopies::for_target(
+            &self.read_ahead.ready(&due),
+            Some(&target.rules),
+            self.host.timestamp(),
+        );
         let covered = &due[..batch.covered];
         let Some(last) = covered.last() else {
             return self.set_aside(&due, |record| rejection(&target.rules, record)).await;
@@ -285,7 +288,7 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
         reason: impl Fn(&PendingRecord) -> Option<String>,
     ) -> Result<(), ErrorCode> {
         let copies =
-            RecordCopies::for_log(&self.read_ahead.ready(due), self.host.now().wall, |at, record| {
+            RecordCopies::for_log(&self.read_ahead.ready(due), self.host.timestamp(), |at, record| {
                 Some(SetAsideRecord { at, reason: reason(record)?, record: record.clone() }.into_stored())
             });
         let covered = &due[..copies.covered];
@@ -312,7 +315,7 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
     }
 
     async fn save(&mut self, progress: ScheduleProgress) -> Result<(), ErrorCode> {
-        let batch = progress.batch(self.host.now().wall).map_err(|_| ErrorCode::UnknownServerError)?;
+        let batch = progress.batch(self.host.timestamp()).map_err(|_| ErrorCode::UnknownServerError)?;
         self.host.append(batch).await?;
         self.is_outdated = false;
         Ok(())
@@ -350,13 +353,13 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
     ) -> Result<Sent, ErrorCode> {
         while self.host.mode() != ScheduleMode::Ending {
             // The clock may have been set back since the batch was due, or be that of a new leader.
-            let now = self.host.now().wall;
-            let left = batch.last_due.saturating_sub(now.unix_ms());
+            let left = batch.last_due.saturating_sub(self.host.now().wall.unix_ms());
             if left > 0 {
                 self.host.wait(Offset::MAX, millis(left).min(MAX_WAIT)).await?;
                 continue;
             }
             // Retention and the time to live count from the arrival in the target.
+            let now = self.host.timestamp();
             if now.unix_ms().abs_diff(encoded.header.max_timestamp) >= STALE_AFTER_MS {
                 encoded = batch.restamped(&encoded, now).ok_or(ErrorCode::UnknownServerError)?;
             }

@@ -3,7 +3,7 @@
 use super::read_ahead::ReadAheadBudget;
 use bytes::Bytes;
 use common::timing::TargetRules;
-use common::types::{ErrorCode, Now, Offset, TopicPartition};
+use common::types::{ErrorCode, Now, Offset, TopicPartition, Wall};
 use std::time::Duration;
 use storage::batch::{Prepared, RawBatch};
 
@@ -12,7 +12,13 @@ pub trait ScheduleHost: Send + Sync {
     /// The number of records from which on old ones are copied to the end of the log.
     const LONG_LOG: Offset;
 
+    /// The time by which records are due.
     fn now(&self) -> Now;
+
+    /// The time for new records. While the clock is in doubt it is later than `now`, so that they do not expire early.
+    fn timestamp(&self) -> Wall {
+        self.now().wall
+    }
 
     fn mode(&self) -> ScheduleMode;
 

@@ -2,7 +2,7 @@
 
 use crate::encoding;
 use crate::object::{ObjectId, PART_BYTES, Section};
-use common::types::{LeaderEpoch, Offset};
+use common::types::{LeaderEpoch, Offset, Wall};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 use storage::epochs::{EpochCache, EpochEntry};
@@ -46,6 +46,11 @@ impl RemoteSegment {
     /// The name of its object, beside the head.
     pub fn name(&self) -> String {
         self.id.to_string()
+    }
+
+    /// Replaces the system clock's time of the upload, from which records without timestamps age.
+    pub fn with_upload_time(self, time: Wall) -> RemoteSegment {
+        RemoteSegment { uploaded_at: time.unix_ms(), ..self }
     }
 
     /// The time from which its age runs, in milliseconds since the epoch.

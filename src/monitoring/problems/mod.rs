@@ -1,5 +1,6 @@
 //! The checks in the problem registry of a node, by kind. A new state that stops work gets a row here.
 
+mod clock;
 mod cluster;
 mod damage;
 mod node;
@@ -18,6 +19,7 @@ const NODE_CHECKS: &[Check<ControllerContext>] = &[
     (problems::AVAILABILITY, cluster::availability),
     ("address", cluster::duplicate_addresses),
     ("certificate", node::certificates),
+    ("clock", clock::untrusted),
     ("connections", node::connection_limit),
     ("damage", |node| node.quorum.file_problems()),
     ("jwks", node::token_keys),

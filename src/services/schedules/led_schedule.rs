@@ -6,7 +6,7 @@ use crate::services::copy_permission::CopySetting;
 use crate::services::internal_producer::AppendFailure;
 use bytes::Bytes;
 use common::seam;
-use common::types::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicPartition};
+use common::types::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicPartition, Wall};
 use metadata::MetadataImage;
 use metadata::features::has_format_4;
 use replication::partition::replica::{Replica, target_rules};
@@ -224,6 +224,10 @@ impl ScheduleHost for LedSchedule {
 
     fn now(&self) -> Now {
         self.context.clock.now()
+    }
+
+    fn timestamp(&self) -> Wall {
+        self.context.producer.broker.clock.now().wall
     }
 
     fn mode(&self) -> ScheduleMode {

@@ -1,5 +1,6 @@
 //! Clocks.
 
+use super::clock_guard::{ClockDoubt, ClockReading, TimeBounds};
 use crate::types::{Mono, Now, Wall};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::Instant;
@@ -9,18 +10,50 @@ use tokio::time::Instant;
 pub struct Clock {
     origin: Instant,
     first: Mono,
+    /// `None` without a [`super::ClockGuard`].
+    pub(super) bounds: Option<&'static TimeBounds>,
 }
 
 impl Clock {
+    /// A clock that trusts the system clock. That of a node comes from its [`super::ClockGuard`].
     pub fn start() -> Clock {
-        Clock { origin: Instant::now(), first: first_reading() }
+        Clock { origin: Instant::now(), first: first_reading(), bounds: None }
     }
 
+    /// The time for timestamps. It does not follow a system clock that is far behind, because the stamped data would
+    /// expire early. Deletions need [`Clock::for_expiry`].
     pub fn now(&self) -> Now {
+        let now = self.system_now();
+        self.bounds.map_or(now, |bounds| bounds.for_timestamps(now))
+    }
+
+    /// Converts a reading to the time by which data is deleted. It does not follow a system clock that is far ahead.
+    pub fn for_expiry(&self, now: Now) -> Now {
+        self.bounds.map_or(now, |bounds| bounds.for_expiry(Now { wall: now.wall.min(wall()), ..now }))
+    }
+
+    /// How far [`Clock::for_expiry`] is behind a reading. Zero while the system clock is trusted.
+    pub fn expiry_lag(&self, now: Now) -> Duration {
+        now.wall.since(self.for_expiry(now).wall)
+    }
+
+    /// Both clocks, without the guard.
+    pub fn system_now(&self) -> Now {
         Now { mono: self.mono(), wall: wall() }
     }
 
-    /// The wall clock alone.
+    /// The times with which other nodes compare theirs.
+    pub fn reading(&self) -> ClockReading {
+        let now = self.system_now();
+        ClockReading { system: now.wall, trusted: self.bounds.and_then(|bounds| bounds.trusted(now)) }
+    }
+
+    /// `None` while the system clock is trusted.
+    pub fn doubt(&self) -> Option<ClockDoubt> {
+        self.bounds?.doubt(self.system_now())
+    }
+
+    /// The system's wall clock alone.
     pub fn wall() -> Wall {
         wall()
     }

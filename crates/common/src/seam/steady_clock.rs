@@ -1,20 +1,18 @@
-//! The wall clock for decisions that cannot be undone.
+//! The wall clock for deliveries.
 
 use super::Clock;
-use crate::types::{ExpiryClock, Mono, Now};
-use storage::sync::Mutex;
+use crate::types::{Mono, Now};
 
-/// A clock whose wall time ignores jumps ahead until they are confirmed, like retention. Its owners share it, so that a
-/// jump is logged once.
+/// A view of the node's guarded clock that ignores unconfirmed jumps ahead, but accepts the time that passed while the
+/// node was stopped. Otherwise deliveries would pause for an hour after every long stop.
 #[derive(Debug)]
 pub struct SteadyClock {
     clock: Clock,
-    expiry: Mutex<ExpiryClock>,
 }
 
 impl SteadyClock {
     pub fn new(clock: Clock) -> SteadyClock {
-        SteadyClock { clock, expiry: Mutex::new(ExpiryClock::begin(None, clock.now())) }
+        SteadyClock { clock }
     }
 
     pub fn mono(&self) -> Mono {
@@ -22,18 +20,12 @@ impl SteadyClock {
     }
 
     pub fn now(&self) -> Now {
-        let now = self.clock.now();
-        let mut expiry = self.expiry.lock();
-        let was_in_doubt = expiry.ignores_clock_jump();
-        let wall = expiry.time(now);
-        if expiry.ignores_clock_jump() && !was_in_doubt {
-            let ahead_hours = now.wall.since(wall).as_secs() / 3600;
-            tracing::warn!(
-                ahead_hours,
-                "system clock has jumped ahead; queues ignore the jump for one hour. If the clock is wrong, \
-                 correct it within that hour"
-            );
-        }
-        Now { wall, ..now }
+        let now = self.clock.system_now();
+        self.clock.bounds.map_or(now, |bounds| bounds.for_deliveries(now))
+    }
+
+    /// The time by which records expire: see [`Clock::for_expiry`].
+    pub fn expiry_now(&self) -> Now {
+        self.clock.for_expiry(self.clock.now())
     }
 }

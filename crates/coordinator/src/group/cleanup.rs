@@ -7,7 +7,7 @@ use super::machine::{GroupMachine, GroupOutput};
 use super::offsets::displaced_name;
 use super::records::{GroupEvent, OffsetCommit, OffsetKey};
 use crate::machine::StepOutput;
-use common::types::{ExpiryClock, Mono, Now, Uuid, Wall};
+use common::types::{Mono, Now, Uuid, Wall};
 use metadata::image::TopicsImage;
 use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::sync::Arc;
@@ -22,8 +22,7 @@ pub struct Cleanup {
     queue: VecDeque<CleanupTask>,
     next_check: Option<Mono>,
     loaded_at: Option<Mono>,
-    /// The clock for offset expiry.
-    calendar: ExpiryClock,
+    pub expiry_lag: Duration,
 }
 
 #[derive(Debug)]
@@ -40,9 +39,7 @@ enum CleanupTask {
 const TOPIC_PROPAGATION: Duration = Duration::from_secs(60);
 
 impl Cleanup {
-    /// `newest` is the time of the latest change in the log.
-    pub fn begin(&mut self, newest: Option<Wall>, now: Now, config: &GroupConfig) {
-        self.calendar = ExpiryClock::begin(newest, now);
+    pub fn begin(&mut self, now: Now, config: &GroupConfig) {
         self.loaded_at = Some(now.mono);
         self.schedule_check(now, config);
     }
@@ -73,7 +70,8 @@ impl GroupMachine {
     /// Finds topics that were deleted while this partition had no leader. Skips recent commits, whose topic may be too
     /// new to be known. A later call checks them.
     pub(super) fn reconcile_topics(&mut self, topics: &TopicsImage, now: Now) {
-        let is_old = |commit: &OffsetCommit| now.wall.since(commit.committed_at) > TOPIC_PROPAGATION;
+        let wall = now.wall.minus(self.cleanup.expiry_lag);
+        let is_old = |commit: &OffsetCommit| wall.since(commit.committed_at) > TOPIC_PROPAGATION;
         let is_kept = |name: &str| {
             topics.by_name(name).is_some() || topics.restorable().any(|deleted| deleted.topic.name == name)
         };
@@ -118,7 +116,7 @@ impl GroupMachine {
                 self.cleanup.queue.extend(tasks);
             }
         }
-        let wall = self.cleanup.calendar.time(now);
+        let wall = now.wall.minus(self.cleanup.expiry_lag);
         for _ in 0..TOMBSTONES_PER_APPEND {
             let Some(task) = self.cleanup.queue.front() else { break };
             let events = self.events_of(task, wall);

@@ -19,6 +19,7 @@ use metadata::MetadataImage;
 use replication::partition::replica::TransactionMarker;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The outcome of one step.
 pub type GroupOutput = StepOutput<GroupEvent>;
@@ -375,9 +376,11 @@ impl CoordinatorMachine for GroupMachine {
             self.start_share_sessions(group, now);
             self.start_streams_sessions(group, now);
         }
-        let state_changes = self.groups.values().filter_map(|entry| entry.classic()?.since);
-        let newest = state_changes.chain(self.offsets.newest()).max();
-        self.cleanup.begin(newest, now, &self.config);
+        self.cleanup.begin(now, &self.config);
+    }
+
+    fn set_expiry_lag(&mut self, lag: Duration) {
+        self.cleanup.expiry_lag = lag;
     }
 
     /// Deletes the offsets of topics that no longer exist.

@@ -9,7 +9,7 @@
 
 use super::history::EarlierCommit;
 use super::records::{GroupEvent, OffsetCommit, OffsetKey};
-use common::types::{Uuid, Wall};
+use common::types::Uuid;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 /// Topic → partition → offset.
@@ -69,12 +69,6 @@ impl GroupOffsets {
     /// The committed offsets, by group.
     pub fn all(&self) -> impl Iterator<Item = (&String, &CommittedTopics)> {
         self.committed.iter()
-    }
-
-    /// The time of the latest commit.
-    pub fn newest(&self) -> Option<Wall> {
-        let partitions = self.committed.values().flat_map(CommittedTopics::values);
-        partitions.flat_map(BTreeMap::values).map(|found| found.commit.committed_at).max()
     }
 
     /// Keys whose offset was committed for the topic with this name and id. Includes pending offsets without a

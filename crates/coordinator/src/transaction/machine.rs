@@ -46,6 +46,7 @@ pub struct TransactionMachine {
     resumed: VecDeque<Waiting>,
     timeout_check: Mono,
     expiry_check: Mono,
+    expiry_lag: Duration,
 }
 
 #[derive(Debug)]
@@ -75,6 +76,7 @@ impl TransactionMachine {
             resumed: VecDeque::new(),
             timeout_check: Mono::MIN,
             expiry_check: Mono::MIN,
+            expiry_lag: Duration::ZERO,
         }
     }
 
@@ -285,7 +287,7 @@ impl TransactionMachine {
         let is_unused = |record: &TransactionRecord| {
             !record.status.is_ending()
                 && record.status != TransactionStatus::Ongoing
-                && now.wall.since(record.updated) >= self.config.id_expiration
+                && now.wall.minus(self.expiry_lag).since(record.updated) >= self.config.id_expiration
         };
         let unused = self.transactions.iter().filter(|(_, transaction)| is_unused(&transaction.record));
         let unused = unused.map(|(id, _)| TransactionEvent { id: id.clone(), value: None });
@@ -416,6 +418,10 @@ impl CoordinatorMachine for TransactionMachine {
         let timeouts = (!self.open.is_empty()).then_some(self.timeout_check);
         let waiting = self.waiting.front().map(|waiting| waiting.until);
         [timeouts, waiting, Some(self.expiry_check)].into_iter().flatten().min()
+    }
+
+    fn set_expiry_lag(&mut self, lag: Duration) {
+        self.expiry_lag = lag;
     }
 
     fn loaded(&mut self, now: Now) {

@@ -30,7 +30,7 @@ impl Command for CreateDelegationToken {
 
     fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<DelegationToken> {
         let now = inputs.now.wall;
-        let mut changes = expired(image, now)?;
+        let mut changes = expired(image, inputs.expiry_time)?;
         let max_time = now.unix_ms().saturating_add(self.max_lifetime_ms);
         let token = DelegationToken {
             id: kafka_uuid::encode((inputs.fresh_id)()),
@@ -52,7 +52,7 @@ impl Command for SetTokenExpiry {
 
     fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<i64> {
         let now = inputs.now.wall;
-        let mut changes = expired(image, now)?;
+        let mut changes = expired(image, inputs.expiry_time)?;
         let token = image.tokens.get(&self.id).ok_or(ErrorCode::DelegationTokenNotFound)?;
         if token.is_expired(now) {
             return Err(ErrorCode::DelegationTokenExpired);

@@ -79,7 +79,7 @@ pub use update_features::{ControllerFeatures, FeatureUpdate, UpdateDirection, Up
 
 use super::{Change, MetadataImage};
 use common::config::BrokerConfig;
-use common::types::{BrokerEpoch, BrokerId, ErrorCode, Now, Uuid};
+use common::types::{BrokerEpoch, BrokerId, ErrorCode, Now, Uuid, Wall};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -103,6 +103,8 @@ pub type Decision<A> = Result<(Vec<Change>, A), ErrorCode>;
 /// The inputs of a decision besides the image.
 pub struct Inputs<'a> {
     pub now: Now,
+    /// The time by which data is deleted. Earlier than `now` while the clock is in doubt.
+    pub expiry_time: Wall,
     /// The lowest possible index of the entry with the changes. Higher than that of every earlier entry with an effect.
     pub index: u64,
     /// The starting point for placing replicas among equal brokers.

@@ -83,8 +83,14 @@ mod tests {
 
     fn renew(image: &mut MetadataImage, stored: Option<Uuid>) -> Option<Uuid> {
         let policy = Policy { config: BrokerConfig::default(), max_partitions_per_request: 1 };
-        let mut inputs =
-            Inputs { now: Now::default(), index: 1, seed: 0, fresh_id: &mut Uuid::new_v4, policy: &policy };
+        let mut inputs = Inputs {
+            now: Now::default(),
+            expiry_time: Now::default().wall,
+            index: 1,
+            seed: 0,
+            fresh_id: &mut Uuid::new_v4,
+            policy: &policy,
+        };
         let (changes, next) =
             RenewStoreToken { broker: BrokerId(1), stored }.decide(image, &mut inputs).unwrap();
         image.apply_all(&changes).unwrap();

@@ -59,6 +59,7 @@ mod tests {
         let policy = Policy { config: BrokerConfig::default(), max_partitions_per_request: 1 };
         let mut inputs = Inputs {
             now: Now { mono: Mono::from_ms(0), wall: Wall::from_unix_ms(wall_ms) },
+            expiry_time: Wall::default(),
             index: image.last_entry + 1,
             seed: 0,
             fresh_id: &mut common::types::Uuid::nil,

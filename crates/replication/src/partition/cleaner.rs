@@ -115,7 +115,7 @@ impl LogCleaner {
     }
 
     async fn dirtiest(&mut self) -> Option<Arc<Replica>> {
-        let now = self.context.clock.now();
+        let now = self.context.clock.for_expiry(self.context.clock.now());
         self.skipped.retain(|_, until| *until > now.mono);
         let mut replicas = self.compacted_logs();
         replicas.retain(|replica| {
@@ -198,11 +198,11 @@ impl Round {
 
     fn compact(&self) -> Result<(), CompactionError> {
         let Round { context, replica, map_bytes } = self;
-        let start = context.clock.now();
+        let start = context.clock.for_expiry(context.clock.now());
         // Retention may have run between the choice of this log and the pause.
         let segments = replica.compactable(start).ok().flatten().ok_or(CompactionError::Outdated)?;
         let mut map = OffsetMap::new(*map_bytes, RandomState::new().build_hasher().finish());
-        let rules = replica.compaction_rules(start);
+        let rules = replica.compaction_rules(start).with_horizons_from(context.clock.now().wall);
         let mut since_yield = 0;
         let mut pace = |bytes| {
             since_yield += bytes;

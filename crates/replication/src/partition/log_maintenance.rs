@@ -8,7 +8,7 @@ use super::replica::{LogFault, Replica};
 use super::table::PartitionTable;
 use common::config::BrokerConfig;
 use common::seam::{self, Clock};
-use common::types::{BrokerEpoch, ExpiryClock, Mono, Now, TopicPartition, Wall};
+use common::types::{BrokerEpoch, Mono, Now, TopicPartition};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,9 +55,6 @@ struct DirMaintenance {
     upkeep_due: HashMap<TopicPartition, Mono>,
     /// Names of checkpoints that may differ from their logs.
     outdated: HashSet<&'static str>,
-    /// The time used for retention, which distrusts clock steps. Set at startup in an empty directory, otherwise by
-    /// the first retention.
-    calendar: Option<ExpiryClock>,
     /// Bytes synced since the recovery points were last written ahead of schedule.
     synced_bytes: u64,
 }
@@ -80,14 +77,13 @@ impl LogMaintenance {
     /// until then the checkpoints on disk have rows that the table lacks.
     pub async fn run(mut self, mut stop: watch::Receiver<bool>) {
         self.table.caught_up(1).await;
-        self.trust_clock_in_empty_dirs(self.clock.now());
         let mut rounds = JoinSet::new();
         while timeout_at(self.clock.next_tick(ROUND_INTERVAL), stop.wait_for(|stop| *stop)).await.is_err() {
             while let Some(ended) = rounds.try_join_next() {
                 self.idle.extend(finished_round(ended));
             }
             self.distribute();
-            let now = self.clock.now();
+            let now = self.clock.for_expiry(self.clock.now());
             for mut dir in self.idle.extract_if(.., |dir| dir.has_work(now.mono)) {
                 rounds.spawn(seam::blocking(move || {
                     dir.round(now);
@@ -98,16 +94,6 @@ impl LogMaintenance {
         let finished = async { while rounds.join_next().await.is_some() {} };
         if timeout(STOP_TIMEOUT, finished).await.is_err() {
             tracing::warn!("log directory is not responding; skipped its final maintenance");
-        }
-    }
-
-    /// Only records from before the start can reveal a clock jump. Old timestamps of new records must not delay
-    /// retention.
-    pub(super) fn trust_clock_in_empty_dirs(&mut self, now: Now) {
-        for dir in &mut self.idle {
-            if dir.replicas().iter().all(|replica| replica.published_offsets().log_end == 0) {
-                dir.calendar = Some(ExpiryClock::begin(None, now));
-            }
         }
     }
 
@@ -131,6 +117,7 @@ impl LogMaintenance {
     #[cfg(test)]
     pub(super) fn round(&mut self, now: Now) {
         self.distribute();
+        let now = self.clock.for_expiry(now);
         self.idle.iter_mut().filter(|dir| dir.has_work(now.mono)).for_each(|dir| dir.round(now));
     }
 }
@@ -158,7 +145,6 @@ impl DirMaintenance {
             deletions: vec![],
             upkeep_due: HashMap::new(),
             outdated: HashSet::new(),
-            calendar: None,
             synced_bytes: 0,
         }
     }
@@ -174,6 +160,7 @@ impl DirMaintenance {
             || periodic.iter().chain(self.upkeep_due.values()).any(|due| *due <= now)
     }
 
+    /// `now` is the time for expiry.
     fn round(&mut self, now: Now) {
         let replicas = self.take_due(now.mono);
         flush_due(&replicas, now);
@@ -260,36 +247,13 @@ impl DirMaintenance {
         self.table.all().into_iter().filter(|replica| replica.dir().id() == self.dir.id()).collect()
     }
 
-    fn apply_retention(&mut self, replicas: &[Arc<Replica>], now: Now) {
-        let now = Now { wall: self.retention_time(replicas, now), ..now };
+    fn apply_retention(&self, replicas: &[Arc<Replica>], now: Now) {
         let mut tiered: Vec<_> = replicas.iter().filter(|replica| replica.is_tiered()).cloned().collect();
         tiered.iter().for_each(|replica| replica.expire_tiered(now.wall));
         // With an older log start offset, recovery would take deleted segments for remote ones.
         tiered.retain(|replica| !replica.is_log_start_checkpointed());
         checkpoint::write_starts(&self.table, &tiered);
         replicas.iter().for_each(|replica| retain(replica, now));
-    }
-
-    fn retention_time(&mut self, replicas: &[Arc<Replica>], now: Now) -> Wall {
-        let newest = || replicas.iter().filter_map(|replica| replica.newest()).max();
-        let is_first = self.calendar.is_none();
-        let was_in_doubt = self.calendar.is_some_and(|calendar| calendar.ignores_clock_jump());
-        let calendar = self.calendar.get_or_insert_with(|| ExpiryClock::begin(newest(), now));
-        let time = calendar.time(now);
-        if calendar.ignores_clock_jump() && !was_in_doubt {
-            let ahead_hours = now.wall.since(time).as_secs() / 3600;
-            if !is_first {
-                tracing::warn!(
-                    ahead_hours,
-                    "system clock jumped ahead; retention ignores the jump for an hour. If the clock is wrong, correct it before then"
-                );
-            } else {
-                tracing::warn!(
-                    "the newest record is {ahead_hours} hours old; retention ignores this gap for an hour. If the gap is unexpected, check the system clock"
-                );
-            }
-        }
-        time
     }
 
     /// Deletes old segments without `file.delete.delay.ms`. A reader that opens such a file too late tries again with
@@ -402,6 +366,7 @@ pub(super) fn close(table: &PartitionTable, dir: &DirHandle, broker_epoch: Broke
 #[cfg(test)]
 mod tests {
     use super::*;
+    use common::types::Wall;
 
     #[test]
     fn an_interval_ends_in_a_round_that_begins_a_little_early() {

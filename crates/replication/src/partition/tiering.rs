@@ -164,6 +164,7 @@ impl TieringTask {
             .log
             .upload(self.replica.reader(), offsets, writer.head(), &|| self.may_write(epoch))
             .await?;
+        let added = added.with_upload_time(self.clock.now().wall);
         writer.update(Some(added), &*self.led_log(epoch)?).await
     }
 
@@ -192,11 +193,11 @@ impl TieringTask {
         let Some(policy) = &self.replica.remote_compaction().filter(|_| cleaner.enabled) else {
             return Ok(writer);
         };
-        let (head, now) = (writer.head().clone(), self.clock.now());
+        let (head, now) = (writer.head().clone(), self.clock.for_expiry(self.clock.now()));
         let (epoch, sealed_end) = (head.leader_epoch, self.replica.reader().view().active_base_offset());
         let due_below = |limit: Offset| policy.due(&head, limit.min(sealed_end), now.wall);
         if round.is_none() && due_below(Offset::MAX).is_some() {
-            let rules = self.replica.compaction_rules(now);
+            let rules = self.replica.compaction_rules(now).with_horizons_from(self.clock.now().wall);
             round =
                 RemoteCompaction::begin(&self.tier.log, &head, due_below, rules, cleaner.map_bytes()).await?;
         }

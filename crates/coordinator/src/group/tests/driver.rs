@@ -111,6 +111,10 @@ impl Driver {
         image.last_entry += 1;
     }
 
+    pub fn set_expiry_lag(&mut self, ms: u64) {
+        self.machine.set_expiry_lag(Duration::from_millis(ms));
+    }
+
     /// The wall clock jumps.
     pub fn step_clock(&mut self, ahead_ms: i64) {
         self.now.wall = Wall::from_unix_ms(self.now.wall.unix_ms() + ahead_ms);

@@ -2,6 +2,7 @@
 
 use super::driver::{Driver, FRESH, ID, TIMEOUT_MS, partitions, producer};
 use super::driver::{TransactionCommand, TransactionReply};
+use crate::machine::CoordinatorMachine;
 use crate::transaction::command::*;
 use crate::transaction::record::{TransactionRecord, TransactionStatus};
 use common::testing::START;
@@ -260,6 +261,9 @@ fn unused_ids_are_removed() {
     assert_eq!(driver.record().status, TransactionStatus::PrepareAbort, "it waits for its markers");
     let ending = driver.ending();
     driver.mark(ending);
+    driver.machine.set_expiry_lag(Duration::from_secs(8 * 24 * 3600));
+    driver.pass(Duration::from_secs(8 * 24 * 3600));
+    assert!(driver.find().is_some(), "the clock is in doubt");
     driver.pass(Duration::from_secs(8 * 24 * 3600));
     assert_eq!(driver.find(), None);
     assert_eq!(driver.add(producer(FRESH, 0), &["a"]), refused(ErrorCode::InvalidProducerIdMapping));

@@ -65,6 +65,7 @@ impl World {
         };
         let mut inputs = Inputs {
             now: Now::default(),
+            expiry_time: Now::default().wall,
             index: predecessor + 1,
             seed: self.seed,
             fresh_id: &mut fresh_id,

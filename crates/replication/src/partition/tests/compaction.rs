@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::partition::cleaner::LogCleaner;
-use common::testing::until;
+use common::testing::{START, guard_at_start, until};
 use metadata::change::ConfigSet;
 use storage::batch::{batches, records};
 
@@ -22,10 +22,14 @@ fn with_policy(index: u64, policy: &str) -> Arc<MetadataImage> {
 }
 
 fn put(replica: &Arc<Replica>, key: &str, value: &str) {
+    put_at(replica, key, value, NOW.wall);
+}
+
+fn put_at(replica: &Arc<Replica>, key: &str, value: &str, wall: Wall) {
     let mut batch = BatchBuilder::new(Compression::NONE);
-    batch.push(NOW.wall.unix_ms(), Some(key.as_bytes()), Some(value.as_bytes()), &[]);
+    batch.push(wall.unix_ms(), Some(key.as_bytes()), Some(value.as_bytes()), &[]);
     let records = batch.finish().unwrap().to_bytes();
-    replica.append(LeaderAppend { records, acks: Acks::Leader }, NOW).unwrap();
+    replica.append(LeaderAppend { records, acks: Acks::Leader }, Now { wall, ..NOW }).unwrap();
 }
 
 /// Keys and values, in order.
@@ -66,6 +70,25 @@ async fn the_cleaner_compacts_a_log_and_continues_after_a_restart() {
     let mut life = BrokerProcess::begin(&disk);
     life.reconciler.reconcile(with_policy(1, "compact"), NOW);
     assert_eq!((entries(&life.replica(TOPIC)), life.replica(TOPIC).marked().compacted_end), (found, end));
+}
+
+#[tokio::test]
+async fn a_clock_jump_does_not_end_the_compaction_lag() {
+    let mut life = BrokerProcess::begin(&Arc::new(FaultDisk::new(50)));
+    let settings = vec![
+        set("cleanup.policy", "compact"),
+        set("internal.segment.bytes", "300"),
+        set("min.compaction.lag.ms", "3600000"),
+        set("min.cleanable.dirty.ratio", "0"),
+    ];
+    life.reconciler.reconcile(image(1, &[created(TOPIC, 0), settings].concat()), NOW);
+    let replica = life.replica(TOPIC);
+    (0..20).for_each(|_| put_at(&replica, "a", "old", START.wall.minus(Duration::from_hours(2))));
+    (0..20).for_each(|_| put_at(&replica, "a", "fresh", START.wall));
+    let (_stop, stopping) = watch::channel(false);
+    tokio::spawn(LogCleaner::new(life.table.clone(), guard_at_start().clock(), stopping).run());
+    until(|| replica.marked().compacted_end > 0).await;
+    assert_eq!(entries(&replica).iter().filter(|(_, value)| value == "fresh").count(), 20);
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! Log maintenance when the clock steps, a checkpoint fails, or a log directory hangs.
 
 use super::*;
+use common::seam::ClockGuard;
 use common::testing::until;
 use storage::disk::Open;
 
@@ -8,16 +9,29 @@ use storage::disk::Open;
 fn retention_ignores_a_clock_step_for_an_hour() {
     let mut life = BrokerProcess::begin(&Arc::new(FaultDisk::new(40)));
     life.reconciler.reconcile(image(1, &created(TOPIC, 0)), NOW);
-    let mut maintenance = maintenance_of(&life);
+    let mut guard = ClockGuard::new(Clock::start());
+    let mut maintenance = maintenance_with(&life, guard.clock());
     let replica = life.replica(TOPIC);
     append(&replica, "a").unwrap();
     let steps: [(i64, i64, Offset); 4] = [(0, 0, 0), (10, 30, 0), (60, 30, 0), (75, 30, 1)];
     for (minutes, days_ahead, log_start) in steps {
         let passed = Duration::from_mins(minutes as u64);
         let wall = Wall::from_unix_ms(NOW.wall.unix_ms() + (days_ahead * 24 * 60 + minutes) * 60_000);
-        maintenance.round(Now { mono: NOW.mono.plus(passed), wall });
+        let now = Now { mono: NOW.mono.plus(passed), wall };
+        guard.compare(&[], now);
+        maintenance.round(now);
         assert_eq!(replica.published_offsets().log_start, log_start, "after {minutes} minutes");
     }
+}
+
+#[test]
+fn retention_by_size_needs_no_trusted_time() {
+    let mut life = BrokerProcess::begin(&Arc::new(FaultDisk::new(40)));
+    life.reconciler
+        .reconcile(image(1, &[created(TOPIC, 0), vec![set("retention.bytes", "0")]].concat()), NOW);
+    append(&life.replica(TOPIC), "a").unwrap();
+    maintenance_with(&life, ClockGuard::new(Clock::start()).clock()).round(NOW);
+    assert_eq!(life.replica(TOPIC).published_offsets().log_start, 1);
 }
 
 #[test]

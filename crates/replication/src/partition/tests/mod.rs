@@ -561,9 +561,13 @@ fn close(life: &BrokerProcess) {
 }
 
 fn maintenance_of(life: &BrokerProcess) -> log_maintenance::LogMaintenance {
+    maintenance_with(life, Clock::start())
+}
+
+fn maintenance_with(life: &BrokerProcess, clock: Clock) -> log_maintenance::LogMaintenance {
     let (_, deletions) = mpsc::unbounded_channel();
     let config = Arc::new(BrokerConfig::default());
-    log_maintenance::LogMaintenance::new(life.table.clone(), &life.dirs, &config, Clock::start(), deletions)
+    log_maintenance::LogMaintenance::new(life.table.clone(), &life.dirs, &config, clock, deletions)
 }
 
 /// Idle partitions are skipped until a sync or deletion is due.
@@ -590,25 +594,6 @@ fn maintenance_visits_only_changed_and_due_partitions() {
     assert_eq!(points.into_values().collect::<Vec<_>>(), [2]);
     maintenance.round(later);
     assert_eq!(dirty(), 0);
-}
-
-#[test]
-fn only_records_from_before_the_start_delay_retention() {
-    let next_year = Now { wall: Wall::from_unix_ms(NOW.wall.unix_ms() + 365 * 86_400_000), ..NOW };
-    for (records_at_start, log_start) in [(0, 1), (1, 0)] {
-        let disk = Arc::new(FaultDisk::new(16));
-        let mut life = BrokerProcess::begin(&disk);
-        life.reconciler.reconcile(image(1, &created(TOPIC, 0)), NOW);
-        let replica = life.replica(TOPIC);
-        for _ in 0..records_at_start {
-            append(&replica, "stored").unwrap();
-        }
-        let mut maintenance = maintenance_of(&life);
-        maintenance.trust_clock_in_empty_dirs(next_year);
-        append(&replica, "backdated").unwrap();
-        maintenance.round(next_year);
-        assert_eq!(replica.published_offsets().log_start, log_start);
-    }
 }
 
 #[test]

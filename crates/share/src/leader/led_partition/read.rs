@@ -134,7 +134,7 @@ impl LedPartition {
         session: &ShareSession,
         room: FetchRoom,
     ) -> Result<Option<Reading<'_>>, ErrorCode> {
-        let Now { mono: now, wall } = self.clock.now();
+        let Now { mono: now, wall } = self.clock.expiry_now();
         let offsets = self.log.published().current();
         let mut inner = self.inner.lock();
         if let Some(code) = inner.ended {

@@ -1,0 +1,106 @@
+//! Runs the guard of the node's clock: stores its trusted time, and compares it with the other nodes.
+
+use super::components::BrokerComponents;
+use super::metadata_runtime::MetadataRuntime;
+use common::config::METADATA_DIR;
+use common::seam::{self, ClockDoubt, ClockGuard};
+use common::types::Mono;
+use peer::QuorumAdmin;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use storage::checkpoint::ClockCheckpoint;
+use storage::disk::Disk;
+use tokio::time::sleep_until;
+
+const TICK: Duration = Duration::from_secs(1);
+/// Between two rounds while the system clock is trusted.
+const INTERVAL: Duration = Duration::from_secs(60);
+/// Between two rounds otherwise. A restart prolongs a doubt by at most this time.
+const DOUBT_INTERVAL: Duration = Duration::from_secs(5);
+
+pub struct ClockKeeper {
+    guard: ClockGuard,
+    disk: Arc<dyn Disk>,
+    dir: PathBuf,
+    /// The outcome of the last round.
+    is_in_doubt: bool,
+    next_round: Mono,
+}
+
+impl ClockKeeper {
+    /// Must precede everything that writes a timestamp. The metadata directory must be locked.
+    pub fn load(mut guard: ClockGuard, components: &BrokerComponents) -> ClockKeeper {
+        let (disk, dir) =
+            (components.env.disk.clone(), components.config.metadata_log_dir.join(METADATA_DIR));
+        match ClockCheckpoint::read(&*disk, &dir) {
+            Ok(Some(stored)) => guard.resume(stored, components.clock.system_now()),
+            Ok(None) => {}
+            Err(error) => {
+                tracing::warn!(%error, "cannot read the last trusted time; using the newest record and the other nodes");
+            }
+        }
+        ClockKeeper { guard, disk, dir, is_in_doubt: false, next_round: Mono::MIN }
+    }
+
+    /// Finds a trusted time if none was stored, and continues on the metadata thread. A broker must still be fenced, so
+    /// that it has stamped no record.
+    pub async fn start(mut self, components: &BrokerComponents, metadata: &MetadataRuntime) {
+        let (clock, quorum) = (components.clock, metadata.handles().service.admin.clone());
+        if clock.reading().trusted.is_none() {
+            let table = components.table.clone();
+            if components.config.roles.broker {
+                table.caught_up(1).await;
+            }
+            let newest = move || table.all().iter().filter_map(|replica| replica.newest()).max();
+            if let Some(newest) = seam::run_blocking(newest).await {
+                self.guard.resume_from_record(newest, clock.system_now());
+            }
+            self.round(&quorum).await;
+        }
+        metadata.spawn(self.run(quorum));
+    }
+
+    async fn run(mut self, quorum: QuorumAdmin) {
+        let clock = self.guard.clock();
+        loop {
+            self.guard.observe(clock.system_now());
+            if self.next_round <= clock.mono() || self.is_in_doubt != clock.doubt().is_some() {
+                self.round(&quorum).await;
+            }
+            sleep_until(clock.next_tick(TICK)).await;
+        }
+    }
+
+    async fn round(&mut self, quorum: &QuorumAdmin) {
+        let clock = self.guard.clock();
+        if let Some(others) = quorum.other_clocks().await {
+            self.guard.compare(&others, clock.system_now());
+        }
+        self.note_doubt(clock.doubt());
+        let Some(checkpoint) = self.guard.checkpoint(clock.system_now()) else { return };
+        let (disk, dir) = (self.disk.clone(), self.dir.clone());
+        if let Ok(Err(error)) = seam::blocking(move || checkpoint.write(&*disk, &dir)).await {
+            tracing::warn!(%error, "cannot store the trusted time; a restart may delay expiry by an hour");
+        }
+        self.next_round = clock.mono().plus(if self.is_in_doubt { DOUBT_INTERVAL } else { INTERVAL });
+    }
+
+    fn note_doubt(&mut self, doubt: Option<ClockDoubt>) {
+        if std::mem::replace(&mut self.is_in_doubt, doubt.is_some()) == doubt.is_some() {
+            return;
+        }
+        let Some(ClockDoubt { ahead_ms, is_outvoted }) = doubt else {
+            return tracing::info!("system clock is trusted again");
+        };
+        let event = match (is_outvoted, ahead_ms > 0) {
+            (true, _) => "disagrees with the other nodes",
+            (false, true) => "jumped ahead, or the node was stopped for a long time",
+            (false, false) => "jumped back",
+        };
+        tracing::warn!(
+            ahead_hours = ahead_ms / 3_600_000,
+            "system clock {event}; expiry uses the earlier time for now. If the clock is wrong, correct it within an hour"
+        );
+    }
+}
