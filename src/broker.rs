@@ -80,6 +80,7 @@ impl Broker {
             components.table.data_losses().load(&*components.env.disk, dir);
         }
         let metadata_locks = metadata_dir::lock(&components).await?;
+        metadata_dir::verify_member_id(&components)?;
         check_settings(&components)?;
         let clock = ClockKeeper::load(guard, &components);
         let client_quotas = components.client_quotas.clone();

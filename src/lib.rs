@@ -11,3 +11,4 @@ pub mod probe;
 mod services;
 
 pub use console::decode_group_record;
+pub use services::scrub::identity::check_metadata_dir;

@@ -79,7 +79,7 @@ fn run_program() -> ExitCode {
 }
 
 fn run_command(command: ProgramCommand) -> ExitCode {
-    match command.run(raft::check_files, drave::decode_group_record) {
+    match command.run(drave::check_metadata_dir, drave::decode_group_record) {
         Err(error) => command_failed(&error),
         Ok(()) => ExitCode::SUCCESS,
     }

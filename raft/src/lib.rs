@@ -52,6 +52,6 @@ pub use machine::{FrozenState, LogPosition, RestoreError, StateMachine};
 pub use quorum::{Committed, InitializeError, MAX_COMMAND, ProposeError, Quorum, StartError};
 pub use settings::{DiskExecutor, DiskPace, QuorumSettings};
 pub use status::{QuorumState, QuorumStatus};
-pub use store::{REPAIR_GUARD, check_files};
+pub use store::{REPAIR_GUARD, check_files, log_owner};
 pub use transport::{NoPeers, PeerMember, Transport, Unreachable};
 pub use voters::{MemberProgress, QuorumProgress, VotersError};

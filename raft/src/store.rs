@@ -35,7 +35,7 @@ pub(crate) use self::record::WalRecord;
 pub(crate) use self::record::{Head, WalFrame, frame};
 use self::recover::ReplayedWal;
 pub(crate) use self::startup::open;
-pub use self::startup::{REPAIR_GUARD, check_files};
+pub use self::startup::{REPAIR_GUARD, check_files, log_owner};
 use self::state::WalState;
 use self::wal::Wal;
 use self::writer::{WalJob, WalWriter};

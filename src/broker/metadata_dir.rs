@@ -3,6 +3,7 @@
 use super::components::BrokerComponents;
 use super::directory_locks::DirectoryLocks;
 use super::error::MetadataRuntimeError;
+use crate::services::scrub::identity::{MEMBER_ID, check_member_id};
 use common::config::METADATA_DIR;
 use common::types::{BrokerId, Uuid};
 use metadata::change::ScramUser;
@@ -14,8 +15,6 @@ use storage::disk::{Disk, Open, create_dir_durably, replace_file};
 use storage::kafka_uuid;
 use transport::sasl::{ScramCredential, ScramHash};
 
-/// The id of this node in the quorum. It belongs to the directory: a new directory gets a new id.
-const MEMBER_ID: &str = "raft-node.id";
 /// Marks a node that was created by a release that rejects all contradictory settings.
 const STRICT_SETTINGS: &str = "strict-settings";
 
@@ -50,6 +49,13 @@ fn lock_one(disk: &dyn Disk, dir: &Path) -> Result<Box<dyn Send + Sync>, Metadat
         io::ErrorKind::WouldBlock => MetadataRuntimeError::InUse(dir.to_owned()),
         _ => error.into(),
     })
+}
+
+/// Fails if the member id is damaged or lost. Must precede the functions that take a missing id for a new node.
+pub fn verify_member_id(components: &BrokerComponents) -> Result<(), MetadataRuntimeError> {
+    let dir = components.config.metadata_log_dir.join(METADATA_DIR);
+    let Some(found) = check_member_id(&*components.env.disk, &dir)? else { return Ok(()) };
+    Err(MetadataRuntimeError::Failed(format!("{}: {}", dir.join(found.file).display(), found.cause)))
 }
 
 /// Whether 0.3.0 or an earlier release created this node. Marks a new node, so it must precede [`member_id`].
@@ -123,6 +129,16 @@ pub fn write_cluster_id(components: &BrokerComponents, cluster_id: &str) -> Resu
             Ok(MetaProperties { cluster_id, ..known }.write(disk, dir)?)
         }
         _ => Ok(()),
+    }
+}
+
+/// Protects each `meta.properties` that Kafka or an earlier release wrote. A full disk must not prevent the start.
+pub fn add_checksums(components: &BrokerComponents) {
+    let log_dirs = components.dirs.all().iter().filter(|dir| dir.is_online()).map(|dir| dir.path());
+    for dir in log_dirs.chain([&*components.config.metadata_log_dir]) {
+        if let Err(error) = MetaProperties::add_checksum(&*components.env.disk, dir) {
+            tracing::warn!(%error, "cannot add a checksum to meta.properties; the next start tries again");
+        }
     }
 }
 

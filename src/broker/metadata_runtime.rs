@@ -157,6 +157,8 @@ impl MetadataRuntime {
             return Err(MetadataRuntimeError::ClusterId { configured, found });
         }
         components.dirs.set_cluster_id(&found)?;
+        self.handles.client.set_cluster(&found);
+        metadata_dir::add_checksums(components);
         self.restore_guard.renew(&*components.env.disk);
         metadata_dir::write_cluster_id(components, &found)
     }

@@ -21,6 +21,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use transport::wire::header::PEER_KEYS;
+use transport::wire::node_identity::NodeIdentity;
 use transport::wire::{ClientInfo, Outgoing, RequestFrame};
 
 /// Events that wait for the failure detector.
@@ -163,6 +164,10 @@ struct ControllerService {
 }
 
 impl RequestHandler for ControllerService {
+    fn identity(&self) -> Option<NodeIdentity> {
+        Some(self.peers.identity())
+    }
+
     fn is_node(&self, peer: &ClientInfo) -> bool {
         self.context.is_node(peer)
     }

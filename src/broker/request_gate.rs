@@ -17,6 +17,7 @@ use tokio::time::timeout;
 use transport::wire::header::{
     ACT_FOR_USER, BROKER_KEYS, FETCH_PROGRESS, PEER_KEYS, REPAIR_READ, REPLICA_STREAM, SHARE_TURNS,
 };
+use transport::wire::node_identity::NodeIdentity;
 use transport::wire::{ClientInfo, Outgoing, RequestFrame};
 
 /// Longest wait of a client's request for the start of the broker. A client that disconnects meanwhile goes unnoticed.
@@ -95,6 +96,10 @@ impl RequestGate {
 }
 
 impl RequestHandler for RequestGate {
+    fn identity(&self) -> Option<NodeIdentity> {
+        Some(self.peers.identity())
+    }
+
     fn is_node(&self, peer: &ClientInfo) -> bool {
         self.is_broker(peer)
     }

@@ -39,6 +39,7 @@ use common::seam::net::TcpStream;
 use transport::tls::{Output, Stream, StreamInput};
 use transport::wire::frame_input::FrameInput;
 use transport::wire::header::{HeaderError, PEER_KEYS};
+use transport::wire::node_identity::NodeIdentity;
 use transport::wire::response_stream::StreamHandler;
 use transport::wire::{ClientInfo, Outgoing, RequestFrame};
 
@@ -253,9 +254,18 @@ impl Connection {
         bytes: Bytes,
         service: &dyn RequestHandler,
     ) -> Result<BegunRequest, CloseReason> {
+        let addressee = NodeIdentity::in_request(&bytes);
         let frame = self.read_group(reader, bytes)?;
         self.class.check(&self.peer, &frame.header, service)?;
         let grouped = frame.following.len();
+        if let Some(addressee) = addressee
+            && self.peer.is_identified()
+            && let Some(me) = service.identity().filter(|me| !me.matches(&addressee))
+        {
+            // The sender closes the connection. A reset from this side could discard the refusal.
+            self.replies.push(me.refusal(frame.header.correlation_id));
+            return Ok(BegunRequest { grouped, produced: 0, waiting: None });
+        }
         let group = std::iter::once(&frame).chain(&frame.following);
         let produced =
             group.filter(|it| it.header.api_key == ApiKey::Produce as i16).map(|it| it.body.len()).sum();

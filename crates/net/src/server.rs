@@ -21,11 +21,17 @@ use common::metrics::LogThrottle;
 use common::quota::ClientQuotas;
 use common::seam;
 use transport::wire::client_traffic::OpenClients;
+use transport::wire::node_identity::NodeIdentity;
 use transport::wire::{ClientInfo, Outgoing, RequestFrame};
 
 /// Handles requests. The next request of a connection waits until the future is ready, so that requests take effect in
 /// order. The frame stays charged to the memory budget until then.
 pub trait RequestHandler: Send + Sync + 'static {
+    /// The identity of this node. Requests that name another one never reach the handler.
+    fn identity(&self) -> Option<NodeIdentity> {
+        None
+    }
+
     /// Handles a request that takes effect without a wait, and keeps no part of its frame. `None` leaves the request to
     /// [`RequestHandler::call`], whose future costs more than most of these requests.
     fn call_at_once(&self, _peer: &Arc<ClientInfo>, _frame: &RequestFrame) -> Option<Outgoing> {

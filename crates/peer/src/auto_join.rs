@@ -10,7 +10,7 @@ use super::member_address::MemberAddress;
 use super::quorum_admin::{QuorumAdmin, ReplicaKey};
 use raft::{Quorum, QuorumState, QuorumStatus};
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 /// Time for a change. The leader waits until the new voter has caught up.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -43,7 +43,13 @@ pub async fn keep_vote(me: MemberAddress, quorum: Quorum, admin: QuorumAdmin) {
         };
         let directory = storage::kafka_uuid::encode(voter.directory);
         match outcome {
-            Ok(()) => tracing::info!("metadata directory {directory} of this controller {done}"),
+            Ok(()) => {
+                tracing::info!("metadata directory {directory} of this controller {done}");
+                // The response can arrive before the change itself.
+                let has_arrived = |status: &QuorumStatus| next_change(&me, status) != change;
+                let _ = timeout(RETRY_INTERVAL, status.wait_for(has_arrived)).await;
+                continue;
+            }
             // The same refusal can return for as long as an old node leads.
             Err(error) if error.why != last_failure => {
                 tracing::warn!("cannot add or remove directory {directory} as a voter yet: {}", error.why);
@@ -53,6 +59,13 @@ pub async fn keep_vote(me: MemberAddress, quorum: Quorum, admin: QuorumAdmin) {
         }
         sleep(RETRY_INTERVAL).await;
     }
+}
+
+/// Whether this member is a voter, and no lost directory of its node is. Until then, the quorum cannot spare a voter.
+pub fn has_settled_vote(status: &QuorumStatus) -> bool {
+    let Some(own) = status.voters.get(&status.node_id) else { return false };
+    let is_own = |address: &&String| MemberAddress::node_of(address) == MemberAddress::node_of(own);
+    !status.is_changing && status.voters.values().filter(is_own).count() == 1
 }
 
 fn has_ended(status: &QuorumStatus) -> bool {
@@ -102,5 +115,16 @@ mod tests {
         assert_eq!(after(&[(1, 11), (3, 31)], Some(11)), Some(VoterChange::Add(key(32))));
         assert_eq!(after(&[(1, 11), (3, 31), (3, 32)], Some(11)), Some(VoterChange::Remove(key(31))));
         assert_eq!(after(&[(1, 11), (3, 32)], Some(11)), None);
+    }
+
+    #[test]
+    fn a_vote_is_settled_once_the_lost_directory_is_removed() {
+        let is_settled = |voters: &[(i32, u128)], is_changing| {
+            has_settled_vote(&QuorumStatus { node_id: 32, is_changing, ..status(voters, Some(11)) })
+        };
+        assert!(!is_settled(&[(1, 11), (3, 31)], false));
+        assert!(!is_settled(&[(1, 11), (3, 31), (3, 32)], false));
+        assert!(!is_settled(&[(1, 11), (3, 32)], true));
+        assert!(is_settled(&[(1, 11), (3, 32)], false));
     }
 }

@@ -1,5 +1,6 @@
 //! Connections to other brokers, by broker id.
 
+use super::addressee::{Addressee, Addressees};
 use super::console_user::{ConsoleUser, introduce};
 use super::fetch_connection::FetchConnection;
 use super::peer_client::PeerClient;
@@ -17,6 +18,7 @@ pub struct BrokerConnector {
     metadata: Metadata,
     listener: String,
     dialer: Dialer,
+    addressees: Addressees,
     /// The clients of [`BrokerConnector::client`], with the address of each.
     clients: Mutex<HashMap<BrokerId, (HostPort, Arc<PeerClient>)>>,
 }
@@ -24,7 +26,13 @@ pub struct BrokerConnector {
 impl BrokerConnector {
     /// `listener` is `inter.broker.listener.name`.
     pub fn new(metadata: Metadata, listener: String, dialer: Dialer) -> BrokerConnector {
-        BrokerConnector { metadata, listener, dialer, clients: Mutex::default() }
+        BrokerConnector {
+            metadata,
+            listener,
+            dialer,
+            addressees: Addressees::default(),
+            clients: Mutex::default(),
+        }
     }
 
     /// A connector that shares no connection with this one.
@@ -38,14 +46,14 @@ impl BrokerConnector {
 
     /// A new connection to the present address of a broker. `None` if the broker is not registered.
     pub fn fetch_connection(&self, to: BrokerId) -> Option<FetchConnection> {
-        self.address(to).map(|address| FetchConnection::new(address, self.dialer.clone()))
+        Some(FetchConnection::new(self.address(to)?, self.dialer.clone()).meant_for(self.addressee(to)))
     }
 
     /// A new connection on which a broker serves the requests of a user of the console.
     pub async fn dial_for(&self, to: BrokerId, user: &ConsoleUser) -> io::Result<Dialed> {
         let address = self.address(to).ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
         let mut dialed = self.dialer.dial(&address).await?;
-        introduce(&mut dialed.stream, user).await?;
+        introduce(&mut dialed.stream, user, &self.addressee(to), &address).await?;
         Ok(dialed)
     }
 
@@ -56,11 +64,19 @@ impl BrokerConnector {
         match clients.get(&to) {
             Some((known, client)) if *known == address => Some(client.clone()),
             _ => {
-                let client = Arc::new(PeerClient::new(address.clone(), self.dialer.clone()));
+                let client = PeerClient::new(address.clone(), self.dialer.clone());
+                let client = Arc::new(client.meant_for(self.addressee(to)));
                 clients.insert(to, (address, client.clone()));
                 Some(client)
             }
         }
+    }
+
+    fn addressee(&self, broker: BrokerId) -> Addressee {
+        if let Some(cluster) = &self.metadata.image().cluster_id {
+            self.addressees.set_cluster(cluster);
+        }
+        self.addressees.get(broker)
     }
 
     fn address(&self, of: BrokerId) -> Option<HostPort> {

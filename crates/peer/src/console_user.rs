@@ -8,11 +8,13 @@
 //!                             ── any request ───► served with the rights of the user
 //! ```
 
+use super::addressee::Addressee;
 use super::message::{decode, encode};
-use super::peer_client::{RESPONSE_HEADER, frame};
+use super::peer_client::{RESPONSE_HEADER, addressed_frame};
 use super::service::reply;
 use super::{ACT_FOR_USER, VERSION};
 use bytes::Bytes;
+use common::config::HostPort;
 use serde::{Deserialize, Serialize};
 use std::io;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -23,6 +25,8 @@ use transport::wire::{ClientInfo, Outgoing, RequestFrame};
 const FIRST: i32 = 0;
 /// An empty response to it.
 const ACCEPTED: [u8; 4 + RESPONSE_HEADER] = [0, 0, 0, RESPONSE_HEADER as u8, 0, 0, 0, 0, 0];
+/// Bytes of the longest response, which is the refusal of another node.
+const MAX_RESPONSE: usize = 256;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConsoleUser {
@@ -33,12 +37,19 @@ pub struct ConsoleUser {
 }
 
 /// Asks the broker at the other end to serve the next requests as those of the user.
-pub(super) async fn introduce(stream: &mut Stream, user: &ConsoleUser) -> io::Result<()> {
-    stream.write_all(&frame(ACT_FOR_USER, VERSION, FIRST, &encode(user))).await?;
+pub(super) async fn introduce(
+    stream: &mut Stream,
+    user: &ConsoleUser,
+    to: &Addressee,
+    address: &HostPort,
+) -> io::Result<()> {
+    let request = addressed_frame(ACT_FOR_USER, VERSION, FIRST, to.identity().as_ref(), &encode(user));
+    stream.write_all(&request).await?;
     stream.flush().await?;
-    let mut response = [0; ACCEPTED.len()];
+    let mut response = vec![0; MAX_RESPONSE.min(stream.read_u32().await? as usize)];
     stream.read_exact(&mut response).await?;
-    if response == ACCEPTED { Ok(()) } else { Err(io::ErrorKind::InvalidData.into()) }
+    to.verify(address, &response)?;
+    if response == ACCEPTED[4..] { Ok(()) } else { Err(io::ErrorKind::InvalidData.into()) }
 }
 
 /// Serves the request of a client that has the right to act as a broker.
@@ -52,6 +63,7 @@ pub fn serve_console_user(client: &ClientInfo, request: &RequestFrame) -> Outgoi
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::peer_client::tests::frame;
     use std::net::Ipv4Addr;
     use tokio::net::TcpListener;
     use tokio::time::Instant;
@@ -88,6 +100,8 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let (stream, accepted) = tokio::join!(common::seam::net::connect(address), listener.accept());
         drop(accepted);
-        assert!(introduce(&mut Stream::Plain(stream.unwrap()), &user("User:alice")).await.is_err());
+        let at = HostPort { host: "127.0.0.1".into(), port: address.port() };
+        let mut stream = Stream::Plain(stream.unwrap());
+        assert!(introduce(&mut stream, &user("User:alice"), &Addressee::default(), &at).await.is_err());
     }
 }

@@ -28,7 +28,6 @@ use std::time::Duration;
 use storage::sync::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
-use transport::dialer::Dialer;
 
 /// Timeout for opening a connection to a node that may have failed. One round trip comes on top.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
@@ -212,9 +211,10 @@ impl FailureDetector {
         let Some(listener) = known.listener(&self.listener).or(known.listeners.first()) else { return };
         let at = HostPort { host: listener.host.clone(), port: listener.port };
         let metadata = self.metadata.clone();
+        let client = self.client.broker_client(broker, at);
         let limit = CONNECT_TIMEOUT + self.round_trip(broker);
         seam::spawn(async move {
-            if !super::peer_client::PeerClient::new(at, Dialer::default()).dial(limit).await {
+            if !client.dial(limit).await {
                 tracing::warn!(
                     %broker,
                     "fencing a broker: it has no connection to this node and refuses a new one"

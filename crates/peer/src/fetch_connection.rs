@@ -4,6 +4,7 @@
 //! has a thread of its own, and responses follow each other closely, it waits for them in the read itself. This saves
 //! a system call and a round of the event loop for each.
 
+use super::addressee::Addressee;
 use super::peer_client::{PeerUnreachable, RESPONSE_HEADER, put_frame};
 use bytes::{Buf, Bytes, BytesMut};
 use common::config::HostPort;
@@ -32,6 +33,7 @@ pub type OnProgress<'a> = &'a (dyn Fn() + Sync);
 pub struct FetchConnection {
     address: HostPort,
     dialer: Dialer,
+    addressee: Addressee,
     idle: Option<Box<IdleStream>>,
 }
 
@@ -48,6 +50,8 @@ struct IdleStream {
     /// When the login of this node ends.
     expires: Option<Instant>,
     wait: ResponseWait,
+    /// The expected node and its address, until the first response. Later requests need not name it.
+    unverified: Option<(Addressee, HostPort)>,
 }
 
 /// The way to wait for the next response.
@@ -62,7 +66,11 @@ enum ResponseWait {
 
 impl FetchConnection {
     pub fn new(address: HostPort, dialer: Dialer) -> FetchConnection {
-        FetchConnection { address, dialer, idle: None }
+        FetchConnection { address, dialer, addressee: Addressee::default(), idle: None }
+    }
+
+    pub(super) fn meant_for(self, addressee: Addressee) -> FetchConnection {
+        FetchConnection { addressee, ..self }
     }
 
     /// Connects, unless the connection is open.
@@ -76,7 +84,8 @@ impl FetchConnection {
             return Ok(idle);
         }
         let connected = limit(timeout, self.dialer.dial(&self.address)).await;
-        Ok(Box::new(IdleStream::new(connected.map_err(|error| self.unreachable(&error, true))?)))
+        let dialed = connected.map_err(|error| self.unreachable(&error, true))?;
+        Ok(Box::new(IdleStream::new(dialed, self.addressee.clone(), self.address.clone())))
     }
 
     /// Sends a request with `body` and returns the body of the response. Fails after `idle_timeout` without a byte. If
@@ -146,12 +155,21 @@ impl FetchConnection {
 }
 
 impl IdleStream {
-    fn new(Dialed { stream, expires }: Dialed) -> IdleStream {
+    fn new(Dialed { stream, expires }: Dialed, addressee: Addressee, address: HostPort) -> IdleStream {
         let (input, output) = stream.into_split();
         let input = FrameInput::new(input, &[], RESPONSE_HEADER..=MAX_RESPONSE);
         let may_block = input.allow_blocking(MAX_BLOCKING);
         let wait = if may_block { ResponseWait::InEventLoop } else { ResponseWait::AlwaysInEventLoop };
-        IdleStream { input, output, requests: BytesMut::new(), next_id: 0, awaited_id: 0, expires, wait }
+        IdleStream {
+            input,
+            output,
+            requests: BytesMut::new(),
+            next_id: 0,
+            awaited_id: 0,
+            expires,
+            wait,
+            unverified: Some((addressee, address)),
+        }
     }
 
     async fn call(
@@ -174,8 +192,9 @@ impl IdleStream {
         idle_timeout: Duration,
     ) -> io::Result<()> {
         self.requests.clear();
+        let to = self.unverified.as_ref().and_then(|(addressee, _)| addressee.identity());
         for body in bodies {
-            put_frame(&mut self.requests, key, version, self.next_id, body);
+            put_frame(&mut self.requests, key, version, self.next_id, to.as_ref(), body);
             self.next_id = self.next_id.wrapping_add(1);
         }
         let sent = async {
@@ -189,6 +208,9 @@ impl IdleStream {
         let id = self.awaited_id;
         self.awaited_id = id.wrapping_add(1);
         let mut response = self.response(idle_timeout, on_progress).await?;
+        if let Some((addressee, address)) = self.unverified.take() {
+            addressee.verify(&address, &response)?;
+        }
         if response.get_i32() != id {
             return Err(io::ErrorKind::InvalidData.into());
         }

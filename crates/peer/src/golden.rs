@@ -2,7 +2,7 @@
 
 use super::late_brokers::LateBrokers;
 use super::message::*;
-use super::peer_client::frame;
+use super::peer_client::tests::frame;
 use super::quorum_client::unwrap_request;
 use super::*;
 use bytes::Bytes;
@@ -274,7 +274,8 @@ async fn exchange<A: Future>(
     call: impl FnOnce(QuorumClient, String) -> A,
 ) -> A::Output {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = format!("2@{}", listener.local_addr().unwrap());
+    // Without a node id, the header names no addressee.
+    let address = format!("-1@{}", listener.local_addr().unwrap());
     let pinned = private_message(&format!("request.{request}"));
     let serve = async {
         let (mut stream, _) = listener.accept().await.unwrap();

@@ -32,6 +32,7 @@
 
 #![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 
+mod addressee;
 mod auto_join;
 mod bootstrap;
 mod broker_connector;
@@ -59,7 +60,7 @@ mod service;
 mod share_state;
 mod share_turns;
 
-pub use auto_join::keep_vote;
+pub use auto_join::{has_settled_vote, keep_vote};
 pub use bootstrap::{Bootstrap, BootstrapError, Pledge};
 pub use broker_connector::BrokerConnector;
 pub use console_user::{ConsoleUser, serve_console_user};

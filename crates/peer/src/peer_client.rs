@@ -1,5 +1,7 @@
 //! A connection to another node, with many requests in flight. It is opened again after a failure.
 
+use super::DESCRIBE_NODE;
+use super::addressee::Addressee;
 use bytes::{BufMut, Bytes, BytesMut};
 use common::config::HostPort;
 use std::collections::HashMap;
@@ -17,6 +19,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 use transport::dialer::{Dialed, Dialer, connect};
 use transport::tls::{OwnedInput, OwnedOutput};
+use transport::wire::node_identity::NodeIdentity;
 
 /// Requests that wait to be written.
 const QUEUE_CAPACITY: usize = 64;
@@ -24,6 +27,10 @@ const QUEUE_CAPACITY: usize = 64;
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for opening a connection. The next attempt resolves the host name again.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Between two replacements of a connection that may well lead to the right node.
+const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
+/// The key, version and body of an ApiVersions request, which all listeners of all releases serve.
+const PROBE: (i16, i16, &[u8]) = (18, 3, b"\x06drave\x06probe\0");
 /// Bytes of the largest accepted response.
 const MAX_RESPONSE: usize = 256 << 20;
 /// Bytes of the first read of a response. That to a heartbeat takes one system call.
@@ -37,7 +44,7 @@ pub(super) const RESPONSE_HEADER: usize = 5;
 pub struct PeerUnreachable {
     pub address: String,
     pub reason: String,
-    /// The request did not leave this node.
+    /// The request did not leave this node, or the wrong node refused it.
     pub unsent: bool,
 }
 
@@ -46,6 +53,8 @@ pub struct PeerUnreachable {
 pub struct PeerClient {
     address: HostPort,
     dialer: Dialer,
+    addressee: Addressee,
+    reconnected_at: Mutex<Option<Instant>>,
     connection: Arc<tokio::sync::Mutex<Option<Arc<OpenConnection>>>>,
 }
 
@@ -78,7 +87,12 @@ impl PendingRequests {
 
 impl PeerClient {
     pub fn new(address: HostPort, dialer: Dialer) -> PeerClient {
-        PeerClient { address, dialer, connection: Arc::default() }
+        let (addressee, reconnected_at, connection) = Default::default();
+        PeerClient { address, dialer, addressee, reconnected_at, connection }
+    }
+
+    pub(super) fn meant_for(self, addressee: Addressee) -> PeerClient {
+        PeerClient { addressee, ..self }
     }
 
     /// Sends a request with `body` and returns the body of the response, within `limit`.
@@ -89,9 +103,52 @@ impl PeerClient {
         body: &[u8],
         limit: Duration,
     ) -> Result<Bytes, PeerUnreachable> {
+        let mut response = self.exchange(key, version, body, limit).await?;
+        if let Err(error) = self.addressee.verify(&self.address, &response) {
+            self.close_if(|connection| !connection.is_usable());
+            return Err(self.unreachable(error.to_string(), true));
+        }
+        Ok(response.split_off(RESPONSE_HEADER))
+    }
+
+    /// Reconnects unless `found`, from a response to `DESCRIBE_NODE`, is known to be the right node.
+    pub(super) fn verify_description(&self, found: &NodeIdentity) {
+        if !self.addressee.identity().is_some_and(|expected| expected.matches(found)) {
+            self.addressee.warn(&self.address, found);
+            self.reconnect();
+        }
+    }
+
+    /// Makes the next request resolve the host name again, unless that has just happened.
+    pub(super) fn reconnect(&self) {
+        let mut last = self.reconnected_at.lock();
+        if last.is_none_or(|last| last.elapsed() >= RECONNECT_INTERVAL) {
+            *last = Some(Instant::now());
+            self.close_if(|_| true);
+        }
+    }
+
+    /// Requests in flight still get their responses.
+    fn close_if(&self, is_due: impl FnOnce(&OpenConnection) -> bool) {
+        // The lock is held for long only while a new connection opens.
+        if let Ok(mut connection) = self.connection.try_lock() {
+            connection.take_if(|connection| is_due(connection));
+        }
+    }
+
+    /// Returns the response with its header.
+    async fn exchange(
+        &self,
+        key: i16,
+        version: i16,
+        body: &[u8],
+        limit: Duration,
+    ) -> Result<Bytes, PeerUnreachable> {
+        // Any node may describe itself: a new node finds mistakes in its configuration that way.
+        let to = self.addressee.identity().filter(|_| key != DESCRIBE_NODE);
         let deadline = Instant::now() + limit;
         let connection = self.connection(deadline).await?;
-        let response = timeout_at(deadline, connection.call(key, version, body)).await;
+        let response = timeout_at(deadline, connection.call(key, version, to.as_ref(), body)).await;
         self.response_or_error(response.ok())
     }
 
@@ -112,12 +169,30 @@ impl PeerClient {
         }
     }
 
+    /// Whether the node may be alive: a process accepts connections at its address, and does not turn out to be another
+    /// node meanwhile.
+    pub async fn dial(&self, limit: Duration) -> bool {
+        tokio::select! {
+            biased;
+            accepts = self.accepts_connections(limit) => accepts,
+            true = self.is_other_node(2 * limit), if self.addressee.identity().is_some() => false,
+        }
+    }
+
+    async fn is_other_node(&self, limit: Duration) -> bool {
+        let fresh =
+            PeerClient::new(self.address.clone(), self.dialer.clone()).meant_for(self.addressee.clone());
+        let (key, version, body) = PROBE;
+        let response = fresh.exchange(key, version, body, limit).await;
+        response.is_ok_and(|response| self.addressee.verify(&self.address, &response).is_err())
+    }
+
     /// Whether a process accepts connections at the address. Opens a new connection and checks that it stays open, each
     /// within `limit`. The kernel still accepts connections for a process that is dying, and resets them when it closes
     /// the listener. A process with too many connections closes them too, but accepts the next one.
     ///
     /// Also `true` if this node lacks the resources to find out. The peer's heartbeats decide then.
-    pub async fn dial(&self, limit: Duration) -> bool {
+    async fn accepts_connections(&self, limit: Duration) -> bool {
         let attempt = || async { timeout(limit, connect(&self.address)).await? };
         let stream = match attempt().await {
             Ok(stream) => stream,
@@ -185,7 +260,7 @@ impl OpenConnection {
     }
 
     /// `None` if the connection closes before the response.
-    async fn call(&self, key: i16, version: i16, body: &[u8]) -> Option<Bytes> {
+    async fn call(&self, key: i16, version: i16, to: Option<&NodeIdentity>, body: &[u8]) -> Option<Bytes> {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let (caller, response) = oneshot::channel();
         {
@@ -197,7 +272,7 @@ impl OpenConnection {
             pending.callers.insert(id, caller);
         }
         let _pending = PendingRequest { pending: &self.pending, id };
-        self.requests.send(frame(key, version, id, body)).await.ok()?;
+        self.requests.send(addressed_frame(key, version, id, to, body)).await.ok()?;
         response.await.ok()
     }
 }
@@ -221,22 +296,38 @@ impl Drop for PendingRequest<'_> {
 }
 
 /// A frame with a flexible header (v2) and no client id.
-pub(super) fn frame(key: i16, version: i16, id: i32, body: &[u8]) -> Bytes {
+pub(super) fn addressed_frame(
+    key: i16,
+    version: i16,
+    id: i32,
+    to: Option<&NodeIdentity>,
+    body: &[u8],
+) -> Bytes {
     let mut frame = BytesMut::new();
-    put_frame(&mut frame, key, version, id, body);
+    put_frame(&mut frame, key, version, id, to, body);
     frame.freeze()
 }
 
-/// Appends a [`frame`] to a buffer.
-pub(super) fn put_frame(frame: &mut BytesMut, key: i16, version: i16, id: i32, body: &[u8]) {
-    const HEADER: usize = 2 + 2 + 4 + 2 + 1;
-    frame.reserve(4 + HEADER + body.len());
-    frame.put_i32((HEADER + body.len()) as i32);
+/// Appends an [`addressed_frame`] to a buffer.
+pub(super) fn put_frame(
+    frame: &mut BytesMut,
+    key: i16,
+    version: i16,
+    id: i32,
+    to: Option<&NodeIdentity>,
+    body: &[u8],
+) {
+    const HEADER: usize = 2 + 2 + 4 + 2;
+    let tagged_fields = to.map(NodeIdentity::tagged_fields);
+    let tagged_fields = tagged_fields.as_deref().unwrap_or(&[0]);
+    let len = HEADER + tagged_fields.len() + body.len();
+    frame.reserve(4 + len);
+    frame.put_i32(len as i32);
     frame.put_i16(key);
     frame.put_i16(version);
     frame.put_i32(id);
     frame.put_i16(-1);
-    frame.put_u8(0);
+    frame.put_slice(tagged_fields);
     frame.put_slice(body);
 }
 
@@ -276,11 +367,14 @@ async fn read_responses(
             }
             pending.lock().silent_since = None;
         }
-        let body = response.split_off(RESPONSE_HEADER).freeze();
+        if NodeIdentity::in_refusal(&response).is_some() {
+            // Also if the caller has given up.
+            pending.lock().closed = true;
+        }
         let id = i32::from_be_bytes([response[0], response[1], response[2], response[3]]);
         if let Some(caller) = pending.lock().callers.remove(&id) {
             // The caller may have given up.
-            let _ = caller.send(body);
+            let _ = caller.send(response.freeze());
         }
     }
 }
@@ -306,6 +400,11 @@ pub(super) mod tests {
         (listener, PeerClient::new(HostPort { host: "127.0.0.1".into(), port }, Dialer::default()))
     }
 
+    /// A request for any node.
+    pub fn frame(key: i16, version: i16, id: i32, body: &[u8]) -> Bytes {
+        addressed_frame(key, version, id, None, body)
+    }
+
     /// Reads one request. Returns its correlation id and body.
     pub async fn request(stream: &mut TcpStream) -> (i32, Vec<u8>) {
         let (_, id, body) = keyed_request(stream).await;
@@ -317,7 +416,8 @@ pub(super) mod tests {
         let mut frame = vec![0; stream.read_i32().await.unwrap() as usize];
         stream.read_exact(&mut frame).await.unwrap();
         let id = i32::from_be_bytes(frame[4..8].try_into().unwrap());
-        (i16::from_be_bytes([frame[0], frame[1]]), id, frame[11..].to_vec())
+        let tagged_fields = NodeIdentity::in_request(&frame).map_or(1, |to| to.tagged_fields().len());
+        (i16::from_be_bytes([frame[0], frame[1]]), id, frame[10 + tagged_fields..].to_vec())
     }
 
     pub async fn respond(stream: &mut TcpStream, id: i32, body: &[u8]) {

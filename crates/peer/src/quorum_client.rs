@@ -1,10 +1,13 @@
 //! Connections to the members of the quorum, by their addresses.
 
+use super::addressee::Addressees;
 use super::member_address::MemberAddress;
+use super::message::{NodeDescription, decode};
 use super::peer_client::{PeerClient, PeerUnreachable};
-use super::{COMMAND, QUORUM_ADMIN, VERSION};
+use super::{COMMAND, DESCRIBE_NODE, QUORUM_ADMIN, RAFT, RAFT_AND_HEARTBEAT, VERSION};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use common::types::ErrorCode;
+use common::config::HostPort;
+use common::types::{BrokerId, ErrorCode};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use metadata::{ControllerChannel, NotSent};
@@ -15,6 +18,7 @@ use std::time::Duration;
 use storage::sync::Mutex;
 use tokio::runtime::Handle;
 use transport::dialer::Dialers;
+use transport::wire::node_identity::NodeIdentity;
 
 /// Bytes of the largest message on the connection for small ones. Votes and heartbeats have a connection of their own,
 /// so that they never wait behind log entries and snapshots. Commands have a third one, because each waits for a
@@ -31,6 +35,7 @@ pub struct QuorumClient {
     /// The runtime of the quorum. It drives all connections, even for requests from another runtime.
     runtime: Handle,
     dialers: Dialers,
+    addressees: Addressees,
     clients: Arc<Mutex<HashMap<String, Arc<MemberClients>>>>,
 }
 
@@ -44,10 +49,21 @@ struct MemberClients {
 impl QuorumClient {
     /// Connects on the first request. Must be called on the runtime of the quorum.
     pub fn new(me: u64, dialers: Dialers) -> QuorumClient {
-        QuorumClient { me, runtime: Handle::current(), dialers, clients: Arc::default() }
+        let (addressees, clients) = Default::default();
+        QuorumClient { me, runtime: Handle::current(), dialers, addressees, clients }
     }
 
-    /// Whether a process accepts connections at `address`.
+    /// Makes nodes of other clusters refuse the requests of this client.
+    pub fn set_cluster(&self, id: &str) {
+        self.addressees.set_cluster(id);
+    }
+
+    /// A new client for the inter-broker listener of `broker`.
+    pub(super) fn broker_client(&self, broker: BrokerId, at: HostPort) -> PeerClient {
+        PeerClient::new(at, self.dialers.to_brokers.clone()).meant_for(self.addressees.get(broker))
+    }
+
+    /// Whether the node of `address` accepts connections there.
     pub async fn dial(&self, address: &str, limit: Duration) -> bool {
         match self.clients(address) {
             Some(clients) => clients.small.dial(limit).await,
@@ -73,7 +89,9 @@ impl QuorumClient {
             _ if body.len() <= MAX_SMALL_MESSAGE => &clients.small,
             _ => &clients.large,
         };
-        connection.call(key, VERSION, &body, limit).await
+        let response = connection.call(key, VERSION, &body, limit).await?;
+        verify_sender(connection, key, &response);
+        Ok(response)
     }
 
     /// Sends a request that only the member `to` accepts, and returns its response.
@@ -115,11 +133,27 @@ impl QuorumClient {
         let dialer =
             if member.is_controller { &self.dialers.to_controllers } else { &self.dialers.to_brokers };
         let at = member.at_listener(dialer.listener());
-        let connection = || PeerClient::new(at.clone(), dialer.clone());
+        let connection =
+            || PeerClient::new(at.clone(), dialer.clone()).meant_for(self.addressees.get(member.node));
         let opened =
             Arc::new(MemberClients { small: connection(), large: connection(), commands: connection() });
         clients.insert(address.to_owned(), opened.clone());
         Some(opened)
+    }
+}
+
+/// Detects the wrong node by the body of its response, which also works with releases up to 0.4.0.
+fn verify_sender(connection: &PeerClient, key: i16, response: &[u8]) {
+    match key {
+        RAFT | RAFT_AND_HEARTBEAT | COMMAND | QUORUM_ADMIN if response == [WRONG_MEMBER] => {
+            connection.reconnect()
+        }
+        DESCRIBE_NODE => {
+            if let Some(NodeDescription { node, cluster_id, .. }) = decode(response) {
+                connection.verify_description(&NodeIdentity::new(node, cluster_id.as_deref()));
+            }
+        }
+        _ => {}
     }
 }
 

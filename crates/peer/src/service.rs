@@ -25,6 +25,7 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use transport::wire::frame::Hold;
+use transport::wire::node_identity::NodeIdentity;
 use transport::wire::{ClientInfo, Outgoing, RequestFrame, ResponseChunk, ResponseFrame};
 
 /// The receiving side of the private APIs on this node.
@@ -43,6 +44,10 @@ pub struct PeerService {
 }
 
 impl PeerService {
+    pub fn identity(&self) -> NodeIdentity {
+        NodeIdentity::new(self.me.address.node, self.metadata.image().cluster_id.as_deref())
+    }
+
     /// Serves a request of another node.
     pub fn serve(&self, peer: Arc<ClientInfo>, frame: RequestFrame) -> Outgoing {
         let RequestFrame { header, body, hold, .. } = frame;

@@ -60,6 +60,17 @@ pub fn check_files(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<Finding>> {
     errors.into_iter().flatten().chain(unfinished).map(finding).collect()
 }
 
+/// The id of the member that wrote the log. `None` if there is no log, or if damage hides the id.
+pub fn log_owner(disk: &dyn Disk, dir: &Path) -> io::Result<Option<u64>> {
+    if let Some(slot) = Slot::read(disk, dir, ReadFrom::PageCache)?.filter(|slot| slot.mark.frame > 0) {
+        return Ok(Some(slot.mark.node_id));
+    }
+    match recover::read(disk, dir, None, ReadFrom::PageCache) {
+        Ok(log) => Ok((log.layout.frames > 0).then_some(log.layout.head.node_id)),
+        Err(error) => finding(error).map(|_| None),
+    }
+}
+
 fn read(disk: &dyn Disk, settings: &QuorumSettings) -> io::Result<(ReplayedWal, Option<Stored>)> {
     let dir = &settings.dir;
     // First, so that damage of the log does not hide a snapshot of a newer release.

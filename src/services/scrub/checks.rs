@@ -1,7 +1,7 @@
 //! The checks that `drave check` starts and polls. They read without a rate limit.
 
-use super::check_checkpoints;
 use super::walk::{LogWalk, WalkedLog};
+use super::{check_checkpoints, identity};
 use crate::services::LocalBroker;
 use common::config::{BrokerConfig, METADATA_DIR};
 use common::problems::id_list;
@@ -193,6 +193,9 @@ impl CheckJob {
                 None => check_checkpoints(self.broker.replicas.clone(), dir.clone()).await,
             };
             rows.extend(CheckRow::of_outcome(dir.path(), outcome, CheckState::Repaired));
+            if dir.is_online() && dir.path() != self.broker.config.metadata_log_dir {
+                rows.extend(identity::rows(identity::check_properties, dir.path()).await);
+            }
         }
         for (path, why) in self.dirs.broken_at_start() {
             rows.push(CheckRow::new(CheckState::Unchecked, offline(why)).at(path));
@@ -242,7 +245,11 @@ async fn walk_to_end(mut walk: LogWalk, status: &Status) -> Vec<WalkedLog> {
 
 pub async fn check_metadata_log(quorum: &QuorumAdmin, config: &BrokerConfig) -> Vec<CheckRow> {
     let outcome = quorum.check_files().await.map_err(|error| error.to_string());
-    CheckRow::of_outcome(&config.metadata_log_dir.join(METADATA_DIR), outcome, CheckState::Repaired)
+    let dir = config.metadata_log_dir.join(METADATA_DIR);
+    let mut rows = CheckRow::of_outcome(&dir, outcome, CheckState::Repaired);
+    rows.extend(identity::rows(identity::check_member_id, &dir).await);
+    rows.extend(identity::rows(identity::check_properties, &config.metadata_log_dir).await);
+    rows
 }
 
 /// The damage of a replica. The repair task's view of it, in `known`, can lag behind.

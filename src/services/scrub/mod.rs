@@ -3,6 +3,7 @@
 //! Both only find damaged logs. Their findings start the repair.
 
 pub mod checks;
+pub mod identity;
 mod passes;
 mod progress;
 mod walk;

@@ -1,5 +1,8 @@
 //! `meta.properties` and `.kafka_cleanshutdown` in a log directory: its identity, and whether the last shutdown was
 //! clean.
+//!
+//! A comment in `meta.properties` repeats the ids under a CRC. Kafka and earlier releases ignore it, and drop it when
+//! they rewrite the file, so it is never stale.
 
 use std::io;
 use std::path::Path;
@@ -9,6 +12,10 @@ use uuid::Uuid;
 use super::{CheckpointError, Lines};
 use crate::disk::{Disk, remove_durably, replace_file};
 use crate::kafka_uuid;
+
+/// Precedes the CRC and the values of [`ID_KEYS`], separated by spaces.
+const COPY_PREFIX: &str = "#drave-checksum ";
+const ID_KEYS: [&str; 3] = ["node.id", "directory.id", "cluster.id"];
 
 /// The identity of a log directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,6 +33,7 @@ impl MetaProperties {
     /// Returns `None` if the file does not exist: the directory is not formatted.
     pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<MetaProperties>, CheckpointError> {
         let Some(lines) = Lines::read(disk, &dir.join(Self::NAME))? else { return Ok(None) };
+        verify_ids(&lines)?;
         let mut version = None;
         let mut node_id = None;
         let mut directory_id = None;
@@ -63,8 +71,51 @@ impl MetaProperties {
         if let Some(id) = &self.cluster_id {
             text += &format!("cluster.id={}\n", escaped(id));
         }
+        let copy = ID_KEYS.map(|key| value_of(&text, key)).join(" ");
+        text += &format!("{COPY_PREFIX}{:08x} {copy}\n", crc32c::crc32c(copy.as_bytes()));
         replace_file(disk, &dir.join(Self::NAME), text.as_bytes())
     }
+
+    /// Rewrites the file if it has no intact checksum.
+    pub fn add_checksum(disk: &dyn Disk, dir: &Path) -> Result<(), CheckpointError> {
+        if Lines::read(disk, &dir.join(Self::NAME))?.is_some_and(|lines| intact_copy(&lines).is_none())
+            && let Some(meta) = Self::read(disk, dir)?
+        {
+            meta.write(disk, dir)?;
+        }
+        Ok(())
+    }
+}
+
+/// The line number and the ids of the comment.
+fn intact_copy(lines: &Lines) -> Option<(usize, &str)> {
+    lines.all().find_map(|(line, text)| {
+        // Damage to a line break joins the comment to the last id.
+        let (crc, copy) = text.split_once(COPY_PREFIX)?.1.split_once(' ')?;
+        (u32::from_str_radix(crc, 16) == Ok(crc32c::crc32c(copy.as_bytes()))).then_some((line, copy))
+    })
+}
+
+/// A mismatch is not repaired, because an administrator may have edited the file.
+fn verify_ids(lines: &Lines) -> Result<(), CheckpointError> {
+    let Some((line, copy)) = intact_copy(lines) else { return Ok(()) };
+    for (key, expected) in ID_KEYS.into_iter().zip(copy.splitn(ID_KEYS.len(), ' ')) {
+        let found = value_of(&lines.text, key);
+        if found != expected {
+            let what = format!(
+                "{key} {found:?} does not match the checksum; restore {key}={expected}, or delete the checksum \
+                 line if the change is intended"
+            );
+            return Err(lines.malformed(line, what));
+        }
+    }
+    Ok(())
+}
+
+/// Empty if the key is missing.
+fn value_of(text: &str, key: &str) -> String {
+    let found = text.lines().filter_map(property).rfind(|(found, _)| *found == key);
+    found.map(|(_, value)| value).unwrap_or_default()
 }
 
 /// Parses a line of a Java properties file. Returns `None` for comments and blank lines. Multi-line values and `\u`

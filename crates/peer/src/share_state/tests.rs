@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::LeaderCallError;
-use crate::peer_client::frame;
+use crate::peer_client::tests::frame;
 use crate::peer_client::tests::{keyed_request, respond};
 use common::config::{BrokerConfig, HostEnvironment, Layers};
 use common::seam::Clock;

@@ -89,7 +89,7 @@ impl RequestHeader {
     }
 }
 
-fn header_version(api_key: i16, version: i16) -> Result<i16, HeaderError> {
+pub(super) fn header_version(api_key: i16, version: i16) -> Result<i16, HeaderError> {
     if version < 0 {
         return Err(HeaderError::NegativeVersion(version));
     }

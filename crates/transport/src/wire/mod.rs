@@ -11,6 +11,7 @@ pub mod frame;
 pub mod frame_input;
 pub mod header;
 pub mod integrity;
+pub mod node_identity;
 pub mod otlp;
 pub mod produce_group;
 pub mod replica_fetch;
