@@ -37,6 +37,7 @@ mod grouped_requests;
 mod hanging_disk;
 mod hostile;
 mod hostile_contents;
+mod identity;
 mod import;
 mod installation;
 mod java_clients;

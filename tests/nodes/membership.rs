@@ -64,6 +64,8 @@ fn a_wiped_controller_can_be_added_as_a_voter_again() {
     cluster.node(wiped).restart();
     let new = until(&mut cluster, witness, "the new identity", |quorum| directory(&quorum.observers, wiped));
     assert_ne!(new, lost);
+    let refusal = drave(&cluster.bootstrap(), "ready --in-sync").failed();
+    assert!(refusal.contains(&format!("controller {wiped} has a new metadata directory")), "{refusal}");
     assert_eq!(add(&mut cluster, witness, wiped, new), 0);
     assert_eq!(add(&mut cluster, other, wiped, new), 126, "already a voter");
     assert_eq!(remove(&mut cluster, other, wiped, lost), 0);

@@ -10,7 +10,7 @@ use super::screen::Screen;
 use super::target::ClusterArgs;
 use crate::client::{
     ClientError, ClusterBroker, ClusterClient, ClusterPartition, ClusterTopic, ConfigOwner, DescribedConfig,
-    DescribedLogDir, DescribedQuorum, Destination,
+    DescribedLogDir, DescribedQuorum, Destination, QuorumMember,
 };
 use clap::Args;
 use common::problems::{self, CERTIFICATE_NOTICE, MAX_DISK_SILENCE, MAX_VOTER_SILENCE, Problem};
@@ -291,6 +291,19 @@ fn silent_voters(quorum: &DescribedQuorum) -> Vec<i32> {
     silent.map(|voter| voter.node).filter(|node| *node != quorum.leader).collect()
 }
 
+/// Nodes that run with a new metadata directory while their lost one is still a voter.
+fn replaced_voters(quorum: &DescribedQuorum) -> BTreeSet<i32> {
+    let replaced = quorum.voters.iter().filter(|voter| {
+        let is_twin = |other: &QuorumMember| other.node == voter.node && other.directory != voter.directory;
+        // An observer that is not ahead is the lost directory itself, or a broker with the id of a controller.
+        let is_ahead =
+            |other: &QuorumMember| other.log_end > voter.log_end && other.last_fetch > voter.last_fetch;
+        quorum.voters.iter().any(is_twin)
+            || quorum.observers.iter().any(|other| is_twin(other) && is_ahead(other))
+    });
+    replaced.map(|voter| voter.node).collect()
+}
+
 /// `None` also if the quorum cannot be described for another reason, such as a missing permission.
 pub(super) fn lost_quorum(described: &Result<DescribedQuorum, ClientError>) -> Option<StatusRow> {
     let is_lost = match described {
@@ -302,20 +315,21 @@ pub(super) fn lost_quorum(described: &Result<DescribedQuorum, ClientError>) -> O
     is_lost.then(|| problems::lost_quorum().into())
 }
 
-/// A lost quorum, and the silent controllers that are not reported as fenced brokers.
+/// A lost quorum, replaced voters, and the silent controllers that are not reported as fenced brokers.
 async fn missing_controllers(
     cluster: &mut ClusterClient,
     fenced: &[ClusterBroker],
 ) -> Result<Vec<StatusRow>, ClientError> {
     let described = cluster.quorum().await;
     let lost = lost_quorum(&described);
+    let replaced = described.as_ref().map(replaced_voters).unwrap_or_default();
     let mut missing = match described {
         // A cluster with ZooKeeper.
         Err(ClientError::Unsupported { .. }) => return Ok(vec![]),
         Err(_) if lost.is_some() => vec![],
         quorum => silent_voters(&quorum?),
     };
-    missing.retain(|node| fenced.iter().all(|broker| broker.id != *node));
+    missing.retain(|node| !replaced.contains(node) && fenced.iter().all(|broker| broker.id != *node));
     let consequence = if lost.is_some() {
         "the metadata quorum has too few voters"
     } else {
@@ -326,7 +340,15 @@ async fn missing_controllers(
         consequence: consequence.into(),
         remedy: "start the controller".into(),
     };
-    Ok(lost.into_iter().chain(missing.into_iter().map(problem)).collect())
+    // The pre-stop hook of the Helm chart recognises both problems by their first two words.
+    let replaced = replaced.into_iter().map(|node| StatusRow {
+        problem: format!("controller {node} has a new metadata directory, but its lost one is still a voter"),
+        consequence: consequence.into(),
+        remedy: "with controller.quorum.auto.join.enable, wait; otherwise run add-controller and \
+                 remove-controller of kafka-metadata-quorum.sh"
+            .into(),
+    });
+    Ok(lost.into_iter().chain(missing.into_iter().map(problem)).chain(replaced).collect())
 }
 
 fn offline_partitions(serving: &BTreeSet<i32>, topics: &[ClusterTopic]) -> Option<StatusRow> {
@@ -463,7 +485,7 @@ fn select(
 }
 
 /// The first of these partitions, and the number of the others. `None` if there is none.
-fn names(partitions: &[(&str, &ClusterPartition)]) -> Option<String> {
+pub(super) fn names(partitions: &[(&str, &ClusterPartition)]) -> Option<String> {
     let first: Vec<String> = partitions
         .iter()
         .take(NAMED)

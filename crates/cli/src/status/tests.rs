@@ -1,7 +1,6 @@
 //! The problems that `drave status` derives from responses.
 
 use super::*;
-use crate::client::QuorumMember;
 use crate::client::scripted_broker::client_of;
 use kafka_protocol::messages::DescribeLogDirsResponse;
 use storage::disk::Volume;

@@ -14,6 +14,13 @@ missing_voter() {
     awk -v id="$id" '$1 < 3 && $1 != id && $NF == "fenced" {print "voter " $1 " is down"}'
 }
 
+# Finds another voter that is silent or being replaced in $1, the output of `drave ready --in-sync`.
+unsettled_voter() {
+  if ((id < 3)) && [[ $1 =~ controller\ ([0-9]+)\ .* ]] && ((BASH_REMATCH[1] != id)); then
+    echo "${BASH_REMATCH[0]}"
+  fi
+}
+
 missing_replicas() {
   timeout 15 kafka-topics.sh "${connection[@]}" --describe --under-replicated-partitions |
     awk -v isr="Isr: ([0-9]+,)*$id([^0-9]|\$)" '$0 ~ isr {n++} END {if (n) print n " partitions are under-replicated"}'
@@ -21,9 +28,10 @@ missing_replicas() {
 
 # Fails if this broker serves no clients, the quorum is lost, or the release is uninstalled. Waiting is useless then.
 reasons_to_wait() {
+  local refusal
   # Unlike missing_replicas, this check ignores the new replicas of a reassignment.
-  timeout 15 drave ready --in-sync "${connection[@]}" && return
-  timeout 15 drave ready "${connection[@]}" && missing_voter && missing_replicas
+  refusal=$(timeout 15 drave ready --in-sync "${connection[@]}" 2>&1) && return
+  timeout 15 drave ready "${connection[@]}" && unsettled_voter "$refusal" && missing_voter && missing_replicas
 }
 
 failures=0 logged=
