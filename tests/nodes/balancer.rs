@@ -178,3 +178,23 @@ fn steering_the_balancer_requires_the_permission_to_reassign() {
         assert!(error.contains("Alter permission"), "{error}");
     }
 }
+
+#[test]
+fn a_drain_rebuilds_what_it_can_and_names_the_offline_partitions() {
+    for has_balancer in [true, false] {
+        let mut cluster = Cluster::start(3, &[("drave.balancer.interval.ms", "200")]);
+        let user = User::of(&cluster.node(1).address());
+        user.drave("ready --nodes 3 --wait 50s").ok();
+        user.drave("topic create orders -p 3 -r 2 -c min.insync.replicas=1").ok();
+        user.drave("topic create scratch -p 1 -r 1").ok();
+        user.drave("partition move scratch 0 --to 3 --yes").ok();
+        user.drave("ready --in-sync --wait 50s").ok();
+        cluster.node(3).terminate();
+        user.await_text("node list", "fenced");
+        user.drave(&format!("config set node default drave.balancer.enable={has_balancer}")).ok();
+        let error = user.drave("node drain 3 --yes").failed();
+        assert!(error.contains("offline partitions cannot be moved: scratch-0;"), "{error}");
+        wait_until("the other replicas have left", TIMEOUT, || hosted(&user, "orders", 3) == 0);
+        assert_eq!(replicas(&user, "scratch"), ["3"]);
+    }
+}

@@ -22,8 +22,6 @@ pub(super) struct NodeAvailability {
 pub(super) enum BalancerHold {
     #[error("it requires drave.version 6")]
     FeatureLevel,
-    #[error("{0} partitions are offline")]
-    Offline(usize),
     #[error("all nodes of rack {0} are unavailable")]
     Rack(String),
     #[error("{0} of {1} nodes are unavailable")]
@@ -39,9 +37,9 @@ impl Absences {
     }
 
     pub fn assess(&mut self, image: &MetadataImage, timeout: Option<Duration>) -> NodeAvailability {
-        let partitions = || image.topics.iter().flat_map(|topic| topic.partitions());
+        let partitions = image.topics.iter().flat_map(|topic| topic.partitions());
         let mut nodes = BTreeSet::from_iter(image.brokers.alive().map(|broker| broker.id));
-        nodes.extend(partitions().flat_map(|partition| partition.replica_brokers()));
+        nodes.extend(partitions.flat_map(|partition| partition.replica_brokers()));
         let mut condition = |id: BrokerId| {
             let away = (!image.brokers.is_active(id))
                 .then(|| self.0.entry(id).or_insert_with(Instant::now).elapsed());
@@ -54,10 +52,10 @@ impl Absences {
         };
         let conditions: BTreeMap<_, _> = nodes.into_iter().map(|id| (id, condition(id))).collect();
         let rack = |id: &BrokerId| image.brokers.get(*id)?.rack.as_deref();
-        let hold = match partitions().filter(|partition| partition.leader.is_none()).count() {
-            _ if !has_format_4(image) => Some(BalancerHold::FeatureLevel),
-            0 => outage(&Vec::from_iter(conditions.iter().map(|(id, condition)| (rack(id), *condition)))),
-            offline => Some(BalancerHold::Offline(offline)),
+        let hold = if has_format_4(image) {
+            outage(&Vec::from_iter(conditions.iter().map(|(id, condition)| (rack(id), *condition))))
+        } else {
+            Some(BalancerHold::FeatureLevel)
         };
         NodeAvailability { conditions, hold }
     }
@@ -80,7 +78,6 @@ impl BalancerHold {
     pub fn remedy(&self) -> &'static str {
         match self {
             BalancerHold::FeatureLevel => "once all nodes run this release: `drave feature upgrade`",
-            BalancerHold::Offline(_) => "bring these partitions back online, or delete their topics",
             BalancerHold::Rack(_) | BalancerHold::Nodes(..) => {
                 "start these nodes, or give them up with drave node drain"
             }

@@ -64,7 +64,7 @@ impl<'a> BalancerDriver<'a> {
     }
 
     fn is_moving(&self, image: &MetadataImage) -> bool {
-        self.is_due() || !image.balancer.moves.is_empty()
+        self.is_due() || image.balancer.moves.keys().any(|at| !is_offline(image, *at))
     }
 
     pub async fn step(
@@ -128,12 +128,17 @@ impl<'a> BalancerDriver<'a> {
         load: &ClusterLoad,
     ) {
         let (mut cancel, mut start, mut running, was_moving) = (vec![], vec![], 0, self.is_moving(image));
+        let mut max_moves = settings.max_moves;
         for (&at, known) in &image.balancer.moves {
             if image.topics.partition(at).is_none_or(|partition| known.is_complete(partition)) {
                 if matches!(known.reason, MoveReason::DiskSpace | MoveReason::Directories) {
                     self.relieved_at = Some(Instant::now());
                 }
                 self.failure.take_if(|(_, failed, _)| *failed == at);
+            } else if is_offline(image, at) {
+                // It can neither continue nor be cancelled, so it gives up its place.
+                running += 1;
+                max_moves += 1;
             } else if !settings.is_enabled
                 || is_obsolete(image, at, known, nodes)
                 || self.has_failed(image, at, known, load)
@@ -144,7 +149,7 @@ impl<'a> BalancerDriver<'a> {
                 running += 1;
             }
         }
-        while !image.balancer.is_paused && running + start.len() < settings.max_moves && self.is_due() {
+        while !image.balancer.is_paused && running + start.len() < max_moves && self.is_due() {
             let Some((at, next, bytes)) = self.queue.moves.pop_front() else { break };
             let fits = |copy: &ReplicaPlacement| {
                 load.directory(*copy)
@@ -160,9 +165,7 @@ impl<'a> BalancerDriver<'a> {
         let metadata = &self.services.broker.metadata;
         if running < image.balancer.moves.len() || !start.is_empty() {
             // Moves that are dropped here return with the next plan.
-            if let Err(code) =
-                metadata.submit(AdvanceBalancer { cancel, start, max_moves: settings.max_moves }).await
-            {
+            if let Err(code) = metadata.submit(AdvanceBalancer { cancel, start, max_moves }).await {
                 tracing::warn!(%code, "the controller has not accepted the balancer's moves; retrying");
             }
         }
@@ -301,6 +304,10 @@ fn is_obsolete(
         || image.configs.is_excluded_from_balancing(topic_name(image, at))
         || running.copies.iter().any(|copy| condition(&copy.broker).is_leaving())
         || (is_replacement && running.from.iter().all(|id| condition(id) == NodeCondition::Active))
+}
+
+fn is_offline(image: &MetadataImage, at: TopicPartition) -> bool {
+    image.topics.partition(at).is_some_and(|partition| partition.leader.is_none())
 }
 
 fn topic_name(image: &MetadataImage, at: TopicPartition) -> &str {

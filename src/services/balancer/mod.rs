@@ -51,6 +51,7 @@ struct PlanPremises {
     active: Vec<BrokerId>,
     draining: Vec<i32>,
     excluded_topics: Vec<String>,
+    offline_partitions: usize,
 }
 
 impl BalancerStatus {
@@ -64,7 +65,9 @@ impl PlanPremises {
     fn of(image: &MetadataImage, settings: &BalancerSettings) -> PlanPremises {
         let topics = image.configs.iter().filter(|(resource, _)| resource.kind == ResourceKind::Topic);
         let topics = topics.map(|(resource, _)| &resource.name);
+        let partitions = image.topics.iter().flat_map(|topic| topic.partitions());
         PlanPremises {
+            offline_partitions: partitions.filter(|partition| partition.leader.is_none()).count(),
             settings: settings.clone(),
             is_paused: image.balancer.is_paused,
             active: image

@@ -9,6 +9,9 @@ use metadata::image::{PartitionImage, ReplicaPlacement};
 use placement::*;
 use std::collections::{BTreeMap, VecDeque};
 
+/// The most partitions that a problem lists.
+const MAX_NAMES: usize = 10;
+
 #[derive(Default)]
 pub(super) struct MoveQueue {
     /// Each with the bytes to copy.
@@ -44,13 +47,14 @@ pub(super) fn plan(
     let limitation = survey.limitation();
     let plan = survey.model.plan(if limitation.is_some() { PlanScope::Urgent } else { PlanScope::All });
     let is_new = |NodeForecast { before, after, .. }: &NodeForecast| 2 * before.replicas < after.replicas;
+    let obstacles = [survey.stranded(conditions), survey.unplaced(&plan), survey.full_disks(&plan)];
     let mut reserved = BTreeMap::new();
     MoveQueue {
         moves: plan.moves.iter().map(|planned| survey.translate(planned, load, &mut reserved)).collect(),
         is_urgent: plan.moves.iter().any(|planned| planned.reason <= MoveReason::TopicSpread)
             || plan.nodes.iter().any(is_new),
         limitation,
-        obstacles: survey.unplaced(&plan).into_iter().chain(survey.full_disks(&plan)).collect(),
+        obstacles: obstacles.into_iter().flatten().collect(),
         nodes: plan.nodes,
     }
 }
@@ -67,6 +71,7 @@ impl Survey<'_> {
                     topic: number,
                     replicas: replicas.map(|id| id.0).collect(),
                     is_pinned: is_excluded
+                        || partition.leader.is_none()
                         || partition.is_reassigning()
                         || self.image.balancer.moves.contains_key(&at),
                     ..PartitionModel::default()
@@ -136,6 +141,11 @@ impl Survey<'_> {
         if let Some(node) = self.model.nodes.iter().find(|node| node.condition == NodeCondition::Away) {
             return Some(format!("node {} is unavailable", node.id));
         }
+        if let Some((at, topic, _)) =
+            self.partitions.iter().find(|(.., partition)| partition.leader.is_none())
+        {
+            return Some(format!("{topic}-{} is offline", at.partition));
+        }
         let mut others =
             self.partitions.iter().filter(|(at, ..)| !self.image.balancer.moves.contains_key(at));
         others.find_map(|(at, topic, partition)| {
@@ -173,6 +183,28 @@ impl Survey<'_> {
             BalancerMove { from, to, copies, reason: planned.reason },
             planned.bytes,
         )
+    }
+
+    /// The partitions of lost and draining nodes that have no leader to copy from.
+    fn stranded(&self, conditions: &BTreeMap<BrokerId, NodeCondition>) -> Option<Problem> {
+        let is_leaving = |id| conditions.get(&id).is_some_and(|condition| condition.is_leaving());
+        let stranded = Vec::from_iter(self.partitions.iter().filter(|(.., partition)| {
+            partition.leader.is_none() && partition.replica_brokers().any(is_leaving)
+        }));
+        let (_, topic, _) = **stranded.first()?;
+        // A problem belongs to one topic, because a user may lack the right to see the others.
+        let named = stranded.iter().filter(|(_, name, _)| *name == topic).take(MAX_NAMES);
+        let names = Vec::from_iter(named.map(|(at, ..)| format!("{topic}-{}", at.partition)));
+        let others = match stranded.len() - names.len() {
+            0 => String::new(),
+            count => format!(" and {count} others"),
+        };
+        let problem = Problem::new(
+            format!("offline partitions cannot be moved: {}{others}", names.join(", ")),
+            "their replicas stay on a lost or draining node",
+            "bring them back online (see `drave status`), or delete their topics",
+        );
+        Some(problem.topic(topic))
     }
 
     fn unplaced(&self, plan: &BalancePlan) -> Option<Problem> {

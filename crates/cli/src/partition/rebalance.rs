@@ -8,6 +8,7 @@ use crate::client::{ClusterClient, ItemOutcomes};
 use crate::error::CommandError;
 use crate::progress::Progress;
 use crate::screen::Screen;
+use crate::status::names;
 use clap::Args;
 use placement::report::BalancerOrder;
 use placement::{NodeCondition, PlanScope};
@@ -35,7 +36,8 @@ impl RebalanceArgs {
     ) -> Result<(), CommandError> {
         let RebalanceArgs { without, dry_run, yes } = self;
         check_nodes(cluster, &without).await?;
-        let (partitions, is_moving) = eventual_assignments(cluster).await?;
+        let (mut partitions, is_moving) = eventual_assignments(cluster).await?;
+        let stranded = exclude_offline(cluster, &mut partitions, &without).await?;
         let mut survey = ClusterSurvey::read(cluster, partitions, &without).await?;
         // The balancer would refill a node that is emptied behind its back.
         let is_delegated = survey.has_balancer && !without.is_empty();
@@ -53,6 +55,7 @@ impl RebalanceArgs {
         if !plan.moves.is_empty() {
             survey.show(screen, &plan, dry_run)?;
         } else if !is_delegated {
+            stranded.map_or(Ok(()), refuse)?;
             without.iter().try_for_each(|node| screen.tell(format!("node {node} has no replicas")))?;
             if scope == PlanScope::All {
                 screen.tell("the partitions are balanced".into())?;
@@ -60,7 +63,7 @@ impl RebalanceArgs {
             return Ok(());
         }
         if dry_run {
-            return Ok(());
+            return Ok(stranded.map_or(Ok(()), |why| screen.warn(why))?);
         }
         if is_delegated {
             screen.confirm("Let the balancer drain the node, and keep it empty?", yes)?;
@@ -69,10 +72,33 @@ impl RebalanceArgs {
         screen.confirm("Reassign these partitions?", yes)?;
         let (between, within) = survey.moves(&plan);
         if !between.is_empty() {
-            move_partitions(cluster, screen, &between, &without).await?;
+            let emptied = if stranded.is_none() { &without[..] } else { &[] };
+            move_partitions(cluster, screen, &between, emptied).await?;
         }
-        move_to_directories(cluster, screen, &within).await
+        move_to_directories(cluster, screen, &within).await?;
+        stranded.map_or(Ok(()), refuse)
     }
+}
+
+/// Removes the partitions of the `leaving` nodes that have no leader to copy from. Returns a message that names them.
+async fn exclude_offline(
+    cluster: &mut ClusterClient,
+    partitions: &mut ReplicaAssignments,
+    leaving: &[i32],
+) -> Result<Option<String>, CommandError> {
+    let (topics, mut offline) = (cluster.all_topics().await?, vec![]);
+    for topic in &topics {
+        for partition in topic.partitions.iter().filter(|partition| partition.leader.is_none()) {
+            if partition.replicas.iter().any(|node| leaving.contains(node)) {
+                partitions.remove(&(topic.name.clone(), partition.index));
+                offline.push((topic.name.as_str(), partition));
+            }
+        }
+    }
+    Ok(names(&offline).map(|names| format!(
+        "offline partitions cannot be moved: {names}; bring them back online (see drave status) or delete \
+         their topics, and then repeat this command"
+    )))
 }
 
 fn refuse(why: String) -> Result<(), CommandError> {
