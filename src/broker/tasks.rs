@@ -22,7 +22,7 @@ use replication::partition::cleaner::LogCleaner;
 use replication::partition::log_maintenance::LogMaintenance;
 use replication::partition::reconcile::{self, Reconciler, RoleChange};
 use replication::partition::table::PartitionTable;
-use replication::partition::{driver, moves, repair};
+use replication::partition::{driver, moves, repair, truncated};
 use replication::replica::IsrProposals;
 use std::sync::Arc;
 use std::time::Duration;
@@ -99,6 +99,7 @@ pub fn spawn(
         // Damaged files.
         seam::spawn(scrub::run(services.clone(), dirs.clone())),
         seam::spawn(repair::run(components.repairer(metadata.clone(), epoch))),
+        seam::spawn(truncated::run(table.clone(), dirs.clone(), metadata.clone(), clock)),
         // Transactions whose marker or coordinator state was lost.
         seam::spawn(hanging_transactions::run(services.clone())),
         // Failed and full log directories.

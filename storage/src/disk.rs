@@ -77,6 +77,10 @@ pub trait Disk: Send + Sync + Debug + 'static {
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
     /// Atomically renames `from` to `to`, replacing an existing file.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
+    /// Creates the hard link `to`. Not every file system supports that.
+    fn link(&self, _from: &Path, _to: &Path) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
     /// Removes a file, or a directory with its contents.
     fn remove(&self, path: &Path) -> io::Result<()>;
     /// Makes the names in `dir` durable.

@@ -127,6 +127,7 @@ commands! {
     37, 1, SteerBalancer;
     38, 1, AdvanceBalancer;
     39, 1, EditMirror;
+    40, 1, EndElectionWaits;
 }
 
 pub(super) fn encode_request<C: Command>(command: &C) -> Bytes {

@@ -3,6 +3,7 @@
 mod clock;
 mod cluster;
 mod damage;
+mod elections;
 mod node;
 mod replicas;
 mod stalls;
@@ -22,6 +23,7 @@ const NODE_CHECKS: &[Check<ControllerContext>] = &[
     ("clock", clock::untrusted),
     ("connections", node::connection_limit),
     ("damage", |node| node.quorum.file_problems()),
+    ("election", elections::waiting),
     ("jwks", node::token_keys),
     ("quorum", cluster::no_controller),
     ("quorum", cluster::ignored_voters),
@@ -40,6 +42,7 @@ const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     ("mirror", |node| mirror::problems(&node.services)),
     ("damage", |node| node.services.scrubber.problems()),
     ("data_loss", replicas::data_loss),
+    ("truncation", elections::truncated_records),
     ("log", replicas::log_faults),
     ("log", replicas::offline_replicas),
     ("queue", |node| node.services.queues.problems()),

@@ -82,6 +82,10 @@ impl Disk for RealDisk {
         fs::rename(from, to).map_err(|e| at_path(from, e))
     }
 
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        fs::hard_link(from, to).map_err(|e| at_path(from, e))
+    }
+
     fn remove(&self, path: &Path) -> io::Result<()> {
         let is_dir = fs::symlink_metadata(path).map_err(|e| at_path(path, e))?.is_dir();
         let removed = if is_dir { fs::remove_dir_all(path) } else { fs::remove_file(path) };

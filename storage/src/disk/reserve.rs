@@ -260,6 +260,10 @@ impl Disk for ReservingDisk {
         self.with_space(to, || self.disk.rename(from, to))
     }
 
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.disk.link(from, to)
+    }
+
     fn remove(&self, path: &Path) -> io::Result<()> {
         self.with_space(path, || self.disk.remove(path))
     }

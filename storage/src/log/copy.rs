@@ -8,6 +8,7 @@
 //! from the copy in the next step.
 
 use std::io::{self, ErrorKind, IoSlice};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,6 +25,7 @@ use crate::segment::names::{LOG, OFFSET_INDEX, SNAPSHOT, TIME_INDEX, TXN_INDEX, 
 use crate::time::Now;
 
 use super::error::LogError;
+use super::offset_mark::OffsetMark;
 use super::reader::LogReader;
 use super::recover::MARKER_FILE;
 use super::view::LogView;
@@ -38,6 +40,7 @@ pub struct LogCopy {
     parts: Vec<Part>,
     /// The epochs in the checkpoint file of the copy.
     epochs: Option<Arc<EpochCache>>,
+    purged_end: Option<Offset>,
     end: Offset,
 }
 
@@ -82,7 +85,13 @@ impl From<CopyError> for io::Error {
 impl LogCopy {
     /// Starts a copy in the new directory `dir`.
     pub fn begin(env: LogEnv, dir: PathBuf) -> io::Result<LogCopy> {
-        Ok(LogCopy { dir: Directory::open(env, dir)?, parts: Vec::new(), epochs: None, end: 0 })
+        Ok(LogCopy {
+            dir: Directory::open(env, dir)?,
+            parts: Vec::new(),
+            epochs: None,
+            purged_end: None,
+            end: 0,
+        })
     }
 
     pub fn path(&self) -> PathBuf {
@@ -159,6 +168,7 @@ impl LogCopy {
             self.dir.sync()?;
         }
         self.write_epochs(&view.epochs)?;
+        self.copy_purged_end(view.segments[0].dir())?;
         self.end = self.end_in(view);
         let bytes = self.size() - before;
         Ok(Copied { bytes, left: wanted.saturating_sub(bytes) })
@@ -199,7 +209,7 @@ impl LogCopy {
             let to = self.dir.open_file(&file_name(base, LOG), Open::Write)?;
             let from = segment.file().map_err(CopyError::Source)?;
             segment.check_cached(&*from, part.copied..end);
-            copy_bytes(&*from, &*to, part.copied, end)?;
+            copy_bytes(&*from, part.copied..end, &*to, part.copied)?;
             part.copied = end;
         }
         let is_complete = nth + 1 < view.segments.len() && part.copied == len;
@@ -220,6 +230,15 @@ impl LogCopy {
             let dir = &self.dir;
             dir.files().with_free_descriptors(|| write_epochs(dir.disk(), &dir.path(), epochs.entries()))?;
             self.epochs = Some(epochs.clone());
+        }
+        Ok(())
+    }
+
+    fn copy_purged_end(&mut self, from: &Directory) -> Result<(), CopyError> {
+        let stored = OffsetMark::PURGED_END.read(from).map_err(CopyError::Source)?;
+        if let Some(end) = stored.filter(|_| stored != self.purged_end) {
+            OffsetMark::PURGED_END.write(&self.dir, end)?;
+            self.purged_end = stored;
         }
         Ok(())
     }
@@ -270,19 +289,25 @@ fn copy_file(from: &Directory, to: &Directory, name: &str) -> Result<(), CopyErr
     let Some(source) = source else { return Ok(()) };
     let target = to.open_file(name, Open::Create)?;
     target.set_len(0)?;
-    copy_bytes(&*source, &*target, 0, source.len().map_err(CopyError::Source)?)
+    copy_bytes(&*source, 0..source.len().map_err(CopyError::Source)?, &*target, 0)
 }
 
-/// Copies the bytes from `at` to `end` durably. Data that was not in the page cache is removed from it again, because
+/// Copies a range to the position `at` durably. Data that was not in the page cache is removed from it again, because
 /// producers and consumers need the space.
-fn copy_bytes(from: &dyn File, to: &dyn File, at: u64, end: u64) -> Result<(), CopyError> {
+pub(super) fn copy_bytes(
+    from: &dyn File,
+    Range { start, end }: Range<u64>,
+    to: &dyn File,
+    at: u64,
+) -> Result<(), CopyError> {
     let mut cold = Vec::new();
-    let mut next = at;
+    let mut next = start;
     while next < end {
         let len = (end - next).min(MOST_LOADED as u64) as usize;
         let (bytes, was_cold) = read_past_cache(from, next, len).map_err(CopyError::Source)?;
-        cold.extend(was_cold.then_some((next, len as u64)));
-        to.write_at(&[IoSlice::new(&bytes)], next)?;
+        let position = at + (next - start);
+        cold.extend(was_cold.then_some((position, len as u64)));
+        to.write_at(&[IoSlice::new(&bytes)], position)?;
         next += len as u64;
     }
     to.sync()?;

@@ -24,6 +24,7 @@ use super::active::Active;
 use super::error::LogError;
 use super::recover::{Durability, rebuild, replay, resume, snapshots_in};
 use super::roll::new_segment;
+use super::truncated::{LogTail, TailPart};
 use super::writer::LogWriter;
 use super::{DamageEvent, LogConfig, Offset, RESUME_POINTS};
 
@@ -60,6 +61,25 @@ impl LogWriter {
         let end = self.cut_before(offset.min(self.log_end_offset))?.end_offset;
         // For a moment, a log that loses all records has no segment.
         Ok(if end <= self.local_log_start_offset() { 0 } else { end })
+    }
+
+    /// The local batches that `truncate_to(offset)` removes.
+    pub fn tail_from(&self, offset: Offset) -> Result<LogTail, LogError> {
+        let view = self.view();
+        let cut = match offset.max(self.local_log_start_offset()) {
+            offset if offset > view.segments[0].base_offset() => self.cut_before(offset)?,
+            end_offset => CutPoint { nth: 0, end_offset, kept: 0 },
+        };
+        let part = |nth: usize| {
+            let (segment, len) = (view.segments[nth].base_offset(), view.len_of(nth));
+            if nth == cut.nth && cut.kept > 0 {
+                TailPart { segment, first: cut.end_offset, bytes: cut.kept..len, is_removed_whole: false }
+            } else {
+                TailPart::whole(segment, len)
+            }
+        };
+        let parts = (cut.nth..view.segments.len()).map(part).collect();
+        Ok(LogTail { dir: self.shared.dir.clone(), offsets: cut.end_offset..self.log_end_offset, parts })
     }
 
     /// The end of the last batch that is completely below `offset`. Damage below it remains.
@@ -163,6 +183,7 @@ impl LogWriter {
         self.log_end_offset = offset;
         self.synced_end_offset = self.synced_end_offset.min(offset);
         self.compacted_end = self.compacted_end.min(offset);
+        self.purged_end = self.purged_end.min(Some(offset));
         self.pending.invalidate_running();
         self.forget_epochs(|epochs| epochs.truncate_from_end(offset));
         self.restore_producers_at(offset)?;

@@ -38,6 +38,10 @@ pub struct LogWriter {
     pub(super) removed: Vec<Removed>,
     /// Everything below is compacted.
     pub(super) compacted_end: Offset,
+    /// See `purged`. At most the stored offset, and `None` without one.
+    pub(super) purged_end: Option<Offset>,
+    /// The offset at which recovery last truncated intact batches.
+    pub(super) intact_cut: Option<Offset>,
     /// The steps of compaction that have not raised `compacted_end`.
     pub(super) steps_within_clean: i64,
     /// A round has passed the clean part of the log since it was opened.
@@ -73,6 +77,8 @@ impl LogWriter {
             pending,
             removed: Vec::new(),
             compacted_end: 0,
+            purged_end: None,
+            intact_cut: None,
             steps_within_clean: 0,
             has_compacted: false,
             has_staged_compaction: false,

@@ -123,6 +123,11 @@ impl Disk for IsolatingDisk {
         self.call(from, move |disk, from| disk.rename(from, &to))
     }
 
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let to = to.to_owned();
+        self.call(from, move |disk, from| disk.link(from, &to))
+    }
+
     fn remove(&self, path: &Path) -> io::Result<()> {
         let Some(threads) = self.threads(path) else { return self.disk.remove(path) };
         let (disk, path) = (self.disk.clone(), path.to_owned());

@@ -123,6 +123,7 @@ error_codes! {
     92   DuplicateResource;
     93   UnacceptableCredential;
     95   InvalidUpdateVersion;
+    99   PositionOutOfRange;
     100  UnknownTopicId;
     101  DuplicateBrokerRegistration;
     102  BrokerIdNotRegistered;

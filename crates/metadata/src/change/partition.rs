@@ -15,7 +15,7 @@ pub struct PartitionImage {
     /// Eligible leader replicas: outside the ISR, but with every acknowledged record (KIP-966).
     pub elr: Vec<BrokerId>,
     pub leader: Option<BrokerId>,
-    /// The replica to elect when ISR and ELR are empty.
+    /// Set while there is no leader. It had every acknowledged record when it last led.
     pub last_known_leader: Option<BrokerId>,
     pub leader_epoch: LeaderEpoch,
     pub partition_epoch: PartitionEpoch,
@@ -30,7 +30,7 @@ pub struct PartitionImage {
     pub recovery: BackupRecovery,
 }
 
-/// The election state after replicas were restored from backups. Empty below `drave.version` 6.
+/// The state of an election that compares logs. Empty below `drave.version` 6.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupRecovery {
     /// Replicas that were restored, and have not been in sync since.
@@ -88,9 +88,14 @@ impl PartitionImage {
         !self.is_reassigning() && self.released.is_empty() && self.blank.is_empty()
     }
 
-    /// Whether the replicas have to report their log ends for an election.
+    /// Whether the partition waits for an election after a restore.
     pub fn is_recovering(&self) -> bool {
         self.leader.is_none() && !self.recovery.restored.is_empty()
+    }
+
+    /// Whether no replica is known to have every acknowledged record.
+    pub fn has_no_eligible_replica(&self) -> bool {
+        self.isr.is_empty() && self.elr.is_empty()
     }
 
     pub fn is_reassigning(&self) -> bool {

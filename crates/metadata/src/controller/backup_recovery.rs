@@ -12,6 +12,7 @@
 use super::draft::Draft;
 use super::isr_policy::{DefaultIsrPolicy, IsrPolicy};
 use super::leadership::{can_serve, changed, settle, settle_after};
+use super::log_election::{drop_unchecked_reports, wants_log_ends};
 use super::replicas::Directories;
 use super::{Command, Decision, Inputs, check_epoch};
 use crate::change::{Change, LogEnd, LogEndReport, ProducerIdsAllocated};
@@ -27,7 +28,7 @@ const LEADER_EPOCH_GAP: i32 = 10_000;
 /// batches of a new producer with such an id as duplicates.
 const PRODUCER_ID_GAP: i64 = 10_000_000;
 
-/// The ends of the logs of `broker` in recovering partitions.
+/// The ends of the logs of `broker` in partitions without a leader.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ReportLogEnds {
     pub broker: BrokerId,
@@ -55,12 +56,13 @@ impl Command for ReportLogEnds {
         let changes = self.logs.iter().filter_map(|log| {
             let topic = image.topics.by_id(log.topic)?;
             let before = topic.partition(log.partition)?;
-            let is_current = before.is_recovering() && before.leader_epoch == log.leader_epoch;
+            let is_current = wants_log_ends(image, before) && before.leader_epoch == log.leader_epoch;
             if !is_current || before.recovery.log_end(broker) == Some(log.end) {
                 return None;
             }
             let mut requested = PartitionImage::clone(before);
             requested.recovery.reports.retain(|report| report.broker != broker);
+            drop_unchecked_reports(&mut requested, broker, log.end);
             requested.recovery.reports.push(LogEndReport { broker, broker_epoch, end: log.end });
             let after = settle(before, requested, &defaults.for_topic(image, &topic.name), &mut directories)?;
             Some(changed(topic.id, after))
@@ -122,10 +124,9 @@ pub(super) fn prune(partition: &mut PartitionImage, brokers: &Brokers) {
     let PartitionImage { recovery, replicas, isr, leader, .. } = partition;
     let is_replica = |id: BrokerId| replicas.iter().any(|replica| replica.broker == id);
     recovery.restored.retain(|id| is_replica(*id) && !isr.contains(id));
-    let is_recovering = leader.is_none() && !recovery.restored.is_empty();
     recovery.reports.retain(|report| {
         let is_current = brokers.get(report.broker).is_some_and(|broker| broker.epoch == report.broker_epoch);
-        is_recovering && is_current && is_replica(report.broker)
+        leader.is_none() && is_current && is_replica(report.broker)
     });
 }
 
@@ -134,7 +135,7 @@ pub(super) fn most_recent(partition: &PartitionImage, policy: &IsrPolicy<'_>) ->
     let is_forced = policy.blank_election;
     let are_all_blank = partition.replica_brokers().all(|id| partition.blank.contains(&id));
     let is_conclusive = have_all_reported(partition) && partition.elr.is_empty() && !are_all_blank;
-    if !is_forced && !is_conclusive {
+    if !partition.is_recovering() || (!is_forced && !is_conclusive) {
         return None;
     }
     let serves = |id: BrokerId| can_serve(partition, id, policy.brokers);
@@ -150,7 +151,7 @@ pub(super) fn highest_epoch(partition: &PartitionImage) -> LeaderEpoch {
     if have_all_reported(partition) { known } else { LeaderEpoch(known.0 + LEADER_EPOCH_GAP) }
 }
 
-fn have_all_reported(partition: &PartitionImage) -> bool {
+pub(super) fn have_all_reported(partition: &PartitionImage) -> bool {
     partition.replica_brokers().all(|id| partition.recovery.log_end(id).is_some())
 }
 

@@ -4,6 +4,7 @@
 use super::Policy;
 use crate::MetadataImage;
 use crate::change::{BalancerState, Change, ConfigSet};
+use crate::features::has_format_5;
 use crate::image::{Brokers, ConfigResource};
 use common::config::{Overrides, TopicConfig};
 use common::types::{TopicPartition, Uuid};
@@ -31,6 +32,10 @@ pub(super) struct IsrPolicy<'a> {
     /// Whether even a replica can be elected that has not been in sync since it was placed. Only at an operator's
     /// request.
     pub blank_election: bool,
+    /// Whether all brokers report their log ends for a partition without a leader.
+    pub compares_logs: bool,
+    /// Whether an election that compares logs needs those of all replicas.
+    pub awaits_absent: bool,
     /// With the id of the topic.
     pub balancer: Option<(&'a BalancerState, Uuid)>,
 }
@@ -52,6 +57,8 @@ impl DefaultIsrPolicy {
             min_insync: number(image, &own).unwrap_or(self.min_insync),
             unclean_election: flag(image, &own).unwrap_or(self.unclean_election),
             blank_election: false,
+            compares_logs: has_format_5(image),
+            awaits_absent: true,
             balancer: image.topics.by_name(topic).map(|topic| (&*image.balancer, topic.id)),
         }
     }

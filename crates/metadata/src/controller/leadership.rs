@@ -12,7 +12,7 @@
 use super::draft::Draft;
 use super::isr_policy::{DefaultIsrPolicy, IsrPolicy};
 use super::replicas::{Directories, relocate_lost};
-use super::{Inputs, backup_recovery};
+use super::{Inputs, backup_recovery, log_election};
 use crate::change::{Change, PartitionChanged};
 use crate::image::{Brokers, PartitionImage, ReplicaPlacement, TopicImage};
 use common::types::{BrokerId, Uuid};
@@ -214,17 +214,14 @@ fn eligible(
     after.replica_brokers().filter(|id| had_all(id) && has_all(id) && is_out(id)).collect()
 }
 
-/// Elects a leader from the ISR, else from the ELR, else, if both are empty, the last leader. If the policy allows it,
-/// the last resort is any replica that has been in sync since it was placed. Another one may be empty, and the others
-/// would truncate their logs to match it. After a restore from backups, the most recent log replaces the last leader.
+/// Elects a leader from the ISR, else from the ELR, else, if both are empty, by comparing the logs. If the policy
+/// allows it, the last resort is any replica that has been in sync since it was placed. Another one may be empty, and
+/// the others would truncate their logs to match it.
 fn elect(partition: &mut PartitionImage, policy: &IsrPolicy<'_>) {
     let serves = |id: &BrokerId| can_serve(partition, *id, policy.brokers);
     let first_of = |set: &[BrokerId]| partition.replica_brokers().find(|id| set.contains(id) && serves(id));
-    let has_no_candidate = partition.isr.is_empty() && partition.elr.is_empty();
-    let is_blank = |id: &BrokerId| partition.blank.contains(id);
-    let last = partition.last_known_leader.filter(|id| has_no_candidate && serves(id) && !is_blank(id));
-    let last = last.filter(|_| !partition.is_recovering());
-    let clean = first_of(&partition.isr).or_else(|| first_of(&partition.elr)).or(last);
+    let clean = first_of(&partition.isr).or_else(|| first_of(&partition.elr));
+    let clean = clean.or_else(|| log_election::winner(partition, policy));
     let unclean =
         || backup_recovery::most_recent(partition, policy).or_else(|| unclean_leader(partition, policy));
     let Some(leader) = clean.or_else(unclean) else { return };
@@ -244,7 +241,13 @@ fn unclean_leader(partition: &PartitionImage, policy: &IsrPolicy<'_>) -> Option<
     let is_blank = |id: &BrokerId| partition.blank.contains(id);
     let mut serving: Vec<BrokerId> = partition.replica_brokers().filter(serves).collect();
     serving.retain(|id| policy.blank_election || !partition.recovery.restored.contains(id));
-    serving.sort_by_key(is_blank);
-    let first = serving.first().copied().filter(|id| policy.blank_election || !is_blank(id));
-    first.filter(|_| policy.unclean_election)
+    if !policy.blank_election || !serving.iter().all(is_blank) {
+        serving.retain(|id| !is_blank(id));
+    }
+    let best = if policy.compares_logs {
+        log_election::best_of(partition, &serving)
+    } else {
+        serving.first().copied()
+    };
+    best.filter(|_| policy.unclean_election)
 }

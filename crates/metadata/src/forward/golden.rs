@@ -250,6 +250,16 @@ fn partition_commands_keep_their_bytes() {
 }
 
 #[test]
+fn the_end_of_election_waits_keeps_its_bytes() {
+    let partitions = vec![(TopicPartition { topic: TOPIC, partition: 3 }, LeaderEpoch(5))];
+    pin(
+        "end_election_waits",
+        EndElectionWaits { broker: BrokerId(1), broker_epoch: BrokerEpoch(2), partitions },
+        (),
+    );
+}
+
+#[test]
 fn the_report_of_lost_tails_keeps_its_bytes() {
     let partitions = vec![TopicPartition { topic: TOPIC, partition: 3 }];
     let report = ReportLostTails { broker: BrokerId(1), broker_epoch: BrokerEpoch(2), partitions };

@@ -5,7 +5,7 @@ use common::seam::{self, Clock};
 use common::types::{BrokerEpoch, BrokerId, Uuid};
 use metadata::Metadata;
 use metadata::controller::{
-    Command, ConfirmDeletions, ConfirmReleases, LogsFailed, LogsMissing, ReportLogEnds,
+    Command, ConfirmDeletions, ConfirmReleases, EndElectionWaits, LogsFailed, LogsMissing, ReportLogEnds,
 };
 use std::time::Duration;
 use tokio::sync::watch;
@@ -54,9 +54,12 @@ pub async fn run(
 
 /// Sends the confirmations to the controller. Rejected ones are repeated after the next image.
 fn confirm(metadata: &Metadata, broker: BrokerId, broker_epoch: BrokerEpoch, confirmations: Confirmations) {
-    let Confirmations { topics, replicas, failed: logs, missing, log_ends } = confirmations;
+    let Confirmations { topics, replicas, failed: logs, missing, log_ends, overdue } = confirmations;
     if !log_ends.is_empty() {
         submit(metadata.clone(), ReportLogEnds { broker, broker_epoch, logs: log_ends });
+    }
+    if !overdue.is_empty() {
+        submit(metadata.clone(), EndElectionWaits { broker, broker_epoch, partitions: overdue });
     }
     if !topics.is_empty() {
         submit(metadata.clone(), ConfirmDeletions { broker, broker_epoch, topics });

@@ -6,6 +6,7 @@
 //!                                               └─ changes  publishes offsets, notifies readers
 //! ```
 //! - `truncation`: drops records that a follower's leader does not have
+//! - `truncated`: expires the copies of committed records that were truncated
 //! - `log_maintenance`: once a second, syncs, retention, checkpoints and deletions
 //! - `cleaner`: compacts logs by key
 //! - `repair`: replaces damaged records by those of other replicas
@@ -30,6 +31,7 @@ pub mod state;
 pub mod table;
 pub mod tiering;
 pub mod topic_replicas;
+pub mod truncated;
 pub mod truncation;
 
 #[cfg(test)]

@@ -22,6 +22,7 @@ mod config;
 mod confirm;
 mod creation;
 mod disk_inventory;
+mod elections;
 mod lost_logs;
 mod missing;
 mod moves;
@@ -58,7 +59,7 @@ use storage::checkpoint::{CheckpointError, read_topic_id, write_topic_id};
 use storage::dirs::{DirHandle, LogDirs, PartitionName};
 use storage::disk::{DiskErrorKind, classify_error};
 use storage::kafka_uuid;
-use storage::log::{LogCheckpoint, LogEnv, LogError, LogWriter};
+use storage::log::{LogCheckpoint, LogEnv, LogError, LogWriter, ReplicaCheckpoint};
 use tokio::sync::mpsc;
 
 /// Most directories removed, and most logs opened, before the next image is applied.
@@ -99,6 +100,7 @@ pub struct Reconciler {
     disk_work: DiskWork,
     confirmation: ConfirmationState,
     awaited: missing::AwaitedLogs,
+    elections: BTreeMap<TopicPartition, elections::PendingElection>,
 }
 
 /// Progress of the reconciler since the process started.
@@ -147,6 +149,7 @@ impl Reconciler {
             disk_work: DiskWork::default(),
             confirmation: ConfirmationState::default(),
             awaited: BTreeMap::new(),
+            elections: BTreeMap::new(),
         })
     }
 
@@ -214,7 +217,7 @@ impl Reconciler {
     fn compare(&mut self, last: &MetadataImage, image: &MetadataImage, now: Now) -> Vec<Arc<TopicImage>> {
         let mut delta = image.topics.delta_since(&last.topics);
         self.note_released(&delta);
-        self.note_recovering(&delta, image);
+        self.note_elections(&delta, image, now.mono);
         self.note_restored(last, image);
         self.add_unfinished(image, &mut delta.changed);
         for topic in delta.gone.iter().filter_map(|id| last.topics.by_id(*id)) {
@@ -257,7 +260,7 @@ impl Reconciler {
             || !self.disk_work.stale_rows.is_empty()
             || !self.without_role.is_empty()
             || !self.parts.table.retryable_topics().is_empty()
-            || !self.confirmation.unreported.is_empty()
+            || !self.elections.is_empty()
             || self.parts.table.has_failed()
             || self.parts.dirs.all().iter().any(|dir| dir.space().is_full())
     }
@@ -402,8 +405,11 @@ impl Reconciler {
             clean,
             written_end,
         };
-        let mut log =
-            LogWriter::open(self.parts.env.clone(), path.clone(), settings.log.clone(), start, now)?;
+        let TopicPartition { topic, partition } = wanted.id();
+        let replica = Some(ReplicaCheckpoint { topic, partition, high_watermark: marked.high_watermark });
+        let (env, config) = (self.parts.env.clone(), settings.log.clone());
+        let mut log = LogWriter::open_replica(env, path.clone(), config, start, replica, now)?;
+        self.parts.table.truncated().may_have_changed();
         log.set_compacted_end(marked.compacted_end);
         if !has_topic_id {
             let disk = &*self.parts.env.disk;
@@ -491,8 +497,7 @@ impl Reconciler {
         let id = TopicPartition { topic: topic.id, partition: partition.index };
         let Ok(replica) = self.parts.table.get(id) else { return };
         replica.set_balancer_copy(self.last_image.balancer.copies_to(id, self.parts.me));
-        let fences = !metadata::features::has_format_4(&self.last_image);
-        let assignment = assignment(topic, partition, brokers, fences);
+        let assignment = assignment(topic, partition, brokers, &self.last_image);
         if truncate_for_failback(&self.parts.table, &replica, &assignment, now).is_err() {
             self.without_role.insert(topic.id);
             return;

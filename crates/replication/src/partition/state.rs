@@ -19,6 +19,7 @@ mod invariants;
 mod isr;
 mod lag;
 mod predecessor;
+mod purge;
 #[cfg(test)]
 mod tests;
 
@@ -56,6 +57,8 @@ pub struct Assignment {
     /// Whether producers are fenced whose transactions were open at the deletion. Necessary while a coordinator may not
     /// know of the deletion, and would commit the rest of the transaction.
     pub fences_interrupted: bool,
+    /// Replicas on brokers of earlier releases, which cannot be told to copy a compacted log again.
+    pub cannot_recopy: Vec<BrokerId>,
     /// The producers whose interrupted transactions have committed.
     pub missed_commits: std::sync::Arc<Vec<i64>>,
     /// `None` unless the topic is or was mirrored.
@@ -137,6 +140,7 @@ impl State {
             epochs: BTreeMap::new(),
             restored_in: None,
             fences_interrupted: false,
+            cannot_recopy: vec![],
             missed_commits: Default::default(),
         };
         let mut state = State {

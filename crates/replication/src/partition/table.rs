@@ -7,6 +7,7 @@ use super::moves::Moves;
 use super::repair::ReplicaRepairs;
 use super::replica::{CheckpointValues, RefusedBatches, Replica};
 use super::topic_replicas::TopicReplicas;
+use super::truncated::TruncatedRecords;
 use common::config::{BrokerConfig, CleanerSettings};
 use common::metrics::TopicTraffic;
 use common::quota::Throttles;
@@ -80,6 +81,7 @@ impl Slots {
 #[derive(Debug)]
 pub struct PartitionTable {
     data_losses: DataLosses,
+    truncated: TruncatedRecords,
     slots: ArcSwap<Slots>,
     /// Index of the newest image that was applied completely.
     applied: watch::Sender<u64>,
@@ -108,6 +110,7 @@ impl Default for PartitionTable {
             roles_assigned: watch::Sender::new(0),
             checkpoints: Mutex::default(),
             data_losses: DataLosses::default(),
+            truncated: TruncatedRecords::default(),
             throttles: Throttles::default(),
             traffic: TopicTraffic::default(),
             dirty: Arc::default(),
@@ -163,6 +166,10 @@ impl PartitionTable {
 
     pub fn data_losses(&self) -> &DataLosses {
         &self.data_losses
+    }
+
+    pub fn truncated(&self) -> &TruncatedRecords {
+        &self.truncated
     }
 
     /// All open partitions, in no order.

@@ -1,7 +1,7 @@
 //! Truncation of a follower's log where it diverges from the leader's. A crash between any two steps is safe.
 //!
 //! ```text
-//!   lower the checkpointed recovery point ─► truncate the log ─► rewrite the checkpoints ─► append
+//!   keep committed batches ─► lower the checkpointed recovery point ─► truncate ─► rewrite the checkpoints ─► append
 //! ```
 //! Checkpointed offsets beyond the truncated log would apply to the records appended there next: a recovery point would
 //! skip their recovery before they are synced, a high watermark would show them uncommitted, and a log start would hide
@@ -38,6 +38,19 @@ pub fn restart_at(
     now: Now,
 ) -> Result<Offset, ErrorCode> {
     truncate(table, replica, asked, Truncation::RestartAt(offset), now)
+}
+
+/// Drops all records of a follower that has missed tombstones or transaction markers, so that it copies the leader's
+/// log again. Blocks.
+pub fn recopy(
+    table: &PartitionTable,
+    replica: &Replica,
+    asked: FetchedAt,
+    now: Now,
+) -> Result<Offset, ErrorCode> {
+    tracing::warn!(partition = %replica.name(), log_end = asked.offset,
+        "the leader has compacted away tombstones or transaction markers that this replica lacks; copying the log again");
+    truncate(table, replica, asked, Truncation::Recopy, now)
 }
 
 /// Drops the damaged end of a follower's log, from `offset` on, so that it is fetched again. Blocks.
@@ -83,6 +96,8 @@ pub(super) fn truncate(
     cut: Truncation,
     now: Now,
 ) -> Result<Offset, ErrorCode> {
+    replica.keep_committed(asked, cut, now)?;
+    table.truncated().may_have_changed();
     if !replica.prepare_truncation(asked, cut)? {
         return Ok(replica.published_offsets().log_end);
     }
@@ -94,7 +109,7 @@ pub(super) fn truncate(
     lower(table, replica, &[OffsetFile::RecoveryPoint])?;
     let log_end = replica.truncate(asked, cut, now)?;
     let first_lost = match cut {
-        Truncation::LostTail(_) | Truncation::Failback(_) => committed,
+        Truncation::LostTail(_) | Truncation::Recopy | Truncation::Failback(_) => committed,
         // Such a log may have restarted, although the leader has the records below `end`.
         Truncation::ByEpoch { end, .. }
             if replica.is_tiered() && log_end == replica.published_offsets().log_start =>

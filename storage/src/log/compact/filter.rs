@@ -50,6 +50,8 @@ pub(super) struct Filter<'a> {
     pub aborted: &'a AbortedTxns,
     /// Producers with a batch since their last marker. Such a transaction is not empty.
     pub with_data: BTreeSet<i64>,
+    /// The offset after the last tombstone or marker that was removed at its delete horizon.
+    pub purged_end: Offset,
 }
 
 impl Filter<'_> {
@@ -78,19 +80,30 @@ impl Filter<'_> {
         }
         match header.delete_horizon() {
             _ if header.count == 0 => Ok(Kept::Nothing),
-            Some(horizon) if self.rules.now.unix_ms() >= horizon => Ok(Kept::Nothing),
+            Some(_) if self.is_expired(header) => {
+                self.purged_end = header.next_offset();
+                Ok(Kept::Nothing)
+            }
             Some(_) => Ok(Kept::All),
             None => rebuilt(batch, &select(batch, |_| true)?, Some(self.new_horizon())),
         }
     }
 
-    fn data(&self, batch: &RawBatch) -> Result<Kept, CompactionError> {
+    fn is_expired(&self, header: &BatchHeader) -> bool {
+        header.next_offset() <= self.rules.purge_limit
+            && header.delete_horizon().is_some_and(|horizon| self.rules.now.unix_ms() >= horizon)
+    }
+
+    fn data(&mut self, batch: &RawBatch) -> Result<Kept, CompactionError> {
         let header = &batch.header;
-        let is_expired = header.delete_horizon().is_some_and(|horizon| self.rules.now.unix_ms() >= horizon);
+        let is_expired = self.is_expired(header);
         let mut has_tombstone = false;
         let kept = select(batch, |record| {
             let stays = self.stays(record, is_expired);
             has_tombstone |= stays && record.value.is_none();
+            if is_expired && !stays && record.value.is_none() {
+                self.purged_end = record.offset + 1;
+            }
             stays
         })?;
         if !kept.contains(&true) {

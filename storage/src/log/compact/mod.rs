@@ -206,6 +206,14 @@ pub struct CompactionRules {
     now: Wall,
     /// Since the log was opened, so an earlier release may have run the previous one.
     is_first_round: bool,
+    purge_limit: Offset,
+}
+
+impl CompactionRules {
+    /// Keeps the tombstones and transaction markers from `offset` on, even after their delete horizon.
+    pub fn purging_below(self, offset: Offset) -> CompactionRules {
+        CompactionRules { purge_limit: offset, ..self }
+    }
 }
 
 impl CompactionRules {
@@ -230,6 +238,7 @@ impl LogWriter {
             last_batches,
             now,
             is_first_round: !self.has_compacted,
+            purge_limit: Offset::MAX,
         }
     }
 

@@ -59,6 +59,7 @@ impl BatchCompactor {
             end: self.dirty.end,
             aborted: &self.aborted,
             with_data: std::mem::take(&mut self.with_data),
+            purged_end: 0,
         };
         let kept = filter.apply(&batch)?;
         self.with_data = filter.with_data;

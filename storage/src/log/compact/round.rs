@@ -61,7 +61,8 @@ impl Compactable {
         let from = if rules.is_first_round { self.view.segments[0].base_offset() } else { self.first_dirty };
         let end = self.fill(from, map, &aborted, pace)?;
         let count = self.segments().iter().take_while(|segment| segment.base_offset() < end).count();
-        let mut filter = Filter { rules, latest: map, end, aborted: &aborted, with_data: BTreeSet::new() };
+        let mut filter =
+            Filter { rules, latest: map, end, aborted: &aborted, with_data: BTreeSet::new(), purged_end: 0 };
         let (mut installed, mut first) = (Vec::new(), 0);
         loop {
             let rewritten = self.rewrite(first..count, &mut filter, install.is_some(), pace);
@@ -70,6 +71,7 @@ impl Compactable {
             let sources = self.segments()[first..next].to_vec();
             let step_end = end.min(self.view.end_offset_of(next - 1));
             let mut step = Compacted::new(self.shared.clone(), basis, sources, step_end);
+            step.purged_end = std::mem::take(&mut filter.purged_end);
             installed.extend_from_slice(&segments);
             step.set_segments(segments).inspect_err(|_| step.discard())?;
             match &mut install {

@@ -41,6 +41,7 @@ pub struct Compacted {
     /// The new segments.
     segments: Vec<Arc<Segment>>,
     end: Offset,
+    pub(super) purged_end: Offset,
 }
 
 /// A lock on the log's writer.
@@ -53,7 +54,7 @@ impl Compacted {
         sources: Vec<Arc<Segment>>,
         end: Offset,
     ) -> Compacted {
-        Compacted { shared, basis, sources, segments: Vec::new(), end }
+        Compacted { shared, basis, sources, segments: Vec::new(), end, purged_end: 0 }
     }
 
     pub(super) fn set_segments(&mut self, segments: Vec<Arc<Segment>>) -> Result<(), CompactionError> {
@@ -67,6 +68,12 @@ impl Compacted {
     /// The offset up to which the log is compacted afterwards.
     pub fn end(&self) -> Offset {
         self.end
+    }
+
+    /// The offset after the last tombstone or transaction marker that the round removes, or 0. A replicated log needs
+    /// [`LogWriter::raise_purged_end`] before the installation.
+    pub fn purged_end(&self) -> Offset {
+        self.purged_end
     }
 
     /// The bytes of the old segments and of the new ones.

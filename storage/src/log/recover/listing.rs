@@ -9,6 +9,7 @@ use std::sync::Arc;
 use crate::disk::{DirEntry, Disk, File, Open};
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
 use crate::log::error::LogError;
+use crate::log::offset_mark::OffsetMark;
 use crate::log::segment_list::{SEGMENT_LIST, SegmentList};
 use crate::log::{LogCheckpoint, Offset, RESUME_POINTS};
 use crate::segment::directory::{Directory, if_exists};
@@ -24,6 +25,7 @@ pub struct Listing {
     files: BTreeMap<(String, Offset), u64>,
     is_marked: bool,
     pub has_resume_points: bool,
+    pub has_offset_marks: bool,
     list: SegmentList,
     /// The CRC of the list as it is stored. `u64::MAX` if the file is damaged.
     list_crc: u64,
@@ -137,6 +139,8 @@ impl Listing {
     }
 
     fn new(entries: Vec<DirEntry>) -> Listing {
+        let marks = [OffsetMark::PURGED_END.0, OffsetMark::INTACT_CUT.0];
+        let has_offset_marks = entries.iter().any(|entry| marks.contains(&entry.name.as_str()));
         let mut files = BTreeMap::new();
         let (mut is_marked, mut has_resume_points) = (false, false);
         for entry in entries.into_iter().filter(|entry| !entry.is_dir && entry.name != SEGMENT_LIST) {
@@ -147,7 +151,7 @@ impl Listing {
                 files.insert((kind.to_owned(), offset), entry.len);
             }
         }
-        Listing { files, is_marked, has_resume_points, ..Listing::default() }
+        Listing { files, is_marked, has_resume_points, has_offset_marks, ..Listing::default() }
     }
 
     /// Marks a directory without segments as created by Drave.

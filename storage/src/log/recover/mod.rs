@@ -12,6 +12,7 @@
 //! recovery point is scanned from its last resume point. After a clean shutdown only the batches after the last index
 //! entry are.
 
+mod cut;
 mod listing;
 mod replay;
 mod scan;
@@ -27,16 +28,18 @@ use crate::segment::Segment;
 use crate::segment::directory::{Directory, if_exists};
 use crate::segment::names::{LOCAL_START, SNAPSHOT, file_name};
 use crate::segment::verify::Expected;
-use crate::time::Now;
+use crate::time::{Now, Wall};
 
 use super::active::Active;
 use super::error::LogError;
+use super::offset_mark::OffsetMark;
 use super::resume_point::{RESUME_POINTS, ResumePoint};
 use super::roll::new_segment;
 use super::unsynced::Pending;
 use super::view::LogView;
 use super::writer::LogWriter;
 use super::{LogConfig, LogEnv, Offset};
+pub use cut::ReplicaCheckpoint;
 pub use listing::stored_segments;
 pub(super) use listing::{Listing, MARKER_FILE};
 pub(super) use replay::{ReplayedProducers, can_replay, read_snapshot, replay, snapshots_in};
@@ -77,18 +80,36 @@ impl LogWriter {
         start: LogCheckpoint,
         now: Now,
     ) -> Result<LogWriter, LogError> {
+        LogWriter::open_replica(env, dir, config, start, None, now)
+    }
+
+    /// Like [`LogWriter::open`]. For a `replica`, it keeps a copy of truncated batches that may be committed.
+    pub fn open_replica(
+        env: LogEnv,
+        dir: PathBuf,
+        config: LogConfig,
+        start: LogCheckpoint,
+        replica: Option<ReplicaCheckpoint>,
+        now: Now,
+    ) -> Result<LogWriter, LogError> {
+        let replica = replica.map(|replica| (replica, now.wall));
         let dir = Directory::open(env, dir)?;
         let mut listing = Listing::cleaned_up(&dir)?;
         listing.mark(&dir)?;
-        let mut load = Load::new(dir.clone(), config.clone(), start, &listing, stored_epochs(&dir)?);
+        let mut load = Load::new(dir.clone(), config.clone(), start, replica, &listing, stored_epochs(&dir)?);
         load.segments()?;
         if load.has_stale_epochs {
             tracing::warn!(dir = %dir.path().display(), "leader epoch checkpoint is outdated: scanning all batches instead");
             listing = Listing::read(&dir)?;
-            load = Load::new(dir, config, start, &listing, None);
+            load = Load::new(dir, config, start, replica, &listing, None);
             load.segments()?;
         }
-        let log = load.finish(now)?;
+        let has_offset_marks = load.has_offset_marks;
+        let mut log = load.finish(now)?;
+        if has_offset_marks {
+            log.purged_end = OffsetMark::PURGED_END.read(&log.shared.dir)?.min(Some(log.log_end_offset));
+            log.intact_cut = OffsetMark::INTACT_CUT.read(&log.shared.dir)?;
+        }
         log.shared.list_crc.store(listing.list_crc(), Ordering::SeqCst);
         if log.view().needs_repair() {
             log.shared.store_list()?;
@@ -103,6 +124,9 @@ struct Load<'a> {
     dir: Arc<Directory>,
     config: LogConfig,
     start: LogCheckpoint,
+    /// With the time of the recovery.
+    replica: Option<(ReplicaCheckpoint, Wall)>,
+    has_offset_marks: bool,
     listing: &'a Listing,
     /// The epoch checkpoint is unreadable, so every batch must be scanned for its epoch.
     must_scan_epochs: bool,
@@ -126,6 +150,7 @@ impl Load<'_> {
         dir: Arc<Directory>,
         config: LogConfig,
         start: LogCheckpoint,
+        replica: Option<(ReplicaCheckpoint, Wall)>,
         listing: &Listing,
         stored_epochs: Option<EpochCache>,
     ) -> Load<'_> {
@@ -133,6 +158,8 @@ impl Load<'_> {
             dir,
             config,
             start,
+            replica,
+            has_offset_marks: listing.has_offset_marks,
             listing,
             must_scan_epochs: stored_epochs.is_none(),
             has_stale_epochs: false,
@@ -166,6 +193,7 @@ impl Load<'_> {
                 continue;
             }
             if self.follows_gap(base) {
+                self.keep_cut(base, 0, self.log_end_offset)?;
                 return self.remove_segments(&found[nth..]);
             }
             if self.recover_next(base, len, &found[nth + 1..])?.is_some_and(|scanned| scanned.torn.is_some())
@@ -279,6 +307,9 @@ impl Load<'_> {
         self.resume_point = self.resume_point.take().or(from);
         self.first_rebuilt.get_or_insert(segment.base_offset());
         self.has_stale_epochs |= self.lacks_epochs(&scanned);
+        if scanned.torn.is_some() {
+            self.keep_cut(segment.base_offset(), segment.len(), scanned.end_offset)?;
+        }
         if segment.len() < len {
             self.truncate(segment, len, &scanned)?;
         }

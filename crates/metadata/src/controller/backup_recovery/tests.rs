@@ -1,4 +1,5 @@
 use super::*;
+use crate::controller::EndElectionWaits;
 use crate::controller::scenarios::World;
 
 /// Three brokers with the partition t-0, which broker 1 leads.
@@ -23,7 +24,7 @@ fn partition(world: &World) -> &PartitionImage {
 /// Returns the leader afterwards.
 fn report(world: &mut World, broker: i32, last_epoch: i32, offset: i64) -> Option<i32> {
     let broker = BrokerId(broker);
-    let end = LogEnd { last_epoch: Some(LeaderEpoch(last_epoch)), offset };
+    let end = LogEnd { last_epoch: Some(LeaderEpoch(last_epoch)).filter(|_| last_epoch >= 0), offset };
     let log = ReportedLog {
         topic: world.topic("t").id,
         partition: 0,
@@ -82,7 +83,7 @@ fn an_eligible_replica_that_was_not_restored_leads_without_reports() {
 }
 
 #[test]
-fn the_last_leader_returns_after_a_power_loss_and_below_level_6() {
+fn the_last_leader_returns_at_earlier_levels() {
     for (level, options) in [(6, "crashed"), (5, "copied as-of=0")] {
         let mut world = cluster();
         world.run(&format!("stored-feature drave.version={level}"));
@@ -136,4 +137,60 @@ fn a_sole_replica_with_a_lost_tail_leads_after_reporting_its_log_end() {
     report_lost_tail(&mut world, 1);
     assert_eq!(partition(&world).leader, Some(BrokerId(1)));
     assert!(partition(&world).recovery.is_empty());
+}
+
+/// Broker 3 is the last leader.
+fn after_power_failure() -> World {
+    let mut world = cluster();
+    start(&mut world, &[1, 2, 3], "crashed");
+    world
+}
+
+fn end_wait(world: &mut World, broker: i32) -> Option<i32> {
+    let broker = BrokerId(broker);
+    let broker_epoch = world.image.brokers.get(broker).unwrap().epoch;
+    let at = TopicPartition { topic: world.topic("t").id, partition: 0 };
+    let partitions = vec![(at, partition(world).leader_epoch)];
+    world.decide(EndElectionWaits { broker, broker_epoch, partitions }).unwrap();
+    partition(world).leader.map(|leader| leader.0)
+}
+
+#[test]
+fn the_most_recent_log_leads_after_a_power_failure() {
+    for (epoch, offset, leader) in [(0, 100, 2), (0, 2000, 3), (1, 100, 3), (-1, 3000, 3), (-1, 0, 2)] {
+        let mut world = after_power_failure();
+        assert_eq!([report(&mut world, 3, epoch, offset), report(&mut world, 1, 0, 1900)], [None; 2]);
+        assert_eq!(report(&mut world, 2, 0, 2000), Some(leader));
+        assert!(partition(&world).recovery.is_empty());
+    }
+}
+
+#[test]
+fn only_the_last_leader_ends_the_wait_for_absent_replicas() {
+    let mut world = after_power_failure();
+    world.run("fence 1");
+    assert_eq!([report(&mut world, 2, 0, 200), end_wait(&mut world, 3)], [None; 2]);
+    assert_eq!([report(&mut world, 3, 0, 100), end_wait(&mut world, 2)], [None; 2]);
+    assert_eq!(end_wait(&mut world, 3), Some(2));
+}
+
+#[test]
+fn a_later_epoch_is_reported_again_after_the_last_leader() {
+    let mut world = after_power_failure();
+    assert_eq!([(1, 1), (2, 0), (3, 0)].map(|(id, epoch)| report(&mut world, id, epoch, 100)), [None; 3]);
+    assert_eq!(report(&mut world, 1, 0, 90), Some(3));
+}
+
+#[test]
+fn an_unclean_election_takes_the_most_recent_log_without_the_last_leader() {
+    for command in
+        ["elect-leaders unclean all", "alter-configs\n topic t set:unclean.leader.election.enable=true"]
+    {
+        let mut world = cluster();
+        start(&mut world, &[1, 2], "crashed");
+        world.run("fence 3");
+        assert_eq!([report(&mut world, 1, 0, 100), report(&mut world, 2, 0, 200)], [None; 2]);
+        world.run(command);
+        assert_eq!(partition(&world).leader, Some(BrokerId(2)));
+    }
 }

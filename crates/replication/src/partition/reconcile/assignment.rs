@@ -1,6 +1,8 @@
 //! Extracts a replica's assignment from the metadata.
 
 use crate::partition::state::Assignment;
+use metadata::MetadataImage;
+use metadata::features::{has_format_4, supports_format_5};
 use metadata::image::{BrokerRegistration, Brokers, PartitionImage, ReplicaPlacement, TopicImage};
 use std::sync::Arc;
 
@@ -8,7 +10,7 @@ pub(super) fn assignment(
     topic: &TopicImage,
     partition: &PartitionImage,
     brokers: &Brokers,
-    fences: bool,
+    image: &MetadataImage,
 ) -> Assignment {
     // A leader that is shutting down still proposes ISR changes, so that its successor can join the ISR.
     let may_lead = |broker: &BrokerRegistration| Some(broker.id) == partition.leader && !broker.fenced;
@@ -27,7 +29,8 @@ pub(super) fn assignment(
         elr: partition.elr.clone(),
         epochs: partition.replicas.iter().filter_map(able).collect(),
         restored_in: topic.restored_in(partition.index),
-        fences_interrupted: fences,
+        fences_interrupted: !has_format_4(image),
+        cannot_recopy: partition.replica_brokers().filter(|id| !supports_format_5(image, *id)).collect(),
         missed_commits: topic.missed_commits.clone(),
         mirror: topic.mirror.as_ref().map(|link| Box::new((link.state, link.partition(partition.index)))),
     }

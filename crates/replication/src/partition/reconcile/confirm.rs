@@ -2,7 +2,7 @@
 //! this broker leads but cannot write.
 
 use super::Reconciler;
-use common::types::{Mono, TopicPartition, Uuid};
+use common::types::{LeaderEpoch, Mono, TopicPartition, Uuid};
 use metadata::MetadataImage;
 use metadata::controller::{FailedLog, MissingLog, Released, ReportedLog};
 use metadata::image::TopicsDelta;
@@ -23,8 +23,10 @@ pub struct Confirmations {
     pub failed: Vec<FailedLog>,
     /// Logs of restored topics that are gone.
     pub missing: Vec<MissingLog>,
-    /// Log ends that the controller needs for elections after a restore from backups.
+    /// Log ends that the controller needs for elections.
     pub log_ends: Vec<ReportedLog>,
+    /// Elections that need not wait for absent replicas any longer.
+    pub overdue: Vec<(TopicPartition, LeaderEpoch)>,
 }
 
 /// The state behind the [`Confirmations`].
@@ -34,8 +36,6 @@ pub(super) struct ConfirmationState {
     pub not_removed: HashSet<Uuid>,
     /// Replicas released from this broker, as of the last image.
     released: BTreeSet<Released>,
-    /// Recovering partitions without a report of this broker, as of the last image.
-    pub unreported: BTreeSet<TopicPartition>,
     /// When retryable log failures were last reported.
     last_retryable_report: Option<Mono>,
 }
@@ -62,41 +62,14 @@ impl Reconciler {
         }
     }
 
-    pub(super) fn note_recovering(&mut self, delta: &TopicsDelta, image: &MetadataImage) {
-        let me = self.parts.me;
-        let unreported = &mut self.confirmation.unreported;
-        for topic in &delta.changed {
-            let recovering = topic.partitions().filter(|partition| partition.is_recovering());
-            unreported.extend(
-                recovering.map(|partition| TopicPartition { topic: topic.id, partition: partition.index }),
-            );
-        }
-        unreported.retain(|at| {
-            image.topics.partition(*at).is_some_and(|partition| {
-                partition.is_recovering()
-                    && partition.replica_on(me).is_some()
-                    && partition.recovery.log_end(me).is_none()
-            })
-        });
-    }
-
-    /// The replicas have their roles in `image`, so these logs cannot grow before the next leader epoch.
-    fn log_ends(&self, image: &MetadataImage) -> Vec<ReportedLog> {
-        let logs = self.confirmation.unreported.iter().filter_map(|at| {
-            let leader_epoch = image.topics.partition(*at)?.leader_epoch;
-            let end = self.parts.table.get(*at).ok()?.end_for_election();
-            Some(ReportedLog { topic: at.topic, partition: at.partition, leader_epoch, end })
-        });
-        logs.collect()
-    }
-
     pub(super) fn confirmations(&mut self, image: &MetadataImage, now: Mono) -> Confirmations {
         Confirmations {
             topics: self.gone_topics(image),
             replicas: self.gone_replicas(),
             failed: self.failed_logs(image, now),
             missing: self.missing_logs(image),
-            log_ends: self.log_ends(image),
+            log_ends: self.log_ends(image, now),
+            overdue: self.overdue_elections(image, now),
         }
     }
 

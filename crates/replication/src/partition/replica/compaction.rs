@@ -1,9 +1,9 @@
 //! Compaction of this replica's log. Each replica compacts its own: the last records are the same everywhere, the gaps
 //! are not.
 
-use super::Replica;
+use super::{FollowerRead, Inner, Replica};
 use crate::partition::changes::BackgroundTask;
-use common::types::{Now, Wall};
+use common::types::{ErrorCode, Now, Wall};
 use std::sync::atomic::Ordering;
 use storage::log::{Compactable, Compacted, CompactionLimits, CompactionRules, LogError, ReadError};
 
@@ -56,13 +56,33 @@ impl Replica {
     }
 
     pub(in crate::partition) fn compaction_rules(&self, now: Now) -> CompactionRules {
-        self.inner.lock().log.compaction_rules(now.wall)
+        let inner = self.inner.lock();
+        inner.log.compaction_rules(now.wall).purging_below(inner.state.purge_limit())
+    }
+
+    /// Fails with POSITION_OUT_OF_RANGE if the follower has to copy the log again (`state::purge`).
+    pub(super) fn check_not_purged(&self, inner: &Inner, read: &FollowerRead) -> Result<(), ErrorCode> {
+        let first_safe = inner.state.first_safe_offset(read.from, read.broker_epoch, inner.log.purged_end());
+        // The replicas of a tiered log share its compacted part.
+        if read.wanted.offset >= first_safe || self.is_tiered() {
+            return Ok(());
+        }
+        // The follower may have the only intact copy of a damaged range.
+        Err(if self.needs_repair() { ErrorCode::KafkaStorageError } else { ErrorCode::PositionOutOfRange })
     }
 
     /// Replaces the segments by their compacted form. Returns `false` if the log has changed since. Blocks, but not
     /// under the partition's lock.
     pub(in crate::partition) fn install_compacted(&self, compacted: Compacted) -> Result<bool, LogError> {
-        let installed = compacted.install(&|work| work(&mut self.inner.lock().log));
+        let purged_end = compacted.purged_end();
+        let raised = self.inner.lock().log.raise_purged_end(purged_end);
+        let installed = raised.inspect_err(|_| compacted.discard()).and_then(|()| {
+            compacted.install(&|work| {
+                let mut inner = self.inner.lock();
+                inner.state.purged_below(purged_end);
+                work(&mut inner.log);
+            })
+        });
         if let Err(error) = &installed {
             let mut inner = self.inner.lock();
             self.storage_error(&mut inner, error);

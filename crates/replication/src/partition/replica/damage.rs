@@ -125,6 +125,13 @@ impl Replica {
         rewrite: &mut SegmentRewrite,
     ) -> Result<bool, LogError> {
         rewrite.finish()?;
+        if self.compacted_end().is_some() {
+            // The source of the repair may have removed tombstones that this log had.
+            let mut inner = self.inner.lock();
+            let end = inner.state.high_watermark();
+            inner.log.raise_purged_end(end)?;
+            inner.state.purged_below(end);
+        }
         let mut is_installed = false;
         self.change_for_repair(&mut |log| log.install_rewrite(rewrite).map(|done| is_installed = done))?;
         self.sync_once().inspect_err(|error| self.sync_failed(error))?;

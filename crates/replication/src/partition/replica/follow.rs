@@ -49,6 +49,8 @@ pub(in crate::partition) enum Truncation<'a> {
     ByEpoch { epoch: LeaderEpoch, end: Offset },
     /// All records: the leader's log starts at this offset, above the end of this one.
     RestartAt(Offset),
+    /// All records: the leader has removed tombstones or transaction markers that this log lacks.
+    Recopy,
     /// All local records: the log continues after those in the object store.
     SkipRemote(&'a RemoteStart),
     /// The damaged offsets from this one to the log end.
@@ -98,6 +100,19 @@ impl Replica {
         LogEnd { last_epoch: inner.log.epochs().epoch_at(offset - 1), offset }
     }
 
+    /// The end of the records in common with the last leader, if this log has a later epoch within that leader's log.
+    /// Records of that epoch were never committed, and must not outrank the last leader's.
+    pub(in crate::partition) fn divergence_from(&self, last_leader: LogEnd) -> Option<LogEnd> {
+        let view = self.reader.view();
+        let (epoch, offset) = view.end_offset_for_epoch(last_leader.last_epoch?)?;
+        (offset < last_leader.offset.min(view.log_end_offset))
+            .then_some(LogEnd { last_epoch: Some(epoch), offset })
+    }
+
+    pub(in crate::partition) fn has_cut_intact_batches(&self) -> bool {
+        self.inner.lock().log.has_cut_intact_batches()
+    }
+
     /// The checkpoint has this log start. A truncation since then may have lowered it.
     pub(in crate::partition) fn log_start_checkpointed(&self, log_start: Offset) {
         let mut inner = self.inner.lock();
@@ -118,6 +133,8 @@ impl Replica {
         inner.check_position(fetched_at)?;
         if !records.is_empty() {
             self.topic.add(TopicCount::ReplicationBytesIn, records.len() as u64);
+            let inherited = inner.log.inherit_purged_end(records, leader.high_watermark);
+            inherited.map_err(|error| self.storage_error(&mut inner, &error))?;
             let appended = inner.log.append_as_follower(records, now);
             // After an error, the batches before it remain, and the next fetch continues after them.
             if inner.log.log_end_offset() > fetched_at.offset {
@@ -167,6 +184,28 @@ impl Replica {
         self.complete_copy().map(drop).map_err(|_| ErrorCode::KafkaStorageError)
     }
 
+    /// Keeps a copy of the batches that `cut` removes, if some are committed. Blocks, but not under the lock.
+    pub(in crate::partition) fn keep_committed(
+        &self,
+        fetched_at: FetchedAt,
+        cut: Truncation,
+        now: Now,
+    ) -> Result<(), ErrorCode> {
+        self.check_dir()?;
+        let mut inner = self.inner.lock();
+        inner.check_truncation(fetched_at, cut)?;
+        let to = inner.truncation_offset(cut);
+        // These records are deleted on all replicas, or are in the object store.
+        let is_obsolete = matches!(cut, Truncation::RestartAt(_) | Truncation::SkipRemote(_));
+        if is_obsolete || to >= inner.state.high_watermark() {
+            return Ok(());
+        }
+        let tail = inner.log.tail_from(to).map_err(|error| self.storage_error(&mut inner, &error))?;
+        drop(inner);
+        let kept = tail.keep(self.id.topic, self.id.partition, now.wall);
+        kept.map_err(|error| self.storage_error(&mut self.inner.lock(), &error.into()))
+    }
+
     /// Lowers the recovery point below the records that `cut` removes. Returns false if it removes none.
     pub(in crate::partition) fn prepare_truncation(
         &self,
@@ -181,7 +220,7 @@ impl Replica {
             return Ok(false);
         }
         inner.max_recovery_point = match cut {
-            Truncation::RestartAt(_) | Truncation::SkipRemote(_) => 0,
+            Truncation::RestartAt(_) | Truncation::Recopy | Truncation::SkipRemote(_) => 0,
             _ => inner
                 .log
                 .recovery_point_for_truncation(to)
@@ -208,7 +247,7 @@ impl Replica {
                 inner.log.truncate_to(to, now).map(drop)
             }
             Truncation::SkipRemote(start) => inner.log.restart_after_remote(start, now),
-            Truncation::RestartAt(offset) => inner.log.truncate_fully_and_start_at(offset, now),
+            Truncation::RestartAt(_) | Truncation::Recopy => inner.log.truncate_fully_and_start_at(to, now),
         };
         inner.checkpointed_log_start = inner.checkpointed_log_start.min(inner.log.log_start_offset());
         self.log_changed(&mut inner);
@@ -249,6 +288,7 @@ impl Inner {
                 let own = self.log.view().end_offset_for_epoch(epoch).map_or(log_end, |(_, own)| own);
                 own.min(end).min(log_end)
             }
+            Truncation::Recopy => self.log.log_start_offset(),
             Truncation::SkipRemote(start) => start.producers.end(),
             Truncation::RestartAt(offset) | Truncation::LostTail(offset) | Truncation::Failback(offset) => {
                 offset

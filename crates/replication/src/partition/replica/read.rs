@@ -199,6 +199,10 @@ impl Replica {
         let ReadPosition { offset, current_epoch, .. } = read.wanted;
         let batches =
             self.read_as_leader(current_epoch, offset..offsets.log_end, read.max_bytes, read.at_least_one)?;
+        if offset < self.published_offsets().high_watermark {
+            // A compaction round may have ended since the position was accepted.
+            self.check_not_purged(&self.inner.lock(), read)?;
+        }
         found.stop = batches.stop;
         found.slices.extend(batches.slice);
         Ok(found)
@@ -259,8 +263,16 @@ impl Replica {
             return Err(ErrorCode::OffsetMovedToTieredStorage);
         }
         let FollowerRead { from, broker_epoch, log_start, .. } = *read;
+        let is_empty =
+            read.wanted.last_epoch.known().is_none() && offset <= log_start.max(inner.log.log_start_offset());
+        if !is_empty {
+            self.check_not_purged(inner, read)?;
+        }
         let fetch = FollowerFetch { broker_epoch, offset, log_start };
         let moved = inner.state.follower_fetched(from, fetch, now)?;
+        if is_empty {
+            inner.state.follower_starts_empty(from);
+        }
         self.publish(inner, moved.high_watermark);
         let offsets = inner.offsets();
         if read.is_throttled && !inner.state.is_waited_for(from) {

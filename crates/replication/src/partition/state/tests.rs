@@ -24,6 +24,7 @@ fn assigned(leader: i32, epoch: i32, partition_epoch: i32, isr: &[i32]) -> Assig
         epochs: [(1, 11), (2, 12), (3, 13)].map(registered).into(),
         restored_in: None,
         fences_interrupted: false,
+        cannot_recopy: vec![],
         missed_commits: Default::default(),
     }
 }

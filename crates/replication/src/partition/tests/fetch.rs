@@ -72,6 +72,7 @@ pub(super) fn act(
         Err((ErrorCode::OffsetOutOfRange, start)) if start > asked.offset || is_empty(replica) => {
             Some(truncation::restart_at(table, replica, asked, start, now))
         }
+        Err((ErrorCode::PositionOutOfRange, _)) => Some(truncation::recopy(table, replica, asked, now)),
         Err(_) => None,
     }
 }

@@ -11,6 +11,7 @@ mod maintenance;
 mod moves;
 mod overtaking;
 mod pair;
+mod purge;
 mod restored_topics;
 mod scenarios;
 mod schedules;
@@ -18,6 +19,7 @@ mod startup;
 mod tiering;
 mod transactions;
 pub(crate) mod trio;
+mod truncated;
 #[cfg(feature = "shuttle")]
 mod turns;
 

@@ -35,7 +35,7 @@ fn led_by(leader: i32, epoch: i32, configs: &[(&str, &str)]) -> Arc<MetadataImag
 }
 
 /// A batch from the leader of epoch 0.
-fn batch_at(offset: Offset) -> Bytes {
+pub(super) fn batch_at(offset: Offset) -> Bytes {
     batch_with_value(offset, b"a")
 }
 

@@ -27,6 +27,12 @@ impl<L: LeaderConnections> FetcherContext<L> {
                 replica.skip_remote_records(fetched_at, partition.log_start);
                 Err(code)
             }
+            (Some(ErrorCode::PositionOutOfRange), _) => {
+                self.blocking(replica, move |table, replica| {
+                    truncation::recopy(table, replica, fetched_at, now)
+                })
+                .await
+            }
             (Some(code), _) => Err(code),
             (None, Some(diverging @ (epoch, end))) => {
                 tracing::info!(partition = %replica.name(), ?diverging, "the leader's log diverges");

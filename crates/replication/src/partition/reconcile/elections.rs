@@ -1,0 +1,83 @@
+//! This broker's part in elections that compare logs.
+
+use super::Reconciler;
+use common::types::{LeaderEpoch, Mono, TopicPartition};
+use metadata::MetadataImage;
+use metadata::controller::{ReportedLog, wants_log_ends};
+use metadata::features::has_format_5;
+use metadata::image::TopicsDelta;
+use std::time::Duration;
+
+/// How long the last leader waits for absent replicas.
+const ABSENT_REPLICA_WAIT: Duration = Duration::from_secs(10);
+/// Delays the reports that only an unclean election can use, so that an ordinary restart causes none.
+const REPORT_DELAY: Duration = Duration::from_secs(1);
+
+/// A partition without a leader.
+pub(super) struct PendingElection {
+    epoch: LeaderEpoch,
+    has_no_eligible_replica: bool,
+    /// The last change of the other fields.
+    since: Mono,
+}
+
+impl Reconciler {
+    pub(super) fn note_elections(&mut self, delta: &TopicsDelta, image: &MetadataImage, now: Mono) {
+        self.elections.retain(|at, _| image.topics.partition(*at).is_some());
+        for topic in &delta.changed {
+            for partition in topic.partitions() {
+                let at = TopicPartition { topic: topic.id, partition: partition.index };
+                let known = self.elections.remove(&at);
+                if partition.leader.is_none() && partition.replica_on(self.parts.me).is_some() {
+                    let (epoch, has_no_eligible_replica) =
+                        (partition.leader_epoch, partition.has_no_eligible_replica());
+                    let same = known.filter(|known| {
+                        known.epoch == epoch && known.has_no_eligible_replica == has_no_eligible_replica
+                    });
+                    let new = PendingElection { epoch, has_no_eligible_replica, since: now };
+                    self.elections.insert(at, same.unwrap_or(new));
+                }
+            }
+        }
+    }
+
+    /// The replicas have their roles in `image`, so these logs cannot grow before the next leader epoch. The last
+    /// leader reports first, so that the others can leave out the records that diverge from its log.
+    pub(super) fn log_ends(&self, image: &MetadataImage, now: Mono) -> Vec<ReportedLog> {
+        let me = self.parts.me;
+        let logs = self.elections.iter().filter_map(|(at, election)| {
+            let partition =
+                image.topics.partition(*at).filter(|partition| wants_log_ends(image, partition))?;
+            let last = partition.last_known_leader.filter(|_| !partition.is_recovering());
+            let last_end = last.and_then(|last| partition.recovery.log_end(last));
+            let is_due = partition.is_recovering()
+                || (election.has_no_eligible_replica && (last == Some(me) || last_end.is_some()))
+                || now.since(election.since) >= REPORT_DELAY;
+            if !is_due || partition.recovery.log_end(me).is_some() {
+                return None;
+            }
+            let replica = self.parts.table.get(*at).ok()?;
+            let end = last_end
+                .and_then(|last| replica.divergence_from(last))
+                .unwrap_or_else(|| replica.end_for_election());
+            Some(ReportedLog { topic: at.topic, partition: at.partition, leader_epoch: election.epoch, end })
+        });
+        logs.collect()
+    }
+
+    pub(super) fn overdue_elections(
+        &self,
+        image: &MetadataImage,
+        now: Mono,
+    ) -> Vec<(TopicPartition, LeaderEpoch)> {
+        let overdue = self.elections.iter().filter_map(|(at, election)| {
+            let is_overdue = has_format_5(image)
+                && election.has_no_eligible_replica
+                && now.since(election.since) >= ABSENT_REPLICA_WAIT
+                && image.topics.partition(*at)?.last_known_leader == Some(self.parts.me)
+                && !self.parts.table.get(*at).ok()?.has_cut_intact_batches();
+            is_overdue.then_some((*at, election.epoch))
+        });
+        overdue.collect()
+    }
+}

@@ -1,0 +1,43 @@
+//! Keeps followers from missing the tombstones and transaction markers that compaction removes (*purges*).
+//!
+//! - **Safety.** A follower that ends below the leader's purged end starts again with an empty log. Only later rounds
+//!   can invalidate that copy. This needs no clock, and no agreement between the replicas' cleaners.
+//! - **Progress.** The leader purges nothing that a live follower has yet to fetch, so a throttled copy completes. A
+//!   fenced broker holds nothing back.
+
+use super::State;
+use common::types::{BrokerEpoch, BrokerId, Offset};
+
+impl State {
+    /// The first offset that a live follower has yet to fetch.
+    pub fn purge_limit(&self) -> Offset {
+        let live = self.followers.iter().filter(|(id, _)| self.assignment.epochs.contains_key(id));
+        live.filter_map(|(_, follower)| Some(follower.acknowledged?.offset)).min().unwrap_or(Offset::MAX)
+    }
+
+    pub fn follower_starts_empty(&mut self, id: BrokerId) {
+        if let Some(follower) = self.followers.get_mut(&id) {
+            follower.purged_since_empty = Some(0);
+        }
+    }
+
+    /// Call this under the same lock as the replacement of the segments.
+    pub fn purged_below(&mut self, end: Offset) {
+        for purged in self.followers.values_mut().filter_map(|follower| follower.purged_since_empty.as_mut())
+        {
+            *purged = end.max(*purged);
+        }
+    }
+
+    /// The lowest offset from which a follower can continue. `purged_end` is that of this log, an upper bound.
+    pub fn first_safe_offset(&self, id: BrokerId, epoch: BrokerEpoch, purged_end: Offset) -> Offset {
+        let is_proposed = self.pending.as_ref().is_some_and(|pending| pending.members.contains(&id));
+        // A replica that may be elected has every committed record, and must never be emptied.
+        let is_eligible = is_proposed || self.is_in_sync(id) || self.assignment.elr.contains(&id);
+        if is_eligible || self.assignment.cannot_recopy.contains(&id) {
+            return 0;
+        }
+        let known = self.followers.get(&id).filter(|follower| follower.broker_epoch == epoch);
+        known.and_then(|follower| follower.purged_since_empty).unwrap_or(purged_end)
+    }
+}

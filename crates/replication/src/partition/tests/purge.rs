@@ -1,0 +1,178 @@
+//! Followers that lag while compaction removes tombstones and transaction markers.
+
+use super::fetch::{Follower, act, ask};
+use super::*;
+use storage::batch::{EndTxn, Outcome, batches, records};
+use storage::log::{LogCopy, OffsetMap};
+use storage::producers::AppendOrigin;
+
+/// Three brokers, of which only the leader is in sync.
+struct Brokers {
+    disks: [Arc<FaultDisk>; 3],
+    lives: Vec<BrokerProcess>,
+    leader: i32,
+    epoch: i32,
+}
+
+impl Brokers {
+    fn new() -> Brokers {
+        let disks = [1, 2, 3].map(|seed| Arc::new(FaultDisk::new(seed)));
+        let mut brokers = Brokers { disks, lives: vec![], leader: 0, epoch: 0 };
+        brokers.restart_with_leader(1);
+        brokers
+    }
+
+    fn restart_with_leader(&mut self, leader: i32) {
+        self.lives.drain(..).for_each(|life| close(&life));
+        (self.leader, self.epoch) = (leader, self.epoch + 1);
+        self.lives =
+            (1..).zip(&self.disks).map(|(id, disk)| BrokerProcess::of(id, disk, &["/data"], || {})).collect();
+        self.assign(None);
+    }
+
+    fn assign(&mut self, fenced: Option<i32>) {
+        let mut image = (*pair::truth(self.leader, self.epoch, &[self.leader]).image(0)).clone();
+        let mut changes = vec![
+            set("cleanup.policy", "compact"),
+            set("internal.segment.bytes", "100"),
+            set("min.cleanable.dirty.ratio", "0"),
+            set("delete.retention.ms", "0"),
+            set("min.insync.replicas", "1"),
+        ];
+        for broker in image.brokers.iter() {
+            let mut broker = image::BrokerRegistration::clone(broker);
+            broker.features = metadata::features::supported(&BrokerConfig::default());
+            broker.fenced = fenced == Some(broker.id.0);
+            changes.push(Change::BrokerRegistered(broker));
+        }
+        image.apply_all(&changes).unwrap();
+        self.lives.iter_mut().for_each(|life| _ = life.reconciler.reconcile(Arc::new(image.clone()), NOW));
+    }
+
+    fn replica(&self, id: i32) -> Arc<Replica> {
+        self.lives[id as usize - 1].replica(TOPIC)
+    }
+
+    fn put(&self, key: &str, value: Option<&[u8]>) {
+        let mut batch = BatchBuilder::new(Compression::NONE);
+        batch.push(NOW.wall.unix_ms(), Some(key.as_bytes()), value, &[]);
+        let records = batch.finish().unwrap().to_bytes();
+        self.replica(self.leader).append(LeaderAppend { records, acks: Acks::Leader }, NOW).unwrap();
+    }
+
+    /// Enough rounds to remove a marker.
+    fn compact(&self) {
+        let leader = self.replica(self.leader);
+        for _ in 0..4 {
+            self.put("tick", Some(b""));
+            let segments = leader.compactable(NOW).unwrap().unwrap();
+            let compacted =
+                segments
+                    .compact(&leader.compaction_rules(NOW), &mut OffsetMap::new(1 << 12, 0), &mut |_| true);
+            assert!(leader.install_compacted(compacted.unwrap()).unwrap());
+        }
+    }
+
+    /// Returns the follower's log end.
+    fn fetch(&self, id: i32) -> Offset {
+        let (table, replica) = (&*self.lives[id as usize - 1].table, &self.replica(id));
+        let follower = Follower { id: BrokerId(id), broker_epoch: BrokerEpoch(id.into()), table, replica };
+        let (answer, _) =
+            ask(follower, &self.replica(self.leader), LeaderEpoch(self.epoch), NOW.mono).unwrap();
+        act(table, replica, answer, NOW).unwrap().unwrap()
+    }
+
+    fn catch_up(&self, id: i32) {
+        let end = self.replica(self.leader).published_offsets().log_end;
+        assert!((0..30).any(|_| self.fetch(id) == end), "the copy does not end");
+    }
+
+    /// For each record with the key `gone`, whether it has a value.
+    fn history(&self, id: i32) -> Vec<bool> {
+        let (mut from, mut found) = (0, vec![]);
+        while let Some(slice) = self.replica(id).read_as_coordinator(from, Offset::MAX, 1).unwrap() {
+            let batch = batches(&slice.read().unwrap().into()).next().unwrap().unwrap();
+            from = batch.header.next_offset();
+            let records = records(&batch, 1000).unwrap();
+            let gone = records.iter().map(Result::unwrap).filter(|record| record.key == Some(b"gone"));
+            found.extend(gone.map(|record| record.value.is_some()));
+        }
+        found
+    }
+}
+
+/// Broker 3 has the value of a key, but not its tombstone.
+fn lagging(fenced: Option<i32>) -> Brokers {
+    let mut brokers = Brokers::new();
+    brokers.put("gone", Some(b"value"));
+    brokers.put("gone", None);
+    assert_eq!(brokers.fetch(3), 1);
+    brokers.assign(fenced);
+    brokers.compact();
+    brokers
+}
+
+#[test]
+fn tombstones_wait_for_a_throttled_follower() {
+    let brokers = lagging(None);
+    brokers.catch_up(3);
+    assert_eq!(brokers.history(3), [true, false]);
+}
+
+#[test]
+fn a_follower_that_has_missed_a_tombstone_copies_the_log_again_from_any_leader() {
+    for next_leader in [None, Some(1), Some(2)] {
+        let mut brokers = lagging(Some(3));
+        assert!(brokers.history(1).is_empty(), "a dead replica holds nothing back");
+        brokers.catch_up(2);
+        next_leader.into_iter().for_each(|leader| brokers.restart_with_leader(leader));
+        brokers.catch_up(3);
+        assert!(brokers.history(3).is_empty(), "{next_leader:?}");
+        assert!(brokers.lives[2].table.data_losses().all().is_empty());
+    }
+}
+
+#[test]
+fn a_follower_that_has_missed_only_values_continues() {
+    let mut brokers = Brokers::new();
+    (0..3).for_each(|_| brokers.put("gone", Some(b"value")));
+    brokers.fetch(3);
+    brokers.compact();
+    brokers.restart_with_leader(1);
+    assert!(brokers.fetch(3) > 1);
+}
+
+#[test]
+fn a_follower_that_has_missed_a_marker_copies_the_log_again() {
+    let mut brokers = Brokers::new();
+    let producer = ProducerFields { id: 7, epoch: 0, base_sequence: 0 };
+    let mut batch = BatchBuilder::new(Compression::NONE).producer(producer).transactional();
+    batch.push(NOW.wall.unix_ms(), Some(b"gone"), Some(b"aborted"), &[]);
+    let mut batch = batch.finish().unwrap();
+    let written = brokers.replica(1).change_for_repair(&mut |log| {
+        log.append(&mut batch, AppendOrigin::Client, LeaderEpoch(1), NOW).unwrap();
+        let abort = EndTxn { outcome: Outcome::Abort, coordinator_epoch: LeaderEpoch(0) };
+        log.append_marker((7, 0), abort, false, LeaderEpoch(1), NOW).unwrap();
+        // The emptied last batch of a producer would keep its marker.
+        log.append_marker((7, 1), abort, false, LeaderEpoch(1), NOW).unwrap();
+        Ok(())
+    });
+    written.unwrap();
+    assert_eq!(brokers.fetch(3), 1);
+    brokers.assign(Some(3));
+    brokers.compact();
+    brokers.catch_up(3);
+    assert!(brokers.history(3).is_empty() && brokers.replica(3).open_transactions().is_empty());
+}
+
+#[test]
+fn a_copy_in_another_log_directory_has_the_purged_end() {
+    let brokers = lagging(Some(3));
+    let disk: Arc<dyn Disk> = brokers.disks[0].clone();
+    let env = LogEnv { files: Arc::new(FileCache::new(disk.clone(), 100)), disk };
+    let mut copy = LogCopy::begin(env.clone(), "/more/orders-0".into()).unwrap();
+    copy.step(brokers.replica(1).reader(), u64::MAX).unwrap();
+    let start = storage::log::LogCheckpoint { recovery_point: copy.end(), ..Default::default() };
+    let log = storage::log::LogWriter::open(env, copy.path(), Default::default(), start, NOW).unwrap();
+    assert_eq!(log.purged_end(), 2);
+}

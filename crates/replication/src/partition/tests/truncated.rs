@@ -1,0 +1,120 @@
+//! Truncations of records that may be committed: their copies, and the election afterwards.
+
+use super::pair::{batch_at, truth};
+use super::*;
+use crate::partition::replica::{FetchedAt, LeaderOffsets};
+use crate::partition::truncated::RETENTION;
+use crate::partition::truncation::truncate_by_epoch;
+use metadata::change::{DRAVE_VERSION, LogEnd};
+use std::io::IoSlice;
+use storage::disk::Open;
+use storage::log::{CopyState, TruncatedRange};
+
+fn following() -> Arc<MetadataImage> {
+    truth(2, 0, &[2]).image(0)
+}
+
+/// A follower with five records, of which three are committed.
+fn follower(disk: &Arc<FaultDisk>) -> BrokerProcess {
+    let mut life = BrokerProcess::begin(disk);
+    life.reconciler.reconcile(following(), NOW);
+    for offset in 0..5 {
+        let asked = FetchedAt { epoch: LeaderEpoch(0), offset };
+        let leader = LeaderOffsets { high_watermark: 3, log_start: 0 };
+        life.replica(TOPIC).append_fetched(asked, &batch_at(offset), leader, NOW).unwrap();
+    }
+    life.replica(TOPIC).sync().unwrap();
+    life
+}
+
+fn truncate(life: &BrokerProcess, to: Offset) {
+    let replica = life.replica(TOPIC);
+    let asked = FetchedAt { epoch: LeaderEpoch(0), offset: replica.published_offsets().log_end };
+    assert_eq!(truncate_by_epoch(&life.table, &replica, asked, LeaderEpoch(0), to, NOW), Ok(to));
+}
+
+fn swept(life: &BrokerProcess, image: &MetadataImage, now: Wall) -> Vec<TruncatedRange> {
+    life.table.truncated().sweep(&life.dirs.all()[0], image, now).unwrap();
+    life.table.truncated().all()
+}
+
+fn kept_file(disk: &FaultDisk, range: &TruncatedRange, first: Offset) -> Vec<u8> {
+    let path = range.path.join(format!("{}-0/{first:020}.log", range.imported_topic()));
+    let file = disk.open(&path, Open::Read).unwrap();
+    storage::disk::FileSlice { at: 0, len: file.len().unwrap() as usize, file }.read().unwrap()
+}
+
+#[test]
+fn committed_records_are_kept_until_they_expire_or_their_topic_is_deleted() {
+    for (image, time) in [(following(), NOW.wall.plus(RETENTION)), (Arc::default(), NOW.wall)] {
+        let disk = Arc::new(FaultDisk::new(1));
+        let life = follower(&disk);
+        truncate(&life, 3);
+        assert_eq!(swept(&life, &following(), NOW.wall), []);
+        truncate(&life, 1);
+        drop(life);
+        disk.crash();
+        let life = BrokerProcess::begin(&disk);
+        let range = swept(&life, &following(), NOW.wall).remove(0);
+        assert_eq!(range.offsets, 1..3);
+        assert_eq!(kept_file(&disk, &range, 1), [batch_at(1), batch_at(2)].concat());
+        assert_eq!(swept(&life, &image, time), []);
+        assert!(!disk.has_dir(&range.path));
+    }
+}
+
+#[test]
+fn kept_records_give_way_on_a_nearly_full_disk() {
+    let disk = Arc::new(FaultDisk::new(1));
+    let life = follower(&disk);
+    truncate(&life, 2);
+    disk.set_capacity(1 << 29);
+    life.disk.measure(Some(1 << 30));
+    truncate(&life, 1);
+    let ranges = swept(&life, &following(), NOW.wall);
+    assert_eq!(Vec::from_iter(ranges.iter().map(|range| range.state)), [CopyState::Missing; 2]);
+    assert!(ranges.iter().all(|range| disk.list(&range.path).unwrap().is_empty()));
+}
+
+/// This broker is the last leader, and no replica is eligible.
+fn leaderless() -> Arc<MetadataImage> {
+    let mut image = (*truth(ME, 1, &[]).image(1)).clone();
+    let mut partition = PartitionImage::clone(image.topics.by_id(TOPIC).unwrap().partition(0).unwrap());
+    partition.last_known_leader = partition.leader.take();
+    let changed = Change::PartitionChanged(PartitionChanged { topic: TOPIC, partition });
+    image.apply_all(&[changed, Change::feature_level(DRAVE_VERSION, 7)]).unwrap();
+    Arc::new(image)
+}
+
+#[test]
+fn the_last_leader_ends_the_wait_unless_it_has_truncated_intact_batches() {
+    for (damaged, is_torn) in [(4, true), (2, false)] {
+        let disk = Arc::new(FaultDisk::new(1));
+        drop(follower(&disk));
+        let file = disk.open(format!("/data/orders-0/{:020}.log", 0).as_ref(), Open::Write).unwrap();
+        file.write_at(&[IoSlice::new(b"X")], (damaged + 1) * batch_at(0).len() as u64 - 2).unwrap();
+        file.sync().unwrap();
+        // The second start finds nothing to truncate.
+        for _ in 0..2 {
+            disk.crash();
+            let mut life = BrokerProcess::begin(&disk);
+            let first = life.reconciler.reconcile(leaderless(), NOW);
+            assert_eq!((first.log_ends[0].end.offset, first.overdue.len()), (damaged as Offset, 0));
+            let later = life.reconciler.reconcile(leaderless(), NOW.plus(Duration::from_secs(10)));
+            assert_eq!(later.overdue.len(), usize::from(is_torn));
+            let kept = swept(&life, &leaderless(), NOW.wall).pop();
+            let kept = kept.map(|range| (kept_file(&disk, &range, 3), range.offsets));
+            assert_eq!(kept, (!is_torn).then(|| ([batch_at(3), batch_at(4)].concat(), 2..5)));
+        }
+    }
+}
+
+#[test]
+fn a_later_epoch_within_the_log_of_the_last_leader_has_diverged() {
+    let mut life = follower(&Arc::new(FaultDisk::new(1)));
+    life.reconciler.reconcile(truth(ME, 1, &[1, 2]).image(1), NOW);
+    let replica = life.replica(TOPIC);
+    append(&replica, "never committed").unwrap();
+    let end = |offset| LogEnd { last_epoch: Some(LeaderEpoch(0)), offset };
+    assert_eq!([4, 5, 6].map(|offset| replica.divergence_from(end(offset))), [None, None, Some(end(5))]);
+}

@@ -1,0 +1,77 @@
+//! Elections that wait for absent replicas, and the records that replicas have truncated.
+
+use crate::api::{BrokerContext, ControllerContext};
+use common::problems::{Problem, id_list, shell_word};
+use common::types::BrokerId;
+use replication::partition::truncated::RETENTION;
+use std::collections::BTreeSet;
+use storage::log::{CopyState, TruncatedRange};
+
+/// Topics with offline partitions that an unclean election would bring back.
+pub(super) fn waiting(node: &ControllerContext) -> Vec<Problem> {
+    let image = node.metadata.image();
+    let problems = image.topics.iter().filter_map(|topic| {
+        let mut awaited = BTreeSet::new();
+        for partition in
+            topic.partitions().filter(|partition| partition.leader.is_none() && !partition.is_recovering())
+        {
+            let is_present = |id: &BrokerId| {
+                partition.recovery.log_end(*id).is_some()
+                    && image.brokers.is_active(*id)
+                    && !(partition.last_known_leader == Some(*id) && partition.blank.contains(id))
+            };
+            let (present, absent): (Vec<_>, Vec<_>) = partition.replica_brokers().partition(is_present);
+            if !present.is_empty() {
+                awaited.extend(absent);
+            }
+        }
+        if awaited.is_empty() {
+            return None;
+        }
+        let (name, nodes) = (&topic.name, id_list(&Vec::from_iter(awaited)));
+        let problem = Problem::new(
+            format!("the leader election for topic {name} is waiting for its replicas on nodes {nodes}"),
+            "partitions are offline because the available replicas may lack acknowledged records",
+            format!(
+                "start these nodes with their data; if it is lost, elect the most recent available log: \
+                 `drave partition elect --unclean --topic {name} --yes`"
+            ),
+        );
+        Some(problem.topic(name))
+    });
+    problems.collect()
+}
+
+/// Only warnings: records that the partition has lost are reported as `data_loss`.
+pub(super) fn truncated_records(node: &BrokerContext) -> Vec<Problem> {
+    let image = node.metadata.image();
+    let warning = |range: TruncatedRange| {
+        let topic = &image.topics.by_id(range.topic)?.name;
+        let (id, path) = (node.id, shell_word(&range.path.to_string_lossy()));
+        let (first, last) = (range.offsets.start, range.offsets.end - 1);
+        let summary = format!(
+            "node {id} truncated offsets {first} to {last} from its replica of {topic}-{}",
+            range.partition
+        );
+        let problem = if range.state == CopyState::Complete {
+            let hours = range.time.plus(RETENTION).since(node.clock.now().wall).as_secs().div_ceil(3600);
+            let imported = range.imported_topic();
+            Problem::new(
+                summary,
+                format!("a copy is kept for another {hours} h, in case the leader lacks these records"),
+                format!(
+                    "to read them, run `drave import {path}` on node {id}, then \
+                     `drave consume {imported} --from start --exit`; to discard them, delete that directory"
+                ),
+            )
+        } else {
+            Problem::new(
+                summary,
+                "no copy is kept, because the disk was nearly full or has failed",
+                format!("check that the partition has these records; to clear this warning, delete {path}"),
+            )
+        };
+        Some(problem.warning().topic(topic).key(path))
+    };
+    node.replicas.truncated().all().into_iter().filter_map(warning).collect()
+}

@@ -1,0 +1,37 @@
+//! Files in a partition directory that hold one offset. Kafka and earlier releases ignore them.
+
+use std::io;
+
+use super::Offset;
+use crate::dirs::read_text;
+use crate::disk::{is_damaged, replace_file};
+use crate::segment::directory::Directory;
+
+/// The name of the file. It contains the offset twice, which reveals damage.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct OffsetMark(pub &'static str);
+
+impl OffsetMark {
+    /// See `purged`.
+    pub const PURGED_END: OffsetMark = OffsetMark("drave-purged-end");
+    /// The offset at which recovery last truncated the log although intact batches followed.
+    pub const INTACT_CUT: OffsetMark = OffsetMark("drave-intact-cut");
+
+    /// `None` without the file, and `Offset::MAX` if it is damaged.
+    pub fn read(self, dir: &Directory) -> io::Result<Option<Offset>> {
+        match dir.files().with_free_descriptors(|| read_text(dir.disk(), &dir.join(self.0))) {
+            Err(error) if is_damaged(&error) => Ok(Some(Offset::MAX)),
+            text => Ok(text?.map(|text| parse(&text).unwrap_or(Offset::MAX))),
+        }
+    }
+
+    /// Replaces the file durably.
+    pub fn write(self, dir: &Directory, offset: Offset) -> io::Result<()> {
+        let text = format!("{offset} {offset}\n");
+        dir.files().with_free_descriptors(|| replace_file(dir.disk(), &dir.join(self.0), text.as_bytes()))
+    }
+}
+
+fn parse(text: &str) -> Option<Offset> {
+    text.trim_end().split_once(' ').filter(|(first, second)| first == second)?.0.parse().ok()
+}

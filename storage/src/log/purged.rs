@@ -1,0 +1,42 @@
+//! The *purged end* of a log: below it, compaction may have removed tombstones and transaction markers.
+//!
+//! A replica that ends below it cannot continue from this log. It would keep deleted keys, and transactions that never
+//! end. The offset is durable before the removal, and a replica that copies compacted batches raises its own.
+
+use super::offset_mark::OffsetMark;
+use super::{LogError, LogWriter, Offset};
+use crate::batch::BatchHeader;
+
+impl LogWriter {
+    pub fn purged_end(&self) -> Offset {
+        // Earlier releases and Kafka compact without recording it.
+        self.purged_end.unwrap_or(self.compacted_end).min(self.log_end_offset)
+    }
+
+    /// Blocks if the offset rises, and at the first call for a log.
+    pub fn raise_purged_end(&mut self, offset: Offset) -> Result<(), LogError> {
+        if self.purged_end < Some(offset) {
+            let end = offset.max(self.purged_end());
+            OffsetMark::PURGED_END.write(&self.shared.dir, end)?;
+            self.purged_end = Some(end);
+        }
+        Ok(())
+    }
+
+    /// Call this before appending a leader's `records`. Any offset that they skip below its `high_watermark` may have
+    /// been a tombstone. Raising the purged end all the way saves a sync for each of the following fetches.
+    pub fn inherit_purged_end(&mut self, mut records: &[u8], high_watermark: Offset) -> Result<(), LogError> {
+        let mut end = self.log_end_offset;
+        while end < high_watermark
+            && let Ok(header) = BatchHeader::parse(records)
+        {
+            let has_gap = end.saturating_add(header.count.into()) < header.next_offset();
+            end = header.next_offset();
+            if has_gap && self.purged_end < Some(end) {
+                return self.raise_purged_end(high_watermark);
+            }
+            records = records.get(header.size()..).unwrap_or_default();
+        }
+        Ok(())
+    }
+}
