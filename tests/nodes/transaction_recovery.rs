@@ -7,6 +7,7 @@ use crate::support::cluster::Cluster;
 use crate::support::process::{coordinated, wait_until};
 use crate::support::wire::{Wire, text};
 use kafka_protocol::messages::{DescribeClusterRequest, FindCoordinatorRequest};
+use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
 use storage::batch::{Outcome, batches};
@@ -69,7 +70,11 @@ fn all_replicas_sync_each_step_only_if_a_topic_has_flush_messages_1() {
 
 /// The outcomes of the markers in a topic, and `None` for each other batch.
 fn markers(broker: &Broker, topic: &str) -> Vec<Option<Outcome>> {
-    let log = fs::read(broker.data().join(format!("{topic}-0/{:020}.log", 0))).unwrap().into();
+    let files =
+        fs::read_dir(broker.data().join(format!("{topic}-0"))).unwrap().map(|file| file.unwrap().path());
+    let segments: BTreeSet<_> =
+        files.filter(|path| path.extension().is_some_and(|kind| kind == "log")).collect();
+    let log = segments.iter().flat_map(|path| fs::read(path).unwrap()).collect();
     batches(&log).flatten().map(|batch| marker_of(&batch).map(|marker| marker.outcome)).collect()
 }
 
