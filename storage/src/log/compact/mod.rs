@@ -214,9 +214,7 @@ impl CompactionRules {
     pub fn purging_below(self, offset: Offset) -> CompactionRules {
         CompactionRules { purge_limit: offset, ..self }
     }
-}
 
-impl CompactionRules {
     /// Counts new delete horizons from `latest`, if the time of the round may be behind.
     pub fn with_horizons_from(mut self, latest: Wall) -> CompactionRules {
         let lag_ms = latest.since(self.now).as_millis() as u64;
