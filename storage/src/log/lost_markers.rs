@@ -171,8 +171,10 @@ impl LogView {
         let (Some(mut bytes), Ok(file)) = (bytes, segment.file()) else { return false };
         let (mut offset, mut head) = (lost.start, [0; HEADER_LEN]);
         while !bytes.is_empty() {
-            let header =
-                file.read_exact_at(&mut head, bytes.start).ok().and_then(|()| BatchHeader::parse(&head).ok());
+            let read = file.read_exact_at(&mut head, bytes.start);
+            // A rewrite of the segment invalidates the magic byte of the damage that it keeps.
+            head[16] = 2;
+            let header = read.ok().and_then(|()| BatchHeader::parse(&head).ok());
             let Some(header) = header.filter(|header| header.base_offset == offset) else { return false };
             // No checksum confirms the attributes.
             if header.attributes.is_control() || (header.size() == MARKER_BYTES && header.has_producer_id()) {

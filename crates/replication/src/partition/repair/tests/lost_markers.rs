@@ -4,15 +4,17 @@ use super::replicas::Replicas;
 use crate::partition::checkpoint;
 use storage::checkpoint::OffsetFile;
 
-/// Damages the second batch of all replicas, and accepts the loss. Returns the number of transactions in the prompt.
-async fn lose_second_batch(words: &str, damage: fn(&mut [u8])) -> (Replicas, usize) {
+/// Damages batches of all replicas, and accepts the loss. Returns the number of transactions in the prompt.
+async fn lose(words: &str, offsets: &[i64], damage: fn(&mut [u8])) -> (Replicas, usize) {
     let mut all = Replicas::with("delete", words);
     for node in &mut all.0 {
         let files = [OffsetFile::RecoveryPoint, OffsetFile::HighWatermark];
         checkpoint::write(&node.process().table, &node.replica().dir(), &files).unwrap();
         node.lose_power();
-        let (path, bytes) = node.find(1);
-        node.disk.damage(&path, |file| damage(&mut file[bytes.clone()]));
+        for offset in offsets {
+            let (path, bytes) = node.find(*offset);
+            node.disk.damage(&path, |file| damage(&mut file[bytes.clone()]));
+        }
         node.start();
     }
     all.repair().await;
@@ -39,7 +41,7 @@ async fn a_transaction_is_aborted_only_if_the_prompt_lists_it() {
         ("+a=1 b=1 abort c=1", flip, 0, "3:c=1"),
         ("+a=1 abort +b=1 commit", flip, 1, "2:b=1"),
     ] {
-        let (all, in_doubt) = lose_second_batch(words, damage).await;
+        let (all, in_doubt) = lose(words, &[1], damage).await;
         assert_eq!(in_doubt, listed, "{words}");
         all.0.iter().for_each(|node| assert_eq!(node.records().join(" "), expected, "{words}"));
     }
@@ -47,8 +49,14 @@ async fn a_transaction_is_aborted_only_if_the_prompt_lists_it() {
 
 #[tokio::test]
 async fn a_transaction_that_may_be_open_is_left_to_its_coordinator() {
-    let (all, in_doubt) = lose_second_batch("+a=1 b=1 c=1", erase).await;
+    let (all, in_doubt) = lose("+a=1 b=1 c=1", &[1], erase).await;
     assert_eq!((in_doubt, all.0[0].records().len()), (1, 0));
     all.0[0].append("commit");
     assert_eq!(all.0[0].records(), ["0:a=1", "2:c=1"]);
+}
+
+#[tokio::test]
+async fn the_rewrite_for_one_loss_keeps_the_evidence_about_the_next() {
+    let (all, in_doubt) = lose("a=1 +b=1 c,d=1 commit", &[2, 0], flip).await;
+    assert_eq!((in_doubt, all.0[0].records()), (0, vec!["1:b=1".to_owned()]));
 }
