@@ -26,7 +26,12 @@ pub async fn lock(components: &BrokerComponents) -> Result<MetadataLocks, Metada
     let disk = &*components.env.disk;
     let dirs = to_lock(components);
     DirectoryLocks { dirs: &dirs, kind: "metadata log", key: "metadata.log.dir" }.wait(disk).await?;
-    dirs.iter().map(|dir| lock_one(disk, dir)).collect()
+    let locks = dirs.iter().map(|dir| lock_one(disk, dir)).collect::<Result<_, _>>()?;
+    // At every start, because earlier releases left it open. Some file systems have no permissions.
+    if let Err(error) = disk.make_private(&components.config.metadata_log_dir.join(METADATA_DIR)) {
+        tracing::warn!(%error, "local users may be able to read passwords in the metadata log: run chmod o-rwx");
+    }
+    Ok(locks)
 }
 
 /// The directory of the metadata log, and `metadata.log.dir` itself unless it is a log directory, which is locked

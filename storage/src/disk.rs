@@ -75,6 +75,10 @@ pub trait Disk: Send + Sync + Debug + 'static {
     }
     /// Creates `dir` and its missing parents. Succeeds if it exists.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
+    /// Removes the permissions of all but the owner and the group. Does nothing on a disk without users.
+    fn make_private(&self, _dir: &Path) -> io::Result<()> {
+        Ok(())
+    }
     /// Atomically renames `from` to `to`, replacing an existing file.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Creates the hard link `to`. Not every file system supports that.

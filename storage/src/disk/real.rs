@@ -78,6 +78,14 @@ impl Disk for RealDisk {
         })
     }
 
+    fn make_private(&self, dir: &Path) -> io::Result<()> {
+        let mode =
+            rustix::fs::Mode::from_raw_mode(rustix::fs::stat(dir).map_err(|e| at_path(dir, e))?.st_mode);
+        let private = mode - rustix::fs::Mode::RWXO;
+        // Only the owner may call chmod, even if it changes nothing.
+        if private == mode { Ok(()) } else { rustix::fs::chmod(dir, private).map_err(|e| at_path(dir, e)) }
+    }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         fs::rename(from, to).map_err(|e| at_path(from, e))
     }

@@ -256,6 +256,10 @@ impl Disk for ReservingDisk {
         self.with_space(dir, || self.disk.create_dir(dir))
     }
 
+    fn make_private(&self, dir: &Path) -> io::Result<()> {
+        self.disk.make_private(dir)
+    }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.with_space(to, || self.disk.rename(from, to))
     }

@@ -118,6 +118,10 @@ impl Disk for IsolatingDisk {
         self.call(dir, |disk, dir| disk.create_dir(dir))
     }
 
+    fn make_private(&self, dir: &Path) -> io::Result<()> {
+        self.call(dir, |disk, dir| disk.make_private(dir))
+    }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let to = to.to_owned();
         self.call(from, move |disk, from| disk.rename(from, &to))
