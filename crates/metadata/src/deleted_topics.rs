@@ -6,6 +6,7 @@ use super::image::{RestorableTopic, TopicsImage};
 use common::seam::Clock;
 use common::types::{Uuid, Wall};
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep_until;
@@ -25,7 +26,15 @@ pub async fn finish_deletions(metadata: Metadata, restore_time: Duration, clock:
         let is_leader = status.borrow().leader_ready;
         let topics = if is_leader { due(&metadata.image().topics, restore_time, now) } else { vec![] };
         if !topics.is_empty() {
-            let _ = metadata.submit(FinishDeletions { topics }).await;
+            let early = still_restorable(&metadata.image().topics, &topics, restore_time, now);
+            if metadata.submit(FinishDeletions { topics }).await.is_ok() {
+                for name in early {
+                    tracing::info!(
+                        "deleted topic {name} was purged before drave.topic.restore.ms had passed: only the \
+                         last {MAX_RESTORABLE} deleted topics can be restored"
+                    );
+                }
+            }
         }
     }
 }
@@ -34,11 +43,23 @@ pub async fn finish_deletions(metadata: Metadata, restore_time: Duration, clock:
 fn due(topics: &TopicsImage, restore_time: Duration, now: Wall) -> Vec<Uuid> {
     let mut deleted: Vec<&Arc<RestorableTopic>> = topics.restorable().collect();
     deleted.sort_by_key(|deleted| Reverse(deleted.deleted_at));
-    let is_over =
-        |deleted: &RestorableTopic| now >= Wall::from_unix_ms(deleted.deleted_at).plus(restore_time);
-    let due =
-        deleted.iter().enumerate().filter(|(place, deleted)| *place >= MAX_RESTORABLE || is_over(deleted));
+    let due = deleted
+        .iter()
+        .enumerate()
+        .filter(|(place, deleted)| *place >= MAX_RESTORABLE || is_over(deleted, restore_time, now));
     due.map(|(_, deleted)| deleted.topic.id).collect()
+}
+
+fn is_over(deleted: &RestorableTopic, restore_time: Duration, now: Wall) -> bool {
+    now >= Wall::from_unix_ms(deleted.deleted_at).plus(restore_time)
+}
+
+/// The names of the `due` topics whose time is not over.
+fn still_restorable(topics: &TopicsImage, due: &[Uuid], restore_time: Duration, now: Wall) -> Vec<String> {
+    let due = BTreeSet::from_iter(due);
+    let early =
+        topics.restorable().filter(|it| due.contains(&it.topic.id) && !is_over(it, restore_time, now));
+    early.map(|deleted| deleted.topic.name.clone()).collect()
 }
 
 #[cfg(test)]
@@ -70,5 +91,7 @@ mod tests {
         let image = deleted_at(0..MAX_RESTORABLE as i64 + 2);
         let due = due(&image.topics, Duration::MAX, Wall::default());
         assert_eq!(due, [2, 1].map(Uuid::from_u128));
+        let early = still_restorable(&image.topics, &due, Duration::from_millis(5), Wall::from_unix_ms(5));
+        assert_eq!(early, ["t"], "the time of the other one is over");
     }
 }
