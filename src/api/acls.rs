@@ -5,7 +5,7 @@ use super::authorizer::Resource;
 use super::context::Context;
 use super::reply::message;
 use super::{Api, ApiReply, Handled};
-use common::types::ErrorCode;
+use common::types::{ACTIVATED_ACL_TAG, ErrorCode};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
@@ -70,16 +70,18 @@ impl Api for DescribeAclsRequest {
             }
         };
         let image = cx.image();
-        let mut resources: BTreeMap<AclPattern, Vec<AclRule>> = BTreeMap::new();
-        for AclBinding { pattern, rule } in image.acls.iter().filter(|acl| filter.selects(acl)) {
-            resources.entry(pattern).or_default().push(rule);
+        let mut resources: BTreeMap<AclPattern, Vec<AclDescription>> = BTreeMap::new();
+        for acl in image.acls.iter().filter(|acl| filter.selects(acl)) {
+            let tag = image.acls.is_activated(&acl).then(|| (ACTIVATED_ACL_TAG, bytes::Bytes::new()));
+            let described = description(acl.rule).with_unknown_tagged_fields(tag.into_iter().collect());
+            resources.entry(acl.pattern).or_default().push(described);
         }
         let resources = resources.into_iter().map(|(pattern, rules)| {
             DescribeAclsResource::default()
                 .with_resource_type(pattern.resource as i8)
                 .with_resource_name(text(pattern.name))
                 .with_pattern_type(pattern.kind as i8)
-                .with_acls(rules.into_iter().map(description).collect())
+                .with_acls(rules)
         });
         let response = DescribeAclsResponse::default().with_error_message(None);
         Ok(ApiReply::Now(response.with_resources(resources.collect())))
@@ -96,14 +98,16 @@ fn description(rule: AclRule) -> AclDescription {
 
 impl Api for CreateAclsRequest {
     async fn handle(self, cx: Context) -> Handled<CreateAclsResponse> {
+        // The controller may still run a release that accepts every host.
+        let checked = |acl: AclBinding| CreateAcls::check_host(&cx.image(), &acl.rule.host).map(|()| acl);
         let read: Vec<Result<AclBinding, ApiError>> = match check(&cx, Operation::Alter) {
-            Ok(()) => self.creations.into_iter().map(binding).collect(),
+            Ok(()) => self.creations.into_iter().map(|it| binding(it).and_then(checked)).collect(),
             Err(refusal) => vec![Err(refusal); self.creations.len()],
         };
         let acls: Vec<AclBinding> = read.iter().filter_map(|acl| acl.as_ref().ok().cloned()).collect();
         let mut answers = match acls.len() {
             0 => vec![],
-            count => match cx.node.metadata.submit(CreateAcls { acls }).await {
+            count => match cx.node.metadata.submit(CreateAcls { acls, is_new: true }).await {
                 Ok(answers) => answers,
                 Err(code) => vec![Err(change_error(code, "ACLs")); count],
             },

@@ -7,6 +7,7 @@ use super::screen::Screen;
 use super::target::ClusterArgs;
 use crate::client::{Acl, AclOperation, ClusterClient};
 use clap::{Args, Subcommand, ValueEnum};
+use common::types::{AclHost, ErrorCode, unmatchable_acl};
 
 /// The name of the only resource of its kind.
 pub(super) const CLUSTER: &str = "kafka-cluster";
@@ -44,7 +45,7 @@ struct AclOptions {
     /// Denies the operations. Deny ACLs take precedence over allow ACLs
     #[arg(long = "deny")]
     is_denial: bool,
-    /// Applies only to clients that connect from this address
+    /// Applies only to clients that connect from this IP address or CIDR range
     #[arg(long, default_value = "*")]
     host: String,
 }
@@ -61,6 +62,9 @@ impl AclArgs {
             AclAction::List => Ok(screen.show(table(cluster.acls().await?))?),
             AclAction::Add(options) => {
                 let acls = options.acls()?;
+                if let Some(why) = unmatchable_acl(&options.principal, &options.host) {
+                    screen.warn(format!("these ACLs can match no client: {why}"))?;
+                }
                 plan(screen, &acls, "Add these ACLs?")?;
                 Ok(cluster.add_acls(&acls).await?)
             }
@@ -78,6 +82,27 @@ impl AclArgs {
             }
         }
     }
+}
+
+/// Lists the stored ACLs whose hosts matched no client up to release 0.4.0.
+pub(super) async fn warn_of_stored_ranges(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+) -> Result<(), CommandError> {
+    let acls = match cluster.acls().await {
+        Ok(acls) => acls,
+        Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => return Ok(()),
+        Err(error) => return Ok(screen.warn(format!("cannot look for ACLs with CIDR ranges: {error}"))?),
+    };
+    for acl in acls.iter().filter(|acl| AclHost::parse(&acl.host).range().is_some()) {
+        let (kind, effect) = if acl.is_denial {
+            ("Deny", "is enforced by this release")
+        } else {
+            ("Allow", "stays inactive until you add it again after this upgrade")
+        };
+        screen.warn(format!("ACL {kind} {} from {:?} {effect}", acl.label().escape_debug(), acl.host))?;
+    }
+    Ok(())
 }
 
 fn plan(screen: &mut Screen, acls: &[Acl], question: &str) -> Result<(), CommandError> {

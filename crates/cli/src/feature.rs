@@ -1,13 +1,17 @@
 //! `drave feature`
 
+use super::acl::warn_of_stored_ranges;
 use super::error::CommandError;
 use super::output::Table;
+use super::screen::Screen;
 use super::target::{ClusterArgs, confirm};
 use crate::client::{ClusterFeature, Destination, LevelChange, WantedLevel};
 use clap::{Args, Subcommand};
 
 /// This level decides how the controllers keep their voters, so that it has to be named.
 const KRAFT_VERSION: &str = "kraft.version";
+/// The first level of `drave.version` with ACLs for CIDR ranges.
+const ACL_RANGES_SINCE: i16 = 7;
 
 #[derive(Clone, Debug, Args)]
 pub struct FeatureArgs {
@@ -45,6 +49,13 @@ impl FeatureArgs {
                 }
                 // A node that does not support a level is named before the question.
                 cluster.change_features(&levels, LevelChange::Upgrade, true).await?;
+                let has_ranges =
+                    |name: &str, level: i16| name == "drave.version" && level >= ACL_RANGES_SINCE;
+                if levels.iter().any(|it| has_ranges(&it.name, it.level))
+                    && !found.iter().any(|it| has_ranges(&it.name, it.level))
+                {
+                    warn_of_stored_ranges(&mut cluster, &mut Screen::Terminal(self.cluster.output)).await?;
+                }
                 let names = levels.iter().map(|wanted| format!("{} to {}", wanted.name, wanted.level));
                 let names = names.collect::<Vec<_>>().join(", ");
                 confirm(&format!("Raise {names}? This may prevent a rollback to an earlier release."), yes)?;

@@ -1,5 +1,6 @@
 //! Types, and functions for text and host names, for all modules.
 
+mod acl_host;
 mod coordinator_partition;
 mod error_code;
 mod fetch_order;
@@ -9,6 +10,7 @@ mod pattern;
 mod share;
 mod text;
 
+pub use acl_host::{ACTIVATED_ACL_TAG, AclHost, HostRange, unmatchable_acl};
 pub use coordinator_partition::coordinator_partition;
 pub use error_code::ErrorCode;
 pub use fetch_order::{FetchOrder, PartitionTurn};
@@ -16,7 +18,7 @@ pub use given_up::{
     GivenUpIndex, GivenUpRange, LoadedShareState, RedriveSource, ShareHistory, ShareStateChange,
 };
 pub use host_lookup::look_up;
-pub use pattern::{whole_match, without_quotes};
+pub use pattern::{configured_pattern, whole_match, without_quotes};
 pub use share::{
     DISCARD, LIST_GIVEN_UP, QueueProgress, REOPEN, SharePartitionKey, ShareState, ShareStateBatch,
     ShareStateSummary, StoredDeliveryState,

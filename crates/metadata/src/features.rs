@@ -163,6 +163,11 @@ pub fn console_users_need() -> String {
     needs("Console views of data on other nodes", CONSOLES_SINCE)
 }
 
+/// The error message for an ACL with a CIDR range in a cluster without [`has_format_5`].
+pub(crate) fn acl_ranges_need() -> String {
+    needs("ACLs for CIDR ranges", FORMAT_5_SINCE)
+}
+
 /// The error message for a cluster without [`has_quotas`].
 pub fn quotas_need(subject: &str) -> String {
     needs(subject, QUOTAS_SINCE)

@@ -302,6 +302,28 @@ fn a_missed_commit_keeps_its_bytes() {
     assert_eq!(Change::decode(&mut &pinned[..]), Ok(missed_commit()));
 }
 
+fn activated_acl() -> Change {
+    Change::AclActivated(AclBinding {
+        pattern: AclPattern {
+            resource: AclResourceType::Topic,
+            kind: AclPatternType::Literal,
+            name: "t".into(),
+        },
+        rule: AclRule {
+            principal: "User:a".into(),
+            host: "::/0".into(),
+            operation: Operation::All,
+            permission: AclPermission::Allow,
+        },
+    })
+}
+
+#[test]
+fn an_activated_acl_keeps_its_bytes() {
+    let pinned = [&[0, 32, 1, 0, 0, 0, 18][..], b"\0\0\x01t\x06User:a\x04::/0\0\x01"].concat();
+    assert_eq!(Change::decode(&mut &pinned[..]), Ok(activated_acl()));
+}
+
 fn object_store() -> [Change; 2] {
     let [a, b] = [8, 9].map(|byte| Uuid::from_bytes([byte; 16]));
     [
@@ -437,6 +459,7 @@ fn the_newest_version_of_every_change_is_pinned() {
         .chain([&missed_commit(), &recovering_partition(), &balancer()])
         .chain(&object_store())
         .chain(&mirrors())
+        .chain([&activated_acl()])
     {
         let (kind, version) = kind(change);
         let newest: &mut u8 = kinds.entry(kind).or_default();
@@ -475,9 +498,12 @@ const LEVEL_5: &[(u16, u8)] = &[(23, 1), (24, 1)];
 /// The kinds and versions that are written from `drave.version` 6 on.
 const LEVEL_6: &[(u16, u8)] = &[(7, 4), (25, 1), (26, 1), (27, 1), (28, 1), (29, 1), (30, 1), (31, 1)];
 
+/// The kinds and versions that are written from `drave.version` 7 on.
+const LEVEL_7: &[(u16, u8)] = &[(32, 1)];
+
 #[test]
 fn every_change_belongs_to_a_level() {
-    let levels = [LEVEL_1, LEVEL_2, LEVEL_3, LEVEL_5, LEVEL_6].concat();
+    let levels = [LEVEL_1, LEVEL_2, LEVEL_3, LEVEL_5, LEVEL_6, LEVEL_7].concat();
     let levels = Vec::from_iter(BTreeMap::from_iter(levels));
     assert_eq!(Change::KINDS, levels, "a newer encoding needs a level of drave.version of its own");
     assert_readable([changes(), moves(), blanks(), failures()].concat().iter().flatten());

@@ -1,4 +1,4 @@
-//! The stored form of a backup. Its fields are final. Times are in milliseconds since the epoch.
+//! The stored form of a backup. It may only grow at its end. Times are in milliseconds since the epoch.
 
 use super::abridged;
 use crate::services::configs;
@@ -9,7 +9,7 @@ use metadata::MetadataImage;
 use metadata::change::{AclBinding, ClientQuota, ScramUser};
 use metadata::controller::is_internal;
 use metadata::image::{ConfigResource, ResourceKind, TopicImage};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use storage::kafka_uuid;
 use tiered::{PartitionHead, RemoteStore};
@@ -36,6 +36,14 @@ pub(super) struct ClusterBackup {
     pub share_states: Vec<Vec<(SharePartitionKey, LoadedShareState)>>,
     /// The parts that are as old as in an earlier backup, with the reasons.
     pub gaps: Vec<String>,
+    /// The `acls` that needed activation, and had it.
+    #[serde(deserialize_with = "empty_if_absent")]
+    pub activated_acls: Vec<AclBinding>,
+}
+
+/// The backups of release 0.4.0 end before the field. Their CRC has ruled out damage.
+fn empty_if_absent<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<AclBinding>, D::Error> {
+    Ok(Vec::deserialize(from).unwrap_or_default())
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -92,6 +100,7 @@ impl ClusterBackup {
         }
         self.omitted.extend(image.tokens.iter().next().map(|_| "delegation tokens".into()));
         self.acls = image.acls.iter().collect();
+        self.activated_acls = image.acls.activated().collect();
         for (entity, rates) in image.quotas.iter() {
             self.quotas.extend(rates.iter().map(|(&kind, &rate)| ClientQuota {
                 entity: entity.clone(),

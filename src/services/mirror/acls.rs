@@ -6,6 +6,7 @@ use metadata::change::{
     AclBinding, AclPattern, AclPatternType, AclPermission, AclResourceType, AclRule, Operation,
 };
 use metadata::controller::{AclFilter, AclPatternFilter, CLUSTER_NAME, CreateAcls, DeleteAcls};
+use metadata::features::has_format_5;
 use std::collections::BTreeSet;
 
 impl Mirror {
@@ -45,8 +46,28 @@ impl Mirror {
             it.copied_acls.extend(acls.clone());
         })
         .await?;
-        if !acls.is_empty() {
-            let outcomes = metadata.submit(CreateAcls { acls }).await?;
+        self.add_acls(source, acls).await
+    }
+
+    /// A copy is activated only if its original is in effect, and only now: a later upgrade must grant nothing.
+    async fn add_acls(&self, source: &mut ClusterClient, acls: Vec<AclBinding>) -> MirrorResult<()> {
+        let is_possible = has_format_5(&self.image());
+        // Denials must not wait for the source's response.
+        let (ranges, others): (Vec<_>, Vec<_>) =
+            acls.into_iter().partition(|acl| is_possible && acl.rule.needs_activation());
+        self.create_acls(CreateAcls { acls: others, is_new: false }).await?;
+        if ranges.is_empty() {
+            return Ok(());
+        }
+        let in_effect = BTreeSet::from_iter(source.activated_acls().await?.into_iter().filter_map(binding));
+        let (active, inactive) = ranges.into_iter().partition(|acl| in_effect.contains(acl));
+        self.create_acls(CreateAcls { acls: inactive, is_new: false }).await?;
+        self.create_acls(CreateAcls { acls: active, is_new: true }).await
+    }
+
+    async fn create_acls(&self, command: CreateAcls) -> MirrorResult<()> {
+        if !command.acls.is_empty() {
+            let outcomes = self.services.broker.metadata.submit(command).await?;
             outcomes
                 .into_iter()
                 .collect::<Result<(), _>>()

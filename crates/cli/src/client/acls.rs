@@ -4,13 +4,17 @@ use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
 use super::outcomes::ItemOutcomes;
 use clap::ValueEnum;
+use common::types::{ACTIVATED_ACL_TAG, AclHost};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
+use std::net::{IpAddr, Ipv6Addr};
 use transport::wire::text;
 
 /// In filters.
 const ANY: i8 = 1;
+/// The first `metadata.version` at which Apache Kafka enforces CIDR ranges (KIP-1276).
+const KAFKA_RANGES_SINCE: i16 = 32;
 
 /// A kind of resource, and its number in the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -77,6 +81,26 @@ impl Acl {
 impl ClusterClient {
     /// All ACLs, by resource.
     pub async fn acls(&mut self) -> Result<Vec<Acl>, ClientError> {
+        Ok(self.describe_acls().await?.into_iter().map(|(acl, _)| acl).collect())
+    }
+
+    /// The Allow ACLs for an [`AclHost::Range`] that are in effect in this cluster.
+    pub async fn activated_acls(&mut self) -> Result<Vec<Acl>, ClientError> {
+        let features = self.features(Destination::Any).await?.features;
+        let level = |name: &str| features.iter().find(|it| it.name == name).map(|it| it.level);
+        let is_kafka = level("drave.version").is_none();
+        let mut acls = self.describe_acls().await?;
+        acls.retain(|(acl, _)| !acl.is_denial && AclHost::parse(&acl.host).range().is_some());
+        acls.retain(
+            |(acl, is_tagged)| {
+                if is_kafka { kafka_matches(&acl.host, level("metadata.version")) } else { *is_tagged }
+            },
+        );
+        Ok(acls.into_iter().map(|(acl, _)| acl).collect())
+    }
+
+    /// Each ACL, and whether it has [`ACTIVATED_ACL_TAG`].
+    async fn describe_acls(&mut self) -> Result<Vec<(Acl, bool)>, ClientError> {
         let request = DescribeAclsRequest::default()
             .with_resource_type_filter(ANY)
             .with_resource_name_filter(None)
@@ -91,7 +115,7 @@ impl ClusterClient {
         for resource in response.resources {
             let target = by_number(AclTarget::value_variants(), |known| *known as i8, resource.resource_type);
             acls.extend(resource.acls.iter().map(|acl| {
-                Acl {
+                let described = Acl {
                     target: target.unwrap_or(AclTarget::Unknown),
                     name: resource.resource_name.to_string(),
                     is_prefix: resource.pattern_type == 4,
@@ -100,7 +124,8 @@ impl ClusterClient {
                     operation: by_number(AclOperation::value_variants(), |known| *known as i8, acl.operation)
                         .unwrap_or(AclOperation::Unknown),
                     is_denial: acl.permission_type == 2,
-                }
+                };
+                (described, acl.unknown_tagged_fields.contains_key(&ACTIVATED_ACL_TAG))
             }));
         }
         acls.sort();
@@ -137,6 +162,18 @@ impl ClusterClient {
     }
 }
 
+/// Whether Apache Kafka can match an [`AclHost::Range`]. It compares an IPv6 address with Java's spelling.
+fn kafka_matches(host: &str, metadata_version: Option<i16>) -> bool {
+    if let Some((address, prefix)) = host.split_once('/') {
+        let is_plain =
+            address.parse().is_ok_and(|it: IpAddr| it == it.to_canonical()) && prefix.parse::<u8>().is_ok();
+        return is_plain && metadata_version >= Some(KAFKA_RANGES_SINCE);
+    }
+    host.parse().is_ok_and(|address: Ipv6Addr| {
+        address.to_ipv4_mapped().is_none() && address.segments().map(|it| format!("{it:x}")).join(":") == host
+    })
+}
+
 fn by_number<T: Copy>(all: &[T], number_of: fn(&T) -> i8, number: i8) -> Option<T> {
     all.iter().find(|value| number_of(value) == number).copied()
 }
@@ -162,4 +199,16 @@ fn filter(acl: &Acl) -> DeleteAclsFilter {
         .with_host_filter(Some(text(&acl.host)))
         .with_operation(acl.operation as i8)
         .with_permission_type(acl.permission())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kafka_matches_only_the_spelling_of_java_and_ranges_from_their_level_on() {
+        let hosts = ["0:0:0:0:0:0:0:1", "0::1", "0:0:0:0:0:ffff:a00:1", "10.0.0.0/8", " 10.0.0.0/8"];
+        assert_eq!(hosts.map(|host| kafka_matches(host, Some(30))), [true, false, false, false, false]);
+        assert_eq!(hosts.map(|host| kafka_matches(host, Some(32))), [true, false, false, true, false]);
+    }
 }

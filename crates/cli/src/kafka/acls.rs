@@ -26,10 +26,11 @@ pub struct AclsOptions {
     allow_principal: Vec<String>,
     #[arg(long, value_name = "deny-principal")]
     deny_principal: Vec<String>,
+    /// An IP address or a CIDR range; may be repeated
     #[arg(long, default_value = "*")]
-    allow_host: String,
+    allow_host: Vec<String>,
     #[arg(long, default_value = "*")]
-    deny_host: String,
+    deny_host: Vec<String>,
     /// An operation; may be repeated. Defaults to all operations
     #[arg(long, value_parser = operation)]
     operation: Vec<AclOperation>,
@@ -182,10 +183,16 @@ impl AclsOptions {
     }
 
     /// The users with their hosts, and whether they are denied.
-    fn principals(&self) -> Vec<(&String, &String, bool)> {
-        let allowed = self.allow_principal.iter().map(|principal| (principal, &self.allow_host, false));
-        let denied = self.deny_principal.iter().map(|principal| (principal, &self.deny_host, true));
-        allowed.chain(denied).collect()
+    fn principals(&self) -> Vec<(&str, &str, bool)> {
+        let mut all = vec![];
+        for (principals, hosts, is_denial) in
+            [(&self.allow_principal, &self.allow_host, false), (&self.deny_principal, &self.deny_host, true)]
+        {
+            for principal in principals {
+                all.extend(hosts.iter().map(|host| (principal.as_str(), host.trim(), is_denial)));
+            }
+        }
+        all
     }
 
     /// The ACLs to add.
@@ -208,8 +215,8 @@ impl AclsOptions {
                     name: name.clone(),
                     // There is only one cluster.
                     is_prefix: is_prefix && *target != AclTarget::Cluster,
-                    principal: (*principal).clone(),
-                    host: (*host).clone(),
+                    principal: (*principal).to_owned(),
+                    host: (*host).to_owned(),
                     operation,
                     is_denial: *is_denial,
                 }));
@@ -241,8 +248,9 @@ impl AclsOptions {
     /// Whether the options name the user and the operation of an ACL. Without a user, they name all.
     fn is_named(&self, acl: &Acl) -> bool {
         let principals = self.principals();
+        // Earlier releases stored the spaces around a host.
         principals.is_empty()
-            || principals.contains(&(&acl.principal, &acl.host, acl.is_denial))
+            || principals.contains(&(acl.principal.as_str(), acl.host.trim(), acl.is_denial))
                 && self.operations(acl.target).contains(&acl.operation)
     }
 }
@@ -330,5 +338,13 @@ mod tests {
             let options = options(line);
             assert_eq!(added.iter().filter(|acl| options.is_named(acl)).count(), removed, "{line}");
         }
+    }
+
+    #[test]
+    fn hosts_may_be_repeated_and_are_trimmed() {
+        let add = options("--add --deny-principal User:al --deny-host \t::1 --deny-host ::2 --topic shop");
+        let added = add.acls(&add.resources()).unwrap();
+        assert_eq!(Vec::from_iter(added.iter().map(|acl| &acl.host)), ["::1", "::2"]);
+        assert!(add.is_named(&Acl { host: " ::1".into(), ..added[0].clone() }));
     }
 }

@@ -40,7 +40,7 @@ use crate::stop_signals::report_interrupts;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Args, Parser};
 use common::config::ClientConfig;
-use common::types::{ErrorCode, decode_text, without_quotes};
+use common::types::{ErrorCode, configured_pattern, decode_text, without_quotes};
 use regex::Regex;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
@@ -208,7 +208,7 @@ async fn connect(bootstrap: &str, command_config: Option<&Path>) -> Result<Clust
 /// A list of regular expressions, separated by commas, for the names of topics.
 fn topic_pattern(list: &str) -> Result<Regex, CommandError> {
     let pattern = format!("^(?:{})$", without_quotes(&list.replace(',', "|")));
-    Regex::new(&pattern).map_err(|error| CommandError::Usage(error.to_string()))
+    configured_pattern(&pattern).map_err(|error| CommandError::Usage(error.to_string()))
 }
 
 /// The content of a JSON file.

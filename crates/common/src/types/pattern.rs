@@ -8,11 +8,24 @@ const MEMORY_MAX: usize = 1 << 20;
 
 /// Compiles a client's regular expression, which must match a whole text. It is valid only without the additions too.
 pub fn whole_match(pattern: &str) -> Result<Regex, regex::Error> {
+    compile(&format!("^(?:{})$", translate(pattern)?))
+}
+
+/// Compiles the regular expression of a setting or an option. If the crate `regex` accepts it, it has that crate's
+/// meaning, with Unicode classes: the names of principals depend on it. Others are translated as for [`whole_match`].
+pub fn configured_pattern(pattern: &str) -> Result<Regex, regex::Error> {
+    Regex::new(&without_quotes(pattern)).or_else(|error| Regex::new(&translate(pattern).map_err(|_| error)?))
+}
+
+fn compile(pattern: &str) -> Result<Regex, regex::Error> {
+    RegexBuilder::new(pattern).size_limit(MEMORY_MAX).build()
+}
+
+fn translate(pattern: &str) -> Result<String, regex::Error> {
     let pattern = without_quotes(pattern);
-    let compile = |pattern: &str| RegexBuilder::new(pattern).size_limit(MEMORY_MAX).build();
     // Brackets would hide a class at the end of a range, which is an error. A property does not.
     compile(&replace_perl_classes(&pattern, |_| r"\p{ASCII}"))?;
-    compile(&format!("^(?:{})$", replace_perl_classes(&pattern, |ascii| ascii)))
+    Ok(replace_perl_classes(&pattern, |ascii| ascii))
 }
 
 /// In RE2 and Java, Perl classes are ASCII, and a hyphen after one is a literal. In the crate `regex` they cover
@@ -118,6 +131,14 @@ mod tests {
             assert!(matches(pattern, "a-1.") && !matches(pattern, "a/1."), "{pattern}");
         }
         assert!(whole_match(r"[.-\w]").is_err());
+    }
+
+    #[test]
+    fn a_configured_pattern_is_translated_only_if_necessary() {
+        let matches = |pattern, text| configured_pattern(pattern).unwrap().is_match(text);
+        assert!(matches(r"^[\w-.]+$", "a-1.") && !matches(r"^[\w-.]+$", "a/"));
+        assert!(matches(r"^\w+$", "José") && !matches(r"[\w--a]", "a"));
+        assert!(configured_pattern(r"[.-\w]").is_err());
     }
 
     #[test]

@@ -82,7 +82,7 @@ pub struct AclPattern {
 pub struct AclRule {
     /// `User:name`, or `User:*` for all.
     pub principal: String,
-    /// An IP address, or `*` for all.
+    /// An IP address, a CIDR range, or `*` for all.
     pub host: String,
     pub operation: Operation,
     pub permission: AclPermission,

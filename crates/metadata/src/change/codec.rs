@@ -103,6 +103,7 @@ kinds! {
     29, 1, MirrorSet;
     30, 1, TopicMirrorSet;
     31, 1, PartitionMirrorSet;
+    32, 1, AclActivated;
 }
 
 /// Kind and version of a partition for which `is_at_rest` holds. The six lists at the end of version 4 are omitted.

@@ -65,6 +65,8 @@ pub enum Change {
     DraveVersion(DraveVersion),
     AclAdded(AclBinding),
     AclRemoved(AclBinding),
+    /// Adds an ACL that [needs activation](AclRule::needs_activation), or activates the stored one.
+    AclActivated(AclBinding),
     /// A credential, new or replaced.
     ScramUserSet(ScramUser),
     ScramUserRemoved(ScramUserRemoved),

@@ -7,7 +7,7 @@ use crate::change::{
     AclBinding, AclPattern, AclPatternType, AclPermission, AclResourceType, Change, Operation,
 };
 use crate::features;
-use common::types::ErrorCode;
+use common::types::{AclHost, ErrorCode};
 use serde::{Deserialize, Serialize};
 
 /// The name of the only resource of type Cluster.
@@ -18,6 +18,9 @@ const MAX_TEXT_BYTES: usize = i16::MAX as usize;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CreateAcls {
     pub acls: Vec<AclBinding>,
+    /// Validates the hosts, and activates the ACLs that need it. `false` for copies of stored ACLs, and from nodes up
+    /// to release 0.4.0.
+    pub is_new: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -97,6 +100,24 @@ fn texts(acl: &AclBinding) -> [&str; 3] {
     [&acl.pattern.name, &acl.rule.principal, &acl.rule.host]
 }
 
+impl CreateAcls {
+    /// Validates the host of a new ACL (KIP-1276). As in Kafka, a host name is accepted, although it never matches.
+    pub fn check_host(image: &MetadataImage, host: &str) -> Result<(), ApiError> {
+        let invalid = |why: &str| Err(ApiError::new(ErrorCode::InvalidRequest, why));
+        if host.trim().is_empty() {
+            invalid("The host is empty: expected an IP address, a CIDR range or *.")
+        } else if !host.contains('/') {
+            Ok(())
+        } else if AclHost::parse(host) == AclHost::Invalid {
+            invalid("The host is not a valid CIDR range, such as 10.0.0.0/8 or fd00::/64.")
+        } else if features::has_format_5(image) {
+            Ok(())
+        } else {
+            Err(ApiError::new(ErrorCode::UnsupportedVersion, features::acl_ranges_need()))
+        }
+    }
+}
+
 impl Command for CreateAcls {
     /// A result for each ACL, in order. An ACL that exists is no error.
     type Answer = Vec<ItemResult<()>>;
@@ -104,7 +125,7 @@ impl Command for CreateAcls {
     fn decide(&self, image: &MetadataImage, _inputs: &mut Inputs<'_>) -> Decision<Self::Answer> {
         check_level(image)?;
         let mut draft = Draft::new(image);
-        let answers = self.acls.iter().map(|acl| create(acl, &mut draft)).collect();
+        let answers = self.acls.iter().map(|acl| create(acl, self.is_new, &mut draft)).collect();
         Ok((draft.into_changes(), answers))
     }
 }
@@ -138,9 +159,16 @@ pub(super) fn check_level(image: &MetadataImage) -> Result<(), ErrorCode> {
     if features::has_access_control(image) { Ok(()) } else { Err(ErrorCode::UnsupportedVersion) }
 }
 
-fn create(acl: &AclBinding, draft: &mut Draft) -> ItemResult<()> {
+fn create(acl: &AclBinding, is_new: bool, draft: &mut Draft) -> ItemResult<()> {
     check(acl).map_err(|why| ApiError::new(ErrorCode::InvalidRequest, why))?;
-    if !draft.image().acls.contains(acl) {
+    let image = draft.image();
+    if is_new {
+        CreateAcls::check_host(image, &acl.rule.host)?;
+    }
+    if is_new && features::has_format_5(image) && acl.rule.needs_activation() && !image.acls.is_activated(acl)
+    {
+        draft.add(vec![Change::AclActivated(acl.clone())]);
+    } else if !image.acls.contains(acl) {
         draft.add(vec![Change::AclAdded(acl.clone())]);
     }
     Ok(())

@@ -309,7 +309,8 @@ fn access_commands_keep_their_bytes() {
     let permission = AclPermission::Deny;
     let rule = AclRule { principal: principal.clone(), host: host.clone(), operation, permission };
     let acl = AclBinding { pattern, rule };
-    pin("create_acls", CreateAcls { acls: vec![acl.clone()] }, vec![Ok(()), Err(refused())]);
+    pin_command("create_acls", &CreateAcls { acls: vec![acl.clone()], is_new: false }, &[0]);
+    pin_answer::<CreateAcls>("create_acls", vec![Ok(()), Err(refused())]);
     let patterns =
         [AclPatternFilter::Any, AclPatternFilter::Match, AclPatternFilter::Only(AclPatternType::Literal)];
     let filters = patterns.map(|pattern| AclFilter {

@@ -3,8 +3,9 @@
 use crate::change::{
     AclBinding, AclPattern, AclPatternType, AclPermission, AclResourceType, AclRule, Operation,
 };
+use common::types::{AclHost, HostRange, unmatchable_acl};
 use rpds::HashTrieMapSync;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
@@ -13,8 +14,9 @@ const ANY_NAME: &str = "*";
 const ANY_PRINCIPAL: &str = "User:*";
 const ANY_HOST: &str = "*";
 
-/// The rules of one pattern, by principal. There is at least one.
-type PatternRules = BTreeMap<String, BTreeSet<AclRule>>;
+/// The rules of one pattern, by principal. There is at least one. A rule has a range if its host is an
+/// [`AclHost::Range`] that is in effect.
+type PatternRules = BTreeMap<String, BTreeMap<AclRule, Option<HostRange>>>;
 
 /// Rules by name or prefix. The hasher is not random, so that equal images have equal snapshots.
 type Rules = HashTrieMapSync<String, Arc<PatternRules>, BuildHasherDefault<DefaultHasher>>;
@@ -103,32 +105,71 @@ impl AclsImage {
 
     /// All ACLs.
     pub fn iter(&self) -> impl Iterator<Item = AclBinding> + '_ {
-        AclResourceType::ALL.iter().flat_map(|resource| {
+        self.select(|_, _| true)
+    }
+
+    /// The ACLs that needed activation, and have got it.
+    pub fn activated(&self) -> impl Iterator<Item = AclBinding> + '_ {
+        self.select(|rule, has_range| has_range && rule.permission == AclPermission::Allow)
+    }
+
+    /// The ACLs that allow nothing until they are added again.
+    pub fn inactive(&self) -> impl Iterator<Item = AclBinding> + '_ {
+        self.select(|rule, has_range| !has_range && rule.needs_activation())
+    }
+
+    /// The ACLs with a principal or a host that no client can have.
+    pub fn unmatchable(&self) -> impl Iterator<Item = AclBinding> + '_ {
+        self.select(|rule, _| unmatchable_acl(&rule.principal, &rule.host).is_some())
+    }
+
+    fn select(&self, is_wanted: fn(&AclRule, bool) -> bool) -> impl Iterator<Item = AclBinding> + '_ {
+        AclResourceType::ALL.iter().flat_map(move |resource| {
             let rules = self.of(*resource);
             let all =
                 [(AclPatternType::Literal, &rules.literal), (AclPatternType::Prefixed, &rules.prefixed)];
             all.into_iter().flat_map(move |(kind, all)| {
                 all.iter().flat_map(move |(name, rules)| {
-                    let pattern = AclPattern { resource: *resource, kind, name: name.clone() };
-                    let rules = rules.values().flatten();
-                    rules.map(move |rule| AclBinding { pattern: pattern.clone(), rule: rule.clone() })
+                    let pattern = move || AclPattern { resource: *resource, kind, name: name.clone() };
+                    let rules = rules
+                        .values()
+                        .flatten()
+                        .filter(move |(rule, range)| is_wanted(rule, range.is_some()));
+                    rules.map(move |(rule, _)| AclBinding { pattern: pattern(), rule: rule.clone() })
                 })
             })
         })
     }
 
     pub fn contains(&self, acl: &AclBinding) -> bool {
+        self.get(acl).is_some()
+    }
+
+    /// Whether the ACL is among [`AclsImage::activated`].
+    pub fn is_activated(&self, acl: &AclBinding) -> bool {
+        acl.rule.permission == AclPermission::Allow && self.get(acl).is_some_and(Option::is_some)
+    }
+
+    fn get(&self, acl: &AclBinding) -> Option<&Option<HostRange>> {
         let rules = self.of(acl.pattern.resource).of_kind(acl.pattern.kind).get(&acl.pattern.name);
-        let rules = rules.and_then(|rules| rules.get(&acl.rule.principal));
-        rules.is_some_and(|rules| rules.contains(&acl.rule))
+        rules?.get(&acl.rule.principal)?.get(&acl.rule)
     }
 
     pub(super) fn add(&mut self, acl: &AclBinding) {
         if !self.contains(acl) {
-            self.change(&acl.pattern, |rules| {
-                rules.entry(acl.rule.principal.clone()).or_default().insert(acl.rule.clone());
-            });
+            self.insert(acl, acl.rule.permission == AclPermission::Deny);
         }
+    }
+
+    pub(super) fn activate(&mut self, acl: &AclBinding) {
+        self.insert(acl, true);
+    }
+
+    fn insert(&mut self, acl: &AclBinding, with_range: bool) {
+        let range = AclHost::parse(&acl.rule.host).range().filter(|_| with_range);
+        self.change(&acl.pattern, |rules| {
+            rules.entry(acl.rule.principal.clone()).or_default().insert(acl.rule.clone(), range);
+        });
     }
 
     /// Removes one ACL. The others of the resource stay.
@@ -167,9 +208,16 @@ impl AclsImage {
     }
 }
 
-/// The rules for the requester's principal, and for all principals.
+/// The rules for the requester's principal or for all principals, and for its address.
 fn rules_for<'a>(requester: AclRequester<'a>, rules: &'a PatternRules) -> impl Iterator<Item = &'a AclRule> {
-    [requester.principal, ANY_PRINCIPAL].into_iter().filter_map(|principal| rules.get(principal)).flatten()
+    let own = [requester.principal, ANY_PRINCIPAL].into_iter().filter_map(|principal| rules.get(principal));
+    own.flatten().filter_map(move |(rule, range)| {
+        let matches = match range {
+            Some(range) => range.contains(requester.host),
+            None => rule.host == ANY_HOST || rule.host == requester.host,
+        };
+        matches.then_some(rule)
+    })
 }
 
 fn place(resource: AclResourceType) -> usize {
@@ -203,21 +251,21 @@ impl ResourceRules {
 }
 
 impl AclRule {
+    /// Whether the rule allows a host that matched no client up to release 0.4.0. An upgrade must grant nothing, so
+    /// storing such a rule does not put it into effect.
+    pub fn needs_activation(&self) -> bool {
+        self.permission == AclPermission::Allow && AclHost::parse(&self.host).range().is_some()
+    }
+
     fn is_for(&self, requester: AclRequester<'_>) -> bool {
-        self.matches_client(requester) && [Operation::All, requester.operation].contains(&self.operation)
+        [Operation::All, requester.operation].contains(&self.operation)
     }
 
     /// Whether the rule decides on the request. To allow an operation may imply another one; to deny it does not.
     fn applies(&self, requester: AclRequester<'_>) -> bool {
         let is_implied =
             || self.permission == AclPermission::Allow && implies(self.operation, requester.operation);
-        (self.operation == Operation::All || self.operation == requester.operation || is_implied())
-            && self.matches_client(requester)
-    }
-
-    fn matches_client(&self, requester: AclRequester<'_>) -> bool {
-        (self.principal == requester.principal || self.principal == ANY_PRINCIPAL)
-            && (self.host == ANY_HOST || self.host == requester.host)
+        self.is_for(requester) || is_implied()
     }
 }
 
@@ -272,7 +320,10 @@ mod tests {
         };
         let matching: Vec<_> = acls.iter().filter(matches).collect();
         let decides = |permission| {
-            matching.iter().any(|acl| acl.rule.permission == permission && acl.rule.applies(requester))
+            matching
+                .iter()
+                .filter(|acl| acl.rule.principal != "User:b")
+                .any(|acl| acl.rule.permission == permission && acl.rule.applies(requester))
         };
         if matching.is_empty() {
             AclVerdict::NoAcls
@@ -336,6 +387,40 @@ mod tests {
             acls.iter().for_each(|text| image.add(&acl(text)));
             let requester = AclRequester { principal: "User:a", host: "h", operation: Operation::Write };
             assert_eq!(image.allows_any(AclResourceType::Topic, requester), expected, "{acls:?}");
+        }
+    }
+
+    #[test]
+    fn a_stored_range_denies_at_once_but_allows_only_after_activation() {
+        use crate::{
+            MetadataImage,
+            change::Change::{AclActivated, AclAdded, AclRemoved},
+        };
+        for host in ["::/64", "0:0:0:0:0:0:0:1"] {
+            let [allow, deny] = ["allow literal x", "deny literal x"].map(acl).map(|mut acl| {
+                acl.rule.host = host.into();
+                acl
+            });
+            let mut image = MetadataImage::default();
+            for (change, expected) in [
+                (AclAdded(allow.clone()), AclVerdict::NoMatch),
+                (AclActivated(allow.clone()), AclVerdict::Allowed),
+                (AclAdded(allow.clone()), AclVerdict::Allowed),
+                (AclAdded(deny.clone()), AclVerdict::Denied),
+                (AclRemoved(deny), AclVerdict::Allowed),
+                (AclRemoved(allow.clone()), AclVerdict::NoAcls),
+                (AclAdded(allow), AclVerdict::NoMatch),
+            ] {
+                image.apply_all(&[change]).unwrap();
+                let mut snapshot = vec![];
+                image.write_snapshot(&mut snapshot).unwrap();
+                let acls = MetadataImage::read_snapshot(&snapshot).unwrap().acls;
+                let client = AclRequester { principal: "User:a", host: "::1", operation: Operation::Write };
+                assert_eq!(acls.check(AclResourceType::Topic, "x", client), expected, "{host}");
+                assert_eq!(acls.allows_any(AclResourceType::Topic, client), expected == AclVerdict::Allowed);
+                assert_eq!(acls.inactive().count(), usize::from(expected == AclVerdict::NoMatch));
+                assert!(!acls.allows_any(AclResourceType::Topic, AclRequester { host: "1::", ..client }));
+            }
         }
     }
 

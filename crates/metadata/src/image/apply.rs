@@ -68,6 +68,7 @@ impl MetadataImage {
             Change::ProducerIdsAllocated(allocated) => self.next_producer_id = allocated.next,
             Change::FeatureLevel(feature) => self.set_feature(&feature.name, feature.level),
             Change::AclAdded(acl) => self.acls.add(acl),
+            Change::AclActivated(acl) => self.acls.activate(acl),
             Change::AclRemoved(acl) => self.acls.remove(acl),
             Change::ScramUserSet(user) => self.users.set(user),
             Change::ScramUserRemoved(user) => self.users.remove(user),

@@ -72,7 +72,8 @@ impl MetadataImage {
     }
 
     fn access_changes(&self) -> impl Iterator<Item = Change> + '_ {
-        let acls = self.acls.iter().map(Change::AclAdded);
+        let acls =
+            self.acls.iter().map(Change::AclAdded).chain(self.acls.activated().map(Change::AclActivated));
         let tokens = self.tokens.iter().cloned().map(Change::DelegationTokenSet);
         acls.chain(self.users.iter().map(Change::ScramUserSet)).chain(self.quota_changes()).chain(tokens)
     }

@@ -9,6 +9,7 @@ use metadata::controller::{
     AlterClientQuotas, AlterConfigs, AlterScramUsers, ConfigOperation, CreateAcls, KeyChange, QuotaChange,
     ResourceChanges, ScramUserChange,
 };
+use metadata::features::has_format_5;
 use metadata::image::{ConfigResource, ResourceKind};
 use metadata::principals::{self, ConfigRequester};
 
@@ -98,8 +99,19 @@ impl Restore<'_> {
     }
 
     pub(super) async fn restore_acls(&self) -> BackupResult<()> {
-        for some in self.backup.acls.chunks(ITEMS_PER_COMMAND) {
-            self.submit(CreateAcls { acls: some.to_vec() }).await?.into_iter().collect::<Result<(), _>>()?;
+        let can_activate = has_format_5(&self.metadata().image());
+        let activated = if can_activate { &self.backup.activated_acls[..] } else { &[] };
+        for (acls, is_new) in [(&self.backup.acls[..], false), (activated, true)] {
+            for some in acls.chunks(ITEMS_PER_COMMAND) {
+                self.submit(CreateAcls { acls: some.to_vec(), is_new })
+                    .await?
+                    .into_iter()
+                    .collect::<Result<(), _>>()?;
+            }
+        }
+        if self.backup.acls.iter().filter(|acl| acl.rule.needs_activation()).count() > activated.len() {
+            self.job
+                .warn("some Allow ACLs are inactive until you add them again: see drave status".to_owned());
         }
         Ok(())
     }

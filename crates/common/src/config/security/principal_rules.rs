@@ -1,6 +1,6 @@
 //! `ssl.principal.mapping.rules`: names of principals from the distinguished names of certificates (KIP-371).
 
-use crate::types::without_quotes;
+use crate::types::configured_pattern;
 use regex::Regex;
 use std::fmt;
 use std::iter::Peekable;
@@ -102,8 +102,7 @@ fn mapping(text: &str) -> Result<(Rule, &str), String> {
         _ => (Case::Kept, rest),
     };
     let compile = |pattern: String| {
-        Regex::new(&without_quotes(&pattern))
-            .map_err(|error| format!("the pattern is not supported: {error}"))
+        configured_pattern(&pattern).map_err(|error| format!("the pattern is not supported: {error}"))
     };
     let whole = compile(format!("^(?:{pattern})$"))?;
     let pattern = compile(pattern.to_owned())?;
@@ -169,6 +168,7 @@ mod tests {
             ("RULE:^CN=Bob,.*$/bob/", None),
             ("RULE:^CN=(.*?),.*$/$12 \\$1 $3/", Some("Alice2 $1 $3")),
             ("RULE:^CN=(.*?),.*$/a\\/b/,DEFAULT", Some("a/b")),
+            (r"RULE:^CN=([\w-.]+),.*$/$1/", Some("Alice")),
             // Only a part of the name.
             ("RULE:Alice/a/,DEFAULT", Some(name)),
         ];

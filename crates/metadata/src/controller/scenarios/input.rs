@@ -96,9 +96,9 @@ pub(super) fn submit(world: &mut World, verb: &str, rest: &str, items: &str) -> 
 /// Commands about the rights of clients.
 fn submit_access(world: &mut World, verb: &str, words: &Words<'_>, items: &[Words<'_>]) -> String {
     match verb {
-        "create-acls" => {
+        "create-acls" | "copy-acls" => {
             let acls = items.iter().map(acl).collect();
-            world.submit(CreateAcls { acls }, |answers| output::items(answers))
+            world.submit(CreateAcls { acls, is_new: verb == "create-acls" }, |answers| output::items(answers))
         }
         "delete-acls" => {
             let filters = items.iter().map(acl_filter).collect();

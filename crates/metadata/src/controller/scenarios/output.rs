@@ -135,6 +135,7 @@ pub(super) fn change(change: &Change, before: &MetadataImage, after: &MetadataIm
         Change::FeatureLevel(feature) => format!("feature {} {}", feature.name, feature.level),
         Change::DraveVersion(raised) => format!("changes of drave.version {}", raised.level),
         Change::AclAdded(new) => acl(new),
+        Change::AclActivated(new) => format!("{} activated", acl(new)),
         Change::AclRemoved(gone) => format!("{} removed", acl(gone)),
         Change::ScramUserSet(user) => format!("user {} {:?}", user.name, user.hash),
         Change::ScramUserRemoved(user) => format!("user {} {:?} removed", user.name, user.hash),
