@@ -1,13 +1,15 @@
 //! Logins of programs, which send the header `Authorization` or a certificate with each request.
 
 use super::login::{
-    FAILED_LOGINS, HttpCredentials, HttpLoginError, LoginMethod, UserListener, Visitor, VisitorCertificate,
-    by_certificate, check, connect,
+    FAILED_LOGINS, HttpLoginError, LoginMethod, UserListener, Visitor, VisitorCertificate, by_certificate,
+    by_password, client_auth, client_listeners, connect,
 };
 use super::sessions::HttpUser;
 use crate::api::{self, BrokerContext};
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::prelude::{BASE64_STANDARD, Engine};
+use common::config::BrokerConfig;
+use common::config::security::ClientAuth;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -25,7 +27,7 @@ type LoginKey = (IpAddr, Option<VisitorCertificate>, Option<Vec<u8>>);
 pub struct HeaderLogins(Mutex<BTreeMap<LoginKey, HttpUser>>);
 
 impl HeaderLogins {
-    /// If Kafka clients need not log in, neither does the visitor.
+    /// The visitor logs in as a Kafka client of one of the [`listeners_for`] it.
     pub async fn authenticate(
         &self,
         node: &Arc<BrokerContext>,
@@ -48,20 +50,21 @@ impl HeaderLogins {
         header: &str,
         key: LoginKey,
     ) -> Result<Arc<ClientInfo>, HttpLoginError> {
-        let UserListener { method, name } = UserListener::of(&node.config, visitor);
+        let listeners = listeners_for(&node.config, visitor, header);
+        let first = listeners.iter().min_by_key(|it| it.method).ok_or(HttpLoginError::NoCredentials)?;
         let (scheme, secret) = header.split_once(' ').unwrap_or_default();
         let remember = |user| self.remember(key, user);
-        let outcome = match method {
+        let outcome = match first.method {
             LoginMethod::Key => {
-                Ok(remember(HttpUser { client: connect(node, visitor, &name).peer, password: None }))
+                Ok(remember(HttpUser { client: connect(node, visitor, &first.name).peer, password: None }))
             }
             _ if exposes_secret(node, visitor, header) => Err(HttpLoginError::Unencrypted),
-            _ if scheme.eq_ignore_ascii_case("bearer") => by_token(node, visitor, secret),
+            _ if scheme.eq_ignore_ascii_case("bearer") => by_token(node, visitor, &listeners, secret),
             LoginMethod::Password if scheme.eq_ignore_ascii_case("basic") => {
-                by_password(node, visitor, secret).await.map(remember)
+                by_basic(node, visitor, &listeners, secret).await.map(remember)
             }
-            _ if method == LoginMethod::Certificate || visitor.certificate.is_some() => {
-                by_certificate(node, visitor).map(remember)
+            _ if first.method == LoginMethod::Certificate || visitor.certificate.is_some() => {
+                by_certificate(node, visitor, &listeners).map(remember)
             }
             // Some clients send their credentials only after this response.
             _ => return Err(HttpLoginError::NoCredentials),
@@ -81,30 +84,71 @@ impl HeaderLogins {
     }
 }
 
+fn requires_login(config: &BrokerConfig, listener: &str) -> bool {
+    let security = config.security.listeners.get(listener);
+    security.is_some_and(|it| !it.mechanisms.is_empty() || client_auth(it) == Some(ClientAuth::Required))
+}
+
+/// Whether the registry serves any visitor without a login.
+pub fn admits_anonymous(config: &BrokerConfig) -> bool {
+    !client_listeners(config).iter().any(|name| requires_login(config, name))
+}
+
+/// The listeners that verify credentials. If only the one between brokers has users, clients may be among them.
+pub(super) fn login_listeners(config: &BrokerConfig) -> Vec<&String> {
+    let between_brokers = &config.inter_broker_listener_name;
+    if admits_anonymous(config) && requires_login(config, between_brokers) {
+        vec![between_brokers]
+    } else {
+        client_listeners(config)
+    }
+}
+
+/// The listeners whose rules apply to a request with this `Authorization` header.
+pub(super) fn listeners_for(config: &BrokerConfig, visitor: &Visitor, header: &str) -> Vec<UserListener> {
+    let names = login_listeners(config);
+    let has_credentials =
+        !header.is_empty() || names.iter().any(|name| visitor.certificate_for(name).is_some());
+    if has_credentials || !reaches_client_listener(config, visitor) {
+        UserListener::named(config, visitor, names)
+    } else {
+        UserListener::all(config, visitor)
+    }
+}
+
+/// Whether the bound addresses prove that a visitor of the registry could connect as a Kafka client too.
+fn reaches_client_listener(config: &BrokerConfig, visitor: &Visitor) -> bool {
+    let names = client_listeners(config);
+    let listeners = config.listeners.iter().filter(|it| names.contains(&&it.name));
+    let hosts = Vec::from_iter(listeners.map(|it| it.address.host.as_str()));
+    let is_covered = |host: &str| ["", "0.0.0.0", "::", host].iter().any(|wider| hosts.contains(wider));
+    visitor.remote.ip().is_loopback()
+        || config.monitoring.schema_registry.listeners.0.iter().all(|at| is_covered(&at.host))
+}
+
 fn exposes_secret(node: &BrokerContext, visitor: &Visitor, header: &str) -> bool {
     !header.is_empty() && !visitor.may_send_secrets(&node.config)
 }
 
-async fn by_password(
+async fn by_basic(
     node: &Arc<BrokerContext>,
     visitor: &Visitor,
+    listeners: &[UserListener],
     secret: &str,
 ) -> Result<HttpUser, HttpLoginError> {
     let text = String::from_utf8(BASE64_STANDARD.decode(secret).unwrap_or_default()).unwrap_or_default();
     let (user, password) = text.split_once(':').ok_or(HttpLoginError::NoCredentials)?;
-    check(node, visitor, &HttpCredentials::Password { user: user.into(), password: password.into() }, "")
-        .await
+    by_password(node, visitor, listeners, user, password).await
 }
 
 fn by_token(
     node: &Arc<BrokerContext>,
     visitor: &Visitor,
+    listeners: &[UserListener],
     token: &str,
 ) -> Result<Arc<ClientInfo>, HttpLoginError> {
     // The others also want a certificate, which the visitor lacks.
-    let listeners = UserListener::all(&node.config, visitor)
-        .into_iter()
-        .filter(|it| it.method != LoginMethod::Certificate);
+    let listeners = listeners.iter().filter(|it| it.method != LoginMethod::Certificate);
     let found =
         listeners.map(|it| connect(node, visitor, &it.name)).find(|cx| api::log_in_by_token(cx, token));
     found.map(|cx| cx.peer).ok_or(HttpLoginError::NoCredentials)

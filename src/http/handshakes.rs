@@ -1,6 +1,7 @@
 //! HTTPS uses the TLS configuration of Kafka listeners.
 
-use super::login::{certified_listener, client_auth, client_listeners};
+use super::authorization::login_listeners;
+use super::login::{certified_listener, client_auth};
 use crate::api::Node;
 use common::config::security::ClientAuth;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ pub fn tls_for_programs(node: &Node) -> Option<(Arc<ServerTls>, &str)> {
     let (config, usual) = (&node.config, tls_for_browsers(node));
     let listeners = &config.security.listeners;
     let is_mutual = |name: &str| listeners.get(name).and_then(client_auth) == Some(ClientAuth::Required);
-    let for_clients = client_listeners(config);
+    let for_clients = login_listeners(config);
     let mutual = listeners
         .iter()
         .find(|&(name, it)| for_clients.contains(&name) && it.mechanisms.is_empty() && is_mutual(name));

@@ -120,7 +120,7 @@ impl Visitor {
     }
 
     /// The name in the certificate, if this listener accepts it.
-    fn certificate_for(&self, listener: &str) -> Option<String> {
+    pub(super) fn certificate_for(&self, listener: &str) -> Option<String> {
         let certificate = self.certificate.as_ref().filter(|certificate| certificate.listener == listener);
         certificate.map(|certificate| certificate.name.clone())
     }
@@ -138,6 +138,10 @@ impl UserListener {
     }
 
     pub fn all(config: &BrokerConfig, visitor: &Visitor) -> Vec<UserListener> {
+        UserListener::named(config, visitor, client_listeners(config))
+    }
+
+    pub fn named(config: &BrokerConfig, visitor: &Visitor, names: Vec<&String>) -> Vec<UserListener> {
         let may_send_password = visitor.may_send_secrets(config);
         let with_method = |name: &String| {
             let security = config.security.listeners.get(name).cloned().unwrap_or_default();
@@ -147,7 +151,7 @@ impl UserListener {
                 name: name.clone(),
             }
         };
-        client_listeners(config).into_iter().map(with_method).collect()
+        names.into_iter().map(with_method).collect()
     }
 }
 
@@ -217,28 +221,18 @@ pub async fn log_in(
     outcome
 }
 
-pub(super) async fn check(
+async fn check(
     node: &Arc<BrokerContext>,
     visitor: &Visitor,
     credentials: &HttpCredentials,
     expected_key: &str,
 ) -> Result<HttpUser, HttpLoginError> {
     let UserListener { method, name } = UserListener::of(&node.config, visitor);
+    let listeners = UserListener::all(&node.config, visitor);
     let cx = connect(node, visitor, &name);
     match (method, credentials) {
         (LoginMethod::Password, HttpCredentials::Password { user, password }) => {
-            for listener in UserListener::all(&node.config, visitor) {
-                // Before the check, so that a concurrent change of the password ends the session.
-                let state = PasswordState::of(node, &listener.name, user);
-                let cx = connect(node, visitor, &listener.name);
-                if listener.method == method && api::log_in(&cx, user.clone(), Secret::new(password)).await {
-                    CONNECTIONS.login(&cx.peer.listener, true);
-                    return Ok(HttpUser { client: cx.peer, password: Some(Arc::new(state)) });
-                }
-            }
-            CONNECTIONS.login(&cx.peer.listener, false);
-            api::delay_refusal(&cx).await;
-            return Err(HttpLoginError::WrongPassword);
+            return by_password(node, visitor, &listeners, user, password).await;
         }
         (LoginMethod::Key, HttpCredentials::Key { key }) => {
             if verify_slices_are_equal(key.as_bytes(), expected_key.as_bytes()).is_err() {
@@ -247,7 +241,7 @@ pub(super) async fn check(
             }
         }
         (LoginMethod::Certificate, HttpCredentials::Certificate { certificate: true }) => {
-            return by_certificate(node, visitor);
+            return by_certificate(node, visitor, &listeners);
         }
         (LoginMethod::Unencrypted, _) => return Err(HttpLoginError::Unencrypted),
         _ => return Err(HttpLoginError::WrongMethod),
@@ -255,12 +249,37 @@ pub(super) async fn check(
     Ok(HttpUser { client: cx.peer, password: None })
 }
 
+pub(super) async fn by_password(
+    node: &Arc<BrokerContext>,
+    visitor: &Visitor,
+    listeners: &[UserListener],
+    user: &str,
+    password: &str,
+) -> Result<HttpUser, HttpLoginError> {
+    let mut first = None;
+    for listener in listeners.iter().filter(|it| it.method == LoginMethod::Password) {
+        // Before the check, so that a concurrent change of the password ends the session.
+        let state = PasswordState::of(node, &listener.name, user);
+        let cx = connect(node, visitor, &listener.name);
+        if api::log_in(&cx, user.to_owned(), Secret::new(password)).await {
+            CONNECTIONS.login(&cx.peer.listener, true);
+            return Ok(HttpUser { client: cx.peer, password: Some(Arc::new(state)) });
+        }
+        first.get_or_insert(cx);
+    }
+    let cx = first.ok_or(HttpLoginError::WrongMethod)?;
+    CONNECTIONS.login(&cx.peer.listener, false);
+    api::delay_refusal(&cx).await;
+    Err(HttpLoginError::WrongPassword)
+}
+
 pub(super) fn by_certificate(
     node: &Arc<BrokerContext>,
     visitor: &Visitor,
+    listeners: &[UserListener],
 ) -> Result<HttpUser, HttpLoginError> {
-    let mut listeners = UserListener::all(&node.config, visitor).into_iter();
     let listener = listeners
+        .iter()
         .find(|it| visitor.certificate_for(&it.name).is_some())
         .ok_or(HttpLoginError::NoCertificate)?;
     let client = connect(node, visitor, &listener.name).peer;
@@ -288,18 +307,22 @@ pub fn context<N>(node: N, client: &Arc<ClientInfo>, api: ApiKey) -> Context<N> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::config::{HostEnvironment, Layers};
+    use common::config::{HostEnvironment, HostPort, Layers};
 
     fn config(protocols: &str, client_auth: &str) -> BrokerConfig {
         let key = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/certificates/plain.pem");
         let names = protocols.split(',').zip(9092..);
         let address = |(pair, port): (&str, u16)| format!("{}://localhost:{port}", &pair[..1]);
         let listeners = names.map(address).collect::<Vec<_>>().join(",");
+        let module = "org.apache.kafka.common.security.scram.ScramLoginModule";
+        let login = format!(r#"{module} required username="node" password="secret";"#);
         let fixed = [
             ("listeners", &*listeners),
             ("listener.security.protocol.map", protocols),
             ("inter.broker.listener.name", "B"),
             ("sasl.enabled.mechanisms", "SCRAM-SHA-512"),
+            ("sasl.mechanism.inter.broker.protocol", "SCRAM-SHA-512"),
+            ("listener.name.b.scram-sha-512.sasl.jaas.config", &login),
             ("ssl.keystore.type", "PEM"),
             ("ssl.keystore.location", key),
             ("ssl.truststore.type", "PEM"),
@@ -379,6 +402,30 @@ mod tests {
         ] {
             let config = config(protocols, client_auth);
             assert_eq!(certified_listener(&config), expected, "{protocols} {client_auth}");
+        }
+    }
+
+    #[test]
+    fn the_registry_admits_anonymous_visitors_only_where_an_open_listener_does() {
+        use super::super::authorization::listeners_for;
+        let (local, remote) = (visitor([127, 0, 0, 1], true, None), visitor([10, 0, 0, 1], true, None));
+        let certified = visitor([10, 0, 0, 1], true, Some("B"));
+        for (protocols, [open, registry], visitor, header, expected) in [
+            ("B:SASL_SSL,C:PLAINTEXT", ["localhost", ""], &local, "", "C"),
+            ("B:SASL_SSL,C:PLAINTEXT", ["localhost", ""], &local, "Basic x", "B"),
+            ("B:SASL_SSL,C:PLAINTEXT", ["localhost", ""], &remote, "", "B"),
+            ("B:SASL_SSL,C:PLAINTEXT", ["10.9.9.9", ""], &remote, "", "B"),
+            ("B:SASL_SSL,C:PLAINTEXT", ["10.9.9.9", "10.9.9.9"], &remote, "", "C"),
+            ("B:SSL,C:PLAINTEXT", ["", ""], &remote, "", "C"),
+            ("B:SSL,C:PLAINTEXT", ["", ""], &certified, "", "B"),
+            ("B:PLAINTEXT,C:PLAINTEXT", ["localhost", ""], &remote, "Basic x", "C"),
+            ("B:PLAINTEXT,C:SASL_SSL", ["", ""], &local, "", "C"),
+        ] {
+            let mut config = config(protocols, "required");
+            config.listeners[1].address.host = open.into();
+            config.monitoring.schema_registry.listeners.0 = vec![HostPort { host: registry.into(), port: 1 }];
+            let found = Vec::from_iter(listeners_for(&config, visitor, header).into_iter().map(|it| it.name));
+            assert_eq!(found, [expected], "{protocols} {open} {registry} {visitor:?} {header}");
         }
     }
 }

@@ -15,6 +15,7 @@ mod schema_registry;
 mod server;
 mod sessions;
 
+pub use authorization::admits_anonymous;
 pub use body::{HttpBodyError, read_body};
 pub use handshakes::tls_for_browsers;
 pub use login::{HttpLoginError, LoginMethod, Visitor, certified_listener, context, log_in};
