@@ -185,14 +185,8 @@ impl<N: ServingNode> Context<N> {
 
     fn log_denial(&self, operation: Operation, resource: Resource<'_>, verdict: AclVerdict) {
         let api = ROUTES.iter().find(|route| route.key == self.header.api_key).map_or("", |route| route.name);
-        let rule = if verdict == AclVerdict::Denied { "an ACL denies it" } else { "no ACL allows it" };
-        tracing::info!(
-            target: "authorizer",
-            "{} is denied {operation:?} on {:?}:LITERAL:{} from {}, request {api}: {rule}",
-            self.peer.principal(),
-            resource.kind(),
-            resource.name(),
-            self.peer.host(),
-        );
+        let principal = self.peer.principal();
+        let requester = AclRequester { principal: &principal, host: self.peer.host(), operation };
+        acls::log_refusal(requester, resource.kind(), resource.name(), api, verdict);
     }
 }

@@ -111,12 +111,15 @@ impl Mirror {
                 Some((key, (log.end.min(*offset).max(log.start), metadata.clone())))
             };
             let positions = Vec::from_iter(offsets.iter().flatten().filter_map(position));
+            if positions.is_empty() && offsets.is_ok() {
+                continue;
+            }
             match (
                 offsets,
                 self.authorize(&definition.owner, &[Operation::Read], AclResourceType::Group, &listed.group),
             ) {
                 (Err(error), _) => findings.group_failed(&listed.group, item_error(error, "Describe")),
-                (_, Err(why)) if !positions.is_empty() => findings.group_failed(&listed.group, why),
+                (_, Err(why)) => findings.group_failed(&listed.group, why),
                 _ => wanted.extend(positions),
             }
         }

@@ -25,6 +25,7 @@ pub use problems::problems;
 pub use report::{ObservedMirror, local_positions, observe};
 
 use super::Services;
+use super::acls::{RecentDenials, log_refusal, refusal};
 use super::backup::error::BackupError;
 use super::tiering::lowest_broker;
 use cli::{ClientError, ClusterClient};
@@ -40,6 +41,7 @@ use std::sync::Arc;
 use storage::sync::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 /// Keeps the entries of the metadata log small.
 const EDITS_PER_COMMAND: usize = 100;
@@ -55,6 +57,7 @@ pub struct Mirrors {
     written: tokio::sync::Mutex<groups::GroupPositions>,
     /// Held during a promotion or a failback.
     order: tokio::sync::Mutex<()>,
+    denials: Mutex<RecentDenials>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -184,10 +187,15 @@ impl Mirror {
         let on_cluster = (Operation::Alter, AclResourceType::Cluster, CLUSTER_NAME);
         for (operation, kind, name) in operations.iter().map(|it| (*it, kind, name)).chain([on_cluster]) {
             let requester = AclRequester { principal, host, operation };
-            if super::acls::refusal(&self.services.broker.config, &image, requester, kind, name).is_some() {
-                return Err(format!(
+            if let Some(verdict) = refusal(&self.services.broker.config, &image, requester, kind, name) {
+                let why = format!(
                     "{principal} lacks the {operation:?} permission on {kind:?}:{name} in this cluster"
-                ));
+                );
+                let request = format!("Mirror {}", self.name);
+                if self.services.mirrors.denials.lock().is_new(format!("{request}: {why}"), Instant::now()) {
+                    log_refusal(requester, kind, name, &request, verdict);
+                }
+                return Err(why);
             }
         }
         Ok(())

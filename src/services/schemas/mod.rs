@@ -36,6 +36,8 @@ use tokio::sync::{Notify, RwLock, Semaphore};
 
 /// The requests that may parse and compare schemas at the same time.
 const MAX_DECISIONS: usize = 2;
+/// The HTTP status of a denial.
+const FORBIDDEN: u16 = 403;
 const DISABLED: &str = "The built-in schema registry is disabled: set drave.schema.registry.listeners on all brokers, \
                         or name another registry with --registry";
 
@@ -87,6 +89,9 @@ impl SchemaRegistry {
 
     pub async fn serve(self: &Arc<Self>, request: UserRequest) -> RegistryResponse {
         let response = self.try_serve(&request).await.unwrap_or_else(Into::into);
+        if response.status == FORBIDDEN {
+            log_denial(&request, &response);
+        }
         self.status.lock().count(&response);
         response
     }
@@ -166,6 +171,20 @@ impl SchemaRegistry {
             replayed.state.respond(request, &RegistryContext { cluster_id, copy: copy_id(&image), permits });
         Decision { response, records, position: replayed.is_loaded.then_some(replayed.position) }
     }
+}
+
+/// A request is decided several times, and a list checks many permissions, so only the response shows a denial.
+fn log_denial((request, user): &UserRequest, response: &RegistryResponse) {
+    let error = serde_json::from_str::<RegistryError>(&response.body);
+    // Clients choose the length of these texts.
+    let why = error.map(|error| format!("{:.1000}", error.message)).unwrap_or_default();
+    acls::log_denial(
+        &user.principal,
+        &user.host,
+        format_args!("{:.10} {:.1000}", request.method, request.target),
+        "SchemaRegistry",
+        &why,
+    );
 }
 
 fn leader(image: &MetadataImage) -> Option<BrokerId> {

@@ -88,6 +88,7 @@ fn a_mirror_does_only_what_its_creator_may_do() {
     new.follow(&old);
     new.drave("acl add User:ANONYMOUS -a describe -t t").ok();
     new.await_text("mirror show m", "lacks the Write permission");
+    destination.await_log("is denied Write on Topic:LITERAL:t from 127.0.0.1, request Mirror m");
     new.drave("acl add User:ANONYMOUS -a describe --on-cluster").ok();
     for command in [&format!("create other --from-bootstrap {}", old.address), "pause m", "failover m --yes"]
     {
