@@ -27,6 +27,7 @@ mod tasks;
 pub use error::BrokerError;
 
 use crate::api::{ControllerContext, Node};
+use crate::services::trust_stores;
 use clock_keeper::ClockKeeper;
 use common::config::{Loaded, METADATA_DIR};
 use common::seam::{self, Clock, ClockGuard};
@@ -51,6 +52,7 @@ pub struct Broker {
     metadata: MetadataRuntime,
     server: Server,
     gate: Arc<RequestGate>,
+    advertised: components::Advertised,
     /// `None` if the node is only a controller.
     registered: Option<RegisteredBroker>,
 }
@@ -91,6 +93,7 @@ impl Broker {
         let metadata = MetadataRuntime::start(&components, metadata_locks, loaded.cluster_id).await?;
         full_disks::watch(&components.reserving, config.log_maintenance.min_free_bytes, components.clock);
         hanging_disks::watch(&components.reserving, &metadata, components.clock);
+        trust_stores::watch(&components.protections, &config.security, components.clock);
         let handles = metadata.handles();
         let controller =
             Arc::new(components.controller_context(handles.metadata.clone(), handles.service.admin.clone()));
@@ -109,7 +112,7 @@ impl Broker {
             metadata.join(&components).await?;
             seam::spawn(components.protections.clone().follow(config.clone(), metadata.metadata()));
             if config.roles.broker {
-                RegisteredBroker::start(&components, &metadata, advertised, clock).await.map(Some)
+                RegisteredBroker::start(&components, &metadata, advertised.clone(), clock).await.map(Some)
             } else {
                 clock.start(&components, &metadata).await;
                 Ok(None)
@@ -119,7 +122,7 @@ impl Broker {
             registered = join_cluster => registered?,
             failure = metadata.failure() => return Err(failure.into()),
         };
-        Ok(Broker { components, controller, metadata, server, gate, registered })
+        Ok(Broker { components, controller, metadata, server, gate, advertised, registered })
     }
 
     /// Serves the requests of clients, which wait until then. This is a step of its own, so that a node that has served
@@ -128,6 +131,14 @@ impl Broker {
         if let Some(registered) = &self.registered {
             self.gate.open(registered.context().clone());
         }
+    }
+
+    /// The advertised listeners as `host:port`, with the bound port instead of port 0.
+    pub fn addresses(&self) -> Vec<String> {
+        let listeners = self.components.config.advertised_listeners.iter();
+        let bound =
+            listeners.filter_map(|listener| self.advertised.iter().find(|it| it.name == listener.name));
+        bound.map(|it| format!("{}:{}", it.host, it.port)).collect()
     }
 
     /// The components of this node.

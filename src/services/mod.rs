@@ -40,6 +40,7 @@ mod share_work;
 pub mod tiering;
 pub mod transaction_calls;
 pub mod transaction_client;
+pub mod trust_stores;
 
 use activity::ActivityHistory;
 use backup::Backups;

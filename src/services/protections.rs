@@ -1,13 +1,15 @@
 //! The TLS and SASL protection of this node's listeners and of its connections to other nodes, and its changes at run
 //! time.
 
+use super::trust_stores::TrustStoreFiles;
 use common::config::security::ListenerSecurity;
-use common::config::{BrokerConfig, InvalidSetting, Overrides};
+use common::config::{BrokerConfig, InvalidSetting, Overrides, SecurityConfig};
 use metadata::image::ConfigResource;
 use metadata::{Metadata, MetadataImage};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use storage::sync::Mutex;
 use transport::dialer::Dialers;
 use transport::tls::{InvalidProtection, ListenerProtection, ReloadError, TlsError, report_own_certificates};
 
@@ -18,6 +20,9 @@ pub struct Protections {
     listeners: Arc<BTreeMap<String, Arc<ListenerProtection>>>,
     dialers: Dialers,
     has_rejected_settings: Arc<AtomicBool>,
+    /// Locked during each change, so that one cannot undo another.
+    trust_stores: Arc<Mutex<TrustStoreFiles>>,
+    has_rejected_trust_store: Arc<AtomicBool>,
 }
 
 /// A listener that cannot be protected as configured.
@@ -57,12 +62,13 @@ fn is_same(new: &SharedValues, present: &SharedValues) -> bool {
 impl Protections {
     /// `dialers` open the connections to other nodes.
     pub fn new(config: &BrokerConfig, dialers: Dialers) -> Result<Protections, ProtectionError> {
+        let trust_stores = Arc::new(Mutex::new(TrustStoreFiles::read(&config.security)));
         let protect = |(name, settings): (&String, &ListenerSecurity)| {
             let failed = |reason| ProtectionError { listener: name.clone(), reason };
             Ok((name.clone(), Arc::new(ListenerProtection::new(settings).map_err(failed)?)))
         };
         let listeners = config.security.listeners.iter().map(protect).collect::<Result<_, _>>()?;
-        Ok(Protections { listeners: Arc::new(listeners), dialers, has_rejected_settings: Arc::default() })
+        Ok(Protections { listeners: Arc::new(listeners), dialers, trust_stores, ..Protections::default() })
     }
 
     /// The protection of a listener. That of a listener with PLAINTEXT is empty.
@@ -73,6 +79,37 @@ impl Protections {
     /// Whether the stored dynamic configuration could not be applied.
     pub fn has_rejected_settings(&self) -> bool {
         self.has_rejected_settings.load(Ordering::Relaxed)
+    }
+
+    /// Whether a trust store file has changed, but could not be applied.
+    pub fn has_rejected_trust_store(&self) -> bool {
+        self.has_rejected_trust_store.load(Ordering::Relaxed)
+    }
+
+    /// Applies changed trust store files. Key stores stay as they are: others may not trust a new certificate yet.
+    pub(super) fn refresh_trust_stores(&self) {
+        let mut loaded = self.trust_stores.lock();
+        let outcome = loaded
+            .changed()
+            .map_or(Ok(()), |files| self.replace_trust(&files.security).map(|()| *loaded = files));
+        let was_rejected = self.has_rejected_trust_store.swap(outcome.is_err(), Ordering::Relaxed);
+        if let (Err(error), false) = (outcome, was_rejected) {
+            tracing::warn!("a changed trust store was not applied: {error}");
+        }
+    }
+
+    fn replace_trust(&self, security: &SecurityConfig) -> Result<(), TlsError> {
+        let dialers = self.dialers.with_current_trust(security)?;
+        let mut changes = vec![];
+        for (name, settings) in &security.listeners {
+            let present = self.of(name);
+            changes.push((present.with_current_trust(settings)?, present));
+        }
+        changes.iter().for_each(|(new, present)| present.replace(new));
+        self.dialers.replace(&dialers);
+        tracing::info!("reloaded the changed trust store");
+        report_own_certificates(security);
+        Ok(())
     }
 
     /// Applies the dynamic configuration whenever it is set, as long as the node runs. A value that is set again may
@@ -114,6 +151,8 @@ impl Protections {
             .of(&ConfigResource::all_brokers())
             .map_or_else(Overrides::new, |all| (**all).clone());
         let (security, allowed) = config.dynamic_security(&default, own)?;
+        let mut loaded = self.trust_stores.lock();
+        let files = TrustStoreFiles::read(&security);
         let dialers = Dialers::new(&security)?;
         let mut changes = vec![];
         for (name, present) in &*self.listeners {
@@ -126,6 +165,7 @@ impl Protections {
             self.dialers.replace(&dialers);
             self.has_rejected_settings.store(false, Ordering::Relaxed);
             report_own_certificates(&security);
+            *loaded = files;
         }
         Ok(())
     }

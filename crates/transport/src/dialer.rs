@@ -57,6 +57,14 @@ impl Dialers {
         })
     }
 
+    /// Reads only the trust stores again. The result takes effect with [`Dialers::replace`].
+    pub fn with_current_trust(&self, security: &SecurityConfig) -> Result<Dialers, TlsError> {
+        Ok(Dialers {
+            to_brokers: self.to_brokers.with_current_trust(&security.to_brokers)?,
+            to_controllers: self.to_controllers.with_current_trust(&security.to_controllers)?,
+        })
+    }
+
     /// Takes over the protection of `new` for later connections.
     pub fn replace(&self, new: &Dialers) {
         for (present, new) in
@@ -69,12 +77,21 @@ impl Dialers {
 
 impl Dialer {
     pub fn new(settings: &PeerSecurity) -> Result<Dialer, TlsError> {
-        let tls = settings.tls.as_ref().map(ClientTls::new).transpose()?;
+        Ok(Dialer::with_tls(settings, settings.tls.as_ref().map(ClientTls::new).transpose()?))
+    }
+
+    fn with_current_trust(&self, settings: &PeerSecurity) -> Result<Dialer, TlsError> {
+        let tls = self.protection.load_full().and_then(|present| present.tls.clone());
+        let tls = tls.zip(settings.tls.as_ref()).map(|(tls, settings)| tls.with_current_trust(settings));
+        Ok(Dialer::with_tls(settings, tls.transpose()?))
+    }
+
+    fn with_tls(settings: &PeerSecurity, tls: Option<ClientTls>) -> Dialer {
         let login = settings.login.clone().map(ClientExchange::new);
         let is_protected = tls.is_some() || login.is_some();
         let protection = is_protected.then(|| Protection { tls, login });
         let protection = Arc::new(ArcSwapOption::from_pointee(protection));
-        Ok(Dialer { listener: settings.listener.as_str().into(), protection })
+        Dialer { listener: settings.listener.as_str().into(), protection }
     }
 
     /// The name of the listener.

@@ -10,14 +10,17 @@ use common::config::security::{
 };
 use common::seam::net::TcpStream;
 use common::types::Wall;
+use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ResolvesServerCert;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{
     CipherSuite, ClientConfig, ClientConnection, InconsistentKeys, ServerConfig, ServerConnection,
     SupportedProtocolVersion,
 };
 use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use x509_parser::der_parser::asn1_rs::Tag;
 use x509_parser::prelude::*;
@@ -57,7 +60,12 @@ pub struct ServerTls {
 
 /// The TLS configuration of connections to other nodes.
 #[derive(Clone, Debug)]
-pub struct ClientTls(Arc<ClientConfig>);
+pub struct ClientTls {
+    config: Arc<ClientConfig>,
+    key: Option<Arc<CertifiedKey>>,
+    /// Whether the trust store accepts the certificate of `key`.
+    trusts_itself: bool,
+}
 
 /// A difference between two certificates of a listener.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -135,7 +143,20 @@ impl ServerTls {
         let store = store.ok_or_else(|| TlsError::Invalid("a TLS listener requires a key store".into()))?;
         let key = certified_key(store, &provider)?;
         let certificate = key.cert[0].clone();
-        let key = Arc::new(SingleCertAndKey::from(key));
+        ServerTls::with_key(settings, Arc::new(SingleCertAndKey::from(key)), certificate)
+    }
+
+    /// Reads the trust store again, and keeps the certificate.
+    pub(super) fn with_current_trust(&self, settings: &TlsSettings) -> Result<ServerTls, TlsError> {
+        ServerTls::with_key(settings, self.config.cert_resolver.clone(), self.certificate.clone())
+    }
+
+    fn with_key(
+        settings: &TlsSettings,
+        key: Arc<dyn ResolvesServerCert>,
+        certificate: CertificateDer<'static>,
+    ) -> Result<ServerTls, TlsError> {
+        let provider = provider(settings)?;
         let config = |client_auth| -> Result<_, TlsError> {
             let builder = ServerConfig::builder_with_provider(provider.clone())
                 .with_protocol_versions(&versions(settings))?;
@@ -229,21 +250,41 @@ fn system_authorities() -> Result<Vec<CertificateDer<'static>>, TlsError> {
 impl ClientTls {
     pub fn new(settings: &TlsSettings) -> Result<ClientTls, TlsError> {
         let provider = provider(settings)?;
+        let key = settings.key_store.as_ref().map(|store| certified_key(store, &provider)).transpose()?;
+        ClientTls::with_key(settings, key.map(Arc::new))
+    }
+
+    /// Reads the trust store again, and keeps the certificate. Refuses to drop its CA, which other nodes use too.
+    pub(crate) fn with_current_trust(&self, settings: &TlsSettings) -> Result<ClientTls, TlsError> {
+        let new = ClientTls::with_key(settings, self.key.clone())?;
+        if self.trusts_itself && !new.trusts_itself {
+            let why = "the new trust store rejects the certificate that this node is using";
+            return Err(TlsError::Invalid(why.into()));
+        }
+        Ok(new)
+    }
+
+    fn with_key(settings: &TlsSettings, key: Option<Arc<CertifiedKey>>) -> Result<ClientTls, TlsError> {
+        let provider = provider(settings)?;
         let store = settings.trust_store.as_ref();
         let store = store.ok_or_else(|| TlsError::Invalid("TLS connections require a trust store".into()))?;
         let verifier = CertificateVerifier::new(provider.clone(), read_trusted(store)?);
         let mut verifier = verifier.map_err(TlsError::Invalid)?;
+        verifier.checks_host_names = false;
+        let trusts_itself = key.as_ref().is_some_and(|key| {
+            let any_host = ServerName::IpAddress(Ipv4Addr::UNSPECIFIED.into());
+            verifier.verify_server_cert(&key.cert[0], &key.cert[1..], &any_host, &[], UnixTime::now()).is_ok()
+        });
         verifier.checks_host_names = settings.checks_host_names;
-        let key = settings.key_store.as_ref().map(|store| certified_key(store, &provider)).transpose()?;
         let builder = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&versions(settings))?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier));
-        let config = match key {
+        let config = match key.clone() {
             Some(key) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key))),
             None => builder.with_no_client_auth(),
         };
-        Ok(ClientTls(Arc::new(config)))
+        Ok(ClientTls { config: Arc::new(config), key, trusts_itself })
     }
 
     /// For servers that `store` trusts, or else the certificate authorities of the system.
@@ -259,14 +300,14 @@ impl ClientTls {
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier.map_err(TlsError::Invalid)?))
             .with_no_client_auth();
-        Ok(ClientTls(Arc::new(config)))
+        Ok(ClientTls { config: Arc::new(config), key: None, trusts_itself: false })
     }
 
     /// Completes the handshake with the node at `host`.
     pub async fn connect(&self, host: &str, socket: TcpStream) -> Result<Stream, HandshakeError> {
         let name = ServerName::try_from(host.to_owned())
             .map_err(|error| HandshakeError::Tls(rustls::Error::General(error.to_string())))?;
-        let session = ClientConnection::new(self.0.clone(), name).map_err(HandshakeError::Tls)?;
+        let session = ClientConnection::new(self.config.clone(), name).map_err(HandshakeError::Tls)?;
         Ok(Stream::Tls(Arc::new(TlsStream::handshake(socket, session.into()).await?)))
     }
 }

@@ -103,6 +103,13 @@ impl ListenerProtection {
         Ok(new)
     }
 
+    /// Reads only the trust store again. The result takes effect with [`ListenerProtection::replace`].
+    pub fn with_current_trust(&self, settings: &ListenerSecurity) -> Result<ListenerProtection, TlsError> {
+        let tls =
+            self.tls().zip(settings.tls.as_ref()).map(|(tls, settings)| tls.with_current_trust(settings));
+        Ok(ListenerProtection { tls: ArcSwapOption::from_pointee(tls.transpose()?), ..Default::default() })
+    }
+
     /// Takes over `new` for later connections. A listener neither gains nor loses TLS or SASL.
     pub fn replace(&self, new: &ListenerProtection) {
         if let (Some(_), Some(tls)) = (self.tls(), new.tls()) {
