@@ -6,14 +6,16 @@
 
 use rustix::event::{PollFd, PollFlags, poll};
 use std::collections::VecDeque;
+use std::fmt;
 use std::io::{self, ErrorKind, Write};
 use std::os::fd::AsFd;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 use tracing::Level;
-use tracing_subscriber::fmt::format;
+use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
+use tracing_subscriber::fmt::{FormatFields, format};
 
 /// Bytes of the lines that wait for stderr.
 const QUEUE_BYTES: usize = 1 << 20;
@@ -60,6 +62,30 @@ impl Write for Events {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+/// Escapes the control characters in an event's message and fields, so that names which clients choose add no lines.
+pub struct EscapedFields;
+
+impl<'writer> FormatFields<'writer> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, writer: format::Writer<'writer>, fields: R) -> fmt::Result {
+        format::DefaultFields::new().format_fields(format::Writer::new(&mut Escaping(writer)), fields)
+    }
+}
+
+struct Escaping<'writer>(format::Writer<'writer>);
+
+impl fmt::Write for Escaping<'_> {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        text.chars().try_for_each(|c| {
+            // Some viewers also break lines at Unicode's line and paragraph separators.
+            if c.is_control() || matches!(c, '\u{2028}' | '\u{2029}') {
+                write!(self.0, "{}", c.escape_default())
+            } else {
+                self.0.write_char(c)
+            }
+        })
     }
 }
 

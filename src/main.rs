@@ -124,6 +124,7 @@ fn start_log() {
         .with_env_filter(filter)
         .with_writer(|| log::Events)
         .with_ansi(has_colours())
+        .fmt_fields(log::EscapedFields)
         .event_format(service::WithJournalLevel(format()))
         .finish()
         .with(service::StartStatus)
@@ -175,9 +176,6 @@ fn write_error(text: &str) {
 async fn run(loaded: Loaded) -> Result<(), String> {
     let started_at = tokio::time::Instant::now();
     loaded.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-    let address =
-        |listener: &config::Listener| format!("{}:{}", listener.address.host, listener.address.port);
-    let listeners: Vec<String> = loaded.config.advertised_listeners.iter().map(address).collect();
     let id = loaded.config.node_id;
     let ready_message = loaded.config.monitoring.ready_message.clone();
     let monitoring = Monitoring::start(&loaded.config, log::recent).map_err(|error| error.to_string())?;
@@ -196,6 +194,7 @@ async fn run(loaded: Loaded) -> Result<(), String> {
     // First, so that no client reads an empty problem registry.
     monitoring.serving(broker.node());
     broker.admit_clients();
+    let listeners = broker.addresses();
     service::ready(&format!("serving on {}", listeners.join(", ")));
     tracing::info!(node = id.0, "ready on {} after {:.0?}", listeners.join(", "), started_at.elapsed());
     if let Some(message) = ready_message {
