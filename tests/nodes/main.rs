@@ -2,6 +2,7 @@
 //!
 //! `cargo test --test nodes start_stop::` runs the tests of one module.
 
+mod access;
 mod answers;
 mod backups;
 mod bad_days_page;

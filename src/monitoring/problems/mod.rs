@@ -1,5 +1,6 @@
 //! The checks in the problem registry of a node, by kind. A new state that stops work gets a row here.
 
+mod access;
 mod clock;
 mod cluster;
 mod damage;
@@ -19,6 +20,7 @@ type Check<Context> = (&'static str, fn(&Context) -> Vec<Problem>);
 const NODE_CHECKS: &[Check<ControllerContext>] = &[
     (problems::AVAILABILITY, cluster::availability),
     ("address", cluster::duplicate_addresses),
+    ("certificate", access::rejected_trust_store),
     ("certificate", node::certificates),
     ("clock", clock::untrusted),
     ("connections", node::connection_limit),
@@ -52,6 +54,9 @@ const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     ("schedule", |node| node.services.scheduler.problems()),
     ("setting", |node| node.setting_problems()),
     ("schema_registry", |node| node.services.schemas.problems()),
+    ("access", access::anonymous_registry),
+    ("access", access::inactive_acls),
+    ("access", access::unmatchable_acls),
     ("share_group", |node| share_figures::problems(&node.services)),
     ("tiered_storage", tiering::store),
     ("tiered_storage", tiering::topics),

@@ -1,0 +1,73 @@
+//! Access rules that do not have the effect that an administrator would expect.
+
+use crate::api::{BrokerContext, ControllerContext};
+use crate::http::admits_anonymous;
+use common::problems::Problem;
+use metadata::change::AclBinding;
+use metadata::features::has_format_5;
+
+/// The number of ACLs that a problem names.
+const NAMED: usize = 5;
+
+pub(super) fn inactive_acls(node: &BrokerContext) -> Vec<Problem> {
+    let image = node.metadata.image();
+    let first = if has_format_5(&image) { "" } else { "run drave feature upgrade; then " };
+    Vec::from_iter(list(node, image.acls.inactive()).map(|acls| {
+        Problem::new(
+            format!("ACLs are inactive: {acls}"),
+            "they allow nothing, because such hosts matched no client when they were stored",
+            format!("{first}add them again with drave acl add to grant this access, or delete them"),
+        )
+        .warning()
+    }))
+}
+
+pub(super) fn unmatchable_acls(node: &BrokerContext) -> Vec<Problem> {
+    let image = node.metadata.image();
+    Vec::from_iter(list(node, image.acls.unmatchable()).map(|acls| {
+        Problem::new(
+            format!("ACLs can match no client: {acls}"),
+            "they neither allow nor deny these operations",
+            "replace them: a principal begins with User:, and a host is an IP address, a CIDR range or *",
+        )
+        .warning()
+    }))
+}
+
+/// Problems and DescribeAcls require the same permission, so the names need not be hidden.
+fn list(node: &BrokerContext, mut acls: impl Iterator<Item = AclBinding>) -> Option<String> {
+    node.config.security.authorizer.as_ref()?;
+    let mut names = Vec::from_iter(acls.by_ref().take(NAMED).map(|AclBinding { pattern, rule }| {
+        let action = format!("{:?} {:?} on {:?}", rule.permission, rule.operation, pattern.resource);
+        format!("{action}:{} for {} from {:?}", pattern.name, rule.principal, rule.host)
+    }));
+    let others = acls.count();
+    names.extend((others > 0).then(|| format!("and {others} more")));
+    (!names.is_empty()).then(|| names.join(", "))
+}
+
+pub(super) fn anonymous_registry(node: &BrokerContext) -> Vec<Problem> {
+    let authorizer = node.config.security.authorizer.as_ref();
+    let is_open = node.services.schemas.is_enabled()
+        && admits_anonymous(&node.config)
+        && authorizer.is_some_and(|it| it.super_users.contains("User:ANONYMOUS"));
+    Vec::from_iter(is_open.then(|| {
+        Problem::new(
+            "the schema registry admits User:ANONYMOUS, which is a super user",
+            "requests without credentials can change and delete all schemas",
+            "remove User:ANONYMOUS from super.users, or require a login on a listener for clients",
+        )
+        .warning()
+    }))
+}
+
+pub(super) fn rejected_trust_store(node: &ControllerContext) -> Vec<Problem> {
+    Vec::from_iter(node.protections.has_rejected_trust_store().then(|| {
+        Problem::new(
+            format!("node {} cannot apply a changed trust store", node.config.node_id),
+            "it keeps trusting the previous certificates",
+            "see the node's log for the cause, and correct the file; keep the old CA while nodes use it",
+        )
+        .warning()
+    }))
+}
