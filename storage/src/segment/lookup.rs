@@ -164,8 +164,8 @@ impl Segment {
         self.scan_latest_timestamp()
     }
 
-    /// Corrects a latest timestamp that relies on the time index, by one scan of the batch headers. A segment with known
-    /// damage cannot be scanned.
+    /// Corrects a latest timestamp that relies on the time index, by one scan of the batch headers. A segment with
+    /// known damage cannot be scanned.
     pub(crate) fn verify_latest(&self) -> Result<(), ScanError> {
         let LatestTimestamp { is_unverified, resets, .. } = *self.latest.lock();
         if !is_unverified || !self.health.lock().damage.is_empty() {

@@ -4,6 +4,7 @@ use std::fs;
 
 use storage::batch::Outcome::Abort;
 use storage::log::{LogCheckpoint, LogConfig, RESUME_POINTS};
+use storage::time::Wall;
 
 use super::fixture::*;
 
@@ -24,7 +25,10 @@ fn crashed_log() -> Fixture {
 
 /// The indexes, the producer snapshot and the epochs that result from a recovery.
 fn recovered_files(fixture: &Fixture, recovery_point: i64) -> Vec<(Vec<u8>, String)> {
-    fixture.open(LogCheckpoint { recovery_point, ..CRASHED }).close().unwrap();
+    let mut log = fixture.open(LogCheckpoint { recovery_point, ..CRASHED });
+    // The latest timestamp of a resume point is listed only once it is verified.
+    log.view().verify_expired(&LogConfig::default(), Wall::from_unix_ms(i64::MAX));
+    log.close().unwrap();
     let names = fixture.names().into_iter().filter(|name| name != RESUME_POINTS);
     names.map(|name| (fs::read(fixture.dir.join(&name)).unwrap(), name)).collect()
 }
