@@ -199,6 +199,8 @@ impl Round {
     fn compact(&self) -> Result<(), CompactionError> {
         let Round { context, replica, map_bytes } = self;
         let start = context.clock.for_expiry(context.clock.now());
+        // Only a synced log is compacted in steps. The replica handles a failure.
+        _ = replica.sync();
         // Retention may have run between the choice of this log and the pause.
         let segments = replica.compactable(start).ok().flatten().ok_or(CompactionError::Outdated)?;
         let mut map = OffsetMap::new(*map_bytes, RandomState::new().build_hasher().finish());

@@ -35,6 +35,7 @@ impl Compactable {
     }
 
     /// Like [`Self::compact`], but installs about two segments at a time, which frees the space of the old ones.
+    /// That requires synced segments: a step removes values whose replacements are in later ones.
     pub fn compact_in_steps(
         &self,
         rules: &CompactionRules,
@@ -42,7 +43,8 @@ impl Compactable {
         pace: Pace<'_>,
         install: InstallStep<'_>,
     ) -> Result<(), CompactionError> {
-        let last = self.run(rules, map, pace, Some(&mut *install))?;
+        let is_synced = self.view.synced_end_offset >= self.end();
+        let last = self.run(rules, map, pace, if is_synced { Some(&mut *install) } else { None })?;
         install(last)
     }
 

@@ -162,6 +162,9 @@ impl World {
 
     /// Runs a round if there is anything to compact. Returns whether the log has changed.
     fn compact(&self, entries: usize) -> Result<bool, CompactionError> {
+        let unsynced = self.log.borrow_mut().unsynced().ok().flatten();
+        // Tests with a failing disk compact what they can.
+        unsynced.and_then(|it| it.sync().ok()).into_iter().for_each(|it| self.log.borrow_mut().synced(it));
         self.compact_with(entries, |_| {})
     }
 
@@ -543,7 +546,16 @@ fn with_many_keys() -> World {
         }
     }
     (10..20).for_each(|key| world.put(0, false, &[(key, key % 2 == 0)], Codec::None));
+    sync(&mut world.log.borrow_mut());
     world
+}
+
+#[test]
+fn no_step_removes_a_durable_value_before_its_replacement_is_durable() {
+    let (mut world, mut steps) = (with_many_keys(), 0);
+    (20..40).for_each(|key| world.put(0, false, &[(key, true)], Codec::None));
+    assert!(world.compact_with(100, |_| steps += 1).unwrap());
+    assert_eq!(steps, 1);
 }
 
 #[test]
