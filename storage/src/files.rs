@@ -23,12 +23,23 @@ pub struct FileCache {
 struct State {
     /// Maximum number of files.
     capacity: usize,
+    /// Each [`HeldDescriptor`] is a clone.
+    held: Arc<()>,
+    /// The capacity includes the held descriptors.
+    is_budgeted: bool,
+    has_warned: bool,
     files: HashMap<PathBuf, Slot>,
     /// Path by time of last use, the oldest first.
     uses: BTreeMap<u64, PathBuf>,
     clock: u64,
     /// Number of `forget` calls. A file that was opened before a call must not be cached after it.
     forgets: u64,
+}
+
+/// The right to keep one file open until it is synced, whatever the cache evicts.
+#[derive(Debug)]
+pub(crate) struct HeldDescriptor {
+    _counted: Arc<()>,
 }
 
 #[derive(Debug)]
@@ -48,11 +59,31 @@ impl FileCache {
         }
     }
 
-    /// Changes the capacity, and evicts the files beyond it.
+    /// Changes the capacity, and evicts the files beyond it. From now on, it also limits the files that await a sync.
     pub fn set_capacity(&self, capacity: usize) {
         let mut state = self.state.lock();
-        state.capacity = capacity.max(1);
+        (state.capacity, state.is_budgeted) = (capacity.max(1), true);
         state.close_surplus();
+    }
+
+    /// `None` if the caller has to sync and close its file at once.
+    pub(crate) fn hold(&self) -> Option<HeldDescriptor> {
+        let mut state = self.state.lock();
+        if state.held() < state.capacity {
+            return Some(HeldDescriptor { _counted: state.held.clone() });
+        }
+        if !std::mem::replace(&mut state.has_warned, true) {
+            tracing::warn!(
+                "too few file descriptors for all active partitions, so writes wait for an fsync; \
+                 raise the open file limit"
+            );
+        }
+        None
+    }
+
+    /// The number of files that stay open until they are synced.
+    pub fn held_files(&self) -> usize {
+        self.state.lock().held()
     }
 
     pub fn disk(&self) -> &Arc<dyn Disk> {
@@ -112,6 +143,10 @@ impl FileCache {
 }
 
 impl State {
+    fn held(&self) -> usize {
+        if self.is_budgeted { Arc::strong_count(&self.held) - 1 } else { 0 }
+    }
+
     fn find(&mut self, path: &Path, how: Open) -> Option<Arc<dyn File>> {
         let slot = self.files.get_mut(path)?;
         if how == Open::CreateNew || (how != Open::Read && !slot.writable) {
@@ -135,7 +170,7 @@ impl State {
     }
 
     fn close_surplus(&mut self) {
-        while self.files.len() > self.capacity
+        while self.files.len() > self.capacity.saturating_sub(self.held()).max(1)
             && let Some((_, path)) = self.uses.pop_first()
         {
             self.files.remove(&path);

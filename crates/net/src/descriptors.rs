@@ -111,9 +111,11 @@ impl DescriptorBudget {
 
     /// `None` at the limit.
     pub(super) fn take(self: &Arc<Self>, address: IpAddr) -> Option<ConnectionDescriptor> {
+        let held = self.files.as_ref().map_or(0, |files| files.held_files());
         let mut state = self.state.lock();
         let before = state.connections;
-        if before == self.max_connections {
+        // Files that await a sync cannot make room.
+        if before == self.max_connections || before >= MIN_CONNECTIONS && held > self.max_files(before + 1) {
             return None;
         }
         state.connections += 1;

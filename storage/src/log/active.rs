@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::batch::BatchHeader;
 use crate::disk::{File, Open};
+use crate::files::HeldDescriptor;
 use crate::segment::Segment;
 use crate::segment::scan::ScanError;
 use crate::time::Wall;
@@ -17,6 +18,7 @@ pub(super) struct Active {
     pub segment: Arc<Segment>,
     /// Open from the first write until it has been synced. The kernel reports a failed write-back only to open files.
     file: Option<Arc<dyn File>>,
+    pub held: Option<HeldDescriptor>,
     /// Timestamp of the first batch, in milliseconds since the epoch. `None` if not known yet.
     first_timestamp: Option<i64>,
     created: Wall,
@@ -41,6 +43,7 @@ impl Active {
         Active {
             segment,
             file: None,
+            held: None,
             first_timestamp: None,
             created,
             bytes_since_index,
@@ -86,7 +89,7 @@ impl Active {
 
     /// Releases the file after a sync, so that the cache may close it.
     pub fn release_file(&mut self) {
-        self.file = None;
+        (self.file, self.held) = (None, None);
     }
 
     /// Registers a written batch.

@@ -163,6 +163,7 @@ impl LogWriter {
     ) -> Result<(), AppendError> {
         self.roll_if_needed(self.addition(batches), self.first_offset_of(batches), now)?;
         self.active.write(parts).map_err(|(error, rollback)| self.write_failed(error, rollback))?;
+        self.sync_active_later()?;
         for batch in batches {
             self.apply(batch);
         }

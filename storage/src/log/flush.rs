@@ -9,6 +9,8 @@
 use super::error::LogError;
 use super::unsynced::{Synced, Unsynced};
 use super::writer::LogWriter;
+use crate::disk::File;
+use std::sync::Arc;
 
 impl LogWriter {
     /// The data to sync so that everything appended so far is durable. `None` if it already is.
@@ -18,6 +20,29 @@ impl LogWriter {
             return Ok(None);
         }
         Ok(Some(self.take_unsynced()))
+    }
+
+    /// Leaves a file to the next sync. Without a descriptor to keep it open, syncs it now.
+    pub(super) fn sync_later(&mut self, file: Arc<dyn File>) -> Result<(), LogError> {
+        let Some(held) = self.shared.dir.files().hold() else { return self.sync_now(&*file) };
+        self.pending.held_file(file, held);
+        Ok(())
+    }
+
+    /// The same for the file of the active segment, after a write.
+    pub(super) fn sync_active_later(&mut self) -> Result<(), LogError> {
+        self.active.held = self.active.held.take().or_else(|| self.shared.dir.files().hold());
+        if self.active.held.is_none()
+            && let Some(file) = self.active.unsynced_file()
+        {
+            self.sync_now(&*file)?;
+            self.active.release_file();
+        }
+        Ok(())
+    }
+
+    fn sync_now(&self, file: &dyn File) -> Result<(), LogError> {
+        self.shared.sync_alone(|_| file.sync()).inspect_err(|_| self.shared.fail())
     }
 
     fn take_unsynced(&mut self) -> Unsynced {

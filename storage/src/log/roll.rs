@@ -67,7 +67,7 @@ impl LogWriter {
 
     fn start_next(&mut self, now: Now) -> Result<(), LogError> {
         if let Some(file) = self.active.unsynced_file() {
-            self.pending.file(file);
+            self.sync_later(file)?;
         }
         if self.segments.len() == 1 && self.pending.has_names() {
             // If a power failure destroyed the unsynced first segment, recovery would take the second one for the whole
@@ -114,7 +114,7 @@ impl LogWriter {
     /// Writes the active segment's indexes and the producer snapshot. Both must be synced.
     pub(super) fn close_active(&mut self) -> Result<(), LogError> {
         for file in self.active.segment.write_indexes(true)? {
-            self.pending.file(file);
+            self.sync_later(file)?;
         }
         self.write_snapshot()
     }
@@ -129,7 +129,7 @@ impl LogWriter {
         let file = self.shared.dir.open_file(&file_name(self.log_end_offset, SNAPSHOT), Open::Create)?;
         file.write_at(&[IoSlice::new(&bytes)], 0)?;
         file.set_len(bytes.len() as u64)?;
-        self.pending.file(file);
+        self.sync_later(file)?;
         self.pending.names_changed();
         self.snapshot_at = Some(self.log_end_offset);
         Ok(())

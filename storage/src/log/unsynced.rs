@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::checkpoint::write_epochs;
 use crate::disk::File;
 use crate::epochs::EpochCache;
+use crate::files::HeldDescriptor;
 
 use super::Offset;
 use super::error::LogError;
@@ -16,7 +17,7 @@ use super::shared::Shared;
 pub(super) struct Pending {
     /// Number of syncs started. Changes made after a sync started have a higher number than it.
     round: u64,
-    files: Vec<(u64, Arc<dyn File>)>,
+    files: Vec<(u64, Arc<dyn File>, Option<HeldDescriptor>)>,
     names: Option<u64>,
     /// Set if the epochs differ from the checkpoint file.
     epochs: Option<u64>,
@@ -26,7 +27,11 @@ pub(super) struct Pending {
 
 impl Pending {
     pub fn file(&mut self, file: Arc<dyn File>) {
-        self.files.push((self.round, file));
+        self.files.push((self.round, file, None));
+    }
+
+    pub fn held_file(&mut self, file: Arc<dyn File>, held: HeldDescriptor) {
+        self.files.push((self.round, file, Some(held)));
     }
 
     /// Records that a file was created, renamed or removed.
@@ -77,7 +82,7 @@ impl Pending {
     ) -> Unsynced {
         let round = self.round;
         self.round += 1;
-        let sealed = self.files.iter().map(|(_, file)| file.clone());
+        let sealed = self.files.iter().map(|(_, file, _)| file.clone());
         Unsynced {
             shared: shared.clone(),
             files: sealed.chain(active).collect(),
@@ -90,7 +95,7 @@ impl Pending {
 
     /// Removes the changes that the sync of `round` covered. Returns whether the sync still applies to the log.
     pub fn complete(&mut self, round: u64) -> bool {
-        self.files.retain(|(at, _)| *at > round);
+        self.files.retain(|(at, ..)| *at > round);
         self.names = self.names.filter(|at| *at > round);
         self.epochs = self.epochs.filter(|at| *at > round);
         round >= self.valid_from

@@ -99,6 +99,26 @@ fn a_sync_without_descriptors_can_be_retried() {
 }
 
 #[test]
+fn unsynced_logs_stay_within_the_budget_of_descriptors() {
+    let disk = disk(9);
+    let env = env_on(Arc::new(disk.clone()));
+    env.files.set_capacity(4);
+    disk.set_max_open(12);
+    let open = |env: &storage::log::LogEnv, nth, start| {
+        LogWriter::open(env.clone(), format!("/logs/t-{nth}").into(), small(), start, at(0)).unwrap()
+    };
+    let mut logs = Vec::from_iter((0..20).map(|nth| open(&env, nth, CLEAN)));
+    for nth in 0..9 {
+        logs.iter_mut().for_each(|log| _ = append(log, batch(1, 300, nth), 1));
+    }
+    logs.iter_mut().for_each(sync);
+    assert_eq!(env.files.held_files(), 0);
+    disk.crash();
+    disk.heal();
+    assert_eq!(open(&env_on(Arc::new(disk.clone())), 19, CRASHED).log_end_offset(), 9);
+}
+
+#[test]
 fn a_failed_write_leaves_the_log_unchanged() {
     let disk = disk(4);
     let mut log = open(&disk, CLEAN);
