@@ -72,15 +72,15 @@ impl CompactionPolicy {
 }
 
 impl RemoteCompaction {
-    /// `None` while this broker compacts another remote log, or if no round is due.
+    /// `None` if no round is due. The permit is one of [`RemoteStore::compactions`](crate::RemoteStore::compactions).
     pub async fn begin(
+        _permit: OwnedSemaphorePermit,
         log: &Arc<RemoteLog>,
         head: &PartitionHead,
         due_below: impl Fn(Offset) -> Option<Range<Offset>>,
         rules: CompactionRules,
         map_bytes: usize,
     ) -> Result<Option<RemoteCompaction>, TierError> {
-        let Ok(_permit) = log.store.compactions.clone().try_acquire_owned() else { return Ok(None) };
         // A restore aborts the transactions whose markers are not uploaded, so their records must not replace others.
         let first_open = log.start_at(head, head.end()).await?.producers.first_open();
         let follows_own_round = *log.compacted_here.lock() == head.compacted_end;

@@ -34,7 +34,7 @@ pub struct RemoteStore {
     /// The directory of the cluster's objects. Unknown until the metadata has a store id.
     root: OnceLock<String>,
     /// One permit, because each compaction needs an offset map.
-    pub(crate) compactions: Arc<Semaphore>,
+    pub compactions: Arc<Semaphore>,
     pub(crate) cache: DownloadCache,
     /// A permit for each upload buffer.
     pub(crate) uploads: Semaphore,

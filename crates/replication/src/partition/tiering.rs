@@ -19,6 +19,7 @@ use storage::log::LogView;
 use tiered::{
     HeadWriter, PartitionHead, RemoteCompaction, RemoteSegment, RemoteStore, TierError, UnusedObjects,
 };
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{sleep, timeout};
 
 const MIN_BACKOFF: Duration = Duration::from_millis(250);
@@ -36,6 +37,10 @@ pub struct TieringTask {
     unused: UnusedObjects,
     compaction: Option<RemoteCompaction>,
     next_compaction: Mono,
+    /// The last step has found a round due, while this broker was compacting another log.
+    awaits_turn: bool,
+    /// For the next step only.
+    turn: Option<OwnedSemaphorePermit>,
 }
 
 impl TieringTask {
@@ -55,6 +60,8 @@ impl TieringTask {
             unused: UnusedObjects::default(),
             compaction: None,
             next_compaction: Mono::MIN,
+            awaits_turn: false,
+            turn: None,
         }
     }
 
@@ -72,6 +79,7 @@ impl TieringTask {
         let (interval, mut backoff) = (self.tier.log.store.settings.task_interval, Duration::ZERO);
         while self.table.get(self.replica.id()).is_ok_and(|current| Arc::ptr_eq(&current, &self.replica)) {
             let outcome = self.step().await;
+            self.turn = None;
             self.tier.log.failure.record(&outcome);
             if let Err(error) = &outcome {
                 tracing::debug!(partition = %self.replica.name(), %error, "tiering failed; retrying");
@@ -81,7 +89,17 @@ impl TieringTask {
             let forced = backoff.min(MAX_FORCED_BACKOFF);
             sleep(forced).await;
             let rest = if backoff.is_zero() { interval } else { backoff - forced };
-            let _ = timeout(rest, self.tier.has_work.notified()).await;
+            let _ = timeout(rest, self.work_or_turn()).await;
+        }
+    }
+
+    /// Waiting logs are compacted in their order, and before the one whose round has just ended.
+    async fn work_or_turn(&mut self) {
+        let turn = self.tier.log.store.compactions.clone().acquire_owned();
+        tokio::select! {
+            biased;
+            permit = turn, if std::mem::take(&mut self.awaits_turn) => self.turn = permit.ok(),
+            () = self.tier.has_work.notified() => {}
         }
     }
 
@@ -197,9 +215,15 @@ impl TieringTask {
         let (epoch, sealed_end) = (head.leader_epoch, self.replica.reader().view().active_base_offset());
         let due_below = |limit: Offset| policy.due(&head, limit.min(sealed_end), now.wall);
         if round.is_none() && due_below(Offset::MAX).is_some() {
+            let free = || self.tier.log.store.compactions.clone().try_acquire_owned().ok();
+            let Some(turn) = self.turn.take().or_else(free) else {
+                self.awaits_turn = true;
+                return Ok(writer);
+            };
             let rules = self.replica.compaction_rules(now).with_horizons_from(self.clock.now().wall);
             round =
-                RemoteCompaction::begin(&self.tier.log, &head, due_below, rules, cleaner.map_bytes()).await?;
+                RemoteCompaction::begin(turn, &self.tier.log, &head, due_below, rules, cleaner.map_bytes())
+                    .await?;
         }
         let Some(mut round) = round else { return Ok(writer) };
         self.tier.has_work.notify_one();

@@ -145,3 +145,17 @@ async fn a_deletion_applies_to_a_large_batch_that_counts_as_clean() {
     }
     assert_eq!(leader.entries().await, [(9, Some(9))]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_log_is_compacted_before_the_previous_one_again() {
+    let store = store(&MemoryBucket::default(), Uuid::max()).await;
+    let mut node = Node::of(1, store.clone(), led_by(1, 0, COMPACTED));
+    let other_log = store.compactions.try_acquire().unwrap();
+    (0..9).for_each(|value| node.put((1, Some(value)), None));
+    node.steps(2).await;
+    tokio::spawn(node.task.run());
+    sleep(Duration::from_millis(10)).await;
+    drop(other_log);
+    assert!(store.compactions.try_acquire().is_err(), "the waiting log has the turn");
+    assert!(tokio::time::timeout(Duration::from_secs(1), store.compactions.acquire()).await.is_ok());
+}
