@@ -7,6 +7,7 @@ use peer::SessionTurns;
 use replication::partition::changes::ChangeNotifier;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
@@ -97,7 +98,11 @@ impl ShareFetch {
 
     /// Takes the records that are available now.
     pub async fn read(&mut self) {
+        if self.session.ignores_min_bytes.load(Ordering::Relaxed) {
+            self.room.min_bytes = 0;
+        }
         self.read_partitions(0..self.partitions.len()).await;
+        self.session.ignores_min_bytes.fetch_and(self.is_full(), Ordering::Relaxed);
         self.session.take_idle(self.turn, &mut self.partitions);
         self.count_turn();
     }
@@ -169,6 +174,7 @@ impl ShareFetch {
         self.room.min_bytes = 0;
         for number in 0..self.partitions.len() {
             if std::mem::take(&mut self.too_few[number]) > 0 {
+                self.session.ignores_min_bytes.fetch_or(self.is_full(), Ordering::Relaxed);
                 self.read_partition(number).await;
             }
         }

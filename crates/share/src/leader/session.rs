@@ -51,6 +51,8 @@ pub struct ShareSession {
     has_ended: AtomicBool,
     inner: Mutex<SessionInner>,
     pub(super) turns: Mutex<Turns>,
+    /// A partition below MinBytes has lost its turn to a full response, and all responses have been full since.
+    pub(super) ignores_min_bytes: AtomicBool,
 }
 
 struct SessionInner {
@@ -127,6 +129,7 @@ impl ShareSession {
             has_ended: AtomicBool::new(false),
             inner: Mutex::new(inner),
             turns: Mutex::default(),
+            ignores_min_bytes: AtomicBool::new(false),
         })
     }
 
