@@ -319,3 +319,157 @@ fn a_session_remembers_the_partitions_that_a_quota_cuts_off() {
     assert!(consumer.agrees_with_a_full_read() && consumer.was_throttled);
     assert_eq!(consumer.positions.values().sum::<i64>(), i64::from(PARTITIONS));
 }
+// Append to tests/nodes/fetch_sessions.rs, whose imports and helpers these tests use.
+
+const BY_ID: i16 = 16;
+const FIRST: Partition = (TOPICS[0], 0);
+
+/// A sessionless request for [`FIRST`] that does not wait.
+fn fetch_first(partition: FetchPartition) -> FetchRequest {
+    let topic = FetchTopic::default()
+        .with_topic(TopicName(text(FIRST.0)))
+        .with_partitions(vec![partition.with_partition_max_bytes(1 << 20)]);
+    FetchRequest::default().with_max_bytes(1 << 20).with_topics(vec![topic])
+}
+
+/// An incremental request that changes no partition.
+fn unchanged(session_id: i32, epoch: i32) -> FetchRequest {
+    FetchRequest::default().with_max_bytes(1 << 20).with_session_id(session_id).with_session_epoch(epoch)
+}
+
+fn only(response: FetchResponse) -> PartitionData {
+    let all = Vec::from_iter(response.responses.into_iter().flat_map(|topic| topic.partitions));
+    assert_eq!((response.error_code, all.len()), (0, 1), "{all:?}");
+    all[0].clone()
+}
+
+fn has_records(data: &PartitionData) -> bool {
+    data.records.as_ref().is_some_and(|records| !records.is_empty())
+}
+
+/// The response to the oldest Fetch that was sent.
+fn receive_fetch(wire: &mut Wire, version: i16) -> PartitionData {
+    use kafka_protocol::protocol::{Decodable, HeaderVersion};
+    let mut frame = wire.receive().expect("a response to the Fetch");
+    ResponseHeader::decode(&mut frame, FetchResponse::header_version(version)).unwrap();
+    only(FetchResponse::decode(&mut frame, version).unwrap())
+}
+
+fn with_one_partition() -> (Broker, Wire, uuid::Uuid) {
+    let broker = Broker::start(&[]);
+    let mut wire = Wire::connect(&broker.address());
+    let id = wire.create_topic(FIRST.0, 1);
+    (broker, wire, id)
+}
+
+#[test]
+fn a_session_cannot_switch_between_topic_names_and_ids() {
+    const FETCH_SESSION_TOPIC_ID_ERROR: i16 = 106;
+    let (_broker, mut wire, id) = with_one_partition();
+    let by_name = fetch_first(FetchPartition::default()).with_session_epoch(0);
+    let mut by_id = by_name.clone();
+    (by_id.topics[0].topic, by_id.topics[0].topic_id) = (TopicName::default(), id);
+    for (request, version, other) in [(by_name, VERSION, BY_ID), (by_id, BY_ID, VERSION)] {
+        let session = wire.call(version, &request).session_id;
+        assert_eq!(wire.call(other, &unchanged(session, 1)).error_code, FETCH_SESSION_TOPIC_ID_ERROR);
+    }
+}
+
+#[test]
+fn a_session_repeats_a_divergence_until_the_consumer_seeks() {
+    let (_broker, mut wire, _) = with_one_partition();
+    wire.produce(FIRST.0, 0, batch()).unwrap();
+    let at =
+        |offset| fetch_first(FetchPartition::default().with_fetch_offset(offset).with_last_fetched_epoch(0));
+    let full = wire.call(VERSION, &at(5).with_session_epoch(0));
+    let session = full.session_id;
+    for data in [full, wire.call(VERSION, &unchanged(session, 1))].map(only) {
+        assert_eq!((data.error_code, data.diverging_epoch.epoch, data.diverging_epoch.end_offset), (0, 0, 1));
+    }
+    wire.produce(FIRST.0, 0, batch()).unwrap();
+    let data = only(wire.call(VERSION, &at(1).with_session_id(session).with_session_epoch(2)));
+    assert!(has_records(&data) && data.diverging_epoch.epoch == -1, "{data:?}");
+}
+
+#[test]
+fn a_session_keeps_a_leader_epoch_until_the_consumer_replaces_it() {
+    const UNKNOWN_LEADER_EPOCH: i16 = 75;
+    let (_broker, mut wire, _) = with_one_partition();
+    wire.produce(FIRST.0, 0, batch()).unwrap();
+    let in_epoch = |epoch| fetch_first(FetchPartition::default().with_current_leader_epoch(epoch));
+    let session = wire.call(VERSION, &in_epoch(7).with_session_epoch(0)).session_id;
+    assert_eq!(only(wire.call(VERSION, &unchanged(session, 1))).error_code, UNKNOWN_LEADER_EPOCH);
+    let corrected = in_epoch(0).with_session_id(session).with_session_epoch(2);
+    assert!(has_records(&only(wire.call(VERSION, &corrected))));
+}
+
+#[test]
+fn a_session_follows_a_recreated_topic_only_under_its_new_id() {
+    let (_broker, mut wire, old) = with_one_partition();
+    let by_id = |id| {
+        let mut request = fetch_first(FetchPartition::default());
+        (request.topics[0].topic, request.topics[0].topic_id) = (TopicName::default(), id);
+        request
+    };
+    let session = wire.call(BY_ID, &by_id(old).with_session_epoch(0)).session_id;
+    delete_or_create(&mut wire, FIRST.0);
+    let new = wire.create_topic(FIRST.0, 1);
+    wire.produce(FIRST.0, 0, batch()).unwrap();
+    let stale = only(wire.call(BY_ID, &unchanged(session, 1)));
+    assert!(stale.error_code != 0 && !has_records(&stale), "{stale:?}");
+    let mut replaced = by_id(new).with_session_id(session).with_session_epoch(2);
+    replaced
+        .forgotten_topics_data
+        .push(ForgottenTopic::default().with_topic_id(old).with_partitions(vec![0]));
+    assert!(has_records(&only(wire.call(BY_ID, &replaced))));
+}
+
+#[test]
+fn a_waiting_fetch_lists_the_transaction_whose_abort_ends_the_wait() {
+    let (broker, mut wire, _) = with_one_partition();
+    let mut producer = Producer::start(&mut wire, "writer");
+    assert_eq!(producer.produce(12, FIRST.0, 0), 0);
+    let (mut consumer, id) = (Wire::connect(&broker.address()), producer.producer.0);
+    let request = fetch_first(FetchPartition::default()).with_isolation_level(1);
+    assert!(!has_records(&only(consumer.call(VERSION, &request))));
+    consumer.send(VERSION, &request.with_min_bytes(1).with_max_wait_ms(i32::MAX)).unwrap();
+    assert_eq!(producer.end(5, false), 0);
+    let aborted = receive_fetch(&mut consumer, VERSION).aborted_transactions.unwrap();
+    assert_eq!(Vec::from_iter(aborted.iter().map(|txn| (txn.producer_id.0, txn.first_offset))), [(id, 0)]);
+}
+
+#[test]
+fn a_waiting_fetch_completes_when_its_partition_moves_away() {
+    const NOT_LEADER_OR_FOLLOWER: i16 = 6;
+    let mut cluster = Cluster::start(2, &[]);
+    let mut admin = Wire::connect(&cluster.node(1).address());
+    admin.create_topic(FIRST.0, 1);
+    let leader = cluster.until(1, FIRST.0, "a leader", |metadata| {
+        Some(metadata.topics.first()?.partitions.first()?.leader_id.0).filter(|id| *id > 0)
+    });
+    let request = fetch_first(FetchPartition::default()).with_min_bytes(1).with_max_wait_ms(i32::MAX);
+    // Consumers can read from followers since version 11.
+    let consumers = [10, VERSION].map(|version| {
+        let mut wire = Wire::connect(&cluster.node(leader).address());
+        wait_until("the leader serves", Duration::from_secs(60), || wire.end(FIRST.0).is_some());
+        wire.send(version, &request).unwrap();
+        (wire, version)
+    });
+    cluster.until_whole();
+    reassign(&mut admin, FIRST, &[3 - leader]);
+    for (mut wire, version) in consumers {
+        assert_eq!(receive_fetch(&mut wire, version).error_code, NOT_LEADER_OR_FOLLOWER, "version {version}");
+    }
+}
+
+#[test]
+fn followers_and_consumers_are_served_when_the_session_cache_is_full() {
+    let mut cluster = Cluster::start(2, &[("max.incremental.fetch.session.cache.slots", "0")]);
+    let mut wires = [1, 2].map(|node| Wire::connect(&cluster.node(node).address()));
+    wires[0].create_topic(FIRST.0, 1);
+    let produce = || wires.iter_mut().position(|wire| wire.produce(FIRST.0, 0, batch()).is_ok());
+    let leader = poll(Duration::from_secs(60), produce).expect("both replicas have the record");
+    let response = wires[leader].call(VERSION, &fetch_first(FetchPartition::default()).with_session_epoch(0));
+    assert_eq!(response.session_id, 0);
+    assert!(has_records(&only(response)));
+}
