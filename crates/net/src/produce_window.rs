@@ -8,9 +8,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The window of a new or quiet connection, in bytes. One request of any size may exceed the window.
-const MIN_WINDOW: usize = 1 << 20;
-/// Bounds the backlog when replication suddenly slows down, in bytes.
-const MAX_WINDOW: usize = 64 << 20;
+const MIN_WINDOW: usize = 256 << 10;
+/// Bounds the backlog when replication suddenly slows down, in bytes. It exceeds two full frames of a stream.
+const MAX_WINDOW: usize = 24 << 20;
 /// The window covers one to two periods. That is long enough for one slow follower to fall behind the others and leave
 /// the ISR, instead of holding the producer back.
 const PERIOD: Duration = Duration::from_secs(3);
@@ -73,6 +73,6 @@ mod tests {
 
     #[test]
     fn the_window_doubles_while_replication_keeps_up() {
-        assert_eq!(backlogs(1000)[..7], [2, 4, 8, 16, 32, 64, 65]);
+        assert_eq!(backlogs(1000)[..7], [1, 2, 4, 8, 16, 25, 25]);
     }
 }

@@ -53,7 +53,7 @@ async fn a_producer_waits_while_its_window_is_full() {
     let service = TestService::default();
     let (_server, address) = serve(settings(), &service);
     let mut client = Client::connect(address).await;
-    let large = vec![b'l'; 600 << 10];
+    let large = vec![b'l'; 200 << 10];
     client.send(&[request(0, &large), request(1, &large), request(2, b"n")].concat()).await;
     until(|| service.parked.load(Ordering::SeqCst) == 2).await;
     in_time(Client::connect(address).await.call(9, b"n")).await.unwrap();

@@ -13,6 +13,7 @@
 mod durability;
 mod log_update;
 mod stream;
+mod transfer;
 
 use super::backoff::Backoff;
 use super::fetchers::FetcherContext;
@@ -29,6 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
+use transfer::{InterruptedBy, Transfer};
 use transport::wire::replica_fetch::{
     self, ReplicaFetchPartition, ReplicaFetchRequest, ReplicaFetchResponse, ReplicaFetchTarget,
 };
@@ -38,8 +40,6 @@ use transport::wire::replica_fetch::{
 const RESPONSE_GRACE: Duration = Duration::from_secs(1);
 /// The grace grows up to this, so that a leader with a slow disk can answer at all.
 const MAX_RESPONSE_GRACE: Duration = Duration::from_secs(30);
-/// A new partition interrupts a fetch only after this time, so that fetches complete under a stream of commands.
-const MIN_FETCH_TIME: Duration = Duration::from_millis(20);
 /// A follower that has skipped remote records must resume before the leader removes its next segment.
 const MAX_SKIP_BACKOFF: Duration = Duration::from_millis(100);
 /// The leader and the follower handle a response in one piece, during which requests of clients can wait.
@@ -92,6 +92,8 @@ struct FollowedPartition {
     /// The log has reached the leader's high watermark. The replica may be about to join the ISR, which then waits for
     /// its fetches.
     has_committed: bool,
+    /// The last fetch has failed because the leader did not know its role yet.
+    awaits_metadata: bool,
     backlog: BacklogMeter,
     turn: PartitionTurn,
     number: usize,
@@ -195,6 +197,7 @@ impl<L: LeaderConnections> Fetcher<L> {
             epoch,
             backoff: Backoff::default(),
             has_committed: false,
+            awaits_metadata: false,
             backlog: BacklogMeter::default(),
             turn: PartitionTurn::default(),
             number,
@@ -282,15 +285,17 @@ impl<L: LeaderConnections> Fetcher<L> {
         let (begun, max_wait) = (Instant::now(), self.context.settings.fetch_wait_max);
         let connection = self.connection.take().or_else(|| self.context.leaders.connect(self.leader));
         let Some(mut connection) = connection else { return self.failed() };
-        let report = || (self.reporter)(self.context.progress(&self.session));
+        let transfer = Transfer::default();
+        let report = || (self.reporter)(self.context.progress(&self.session, &self.partitions, &transfer));
         let timeout = max_wait + self.response_grace;
         let call = async {
             connection.open(max_wait + RESPONSE_GRACE).await.then_some(())?;
             connection.call(replica_fetch::KEY, replica_fetch::VERSION, body, timeout, &report).await
         };
+        let by = if self.was_interrupted { InterruptedBy::Nothing } else { InterruptedBy::NewPartition };
         let response = tokio::select! {
             response = call => response,
-            () = new_partition(&mut self.commands, &mut self.deferred), if !self.was_interrupted => {
+            () = transfer.interrupted(by, &mut self.commands, &mut self.deferred) => {
                 self.was_interrupted = true;
                 return None;
             }
@@ -366,6 +371,7 @@ impl<L: LeaderConnections> Fetcher<L> {
         match self.context.process(&followed.replica, fetched_at, partition).await {
             Ok(()) => {
                 followed.backoff.succeeded();
+                followed.awaits_metadata = false;
                 let end = followed.replica.published_offsets().log_end;
                 followed.has_committed = end >= high_watermark;
                 if bytes > 0 && followed.replica.is_balancer_copy() {
@@ -386,6 +392,13 @@ impl<L: LeaderConnections> Fetcher<L> {
         if matches!(code, ErrorCode::CorruptMessage | ErrorCode::UnknownServerError) {
             self.context.table.repairs().report_rejected_batch(id);
         }
+        followed.awaits_metadata = matches!(
+            code,
+            ErrorCode::UnknownLeaderEpoch
+                | ErrorCode::NotLeaderOrFollower
+                | ErrorCode::UnknownTopicId
+                | ErrorCode::UnknownTopicOrPartition
+        );
         let is_skipping = code == ErrorCode::OffsetMovedToTieredStorage;
         followed.backoff.failed(if is_skipping {
             MAX_SKIP_BACKOFF
@@ -393,22 +406,6 @@ impl<L: LeaderConnections> Fetcher<L> {
             self.context.settings.fetch_backoff_max
         });
         self.to_check.insert(id);
-    }
-}
-
-/// Waits for a new partition, and at least for [`MIN_FETCH_TIME`].
-async fn new_partition(
-    commands: &mut mpsc::UnboundedReceiver<FetcherCommand>,
-    deferred: &mut Vec<FetcherCommand>,
-) {
-    let earliest = Instant::now() + MIN_FETCH_TIME;
-    loop {
-        let command = commands.recv().await;
-        let interrupts = matches!(command, Some(FetcherCommand::Follow { .. }) | None);
-        deferred.extend(command);
-        if interrupts {
-            return tokio::time::sleep_until(earliest).await;
-        }
     }
 }
 
@@ -449,8 +446,16 @@ impl<L: LeaderConnections> FetcherContext<L> {
         }
     }
 
-    fn progress(&self, session: &FollowerFetchSession) -> FetchProgress {
-        FetchProgress::new(self.me, self.broker_epoch, &Vec::from_iter(session.targets().map(|(id, _)| *id)))
+    /// Names the partitions that only the arriving response holds up.
+    fn progress(
+        &self,
+        session: &FollowerFetchSession,
+        followed: &BTreeMap<TopicPartition, FollowedPartition>,
+        transfer: &Transfer,
+    ) -> FetchProgress {
+        let waiting = followed.iter().filter(|(id, it)| it.awaits_metadata || session.target(id).is_some());
+        let partitions = Vec::from_iter(waiting.map(|(id, _)| *id).chain(transfer.progressed()));
+        FetchProgress::new(self.me, self.broker_epoch, &partitions)
     }
 
     fn request(&self, session: SessionHeader) -> ReplicaFetchRequest {

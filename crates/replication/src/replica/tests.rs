@@ -540,6 +540,47 @@ async fn a_follower_waits_longer_for_a_leader_whose_reads_take_seconds() {
     assert_eq!(follower.replica(TOPIC).published_offsets().log_end, 5);
 }
 
+/// Its first response arrives for ever. It counts the requests, and keeps the last report.
+#[derive(Clone, Default)]
+struct EndlessResponse(Arc<Mutex<(usize, Vec<i32>)>>);
+
+impl LeaderConnections for EndlessResponse {
+    type Connection = EndlessResponse;
+    fn connect(&self, _to: BrokerId) -> Option<EndlessResponse> {
+        Some(self.clone())
+    }
+
+    fn progress_reporter(&self, _to: BrokerId) -> leader_connection::ProgressReporter {
+        let seen = self.0.clone();
+        Box::new(move |progress| seen.lock().1 = progress.partitions().map(|at| at.partition).collect())
+    }
+}
+
+impl LeaderConnection for EndlessResponse {
+    async fn call(&mut self, _: i16, _: i16, _: Bytes, _: Duration, report: OnProgress<'_>) -> Option<Bytes> {
+        self.0.lock().0 += 1;
+        loop {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            report();
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_partition_waits_for_a_long_response_and_is_reported_meanwhile() {
+    let (mut follower, leader) = (broker(2, &[truth(1, 0, &[1, 2])]), EndlessResponse::default());
+    let mut fetchers = follow_by(leader.clone(), Arc::default(), Clock::start(), 2, &mut follower);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let mut image = (*truth(1, 0, &[1, 2]).image(1)).clone();
+    let first = image.topics.partition(TopicPartition { topic: TOPIC, partition: 0 }).unwrap();
+    let partition = PartitionImage { index: 1, ..PartitionImage::clone(first) };
+    image.apply_all(&[Change::PartitionChanged(PartitionChanged { topic: TOPIC, partition })]).unwrap();
+    follower.reconciler.reconcile(Arc::new(image), NOW);
+    fetchers.role_changed(&follower.roles.try_recv().unwrap());
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(*leader.0.lock(), (1, vec![0, 1]));
+}
+
 /// Connects to broker 1, and keeps a weak reference to the last connection.
 #[derive(Clone)]
 struct TrackedConnection(Leader, Arc<Mutex<Weak<Leader>>>);

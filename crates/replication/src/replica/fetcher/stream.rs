@@ -5,6 +5,7 @@
 //!
 //! [`LeaderStream`]: crate::replica::LeaderStream
 
+use super::transfer::{InterruptedBy, Transfer};
 use super::{Fetcher, RESPONSE_GRACE};
 use crate::partition::replica::{FetchPosition, FetchedAt, LeaderOffsets, Replica};
 use crate::replica::leader_connection::{LeaderConnection, LeaderConnections};
@@ -135,7 +136,7 @@ impl<L: LeaderConnections> Fetcher<L> {
                 }
                 missing += 1;
             }
-            if self.acknowledge_changes(partitions, &mut ends).await.is_none() {
+            if !self.deferred.is_empty() || self.acknowledge_changes(partitions, &mut ends).await.is_none() {
                 return StreamEnd::Fetch;
             }
         }
@@ -148,11 +149,11 @@ impl<L: LeaderConnections> Fetcher<L> {
         partitions: &[ReceivedPartition],
         timeout: Duration,
     ) -> Result<(), StreamEnd> {
-        let report = || (self.reporter)(self.context.progress(&self.session));
+        let transfer = Transfer::default();
+        let report = || (self.reporter)(self.context.progress(&self.session, &self.partitions, &transfer));
         let response = tokio::select! {
             biased;
-            command = self.commands.recv() => {
-                self.deferred.extend(command);
+            () = transfer.interrupted(InterruptedBy::AnyCommand, &mut self.commands, &mut self.deferred) => {
                 return Err(StreamEnd::Fetch);
             }
             response = connection.receive(timeout, &report) => response,
