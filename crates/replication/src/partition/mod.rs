@@ -24,6 +24,7 @@ pub mod log_maintenance;
 pub mod moves;
 mod parallel;
 pub mod reconcile;
+mod recopies;
 pub mod repair;
 pub mod replica;
 pub mod session_changes;

@@ -261,6 +261,7 @@ impl Reconciler {
             || !self.without_role.is_empty()
             || !self.parts.table.retryable_topics().is_empty()
             || !self.elections.is_empty()
+            || !self.parts.table.recopies.is_empty()
             || self.parts.table.has_failed()
             || self.parts.dirs.all().iter().any(|dir| dir.space().is_full())
     }

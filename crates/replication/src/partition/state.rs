@@ -59,6 +59,8 @@ pub struct Assignment {
     pub fences_interrupted: bool,
     /// Replicas on brokers of earlier releases, which cannot be told to copy a compacted log again.
     pub cannot_recopy: Vec<BrokerId>,
+    /// Replicas that only an operator can elect. `None` while a controller may be too old to add one on request.
+    pub blank: Option<Vec<BrokerId>>,
     /// The producers whose interrupted transactions have committed.
     pub missed_commits: std::sync::Arc<Vec<i64>>,
     /// `None` unless the topic is or was mirrored.
@@ -141,6 +143,7 @@ impl State {
             restored_in: None,
             fences_interrupted: false,
             cannot_recopy: vec![],
+            blank: None,
             missed_commits: Default::default(),
         };
         let mut state = State {

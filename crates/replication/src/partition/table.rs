@@ -4,6 +4,7 @@ use super::changes::{BackgroundTask, DirtyByTask};
 use super::checkpoint::CachedCheckpoints;
 use super::data_loss::DataLosses;
 use super::moves::Moves;
+use super::recopies::RecopyRequests;
 use super::repair::ReplicaRepairs;
 use super::replica::{CheckpointValues, RefusedBatches, Replica};
 use super::topic_replicas::TopicReplicas;
@@ -82,6 +83,7 @@ impl Slots {
 pub struct PartitionTable {
     data_losses: DataLosses,
     truncated: TruncatedRecords,
+    pub(super) recopies: RecopyRequests,
     slots: ArcSwap<Slots>,
     /// Index of the newest image that was applied completely.
     applied: watch::Sender<u64>,
@@ -111,6 +113,7 @@ impl Default for PartitionTable {
             checkpoints: Mutex::default(),
             data_losses: DataLosses::default(),
             truncated: TruncatedRecords::default(),
+            recopies: RecopyRequests::default(),
             throttles: Throttles::default(),
             traffic: TopicTraffic::default(),
             dirty: Arc::default(),

@@ -41,15 +41,19 @@ pub fn restart_at(
 }
 
 /// Drops all records of a follower that has missed tombstones or transaction markers, so that it copies the leader's
-/// log again. Blocks.
+/// log again. Fails until the replica is blank (`recopies`). Blocks.
 pub fn recopy(
     table: &PartitionTable,
     replica: &Replica,
     asked: FetchedAt,
     now: Now,
 ) -> Result<Offset, ErrorCode> {
+    if !replica.may_be_emptied() {
+        table.recopies.add(replica.id(), asked.epoch);
+        return Err(ErrorCode::PositionOutOfRange);
+    }
     tracing::warn!(partition = %replica.name(), log_end = asked.offset,
-        "the leader has compacted away tombstones or transaction markers that this replica lacks; copying the log again");
+        "this replica may lack tombstones or transaction markers that the leader has compacted away; copying the log again");
     truncate(table, replica, asked, Truncation::Recopy, now)
 }
 

@@ -31,6 +31,7 @@ pub(super) fn assignment(
         restored_in: topic.restored_in(partition.index),
         fences_interrupted: !has_format_4(image),
         cannot_recopy: partition.replica_brokers().filter(|id| !supports_format_5(image, *id)).collect(),
+        blank: has_format_4(image).then(|| partition.blank.clone()),
         missed_commits: topic.missed_commits.clone(),
         mirror: topic.mirror.as_ref().map(|link| Box::new((link.state, link.partition(partition.index)))),
     }

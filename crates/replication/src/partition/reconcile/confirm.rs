@@ -21,7 +21,7 @@ pub struct Confirmations {
     pub replicas: Vec<Released>,
     /// Failed logs in working directories, and logs in full ones: another replica should lead.
     pub failed: Vec<FailedLog>,
-    /// Logs of restored topics that are gone.
+    /// Logs of restored topics that are gone, and logs that have to be copied again.
     pub missing: Vec<MissingLog>,
     /// Log ends that the controller needs for elections.
     pub log_ends: Vec<ReportedLog>,

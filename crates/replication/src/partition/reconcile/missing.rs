@@ -94,7 +94,7 @@ impl Reconciler {
             let complete = log.complete.clone();
             Some(MissingLog { topic: at.topic, partition: at.partition, partition_epoch, complete })
         });
-        missing.collect()
+        missing.chain(self.parts.table.recopies.take(image, self.parts.me)).collect()
     }
 }
 

@@ -63,12 +63,15 @@ impl Replica {
     /// Fails with POSITION_OUT_OF_RANGE if the follower has to copy the log again (`state::purge`).
     pub(super) fn check_not_purged(&self, inner: &Inner, read: &FollowerRead) -> Result<(), ErrorCode> {
         let first_safe = inner.state.first_safe_offset(read.from, read.broker_epoch, inner.log.purged_end());
-        // The replicas of a tiered log share its compacted part.
-        if read.wanted.offset >= first_safe || self.is_tiered() {
+        if read.wanted.offset >= first_safe {
             return Ok(());
         }
         // The follower may have the only intact copy of a damaged range.
         Err(if self.needs_repair() { ErrorCode::KafkaStorageError } else { ErrorCode::PositionOutOfRange })
+    }
+
+    pub(in crate::partition) fn may_be_emptied(&self) -> bool {
+        self.inner.lock().state.may_be_emptied()
     }
 
     /// Replaces the segments by their compacted form. Returns `false` if the log has changed since. Blocks, but not

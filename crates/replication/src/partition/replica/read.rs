@@ -250,7 +250,11 @@ impl Replica {
         read: &FollowerRead,
         now: Mono,
     ) -> Result<PositionOutcome, ErrorCode> {
-        if let Some(at) = self.divergence(read.wanted)? {
+        if let Some(at @ (_, epoch_end)) = self.divergence(read.wanted)? {
+            if read.wanted.offset <= epoch_end {
+                // A copy of a compacted log lacks the epochs without a remaining batch. That is no data loss.
+                self.check_not_purged(inner, read)?;
+            }
             return Ok(PositionOutcome::Diverges(inner.offsets(), at));
         }
         let offset = read.wanted.offset;
@@ -260,6 +264,8 @@ impl Replica {
             return Err(ErrorCode::OffsetOutOfRange);
         }
         if offset < inner.log.local_log_start_offset() {
+            // The follower drops its local records before it continues.
+            inner.state.follower_starts_empty(read.from, read.broker_epoch);
             return Err(ErrorCode::OffsetMovedToTieredStorage);
         }
         let FollowerRead { from, broker_epoch, log_start, .. } = *read;
@@ -271,7 +277,7 @@ impl Replica {
         let fetch = FollowerFetch { broker_epoch, offset, log_start };
         let moved = inner.state.follower_fetched(from, fetch, now)?;
         if is_empty {
-            inner.state.follower_starts_empty(from);
+            inner.state.follower_starts_empty(from, broker_epoch);
         }
         self.publish(inner, moved.high_watermark);
         let offsets = inner.offsets();

@@ -5,7 +5,7 @@
 //! - **Progress.** The leader purges nothing that a live follower has yet to fetch, so a throttled copy completes. A
 //!   fenced broker holds nothing back.
 
-use super::State;
+use super::{FollowerState, State};
 use common::types::{BrokerEpoch, BrokerId, Offset};
 
 impl State {
@@ -15,10 +15,17 @@ impl State {
         live.filter_map(|(_, follower)| Some(follower.acknowledged?.offset)).min().unwrap_or(Offset::MAX)
     }
 
-    pub fn follower_starts_empty(&mut self, id: BrokerId) {
-        if let Some(follower) = self.followers.get_mut(&id) {
-            follower.purged_since_empty = Some(0);
-        }
+    /// Call this after [`State::check_fetching`].
+    pub fn follower_starts_empty(&mut self, id: BrokerId, epoch: BrokerEpoch) {
+        let known = self.followers.remove(&id).filter(|follower| follower.broker_epoch == epoch);
+        let mut follower = known.unwrap_or_else(|| FollowerState::new(epoch));
+        follower.purged_since_empty = Some(0);
+        self.followers.insert(id, follower);
+    }
+
+    /// Whether this replica can drop its log without the risk of being elected.
+    pub fn may_be_emptied(&self) -> bool {
+        self.assignment.blank.as_ref().is_none_or(|blank| blank.contains(&self.me))
     }
 
     /// Call this under the same lock as the replacement of the segments.

@@ -25,6 +25,7 @@ fn assigned(leader: i32, epoch: i32, partition_epoch: i32, isr: &[i32]) -> Assig
         restored_in: None,
         fences_interrupted: false,
         cannot_recopy: vec![],
+        blank: None,
         missed_commits: Default::default(),
     }
 }

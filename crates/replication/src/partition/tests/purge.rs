@@ -12,12 +12,14 @@ struct Brokers {
     lives: Vec<BrokerProcess>,
     leader: i32,
     epoch: i32,
+    /// Further changes of each image.
+    changes: Vec<Change>,
 }
 
 impl Brokers {
     fn new() -> Brokers {
         let disks = [1, 2, 3].map(|seed| Arc::new(FaultDisk::new(seed)));
-        let mut brokers = Brokers { disks, lives: vec![], leader: 0, epoch: 0 };
+        let mut brokers = Brokers { disks, lives: vec![], leader: 0, epoch: 0, changes: vec![] };
         brokers.restart_with_leader(1);
         brokers
     }
@@ -31,6 +33,11 @@ impl Brokers {
     }
 
     fn assign(&mut self, fenced: Option<i32>) {
+        let image = self.image(fenced);
+        self.lives.iter_mut().for_each(|life| _ = life.reconciler.reconcile(image.clone(), NOW));
+    }
+
+    fn image(&self, fenced: Option<i32>) -> Arc<MetadataImage> {
         let mut image = (*pair::truth(self.leader, self.epoch, &[self.leader]).image(0)).clone();
         let mut changes = vec![
             set("cleanup.policy", "compact"),
@@ -39,6 +46,7 @@ impl Brokers {
             set("delete.retention.ms", "0"),
             set("min.insync.replicas", "1"),
         ];
+        changes.extend(self.changes.iter().cloned());
         for broker in image.brokers.iter() {
             let mut broker = image::BrokerRegistration::clone(broker);
             broker.features = metadata::features::supported(&BrokerConfig::default());
@@ -46,7 +54,7 @@ impl Brokers {
             changes.push(Change::BrokerRegistered(broker));
         }
         image.apply_all(&changes).unwrap();
-        self.lives.iter_mut().for_each(|life| _ = life.reconciler.reconcile(Arc::new(image.clone()), NOW));
+        Arc::new(image)
     }
 
     fn replica(&self, id: i32) -> Arc<Replica> {
@@ -73,13 +81,17 @@ impl Brokers {
         }
     }
 
-    /// Returns the follower's log end.
     fn fetch(&self, id: i32) -> Offset {
+        self.try_fetch(id).unwrap()
+    }
+
+    /// Returns the follower's log end.
+    fn try_fetch(&self, id: i32) -> Result<Offset, ErrorCode> {
         let (table, replica) = (&*self.lives[id as usize - 1].table, &self.replica(id));
         let follower = Follower { id: BrokerId(id), broker_epoch: BrokerEpoch(id.into()), table, replica };
         let (answer, _) =
             ask(follower, &self.replica(self.leader), LeaderEpoch(self.epoch), NOW.mono).unwrap();
-        act(table, replica, answer, NOW).unwrap().unwrap()
+        act(table, replica, answer, NOW).unwrap()
     }
 
     fn catch_up(&self, id: i32) {
@@ -130,6 +142,49 @@ fn a_follower_that_has_missed_a_tombstone_copies_the_log_again_from_any_leader()
         assert!(brokers.history(3).is_empty(), "{next_leader:?}");
         assert!(brokers.lives[2].table.data_losses().all().is_empty());
     }
+}
+
+#[test]
+fn a_follower_keeps_its_log_until_it_cannot_be_elected() {
+    let mut brokers = lagging(Some(3));
+    brokers.changes.push(Change::feature_level(metadata::change::DRAVE_VERSION, 6));
+    brokers.assign(None);
+    assert_eq!((brokers.try_fetch(3), brokers.history(3)), (Err(ErrorCode::PositionOutOfRange), vec![true]));
+    let image = brokers.image(None);
+    assert!(brokers.lives[2].reconciler.is_waiting());
+    assert_eq!(brokers.lives[2].reconciler.reconcile(image.clone(), NOW).missing.len(), 1);
+    let mut partition = PartitionImage::clone(image.topics.by_id(TOPIC).unwrap().partition(0).unwrap());
+    (partition.blank, partition.partition_epoch) = (vec![BrokerId(3)], partition.partition_epoch.next());
+    brokers.changes.push(Change::PartitionChanged(PartitionChanged { topic: TOPIC, partition }));
+    brokers.assign(None);
+    brokers.catch_up(3);
+    assert!(brokers.history(3).is_empty());
+}
+
+#[test]
+fn a_missed_tombstone_still_counts_after_tiering_is_enabled() {
+    let mut brokers = lagging(Some(3));
+    brokers.changes.push(set("remote.storage.enable", "true"));
+    brokers.assign(None);
+    assert!(brokers.replica(1).is_tiered());
+    brokers.catch_up(3);
+    assert!(brokers.history(3).is_empty());
+}
+
+#[test]
+fn an_epoch_that_compaction_has_emptied_is_no_data_loss() {
+    let mut brokers = Brokers::new();
+    for key in ["kept", "gone"] {
+        brokers.put(key, Some(b"value"));
+        brokers.catch_up(3);
+        brokers.restart_with_leader(1);
+    }
+    brokers.put("gone", None);
+    brokers.compact();
+    brokers.catch_up(2);
+    brokers.restart_with_leader(2);
+    brokers.catch_up(3);
+    assert!(brokers.history(3).is_empty() && brokers.lives[2].table.data_losses().all().is_empty());
 }
 
 #[test]
