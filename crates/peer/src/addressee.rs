@@ -2,22 +2,17 @@
 
 use common::config::HostPort;
 use common::types::BrokerId;
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
-use storage::sync::Mutex;
-use tokio::time::Instant;
+use transport::dialer::Dialer;
 use transport::wire::node_identity::NodeIdentity;
-
-/// Between two warnings about the address of one node.
-const WARNING_INTERVAL: Duration = Duration::from_secs(30);
+use transport::wrong_addresses::WrongAddresses;
 
 /// The state that the connections of one client share.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Addressees {
     cluster: Arc<OnceLock<String>>,
-    warned_at: Arc<Mutex<BTreeMap<Option<BrokerId>, Instant>>>,
+    pub wrong: Arc<WrongAddresses>,
 }
 
 /// The default accepts any node.
@@ -28,6 +23,11 @@ pub(super) struct Addressee {
 }
 
 impl Addressees {
+    /// All clients of a node record wrong addresses with its dialer for brokers.
+    pub fn new(to_brokers: &Dialer) -> Addressees {
+        Addressees { cluster: Arc::default(), wrong: to_brokers.wrong_addresses().clone() }
+    }
+
     pub fn set_cluster(&self, id: &str) {
         self.cluster.get_or_init(|| id.to_owned());
     }
@@ -52,14 +52,7 @@ impl Addressee {
 
     pub fn warn(&self, address: &HostPort, found: &NodeIdentity) {
         let Some(expected) = self.identity() else { return };
-        let mut warned_at = self.shared.warned_at.lock();
-        if warned_at.get(&self.node).is_none_or(|time| time.elapsed() >= WARNING_INTERVAL) {
-            warned_at.insert(self.node, Instant::now());
-            tracing::warn!(
-                "{found} answered at {address} instead of {expected}; reconnecting. If this persists, check \
-                 DNS, advertised.listeners and controller.quorum.voters"
-            );
-        }
+        self.shared.wrong.record(address, &expected, found);
     }
 }
 

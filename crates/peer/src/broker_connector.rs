@@ -29,8 +29,8 @@ impl BrokerConnector {
         BrokerConnector {
             metadata,
             listener,
+            addressees: Addressees::new(&dialer),
             dialer,
-            addressees: Addressees::default(),
             clients: Mutex::default(),
         }
     }

@@ -156,6 +156,11 @@ impl QuorumAdmin {
         self.quorum.check_files()
     }
 
+    /// The addresses of brokers and controllers at which this node, `me`, reaches the wrong node.
+    pub fn address_problems(&self, me: BrokerId) -> Vec<Problem> {
+        self.client.addressees.wrong.problems(me)
+    }
+
     /// Damage of this node's metadata log that is not repaired yet.
     pub fn file_problems(&self) -> Vec<Problem> {
         let repairing = self.quorum.is_repairing().then(|| {

@@ -35,7 +35,7 @@ pub struct QuorumClient {
     /// The runtime of the quorum. It drives all connections, even for requests from another runtime.
     runtime: Handle,
     dialers: Dialers,
-    addressees: Addressees,
+    pub(super) addressees: Addressees,
     clients: Arc<Mutex<HashMap<String, Arc<MemberClients>>>>,
 }
 
@@ -49,7 +49,7 @@ struct MemberClients {
 impl QuorumClient {
     /// Connects on the first request. Must be called on the runtime of the quorum.
     pub fn new(me: u64, dialers: Dialers) -> QuorumClient {
-        let (addressees, clients) = Default::default();
+        let (addressees, clients) = (Addressees::new(&dialers.to_brokers), Arc::default());
         QuorumClient { me, runtime: Handle::current(), dialers, addressees, clients }
     }
 

@@ -4,6 +4,7 @@ use super::resolver::RESOLVER;
 use crate::sasl::ClientExchange;
 use crate::tls::{ClientTls, Stream, TlsError, is_alert};
 use crate::wire::sasl_login::{self, LoginAnswer};
+use crate::wrong_addresses::WrongAddresses;
 use arc_swap::ArcSwapOption;
 use common::config::security::PeerSecurity;
 use common::config::{HostPort, SecurityConfig};
@@ -26,6 +27,7 @@ pub struct Dialer {
     listener: Arc<str>,
     /// Empty for PLAINTEXT.
     protection: Arc<ArcSwapOption<Protection>>,
+    wrong_addresses: Arc<WrongAddresses>,
 }
 
 #[derive(Debug)]
@@ -91,7 +93,12 @@ impl Dialer {
         let is_protected = tls.is_some() || login.is_some();
         let protection = is_protected.then(|| Protection { tls, login });
         let protection = Arc::new(ArcSwapOption::from_pointee(protection));
-        Dialer { listener: settings.listener.as_str().into(), protection }
+        Dialer { listener: settings.listener.as_str().into(), protection, wrong_addresses: Arc::default() }
+    }
+
+    /// Shared by all clones.
+    pub fn wrong_addresses(&self) -> &Arc<WrongAddresses> {
+        &self.wrong_addresses
     }
 
     /// The name of the listener.

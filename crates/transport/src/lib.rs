@@ -11,3 +11,4 @@ mod resolver;
 pub mod sasl;
 pub mod tls;
 pub mod wire;
+pub mod wrong_addresses;

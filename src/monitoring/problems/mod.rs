@@ -20,6 +20,7 @@ type Check<Context> = (&'static str, fn(&Context) -> Vec<Problem>);
 const NODE_CHECKS: &[Check<ControllerContext>] = &[
     (problems::AVAILABILITY, cluster::availability),
     ("address", cluster::duplicate_addresses),
+    ("address", |node| node.quorum.address_problems(node.config.node_id)),
     ("certificate", access::rejected_trust_store),
     ("certificate", node::certificates),
     ("clock", clock::untrusted),

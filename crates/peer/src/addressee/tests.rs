@@ -7,9 +7,10 @@ use crate::peer_client::{PeerClient, addressed_frame};
 use crate::quorum_client::{unwrap_request, wrap_response};
 use crate::{FetchConnection, HEARTBEAT, QuorumClient};
 use bytes::Bytes;
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use transport::dialer::{Dialer, Dialers};
+use transport::dialer::Dialers;
 use transport::wire::{RequestHeader, ResponseChunk};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -65,6 +66,19 @@ async fn the_quorum_client_reconnects_and_may_repeat_the_request() {
     client.set_cluster("a");
     let call = || client.call(&address, HEARTBEAT, Bytes::new(), TIMEOUT);
     assert_heals(async || call().await.inspect_err(|error| assert!(error.unsent))).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wrong_address_is_a_warning_then_a_problem_and_expires() {
+    let (to, address) = (node_2(), HostPort { host: "h".into(), port: 1 });
+    for is_warning in [true, true, false] {
+        to.warn(&address, &node(3, "a"));
+        let severity = to.shared.wrong.problems(BrokerId(1))[0].severity;
+        assert_eq!(severity == common::problems::Severity::Warning, is_warning);
+        tokio::time::advance(Duration::from_secs(6)).await;
+    }
+    tokio::time::advance(Duration::from_secs(4)).await;
+    assert!(to.shared.wrong.problems(BrokerId(1)).is_empty());
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@
 //! first case that applies decides:
 //!
 //! ```text
-//!   an answer contradicts the configuration ─────────────► the start fails
+//!   an answer contradicts the configuration ─────────────► the start fails; for a wrong node id, only if it persists
 //!
 //!   a controller has a metadata log: there is a cluster
 //!     another controller has this node.id ───────────────► wait
@@ -54,6 +54,8 @@ const PLEDGE_TIMEOUT: Duration = Duration::from_secs(5);
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// After this time without a cluster the log has warnings. Most clusters form sooner.
 const WARN_AFTER: Duration = Duration::from_secs(5);
+/// How long the wrong node may answer at a voter's address. Kubernetes caches DNS records for 30 s.
+const STALE_ADDRESS_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// The reason why this node can join no cluster and form none.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -103,12 +105,12 @@ impl Bootstrap {
     pub async fn run(&self, quorum: &Quorum, client: &QuorumClient) -> Result<(), BootstrapError> {
         let started = Instant::now();
         let mut reported = (String::new(), false);
-        let mut is_observer = false;
+        let (mut is_observer, mut wrong_since) = (false, None);
         while quorum.is_empty() {
             let endpoints = resolve_endpoints(&self.controllers).await;
             let request = self.me.describe_request(self.cluster_id.clone());
             let answers = describe_all(client, &request, &endpoints).await;
-            let reason = match self.decide(&endpoints, &answers)? {
+            let reason = match await_right_node(self.decide(&endpoints, &answers), &mut wrong_since)? {
                 Step::Form(voters) => {
                     self.check_no_partition()?;
                     match self.collect_pledges(client, &voters).await {
@@ -235,6 +237,21 @@ impl Bootstrap {
         }
         sleep(FIRST_REQUEST_TIMEOUT).await;
         reason::not_joined(leader, answer.as_ref())
+    }
+}
+
+/// Tells a stale DNS record from a mistake in the configuration by its duration.
+fn await_right_node(
+    decided: Result<Step, BootstrapError>,
+    wrong_since: &mut Option<Instant>,
+) -> Result<Step, BootstrapError> {
+    let since = wrong_since.take().unwrap_or_else(Instant::now);
+    match decided {
+        Err(error @ BootstrapError::OtherNode { .. }) if since.elapsed() < STALE_ADDRESS_TIMEOUT => {
+            *wrong_since = Some(since);
+            Ok(Step::Wait(error.to_string()))
+        }
+        decided => decided,
     }
 }
 

@@ -183,6 +183,16 @@ fn bootstrap_servers_are_identified_by_their_answers() {
     assert_eq!(alone.step(&[empty(1)]), Ok(Step::Form(BTreeMap::from([(101, "1@h:1".into())]))));
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_wrong_node_fails_the_start_only_if_it_keeps_answering() {
+    let mut since = None;
+    for (second, fails) in [(3, false), (2, false), (3, false), (3, true)] {
+        let decided = node(1).step(&[empty(1), empty(second), None]);
+        assert_eq!(await_right_node(decided, &mut since).is_err(), fails);
+        tokio::time::advance(STALE_ADDRESS_TIMEOUT).await;
+    }
+}
+
 #[test]
 fn an_existing_cluster_is_joined() {
     let step = node(1).step(&[empty(1), leading(2, &[101, 102, 103]), empty(3)]);
