@@ -14,6 +14,7 @@ pub mod job_worker;
 pub mod load;
 pub mod member;
 pub mod producer;
+pub mod profiles;
 pub mod queue;
 pub mod reminders;
 pub mod restorer;

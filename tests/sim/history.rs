@@ -14,6 +14,7 @@ use crate::trace::Trace;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 use transport::messages::share_fetch_response::AcquiredRecords;
 
@@ -94,6 +95,12 @@ impl History {
         let facts = &mut *self.facts.lock();
         let violation = facts.acknowledged.acknowledged((topic.to_owned(), partition), offset, values);
         facts.violations.extend(violation);
+    }
+
+    /// The acknowledgement of a later batch implies that this one is stored within `offsets`.
+    pub fn implied(&self, topic: &str, partition: i32, offsets: Range<i64>, values: &[u64]) {
+        self.acknowledged(topic, partition, None, values);
+        self.facts.lock().acknowledged.implied((topic.to_owned(), partition), offsets, values[0]);
     }
 
     /// A consumer received a record.
@@ -297,6 +304,7 @@ impl History {
         let facts = &mut *self.facts.lock();
         let Some(last) = &facts.final_read else { return };
         facts.violations.extend(facts.acknowledged.compare(last.records(), &facts.deleted));
+        facts.violations.extend(facts.acknowledged.overtaken(facts.shown.records()));
         facts.violations.extend(facts.shown.not_in(last, &facts.deleted));
         facts.violations.extend(facts.committed_reads.check(&facts.copies));
     }

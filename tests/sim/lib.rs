@@ -8,6 +8,7 @@
 //! simulates synchronous disks, blocking work, paused processes and links that hold packets in one direction.
 
 mod client;
+mod damage;
 mod disk;
 mod history;
 mod invariants;

@@ -1,16 +1,24 @@
 //! Random faults.
 
+mod files;
+pub mod kinds;
+mod network;
 mod stranded;
 
+use crate::damage::backup::Part;
+use crate::damage::partition::StoredReplica;
 use crate::disk::Speed;
 use crate::machine::Stage;
 use crate::net::Machine;
+use crate::random::choose;
 use crate::setup::{DIR, MIN_ISR, OTHER_DIR};
 use crate::world::World;
 use common::types::{BrokerId, TopicPartition};
 use drave::broker::View;
+use files::Earlier;
+use kinds::FaultKind;
 use metadata::image::TopicImage;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use storage::disk::fault::{Errno, Fault, Op, When};
 use stranded::{Stranded, Stranding};
@@ -20,6 +28,11 @@ const MAX_INTERVAL: usize = 2_500;
 /// Maximum duration of a fault, ms.
 const MAX_DURATION: usize = 6_000;
 const MAX_PAUSE: usize = 700;
+/// Longer than the short retention settings, ms.
+const MIN_ABSENCE: u64 = 4_000;
+const DAY: i64 = 86_400_000;
+/// Bytes per second that no connection reaches.
+const FULL_BANDWIDTH: u64 = 1 << 30;
 /// The most by which a wall clock is off, ms: half an hour.
 pub const MAX_CLOCK_ERROR: i64 = 1_800_000;
 /// Maximum duration of a hunt for the leaders of a partition, and maximum time that each of them leads, ms.
@@ -27,13 +40,25 @@ const MAX_HUNT: usize = 5_000;
 const MAX_LEADERSHIP: usize = 60;
 
 /// Faults in progress, and the time at which each of them changes or ends.
+#[derive(Default)]
 pub struct Nemesis {
+    faults: Vec<FaultKind>,
+    /// Machines that lose power do not count among those that may lack acknowledged records.
+    is_power_loss_harmless: bool,
     next: u64,
     due: Vec<(u64, Action)>,
     /// Places whose machine lost power and whose replicas are not in sync again.
     recovering: BTreeSet<usize>,
     /// Places whose disk failed or was lost and whose replicas are not in sync again.
     lost: BTreeSet<usize>,
+    /// The lost places whose files may still be damaged.
+    damaged: BTreeSet<usize>,
+    /// The replicas of the places that are about to lose power. Their nodes may exit first.
+    losing_power: BTreeMap<usize, Vec<StoredReplica>>,
+    earlier: BTreeMap<usize, Earlier>,
+    /// The place whose metadata log was damaged or restored.
+    forgetful: Option<usize>,
+    has_wiped_metadata: bool,
     hunted: Option<Hunted>,
     stranding: Option<Stranding>,
 }
@@ -56,6 +81,11 @@ enum Action {
     PowerOff(usize),
     Release(Machine, Machine),
     EndDelay(Machine, Machine),
+    EndLimit(Machine, Machine),
+    CorrectAddresses,
+    CorrectClock(usize),
+    Damage(usize),
+    Restore(usize, Part),
     Speed(usize),
     /// Kills all other nodes. A replica that lacks records must not become leader then.
     KillOthers(usize),
@@ -65,8 +95,12 @@ enum Action {
 
 impl Nemesis {
     pub fn new(world: &World) -> Nemesis {
-        let (recovering, lost) = Default::default();
-        Nemesis { next: world.now(), due: vec![], recovering, lost, hunted: None, stranding: None }
+        Nemesis { next: world.now(), faults: kinds::USUAL.into(), ..Nemesis::default() }
+    }
+
+    /// Also combines the loss of a disk with power failures of other machines. An election may then have to be forced.
+    pub fn with_faults(world: &World, faults: &[FaultKind]) -> Nemesis {
+        Nemesis { faults: faults.into(), is_power_loss_harmless: world.setup.syncs, ..Nemesis::new(world) }
     }
 
     /// Runs due actions, and injects the next fault when its time has come.
@@ -84,29 +118,28 @@ impl Nemesis {
 
     /// Ends all faults.
     pub fn heal(&mut self, world: &mut World) {
-        while !self.due.is_empty() {
-            self.run_due(world, true);
-        }
+        self.run_due(world, true);
         self.restart_ended(world);
         world.note("all faults ended");
     }
 
     fn run_due(&mut self, world: &mut World, with_all: bool) {
         let now = world.now();
-        let due: Vec<Action> =
-            self.due.extract_if(.., |(at, _)| with_all || *at <= now).map(|(_, next)| next).collect();
-        for next in due {
+        while let Some(first) = self.due.iter().position(|(at, _)| with_all || *at <= now) {
+            let (_, next) = self.due.remove(first);
             world.note(&format!("{next:?}"));
             match next {
                 Action::Start(at) if !self.is_up(world, at) => world.start(at),
                 Action::Start(_) => {}
-                Action::Kill(at) => {
-                    let end = now + 1 + world.rng.below(MAX_PAUSE) as u64;
-                    self.kill(world, at, end);
-                }
+                Action::Kill(at) => self.restart(world, at),
                 Action::PowerOff(at) => self.power_off(world, at),
                 Action::KillOthers(at) if !with_all => self.kill_all(world, Some(at)),
-                Action::KillOthers(_) => {}
+                Action::Damage(at) if !with_all => self.damage_node(world, at),
+                Action::KillOthers(_) | Action::Damage(_) => {}
+                Action::Restore(at, part) => self.restore(world, at, part),
+                Action::CorrectAddresses => world.net.misdirect(BTreeMap::new()),
+                Action::CorrectClock(at) => set_clock(world, at, 0),
+                Action::EndLimit(from, to) => world.net.limit(from, to, FULL_BANDWIDTH),
                 Action::Release(from, to) => world.net.release(from, to),
                 Action::EndDelay(from, to) => world.net.slow(from, to, 0),
                 Action::Speed(at) => {
@@ -139,29 +172,42 @@ impl Nemesis {
         let at = world.rng.below(world.places.len());
         let (from, to) = self.random_link(world);
         let end = world.now() + 1 + world.rng.below(MAX_DURATION) as u64;
-        match world.rng.below(20) {
-            0 | 1 => self.kill(world, at, end),
-            2 | 12 => self.cut_power(world, at),
-            13 => self.kill_all(world, None),
-            14 => self.cut_all_power(world),
-            3 => self.stop(world, at),
-            4 => self.hold(world, from, to, end),
-            5 => {
+        match choose(&mut world.rng, &self.faults) {
+            FaultKind::Kill => self.kill(world, at, end),
+            FaultKind::KillAll => self.kill_all(world, None),
+            FaultKind::Stop => self.stop(world, at),
+            FaultKind::Pause => self.pause(world, at, end),
+            FaultKind::Hunt => self.hunt(world),
+            FaultKind::Stranding => self.strand(world),
+            FaultKind::Absence => self.keep_away(world, at, end + MIN_ABSENCE),
+            FaultKind::PowerFailure => self.cut_power(world, at),
+            FaultKind::Blackout => self.cut_all_power(world),
+            FaultKind::OneWayCut => self.hold(world, from, to, end),
+            FaultKind::TwoWayCut => {
                 self.hold(world, from, to, end);
                 self.hold(world, to, from, end);
             }
-            6 => self.isolate(world, at, end),
-            7 => self.slow(world, from, to, end),
-            8 => {
+            FaultKind::Isolation => self.isolate(world, at, end),
+            FaultKind::Latency => self.slow(world, from, to, end),
+            FaultKind::LowBandwidth => self.limit(world, from, to, end),
+            FaultKind::Reset => {
                 world.note(&format!("connections between {from} and {to} are reset"));
                 world.net.reset(from, to);
             }
-            9 => self.pause(world, at, end),
-            10 => self.slow_disk(world, at, end),
-            11 => self.fail_disk(world, at, end),
-            15 | 16 => self.hunt(world),
-            17 | 18 => self.strand(world),
-            _ => self.step_clock(world, at),
+            FaultKind::WrongAddresses => self.shuffle_addresses(world, end),
+            FaultKind::SlowDisk => self.slow_disk(world, at, end),
+            FaultKind::FailingDisk => self.fail_disk(world, at, end),
+            FaultKind::DamagedFiles => self.prepare_damage(world, at),
+            FaultKind::RestoredDisk => self.back_up(world, at, end),
+            FaultKind::ClockStep => self.step_clock(world, at),
+            FaultKind::WrongDate => self.change_date(world, at, end),
+        }
+    }
+
+    /// One node at a time, so that the others go on writing, deleting and compacting.
+    fn keep_away(&mut self, world: &mut World, at: usize, end: u64) {
+        if (0..world.places.len()).all(|at| self.is_up(world, at)) {
+            self.kill(world, at, end);
         }
     }
 
@@ -235,13 +281,21 @@ impl Nemesis {
         }
     }
 
+    fn restart(&mut self, world: &mut World, at: usize) {
+        let end = world.now() + 1 + world.rng.below(MAX_PAUSE) as u64;
+        self.kill(world, at, end);
+    }
+
     /// The disk stops in the middle of a write. Unless all acknowledged records are synced and no disk is
     /// lost, fewer than `min.insync.replicas` machines may lose power.
     fn cut_power(&mut self, world: &mut World, at: usize) {
         let may_lose_data = self.may_lose_data(world, at);
         let on_disks = world.setup.syncs && self.lost.iter().all(|place| *place == at);
-        if self.is_up(world, at) && (on_disks || may_lose_data) {
-            self.recovering.insert(at);
+        if self.is_up(world, at) && (self.is_power_loss_harmless || on_disks || may_lose_data) {
+            if !self.is_power_loss_harmless {
+                self.recovering.insert(at);
+            }
+            self.losing_power.insert(at, StoredReplica::of(world, at));
             let changes = world.rng.below(40) as u64;
             world.note(&format!("machine {} loses power in {changes} changes", world.places[at].hardware.id));
             world.places[at].hardware.disk.power_off_after(changes);
@@ -251,7 +305,7 @@ impl Nemesis {
 
     /// Cuts the power of all machines. Only allowed if all acknowledged records are synced.
     fn cut_all_power(&mut self, world: &mut World) {
-        if !world.setup.syncs || !self.lost.is_empty() {
+        if !self.is_power_loss_harmless && (!world.setup.syncs || !self.lost.is_empty()) {
             return;
         }
         world.note("all machines lose power");
@@ -269,7 +323,11 @@ impl Nemesis {
     }
 
     fn power_off(&mut self, world: &mut World, at: usize) {
+        let replicas = self.losing_power.remove(&at).unwrap_or_default();
         world.cut_power(at);
+        if self.faults.contains(&FaultKind::DamagedFiles) && !world.rng.one_in(3) {
+            self.damage(world, at, replicas, &Earlier::default());
+        }
         let longest = if world.rng.one_in(2) { MAX_DURATION } else { MAX_PAUSE };
         let end = world.now() + 1 + world.rng.below(longest) as u64;
         self.due.push((end, Action::Start(at)));
@@ -280,6 +338,7 @@ impl Nemesis {
         if world.rng.one_in(3) && self.may_lose_data(world, at) {
             world.note(&format!("a disk of machine {} is lost", world.places[at].hardware.id));
             self.lost.insert(at);
+            self.due.retain(|(_, next)| !matches!(next, Action::Restore(of, _) if *of == at));
             world.wipe(at, OTHER_DIR);
             self.lose_metadata(world, at);
         }
@@ -288,9 +347,11 @@ impl Nemesis {
     /// Sometimes loses the disk with the metadata too, if the remaining voters can admit its replacement.
     fn lose_metadata(&mut self, world: &mut World, at: usize) {
         let id = world.places[at].hardware.id;
-        if !world.setup.takes_votes && world.rng.one_in(2) && world.votes.lose(id.into()) {
+        let are_others_intact = !world.setup.takes_votes && self.forgetful.is_none();
+        if are_others_intact && world.rng.one_in(2) && world.votes.lose(id.into()) {
             world.note(&format!("machine {id} is wiped"));
             world.wipe(at, DIR);
+            self.has_wiped_metadata = true;
         }
     }
 
@@ -301,7 +362,8 @@ impl Nemesis {
             self.due.iter().any(|(_, next)| matches!(next, Action::PowerOff(at) if at == place))
         };
         self.recovering.retain(|place| goes(place) || !is_in_sync(world, *place, &views));
-        self.lost.retain(|place| !is_in_sync(world, *place, &views));
+        self.damaged.retain(|place| files::damage_of(world, *place).is_some());
+        self.lost.retain(|place| self.damaged.contains(place) || !is_in_sync(world, *place, &views));
         let others = self.recovering.union(&self.lost).filter(|lacks| **lacks != at).count();
         others + 1 < MIN_ISR
     }
@@ -332,28 +394,6 @@ impl Nemesis {
         }
     }
 
-    fn hold(&mut self, world: &mut World, from: Machine, to: Machine, end: u64) {
-        world.note(&format!("held: {from} -> {to}"));
-        world.net.hold(from, to);
-        self.due.push((end, Action::Release(from, to)));
-    }
-
-    fn isolate(&mut self, world: &mut World, at: usize, end: u64) {
-        let id = world.places[at].hardware.id;
-        let others: Vec<Machine> = world.setup.machines().filter(|other| *other != id).collect();
-        for other in others {
-            self.hold(world, id, other, end);
-            self.hold(world, other, id, end);
-        }
-    }
-
-    fn slow(&mut self, world: &mut World, from: Machine, to: Machine, end: u64) {
-        let delay = 10 + world.rng.below(300) as u64;
-        world.note(&format!("slow: {from} -> {to} by {delay} ms"));
-        world.net.slow(from, to, delay);
-        self.due.push((end, Action::EndDelay(from, to)));
-    }
-
     fn pause(&mut self, world: &mut World, at: usize, end: u64) {
         if self.is_up(world, at) && world.places[at].pause.is_none() {
             world.note(&format!("node {} is paused until {end}", world.places[at].hardware.id));
@@ -377,9 +417,19 @@ impl Nemesis {
     /// Forwards or backwards.
     fn step_clock(&mut self, world: &mut World, at: usize) {
         let step = world.rng.below(2 * MAX_CLOCK_ERROR as usize) as i64 - MAX_CLOCK_ERROR;
-        world.note(&format!("the clock of {} is {step} ms off", world.places[at].hardware.id));
-        world.places[at].hardware.wall_offset.store(step, std::sync::atomic::Ordering::Relaxed);
+        set_clock(world, at, step);
     }
+
+    fn change_date(&mut self, world: &mut World, at: usize, end: u64) {
+        let days = choose(&mut world.rng, &[-400, -30, -2, 2, 8, 30, 400]);
+        set_clock(world, at, days * DAY);
+        self.due.push((end + MIN_ABSENCE, Action::CorrectClock(at)));
+    }
+}
+
+fn set_clock(world: &mut World, at: usize, error: i64) {
+    world.note(&format!("the clock of {} is {error} ms off", world.places[at].hardware.id));
+    world.places[at].hardware.wall_offset.store(error, std::sync::atomic::Ordering::Relaxed);
 }
 
 /// Whether a node serves, and is in sync wherever it has a replica, in the image of every node.

@@ -55,6 +55,8 @@ struct State {
     /// By connection and receiving end, while a link with limited bandwidth is busy with it.
     send_queues: BTreeMap<(u64, usize), SendQueue>,
     unpowered: BTreeSet<Machine>,
+    /// The machines whose addresses lead to other ones.
+    misdirected: BTreeMap<Machine, Machine>,
     listening: BTreeMap<SocketAddr, Backlog>,
     connections: BTreeMap<u64, [End; 2]>,
     opened: u64,
@@ -136,6 +138,7 @@ impl Net {
             links: BTreeMap::new(),
             send_queues: BTreeMap::new(),
             unpowered: BTreeSet::new(),
+            misdirected: BTreeMap::new(),
             listening: BTreeMap::new(),
             connections: BTreeMap::new(),
             opened: 0,
@@ -202,6 +205,11 @@ impl Net {
         });
     }
 
+    /// New connections among the keys of `targets` reach their values instead. Established ones stay as they are.
+    pub fn misdirect(&self, targets: BTreeMap<Machine, Machine>) {
+        self.with(|state| state.misdirected = targets);
+    }
+
     /// Resets half of the connections between two machines.
     pub fn reset(&self, a: Machine, b: Machine) {
         self.with(|state| {
@@ -254,6 +262,9 @@ impl Net {
         let id = self.with(|state| {
             state.opened += 1;
             let id = state.opened;
+            let target =
+                state.misdirected.get(&machine(to)).filter(|_| state.misdirected.contains_key(&from));
+            let to = target.map_or(to, |target| address(*target, to.port()));
             let from = address(from, 10_000 + (id % 50_000) as u16);
             state.connections.insert(id, [End::new(from), End::new(to)]);
             state.send(id, 1, Payload::Open);

@@ -18,6 +18,7 @@ mod slow_links;
 mod stalled_disk;
 mod stops;
 mod sustained_load;
+mod swarm;
 mod tiering;
 mod trouble;
 mod two_stops;
@@ -25,8 +26,8 @@ mod wiped_voters;
 
 use crate::client::producer::Producer;
 use crate::client::{
-    Client, Phase, access, admin, committed_reader, committer, consumer, copier, member, queue, reminders,
-    share_group, streams_thread, voters,
+    Client, Phase, access, admin, committed_reader, committer, consumer, copier, member, profiles, queue,
+    reminders, share_group, streams_thread, voters,
 };
 use crate::history::Counts;
 use crate::invariants::dead_letters;
@@ -53,7 +54,8 @@ type Configs = &'static [(&'static str, &'static str)];
 /// rewritten and merged without losing a record.
 const TOPICS: [(&str, i32, Configs); 2] = [("orders", 2, &[]), ("events", 1, COMPACTED)];
 /// All topics that are compacted.
-pub const COMPACTED_TOPICS: [&str; 4] = ["events", "_schemas", "__consumer_offsets", "__transaction_state"];
+pub const COMPACTED_TOPICS: [&str; 5] =
+    ["events", profiles::TOPIC, "_schemas", "__consumer_offsets", "__transaction_state"];
 const COMPACTED: Configs = &[("cleanup.policy", "compact,delete"), ("min.cleanable.dirty.ratio", "0")];
 const COMMITTERS: usize = 2;
 /// Transactional clients.
@@ -82,8 +84,9 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 22] = [
+pub const SCENARIOS: [Scenario; 23] = [
     ("trouble", trouble::run),
+    ("swarm", swarm::run),
     ("combined", combined::run),
     ("stalled_disk", stalled_disk::run),
     ("wiped_voters", wiped_voters::run),
@@ -116,6 +119,8 @@ struct Cluster {
     phase: watch::Sender<Phase>,
     /// Clients added by the scenario that have work to finish.
     added_clients: usize,
+    /// Consumers added by the scenario that read everything once more.
+    added_readers: usize,
 }
 
 impl Cluster {
@@ -141,12 +146,18 @@ impl Cluster {
         let more = more(&client).into_iter().chain(sharing).chain(scheduling.into_iter().flatten());
         let queueing = if world.setup.has_queue { fill_queue(&client) } else { vec![] };
         let more = more.chain((0..threads).map(thread)).chain(queueing);
-        world.start_clients(work(&client).into_iter().chain(more).chain([operator]));
+        world.start_clients(work(&client, &world.setup).into_iter().chain(more).chain([operator]));
         let begun = world.run_until(START_TIMEOUT, |world| {
             world.is_healthy() && world.history.counts().acknowledged > 0 && dead_letters::are_ready(world)
         });
         assert!(begun, "the cluster does not start\n{}", world.state());
-        Cluster { world, phase, added_clients: 0 }
+        Cluster { world, phase, added_clients: 0, added_readers: 0 }
+    }
+
+    /// Starts a client that has work to finish.
+    fn add_client(&mut self, work: impl Future<Output = ()> + Send + 'static) {
+        self.world.as_client(|| drop(tokio::spawn(work)));
+        self.added_clients += 1;
     }
 
     /// All faults have ended: the cluster must recover. `tend` runs in each step meanwhile, for example to
@@ -162,10 +173,13 @@ impl Cluster {
         let sharing = usize::from(world.setup.has_share_group);
         let scheduling = world.setup.reminders.map_or(0, |_| reminders::PARTITIONS as usize);
         let queueing = usize::from(world.setup.has_queue);
-        let clients = partitions * 2 + COMMITTERS + usize::from(COPIERS) + OPERATORS;
+        let committing = usize::from(world.setup.has_consumer_groups);
+        let copying = usize::from(world.setup.has_transactions);
+        let clients = partitions * 2 + committing * COMMITTERS + copying * usize::from(COPIERS) + OPERATORS;
         let clients = clients + scheduling + queueing + self.added_clients;
-        let readers = partitions + 2 * copier::PARTITIONS as usize + sharing + scheduling + queueing;
-        let expected = Expected { clients, readers };
+        let readers =
+            partitions + copying * 2 * copier::PARTITIONS as usize + sharing + scheduling + queueing;
+        let expected = Expected { clients, readers: readers + self.added_readers };
         progress::check(world, &self.phase, &expected, tend);
     }
 
@@ -250,7 +264,7 @@ fn fill_queue(client: &Client) -> Work {
 }
 
 /// Clients of every scenario.
-fn work(client: &Client) -> Work {
+fn work(client: &Client, setup: &Setup) -> Work {
     let mut work = vec![];
     for (topic, count, configs) in TOPICS {
         let client = client.clone();
@@ -262,19 +276,21 @@ fn work(client: &Client) -> Work {
         }
         work.push(consumer::run(client.clone(), topic, partition).boxed());
     }
-    for number in 0..COMMITTERS {
+    for number in (0..COMMITTERS).filter(|_| setup.has_consumer_groups) {
         work.push(committer::run(client.clone(), number, TOPICS[0].0.to_owned()).boxed());
     }
-    work.extend((0..COPIERS).map(|number| copier::run(client.clone(), number).boxed()));
-    for partition in 0..copier::PARTITIONS {
-        work.push(consumer::run(client.clone(), copier::COPIES.to_owned(), partition).boxed());
-        work.push(committed_reader::run(client.clone(), partition).boxed());
+    if setup.has_transactions {
+        work.extend((0..COPIERS).map(|number| copier::run(client.clone(), number).boxed()));
+        for partition in 0..copier::PARTITIONS {
+            work.push(consumer::run(client.clone(), copier::COPIES.to_owned(), partition).boxed());
+            work.push(committed_reader::run(client.clone(), partition).boxed());
+        }
     }
     if client.user.is_some() {
         work.push(access::intrude(client.clone()).boxed());
         work.push(access::change_rights(client.clone()).boxed());
     }
-    for _ in 0..MEMBERS {
+    for _ in (0..MEMBERS).filter(|_| setup.has_consumer_groups) {
         work.push(member::run(client.clone(), "members".to_owned(), TOPICS[0].0.to_owned()).boxed());
     }
     work

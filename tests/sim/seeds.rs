@@ -45,8 +45,11 @@ const MINIMUM: &[(&str, u64)] = &[
 ];
 
 /// Further seeds that each run covers: those that faults.md names.
-const NAMED_SEEDS: &[(&str, &[u64])] =
-    &[("combined", &[2, 3, 4, 5, 10, 11, 14, 27]), ("sustained_load", &[1, 7, 13])];
+const NAMED_SEEDS: &[(&str, &[u64])] = &[
+    ("combined", &[2, 3, 4, 5, 10, 11, 14, 27]),
+    ("sustained_load", &[1, 7, 13]),
+    ("swarm", &[36, 42, 185, 373]),
+];
 
 /// A scenario and its seed.
 type Run = (String, u64);

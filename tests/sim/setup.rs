@@ -23,6 +23,7 @@ pub const CONTROLLERS: [i32; 3] = [1, 2, 3];
 pub const RECORD_LOCK_MS: u64 = 1_000;
 /// The number of deliveries after which a share group gives up a record.
 pub const DELIVERY_LIMIT: i16 = 5;
+pub const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 
 #[derive(Clone, Debug)]
 pub struct Setup {
@@ -35,6 +36,8 @@ pub struct Setup {
     pub takes_votes: bool,
     /// Nodes and clients log in, and ACLs decide what they may do.
     pub is_secured: bool,
+    pub has_consumer_groups: bool,
+    pub has_transactions: bool,
     /// A share group and a streams group read a topic.
     pub has_share_group: bool,
     /// The share group has a topic for dead letters.
@@ -65,6 +68,8 @@ impl Setup {
             syncs,
             takes_votes,
             is_secured,
+            has_consumer_groups: true,
+            has_transactions: true,
             has_share_group,
             has_dead_letters,
             reminders,
@@ -81,6 +86,8 @@ impl Setup {
             syncs,
             takes_votes: false,
             is_secured: false,
+            has_consumer_groups: true,
+            has_transactions: true,
             has_share_group: false,
             has_dead_letters: false,
             reminders: None,
@@ -148,8 +155,7 @@ impl Setup {
 fn security() -> [(&'static str, String); 7] {
     let users: String =
         [NODE, CLIENT, INTRUDER, GUEST].map(|user| format!(r#" user_{user}="{user}""#)).concat();
-    let module = "org.apache.kafka.common.security.plain.PlainLoginModule";
-    let jaas = format!(r#"{module} required username="{NODE}" password="{NODE}"{users};"#);
+    let jaas = format!(r#"{PLAIN_MODULE} required username="{NODE}" password="{NODE}"{users};"#);
     [
         ("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256".to_owned()),
         ("sasl.mechanism.inter.broker.protocol", "PLAIN".to_owned()),

@@ -18,7 +18,7 @@ use crate::setup::Setup;
 use crate::trace::Trace;
 use common::types::TopicPartition;
 use drave::broker::View;
-use futures_util::future::{BoxFuture, FutureExt};
+use futures_util::future::{BoxFuture, FutureExt, LocalBoxFuture};
 use replication::partition::replica::Replica;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -44,6 +44,8 @@ pub struct World {
     pub votes: Votes,
     /// A second cluster on the same network. It advances with this one.
     pub standby: Option<Box<World>>,
+    /// Dropped before the process of the clients, in which they run.
+    commands: Vec<LocalBoxFuture<'static, ()>>,
     clients: Option<Process>,
     images: Images,
     leaders: Leaders,
@@ -79,6 +81,7 @@ impl World {
             history: History::new(time.clone(), trace.clone()),
             places: setup.machines().map(|id| Place::new(id, seed)).collect(),
             votes: Votes::default(),
+            commands: vec![],
             clients: None,
             standby: None,
             images: Images::default(),
@@ -131,6 +134,11 @@ impl World {
         self.places[at].running.as_ref().expect("the node runs").process.enter(work)
     }
 
+    /// Starts a client that runs commands of `drave`. Those are not `Send`, so they cannot be tasks.
+    pub fn start_commands(&mut self, work: impl Future + 'static) {
+        self.commands.push(work.map(drop).boxed_local());
+    }
+
     /// Runs until a client has completed `work`.
     pub fn complete<T>(&mut self, work: impl Future<Output = T>) -> T {
         let mut work = Box::pin(work);
@@ -157,6 +165,7 @@ impl World {
         }
         if let Some(clients) = &self.clients {
             clients.step(1);
+            self.commands.retain_mut(|work| clients.enter(|| work.now_or_never()).is_none());
         }
         self.check();
     }

@@ -1,5 +1,5 @@
 //! An idempotent producer with acks=all. After a failure it resends its unacknowledged batches in order, with
-//! their sequence numbers.
+//! their sequence numbers. As in librdkafka, the success of a batch implies that of all earlier ones.
 
 use super::wire::{Wire, text};
 use super::{Client, Phase, RETRY_INTERVAL};
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use common::seam::Clock;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest, TopicName};
+use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse, TopicName};
 use std::collections::VecDeque;
 use std::io;
 use storage::batch::{BatchBuilder, ProducerFields};
@@ -20,6 +20,10 @@ pub const PRODUCE_VERSION: i16 = 12;
 const INIT_PRODUCER_ID_VERSION: i16 = 3;
 /// Maximum records of a batch.
 const MAX_RECORDS: usize = 6;
+/// The most batches in flight that idempotence allows.
+const MAX_WINDOW: usize = 5;
+/// The longest time between two batches, ms.
+const MAX_PAUSE: usize = 80;
 /// `request.timeout.ms`.
 const TIMEOUT_MS: i32 = 4_000;
 
@@ -31,6 +35,9 @@ pub struct Producer {
     window: usize,
     id: i64,
     sequence: i32,
+    batches_left: usize,
+    /// Retried batches are as far apart as new ones, so that the reason for a refusal can end between them.
+    spaces_retries: bool,
     unacknowledged: VecDeque<Batch>,
     /// While false the producer sends no request.
     is_enabled: watch::Receiver<bool>,
@@ -39,6 +46,8 @@ pub struct Producer {
 struct Batch {
     /// Sequence number of its first record.
     sequence: i32,
+    /// The records below this offset were committed before the batch was created.
+    min_offset: i64,
     values: Vec<u64>,
     bytes: Bytes,
 }
@@ -58,35 +67,57 @@ impl Producer {
         window: usize,
         is_enabled: watch::Receiver<bool>,
     ) {
-        let mut producer = Producer {
-            id: client.until_done(|| producer_id(&client)).await,
-            client,
+        Producer { is_enabled, ..Producer::new(&client, topic, partition, window).await }.send_all().await;
+        client.history.finished();
+    }
+
+    /// Runs one producer after another. Each has all its batches in flight before the partition knows it.
+    pub async fn run_short_lived(client: Client, topic: &str, partition: i32) {
+        while client.phase() == Phase::Work {
+            let producer = Producer::new(&client, topic.to_owned(), partition, MAX_WINDOW).await;
+            Producer { batches_left: MAX_WINDOW, spaces_retries: true, ..producer }.send_all().await;
+        }
+        client.history.finished();
+    }
+
+    async fn new(client: &Client, topic: String, partition: i32, window: usize) -> Producer {
+        Producer {
+            id: client.until_done(|| producer_id(client)).await,
+            client: client.clone(),
             topic,
             partition,
             window,
             sequence: 0,
+            batches_left: usize::MAX,
+            spaces_retries: false,
             unacknowledged: VecDeque::new(),
-            is_enabled,
-        };
-        while producer.client.phase() == Phase::Work || !producer.unacknowledged.is_empty() {
+            is_enabled: watch::channel(true).1,
+        }
+    }
+
+    async fn send_all(mut self) {
+        while self.has_more() || !self.unacknowledged.is_empty() {
             // Without a sender the last value stays in force.
-            let _ = producer.is_enabled.wait_for(|is_enabled| *is_enabled).await;
-            if let Err(error) = producer.send_some().await {
-                producer.failed(&error).await;
+            let _ = self.is_enabled.wait_for(|is_enabled| *is_enabled).await;
+            if let Err(error) = self.send_some().await {
+                self.failed(&error).await;
             }
             sleep(RETRY_INTERVAL).await;
         }
-        producer.client.history.finished();
+    }
+
+    fn has_more(&self) -> bool {
+        self.batches_left > 0 && self.client.phase() == Phase::Work
     }
 
     /// Resends the unacknowledged batches. OUT_OF_ORDER_SEQUENCE_NUMBER ends the producer instead: after a
     /// restart a broker knows only the last batch of each producer, as Kafka does, so the outcome of earlier
-    /// batches is unknown.
+    /// batches is unknown. So does INVALID_TIMESTAMP, from a broker whose clock is behind.
     async fn failed(&mut self, error: &io::Error) {
         let front = self.unacknowledged.front().map(|batch| batch.sequence);
         tracing::debug!(self.topic, self.partition, self.id, front, self.sequence, %error, "producer reconnects");
         let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
-        if inner == Some(&ResponseError::OutOfOrderSequenceNumber) {
+        if matches!(inner, Some(ResponseError::OutOfOrderSequenceNumber | ResponseError::InvalidTimestamp)) {
             self.client.history.gave_up(&self.topic, self.partition, self.id);
             self.unacknowledged.clear();
             self.sequence = 0;
@@ -103,15 +134,18 @@ impl Producer {
                 let bytes = self.unacknowledged[under_way].bytes.clone();
                 self.send(&mut wire, bytes).await?;
                 under_way += 1;
+                if self.spaces_retries && under_way < self.unacknowledged.len() {
+                    self.client.pause(MAX_PAUSE).await;
+                }
             }
-            if self.unacknowledged.len() < self.window && self.client.phase() == Phase::Work {
-                self.client.pause(80).await;
+            if self.unacknowledged.len() < self.window && self.has_more() {
+                self.client.pause(MAX_PAUSE).await;
                 self.begin();
             } else if under_way == 0 {
                 return Ok(());
             } else {
                 self.acknowledged(&mut wire).await?;
-                under_way -= 1;
+                under_way = self.unacknowledged.len();
             }
         }
     }
@@ -130,7 +164,9 @@ impl Producer {
         let batch = batch.finish().expect("a batch");
         let head = batch.head();
         let bytes = batch.parts(&head).iter().flat_map(|part| part.to_vec()).collect::<Vec<u8>>().into();
-        self.unacknowledged.push_back(Batch { sequence: self.sequence, values, bytes });
+        let min_offset = self.client.history.known_end(&self.topic, self.partition);
+        self.batches_left -= 1;
+        self.unacknowledged.push_back(Batch { sequence: self.sequence, min_offset, values, bytes });
         self.sequence += count as i32;
     }
 
@@ -138,21 +174,58 @@ impl Producer {
         wire.send(PRODUCE_VERSION, &request(&self.topic, self.partition, bytes)).await
     }
 
-    /// Reads the response to the oldest batch.
+    /// Reads responses up to the first success, which also acknowledges all earlier batches. Fails with the first error if
+    /// no batch in flight succeeds.
     async fn acknowledged(&mut self, wire: &mut Wire) -> io::Result<()> {
-        let answer = wire.receive::<ProduceRequest>(PRODUCE_VERSION).await?;
-        let answer = &answer.responses[0].partition_responses[0];
-        match ResponseError::try_from_code(answer.error_code) {
-            None | Some(ResponseError::DuplicateSequenceNumber) => {
-                if let Some(batch) = self.unacknowledged.pop_front() {
-                    let offset = (answer.base_offset >= 0).then_some(answer.base_offset);
-                    self.client.history.acknowledged(&self.topic, self.partition, offset, &batch.values);
+        let mut first_error = None;
+        for refused in 0..self.unacknowledged.len() {
+            match outcome(&wire.receive::<ProduceRequest>(PRODUCE_VERSION).await?) {
+                Ok(offset) => {
+                    self.confirm(refused, offset);
+                    return Ok(());
                 }
-                Ok(())
+                Err(error @ ResponseError::InvalidTimestamp) => return Err(io::Error::other(error)),
+                Err(error) => first_error = first_error.or(Some(error)),
             }
-            Some(error) => Err(io::Error::other(error)),
         }
+        Err(io::Error::other(first_error.expect("a batch is in flight")))
     }
+
+    /// The batch after the `refused` oldest ones was stored at `offset`.
+    fn confirm(&mut self, refused: usize, offset: Option<i64>) {
+        let history = &self.client.history;
+        for batch in self.unacknowledged.drain(..refused) {
+            history.implied(
+                &self.topic,
+                self.partition,
+                batch.min_offset..offset.unwrap_or(i64::MAX),
+                &batch.values,
+            );
+        }
+        let batch = self.unacknowledged.pop_front().expect("the batch of the response");
+        history.acknowledged(&self.topic, self.partition, offset, &batch.values);
+    }
+}
+
+/// The offset of a stored batch, if the broker knows it.
+fn outcome(response: &ProduceResponse) -> Result<Option<i64>, ResponseError> {
+    let answer = &response.responses[0].partition_responses[0];
+    match ResponseError::try_from_code(answer.error_code) {
+        None | Some(ResponseError::DuplicateSequenceNumber) => {
+            Ok((answer.base_offset >= 0).then_some(answer.base_offset))
+        }
+        Some(error) => Err(error),
+    }
+}
+
+/// For an idempotent producer with one batch in flight.
+pub async fn send_until_acknowledged(client: &Client, topic: &str, partition: i32, batch: Bytes) {
+    let request = request(topic, partition, batch);
+    let attempt = || async {
+        let (mut leader, _) = client.leader(topic, partition).await?;
+        outcome(&leader.call(PRODUCE_VERSION, &request).await?).map_err(io::Error::other)
+    };
+    client.until_done(attempt).await;
 }
 
 /// A request with one batch and acks=all.

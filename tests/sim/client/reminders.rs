@@ -1,11 +1,8 @@
 //! A client of a schedule topic: schedules one record after another, and cancels some of them.
 
-use super::producer::{self, PRODUCE_VERSION, producer_id};
+use super::producer::{producer_id, send_until_acknowledged};
 use super::{Client, Phase, RETRY_INTERVAL, admin};
-use bytes::Bytes;
 use common::seam::Clock;
-use kafka_protocol::ResponseError;
-use std::io;
 use storage::batch::{BatchBuilder, Header, ProducerFields};
 use storage::compress::Compression;
 use tokio::time::sleep;
@@ -77,17 +74,7 @@ impl Scheduler {
         let mut batch = BatchBuilder::new(Compression::NONE).producer(fields);
         batch.push(Clock::wall().unix_ms(), Some(&key.to_be_bytes()), value, headers);
         let batch = batch.finish().expect("a batch").to_bytes();
-        self.client.until_done(|| self.try_send(batch.clone())).await;
+        send_until_acknowledged(&self.client, SCHEDULE, self.partition, batch).await;
         self.sequence += 1;
-    }
-
-    async fn try_send(&self, batch: Bytes) -> io::Result<()> {
-        let (mut leader, _) = self.client.leader(SCHEDULE, self.partition).await?;
-        let request = producer::request(SCHEDULE, self.partition, batch);
-        let answer = leader.call(PRODUCE_VERSION, &request).await?;
-        match ResponseError::try_from_code(answer.responses[0].partition_responses[0].error_code) {
-            None | Some(ResponseError::DuplicateSequenceNumber) => Ok(()),
-            Some(error) => Err(io::Error::other(error)),
-        }
     }
 }

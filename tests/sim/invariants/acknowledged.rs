@@ -3,6 +3,7 @@
 use super::deleted::Deleted;
 use crate::history::Name;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 /// Records of a log by offset.
 pub type Log = BTreeMap<i64, Option<u64>>;
@@ -16,6 +17,8 @@ pub struct Acknowledged {
     given_up: BTreeSet<(Name, i64)>,
     /// Values acknowledged without an offset.
     somewhere: BTreeMap<Name, BTreeSet<u64>>,
+    /// Values that only a later batch has acknowledged, with their possible offsets.
+    implied: Vec<(Name, Range<i64>, u64)>,
 }
 
 impl Acknowledged {
@@ -39,6 +42,25 @@ impl Acknowledged {
             }
         }
         violation
+    }
+
+    pub fn implied(&mut self, name: Name, offsets: Range<i64>, value: u64) {
+        self.implied.push((name, offsets, value));
+    }
+
+    /// Implied values whose possible offsets all had other records. Unlike the final read, this covers deleted offsets.
+    pub fn overtaken(&self, consumed: &BTreeMap<Name, Log>) -> Vec<String> {
+        let known = |name: &Name, offset: i64| {
+            let acknowledged = self.at.get(name).and_then(|at| at.get(&offset).copied());
+            acknowledged.or_else(|| *consumed.get(name)?.get(&offset)?)
+        };
+        let lost = self.implied.iter().filter(|(name, offsets, value)| {
+            offsets.clone().all(|offset| known(name, offset).is_some_and(|other| other != *value))
+        });
+        lost.map(|(name, offsets, value)| {
+            format!("{name:?}: {value} was overtaken by the batch at {}", offsets.end)
+        })
+        .collect()
     }
 
     pub fn end(&self, name: &Name) -> i64 {

@@ -18,7 +18,7 @@ const TIMEOUT: u64 = 90_000;
 /// Twice the time for which the balancer tolerates an uneven load.
 const STILL_TIME: u64 = 4_000;
 const NODES: usize = 5;
-const SETTINGS: [(&str, &str); 5] = [
+pub const SETTINGS: [(&str, &str); 5] = [
     ("drave.balancer.enable", "true"),
     ("drave.balancer.interval.ms", "200"),
     ("drave.balancer.node.timeout.ms", "2000"),

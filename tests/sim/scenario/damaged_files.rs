@@ -5,18 +5,17 @@
 //!  files copied ─► clients write ─► (nodes end) ─► damage ─► (nodes start) ─► (a node is killed) ─► all repaired
 //! ```
 
-mod harm;
-mod partition;
 mod repaired;
 
 use super::restored_disks::{Shutdown, end};
 use super::{Cluster, Outcome, Work, partitions, wait_until_healthy};
 use crate::client::{Client, admin};
+use crate::damage::harm::{self, Damage, Files, Harm, IN_PLACE, WHOLE_FILE, pick};
+use crate::damage::partition::{Bounds, StoredReplica};
+use crate::damage::{AGE, ATTEMPTS};
 use crate::setup::{DIR, METADATA_DIR, OTHER_DIR, REPLICAS, Setup};
 use crate::world::World;
 use futures_util::future::FutureExt;
-use harm::{Damage, Files, Harm, IN_PLACE, WHOLE_FILE, pick};
-use partition::StoredReplica;
 use std::path::Path;
 use storage::checkpoint::OffsetFile;
 use storage::disk::fault::Rng;
@@ -24,21 +23,16 @@ use storage::disk::fault::Rng;
 const ROUNDS: u64 = 3;
 /// Time in which the logs get their first segments, ms.
 const WARM_UP: u64 = 2_000;
-/// Age of stale files, and minimum age of the damaged records of a running node, ms. Newer records are served from the
-/// page cache without a check.
-const AGE: u64 = 2_000;
 /// Maximum delay before a node is started or killed, ms.
 const MAX_DELAY: usize = 700;
-/// Random choices of damage after which a target is left intact.
-const ATTEMPTS: usize = 30;
-const SETTINGS: [(&str, &str); 6] = [
+pub const CHECKPOINTS: [(&str, &str); 5] = [
     ("log.roll.ms", "1000"),
     ("log.flush.interval.ms", "200"),
     ("log.flush.offset.checkpoint.interval.ms", "500"),
     ("log.flush.start.offset.checkpoint.interval.ms", "500"),
     ("replica.high.watermark.checkpoint.interval.ms", "500"),
-    ("drave.scrub.interval.ms", "2000"),
 ];
+pub const SCRUBBER: (&str, &str) = ("drave.scrub.interval.ms", "2000");
 
 struct Round {
     /// The places whose files are damaged.
@@ -80,7 +74,7 @@ pub fn run(seed: u64) -> Outcome {
 
 fn setup(rng: &mut Rng) -> Setup {
     let plain = Setup::plain(REPLICAS, rng.one_in(2));
-    Setup { has_share_group: rng.one_in(3), overrides: SETTINGS.to_vec(), ..plain }
+    Setup { has_share_group: rng.one_in(3), overrides: [&CHECKPOINTS[..], &[SCRUBBER]].concat(), ..plain }
 }
 
 /// Moves leaders and deletes records.
@@ -134,10 +128,29 @@ impl Round {
         let mut taken = vec![];
         while !targets.is_empty() {
             let replica = targets.swap_remove(rng.below(targets.len()));
-            let damage = replica.plan(rng, self, &files[replica.at], &mut taken);
+            let damage = replica.plan(
+                rng,
+                self.bounds(replica),
+                &files[replica.at],
+                &self.stale[replica.at],
+                &mut taken,
+            );
             plan.extend(damage.map(|damage| (replica.at, damage)));
         }
         plan
+    }
+
+    /// Above the recovery point, damage looks like a torn write.
+    fn bounds(&self, replica: &StoredReplica) -> Bounds {
+        let StoredReplica { at, id, high_watermark, recovery_point, .. } = *replica;
+        if self.shutdown.is_none() {
+            let earlier = self.earlier.iter().find(|earlier| earlier.at == at && earlier.id == id);
+            let end = earlier.map_or(0, |earlier| earlier.high_watermark).min(recovery_point);
+            return Bounds { is_stopped: false, end, tail_end: end };
+        }
+        // The replica may lead again, and no other one may have its uncommitted records.
+        let end = if self.has_handed_over() { recovery_point } else { high_watermark.min(recovery_point) };
+        Bounds { is_stopped: true, end, tail_end: recovery_point }
     }
 
     fn plan_checkpoint(&self, rng: &mut Rng, at: usize, dir: &Path, files: &Files) -> Option<Damage> {

@@ -7,13 +7,11 @@
 //! ```
 
 use super::{Cluster, Outcome, wait_until_healthy};
+use crate::damage::backup::{self, Part};
 use crate::machine::Stage;
-use crate::setup::{DIR, METADATA_DIR, OTHER_DIR, Setup};
+use crate::setup::Setup;
 use crate::world::World;
-use std::io::IoSlice;
-use std::path::Path;
-use storage::disk::fault::{FaultDisk, Rng};
-use storage::disk::{Disk, Open};
+use storage::disk::fault::Rng;
 
 /// Time for which clients write between the backup and the end of all nodes, ms.
 const WRITE_TIME: u64 = 1_500;
@@ -22,20 +20,6 @@ const STOP_TIMEOUT: u64 = 60_000;
 /// Maximum delay between the starts of two nodes, ms.
 const MAX_START_DELAY: usize = 4_000;
 const ROUNDS: usize = 2;
-const BACKUP: &str = "/backup";
-/// Keeps the metadata log while the data beside it is replaced.
-const ASIDE: &str = "/aside";
-
-/// Restored part of the disks.
-#[derive(Clone, Copy, Debug)]
-enum Part {
-    Whole,
-    /// All partition logs; the metadata log stays.
-    Data,
-    /// The metadata log; all partition logs stay.
-    Metadata,
-    OneDirectory,
-}
 
 /// End of a node.
 #[derive(Clone, Copy, Debug)]
@@ -48,7 +32,7 @@ pub(super) enum Shutdown {
 pub fn run(seed: u64) -> Outcome {
     let mut cluster = Cluster::start(seed, setup, |_| vec![]);
     let world = &mut cluster.world;
-    let part = [Part::Whole, Part::Data, Part::Metadata, Part::OneDirectory][seed as usize % 4];
+    let part = Part::ALL[seed as usize % 4];
     // `None` copies the disks of a running node, which is not started again before they are restored.
     let copied = [Some(Shutdown::Clean), Some(Shutdown::Killed), None][(seed + seed / 4) as usize % 3];
     for time in 0..ROUNDS {
@@ -56,7 +40,7 @@ pub fn run(seed: u64) -> Outcome {
         wait_until_healthy(world);
         world.note(&format!("backup of {}: {part:?}, {copied:?}", world.places[at].hardware.id));
         copied.into_iter().for_each(|how| end(world, &[at], how));
-        copy(&world.places[at].hardware.disk, BACKUP, part.paths());
+        backup::take(&world.places[at].hardware.disk, part);
         if copied.is_some() {
             world.start(at);
             wait_until_healthy(world);
@@ -66,7 +50,7 @@ pub fn run(seed: u64) -> Outcome {
         let all: Vec<usize> = (0..world.places.len()).collect();
         end(world, &all, how);
         world.note(&format!("{} is restored", world.places[at].hardware.id));
-        restore(&world.places[at].hardware.disk, part);
+        backup::restore(&world.places[at].hardware.disk, part);
         start_first(world, at);
     }
     cluster.finish(|_| {})
@@ -77,16 +61,6 @@ fn setup(rng: &mut Rng) -> Setup {
     let has_share_group = rng.clone().one_in(2);
     let reminders = (!has_share_group).then_some(0);
     Setup { has_share_group, has_dead_letters: has_share_group, reminders, ..Setup::plain(3, false) }
-}
-
-impl Part {
-    fn paths(self) -> &'static [&'static str] {
-        match self {
-            Part::Whole | Part::Data => &[DIR, OTHER_DIR],
-            Part::Metadata => &[METADATA_DIR],
-            Part::OneDirectory => &[OTHER_DIR],
-        }
-    }
 }
 
 /// Ends these nodes at the same time.
@@ -114,44 +88,4 @@ fn start_first(world: &mut World, first: usize) {
         world.run_until(late, |_| false);
         world.start(at);
     }
-}
-
-fn restore(disk: &FaultDisk, part: Part) {
-    let keeps_metadata = matches!(part, Part::Data);
-    if keeps_metadata {
-        disk.rename(Path::new(METADATA_DIR), Path::new(ASIDE)).expect("a metadata log");
-    }
-    for path in part.paths() {
-        disk.remove(Path::new(path)).expect("a log directory");
-        copy_dir(disk, &Path::new(BACKUP).join(&path[1..]), Path::new(path));
-    }
-    if keeps_metadata {
-        // The backup has a metadata log too.
-        let _ = disk.remove(Path::new(METADATA_DIR));
-        disk.rename(Path::new(ASIDE), Path::new(METADATA_DIR)).expect("a metadata log");
-    }
-}
-
-fn copy(disk: &FaultDisk, to: &str, paths: &[&str]) {
-    // There is no earlier backup in the first round.
-    let _ = disk.remove(Path::new(to));
-    paths.iter().for_each(|path| copy_dir(disk, Path::new(path), &Path::new(to).join(&path[1..])));
-}
-
-fn copy_dir(disk: &FaultDisk, from: &Path, to: &Path) {
-    disk.create_dir(to).expect("a directory");
-    for entry in disk.list(from).expect("a directory") {
-        let from = from.join(&entry.name);
-        let to = to.join(&entry.name);
-        if entry.is_dir { copy_dir(disk, &from, &to) } else { copy_file(disk, &from, &to) }
-    }
-    disk.sync_dir(to).expect("a directory");
-}
-
-fn copy_file(disk: &FaultDisk, from: &Path, to: &Path) {
-    let file = disk.open(from, Open::Read).expect("a file");
-    let mut bytes = vec![0; file.len().expect("a length") as usize];
-    file.read_exact_at(&mut bytes, 0).expect("its bytes");
-    let copy = disk.open(to, Open::Create).expect("a new file");
-    copy.write_at(&[IoSlice::new(&bytes)], 0).and_then(|()| copy.sync()).expect("a copy");
 }

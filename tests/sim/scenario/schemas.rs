@@ -1,6 +1,6 @@
 //! Clients register and permanently delete schemas at random nodes, while leaders crash and `trouble` happens.
 
-use super::{Cluster, Outcome};
+use super::{Cluster, Outcome, Work};
 use crate::client::{Client, PORT, Phase};
 use crate::nemesis::Nemesis;
 use crate::net::{Machine, address};
@@ -19,18 +19,19 @@ use transport::wire::tagged::SCHEMA_REQUEST;
 const TROUBLE_TIME: u64 = 8_000;
 const TIMEOUT: u64 = 60_000;
 const WRITERS: usize = 3;
+pub const LISTENER: (&str, &str) = ("drave.schema.registry.listeners", ":8081");
 
 /// By id: the subjects that were told this id. Each subject has a schema of its own.
-type Acknowledged = Arc<Mutex<BTreeMap<u64, Vec<String>>>>;
+pub type Acknowledged = Arc<Mutex<BTreeMap<u64, Vec<String>>>>;
 
 pub fn run(seed: u64) -> Outcome {
-    let overrides = vec![("drave.schema.registry.listeners", ":8081")];
+    let overrides = vec![LISTENER];
     let setup =
         |rng: &mut Rng| Setup { is_secured: false, takes_votes: false, overrides, ..Setup::draw(rng) };
     let (acknowledged, mut reader) = (Acknowledged::default(), None);
     let mut cluster = Cluster::start(seed, setup, |client| {
         reader = Some(client.clone());
-        (0..WRITERS).map(|writer| register(client.clone(), writer, acknowledged.clone()).boxed()).collect()
+        writers(client, &acknowledged)
     });
     let world = &mut cluster.world;
     let reader = reader.expect("the clients have started");
@@ -45,6 +46,10 @@ pub fn run(seed: u64) -> Outcome {
     let acknowledged = acknowledged.lock().clone();
     cluster.world.complete(verify(&reader, &acknowledged));
     cluster.verify()
+}
+
+pub fn writers(client: &Client, acknowledged: &Acknowledged) -> Work {
+    (0..WRITERS).map(|writer| register(client.clone(), writer, acknowledged.clone()).boxed()).collect()
 }
 
 /// One leader crashes just after an acknowledgement. The next is cut off, and must not deny its successor's ids.
@@ -101,7 +106,7 @@ async fn register(client: Client, writer: usize, acknowledged: Acknowledged) {
     }
 }
 
-async fn verify(client: &Client, acknowledged: &BTreeMap<u64, Vec<String>>) {
+pub async fn verify(client: &Client, acknowledged: &BTreeMap<u64, Vec<String>>) {
     for &node in &client.brokers {
         let all = ask(client, node, "GET", "/schemas", Value::Null).await.expect("a healthy cluster");
         for (id, subjects) in acknowledged {

@@ -181,7 +181,7 @@ impl Run {
             run.monitors.iter().all(|monitor| monitor.has_follower)
                 && run.load.traffic.iter().all(|traffic| traffic.lock().is_drained())
         });
-        Cluster { world: self.world, phase: self.phase, added_clients: 0 }.verify()
+        Cluster { world: self.world, phase: self.phase, added_clients: 0, added_readers: 0 }.verify()
     }
 
     fn run_for(&mut self, time: u64) {

@@ -1,14 +1,14 @@
 //! The faults of `trouble` and those of an object store, while topics keep only their newest records on disk.
 
 use super::{Cluster, Outcome, TOPICS, client, start, trouble, wait_until_healthy};
-use crate::client::{Client, command, copier, queue};
+use crate::client::command::perform;
+use crate::client::{Client, copier, queue};
 use crate::invariants::tiers::{Tiers, check_history, head_of};
 use crate::machine::BUCKET;
 use crate::nemesis::Nemesis;
 use crate::setup::Setup;
 use crate::world::World;
 use common::testing::BucketFault::{self, *};
-use std::io;
 use storage::disk::fault::Rng;
 
 /// Times in ms.
@@ -16,7 +16,7 @@ const DURATION: u64 = 20_000;
 const CHECK_INTERVAL: u64 = 9;
 const FAULT_INTERVAL: u64 = 2_000;
 
-const SETTINGS: [(&str, &str); 5] = [
+pub const SETTINGS: [(&str, &str); 5] = [
     ("drave.backup.interval.ms", "2000"),
     ("drave.remote.storage.url", "s3://simulated"),
     ("drave.remote.storage.delete.delay.ms", "1000"),
@@ -52,25 +52,39 @@ pub fn run(seed: u64) -> Outcome {
     assert!(is_used, "no segment leaves a disk\n{}", world.state());
     let (end, mut nemesis) = (world.now() + DURATION, Nemesis::new(world));
     while world.now() < end {
-        if world.now().is_multiple_of(FAULT_INTERVAL) {
-            let (faults, one_in) = FAULTS[world.rng.below(FAULTS.len())];
-            bucket.set_faults(faults, one_in);
-            bucket.deliver_late_writes();
-        }
-        if world.now().is_multiple_of(CHECK_INTERVAL) {
-            tiers.check(world, &bucket);
-        }
+        vary_store_faults(world);
+        check(world, &mut tiers);
         nemesis.step(world);
         world.tick();
     }
     nemesis.heal(world);
-    bucket.heal();
+    heal_store();
     cluster.finish(|world| {
         nemesis.restart_ended(world);
-        if world.now().is_multiple_of(CHECK_INTERVAL) {
-            tiers.check(world, &bucket);
-        }
+        check(world, &mut tiers);
     })
+}
+
+/// Call this in each step.
+pub fn vary_store_faults(world: &mut World) {
+    if world.now().is_multiple_of(FAULT_INTERVAL) {
+        let (faults, one_in) = FAULTS[world.rng.below(FAULTS.len())];
+        BUCKET.with(|bucket| {
+            bucket.set_faults(faults, one_in);
+            bucket.deliver_late_writes();
+        });
+    }
+}
+
+pub fn heal_store() {
+    BUCKET.with(|bucket| bucket.heal());
+}
+
+/// Call this in each step.
+pub fn check(world: &World, tiers: &mut Tiers) {
+    if world.now().is_multiple_of(CHECK_INTERVAL) {
+        BUCKET.with(|bucket| tiers.check(world, bucket));
+    }
 }
 
 /// A replica that lacks uploaded records is elected, and new records take their offsets.
@@ -117,14 +131,8 @@ pub fn run_unclean(seed: u64) -> Outcome {
 }
 
 /// With a local retention of 0 bytes, even the active segment leaves the disk.
-async fn enable(client: Client, topic: &str) {
+pub async fn enable(client: Client, topic: &str) {
     let line =
         format!("topic set {topic} remote.storage.enable=true local.retention.bytes={}", client.below(2));
     perform(&client, &line).await;
-}
-
-async fn perform(client: &Client, line: &str) {
-    let attempt =
-        || async { command::run(client, line).await.map_err(|error| io::Error::other(error.to_string())) };
-    client.until_done(attempt).await;
 }

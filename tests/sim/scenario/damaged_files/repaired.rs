@@ -1,17 +1,14 @@
 //! Waits for the end of all repairs. A replica is read only once its files are intact, so that its node has to find the
 //! damage without help.
 
-use super::partition::StoredReplica;
+use crate::damage::partition::{StoredReplica, no_findings};
 use crate::invariants::logs;
 use crate::machine::Stage;
 use crate::setup::{DIR, METADATA_DIR, OTHER_DIR};
 use crate::world::World;
 use common::types::ErrorCode;
 use replication::partition::checkpoint;
-use std::fmt::Debug;
 use std::path::Path;
-use std::sync::Arc;
-use storage::log::{Finding, LogCheckpoint, check_partition_dir};
 
 /// Maximum time until everything is repaired, ms.
 const TIMEOUT: u64 = 60_000;
@@ -46,18 +43,8 @@ fn until(world: &mut World, deadline: u64, subject: &str, check: &dyn Fn(&World)
 }
 
 fn check_replica(world: &World, stored: &StoredReplica) -> Result<(), String> {
-    let view = world.view(stored.at).ok_or("the node does not serve")?;
-    let replica = view.replicas.get(stored.id).map_err(|error| error.to_string())?;
-    if replica.needs_repair() {
-        return Err(format!("it needs a repair, with the damaged offsets {:?}", replica.damaged_ranges()));
-    }
+    let replica = stored.check_files(world)?;
     let log_start_offset = replica.published_offsets().log_start;
-    // Uncommitted records may have been truncated since.
-    let recovery_point = stored.recovery_point.min(stored.high_watermark).max(log_start_offset);
-    let start = LogCheckpoint { recovery_point, log_start_offset, clean: false, written_end: None };
-    let disk = Arc::new(world.places[stored.at].hardware.disk.clone());
-    let dir = replica.dir().path().join(stored.name.to_string());
-    no_findings(check_partition_dir(disk, &dir, start, &mut |_| {}))?;
     match world.as_node(stored.at, || logs::between(&replica, log_start_offset, i64::MAX)) {
         Ok(_) => Ok(()),
         Err(error) if error == ErrorCode::KafkaStorageError.to_string() => Err(error),
@@ -88,8 +75,4 @@ fn check_checkpoints(world: &World) -> Result<(), String> {
         }
     }
     Ok(())
-}
-
-fn no_findings(found: Result<Vec<Finding>, impl Debug>) -> Result<(), String> {
-    if found.as_ref().is_ok_and(Vec::is_empty) { Ok(()) } else { Err(format!("its files show {found:?}")) }
 }

@@ -1,15 +1,19 @@
 //! Chooses damage in the directory of a replica that the other replicas can repair.
 
+use super::ATTEMPTS;
 use super::harm::{Damage, Files, Harm, OUTSIDE_CRC, favouring_ends, layout, pick, with_suffix};
-use super::{ATTEMPTS, Round};
 use crate::world::World;
 use bytes::Bytes;
 use common::types::TopicPartition;
+use replication::partition::replica::Replica;
+use std::fmt::Debug;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use storage::checkpoint::OffsetFile;
 use storage::dirs::PartitionName;
 use storage::disk::fault::Rng;
+use storage::log::{Finding, LogCheckpoint, check_partition_dir};
 
 /// Suffixes of the files that can be rebuilt from the segments.
 const DERIVED: &[&str] =
@@ -24,6 +28,16 @@ pub struct StoredReplica {
     pub high_watermark: i64,
     /// From the checkpoint; 0 until that has been read.
     pub recovery_point: i64,
+}
+
+/// Limits for the damage to a replica.
+#[derive(Clone, Copy)]
+pub struct Bounds {
+    pub is_stopped: bool,
+    /// The offset below which records may be damaged.
+    pub end: i64,
+    /// The same for damage that removes the end of the log.
+    pub tail_end: i64,
 }
 
 impl StoredReplica {
@@ -45,17 +59,22 @@ impl StoredReplica {
         all
     }
 
+    pub fn of(world: &World, at: usize) -> Vec<StoredReplica> {
+        StoredReplica::all(world).into_iter().filter(|replica| replica.at == at).collect()
+    }
+
     pub fn read_recovery_point(&mut self, world: &World) {
         let offsets = OffsetFile::RecoveryPoint.read(&world.places[self.at].hardware.disk, &self.log_dir);
         self.recovery_point = offsets.expect("an intact checkpoint").get(&self.name).copied().unwrap_or(0);
     }
 
     /// Chooses damage that avoids the offsets in `taken`, which other replicas lose, and adds its own.
-    pub(super) fn plan(
+    pub fn plan(
         &self,
         rng: &mut Rng,
-        round: &Round,
+        bounds: Bounds,
         files: &Files,
+        stale: &Files,
         taken: &mut Vec<(TopicPartition, Range<i64>)>,
     ) -> Option<Damage> {
         let dir = self.log_dir.join(self.name.to_string());
@@ -63,7 +82,6 @@ impl StoredReplica {
         if !with_suffix(files, &dir, ".swap").is_empty() {
             return None;
         }
-        let stale = &round.stale[self.at];
         if rng.one_in(3) {
             return (0..ATTEMPTS).find_map(|_| plan_derived(rng, &dir, files, stale));
         }
@@ -71,34 +89,48 @@ impl StoredReplica {
         let (path, bytes) = *segments.last()?;
         let log_end = layout(bytes).last().map_or(base_offset(path), |(_, header)| header.next_offset());
         let (damage, offsets) = (0..ATTEMPTS).find_map(|_| {
-            let damage = if round.shutdown.is_some() && rng.one_in(10) {
+            let damage = if bounds.is_stopped && rng.one_in(10) {
                 Damage::missing_directory(dir.clone(), 0..log_end)
             } else {
                 plan_segment(rng, &segments, log_end, stale)?
             };
             let offsets = damage.offsets.clone()?;
-            let limit = self.limit(round, damage.removes_bytes() && offsets.end == log_end);
+            let limit =
+                if damage.removes_bytes() && offsets.end == log_end { bounds.tail_end } else { bounds.end };
             let mut others = taken.iter().filter(|(id, _)| *id == self.id);
             let is_free = others.all(|(_, other)| other.end <= offsets.start || offsets.end <= other.start);
-            (is_free && offsets.end <= limit).then_some((damage, offsets))
+            // Recovery takes that for a failure of the disk.
+            let fails_directory = damage.is_unreadable_above(self.recovery_point);
+            (is_free && offsets.end <= limit && !fails_directory).then_some((damage, offsets))
         })?;
         taken.push((self.id, offsets));
         Some(damage)
     }
 
-    /// The offset below which records may be damaged. Above the recovery point, damage looks like a torn write.
-    fn limit(&self, round: &Round, loses_tail: bool) -> i64 {
-        let limit = if round.shutdown.is_none() {
-            let earlier = round.earlier.iter().find(|earlier| earlier.at == self.at && earlier.id == self.id);
-            earlier.map_or(0, |earlier| earlier.high_watermark)
-        } else if loses_tail || round.has_handed_over() {
-            i64::MAX
-        } else {
-            // The replica may lead again, and no other one may have its uncommitted records.
-            self.high_watermark
-        };
-        limit.min(self.recovery_point)
+    /// Fails with the reason if the files are not intact. Reads nothing through the node, which has to find damage without
+    /// help.
+    pub fn check_files(&self, world: &World) -> Result<Arc<Replica>, String> {
+        let view = world.view(self.at).ok_or("the node does not serve")?;
+        let replica = view.replicas.get(self.id).map_err(|error| error.to_string())?;
+        if replica.needs_repair() {
+            return Err(format!(
+                "it needs a repair, with the damaged offsets {:?}",
+                replica.damaged_ranges()
+            ));
+        }
+        let log_start_offset = replica.local_log_start();
+        // Uncommitted records may have been truncated since.
+        let recovery_point = self.recovery_point.min(self.high_watermark).max(log_start_offset);
+        let start = LogCheckpoint { recovery_point, log_start_offset, clean: false, written_end: None };
+        let disk = Arc::new(world.places[self.at].hardware.disk.clone());
+        let dir = replica.dir().path().join(self.name.to_string());
+        no_findings(check_partition_dir(disk, &dir, start, &mut |_| {}))?;
+        Ok(replica)
     }
+}
+
+pub fn no_findings(found: Result<Vec<Finding>, impl Debug>) -> Result<(), String> {
+    if found.as_ref().is_ok_and(Vec::is_empty) { Ok(()) } else { Err(format!("its files show {found:?}")) }
 }
 
 fn plan_derived(rng: &mut Rng, dir: &Path, files: &Files, stale: &Files) -> Option<Damage> {

@@ -120,6 +120,11 @@ impl Damage {
         Damage { harm: Harm::Missing, path, bytes: 0..0, len: 0, offsets: Some(offsets), contents: vec![] }
     }
 
+    pub fn is_unreadable_above(&self, offset: i64) -> bool {
+        self.harm == Harm::UnreadableBlock
+            && self.offsets.as_ref().is_some_and(|offsets| offsets.end > offset)
+    }
+
     pub fn removes_bytes(&self) -> bool {
         self.harm == Harm::Missing || self.contents.len() < self.len
     }

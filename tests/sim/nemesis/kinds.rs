@@ -1,0 +1,86 @@
+//! The kinds of faults.
+
+use FaultKind::*;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FaultKind {
+    Kill,
+    KillAll,
+    Stop,
+    Pause,
+    /// Successive leaders of a partition are killed.
+    Hunt,
+    /// A leader fails before it learns of a new member of its ISR.
+    Stranding,
+    /// A node is down for longer than the short retention settings.
+    Absence,
+    /// Of one machine, which may also lose disks.
+    PowerFailure,
+    /// A power failure of all machines.
+    Blackout,
+    OneWayCut,
+    TwoWayCut,
+    Isolation,
+    Latency,
+    LowBandwidth,
+    Reset,
+    /// Addresses lead to other nodes, as with stale DNS records.
+    WrongAddresses,
+    SlowDisk,
+    FailingDisk,
+    /// Also accompanies power failures.
+    DamagedFiles,
+    RestoredDisk,
+    ClockStep,
+    /// A clock is wrong by days.
+    WrongDate,
+}
+
+/// The faults of most scenarios. Repeated ones are more frequent.
+pub const USUAL: [FaultKind; 20] = [
+    Kill,
+    Kill,
+    PowerFailure,
+    Stop,
+    OneWayCut,
+    TwoWayCut,
+    Isolation,
+    Latency,
+    Reset,
+    Pause,
+    SlowDisk,
+    FailingDisk,
+    PowerFailure,
+    KillAll,
+    Blackout,
+    Hunt,
+    Hunt,
+    Stranding,
+    Stranding,
+    ClockStep,
+];
+
+pub const ALL: [FaultKind; 22] = [
+    Kill,
+    KillAll,
+    Stop,
+    Pause,
+    Hunt,
+    Stranding,
+    Absence,
+    PowerFailure,
+    Blackout,
+    OneWayCut,
+    TwoWayCut,
+    Isolation,
+    Latency,
+    LowBandwidth,
+    Reset,
+    WrongAddresses,
+    SlowDisk,
+    FailingDisk,
+    DamagedFiles,
+    RestoredDisk,
+    ClockStep,
+    WrongDate,
+];
