@@ -78,6 +78,21 @@ fn a_record_that_was_stamped_under_a_slow_clock_keeps_its_retention() {
 }
 
 #[test]
+fn a_clock_that_is_ahead_ends_no_ttl_and_purges_no_deleted_topic() {
+    let mut broker = Broker::start(SETTINGS);
+    let user = User::of(&broker.address());
+    user.drave("topic create jobs -p 1 -c drave.record.ttl.enable=true -c drave.queue.groups=workers").ok();
+    user.run("drave", &["produce", "jobs", "-H", "drave.ttl.ms=86400000"], "kept\n").ok();
+    user.drave("topic create deleted").ok();
+    user.drave("topic delete deleted --yes").ok();
+    shift_clock(&mut broker, 30);
+    broker.restart();
+    await_retention(&user, &broker);
+    assert!(user.drave("consume jobs --share workers --exit").ok().contains("kept"));
+    user.drave("topic restore deleted").ok();
+}
+
+#[test]
 fn an_empty_node_with_a_wrong_clock_is_outvoted() {
     let mut cluster = Cluster::prepared(&["broker,controller"; 3], &[]);
     shift_clock(cluster.node(1), 30);

@@ -76,7 +76,7 @@ pub trait CoordinatorMachine: Send + 'static {
     /// The offset of the record whose event is applied next, for a machine that decides which records may be deleted.
     /// Meaningless if the step writes a marker.
     fn set_offset(&mut self, _offset: Offset) {}
-    /// How far the time for expiry is behind the `now` of the next `tick` and `reconcile`, while the clock is in doubt.
+    /// How far the time for expiry is behind `now` in `loaded`, `tick` and `reconcile`, while the clock is in doubt.
     fn set_expiry_lag(&mut self, _lag: Duration) {}
     /// When the next [`CoordinatorMachine::tick`] is due. May be too early, never too late.
     fn next_deadline(&self) -> Option<Mono>;

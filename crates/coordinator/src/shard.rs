@@ -285,8 +285,8 @@ impl<M: CoordinatorMachine> Shard<M> {
         let State::Loading(loading) = &mut *state else { return false };
         let queued = std::mem::take(&mut loading.queued);
         let now = self.clock.now();
-        machine.loaded(now);
         machine.set_expiry_lag(self.clock.expiry_lag(now));
+        machine.loaded(now);
         machine.reconcile(now);
         queued.into_iter().for_each(|notification| notification(&mut machine, now));
         *state = State::Active(Active::new(machine, end, now));

@@ -425,9 +425,10 @@ impl CoordinatorMachine for TransactionMachine {
     }
 
     fn loaded(&mut self, now: Now) {
+        let wall = now.wall.minus(self.expiry_lag);
         for (id, expires) in &mut self.open {
             let Some(Transaction { record, .. }) = self.transactions.get(id) else { continue };
-            let age = record.started.map_or(Duration::ZERO, |started| now.wall.since(started));
+            let age = record.started.map_or(Duration::ZERO, |started| wall.since(started));
             *expires = Some(now.mono.plus(timeout(record).saturating_sub(age)));
         }
         self.announce_all();

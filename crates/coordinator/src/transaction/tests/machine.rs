@@ -208,6 +208,18 @@ fn a_new_coordinator_finishes_transactions() {
     assert_eq!(driver.record().status, TransactionStatus::CompleteAbort);
 }
 
+#[test]
+fn a_new_coordinator_whose_clock_is_ahead_keeps_the_timeout() {
+    let (mut driver, month) = (open(), Duration::from_secs(30 * 24 * 3600));
+    driver.now.wall = driver.now.wall.plus(month);
+    driver.machine.set_expiry_lag(month);
+    driver.machine.loaded(driver.now);
+    driver.pass(Duration::from_secs(55));
+    assert_eq!(driver.record().status, TransactionStatus::Ongoing);
+    driver.pass(Duration::from_secs(10));
+    assert_eq!(driver.record().status, TransactionStatus::PrepareAbort);
+}
+
 /// Epochs are 16 bits. The last one belongs to the marker of the last transaction.
 #[test]
 fn a_new_producer_id_follows_the_last_epoch() {
