@@ -58,21 +58,22 @@ pub async fn run(services: Arc<Services>) {
 async fn check(services: &Services) -> Result<(), ErrorCode> {
     let mut open = vec![];
     for replica in services.broker.replicas.all() {
-        open.extend(replica.unmarked_transactions().into_iter().map(|found| (replica.clone(), found)));
+        let epoch = replica.published_offsets().leader_epoch;
+        open.extend(replica.unmarked_transactions().into_iter().map(|found| (replica.clone(), epoch, found)));
     }
     if open.is_empty() {
         return Ok(());
     }
     let metadata = &services.broker.metadata;
     let asked = coordinators(&metadata.image())?;
-    let producers: BTreeSet<i64> = open.iter().map(|(_, found)| found.producer.id).collect();
+    let producers: BTreeSet<i64> = open.iter().map(|(.., found)| found.producer.id).collect();
     let mut known = BTreeMap::<i64, CoordinatedProducer>::new();
     for (broker, partitions) in asked.clone() {
         let call = TransactionCall::FindProducers { partitions, producers: producers.clone() };
         known.append(&mut call.send(services, broker, |_| true).await?);
     }
     // A transaction that was open before and after the response cannot have completed in between.
-    open.retain(|(replica, found)| {
+    open.retain(|(replica, _, found)| {
         let partition = (replica.topic().to_string(), replica.id().partition);
         known.get(&found.producer.id).is_none_or(|known| !known.partitions.contains(&partition))
             && replica.unmarked_transaction(found.producer.id) == Some(*found)
@@ -85,8 +86,12 @@ async fn check(services: &Services) -> Result<(), ErrorCode> {
     if coordinators(&metadata.image())? != asked {
         return Err(ErrorCode::NotCoordinator);
     }
+    // A deposed leader lacks the markers that its successor has written, and would fence a healthy producer.
+    open.retain(|(replica, epoch, _)| {
+        metadata.image().topics.partition(replica.id()).is_some_and(|current| current.leader_epoch == *epoch)
+    });
     let mut outcome = Ok(());
-    for (replica, found) in open {
+    for (replica, _, found) in open {
         outcome = outcome.and(resolve(services, &replica, found, known.get(&found.producer.id)).await);
     }
     outcome
