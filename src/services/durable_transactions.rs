@@ -5,18 +5,20 @@
 //! ```text
 //!   registration ─► records and offsets ─► decision ─► markers ─► the coordinator forgets the transaction
 //! ```
-//! Other transactions cause no fsync.
+//! A power failure before the decision can lose offsets, and records of other topics. A producer that outlives it must
+//! abort. Other transactions cause no fsync.
 
 use super::Services;
 use super::transaction_calls::TransactionCall;
-use common::types::{BrokerId, ErrorCode, Offset, TopicPartition};
+use common::types::{BrokerId, ErrorCode, Offset, ProducerIdAndEpoch, TopicPartition};
 use coordinator::transaction::command::{TransactionAction, TransactionOutcome, TransactionRequest};
-use coordinator::transaction::record::NamedPartition;
+use coordinator::transaction::record::{NamedPartition, TransactionStatus};
 use futures_util::future::try_join_all;
 use metadata::MetadataImage;
 use metadata::controller::TRANSACTIONS_TOPIC;
 use metadata::image::ConfigResource;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// Sends a request to the coordinator on this broker, with the syncs that its transaction needs.
 pub async fn request(services: &Services, request: TransactionRequest) -> TransactionOutcome {
@@ -32,8 +34,15 @@ async fn try_request(
         is_durable(services, &record.partitions).then(|| record.partitions.clone())
     })?;
     let needs_sync = match (&request.action, &durable_partitions) {
-        (TransactionAction::End { committed: true, .. }, Some(partitions)) => {
-            sync_all(services, partitions).await?;
+        (TransactionAction::End { committed: true, producer, bumps_epoch, .. }, Some(partitions)) => {
+            if !sync_for_commit(services, &request.id, *producer, partitions).await? {
+                // Clients from before KIP-890 abort after UNKNOWN_PRODUCER_ID.
+                return Err(if *bumps_epoch {
+                    ErrorCode::TransactionAbortable
+                } else {
+                    ErrorCode::UnknownProducerId
+                });
+            }
             true
         }
         (TransactionAction::Add { partitions, .. } | TransactionAction::Verify { partitions, .. }, None) => {
@@ -47,6 +56,28 @@ async fn try_request(
         sync_state(services, partition).await?;
     }
     Ok(outcome)
+}
+
+/// Returns `false` if the transaction is still open, and may have lost records before this sync.
+async fn sync_for_commit(
+    services: &Services,
+    id: &str,
+    producer: ProducerIdAndEpoch,
+    partitions: &BTreeSet<NamedPartition>,
+) -> Result<bool, ErrorCode> {
+    let now = services.broker.clock.now().wall;
+    let Some(since_crash) = sync_all(services, partitions).await? else { return Ok(true) };
+    let started = services.transactions.peek(id, |record| {
+        record.started.filter(|_| record.producer == producer && record.status == TransactionStatus::Ongoing)
+    })?;
+    let is_intact = started.is_none_or(|started| now.since(started) <= since_crash);
+    if !is_intact {
+        tracing::warn!(
+            id,
+            "refusing to commit a transaction: a machine crash may have lost part of it; the producer must abort and retry"
+        );
+    }
+    Ok(is_intact)
 }
 
 /// Whether a transaction with these partitions must survive a power failure.
@@ -66,14 +97,16 @@ fn syncs_appends(services: &Services, image: &MetadataImage, topic: &str) -> boo
 
 /// Syncs a partition of `__transaction_state`.
 pub(super) async fn sync_state(services: &Services, partition: i32) -> Result<(), ErrorCode> {
-    sync_all(services, &BTreeSet::from([(TRANSACTIONS_TOPIC.to_owned(), partition)])).await
+    sync_all(services, &BTreeSet::from([(TRANSACTIONS_TOPIC.to_owned(), partition)])).await.map(drop)
 }
 
 /// Makes all acknowledged records of the partitions durable. Clients retry after the error.
+///
+/// Returns the time since the latest unclean start among the replicas that needed the sync.
 pub(super) async fn sync_all(
     services: &Services,
     partitions: &BTreeSet<NamedPartition>,
-) -> Result<(), ErrorCode> {
+) -> Result<Option<Duration>, ErrorCode> {
     let image = services.broker.metadata.image();
     let unsynced = partitions.iter().filter(|(topic, _)| !syncs_appends(services, &image, topic));
     let existing = unsynced.filter_map(|(topic, partition)| {
@@ -81,29 +114,37 @@ pub(super) async fn sync_all(
         Some((TopicPartition { topic: topic.id, partition: *partition }, topic.partition(*partition)?.leader))
     });
     let syncs: Vec<_> = existing.map(|(at, leader)| sync(services, at, leader)).collect();
-    try_join_all(syncs).await.map(drop).map_err(|code| {
+    try_join_all(syncs).await.map(shortest).map_err(|code| {
         tracing::debug!(%code, "failed to sync a partition of a transaction");
         ErrorCode::CoordinatorNotAvailable
     })
 }
 
 /// Skips brokers of earlier releases, so that transactions continue during a rolling upgrade.
-async fn sync(services: &Services, at: TopicPartition, leader: Option<BrokerId>) -> Result<(), ErrorCode> {
+async fn sync(
+    services: &Services,
+    at: TopicPartition,
+    leader: Option<BrokerId>,
+) -> Result<Option<Duration>, ErrorCode> {
     let leader = leader.ok_or(ErrorCode::LeaderNotAvailable)?;
     let leads =
         |image: &MetadataImage| image.topics.partition(at).is_some_and(|it| it.leader == Some(leader));
     let (end, isr): (Offset, Vec<BrokerId>) =
         match TransactionCall::CommittedEnd(at).send(services, leader, leads).await {
-            Err(ErrorCode::UnsupportedVersion) => return Ok(()),
+            Err(ErrorCode::UnsupportedVersion) => return Ok(None),
             committed => committed?,
         };
     let syncs = isr.into_iter().map(|member| async move {
         let is_in_sync =
             |image: &MetadataImage| image.topics.partition(at).is_some_and(|it| it.isr.contains(&member));
         match TransactionCall::Sync(at, end).send(services, member, is_in_sync).await {
-            Err(ErrorCode::UnsupportedVersion) => Ok(()),
+            Err(ErrorCode::UnsupportedVersion) => Ok(None),
             synced => synced,
         }
     });
-    try_join_all(syncs).await.map(drop)
+    try_join_all(syncs).await.map(shortest)
+}
+
+fn shortest(times: Vec<Option<Duration>>) -> Option<Duration> {
+    times.into_iter().flatten().min()
 }

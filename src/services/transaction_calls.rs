@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 pub enum TransactionCall {
     /// Asks a leader for its log end offset, once that is committed, and for its ISR.
     CommittedEnd(TopicPartition),
-    /// Has a replica sync the records below an offset.
+    /// Has a replica sync the records below an offset. Returns the time since its broker's unclean start, if any.
     Sync(TopicPartition, Offset),
     /// Asks the leader of some `__transaction_state` partitions for the state of producers.
     FindProducers { partitions: Vec<(i32, LeaderEpoch)>, producers: BTreeSet<i64> },
@@ -56,7 +56,11 @@ impl TransactionCall {
         let response = async {
             match self {
                 Self::CommittedEnd(at) => replicas.get(at)?.committed_end().await.map(to_json),
-                Self::Sync(at, end) => replicas.get(at)?.sync_up_to(end).await.map(to_json),
+                Self::Sync(at, end) => {
+                    let uptime =
+                        services.unclean_start.get().map(|start| services.broker.clock.mono().since(*start));
+                    replicas.get(at)?.sync_up_to(end).await.map(|()| to_json(uptime))
+                }
                 Self::FindProducers { partitions, producers } => {
                     hanging_transactions::find_here(services, &partitions, &producers).await.map(to_json)
                 }

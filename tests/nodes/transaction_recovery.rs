@@ -68,6 +68,40 @@ fn all_replicas_sync_each_step_only_if_a_topic_has_flush_messages_1() {
     assert!(fewest_since(before) >= 3, "the marker of the offsets");
 }
 
+#[test]
+fn a_transaction_cannot_commit_if_a_machine_crash_may_have_lost_part_of_it() {
+    const UNKNOWN_PRODUCER_ID: i16 = 59;
+    const TRANSACTION_ABORTABLE: i16 = 120;
+    let mut broker = Broker::start(&SMALL);
+    drave(&broker.address(), "topic create ledger -p 1 --config flush.messages=1").ok();
+    drave(&broker.address(), "topic create plain -p 1").ok();
+    for (topics, machine_crashes, version, expected) in [
+        (&["ledger", "plain"][..], true, 3, UNKNOWN_PRODUCER_ID),
+        (&["ledger", "plain"], true, 5, TRANSACTION_ABORTABLE),
+        (&["ledger", "plain"], false, 5, 0),
+        (&["ledger"], true, 5, 0),
+    ] {
+        let write = |bank: &mut Producer| {
+            for topic in topics {
+                wait_until(topic, LIMIT, || bank.produce(12, topic, 0) == 0);
+            }
+        };
+        let mut wire = Wire::connect(&broker.address());
+        let mut bank = Producer::start(&mut wire, "bank");
+        write(&mut bank);
+        assert_eq!(bank.end_loaded(5, true), 0, "it began after the last crash");
+        write(&mut bank);
+        let producer = bank.producer;
+        broker.kill9();
+        if machine_crashes {
+            fs::remove_file(broker.data().join("boot.id")).unwrap();
+        }
+        broker.restart();
+        let mut wire = Wire::connect(&broker.address());
+        assert_eq!(Producer::restore(&mut wire, "bank", producer).end_loaded(version, true), expected);
+    }
+}
+
 /// The outcomes of the markers in a topic, and `None` for each other batch.
 fn markers(broker: &Broker, topic: &str) -> Vec<Option<Outcome>> {
     let files =
