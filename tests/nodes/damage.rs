@@ -82,8 +82,8 @@ fn the_scrubber_repairs_a_follower_that_nobody_reads() {
 }
 
 #[test]
-fn a_damaged_leader_hands_over_to_a_node_of_the_previous_release() {
-    let Some(released) = previous_release() else { return };
+fn a_damaged_leader_hands_over_to_a_node_of_a_release_without_repair() {
+    let Some(released) = release_without_repair() else { return };
     let mut cluster = Cluster::running(&released, &[BOTH; 3], &[("auto.leader.rebalance.enable", "false")]);
     let user = User::of(&cluster.bootstrap());
     let ledger = Ledger::create(&mut cluster, TOPIC, &NODES);
@@ -107,8 +107,8 @@ fn a_damaged_leader_hands_over_to_a_node_of_the_previous_release() {
 }
 
 #[test]
-fn segments_that_the_previous_release_deletes_or_adds_are_no_damage() {
-    let Some(released) = previous_release() else { return };
+fn segments_that_a_release_without_repair_deletes_or_adds_are_no_damage() {
+    let Some(released) = release_without_repair() else { return };
     let mut cluster = Cluster::running(&released, &[BOTH], &[("log.retention.check.interval.ms", "100")]);
     let user = User::of(&cluster.bootstrap());
     let ledger = Ledger::create(&mut cluster, TOPIC, &[1]);
@@ -128,8 +128,9 @@ fn segments_that_the_previous_release_deletes_or_adds_are_no_damage() {
     assert!(!cluster.node(1).log().contains("damaged"));
 }
 
-fn previous_release() -> Option<PathBuf> {
-    releases().pop().filter(|released| has_queues(released))
+/// The last release that neither verifies nor repairs logs.
+fn release_without_repair() -> Option<PathBuf> {
+    releases().into_iter().find(|released| has_queues(released))
 }
 
 /// Stops node 1 cleanly, and starts it with `program`.

@@ -82,7 +82,8 @@ fn levels_rise_once_the_last_controller_is_upgraded() {
 /// with one. So neither an old controller accepts them, nor a new one before the last upgrade.
 #[test]
 fn settings_of_this_release_wait_for_the_last_upgrade() {
-    for released in releases() {
+    // From 0.4.0 on, releases know all settings of topics.
+    for released in releases().into_iter().take(3) {
         let (setting, level) = if has_queues(&released) {
             ("drave.schedule.max.records=10", "drave.version 6")
         } else {

@@ -319,7 +319,6 @@ fn a_session_remembers_the_partitions_that_a_quota_cuts_off() {
     assert!(consumer.agrees_with_a_full_read() && consumer.was_throttled);
     assert_eq!(consumer.positions.values().sum::<i64>(), i64::from(PARTITIONS));
 }
-// Append to tests/nodes/fetch_sessions.rs, whose imports and helpers these tests use.
 
 const BY_ID: i16 = 16;
 const FIRST: Partition = (TOPICS[0], 0);
