@@ -93,7 +93,7 @@ impl TieringTask {
         }
     }
 
-    /// Waiting logs are compacted in their order, and before the one whose round has just ended.
+    /// Waiting logs are compacted before the one whose round has just ended.
     async fn work_or_turn(&mut self) {
         let turn = self.tier.log.store.compactions.clone().acquire_owned();
         tokio::select! {
