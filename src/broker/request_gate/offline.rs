@@ -16,8 +16,8 @@ pub fn warn(context: &BrokerContext) {
     for (directory, partitions) in missing {
         tracing::warn!(
             "{} on this broker are offline: log.dirs contains no working directory with directory.id={} (in \
-             its meta.properties). Add that directory back to log.dirs and restart; if it is lost, delete \
-             and recreate these topics",
+             its meta.properties). Add that directory back to log.dirs and restart; if it is lost, \
+             `drave status` shows how to continue with other replicas or a backup",
             format_partitions(&partitions),
             kafka_uuid::encode(directory)
         );

@@ -2,7 +2,8 @@
 
 use crate::api::{BrokerContext, ControllerContext};
 use common::problems::{Problem, id_list, shell_word};
-use common::types::BrokerId;
+use common::types::{BrokerId, Uuid};
+use metadata::image::PartitionImage;
 use replication::partition::truncated::RETENTION;
 use std::collections::BTreeSet;
 use storage::log::{CopyState, TruncatedRange};
@@ -16,9 +17,8 @@ pub(super) fn waiting(node: &ControllerContext) -> Vec<Problem> {
             topic.partitions().filter(|partition| partition.leader.is_none() && !partition.is_recovering())
         {
             let is_present = |id: &BrokerId| {
-                partition.recovery.log_end(*id).is_some()
-                    && image.brokers.is_active(*id)
-                    && !(partition.last_known_leader == Some(*id) && partition.blank.contains(id))
+                let broker = image.brokers.get(*id).filter(|_| image.brokers.is_active(*id));
+                broker.is_some_and(|broker| offers_log(partition, *id, |directory| broker.can_use(directory)))
             };
             let (present, absent): (Vec<_>, Vec<_>) = partition.replica_brokers().partition(is_present);
             if !present.is_empty() {
@@ -40,6 +40,13 @@ pub(super) fn waiting(node: &ControllerContext) -> Vec<Problem> {
         Some(problem.topic(name))
     });
     problems.collect()
+}
+
+/// Whether an active broker has reported its log, and still has it.
+fn offers_log(partition: &PartitionImage, id: BrokerId, has_directory: impl Fn(Uuid) -> bool) -> bool {
+    partition.recovery.log_end(id).is_some()
+        && partition.replica_on(id).is_some_and(|replica| has_directory(replica.directory))
+        && !(partition.last_known_leader == Some(id) && partition.blank.contains(&id))
 }
 
 /// Only warnings: records that the partition has lost are reported as `data_loss`.
@@ -74,4 +81,36 @@ pub(super) fn truncated_records(node: &BrokerContext) -> Vec<Problem> {
         Some(problem.warning().topic(topic).key(path))
     };
     node.replicas.truncated().all().into_iter().filter_map(warning).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use common::types::{BrokerEpoch, LeaderEpoch, PartitionEpoch};
+    use metadata::change::{BackupRecovery, LogEnd, LogEndReport};
+    use metadata::image::ReplicaPlacement;
+
+    #[test]
+    fn a_replica_is_awaited_if_its_directory_fails_after_its_report() {
+        let (broker, directory) = (BrokerId(1), Uuid::from_u128(1));
+        let end = LogEnd { last_epoch: Some(LeaderEpoch(0)), offset: 5 };
+        let reports = vec![LogEndReport { broker, broker_epoch: BrokerEpoch(1), end }];
+        let partition = PartitionImage {
+            index: 0,
+            replicas: vec![ReplicaPlacement { broker, directory }],
+            isr: vec![],
+            elr: vec![],
+            leader: None,
+            last_known_leader: Some(broker),
+            leader_epoch: LeaderEpoch(1),
+            partition_epoch: PartitionEpoch(1),
+            adding: vec![],
+            removing: vec![],
+            released: vec![],
+            blank: vec![],
+            recovery: BackupRecovery { restored: vec![], reports },
+        };
+        assert!(offers_log(&partition, broker, |online| online == directory));
+        assert!(!offers_log(&partition, broker, |online| online != directory));
+    }
 }
