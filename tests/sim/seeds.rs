@@ -48,7 +48,7 @@ const MINIMUM: &[(&str, u64)] = &[
 const NAMED_SEEDS: &[(&str, &[u64])] = &[
     ("combined", &[2, 3, 4, 5, 10, 11, 14, 27]),
     ("sustained_load", &[1, 7, 13]),
-    ("swarm", &[36, 42, 185, 373]),
+    ("swarm", &[42, 185, 373, 768]),
 ];
 
 /// A scenario and its seed.
