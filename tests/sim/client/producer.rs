@@ -174,8 +174,8 @@ impl Producer {
         wire.send(PRODUCE_VERSION, &request(&self.topic, self.partition, bytes)).await
     }
 
-    /// Reads responses up to the first success, which also acknowledges all earlier batches. Fails with the first error if
-    /// no batch in flight succeeds.
+    /// Reads responses up to the first success, which also acknowledges all earlier batches. Fails with the first
+    /// error if no batch in flight succeeds.
     async fn acknowledged(&mut self, wire: &mut Wire) -> io::Result<()> {
         let mut first_error = None;
         for refused in 0..self.unacknowledged.len() {

@@ -107,8 +107,8 @@ impl StoredReplica {
         Some(damage)
     }
 
-    /// Fails with the reason if the files are not intact. Reads nothing through the node, which has to find damage without
-    /// help.
+    /// Fails with the reason if the files are not intact. Reads nothing through the node, which has to find damage
+    /// without help.
     pub fn check_files(&self, world: &World) -> Result<Arc<Replica>, String> {
         let view = world.view(self.at).ok_or("the node does not serve")?;
         let replica = view.replicas.get(self.id).map_err(|error| error.to_string())?;
