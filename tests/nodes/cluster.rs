@@ -136,15 +136,9 @@ fn records_sent_before_the_leader_knows_its_new_topic_are_accepted() {
             .map(|partition| partition.partition_index)
     });
     early.send(PRODUCE_BY_NAME, &producing(TOPIC, partition, batch_of(b"first"))).unwrap();
-    let resumed = Instant::now();
     cluster.node(3).resume();
     early.receive().unwrap();
-    // On an overloaded machine, the broker stops waiting for its metadata after a second.
-    if resumed.elapsed() < Duration::from_millis(990) {
-        assert_eq!(early.produce(TOPIC, partition, batch_of(b"second")).unwrap(), 1);
-    } else {
-        storage::testing::skipped("the broker took more than a second to learn of the topic");
-    }
+    assert_eq!(early.produce(TOPIC, partition, batch_of(b"second")).unwrap(), 1);
 }
 
 #[test]
