@@ -1,8 +1,8 @@
 //! Produce requests that arrive while this broker's metadata lags behind the client's: the client knows from another
 //! broker that the topic exists, or that this broker leads the partition.
 //!
-//! Such a request waits instead of being refused. A producer has several batches in flight: if the first were refused
-//! and the next accepted, the first could never be appended, because its sequence numbers would be out of order.
+//! Such a request waits instead of being refused. A producer has several batches in flight: if the first were refused,
+//! an idempotent producer would have to retry all of them, and the batches of any other could be reordered.
 
 use super::context::{Context, TopicLookup};
 use crate::services::metadata_wait::catch_up;
