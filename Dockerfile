@@ -1,7 +1,7 @@
 # docker build -t drave .                                     the default image, which replaces those of Kafka
 # docker build -t drave:latest-static --target static .       a small one: the server alone, without a shell
 FROM rust:1.95-bookworm AS toolchain
-RUN apt-get update && apt-get install --yes --no-install-recommends bash-static busybox-static
+RUN apt-get update && apt-get install --yes --no-install-recommends bash-static busybox-static python3
 WORKDIR /src
 
 FROM toolchain AS skeleton
@@ -11,7 +11,8 @@ RUN packaging/image/skeleton.sh /skeleton
 FROM toolchain AS build
 # The dependencies are compiled in a layer of their own, which stays cached when a source file changes.
 COPY --from=skeleton /skeleton .
-RUN cargo build --release --locked
+# The licence notices need `cargo metadata`, which reads more crates than the build.
+RUN cargo fetch --locked --target host-tuple && cargo build --release --locked
 COPY . .
 # For `drave --version`: docker build --build-arg DRAVE_COMMIT=$(git rev-parse --short=10 HEAD)
 ARG DRAVE_COMMIT

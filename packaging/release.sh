@@ -1,6 +1,6 @@
 #!/bin/bash
 # release.sh VERSION [DIR]   writes the release files to DIR, by default target/release-VERSION: the archive, the Debian package, both images for `docker load`,
-# the Helm chart, their checksums, and the release notes. Builds for this machine's architecture. Needs Docker, dpkg-deb, bash-static and busybox-static.
+# the Helm chart, their checksums, and the release notes. Builds for this machine's architecture. Needs Docker, Python, dpkg-deb, bash-static and busybox-static.
 set -euo pipefail
 umask 022
 version=${1:?usage: release.sh VERSION [DIR]}
@@ -14,8 +14,8 @@ fail() {
 
 grep -q "^version = \"$version\"$" Cargo.toml || fail "the version in Cargo.toml is not $version"
 grep -qx "appVersion: $version" packaging/helm/drave/Chart.yaml || fail "the appVersion in Chart.yaml is not $version"
-for tool in /bin/bash-static /bin/busybox dpkg-deb docker strip; do
-  command -v "$tool" >/dev/null || fail "$tool is missing: run apt-get install bash-static busybox-static dpkg docker.io binutils"
+for tool in /bin/bash-static /bin/busybox dpkg-deb docker strip python3; do
+  command -v "$tool" >/dev/null || fail "$tool is missing: run apt-get install bash-static busybox-static dpkg docker.io binutils python3"
 done
 [ -z "$files" ] || [ -z "$(ls -A "$files" 2>/dev/null)" ] || fail "$files is not empty"
 notes=$(awk -v version="$version" '/^## /{found = $2 == version; next} found' docs/releases.md)
@@ -29,8 +29,12 @@ if [ -z "$files" ]; then
   rm -rf "$files"
 fi
 mkdir -p "$files"
-cp "$(packaging/tarball.sh)" "$(packaging/deb.sh)" "$files"
-tar -C packaging/helm --owner=0 --group=0 -czf "$files/drave-$version-chart.tgz" drave
+archive=$(packaging/tarball.sh)
+package=$(packaging/deb.sh)
+cp "$archive" "$package" "$files"
+# Reproducible, because the checksums of every architecture list the one published chart.
+tar --owner=0 --group=0 --mode=go=rX --sort=name --mtime=2000-01-01T00:00Z --transform='s|^LICENSE|drave/&|' \
+  -czf "$files/drave-$version-chart.tgz" LICENSE -C packaging/helm drave
 packaging/images.sh "$DRAVE_BINARY" drave "$version" >&2
 docker save "drave:$version" | gzip >"$files/drave-$version-image-$architecture.tar.gz"
 docker save "drave:$version-static" | gzip >"$files/drave-$version-static-image-$architecture.tar.gz"
