@@ -1,8 +1,9 @@
 //! Promotion, failover and failback.
 
-use super::{SMALL, node};
-use crate::balancer::fill;
-use crate::command_line::{TIMEOUT, User};
+use super::node;
+use crate::fixtures::balancer::fill;
+use crate::fixtures::mirrors::SMALL;
+use crate::fixtures::user::{TIMEOUT, User};
 use crate::support::cluster::Cluster;
 use crate::support::process::Running;
 

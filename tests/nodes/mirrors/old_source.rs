@@ -1,8 +1,9 @@
 //! A source behind a proxy that offers only the API versions of Kafka 2.1.
 
+use super::node;
 use super::traps::replace_tail;
-use super::{SMALL, node};
-use crate::command_line::User;
+use crate::fixtures::mirrors::SMALL;
+use crate::fixtures::user::User;
 use crate::support::broker::Broker;
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};

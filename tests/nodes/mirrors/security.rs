@@ -1,7 +1,7 @@
 //! TLS, logins, permissions and secrets.
 
-use super::SMALL;
-use crate::command_line::{TIMEOUT, User};
+use crate::fixtures::mirrors::SMALL;
+use crate::fixtures::user::{TIMEOUT, User};
 use crate::support::broker::Broker;
 use crate::support::certificates::Certificates;
 use crate::support::cluster::{BOTH, Cluster};

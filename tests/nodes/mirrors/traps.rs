@@ -1,28 +1,18 @@
 //! The ways in which a copy with the same offsets can go wrong.
 
-use super::{SMALL, node};
-use crate::command_line::{TIMEOUT, User};
+use super::node;
+use crate::fixtures::balancer::fill;
+use crate::fixtures::mirrors::{SMALL, delete_before};
+use crate::fixtures::transaction_requests::Producer;
+use crate::fixtures::user::{TIMEOUT, User};
 use crate::support::broker::Broker;
 use crate::support::cluster::Cluster;
 use crate::support::process::wait_until;
 use crate::support::wire::{Wire, text};
-use crate::transaction_requests::Producer;
 use common::seam::Clock;
 use storage::batch::{BatchBuilder, BatchHeader, ProducerFields};
 use storage::compress::Compression;
 use transport::messages::OffsetFetchRequest;
-
-pub fn delete_before(user: &User, topic: &str, offset: i64) {
-    let file = user.home.path().join("offsets.json");
-    let partitions = serde_json::json!([{ "topic": topic, "partition": 0, "offset": offset }]);
-    std::fs::write(&file, serde_json::json!({ "version": 1, "partitions": partitions }).to_string()).unwrap();
-    user.run(
-        "kafka-delete-records",
-        &["--bootstrap-server", &user.address, "--offset-json-file", file.to_str().unwrap()],
-        "",
-    )
-    .ok();
-}
 
 #[test]
 #[ignore = "slow"]
@@ -67,7 +57,7 @@ fn a_failover_aborts_open_transactions_and_keeps_offsets_within_the_log() {
     new.await_copy(&old, "t");
     new.refused("mirror promote m --yes", "a transaction is open");
     new.drave("mirror set m --throttle 1KiB").ok();
-    crate::balancer::fill(&old, "large", 1, &[3]);
+    fill(&old, "large", 1, &[3]);
     old.values("large --group ahead");
     new.await_text("group show ahead", "large\t0\t");
     let output = new.drave("mirror failover m --yes");

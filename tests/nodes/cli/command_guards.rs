@@ -1,0 +1,78 @@
+//! Commands name mistakes and partial work, and warn before they delete records.
+
+use crate::fixtures::user::User;
+use crate::support::broker::Broker;
+use std::path::Path;
+use storage::testing::skipped;
+
+/// A command, its exit status, and a part of its standard error, which is empty if the command has to be silent.
+const STEPS: &[(&str, i32, &str)] = &[
+    ("topic create orders fresh", 1, "created: topic fresh"),
+    ("topic delete nothing fresh --now --yes", 3, "deleted: topic fresh"),
+    ("topic set orders retention.ms=2w --partitions 1", 1, "changed: the settings"),
+    ("topic set orders retention.bytes=10G --reset retention.ms", 0, ""),
+    ("topic set orders --reset retenton.ms", 2, "did you mean retention.ms?"),
+    ("config set node default --reset log.retenton.ms", 2, "did you mean log.retention.ms?"),
+    ("config set node default log.retenton.ms=1d", 0, "has no setting log.retenton.ms"),
+    ("config set node default --reset log.retenton.ms --reset leader.replication.throttled.rate", 0, ""),
+    ("config set node default num.partitions=3", 1, "drave: node default: "),
+    ("topic waiting orders", 1, "is not a schedule"),
+    ("config show node 44", 3, "node 44 does not exist"),
+    ("partition move orders 0 --to 1,1", 1, "more than once"),
+    ("partition move orders 0 --to 44", 3, "node 44 does not exist"),
+    ("group seek readers --topic orders --to start --create consumer --yes", 0, ""),
+    ("group seek readers --topic orders --to start --create share --yes", 1, "another type"),
+    ("group seek readers --to 2 --yes", 0, ""),
+    ("group seek readers --to 0930 --yes", 0, "beyond the end offset 2 of orders-0"),
+    ("group seek readers --by 1798375449000 --yes", 0, "beyond the end"),
+    ("group seek readers --to 2099-12-01 --yes", 0, "is in the future"),
+    ("group describe readers --members", 0, ""),
+    ("group seek raeders --to start --yes", 3, "did you mean readers?"),
+    ("group seek raeders --topic orders --to start --yes", 0, "creates a consumer group"),
+    ("group delete nobody raeders --yes", 3, "deleted: group raeders"),
+    ("config set group workers share.auto.offset.reset=earliest", 0, "'workers' does not exist yet"),
+    ("config set group workers drave.share.backoff.ms=1h", 0, ""),
+    ("config set group workers drave.share.backoff.max.ms=1s", 0, "is capped"),
+    ("topic set other drave.queue.groups=wrokers", 0, "did you mean workers?"),
+    ("topic set other --reset drave.queue.groups", 0, ""),
+    ("group seek workers --topic orders --to start --yes", 0, "creates a share group"),
+    ("topic set orders drave.deletion.protection=true", 0, ""),
+    ("topic empty orders --yes", 1, "drave.deletion.protection=false"),
+    ("topic set orders drave.schedule.target=other", 1, "is protected"),
+    ("topic set orders drave.deletion.protection=false", 0, ""),
+    ("topic set orders drave.queue.groups=workers", 0, "topic orders will lose up to 2 records"),
+    ("config set group workers drave.share.ttl.ms=1h", 0, "that group workers skips"),
+    ("config set node 1 log.cleanup.policy=compact", 0, ""),
+    ("config set node 1 --reset log.cleanup.policy", 0, ""),
+    ("topic set orders --reset drave.queue.groups", 0, "also deletes unprocessed records"),
+];
+
+#[test]
+fn mistakes_and_losses_are_named() {
+    let broker = Broker::start(&[
+        ("offsets.topic.num.partitions", "1"),
+        ("share.coordinator.state.topic.num.partitions", "1"),
+    ]);
+    let user = User::of(&broker.address());
+    user.drave("topic create orders other").ok();
+    user.run("drave", &["produce", "orders"], "a\nb\n").ok();
+    for (words, code, text) in STEPS {
+        let output = user.drave(words);
+        assert_eq!(output.status.code(), Some(*code), "{output}");
+        assert!(output.err.contains(text) && output.err.is_empty() == text.is_empty(), "{output}");
+    }
+    if !Path::new("/usr/bin/script").is_file() {
+        return skipped("script, which stands for a terminal, is not installed");
+    }
+    let settings = user.drave("config show topic orders").ok();
+    for line in [
+        "drave topic set orders drave.schedule.target=other",
+        "drave topic set orders retention.bytes=1",
+        "drave config set node default log.retention.ms=1",
+        "drave topic restore orders --replace",
+    ] {
+        let said = user.run("script", &["-qec", line, "/dev/null"], "n\n").failed();
+        assert!(said.contains("2 records") && said.contains("[y/N]"), "{said}");
+    }
+    assert_eq!(user.drave("config show topic orders").ok(), settings);
+}

@@ -1,0 +1,15 @@
+//! The `drave` command: its subcommands, and the settings and log output of the server.
+
+pub mod bad_days_page;
+mod command_guards;
+pub mod command_line;
+mod copied_records;
+mod exit_status;
+mod large_batches;
+mod log_output;
+mod questions_page;
+mod record_commands;
+mod settings;
+mod status;
+mod status_remedies;
+mod three_nodes;

@@ -1,0 +1,155 @@
+//! `drave status`, `drave client` and `drave debug`: the problems of a cluster, its busiest clients, and all that a bug
+//! report needs.
+
+use crate::fixtures::share::{Member, REJECT, begin_at_start, produce};
+use crate::fixtures::user::{TIMEOUT, User};
+use crate::support::broker::Broker;
+use crate::support::cluster::Cluster;
+use crate::support::process::wait_until;
+use crate::support::wire::{Wire, batch_of};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+#[test]
+fn a_missing_node_is_a_problem_until_it_is_back() {
+    let mut cluster = Cluster::start(3, &[]);
+    let user = User::of(&cluster.bootstrap());
+    user.drave("topic create orders").ok();
+    user.drave("status --wait 50s").ok();
+    cluster.node(3).kill9();
+    for problem in ["node 3 is not serving clients", "under-replicated partitions: orders-0"] {
+        wait_until(problem, TIMEOUT, || user.drave("status").out.contains(problem));
+    }
+    assert_eq!(user.drave("status -o json").status.code(), Some(1));
+    let listed = user.drave("status").out;
+    assert!(listed.contains("replacement node") && !listed.contains("drain"), "{listed}");
+    cluster.node(3).restart();
+    user.drave("status --wait 50s").ok();
+}
+
+#[test]
+fn an_address_in_another_cluster_is_a_problem() {
+    let other = Broker::start(&[]);
+    let broker = Broker::start(&[("advertised.listeners", &format!("PLAINTEXT://{}", other.address()))]);
+    let user = User::of(&broker.address());
+    assert!(user.drave("status").out.contains("belongs to a node of another cluster"));
+    assert!(user.drave("ready --in-sync").failed().contains("another cluster"));
+}
+
+#[test]
+fn delays_are_shown_for_each_cause() {
+    let broker = Broker::start(&[]);
+    let user = User::of(&broker.address());
+    user.drave("topic create orders").ok();
+    user.run("drave", &["produce", "orders"], "apples\n").ok();
+    let listed = user.drave("status --delays").ok();
+    let written = listed.lines().next().unwrap().split('\t').collect::<Vec<_>>();
+    assert_eq!((written.len(), written[1], listed.lines().count()), (5, "write records", 5), "{listed}");
+    assert!(written[2].parse::<f64>().is_ok(), "{listed}");
+}
+
+#[test]
+fn a_bundle_has_settings_metrics_and_logs_without_secrets() {
+    let broker = Broker::start(&[("delegation.token.secret.key", "a-secret-key")]);
+    let user = User::of(&broker.address());
+    user.drave("topic create orders --config retention.ms=7d").ok();
+    let archive = user.home.path().join("bundle.tar.gz").display().to_string();
+    user.drave(&format!("debug bundle {archive}")).ok();
+    assert!(user.drave(&format!("debug bundle {archive}")).failed().contains("already exists"));
+    let texts = user.run("tar", &["-xzOf", &archive], "").ok();
+    for text in
+        ["retention.ms", "kafka_brokers", " ready on ", "write records", "delegation.token.secret.key"]
+    {
+        assert!(texts.contains(text), "{text}");
+    }
+    assert!(!texts.contains("a-secret-key"));
+}
+
+#[test]
+fn the_busiest_client_is_listed_first() {
+    let broker = Broker::start(&[]);
+    let user = User::of(&broker.address());
+    let mut wire = Wire::named(&broker.address(), "busy");
+    wire.create_topic("orders", 1);
+    let is_done = AtomicBool::new(false);
+    let output = std::thread::scope(|threads| {
+        threads.spawn(|| {
+            while !is_done.load(Ordering::Relaxed) {
+                wire.produce("orders", 0, batch_of(&[7; 10_000])).unwrap();
+            }
+        });
+        let output = user.drave("client list --count 1");
+        is_done.store(true, Ordering::Relaxed);
+        output
+    });
+    let listed = output.ok();
+    let fields: Vec<&str> = listed.trim_end().split('\t').collect();
+    assert_eq!(fields[2..5], ["User:ANONYMOUS", "busy", "-"], "{listed}");
+}
+
+/// A broker whose anonymous user may do everything that no ACL denies.
+fn with_authorizer() -> (Broker, User) {
+    let broker = Broker::start(&[
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("allow.everyone.if.no.acl.found", "true"),
+        ("offsets.topic.num.partitions", "1"),
+        ("share.coordinator.state.topic.num.partitions", "1"),
+    ]);
+    let user = User::of(&broker.address());
+    user.drave("acl add User:ANONYMOUS --operation all --topic *").ok();
+    (broker, user)
+}
+
+/// `verb` is `add` or `delete`.
+fn denial(user: &User, verb: &str, operation: &str, topic: &str) {
+    user.drave(&format!(
+        "acl {verb} User:ANONYMOUS --deny --host 127.0.0.1 --operation {operation} --topic {topic}"
+    ))
+    .ok();
+}
+
+/// Nothing is copied to `target` while the operation on `topic` is denied, and `drave status` says why.
+fn assert_copy_waits(user: &User, operation: &str, topic: &str, target: &str) {
+    let reason = format!("no {operation} permission on topic {topic}");
+    let is_reported = || user.drave("status").out.to_lowercase().contains(&reason);
+    let copies = || user.drave(&format!("consume {target} --from start --exit")).ok();
+    wait_until("status names the permission", TIMEOUT, is_reported);
+    assert_eq!(copies(), "");
+    denial(user, "add", "describe", target);
+    assert!(!is_reported(), "the user may not know the target");
+    denial(user, "delete", "describe", target);
+    denial(user, "delete", operation, topic);
+    wait_until("the record is copied", TIMEOUT, || copies() == "job\n");
+    user.drave("status --wait 50s").ok();
+}
+
+#[test]
+fn scheduled_records_wait_for_a_revoked_permission() {
+    let (_broker, user) = with_authorizer();
+    user.drave("topic create due").ok();
+    user.drave("topic create jobs --config drave.schedule.target=due").ok();
+    denial(&user, "add", "read", "jobs");
+    produce(&user, "job\n");
+    assert_copy_waits(&user, "read", "jobs", "due");
+}
+
+#[test]
+fn dead_letters_wait_for_a_revoked_permission() {
+    let (broker, user) = with_authorizer();
+    let topic = Wire::connect(&broker.address()).create_topic("jobs", 1);
+    user.drave("topic create dlq.jobs --config errors.deadletterqueue.group.enable=true").ok();
+    let set = |setting: &str| user.drave(&format!("config set group workers {setting}"));
+    let name = "errors.deadletterqueue.topic.name=dlq.jobs";
+    let copy = "errors.deadletterqueue.copy.record.enable=true";
+    set(&format!("{name} {copy}")).ok();
+    denial(&user, "add", "write", "dlq.jobs");
+    for setting in [name, copy, "drave.share.ttl.ms=0"] {
+        assert!(set(setting).failed().contains("Write permission"), "{setting}");
+    }
+    set("drave.share.ttl.ms=-1 drave.share.backoff.ms=1").ok();
+    produce(&user, "job\n");
+    begin_at_start(&broker.address());
+    let mut member = Member::connect(&broker.address(), "member", topic);
+    wait_until("the member has the record", TIMEOUT, || member.fetch(1) == [0]);
+    member.acknowledge(REJECT, &[0]);
+    assert_copy_waits(&user, "write", "dlq.jobs", "dlq.jobs");
+}

@@ -1,0 +1,88 @@
+//! The commands that `drave status` recommends end their problems.
+
+use crate::fixtures::http::get;
+use crate::fixtures::user::{TIMEOUT, User};
+use crate::support::broker::Broker;
+use crate::support::cluster::{BOTH, BROKER, Cluster};
+use crate::support::port::Port;
+use crate::support::process::wait_until;
+
+/// Waits for the problem, and returns its remedy.
+fn remedy(user: &User, problem: &str) -> String {
+    let mut found = None;
+    wait_until(problem, TIMEOUT, || {
+        let listed = user.drave("status").out;
+        let row = listed.lines().find(|row| row.contains(problem));
+        found = row.and_then(|row| row.split('\t').nth(2)).map(str::to_owned);
+        found.is_some()
+    });
+    found.unwrap()
+}
+
+/// Runs the command of the remedy that contains `choice`, and waits for the end of the problem.
+fn resolve(user: &User, problem: &str, choice: &str) {
+    let remedy = remedy(user, problem);
+    let command = remedy.split('`').find(|part| part.starts_with("drave ") && part.contains(choice));
+    user.run("sh", &["-c", command.expect(&remedy)], "").ok();
+    wait_until("the problem ends", TIMEOUT, || !user.drave("status").out.contains(problem));
+}
+
+#[test]
+fn status_metrics_and_log_show_a_problem_until_its_remedy_is_run() {
+    let http = Port::reserve();
+    let broker = Broker::start(&[("drave.http.listeners", &format!("127.0.0.1:{}", http.number()))]);
+    let user = User::of(&broker.address());
+    let has_gauge = |count: u8| {
+        let line = format!("drave_problems{{kind=\"queue\",severity=\"error\"}} {count}\n");
+        get(http.number(), "/metrics").unwrap().1.contains(&line)
+    };
+    assert_eq!(user.drave("status").ok(), "");
+    user.drave("topic create jobs --config drave.queue.groups=workers --config drave.queue.max.records=2")
+        .ok();
+    user.drave("topic create later --config drave.schedule.target=due --config drave.schedule.paused=true")
+        .ok();
+    user.drave("topic create safe --config min.insync.replicas=2").ok();
+    for topic in ["jobs", "later"] {
+        user.run("drave", &["produce", topic], "1\n2\n").ok();
+    }
+
+    let full = "queue jobs-0 is full";
+    remedy(&user, full);
+    assert!(has_gauge(1));
+    resolve(&user, full, "topic set");
+    assert!(has_gauge(0));
+    broker.await_log(&format!("resolved: {full}"));
+    assert_eq!(broker.log().matches(full).count(), 2);
+
+    resolve(&user, "schedule later is paused", "topic set");
+    resolve(&user, "schedule later-0 cannot deliver", "topic create");
+    user.drave("topic set due --partitions 2").ok();
+    resolve(&user, "schedule later delivers to only 1 of the 2 partitions of due", "topic set");
+    resolve(&user, "replication factor is below min.insync.replicas", "topic set");
+    user.drave("status --wait 50s").ok();
+}
+
+#[test]
+#[ignore = "slow"]
+fn lost_records_are_reported_after_a_restart_until_the_loss_is_acknowledged() {
+    let mut cluster = Cluster::of(&[BOTH, BROKER, BROKER], &[]);
+    let user = User::of(&cluster.node(1).address());
+    user.drave("topic create orders --replicas 1").ok();
+    resolve(&user, "replication factor is below min.insync.replicas=2: orders-0", "partition move");
+    user.drave("topic set orders min.insync.replicas=1 unclean.leader.election.enable=true").ok();
+    user.drave("partition move orders 0 --to 2,3").ok();
+    assert_eq!(user.drave("status --wait 50s").ok(), "");
+
+    cluster.node(3).terminate();
+    user.run("drave", &["produce", "orders"], "1\n2\n").ok();
+    cluster.node(2).terminate();
+    cluster.node(3).restart();
+    user.run("drave", &["produce", "orders"], "3\n").ok();
+    cluster.node(2).restart();
+    let lost = "orders-0 lost acknowledged records: offsets 0 to 1";
+    remedy(&user, lost);
+    cluster.node(2).terminate();
+    cluster.node(2).restart();
+    resolve(&user, lost, "topic set");
+    user.drave("status --wait 50s").ok();
+}

@@ -1,0 +1,133 @@
+//! Plans and confirmations.
+
+use super::Site;
+use crate::console::metrics::commit;
+use crate::fixtures::schemas::REGISTRY;
+use crate::fixtures::user::User;
+use crate::support::broker::Broker;
+use crate::support::browser::ENTER;
+use serde_json::json;
+
+#[test]
+#[ignore = "slow"]
+fn the_keyboard_is_enough_to_create_a_topic() {
+    let Some(site) = Site::open() else { return };
+    let browser = &site.browser;
+    browser.tab_to("Topics");
+    browser.press(ENTER);
+    browser.wait_for("Create a topic");
+    browser.tab_to("Create a topic");
+    browser.press(ENTER);
+    browser.press("payments");
+    browser.tab_to("Partitions");
+    browser.press("3");
+    browser.press(ENTER);
+    browser.wait_for("drave topic create");
+    // The focus is on the button that confirms the plan.
+    browser.press(ENTER);
+    browser.wait_for("Follow new records");
+    assert_eq!(browser.script("return location.hash"), "#/topics/payments");
+}
+
+#[test]
+fn a_deletion_needs_the_name_of_the_topic_and_a_current_plan() {
+    let Some(site) = Site::open() else { return };
+    let browser = &site.browser;
+    site.go("topics/orders/change");
+    browser.choose("Delete the topic");
+    browser.wait_for("drave topic restore");
+    browser.press(&format!("{ENTER}order{ENTER}"));
+    assert_eq!(browser.script("return document.querySelector('dialog.danger button.danger').disabled"), true);
+    site.drave("topic delete orders");
+    site.drave("topic create orders");
+    browser.press(&format!("s{ENTER}"));
+    browser.wait_for("this plan is out of date");
+    browser.choose("Cancel");
+    browser.choose("Delete the topic");
+    browser.fill("//dialog", "Type orders", &format!("orders{ENTER}"));
+    browser.wait_for("No topics yet");
+}
+
+#[test]
+#[ignore = "slow"]
+fn settings_are_filtered_and_edited_in_place() {
+    let Some(site) = Site::open() else { return };
+    let browser = &site.browser;
+    site.go("topics/orders/settings");
+    browser.wait_for("cleanup.policy");
+    browser.fill("", "Filter", "delete.retention.ms");
+    browser.wait_for("retains tombstones");
+    site.assert_absent(&["cleanup.policy", "DEFAULT_CONFIG", "86400000"]);
+    browser.choose("Edit");
+    browser.press(&format!("3h{ENTER}"));
+    site.confirm("Done");
+    site.await_row("delete.retention.ms", &[("Value", "3 hours"), ("Default", "1 day")]);
+    browser.choose("Reset");
+    site.confirm("Done");
+    site.await_row("delete.retention.ms", &[("Value", "1 day"), ("Source", "default")]);
+    browser.choose("Partitions");
+    site.change("Add partitions", &[("New partition count", "4")]);
+    site.await_row("3", &[("Leader", "1")]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_lag_of_a_group_is_shown_and_its_offsets_move() {
+    let Some(mut site) = Site::open() else { return };
+    site.produce(&["a", "b"]);
+    commit(&mut site.cluster, "readers", 0);
+    site.go("groups");
+    site.browser.choose("readers");
+    site.browser.wait_for("Reset offsets");
+    site.change("Reset offsets", &[("Reset to", "the latest offset")]);
+    let moved = site.user.drave("group show readers", "", false);
+    assert_eq!(moved["tables"][0]["rows"], json!([["orders", "0", "2", "2", "0", null, null]]));
+}
+
+#[test]
+#[ignore = "slow"]
+fn users_get_rights_and_quotas() {
+    let Some(site) = Site::open() else { return };
+    site.go("access");
+    let shown = site.change("Add a user, or set a password", &[("Name", "al"), ("Password", "hidden-1")]);
+    assert!(!shown.contains("hidden-1"), "the command has no password");
+    site.change("Add an ACL", &[("User", "User:al"), ("Operations", "read"), ("Name,", "orders")]);
+    site.browser.wait_for("User:al");
+    site.change("Set a quota", &[("User", "al"), ("Limit", "10MB")]);
+    site.browser.wait_for("10000000");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_mirror_shows_its_lag_and_is_promoted() {
+    let Some(site) = Site::open() else { return };
+    let source = Broker::start(&[]);
+    let old = User::of(&source.address());
+    old.drave("topic create payments -p 1").ok();
+    old.write("payments", 0..3);
+    site.drave(&format!("mirror create main --from-bootstrap {} --yes", old.address));
+    site.go("mirrors");
+    site.await_row("main", &[("State", "following"), ("Lag", "0")]);
+    site.browser.choose("main");
+    site.await_row("payments", &[("Copied end", "3")]);
+    site.change("Promote", &[]);
+    site.await_row("payments", &[("State", "promoted")]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn schemas_are_registered_compared_and_used_for_records() {
+    let Some(site) = Site::of(super::with_console(1, &[REGISTRY])) else { return };
+    let (browser, user) = (&site.browser, User::of(&site.cluster.bootstrap()));
+    user.register("orders-value", "int");
+    site.go("subjects");
+    browser.choose("orders-value");
+    browser.wait_for("\"int\"");
+    site.change("Register a schema", &[("Schema", "\"long\"")]);
+    browser.wait_for("\"long\"");
+    browser.click("//select[@name='base']/option[@value='1']");
+    browser.wait_for("-\"int\"");
+    site.user.drave("produce orders --encode", "987654321", true);
+    site.go("topics/orders");
+    browser.wait_for("987654321");
+}

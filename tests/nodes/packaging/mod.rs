@@ -1,0 +1,3 @@
+//! Installation from source.
+
+mod installation;

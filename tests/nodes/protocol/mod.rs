@@ -1,0 +1,17 @@
+//! Requests and responses of the Kafka protocol, limits for clients, and real clients.
+
+mod answers;
+pub mod clients;
+pub mod compression;
+mod every_version;
+mod fetch_sessions;
+mod full_answers;
+mod grouped_requests;
+mod hostile;
+mod hostile_contents;
+mod kafka_schemas;
+mod lenient_requests;
+mod open_file_limit;
+mod parked_fetch;
+mod quotas;
+mod refused;

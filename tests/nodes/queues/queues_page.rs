@@ -1,0 +1,102 @@
+//! Runs the programs in docs/examples, as docs/queues.md describes them.
+
+use crate::fixtures::share::{produce, queue};
+use crate::fixtures::user::User;
+use crate::support::broker::Broker;
+use crate::support::kafka::kafka_home;
+use crate::support::process::{Running, run, wait_until};
+use crate::support::survivors::python;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+use storage::testing::skipped;
+
+/// Long enough for a JVM on a busy machine.
+const TIMEOUT: Duration = Duration::from_millis(180_000);
+
+/// Writes an example to the user's folder, for the user's broker.
+fn example(user: &User, file: &str) -> PathBuf {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/examples").join(file);
+    let program = std::fs::read_to_string(source).unwrap().replace("localhost:9092", &user.address);
+    let path = user.home.path().join(file);
+    std::fs::write(&path, program).unwrap();
+    path
+}
+
+#[test]
+fn urgent_jobs_come_twice_as_often() {
+    if !Path::new("/usr/bin/kcat").is_file() {
+        return skipped("kcat is not installed");
+    }
+    let broker = Broker::start(&[]);
+    let user = User::of(&broker.address());
+    let program = example(&user, "priorities.sh").display().to_string();
+    let said = user.run("sh", &[&program], "").ok();
+    let urgent = said.lines().find_map(|line| line.trim().strip_suffix(" urgent")?.parse::<u32>().ok());
+    // The first responses, of 500 records each, have those of the topic whose state is loaded first.
+    assert!(urgent.is_some_and(|urgent| (18_000..=22_000).contains(&urgent)), "{said}");
+}
+
+/// A worker accepts a job, rejects one, and retries one until it succeeds.
+fn finishes_its_jobs(file: &str, command: &mut Command) {
+    let broker = Broker::start(&[]);
+    let user = queue(&broker.address());
+    user.drave("topic create dlq.jobs --config errors.deadletterqueue.group.enable=true").ok();
+    user.drave("config set group workers errors.deadletterqueue.topic.name=dlq.jobs").ok();
+    user.drave("config set group workers share.delivery.count.limit=10 drave.share.backoff.ms=100").ok();
+    let path = |name: &str| user.home.path().join(name);
+    let job = |name: &str| format!("{}\n", path(name).display());
+    std::fs::write(path("ready"), "ready").unwrap();
+    std::fs::create_dir(path("folder")).unwrap();
+    produce(&user, &[job("late"), job("folder"), job("ready")].concat());
+
+    let worker = Running::start(command.arg(example(&user, file)), &path("output"));
+    let has_counted = |name: &str, bytes: usize| {
+        let line = format!("{} {bytes}", path(name).display());
+        wait_until(&line, TIMEOUT, || worker.said().lines().any(|said| said == line));
+    };
+    has_counted("ready", 5);
+    std::fs::write(path("late"), "later").unwrap();
+    has_counted("late", 5);
+    wait_until("the group has finished all jobs", TIMEOUT, || {
+        // Topic, partition, start, end, lag.
+        user.drave("group show workers").ok().split('\t').nth(4) == Some("0")
+    });
+    let failed = user.drave("group dead-letters workers").ok();
+    assert!(failed.ends_with(&job("folder")) && failed.lines().count() == 1, "{failed}");
+}
+
+#[test]
+fn the_python_worker_finishes_its_jobs() {
+    let Some(python) = python() else { return };
+    finishes_its_jobs("worker.py", Command::new(python).args(["-B", "-u"]));
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_java_worker_finishes_its_jobs() {
+    let Some(mut java) = java() else { return };
+    finishes_its_jobs("Worker.java", &mut java);
+}
+
+/// Runs a source file with the libraries of Kafka.
+fn java() -> Option<Command> {
+    let libraries = kafka_home()?.join("libs/*");
+    let mut java = Command::new("java");
+    java.args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp"]).arg(libraries);
+    Some(java)
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_java_reminder_arrives_later() {
+    let Some(mut java) = java() else { return };
+    let broker = Broker::start(&[]);
+    let user = User::of(&broker.address());
+    user.drave("topic create reminders").ok();
+    user.drave("topic create reminders.later --config drave.schedule.target=reminders").ok();
+    run(java.arg(example(&user, "Remind.java")), b"", TIMEOUT).ok();
+    wait_until("the reminder arrives", TIMEOUT, || {
+        user.drave("consume reminders --from start --exit").ok() == "call Ann\n"
+    });
+}

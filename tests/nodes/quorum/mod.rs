@@ -1,0 +1,8 @@
+//! Controllers, the metadata log, and the membership of nodes.
+
+mod controllers;
+mod gone;
+mod identity;
+mod membership;
+mod metadata_repair;
+mod slow_links;

@@ -1,0 +1,18 @@
+//! Streams groups (KIP-1071).
+
+use crate::ecosystem::streams_applications::{STREAMS, tell};
+use crate::groups::streams_groups::{STORY, begin};
+use crate::support::kafka::LocalKafka;
+
+#[test]
+#[ignore = "slow"]
+fn kafka_tells_the_same_story() {
+    let Some(kafka) = LocalKafka::start() else { return };
+    begin(&kafka.address()).tell(STORY);
+}
+
+#[test]
+#[ignore = "slow"]
+fn kafka_gives_each_instance_as_many_tasks() {
+    tell(None, STREAMS);
+}

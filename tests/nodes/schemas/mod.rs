@@ -1,0 +1,3 @@
+//! The schema registry and schema validation.
+
+mod registry;

@@ -1,0 +1,168 @@
+//! Backups in the object store, and restores after the loss of all nodes.
+
+use crate::fixtures::object_store::{await_problem, cluster_dir, settings};
+use crate::fixtures::settings::ACLS;
+use crate::fixtures::user::{TIMEOUT, User, shell};
+use crate::support::broker::Broker;
+use crate::support::cluster::Cluster;
+use crate::support::process::{Running, wait_until};
+use crate::support::s3::S3Server;
+
+const KEY: (&str, &str) = ("drave.backup.encryption.key", "0123456789abcdef0123456789abcdef");
+const ALL_TOPICS: (&str, &str) = ("drave.remote.storage.new.topics.enable", "true");
+const FILL: &str = "
+    drave topic create orders jobs reminders
+    drave topic create later --config drave.schedule.target=reminders --config drave.schedule.paused=true
+    drave topic create prices --partitions 2 --config cleanup.policy=compact --config local.retention.bytes=0
+    drave topic create cache --config remote.storage.enable=false
+    drave config set node default log.retention.ms=30d
+    drave config set group workers share.auto.offset.reset=earliest
+    echo secret | drave user set alice
+    kafka-acls --bootstrap-server $DRAVE_BOOTSTRAP --add --allow-principal User:alice --topic orders
+    kafka-configs --bootstrap-server $DRAVE_BOOTSTRAP --alter --user alice --add-config producer_byte_rate=1000
+    for topic in orders jobs later cache; do seq 3 | drave produce $topic; done
+    seq 3 | drave produce prices --key a
+    drave consume orders --group billing --from start --count 2
+    drave consume cache --group warming --from start --count 2
+    drave consume jobs --share workers --count 3
+    echo 4 | drave produce jobs
+    drave topic create dlq.mail --config errors.deadletterqueue.group.enable=true
+    drave topic create mail --config drave.queue.groups=senders
+    drave config set group senders drave.share.ttl.ms=1 \\
+        errors.deadletterqueue.topic.name=dlq.mail errors.deadletterqueue.copy.record.enable=true
+    echo expired | drave produce mail
+    drave consume mail --share senders --exit
+    drave config set group senders --reset drave.share.ttl.ms";
+const DESCRIBE: &str = "
+    drave user list; drave acl list; drave quota list
+    for owner in 'node default' 'group workers' 'topic prices'; do drave config show $owner; done
+    drave consume orders --from start --exit --output json";
+
+fn destroy_and_restore(url: &str, options: &str) {
+    let settings = [&settings(url, options)[..], &[KEY, ALL_TOPICS], &ACLS].concat();
+    let original = Cluster::start(3, &settings);
+    let user = User::of(&original.bootstrap());
+    shell(&user, FILL);
+    wait_until("compaction", TIMEOUT, || user.drave("consume prices --from start --exit").out == "3\n");
+    wait_until("only the dead letter has the record", TIMEOUT, || {
+        user.drave("consume mail --from start --exit").ok().is_empty()
+    });
+    let described = shell(&user, DESCRIBE);
+    assert!(shell(&user, "drave backup create 2>&1").contains("backups lack the records of cache:"));
+    drop(original);
+
+    let mut cluster = Cluster::start(3, &settings);
+    let user = User::of(&cluster.bootstrap());
+    let report = shell(&user, "drave ready --nodes 3 --wait 1m; drave backup restore --yes 2>&1");
+    assert!(report.contains("orders\t0\t0\t3\t") && report.contains("topic cache is empty"), "{report}");
+    assert_eq!(shell(&user, DESCRIBE), described);
+    shell(
+        &user,
+        "for t in orders cache; do echo 4 | drave produce $t; done; drave topic set later drave.schedule.paused=false",
+    );
+    assert!(user.drave("backup list").ok().lines().all(|backup| backup.ends_with("\t8\t4\ttrue")));
+    assert_eq!(
+        shell(&user, "drave group redrive senders >&2; drave consume mail --share senders --count 1"),
+        "expired\n"
+    );
+    cluster.until_whole();
+    cluster.node(1).kill9();
+    cluster.node(1).restart();
+    for (words, expected) in [
+        ("orders --group billing --count 2", "3\n4\n"),
+        ("cache --group warming --count 1", "4\n"),
+        ("jobs --share workers --count 1", "4\n"),
+        ("reminders --from start --count 3", "1\n2\n3\n"),
+        ("prices --from start --exit", "3\n"),
+    ] {
+        assert_eq!(user.drave(&format!("consume {words}")).ok(), expected, "{words}");
+    }
+    let repeated = "drave backup restore --yes; drave consume orders -g billing --exit; drave consume jobs --share workers --exit";
+    assert_eq!(shell(&user, repeated), "", "a repeated restore undoes no progress");
+    assert!(user.drave("backup restore --yes").err.contains("group billing keeps offset 4 in orders-0"));
+    shell(&user, "drave backup create; drave status --wait 30s");
+}
+
+#[test]
+fn a_destroyed_cluster_is_restored_from_a_directory() {
+    let dir = tempfile::tempdir().unwrap();
+    destroy_and_restore(&format!("file://{}", dir.path().display()), "");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_destroyed_cluster_is_restored_from_minio_and_seaweedfs() {
+    for server in ["minio", "weed"].into_iter().filter_map(S3Server::start) {
+        destroy_and_restore(S3Server::URL, &server.options());
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn periodic_backups_cover_new_records_and_a_restore_refuses_mistakes() {
+    let dir = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", dir.path().display());
+    let start = |more: &[(&str, &str)]| Broker::start(&[&settings(&url, "")[..], more].concat());
+    let (original, new) = (
+        start(&[KEY, ALL_TOPICS, ("drave.backup.interval.ms", "500")]),
+        start(&[("min.insync.replicas", "2")]),
+    );
+    let (first, second) = (User::of(&original.address()), User::of(&new.address()));
+    shell(
+        &first,
+        "echo secret | drave user set alice; drave topic create orders; seq 3 | drave produce orders",
+    );
+    wait_until("a backup", TIMEOUT, || {
+        second.drave("backup restore --dry-run --topic orders").out.starts_with("orders\t0\t0\t3")
+    });
+    for (user, words, expected) in [
+        (&first, "", "no backup of another cluster"),
+        (&first, " --topic orders", "choose another name with --as"),
+        (&second, " --topic order", "contains topic order:"),
+        (&second, " --topic orders --replicas 2", "Start more brokers"),
+        (&second, "", "cannot be decrypted"),
+    ] {
+        let error = user.drave(&format!("backup restore --yes{words}")).failed();
+        assert!(error.contains(expected), "{words}: {error}");
+    }
+    let report = shell(&second, "drave backup restore --yes --without-credentials 2>&1");
+    assert!(report.contains("must be set again: user alice"), "{report}");
+    assert!(
+        second.drave("config show node default").ok().contains("min.insync.replicas\t2"),
+        "it is never lowered"
+    );
+    shell(
+        &first,
+        "drave topic create other; echo a | drave produce other; drave consume other -g g --from start --exit; drave backup create",
+    );
+    assert!(second.drave("backup restore --yes").failed().contains("mixing two backups"));
+    let _member = Running::start(
+        &mut second.command("drave", &["consume", "orders", "-g", "g"]),
+        &second.home.path().join("log"),
+    );
+    wait_until("the member prevents the restore", TIMEOUT, || {
+        second.drave("backup restore --dry-run --topic other").err.contains("stop them first: g")
+    });
+    second.drave("topic create other").ok();
+    assert!(second.drave("backup restore --yes").failed().contains("only into an empty cluster"));
+    let unprivileged = start(&[ACLS[0]]);
+    let error = User::of(&unprivileged.address()).drave("backup restore --yes --topic orders").failed();
+    assert!(error.contains("Alter permission"), "{error}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_cluster_from_an_old_copy_of_the_disks_does_not_write_to_the_store() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut broker = Broker::start(&settings(&format!("file://{}", dir.path().display()), ""));
+    let (user, data) = (User::of(&broker.address()), broker.data().display().to_string());
+    for change in [format!("cp -a {data} ~/copy"), format!("rm -r {data}; mv ~/copy {data}")] {
+        user.drave("backup create").ok();
+        broker.terminate();
+        shell(&user, &change);
+        broker.restart();
+    }
+    await_problem(&user, "a copy of this cluster, or a later state of it");
+    std::fs::remove_dir_all(cluster_dir(dir.path()).join("nodes")).unwrap();
+    user.drave("backup create").ok();
+}

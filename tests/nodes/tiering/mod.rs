@@ -1,0 +1,4 @@
+//! Tiered storage and backups.
+
+mod backups;
+mod tiered_storage;

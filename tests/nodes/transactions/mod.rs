@@ -1,0 +1,6 @@
+//! Transactions and exactly-once processing.
+
+mod exactly_once;
+mod open_transactions;
+mod producers;
+mod recovery;

@@ -1,0 +1,5 @@
+//! Upgrades from earlier releases, and downgrades.
+
+mod feature_levels;
+mod releases_page;
+mod rolling;

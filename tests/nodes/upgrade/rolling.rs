@@ -1,0 +1,251 @@
+//! Rolling upgrades from earlier releases and downgrades, while clients produce and consume.
+
+use crate::fixtures::admin::{coordinator, set_password};
+use crate::fixtures::releases::{has_queues, has_users, releases, serves};
+use crate::groups::streams_groups::{self, Story};
+use crate::support::broker::this_build;
+use crate::support::cluster::{BOTH, Cluster};
+use crate::support::kafka::TOOL_TIMEOUT;
+use crate::support::process::{run, wait_until};
+use crate::support::survivors::{Survivors, python};
+use crate::support::wire::{Wire, batch, text};
+use kafka_protocol::messages::UpdateFeaturesRequest;
+use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
+use kafka_protocol::protocol::Request;
+use std::path::Path;
+use std::process::Command;
+use transport::messages::StreamsGroupHeartbeatRequest;
+
+const NODES: [i32; 3] = [1, 2, 3];
+const NO_NEW_TOPICS: (&str, &str) = ("auto.create.topics.enable", "false");
+/// Coordinators move only when their node stops.
+const NO_MOVES: (&str, &str) = ("auto.leader.rebalance.enable", "false");
+/// Clients connect to the listener CLIENTS. Nodes and operators use the others, without a login.
+const ACCESS_CONTROL: [(&str, &str); 4] = [
+    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+    ("super.users", "User:ANONYMOUS"),
+    ("sasl.enabled.mechanisms", "SCRAM-SHA-512,PLAIN"),
+    (
+        "listener.name.clients.plain.sasl.jaas.config",
+        r#"org.apache.kafka.common.security.plain.PlainLoginModule required user_guest="g";"#,
+    ),
+];
+/// The text for `tests/clients/security.py`.
+const LOGIN: &str =
+    r#"{"protocol": "SASL_PLAINTEXT", "mechanism": "SCRAM-SHA-512", "username": "shop", "password": "s"}"#;
+/// The rights that the clients need, and no others.
+const RIGHTS: [&str; 3] = [
+    "acl add User:shop --operation all --topic survive- --prefix",
+    "acl add User:shop --operation read,describe --group follows --prefix",
+    "acl add User:shop --operation read,describe --group unused",
+];
+
+const FEW_COORDINATORS: [(&str, &str); 2] =
+    [("offsets.topic.num.partitions", "3"), ("share.coordinator.state.topic.num.partitions", "3")];
+/// The topics and settings for `tests/clients/scheduled_jobs.py`.
+const QUEUE: [&str; 4] = [
+    "config set group workers share.auto.offset.reset=earliest share.delivery.count.limit=10",
+    "config set group workers drave.share.backoff.ms=50 drave.share.priority=jobs:2",
+    "topic create jobs --partitions 3 --config drave.queue.groups=workers,audit",
+    "topic create later --partitions 3 --config drave.schedule.target=jobs",
+];
+
+#[test]
+fn rolling_upgrades_and_downgrades_lose_no_record() {
+    let Some(python) = python() else { return };
+    for released in releases().into_iter().filter(|released| !has_users(released)) {
+        let mut cluster = Cluster::running(&released, &[BOTH; 3], &[NO_NEW_TOPICS]);
+        let clients = Survivors::start(&python, &cluster.bootstrap());
+        for (step, program) in steps(&released) {
+            clients.endure(step, || roll(&mut cluster, program));
+        }
+        clients.end();
+    }
+}
+
+/// The clients log in as a user with few rights. The groups of two of them use the consumer protocol. After each
+/// step, all nodes know the users and ACLs that were added by nodes of either release.
+#[test]
+#[ignore = "slow"]
+fn rolling_upgrades_and_downgrades_keep_users_acls_and_groups() {
+    let Some(python) = python() else { return };
+    for released in releases().into_iter().filter(|released| has_users(released)) {
+        let mut cluster = Cluster::prepared(&[BOTH; 3], &[&[NO_NEW_TOPICS], &ACCESS_CONTROL[..]].concat());
+        let listeners = NODES.map(|id| cluster.add_listener(id, "CLIENTS", "SASL_PLAINTEXT"));
+        NODES.iter().for_each(|id| cluster.node(*id).install(&released));
+        cluster.begin();
+        add_user(&mut cluster, "shop");
+        RIGHTS.iter().for_each(|words| _ = drave(&cluster.bootstrap(), words));
+        let clients = Survivors::with_environment(
+            &python,
+            &listeners.join(","),
+            &[("DRAVE_LOGIN", LOGIN), ("DRAVE_CONSUMER_PROTOCOL", "confluent-kafka java")],
+        );
+        for (step, program) in steps(&released) {
+            clients.endure(step, || roll(&mut cluster, program));
+            add_user(&mut cluster, step);
+            check_access(&mut cluster, &listeners);
+        }
+        clients.end();
+    }
+}
+
+/// Jobs pass through a schedule topic and a queue all the time, also while the new level is finalised and afterwards.
+#[test]
+fn rolling_upgrades_and_downgrades_keep_schedules_queues_and_share_groups() {
+    let Some(python) = python() else { return };
+    for released in releases().into_iter().filter(|released| has_queues(released)) {
+        let mut cluster =
+            Cluster::running(&released, &[BOTH; 3], &[&[NO_NEW_TOPICS], &FEW_COORDINATORS[..]].concat());
+        let bootstrap = cluster.bootstrap();
+        QUEUE.iter().for_each(|words| _ = drave(&bootstrap, words));
+        let clients = Survivors::of_script(&python, "scheduled_jobs.py", vec!["jobs"], &bootstrap, &[]);
+        for (step, program) in steps(&released) {
+            clients.endure(step, || roll(&mut cluster, program));
+        }
+        wait_until("the controller names the new level", TOOL_TIMEOUT, || {
+            NODES.iter().any(|id| cluster.node(*id).log().contains("upgrade --feature drave.version=7"))
+        });
+        clients.endure("finalise", || _ = drave(&bootstrap, "feature upgrade --yes"));
+        assert!(drave(&bootstrap, "feature list").contains("drave.version\t7\t"));
+        clients.endure("restart", || roll(&mut cluster, this_build()));
+        clients.end();
+        wait_until("the queue deletes the finished jobs", TOOL_TIMEOUT, || {
+            // Takes the jobs whose last acknowledgement has failed.
+            drave(&bootstrap, "consume jobs --share workers --exit");
+            drave(&bootstrap, "consume jobs --from start --exit").is_empty()
+        });
+
+        assert!(cluster.node(1).terminate().success());
+        cluster.node(1).install(&released);
+        cluster.node(1).begin();
+        assert!(!cluster.node(1).await_end().success(), "an earlier release runs at the new level");
+    }
+}
+
+/// Share groups leave records in `__consumer_offsets` that releases up to 0.2.0 do not know.
+#[test]
+fn share_groups_end_before_a_downgrade_and_continue_later() {
+    for released in releases().into_iter().filter(|released| has_users(released) && !has_queues(released)) {
+        let mut cluster = Cluster::running(&released, &[BOTH; 3], &[NO_NEW_TOPICS]);
+        let bootstrap = cluster.bootstrap();
+        drave(&bootstrap, "topic create jobs --partitions 1");
+        drave_reads(&bootstrap, "produce jobs", b"first\nsecond\nthird\n");
+        drave(&bootstrap, "group seek readers --to 1 --topic jobs --yes");
+
+        roll(&mut cluster, this_build());
+        set_level(&mut cluster, "share.version", 1);
+        drave(&bootstrap, "config set group workers share.auto.offset.reset=earliest");
+        assert_eq!(drave(&bootstrap, "consume jobs --share workers --count 1"), "first\n");
+
+        set_level(&mut cluster, "share.version", 0);
+        roll(&mut cluster, &released);
+        assert!(drave(&bootstrap, "group list").starts_with("readers\t"));
+        assert_eq!(drave(&bootstrap, "consume jobs --group readers --count 1"), "second\n");
+
+        roll(&mut cluster, this_build());
+        set_level(&mut cluster, "share.version", 1);
+        assert_eq!(drave(&bootstrap, "consume jobs --share workers --count 1"), "second\n");
+    }
+}
+
+/// Releases up to 0.2.0 ignore the records of a streams group, but not its committed offsets. So an application can
+/// continue with the classic protocol, and return later.
+#[test]
+fn streams_groups_end_before_a_downgrade_and_continue_later() {
+    for released in releases().into_iter().filter(|released| has_users(released) && !has_queues(released)) {
+        let mut cluster = Cluster::running(&released, &[BOTH; 3], &[NO_NEW_TOPICS, NO_MOVES]);
+        let bootstrap = cluster.bootstrap();
+        drave(&bootstrap, "topic create lines --partitions 1");
+        drave_reads(&bootstrap, "produce lines", b"first\nsecond\nthird\n");
+
+        roll(&mut cluster, this_build());
+        set_level(&mut cluster, "streams.version", 1);
+        let mut application = streams_application(&mut cluster);
+        assert_eq!(application.join(), "0/0 1/0");
+        application.commit(1);
+
+        set_level(&mut cluster, "streams.version", 0);
+        roll(&mut cluster, &released);
+        assert!(drave(&bootstrap, "group list").starts_with("counter\t"));
+        assert_eq!(drave(&bootstrap, "consume lines --group counter --count 1"), "second\n");
+
+        roll(&mut cluster, this_build());
+        set_level(&mut cluster, "streams.version", 1);
+        assert_eq!(streams_application(&mut cluster).join(), "0/0 1/0");
+    }
+}
+
+/// An application at its coordinator.
+fn streams_application(cluster: &mut Cluster) -> Story {
+    let node = coordinator(cluster, streams_groups::GROUP, 1, 0);
+    let address = cluster.node(node).address();
+    wait_until("the coordinator has streams groups", TOOL_TIMEOUT, || {
+        serves(&address, StreamsGroupHeartbeatRequest::KEY)
+    });
+    Story::at(&address)
+}
+
+fn set_level(cluster: &mut Cluster, feature: &str, level: i16) {
+    const UPGRADE: i8 = 1;
+    const SAFE_DOWNGRADE: i8 = 2;
+    let update = FeatureUpdateKey::default()
+        .with_feature(text(feature))
+        .with_max_version_level(level)
+        .with_upgrade_type(if level > 0 { UPGRADE } else { SAFE_DOWNGRADE });
+    let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
+    wait_until("all nodes accept the level", TOOL_TIMEOUT, || {
+        let mut wire = Wire::connect(&cluster.node(1).address());
+        wire.call(2, &request).error_code == 0
+    });
+}
+
+/// The names and binaries of the rounds.
+fn steps(released: &Path) -> [(&'static str, &Path); 3] {
+    [("upgrade", this_build()), ("downgrade", released), ("second-upgrade", this_build())]
+}
+
+/// Restarts one node after the other with `program`. Each restart waits until all replicas are in sync.
+fn roll(cluster: &mut Cluster, program: &Path) {
+    for id in NODES {
+        cluster.until_whole();
+        assert!(cluster.node(id).terminate().success(), "node {id} does not stop cleanly");
+        cluster.node(id).install(program);
+        cluster.node(id).restart();
+    }
+    cluster.until_whole();
+}
+
+/// Adds a user with a right.
+fn add_user(cluster: &mut Cluster, name: &str) {
+    let mut wire = Wire::connect(&cluster.node(1).address());
+    assert_eq!(set_password(&mut wire, name, "s"), [0, 0]);
+    drave(&cluster.bootstrap(), &format!("acl add User:{name} --operation read --topic {name}"));
+}
+
+/// All nodes list the same users and ACLs, and refuse a user without rights.
+fn check_access(cluster: &mut Cluster, listeners: &[String; 3]) {
+    let mut listed = |id| {
+        let address = cluster.node(id).address();
+        ["user list", "acl list"].map(|words| drave(&address, words))
+    };
+    wait_until("all nodes list the same users and ACLs", TOOL_TIMEOUT, || {
+        let first = listed(1);
+        first == listed(2) && first == listed(3)
+    });
+    for address in listeners {
+        let refused = Wire::log_in(address, "guest", "g").produce("survive-guest", 0, batch());
+        assert_eq!(refused.unwrap_err().to_string(), "error code 29", "{address}");
+    }
+}
+
+/// Runs a command of this build.
+fn drave(bootstrap: &str, words: &str) -> String {
+    drave_reads(bootstrap, words, b"")
+}
+
+/// Runs a command of this build, which reads `input`.
+fn drave_reads(bootstrap: &str, words: &str, input: &[u8]) -> String {
+    let mut command = Command::new(this_build());
+    run(command.args(words.split(' ')).env("DRAVE_BOOTSTRAP", bootstrap), input, TOOL_TIMEOUT).ok()
+}
