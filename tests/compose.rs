@@ -2,29 +2,25 @@
 
 mod support;
 
-use common::seam::Clock;
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
-use parking_lot::Mutex;
 use rustix::process::nice;
+use std::fs::File;
 use std::net::TcpListener;
 use std::process::Command;
 use std::time::Duration;
-use storage::testing::skipped;
 use support::docker::{compose_command, make_images, ok};
-use support::process::{Output, poll, run, wait_until};
+use support::lock::lock;
+use support::process::{Output, poll, require, run, wait_until};
 use support::quorum_table::members;
-use support::survivors::{Survivors, python};
-use support::wire::{Wire, batch_at};
+use support::survivors::Survivors;
+use support::wire::{Wire, batch};
 use tempfile::{NamedTempFile, TempDir};
 
-const LIMIT: Duration = Duration::from_millis(600_000);
 const METADATA: i16 = 12;
 const IMAGE: &str = "drave";
 const NODES: [i32; 3] = [1, 2, 3];
 
-/// The tests use the same ports.
-static PORTS: Mutex<()> = Mutex::new(());
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docker-compose.yml");
 const SECURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docker-compose.secure.yml");
 const TIERED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docker-compose.tiered.yml");
@@ -32,17 +28,16 @@ const TIERED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docker-compose.tiered
 const STORE_IMAGE: &str = "drave-test-store";
 const SMALL_DISKS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compose/small-disks.yml");
 
-/// The command that runs Compose, if the tests are enabled and the machine can run them.
-fn compose() -> Option<&'static [&'static str]> {
-    let busy = NODES.map(port).into_iter().find(|port| TcpListener::bind(("0.0.0.0", *port)).is_err());
-    let found = compose_command()?;
-    match busy {
-        Some(port) => {
-            skipped(format!("port {port} is busy"));
-            None
-        }
-        None => Some(found),
+/// Waits until no other test uses the fixed ports of the file. Fails if another program does.
+fn reserve_ports() -> File {
+    let reservation = lock(std::env::temp_dir().join("drave-test-compose"));
+    for port in NODES.map(port) {
+        assert!(
+            TcpListener::bind(("0.0.0.0", port)).is_ok(),
+            "docker-compose.yml needs port {port}, which is in use"
+        );
     }
+    reservation
 }
 
 /// Compose builds services in parallel, and two builds of one tag collide.
@@ -61,7 +56,7 @@ fn the_cached_layer_of_the_image_contains_all_dependencies_and_no_source() {
     let dir = tempfile::tempdir().unwrap();
     let skeleton = dir.path().to_str().unwrap();
     let script = format!("{root}/packaging/image/skeleton.sh");
-    run(Command::new(script).arg(skeleton).current_dir(root), b"", LIMIT).ok();
+    run(Command::new(script).arg(skeleton).current_dir(root), b"").ok();
     let crates = |workspace: &str| {
         let manifest = format!("--manifest-path={workspace}/Cargo.toml");
         ok("cargo", &["tree", "--locked", "--edges=no-dev", "--format={lib} {f}", &manifest])
@@ -73,13 +68,11 @@ fn the_cached_layer_of_the_image_contains_all_dependencies_and_no_source() {
 }
 
 #[test]
+#[ignore = "slow, needs Kafka tools, Python clients, Docker, openssl"]
 fn clients_lose_duplicate_and_reorder_nothing_while_containers_fail() {
-    let _alone = PORTS.lock();
-    let Some(compose) = compose() else { return };
-    let Some(python) = python() else { return };
-    let cluster = Compose::up(compose, &[FILE, SMALL_DISKS]);
+    let cluster = Compose::up(&[FILE, SMALL_DISKS]);
     cluster.keep_disks();
-    let survivors = with_least_priority(|| Survivors::start(&python, &NODES.map(address).join(",")));
+    let survivors = with_least_priority(|| Survivors::start(&NODES.map(address).join(",")));
     for (name, failure) in FAILURES {
         survivors.endure(name, || failure(&cluster));
     }
@@ -87,10 +80,9 @@ fn clients_lose_duplicate_and_reorder_nothing_while_containers_fail() {
 }
 
 #[test]
+#[ignore = "slow, needs Docker, openssl"]
 fn data_survives_new_containers_and_the_loss_of_one_volume() {
-    let _alone = PORTS.lock();
-    let Some(compose) = compose() else { return };
-    let cluster = Compose::up(compose, &[FILE]);
+    let cluster = Compose::up(&[FILE]);
     cluster.create_topic(KEPT);
     assert_eq!(cluster.produce(), 0);
     for (offset, commands) in [(1, [&["stop"][..], &["start"]]), (2, [&["down"], &["up", "--detach"]])] {
@@ -108,17 +100,15 @@ fn data_survives_new_containers_and_the_loss_of_one_volume() {
 }
 
 #[test]
+#[ignore = "slow, needs Kafka tools, Python clients, Docker, openssl"]
 fn a_cluster_with_certificates_and_users_survives_the_loss_of_a_node() {
-    let _alone = PORTS.lock();
-    let Some(compose) = compose() else { return };
-    let Some(python) = python() else { return };
-    let cluster = Compose::up(compose, &[FILE, SECURE]);
+    let cluster = Compose::up(&[FILE, SECURE]);
     let login = format!(
         r#"{{"protocol": "SASL_SSL", "mechanism": "PLAIN", "username": "admin", "password": "{ADMIN_PASSWORD}", "ca": "{}"}}"#,
         cluster.certificates.path().join("ca.pem").display()
     );
     let bootstrap = NODES.map(|node| address(node).replace("127.0.0.1", "localhost")).join(",");
-    let survivors = with_least_priority(|| Survivors::with_login(&python, &bootstrap, &login));
+    let survivors = with_least_priority(|| Survivors::with_login(&bootstrap, &login));
     survivors.endure("a node is killed", || {
         cluster.docker("kill", LOST);
         cluster.docker("start", LOST);
@@ -127,27 +117,26 @@ fn a_cluster_with_certificates_and_users_survives_the_loss_of_a_node() {
 }
 
 #[test]
+#[ignore = "slow, needs Docker, S3 servers, openssl"]
 fn the_cluster_with_an_object_store_is_restored_after_the_loss_of_all_volumes() {
-    let _alone = PORTS.lock();
-    let Some(compose) = compose() else { return };
-    let Some(weed) = support::s3::find("weed") else { return };
+    let weed = support::s3::find("weed");
     let root = tempfile::tempdir().unwrap();
     let build = r#"cd "$0"; mkdir -p usr/bin tmp; cp "$1" usr/bin; cp -L --parents /lib*/ld-linux* .; tar c . | docker import - "$2""#;
     ok("sh", &["-ec", build, root.path().to_str().unwrap(), weed.to_str().unwrap(), STORE_IMAGE]);
-    let cluster = Compose::up(compose, &[FILE, TIERED]);
+    let cluster = Compose::up(&[FILE, TIERED]);
     let drave = |words: &str| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_drave"));
-        run(command.args(words.split(' ')).args(["--bootstrap", &address(1)]), b"", LIMIT)
+        run(command.args(words.split(' ')).args(["--bootstrap", &address(1)]), b"")
     };
     cluster.create_topic(KEPT);
     cluster.produce();
-    wait_until("the store has started", LIMIT / 5, || drave("backup create").status.success());
+    wait_until("the store has started", || drave("backup create").status.success());
     cluster.compose(&["rm", "--force", "--stop", "node1", "node2", "node3"]);
     for node in NODES {
         ok("docker", &["volume", "rm", &format!("{}_{}", cluster.project, service(node))]);
     }
     cluster.compose(&["up", "--detach"]);
-    drave("ready --nodes 3 --wait 2m").ok();
+    wait_until("three nodes serve", || drave("ready --nodes 3").status.success());
     drave("backup restore --yes").ok();
     assert_eq!(cluster.produce(), 1);
     assert_eq!(drave(&format!("consume {KEPT} --from start --exit")).ok().lines().count(), 2);
@@ -269,19 +258,22 @@ struct Compose {
     image: String,
     /// For `docker-compose.secure.yml`.
     certificates: TempDir,
+    _ports: File,
 }
 
 impl Compose {
-    fn up(command: &'static [&'static str], files: &'static [&'static str]) -> Compose {
+    fn up(files: &'static [&'static str]) -> Compose {
+        require(&["openssl"]);
+        let (command, _ports) = (compose_command(), reserve_ports());
         let image = ok("docker", &["images", "--quiet", IMAGE]);
         let project = format!("drave-test-{}", std::process::id());
         let certificates = tempfile::tempdir().unwrap();
         let create = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/certificates.sh");
         ok("bash", &[create, certificates.path().to_str().unwrap(), "node1", "node2", "node3"]);
-        let cluster = Compose { command, project, files, image, certificates };
+        let cluster = Compose { command, project, files, image, certificates, _ports };
         make_images(IMAGE);
         cluster.compose(&["up", "--detach"]);
-        wait_until("healthy containers", LIMIT, || {
+        wait_until("healthy containers", || {
             cluster.containers(&["--filter", "health=healthy"]).lines().count() == NODES.len()
         });
         cluster
@@ -298,7 +290,7 @@ impl Compose {
     fn until_three_votes(&self, node: i32) {
         let tool = ["exec", &self.container(other(node)), "kafka-metadata-quorum.sh", "--bootstrap-server"];
         let describe = [&tool[..], &["localhost:19092", "describe", "--replication"]].concat();
-        wait_until("three votes", LIMIT, || {
+        wait_until("three votes", || {
             let members = members(&ok("docker", &describe));
             members.len() == NODES.len() && members.iter().all(|member| member.votes)
         });
@@ -306,21 +298,18 @@ impl Compose {
 
     /// Creates a topic, which takes a majority of the voters.
     fn create_topic(&self, name: &str) {
-        let made = poll(LIMIT, || {
+        let made = poll(|| {
             let node = NODES.into_iter().find(|node| metadata(*node).is_some())?;
             std::panic::catch_unwind(|| Wire::connect(&address(node)).create_topic(name, 1)).ok()
         });
         assert!(made.is_some(), "the topic was not created");
     }
 
-    /// Appends a record and returns its offset. Its timestamp is current, so that retention keeps it.
+    /// Appends a record and returns its offset.
     fn produce(&self) -> i64 {
-        let acknowledged = poll(LIMIT, || {
+        let acknowledged = poll(|| {
             let leader = leader(&metadata(1)?)?;
-            Wire::reach(&address(leader))
-                .ok()?
-                .produce(KEPT, 0, batch_at(Clock::wall().unix_ms(), b"value"))
-                .ok()
+            Wire::reach(&address(leader)).ok()?.produce(KEPT, 0, batch()).ok()
         });
         acknowledged.expect("a record is acknowledged")
     }
@@ -342,7 +331,7 @@ impl Compose {
         file.as_file().set_len(bytes).unwrap();
         let from = file.path().display().to_string();
         let to = format!("{}:/disks/{node}/ballast", self.keeper());
-        let copied = run(Command::new("docker").args(["cp", &from, &to]), b"", LIMIT);
+        let copied = run(Command::new("docker").args(["cp", &from, &to]), b"");
         assert_eq!(copied.status.success(), bytes == 0, "{copied}");
     }
 
@@ -355,7 +344,7 @@ impl Compose {
         let line = self.command_line(args);
         let mut command = Command::new(&line[0]);
         command.env("CERTIFICATES", self.certificates.path()).env("ADMIN_PASSWORD", ADMIN_PASSWORD);
-        run(command.env("STORE_IMAGE", STORE_IMAGE).args(&line[1..]), b"", LIMIT)
+        run(command.env("STORE_IMAGE", STORE_IMAGE).args(&line[1..]), b"")
     }
 
     /// A Compose command for this project.
@@ -373,8 +362,8 @@ impl Compose {
 
     /// Retries, because the engine may fail to freeze a process on a busy machine.
     fn pause(&self, node: i32) {
-        let pause = || run(Command::new("docker").args(["pause", &self.container(node)]), b"", LIMIT);
-        wait_until("a frozen container", LIMIT, || pause().status.success());
+        let pause = || run(Command::new("docker").args(["pause", &self.container(node)]), b"");
+        wait_until("a frozen container", || pause().status.success());
     }
 
     fn container(&self, node: i32) -> String {
@@ -417,7 +406,7 @@ impl Compose {
 
     /// Waits until `wanted` finds its result in the metadata of a node.
     fn until<T>(&self, node: i32, what: &str, wanted: impl Fn(&MetadataResponse) -> Option<T>) -> T {
-        let found = poll(LIMIT, || wanted(&metadata(node)?));
+        let found = poll(|| wanted(&metadata(node)?));
         found.unwrap_or_else(|| panic!("node {node}: {what}: {:?}", metadata(node)))
     }
 
@@ -469,7 +458,7 @@ impl Drop for Compose {
 
 /// Runs a clean-up command. Its output is shown if it or the test failed.
 fn attempt(command: &[&str]) {
-    report(&run(Command::new(command[0]).args(&command[1..]), b"", LIMIT));
+    report(&run(Command::new(command[0]).args(&command[1..]), b""));
 }
 
 fn report(out: &Output) {
@@ -480,7 +469,10 @@ fn report(out: &Output) {
 
 /// The metadata of all topics, if the node answers.
 fn metadata(node: i32) -> Option<MetadataResponse> {
-    Wire::reach(&address(node)).ok()?.try_call(METADATA, &MetadataRequest::default().with_topics(None)).ok()
+    let mut wire = Wire::reach(&address(node)).ok()?;
+    // Docker accepts connections even for a container that it cannot reach.
+    wire.socket.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    wire.try_call(METADATA, &MetadataRequest::default().with_topics(None)).ok()
 }
 
 /// The leader of the first partition that a producer writes to.

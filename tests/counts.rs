@@ -18,8 +18,7 @@ use std::io::Write;
 use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
-use storage::testing::skipped;
+use std::time::Instant;
 use support::broker::Broker;
 use support::cluster::Cluster;
 use support::port::Port;
@@ -27,7 +26,6 @@ use support::process::{Running, wait_until};
 use support::wire::{Wire, batch_of, text};
 
 const TOPIC: &str = "counted";
-const TIMEOUT: Duration = Duration::from_millis(30_000);
 /// Counted requests. The broker's background work disappears among them.
 const COUNTED: usize = 2_000;
 const RUNS: usize = 3;
@@ -311,10 +309,8 @@ fn voluntary_switches(thread: &Path) -> Option<usize> {
 }
 
 #[test]
+#[ignore = "slow, needs strace"]
 fn a_request_makes_at_most_its_limit_of_system_calls() {
-    if !has_strace() {
-        return skipped("strace is not installed");
-    }
     let broker = Broker::start(&[]);
     let mut client = Client::of(&broker.address());
     let mut found = Measurements::default();
@@ -334,11 +330,9 @@ fn a_request_makes_at_most_its_limit_of_system_calls() {
 
 /// The leader sends one packet to each follower, and the response.
 #[test]
+#[ignore = "slow, needs strace"]
 fn a_record_with_three_replicas_takes_three_packets() {
     const PACKETS: f64 = 3.0;
-    if !has_strace() {
-        return skipped("strace is not installed");
-    }
     let mut cluster = Cluster::start(3, &[]);
     Wire::connect(&cluster.node(1).address()).create_topic(TOPIC, 1);
     cluster.until_whole();
@@ -361,10 +355,6 @@ fn a_record_with_three_replicas_takes_three_packets() {
     assert!(each < PACKETS + 0.1, "{each} packets for each record");
 }
 
-fn has_strace() -> bool {
-    Command::new("strace").arg("-V").output().is_ok_and(|output| output.status.success())
-}
-
 /// System calls of the broker during `work`, by name.
 fn calls_while(broker: &Broker, work: impl FnOnce()) -> BTreeMap<String, usize> {
     let table = broker.scratch().join("calls");
@@ -372,9 +362,9 @@ fn calls_while(broker: &Broker, work: impl FnOnce()) -> BTreeMap<String, usize> 
     let mut command = Command::new("strace");
     command.args(["-f", "-c", "-p", &broker.pid().unwrap().to_string(), "-o"]).arg(&table);
     let mut strace = Running::start(&mut command, &said);
-    wait_until("strace is attached to the broker", TIMEOUT, || strace.said().contains("attached"));
+    wait_until("strace is attached to the broker", || strace.said().contains("attached"));
     work();
-    strace.terminate(TIMEOUT);
+    strace.terminate();
     let mut calls = BTreeMap::new();
     for (name, count) in std::fs::read_to_string(&table).unwrap().lines().filter_map(calls_of) {
         // A response of one piece needs no message header.

@@ -5,33 +5,36 @@
 mod production;
 mod support;
 
-use parking_lot::Mutex;
 use std::env::consts::ARCH;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Once;
-use std::time::Duration;
-use storage::testing::skipped;
-use support::docker::{compose_command, make_images, ok};
+use support::docker::{compose_command, make_images, ok, require_engine};
+use support::lock::{cache_dir, lock};
 use support::port::Port;
-use support::process::{Output, Running, poll, run, wait_until};
+use support::process::{Output, Running, poll, require, run, run_long, wait_until};
 use support::quorum_table::members;
 use support::wire::{Wire, batch};
 
-/// Long enough for a busy machine.
-const TIMEOUT: Duration = Duration::from_millis(120_000);
 const IMAGE: &str = "drave-packaging-test";
 /// The packages of a small server with systemd.
 const SERVER_PACKAGES: &str = "adduser,ca-certificates,dbus,openssl,sudo,systemd,systemd-sysv";
 /// xz takes a minute for a debug build.
 const UNCOMPRESSED: [(&str, &str); 1] = [("DPKG_DEB_COMPRESSOR_TYPE", "none")];
 
-/// Makes the images once for all tests.
+/// Makes the images once for all tests of a run. Under cargo-nextest, each test is a process.
 fn images() {
     static MADE: Once = Once::new();
-    MADE.call_once(|| make_images(IMAGE));
+    MADE.call_once(|| {
+        let (last_run, this_run) = (cache_dir().join("images"), std::env::var("NEXTEST_RUN_ID").ok());
+        let _alone = lock(&last_run);
+        if fs::read_to_string(&last_run).ok() != this_run {
+            make_images(IMAGE);
+            fs::write(&last_run, this_run.unwrap_or_default()).unwrap();
+        }
+    });
 }
 
 /// A start of the image by a test library: the container waits for a script, which gets the address for clients.
@@ -168,13 +171,13 @@ impl Container {
 
     /// Its output so far.
     fn log(&self) -> Output {
-        run(Command::new("docker").args(["logs", &self.0]), b"", TIMEOUT)
+        run(Command::new("docker").args(["logs", &self.0]), b"")
     }
 
     #[track_caller]
     fn wait_for(&self, text: &str) {
         let is_running = || ok("docker", &["inspect", "--format", "{{.State.Running}}", &self.0]) == "true";
-        let found = poll(TIMEOUT, || {
+        let found = poll(|| {
             let log = self.log();
             if log.out.contains(text) || log.err.contains(text) {
                 Some(true)
@@ -257,10 +260,8 @@ fn write_a_record(port: &Port, name: &str) {
 }
 
 #[test]
+#[ignore = "slow, needs Docker"]
 fn test_libraries_start_the_image() {
-    if compose_command().is_none() {
-        return;
-    }
     images();
     STARTERS.iter().for_each(Starter::check);
 }
@@ -279,14 +280,14 @@ impl Project {
         let line = [self.command, &own, args].concat();
         let mut command = Command::new(line[0]);
         command.args(&line[1..]).env("IMAGE", IMAGE).env("PORT", self.port.number().to_string());
-        run(&mut command, b"", TIMEOUT)
+        run(&mut command, b"")
     }
 
     /// Appends a record as soon as the topic exists, and returns its offset.
     fn produce(&self) -> i64 {
         let address = format!("127.0.0.1:{}", self.port.number());
         let has_login = self.file.contains("bitnami");
-        let written = poll(TIMEOUT, || {
+        let written = poll(|| {
             let mut wire = Wire::reach(&address).ok()?;
             if has_login {
                 wire.authenticate("writer", "two").ok()?;
@@ -304,8 +305,9 @@ impl Drop for Project {
 }
 
 #[test]
+#[ignore = "slow, needs Docker"]
 fn files_for_kafkas_images_need_only_another_image_line() {
-    let Some(command) = compose_command() else { return };
+    let command = compose_command();
     images();
     for name in ["apache", "confluent", "bitnami"] {
         let file = format!("{}/tests/packaging/{name}.yml", env!("CARGO_MANIFEST_DIR"));
@@ -324,10 +326,8 @@ fn files_for_kafkas_images_need_only_another_image_line() {
 }
 
 #[test]
+#[ignore = "slow, needs Docker"]
 fn scripts_for_the_first_start_run_once() {
-    if compose_command().is_none() {
-        return;
-    }
     images();
     let folder = tempfile::tempdir().unwrap();
     fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o755)).unwrap();
@@ -338,23 +338,20 @@ fn scripts_for_the_first_start_run_once() {
     container.wait_for(RUNNING);
     ok("docker", &["restart", &container.0]);
     let starts = || container.log().out.matches(RUNNING).count();
-    wait_until("the second start", TIMEOUT, || starts() == 2);
+    wait_until("the second start", || starts() == 2);
     assert_eq!(container.log().out.matches("own script runs").count(), 1);
 }
 
 /// Without any setting, clients of this machine connect to the published port. A tool fails if the server is down.
 #[test]
+#[ignore = "slow, needs Docker"]
 fn the_image_serves_without_settings() {
-    if compose_command().is_none() {
-        return;
-    }
     images();
     let port = Port::reserve();
     let container = Container::start(&[&format!("--publish={}:9092", port.number())], &[]);
     container.wait_for("ready on localhost:9092");
     write_a_record(&port, "no settings");
-    let run_in =
-        |args: &[&str]| run(Command::new("docker").args(["exec", &container.0]).args(args), b"", TIMEOUT);
+    let run_in = |args: &[&str]| run(Command::new("docker").args(["exec", &container.0]).args(args), b"");
     run_in(&["kafka-topics.sh", "--bootstrap-server", "localhost:9092", "--list"]).ok();
     run_in(&["nc", "-z", "localhost", "9092"]).ok();
     run_in(&["nc", "-z", "localhost", "9999"]).failed();
@@ -413,7 +410,7 @@ impl Pods {
     /// Runs a tool in the network.
     fn run(&self, command: &[&str]) -> Output {
         let line = [&["run", "--rm", "--network", &self.network.0, IMAGE], command].concat();
-        run(Command::new("docker").args(line), b"", TIMEOUT)
+        run(Command::new("docker").args(line), b"")
     }
 
     fn votes(&self) -> usize {
@@ -424,10 +421,8 @@ impl Pods {
 }
 
 #[test]
+#[ignore = "slow, needs Docker"]
 fn pods_form_a_cluster_and_replace_a_lost_disk() {
-    if compose_command().is_none() {
-        return;
-    }
     images();
     let pods = Pods::new();
     let mut nodes: Vec<Container> = (0..3).map(|number| pods.start(number)).collect();
@@ -438,12 +433,12 @@ fn pods_form_a_cluster_and_replace_a_lost_disk() {
     nodes.push(pods.start(2));
     nodes.push(pods.start(3));
     nodes.iter().for_each(|node| node.wait_for("ready on"));
-    wait_until("the empty disk and the new pod have votes", TIMEOUT, || pods.votes() == 4);
+    wait_until("the empty disk and the new pod have votes", || pods.votes() == 4);
 }
 
 /// Runs a command in the Debian system at `root`.
 fn in_system(root: &Path, line: &str) -> Output {
-    run(Command::new("chroot").arg(root).args(["sh", "-ec", line]), b"", TIMEOUT)
+    run(Command::new("chroot").arg(root).args(["sh", "-ec", line]), b"")
 }
 
 /// The package's file is named after its version, so that tests that run at the same time need different ones.
@@ -454,22 +449,17 @@ fn package(version: &str, folder: &Path) -> String {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/deb.sh");
     let mut command = Command::new(script);
     command.env("DRAVE_BINARY", &program).envs(UNCOMPRESSED).env("DRAVE_VERSION", version);
-    run(&mut command, b"", TIMEOUT).ok().trim().to_owned()
+    run(&mut command, b"").ok().trim().to_owned()
 }
 
-/// A Debian system with these packages in `folder`. `None` if it cannot be made here. It is a copy of a cached system,
-/// because debootstrap takes minutes.
-fn debian_system(folder: &Path, packages: &str) -> Option<PathBuf> {
-    static CACHE: Mutex<()> = Mutex::new(());
-    let has = |tool: &str| Command::new(tool).arg("--version").output().is_ok();
-    if compose_command().is_none() || !has("debootstrap") || !has("dpkg-deb") {
-        skipped("it needs debootstrap, dpkg-deb and root");
-        return None;
-    }
+/// A Debian system with these packages in `folder`. It is a copy of a cached system, because debootstrap takes minutes.
+fn debian_system(folder: &Path, packages: &str) -> PathBuf {
+    require(&["debootstrap", "dpkg-deb"]);
+    assert!(rustix::process::geteuid().is_root(), "this test needs root");
     let root = folder.join("system");
     let dir = root.to_str().unwrap();
-    let archive = format!("{}/bookworm-{packages}.tar", env!("CARGO_TARGET_TMPDIR"));
-    let _alone = CACHE.lock();
+    let archive = format!("{}/bookworm-{packages}.tar", cache_dir().display());
+    let _alone = lock(format!("{archive}.lock"));
     fs::create_dir(&root).unwrap();
     if Path::new(&archive).exists() {
         ok("tar", &["--numeric-owner", "-C", dir, "-xf", &archive]);
@@ -479,18 +469,20 @@ fn debian_system(folder: &Path, packages: &str) -> Option<PathBuf> {
         ok("tar", &["--numeric-owner", "--exclude=*.deb", "-C", dir, "-cf", &partial, "."]);
         fs::rename(partial, archive).unwrap();
     }
-    Some(root)
+    root
 }
 
 /// Makes an image of the system at `root`.
 fn make_system_image(root: &Path, name: &str) {
+    require_engine();
     ok("sh", &["-ec", &format!("tar -C {} -c . | docker import - {name}", root.display())]);
 }
 
 #[test]
+#[ignore = "slow, needs root, debootstrap"]
 fn the_debian_package_keeps_the_records() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(root) = debian_system(folder.path(), "adduser") else { return };
+    let root = debian_system(folder.path(), "adduser");
     let install = |version: &str| {
         fs::copy(package(version, folder.path()), root.join("drave.deb")).unwrap();
         in_system(&root, "dpkg --install /drave.deb").ok();
@@ -501,12 +493,12 @@ fn the_debian_package_keeps_the_records() {
     let (mut server, mut wire) = serve(&root, &port, &log);
     wire.create_topic("orders", 1);
     assert_eq!(wire.produce("orders", 0, batch()).unwrap(), 0);
-    server.terminate(TIMEOUT);
+    server.terminate();
     fs::write(root.join("etc/drave/server.properties"), "log.dirs=/var/lib/drave\n").unwrap();
     install("1.0.1");
     let (mut server, mut wire) = serve(&root, &port, &log);
     assert_eq!(wire.produce("orders", 0, batch()).unwrap(), 1, "an upgrade keeps records and settings");
-    server.terminate(TIMEOUT);
+    server.terminate();
     in_system(&root, "dpkg --purge drave").ok();
     assert!(!root.join("usr/bin/drave").exists());
     assert!(root.join("var/lib/drave/orders-0").is_dir(), "a removal keeps the records");
@@ -520,7 +512,7 @@ fn serve(root: &Path, port: &Port, log: &Path) -> (Running, Wire) {
     command.args(["/etc/drave/server.properties", "--override", &own]);
     let running = Running::start(&mut command, log);
     let address = format!("127.0.0.1:{}", port.number());
-    wait_until("the installed server", TIMEOUT, || Wire::reach(&address).is_ok());
+    wait_until("the installed server", || Wire::reach(&address).is_ok());
     (running, Wire::connect(&address))
 }
 
@@ -536,12 +528,12 @@ impl SystemdMachine {
         let machine =
             SystemdMachine(Container::of(image, &[&rights[..], &own, options].concat(), &["/sbin/init"]));
         let is_running = || machine.run("systemctl is-system-running").out.trim() == "running";
-        wait_until("systemd", TIMEOUT, is_running);
+        wait_until("systemd", is_running);
         machine
     }
 
     fn run(&self, line: &str) -> Output {
-        run(Command::new("docker").args(["exec", &self.0.0, "sh", "-ec", line]), b"", TIMEOUT)
+        run(Command::new("docker").args(["exec", &self.0.0, "sh", "-ec", line]), b"")
     }
 
     fn install(&self, package: &str) -> String {
@@ -568,9 +560,10 @@ fn package_with_private_tmp(folder: &Path) -> String {
 }
 
 #[test]
+#[ignore = "slow, needs Docker, root, debootstrap"]
 fn an_upgrade_keeps_records_in_the_private_tmp_of_the_old_service() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(root) = debian_system(folder.path(), SERVER_PACKAGES) else { return };
+    let root = debian_system(folder.path(), SERVER_PACKAGES);
     let image = format!("{IMAGE}-systemd");
     make_system_image(&root, &image);
     let old = package_with_private_tmp(folder.path());
@@ -624,13 +617,14 @@ fn release(folder: &Path) -> PathBuf {
         .arg(folder.join("release"))
         .env("DRAVE_BINARY", &program)
         .envs(UNCOMPRESSED);
-    PathBuf::from(run(&mut script, b"", 5 * TIMEOUT).ok().trim())
+    PathBuf::from(run_long(&mut script, b"").ok().trim())
 }
 
 #[test]
+#[ignore = "slow, needs Docker, root, debootstrap"]
 fn three_commands_lead_from_each_file_of_a_release_to_a_first_record() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(root) = debian_system(folder.path(), SERVER_PACKAGES) else { return };
+    let root = debian_system(folder.path(), SERVER_PACKAGES);
     let files = release(folder.path());
     let image = format!("{IMAGE}-debian");
     let files = files.to_str().unwrap();
@@ -654,7 +648,7 @@ fn three_commands_lead_from_each_file_of_a_release_to_a_first_record() {
     let [unpack, serve, records] = first_commands("tar ").try_into().unwrap();
     let lines = format!("cd /release; {unpack}; {serve} {records}; kill $!");
     let line = ["run", "--rm", &image, "sh", "-ec", &lines];
-    assert_eq!(run(Command::new("docker").args(line), b"", TIMEOUT).ok(), "hello\n");
+    assert_eq!(run(Command::new("docker").args(line), b"").ok(), "hello\n");
 
     let name = format!("drave-first-{}", std::process::id());
     let port = Port::reserve();
@@ -665,7 +659,7 @@ fn three_commands_lead_from_each_file_of_a_release_to_a_first_record() {
     };
     let serve = own(&serve).replace("9092:", &format!("{}:", port.number())).replace(":9404:", "::");
     let lines = format!("cd {files}; {load}; {serve}; {}", own(&records));
-    let said = run(Command::new("sh").args(["-ec", &lines]), b"", TIMEOUT);
+    let said = run(Command::new("sh").args(["-ec", &lines]), b"");
     let _container = Container(name);
     assert!(said.ok().ends_with("\nhello\n"));
     ok("docker", &["rmi", &image]);

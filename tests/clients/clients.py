@@ -13,9 +13,8 @@ import confluent_kafka
 import kafka
 import security
 from confluent_kafka.admin import AdminClient, NewTopic
+from limits import TIMEOUT
 
-# Timeout for everything, in seconds. Long enough for a busy machine.
-TIMEOUT = 60
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 LARGE = 8 << 20
 
@@ -251,6 +250,7 @@ class Kcat:
     def run(arguments, stdin):
         arguments = arguments + [f"-X{key}={value}" for key, value in security.librdkafka().items()]
         # By default it waits only 5 s for metadata.
+        check(shutil.which("kcat"), "this test needs kcat, which is not on the PATH")
         command = ["kcat", "-m", str(TIMEOUT // 2)] + arguments
         done = subprocess.run(command, input=stdin, capture_output=True, timeout=TIMEOUT, check=False)
         check(done.returncode == 0, f"kcat {arguments}: {done.stderr.decode()}")
@@ -258,10 +258,4 @@ class Kcat:
 
 
 def clients():
-    """The clients installed on this machine."""
-    found = [Confluent(), KafkaPython(), AioKafka()]
-    if shutil.which("kcat"):
-        found.append(Kcat())
-    else:
-        print("skipped: kcat is not installed")
-    return found
+    return [Confluent(), KafkaPython(), AioKafka(), Kcat()]

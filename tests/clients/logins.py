@@ -17,7 +17,7 @@ import aiokafka
 import confluent_kafka
 import kafka
 import security
-from clients import TIMEOUT, Kcat, check, clients, until
+from clients import TIMEOUT, check, until
 from confluent_kafka.admin import AdminClient
 
 TOPIC = "logins"
@@ -75,6 +75,7 @@ def kcat(bootstrap, login):
 
 
 def java(bootstrap, login):
+    check(os.environ.get("DRAVE_KAFKA_HOME"), "this test needs Apache Kafka: set DRAVE_KAFKA_HOME")
     home = pathlib.Path(os.environ["DRAVE_KAFKA_HOME"])
     config = "".join(f"{key}={value}\n" for key, value in security.java(login).items())
     command = [
@@ -121,10 +122,9 @@ def main(bootstrap, login, revoked=None):
         all_clients, mechanisms = {}, mechanisms[1:]
     if "token" in login:
         mechanisms, wrong = ["OAUTHBEARER"], {"token": login["wrong"], "is_wrong": True}
-    elif all_clients and any(isinstance(client, Kcat) for client in clients()):
+    elif all_clients:
         all_clients["kcat"] = kcat
-    if os.environ.get("DRAVE_KAFKA_HOME"):
-        all_clients["java"] = java
+    all_clients["java"] = java
     for mechanism in mechanisms:
         for name, can_log_in in all_clients.items():
             one = login | {"mechanism": mechanism}

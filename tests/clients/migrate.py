@@ -9,8 +9,8 @@ import sys
 import time
 
 import confluent_kafka
+from limits import TIMEOUT
 
-TIMEOUT = 60
 PARTITIONS = 3
 # Seconds between records. The mirror moves the offsets of groups every few seconds, so that this decides on the number of duplicates.
 INTERVAL = 0.005

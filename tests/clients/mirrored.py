@@ -8,8 +8,8 @@ import signal
 import sys
 
 import confluent_kafka
+from limits import TIMEOUT
 
-TIMEOUT = 120
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 
 stopped = []

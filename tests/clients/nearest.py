@@ -9,6 +9,7 @@ import sys
 import time
 
 from confluent_kafka import Consumer, Producer
+from limits import TIMEOUT
 
 bootstrap, topic, rack, near = sys.argv[1:]
 asked = []
@@ -38,7 +39,7 @@ consumer = Consumer(
 )
 consumer.subscribe([topic])
 producer = Producer({"bootstrap.servers": bootstrap, "acks": "all"})
-seen, end = set(), time.monotonic() + 90
+seen, end = set(), time.monotonic() + TIMEOUT
 
 
 def read(until):

@@ -14,9 +14,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from confluent_kafka import AcknowledgeType, Consumer, KafkaError, KafkaException, Message, Producer, ShareConsumer
+from limits import TIMEOUT
 
 INTERVAL = 0.01
-TIMEOUT = 120
 # The longest one outlasts the restart of a node.
 DELAYS_MS = (0, 50, 500, 3000)
 

@@ -5,8 +5,8 @@ usage: seeks.py BOOTSTRAP
 
 import asyncio
 import random
-import shutil
 import sys
+from time import time_ns
 
 import aiokafka
 import confluent_kafka
@@ -16,7 +16,7 @@ from confluent_kafka.admin import AdminClient, OffsetSpec
 
 TOPIC = "seeks"
 COUNT = 2000
-FIRST = 1_700_000_000_000
+FIRST = time_ns() // 1_000_000 - 86_400_000
 STEP = 1000
 # Time after the first record, and the expected offset: that of the first record that is not older.
 CASES = [
@@ -100,8 +100,7 @@ def main(bootstrap):
     confluent(bootstrap)
     kafka_python(bootstrap)
     asyncio.run(aio(bootstrap))
-    if shutil.which("kcat"):
-        kcat(bootstrap)
+    kcat(bootstrap)
     print("ok")
 
 

@@ -5,7 +5,7 @@ n % PARTITIONS, as text (those of the Java client: to the partition of their key
 FOLDER/phase, and the longest gap is reported by phase. At the end FOLDER/CLIENT.json gets the printed results too.
 
 DRAVE_LOGIN has the format of security.py. DRAVE_CONSUMER_PROTOCOL names the clients, with spaces between them, whose records are read
-by a group of the consumer protocol.
+by a group of the consumer protocol. DRAVE_REQUEST_TIMEOUT_MS replaces the clients' short request timeout.
 
 usage: survive.py BOOTSTRAP CLIENT FOLDER
 """
@@ -33,7 +33,7 @@ PARTITIONS = 3
 INTERVAL = 0.002
 CODEC = "lz4"
 # Request timeout. By default clients wait 30 to 60 s for a broker that does not respond, however soon it has a successor.
-REQUEST_TIMEOUT_MS = 2000
+REQUEST_TIMEOUT_MS = int(os.environ.get("DRAVE_REQUEST_TIMEOUT_MS", "2000"))
 
 
 class Progress:

@@ -134,9 +134,10 @@ impl Site {
 }
 
 #[test]
+#[ignore = "slow, needs Docker, root, debootstrap"]
 fn machines_form_a_cluster_and_survive_its_operation() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(root) = debian_system(folder.path(), SERVER_PACKAGES) else { return };
+    let root = debian_system(folder.path(), SERVER_PACKAGES);
     let mut site = Site::new(&root, folder.path());
     start_a_cluster(&mut site);
     add_and_remove_a_node(&mut site);

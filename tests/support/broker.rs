@@ -1,7 +1,7 @@
 //! A broker of this build in a process of its own.
 
 use super::port::Port;
-use super::process::{poll, wait_until};
+use super::process::{Process, hang_limit, poll, wait_until};
 use rustix::fs::statvfs;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use std::fs::OpenOptions;
@@ -9,11 +9,8 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-/// Long enough for a busy machine.
-const TIMEOUT: Duration = Duration::from_millis(60_000);
 /// An ApiVersions request of version 0 with correlation id 1 and no client id.
 const API_VERSIONS: &[u8] = &[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff];
 /// Number of log lines that a failed test prints.
@@ -26,7 +23,7 @@ pub struct Broker {
     args: Vec<String>,
     /// Binary to run; may be another release.
     program: PathBuf,
-    child: Option<Child>,
+    child: Option<Process>,
 }
 
 /// A temporary directory for a node. `drave status` reports a volume with less than 10% free space, which must not fail
@@ -59,8 +56,6 @@ impl Broker {
         let own = [
             format!("log.dirs={}", dir.path().join("data").display()),
             "group.initial.rebalance.delay.ms=0".to_owned(),
-            // Batches of the tests have old timestamps.
-            "log.retention.ms=-1".to_owned(),
         ];
         let args = own.into_iter().chain(keys).flat_map(|key| ["--override".to_owned(), key]).collect();
         Broker { dir, port, args, program: this_build().into(), child: None }
@@ -80,13 +75,11 @@ impl Broker {
         broker
     }
 
-    /// Starts the broker again with its data. Returns the time until it was ready.
-    pub fn restart(&mut self) -> Duration {
+    /// Starts the broker again with its data. Returns once it is ready.
+    pub fn restart(&mut self) {
         self.kill9();
-        let begun = Instant::now();
         self.begin();
         self.await_ready();
-        begun.elapsed()
     }
 
     /// Starts the process without waiting until it is ready.
@@ -96,7 +89,7 @@ impl Broker {
 
     /// Waits until the broker is ready.
     pub fn await_ready(&mut self) {
-        let ready = poll(TIMEOUT, || {
+        let ready = poll(|| {
             let ended = self.child.as_mut().and_then(|child| child.try_wait().unwrap());
             assert!(ended.is_none(), "the broker ended during the start: {ended:?}");
             ask_versions(self.port.number()).ok()
@@ -185,7 +178,7 @@ impl Broker {
     }
 
     pub fn pid(&self) -> Option<u32> {
-        self.child.as_ref().map(Child::id)
+        self.child.as_deref().map(Child::id)
     }
 
     /// Peak of resident memory, bytes.
@@ -198,10 +191,7 @@ impl Broker {
 
     /// Kills the process if it runs.
     pub fn kill9(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            child.kill().unwrap();
-            child.wait().unwrap();
-        }
+        self.child = None;
     }
 
     /// Sends SIGTERM and waits for the process to end.
@@ -213,11 +203,7 @@ impl Broker {
     /// Waits for the process to end.
     pub fn await_end(&mut self) -> ExitStatus {
         let mut child = self.child.take().expect("the broker runs");
-        let ended = poll(TIMEOUT, || child.try_wait().unwrap());
-        ended.unwrap_or_else(|| {
-            child.kill().unwrap();
-            panic!("the broker does not end");
-        })
+        poll(|| child.try_wait().unwrap()).expect("the broker ends")
     }
 
     /// The log of all starts.
@@ -227,28 +213,28 @@ impl Broker {
 
     /// Waits until the log contains `text`. A thread of its own writes the log, so a response can precede its line.
     pub fn await_log(&self, text: &str) {
-        wait_until(&format!("the log says: {text}"), TIMEOUT, || self.log().contains(text));
+        wait_until(&format!("the log says: {text}"), || self.log().contains(text));
     }
 
     fn log_path(&self) -> PathBuf {
         self.dir.path().join("broker.log")
     }
 
-    fn spawn(&self) -> Child {
+    fn spawn(&self) -> Process {
         let log = OpenOptions::new().create(true).append(true).open(self.log_path()).unwrap();
         let mut command = Command::new(&self.program);
         std::env::vars().filter(|(name, _)| name.starts_with("KAFKA_")).for_each(|(name, _)| {
             command.env_remove(name);
         });
         command.args(&self.args).current_dir(self.dir.path()).stdin(Stdio::null());
-        command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap()
+        Process::spawn(command.stdout(log.try_clone().unwrap()).stderr(log))
     }
 }
 
 /// A bound port accepts connections before the broker serves. Only a response counts.
 fn ask_versions(port: u16) -> std::io::Result<()> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.set_read_timeout(Some(hang_limit()))?;
     stream.write_all(API_VERSIONS)?;
     stream.read_exact(&mut [0; 8])
 }

@@ -1,17 +1,14 @@
 //! Debian's Chromium, which its driver controls as WebDriver specifies.
 
 use super::port::Port;
-use super::process::{Running, poll};
+use super::process::{Running, hang_limit, poll, require};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Error, Read, Result, Write};
 use std::net::TcpStream;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
-use std::time::Duration;
-use storage::testing::skipped;
 use tempfile::TempDir;
 
-const TIMEOUT: Duration = Duration::from_millis(60_000);
 const PROGRAM: &str = "/usr/bin/chromium";
 /// The name of an element's id in WebDriver.
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
@@ -30,12 +27,8 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// `None` if the browser is not installed.
-    pub fn start() -> Option<Browser> {
-        if !Path::new(PROGRAM).exists() || Command::new("chromedriver").arg("--version").output().is_err() {
-            skipped("Debian's packages chromium and chromium-driver are not installed");
-            return None;
-        }
+    pub fn start() -> Browser {
+        require(&[PROGRAM, "chromedriver"]);
         let port = Port::reserve();
         let files = tempfile::tempdir().unwrap();
         let mut driver = Command::new("chromedriver");
@@ -50,9 +43,9 @@ impl Browser {
             "prefs": { "download.default_directory": browser.files.path() },
         });
         let wanted = json!({ "capabilities": { "alwaysMatch": { "goog:chromeOptions": options } } });
-        let begun = poll(TIMEOUT, || browser.ask("POST", "/session", &wanted).ok());
+        let begun = poll(|| browser.ask("POST", "/session", &wanted).ok());
         browser.session = begun.expect("a browser")["sessionId"].as_str().unwrap().to_owned();
-        Some(browser)
+        browser
     }
 
     /// A file that a page has stored.
@@ -81,7 +74,7 @@ impl Browser {
 
     #[track_caller]
     pub fn wait_for(&self, text: &str) {
-        let is_shown = poll(TIMEOUT, || self.text().contains(text).then_some(()));
+        let is_shown = poll(|| self.text().contains(text).then_some(()));
         assert!(is_shown.is_some(), "the page has no {text:?}:\n{}", self.text());
     }
 
@@ -89,7 +82,7 @@ impl Browser {
     #[track_caller]
     pub fn click(&self, path: &str) {
         // A page can replace the element between the two requests.
-        let done = poll(TIMEOUT, || self.act(&self.find(path)?, "click", &json!({})).ok());
+        let done = poll(|| self.act(&self.find(path)?, "click", &json!({})).ok());
         assert!(done.is_some(), "cannot click on {path}:\n{}", self.text());
     }
 
@@ -108,7 +101,7 @@ impl Browser {
         if self.find(&option).is_some() {
             return self.click(&option);
         }
-        let done = poll(TIMEOUT, || {
+        let done = poll(|| {
             let input = self.find(&format!("{field}/*[self::input or self::textarea]"))?;
             self.act(&input, "clear", &json!({})).ok()?;
             self.act(&input, "value", &json!({ "text": value })).ok()
@@ -157,7 +150,7 @@ impl Browser {
     fn ask(&self, method: &str, path: &str, body: &Value) -> Result<Value> {
         let port = self.port.number();
         let mut stream = TcpStream::connect(("127.0.0.1", port))?;
-        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.set_read_timeout(Some(hang_limit()))?;
         let body = body.to_string();
         let len = body.len();
         write!(

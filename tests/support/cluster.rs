@@ -8,10 +8,7 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
 use std::path::Path;
-use std::time::Duration;
 
-/// Long enough for a busy machine.
-const TIMEOUT: Duration = Duration::from_millis(60_000);
 const METADATA_VERSION: i16 = 12;
 /// A node with both roles.
 pub const BOTH: &str = "broker,controller";
@@ -63,6 +60,10 @@ impl Cluster {
             format!("default.replication.factor={count}"),
             format!("offsets.topic.replication.factor={count}"),
             format!("min.insync.replicas={}", count / 2 + 1),
+            // Creating and replicating 50 partitions for each coordinator would be most of the work of many tests.
+            "offsets.topic.num.partitions=6".to_owned(),
+            "transaction.state.log.num.partitions=6".to_owned(),
+            "share.coordinator.state.topic.num.partitions=6".to_owned(),
         ];
         overrides.extend(own.iter().map(|(key, value)| format!("{key}={value}")));
         let nodes = vec![];
@@ -196,13 +197,13 @@ impl Cluster {
         what: &str,
         wanted: impl Fn(&MetadataResponse) -> Option<T>,
     ) -> T {
-        let found = poll(TIMEOUT, || wanted(&self.metadata(node, topic)));
+        let found = poll(|| wanted(&self.metadata(node, topic)));
         found.unwrap_or_else(|| panic!("node {node}: {what}: {:?}", self.metadata(node, topic)))
     }
 
     /// Waits until the partitions of all topics satisfy `wanted` in the metadata of `node`.
     pub fn until_all(&self, node: i32, what: &str, wanted: impl Fn(&[&MetadataResponsePartition]) -> bool) {
-        let seen = poll(TIMEOUT, || {
+        let seen = poll(|| {
             let seen = self.metadata_of(node, None);
             wanted(&seen.topics.iter().flat_map(|topic| &topic.partitions).collect::<Vec<_>>()).then_some(())
         });

@@ -1,130 +1,117 @@
-//! Apache Kafka's own tools, if installed.
+//! The tools and the broker of Apache Kafka. They run from its `libs` directory: some tools have no script, and the
+//! scripts omit the file connectors and write logs into the installation.
 
-use super::port::Port;
-use super::process::{Output, poll, run};
-use parking_lot::Mutex;
-use std::net::TcpStream;
-use std::path::{Path, PathBuf};
+use super::java::java;
+use super::local_cluster::LocalCluster;
+use super::process::{Output, run};
+use std::path::PathBuf;
 use std::process::Command;
-use std::time::Duration;
-use storage::testing::skipped;
-use tempfile::TempDir;
 
-/// Long enough for a JVM on a busy machine.
-pub const TOOL_TIMEOUT: Duration = Duration::from_millis(180_000);
+/// Main class of each tool.
+const TOOLS: &[(&str, &str)] = &[
+    ("connect-distributed", "org.apache.kafka.connect.cli.ConnectDistributed"),
+    ("connect-mirror-maker", "org.apache.kafka.connect.mirror.MirrorMaker"),
+    ("connect-standalone", "org.apache.kafka.connect.cli.ConnectStandalone"),
+    ("kafka-acls", "org.apache.kafka.tools.AclCommand"),
+    ("kafka-broker-api-versions", "org.apache.kafka.tools.BrokerApiVersionsCommand"),
+    ("kafka-client-compatibility", "org.apache.kafka.tools.ClientCompatibilityTest"),
+    ("kafka-cluster", "org.apache.kafka.tools.ClusterTool"),
+    ("kafka-configs", "kafka.admin.ConfigCommand"),
+    ("kafka-console-consumer", "org.apache.kafka.tools.consumer.ConsoleConsumer"),
+    ("kafka-console-producer", "org.apache.kafka.tools.ConsoleProducer"),
+    ("kafka-console-share-consumer", "org.apache.kafka.tools.consumer.ConsoleShareConsumer"),
+    ("kafka-consumer-groups", "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand"),
+    ("kafka-consumer-perf-test", "org.apache.kafka.tools.ConsumerPerformance"),
+    ("kafka-delegation-tokens", "org.apache.kafka.tools.DelegationTokenCommand"),
+    ("kafka-delete-records", "org.apache.kafka.tools.DeleteRecordsCommand"),
+    ("kafka-dump-log", "org.apache.kafka.tools.DumpLogSegments"),
+    ("kafka-e2e-latency", "org.apache.kafka.tools.EndToEndLatency"),
+    ("kafka-features", "org.apache.kafka.tools.FeatureCommand"),
+    ("kafka-get-offsets", "org.apache.kafka.tools.GetOffsetShell"),
+    ("kafka-groups", "org.apache.kafka.tools.GroupsCommand"),
+    ("kafka-leader-election", "org.apache.kafka.tools.LeaderElectionCommand"),
+    ("kafka-log-compaction-tester", "org.apache.kafka.tools.LogCompactionTester"),
+    ("kafka-log-dirs", "org.apache.kafka.tools.LogDirsCommand"),
+    ("kafka-metadata-quorum", "org.apache.kafka.tools.MetadataQuorumCommand"),
+    ("kafka-producer-perf-test", "org.apache.kafka.tools.ProducerPerformance"),
+    ("kafka-reassign-partitions", "org.apache.kafka.tools.reassign.ReassignPartitionsCommand"),
+    ("kafka-server-start", "kafka.Kafka"),
+    ("kafka-share-groups", "org.apache.kafka.tools.consumer.group.ShareGroupCommand"),
+    ("kafka-storage", "kafka.tools.StorageTool"),
+    ("kafka-streams-groups", "org.apache.kafka.tools.streams.StreamsGroupCommand"),
+    ("kafka-topics", "org.apache.kafka.tools.TopicCommand"),
+    ("kafka-transactional-message-copier", "org.apache.kafka.tools.TransactionalMessageCopier"),
+    ("kafka-transactions", "org.apache.kafka.tools.TransactionsCommand"),
+    ("kafka-verifiable-consumer", "org.apache.kafka.tools.VerifiableConsumer"),
+    ("kafka-verifiable-producer", "org.apache.kafka.tools.VerifiableProducer"),
+];
 
-/// The optimising compiler costs a short-lived broker more CPU time than it saves. Only `KAFKA_OPTS` also disables it
-/// for the tools that format and probe the broker.
-pub(super) const BROKER_JVM: [(&str, &str); 2] =
-    [("KAFKA_HEAP_OPTS", "-Xmx512m"), ("KAFKA_OPTS", "-XX:TieredStopAtLevel=1")];
-
-/// Held by tests that keep several JVMs busy for minutes. On two cores they would starve each other.
-pub static BUSY_JVMS: Mutex<()> = Mutex::new(());
-
-/// From the client port to the controller port of the script for local clusters.
-pub(super) const CONTROLLER_PORT_DISTANCE: u16 = 100;
-
-/// Directory of Apache Kafka. Without it the test is skipped and says so.
-pub fn kafka_home() -> Option<PathBuf> {
-    home_or("DRAVE_KAFKA_HOME does not name a directory with Apache Kafka")
+/// Directory of Apache Kafka.
+pub fn kafka_home() -> PathBuf {
+    let home =
+        std::env::var_os("DRAVE_KAFKA_HOME").map(PathBuf::from).filter(|home| home.join("libs").is_dir());
+    home.expect("this test needs Apache Kafka: set DRAVE_KAFKA_HOME to an unpacked release")
 }
 
-/// Directory of Apache Kafka. Without it, reports `what` as skipped.
-pub fn home_or(what: &str) -> Option<PathBuf> {
-    let home = std::env::var_os("DRAVE_KAFKA_HOME").map(PathBuf::from);
-    let home = home.filter(|home| home.join("libs").is_dir());
-    if home.is_none() {
-        skipped(what);
-    }
-    home
+pub(super) fn main_class(name: &str) -> &'static str {
+    TOOLS.iter().find(|(tool, _)| *tool == name).unwrap_or_else(|| panic!("unknown tool: {name}")).1
 }
 
-/// Runs one of Kafka's tools, named like its script without `.sh`, in a JVM of its own.
+/// Runs one of Kafka's tools in a JVM of its own.
 pub fn tool(name: &str, args: &[&str], stdin: &str) -> Output {
-    let home = kafka_home().expect("a test without Kafka's tools is skipped earlier");
-    run(script(&home, name).args(args), stdin.as_bytes(), TOOL_TIMEOUT)
+    run(tool_command(name).args(args), stdin.as_bytes())
 }
 
-/// One of Kafka's scripts, in a JVM that starts quickly and stays small.
-pub fn script(home: &Path, name: &str) -> Command {
-    let mut command = Command::new(home.join("bin").join(format!("{name}.sh")));
-    command.env("KAFKA_HEAP_OPTS", "-Xmx256m").env("KAFKA_OPTS", "-XX:TieredStopAtLevel=1");
+/// One of Kafka's tools, named like its script without `.sh`.
+pub fn tool_command(name: &str) -> Command {
+    let is_server = name == "kafka-server-start" || name.starts_with("connect-");
+    let mut command = java();
+    command.args(is_server.then_some("-Dlog.level=INFO")).arg(main_class(name));
     command
 }
 
-/// The script that runs local clusters. Without it the test is skipped and says so.
-pub(super) fn local_cluster_script() -> Option<PathBuf> {
-    let script = kafka_home()?.join("bin/kafka-local.sh");
-    if !script.is_file() {
-        skipped("DRAVE_KAFKA_HOME has no kafka-local.sh");
-        return None;
-    }
-    Some(script)
-}
-
-/// One broker of Apache Kafka. Stopped when dropped.
-pub struct LocalKafka {
-    script: PathBuf,
-    folder: TempDir,
-    ports: Vec<Port>,
-}
+/// One broker of Apache Kafka. Killed when dropped.
+pub struct LocalKafka(LocalCluster);
 
 impl LocalKafka {
-    pub fn start() -> Option<LocalKafka> {
+    pub fn start() -> LocalKafka {
         LocalKafka::start_with(&[])
     }
 
-    /// Starts with these keys. `None` without Apache Kafka, or without its script for local clusters.
-    pub fn start_with(settings: &[(&'static str, &str)]) -> Option<LocalKafka> {
+    pub fn start_with(settings: &[(&'static str, &str)]) -> LocalKafka {
         LocalKafka::start_at(|_| settings.iter().map(|(key, value)| (*key, (*value).to_owned())).collect())
     }
 
     /// Starts with the keys for its first port. The next one is free for another listener.
-    pub fn start_at(settings: impl Fn(u16) -> Vec<(&'static str, String)>) -> Option<LocalKafka> {
-        let script = local_cluster_script()?;
-        let ports = Port::reserve_at(&[0, 1, CONTROLLER_PORT_DISTANCE]);
-        let kafka = LocalKafka { script, folder: tempfile::tempdir().unwrap(), ports };
-        let port = kafka.ports[0].number().to_string();
-        let settings = settings(kafka.port()).into_iter().map(|(key, value)| format!("{key}={value}"));
-        run(kafka.control("up").args(["1", &port]).args(settings), b"", TOOL_TIMEOUT).ok();
-        Some(kafka)
+    pub fn start_at(settings: impl Fn(u16) -> Vec<(&'static str, String)>) -> LocalKafka {
+        let lines = |port| settings(port).iter().map(|(key, value)| format!("{key}={value}\n")).collect();
+        LocalKafka(LocalCluster::of(None, 1, lines))
     }
 
     /// Stops it cleanly. Its log directory stays until this is dropped.
     pub fn stop(&mut self) {
-        run(&mut self.control("down"), b"", TOOL_TIMEOUT).ok();
+        self.0.stop(1);
     }
 
-    /// Kills it and starts it again.
-    pub fn restart(&self) {
-        run(self.control("kill").arg("1"), b"", TOOL_TIMEOUT).ok();
-        let connect = || TcpStream::connect(self.address());
-        poll(TOOL_TIMEOUT, || connect().err()).expect("Apache Kafka is dead");
-        run(self.control("start").arg("1"), b"", TOOL_TIMEOUT).ok();
-        poll(TOOL_TIMEOUT, || connect().ok()).expect("Apache Kafka listens again");
+    /// Kills it if it runs, and starts it again.
+    pub fn restart(&mut self) {
+        self.0.restart(1);
+    }
+
+    /// The log of its last start.
+    pub fn log(&self) -> String {
+        self.0.log(1)
     }
 
     pub fn data(&self) -> PathBuf {
-        self.folder.path().join("node1/data")
+        self.0.data(1)
     }
 
     pub fn port(&self) -> u16 {
-        self.ports[0].number()
+        self.0.port(1)
     }
 
     pub fn address(&self) -> String {
-        format!("127.0.0.1:{}", self.port())
-    }
-
-    fn control(&self, action: &str) -> Command {
-        let mut command = Command::new(&self.script);
-        command.arg(action).arg(self.folder.path()).envs(BROKER_JVM);
-        command
-    }
-}
-
-impl Drop for LocalKafka {
-    fn drop(&mut self) {
-        run(&mut self.control("down"), b"", TOOL_TIMEOUT);
+        self.0.address(1)
     }
 }

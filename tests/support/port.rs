@@ -7,8 +7,8 @@ use std::sync::Arc;
 /// Below the kernel's ephemeral ports, so that no outgoing connection takes a port between two starts.
 const FIRST: u16 = 20_000;
 const COUNT: u16 = 10_000;
-/// First ephemeral port of the kernel.
-const FIRST_EPHEMERAL: u16 = 32_768;
+/// No test reserves a higher port.
+const LAST: u16 = 32_000;
 
 /// A port that no other test uses, in this process or another. A locked file reserves it until the last clone
 /// is dropped.
@@ -34,7 +34,7 @@ impl Port {
         let last = distances.iter().max().expect("at least one distance");
         let claim = |first| distances.iter().map(|distance| Port::claim(first + distance)).collect();
         numbers()
-            .filter(|first| first + last < FIRST_EPHEMERAL)
+            .filter(|first| first + last <= LAST)
             .find_map(claim)
             .expect("no free ports at these distances")
     }

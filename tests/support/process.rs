@@ -3,6 +3,7 @@
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use std::fs::File;
 use std::io::{Read, Write};
+use std::ops::{Deref, DerefMut};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -41,41 +42,107 @@ impl std::fmt::Display for Output {
     }
 }
 
-/// Runs `command` with `stdin` until it ends. Kills it with all its children after `limit`.
-pub fn run(command: &mut Command, stdin: &[u8], limit: Duration) -> Output {
+/// The time after which a wait counts as a hang. No test asserts that something is faster: durations are tested in
+/// simulated time. `DRAVE_TEST_TIMEOUT_SCALE` multiplies it.
+pub fn hang_limit() -> Duration {
+    let scale = std::env::var("DRAVE_TEST_TIMEOUT_SCALE")
+        .map_or(1.0, |scale| scale.parse().expect("DRAVE_TEST_TIMEOUT_SCALE is a number"));
+    Duration::from_secs(300).mul_f64(scale)
+}
+
+/// Fails the test unless these programs are installed. For programs that a script runs: it may hide the reason.
+#[track_caller]
+pub fn require(programs: &[&str]) {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    for program in programs {
+        let is_installed = std::env::split_paths(&path).any(|dir| dir.join(program).is_file());
+        assert!(is_installed, "this test needs {program}, which is not on the PATH");
+    }
+}
+
+/// A child process. It is killed with all its children when this is dropped, or when the test's process ends.
+pub struct Process {
+    child: Child,
+    /// Leads the process group, and kills it at the end of its input. That also works after a SIGKILL of the test.
+    watchdog: Child,
+}
+
+impl Process {
+    pub fn spawn(command: &mut Command) -> Process {
+        let mut watchdog = Command::new("/bin/sh");
+        watchdog.args(["-c", "trap '' HUP INT TERM; read -r end; kill -s KILL 0"]).process_group(0);
+        let watchdog =
+            watchdog.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+        // All nodes would compete for the default port. An `--override` takes precedence.
+        command.env("KAFKA_DRAVE_HTTP_LISTENERS", "");
+        let child = command.process_group(watchdog.id() as i32).spawn().unwrap_or_else(|error| {
+            panic!("this test needs {}, which cannot be run: {error}", command.get_program().display())
+        });
+        Process { child, watchdog }
+    }
+
+    fn signal_group(&self, signal: Signal) {
+        kill_process_group(Pid::from_child(&self.watchdog), signal).unwrap();
+    }
+}
+
+impl Deref for Process {
+    type Target = Child;
+
+    fn deref(&self) -> &Child {
+        &self.child
+    }
+}
+
+impl DerefMut for Process {
+    fn deref_mut(&mut self) -> &mut Child {
+        &mut self.child
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.signal_group(Signal::KILL);
+        let _ = self.child.wait();
+        let _ = self.watchdog.wait();
+    }
+}
+
+/// Runs `command` with `stdin` until it ends.
+pub fn run(command: &mut Command, stdin: &[u8]) -> Output {
+    run_within(hang_limit(), command, stdin)
+}
+
+/// Like [`run`], for a build, or a client that works throughout a test.
+pub fn run_long(command: &mut Command, stdin: &[u8]) -> Output {
+    run_within(12 * hang_limit(), command, stdin)
+}
+
+fn run_within(limit: Duration, command: &mut Command, stdin: &[u8]) -> Output {
     let name = format!("{command:?}");
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
-    let mut child = command.spawn().unwrap_or_else(|error| panic!("{name}: {error}"));
+    let mut child =
+        Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()));
     let mut input = child.stdin.take().unwrap();
     let bytes = stdin.to_vec();
     // The program may end without reading all its input.
     let fed = std::thread::spawn(move || drop(input.write_all(&bytes)));
     let out = read(child.stdout.take().unwrap());
     let err = read(child.stderr.take().unwrap());
-    let status = wait(&mut child, limit);
+    let status = poll_within(limit, || child.try_wait().unwrap());
+    drop(child);
     let out = out.join().unwrap();
     let err = err.join().unwrap();
     fed.join().unwrap();
     let status =
         status.unwrap_or_else(|| panic!("{name} took over {limit:?}\n--- out\n{out}\n--- err\n{err}"));
-    Output { command: name, status, out, err }
-}
-
-/// Returns the exit status, or `None` if the child had to be killed.
-fn wait(child: &mut Child, limit: Duration) -> Option<ExitStatus> {
-    let ended = poll(limit, || child.try_wait().unwrap());
-    if ended.is_none() {
-        let group = Pid::from_child(child);
-        // The child may have ended just now.
-        let _ = kill_process_group(group, Signal::KILL);
-        child.wait().unwrap();
-    }
-    ended.filter(|status| status.signal() != Some(Signal::KILL.as_raw()))
+    let output = Output { command: name, status, out, err };
+    assert!(status.signal() != Some(Signal::KILL.as_raw()), "{output}");
+    output
 }
 
 /// A program that runs beside the test. It is killed with all its children when dropped.
 pub struct Running {
-    child: Child,
+    child: Process,
     said: PathBuf,
 }
 
@@ -83,9 +150,8 @@ impl Running {
     /// Starts `command` with its output in the file `said`.
     pub fn start(command: &mut Command, said: &Path) -> Running {
         let file = File::create(said).unwrap();
-        command.stdin(Stdio::null()).stdout(file.try_clone().unwrap()).stderr(file).process_group(0);
-        let child = command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-        Running { child, said: said.to_owned() }
+        command.stdin(Stdio::null()).stdout(file.try_clone().unwrap()).stderr(file);
+        Running { child: Process::spawn(command), said: said.to_owned() }
     }
 
     pub fn said(&self) -> String {
@@ -98,24 +164,21 @@ impl Running {
 
     /// Sends SIGTERM and waits for the program to end.
     #[track_caller]
-    pub fn terminate(&mut self, limit: Duration) {
+    pub fn terminate(&mut self) {
         kill_process(Pid::from_child(&self.child), Signal::TERM).unwrap();
-        wait_until("the program ends after SIGTERM", limit, || self.ended());
+        wait_until("the program ends after SIGTERM", || self.ended());
     }
 
     /// Sends SIGINT to the program and its children, as Ctrl-C does, and waits for it to end.
     #[track_caller]
-    pub fn interrupt(&mut self, limit: Duration) {
-        kill_process_group(Pid::from_child(&self.child), Signal::INT).unwrap();
-        wait_until("the program ends after SIGINT", limit, || self.ended());
+    pub fn interrupt(&mut self) {
+        self.child.signal_group(Signal::INT);
+        wait_until("the program ends after SIGINT", || self.ended());
     }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // The program may have ended already.
-        let _ = kill_process_group(Pid::from_child(&self.child), Signal::KILL);
-        let _ = self.child.wait();
         if std::thread::panicking() {
             eprintln!("--- {}\n{}", self.said.display(), self.said());
         }
@@ -130,11 +193,11 @@ fn read(mut from: impl Read + Send + 'static) -> JoinHandle<String> {
     })
 }
 
-/// Waits until `condition` holds. Fails the test with `what` after `limit`.
+/// Waits until `condition` holds. Fails the test with `what` after the hang limit.
 #[track_caller]
-pub fn wait_until(what: &str, limit: Duration, mut condition: impl FnMut() -> bool) {
-    let held = poll(limit, || condition().then_some(()));
-    assert!(held.is_some(), "not within {limit:?}: {what}");
+pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
+    let held = poll(|| condition().then_some(()));
+    assert!(held.is_some(), "not within {:?}: {what}", hang_limit());
 }
 
 /// Error codes while a coordinator starts or loads.
@@ -143,14 +206,16 @@ pub const NOT_YET: [i16; 3] = [14, 15, 16];
 /// Repeats a request until its coordinator has started. `code` returns the error code of a response.
 #[track_caller]
 pub fn coordinated<T>(mut ask: impl FnMut() -> T, code: impl Fn(&T) -> i16) -> T {
-    let response = poll(Duration::from_millis(60_000), || {
-        Some(ask()).filter(|response| !NOT_YET.contains(&code(response)))
-    });
+    let response = poll(|| Some(ask()).filter(|response| !NOT_YET.contains(&code(response))));
     response.expect("a coordinator")
 }
 
-/// Repeats `ask` until it returns a value or `limit` has passed.
-pub fn poll<T>(limit: Duration, mut ask: impl FnMut() -> Option<T>) -> Option<T> {
+/// Repeats `ask` until it returns a value or the hang limit has passed.
+pub fn poll<T>(ask: impl FnMut() -> Option<T>) -> Option<T> {
+    poll_within(hang_limit(), ask)
+}
+
+fn poll_within<T>(limit: Duration, mut ask: impl FnMut() -> Option<T>) -> Option<T> {
     let started = Instant::now();
     loop {
         let asked = Instant::now();

@@ -6,11 +6,8 @@ use super::wire::{Wire, text};
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::describe_quorum_response::ReplicaState;
 use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, TopicName};
-use std::time::Duration;
 use uuid::Uuid;
 
-/// Long enough for a busy machine.
-const TIMEOUT: Duration = Duration::from_millis(120_000);
 /// First version that returns directory ids.
 const DESCRIBE_VERSION: i16 = 2;
 
@@ -21,7 +18,6 @@ pub type Identity = (i32, Uuid);
 #[derive(Debug)]
 pub struct Quorum {
     pub leader: i32,
-    pub epoch: i32,
     pub voters: Vec<Identity>,
     pub observers: Vec<Identity>,
     /// Controller addresses of the voters.
@@ -44,7 +40,6 @@ pub fn quorum(cluster: &mut Cluster, ask: i32) -> Option<Quorum> {
     Some(Quorum {
         endpoints: endpoints.collect(),
         leader: partition.leader_id.0,
-        epoch: partition.leader_epoch,
         voters: identities(partition.current_voters),
         observers: identities(partition.observers),
     })
@@ -53,7 +48,7 @@ pub fn quorum(cluster: &mut Cluster, ask: i32) -> Option<Quorum> {
 /// Waits until the description from node `ask` satisfies `wanted`.
 pub fn until<T>(cluster: &mut Cluster, ask: i32, what: &str, wanted: impl Fn(&Quorum) -> Option<T>) -> T {
     let mut seen = None;
-    let found = poll(TIMEOUT, || {
+    let found = poll(|| {
         seen = quorum(cluster, ask);
         seen.as_ref().and_then(&wanted)
     });

@@ -4,13 +4,10 @@ use super::port::Port;
 use super::process::{Running, run, wait_until};
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::Duration;
-use storage::testing::skipped;
 use tempfile::TempDir;
 
 /// A directory with the programs `minio`, `weed` and `garage`.
 const PROGRAMS: &str = "DRAVE_S3_SERVERS";
-const TIMEOUT: Duration = Duration::from_secs(120);
 /// In the form that Garage requires.
 const KEY: &str = "GK000000000000000000000001";
 const SECRET: &str = "0000000000000000000000000000000000000000000000000000000000000002";
@@ -22,23 +19,21 @@ pub struct S3Server {
     ports: Vec<Port>,
 }
 
-pub fn find(program: &str) -> Option<PathBuf> {
-    let programs = std::env::var_os(PROGRAMS);
-    if programs.is_none() {
-        skipped(format!("{PROGRAMS} is not set"));
-    }
-    Some(PathBuf::from(programs?).join(program))
+pub fn find(program: &str) -> PathBuf {
+    let path =
+        std::env::var_os(PROGRAMS).map(|dir| PathBuf::from(dir).join(program)).filter(|path| path.is_file());
+    path.unwrap_or_else(|| panic!("this test needs S3 servers: set {PROGRAMS} to a directory with {program}"))
 }
 
 impl S3Server {
     pub const URL: &str = "s3://records/some/prefix";
 
     /// Returns once the bucket accepts objects.
-    pub fn start(program: &str) -> Option<S3Server> {
-        let (program, ports) = (find(program)?, (0..8).map(|_| Port::reserve()).collect());
+    pub fn start(program: &str) -> S3Server {
+        let (program, ports) = (find(program), (0..8).map(|_| Port::reserve()).collect());
         let mut server = S3Server { process: None, program, dir: tempfile::tempdir().unwrap(), ports };
         server.restart();
-        Some(server)
+        server
     }
 
     /// The value of `drave.remote.storage.options`.
@@ -73,7 +68,7 @@ impl S3Server {
                 ports.join(" ")
             ));
         }
-        wait_until("the S3 server accepts objects", TIMEOUT, || {
+        wait_until("the S3 server accepts objects", || {
             self.put("records", "");
             self.put("records/ready", "yes") == "200"
         });
@@ -87,8 +82,8 @@ impl S3Server {
         );
         std::fs::write(self.dir.path().join("garage.toml"), config).unwrap();
         self.spawn("server");
-        let garage = |words: &str| run(&mut self.command(words), b"", TIMEOUT);
-        wait_until("Garage responds", TIMEOUT, || garage("status").out.contains("HEALTHY"));
+        let garage = |words: &str| run(&mut self.command(words), b"");
+        wait_until("Garage responds", || garage("status").out.contains("HEALTHY"));
         garage(&format!("layout assign -z a -c 1G {}", &garage("node id -q").ok()[..16])).ok();
         garage("layout apply --version 1").ok();
         garage(&format!("key import --yes {KEY} {SECRET}")).ok();
@@ -137,6 +132,6 @@ impl S3Server {
             body,
         ]);
         curl.args(["-u", &format!("{KEY}:{SECRET}"), &format!("http://{}/{path}", self.address(0))]);
-        run(&mut curl, b"", TIMEOUT).out
+        run(&mut curl, b"").out
     }
 }

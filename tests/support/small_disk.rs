@@ -1,5 +1,6 @@
 //! Small disks that a test can fill, or stop.
 
+use super::process::require;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 use std::fs::File;
@@ -44,6 +45,7 @@ impl SmallDisk {
     /// Mounts a disk that can hang. Needs root, `mkfs.ext4`, `fsfreeze` and loop devices.
     pub fn mount_ext4(at: PathBuf) -> io::Result<SmallDisk> {
         std::fs::create_dir_all(&at)?;
+        require(&["mkfs.ext4", "mount", "mountpoint", "fsfreeze"]);
         let image = at.with_extension("ext4");
         File::create(&image)?.set_len(EXT4_BYTES)?;
         succeed(Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&image))?;

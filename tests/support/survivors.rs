@@ -1,32 +1,14 @@
 //! Clients that produce through faults and check all their records at the end.
 
-use super::kafka::home_or;
-use super::process::{run, wait_until};
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use super::kafka::kafka_home;
+use super::process::{run_long, wait_until};
+use super::python::client_command;
 use std::thread::JoinHandle;
-use std::time::Duration;
-use storage::testing::skipped;
 use tempfile::TempDir;
 
-/// Long enough for a busy machine.
-const TIMEOUT: Duration = Duration::from_millis(300_000);
-/// Maximum run time of a client, over all faults.
-const MAX_RUN: Duration = Duration::from_millis(1_800_000);
-const CLIENTS: &[&str] = &["confluent-kafka", "kafka-python", "aiokafka"];
-/// Kafka's Java client, if installed.
-const JAVA: &str = "java";
+pub const PYTHON_CLIENTS: &[&str] = &["confluent-kafka", "kafka-python", "aiokafka"];
 /// Acknowledged records per client and partition before and after each fault.
 const MIN_PROGRESS: u64 = 150;
-
-/// A Python with Kafka clients. Without it the test is skipped and says so.
-pub fn python() -> Option<PathBuf> {
-    let python = std::env::var_os("DRAVE_PYTHON").map(PathBuf::from).filter(|python| python.is_file());
-    if python.is_none() {
-        skipped("DRAVE_PYTHON does not name a Python with Kafka clients");
-    }
-    python
-}
 
 /// One producer per client, each with a topic of its own.
 pub struct Survivors {
@@ -36,42 +18,36 @@ pub struct Survivors {
 }
 
 impl Survivors {
-    pub fn start(python: &Path, bootstrap: &str) -> Survivors {
-        Survivors::with_environment(python, bootstrap, &[])
+    pub fn start(bootstrap: &str) -> Survivors {
+        Survivors::with_environment(bootstrap, &[])
     }
 
     /// `login` has the format of `tests/clients/security.py`.
-    pub fn with_login(python: &Path, bootstrap: &str, login: &str) -> Survivors {
-        Survivors::with_environment(python, bootstrap, &[("DRAVE_LOGIN", login)])
+    pub fn with_login(bootstrap: &str, login: &str) -> Survivors {
+        Survivors::with_environment(bootstrap, &[("DRAVE_LOGIN", login)])
     }
 
     /// The variables are those of `tests/clients/survive.py`.
-    pub fn with_environment(python: &Path, bootstrap: &str, variables: &[(&str, &str)]) -> Survivors {
-        let java = home_or("its Java client, since DRAVE_KAFKA_HOME names no Apache Kafka").map(|_| JAVA);
-        let clients = CLIENTS.iter().copied().chain(java).collect();
-        Survivors::of_script(python, "survive.py", clients, bootstrap, variables)
+    pub fn with_environment(bootstrap: &str, variables: &[(&str, &str)]) -> Survivors {
+        // Without this check, only the script of the Java client would fail, at the end.
+        kafka_home();
+        let clients = [PYTHON_CLIENTS, &["java"]].concat();
+        Survivors::of_script("survive.py", clients, bootstrap, variables)
     }
 
     /// Runs a script of `tests/clients` for each client. It has the arguments and the files of `survive.py`.
     pub fn of_script(
-        python: &Path,
         script: &str,
         clients: Vec<&'static str>,
         bootstrap: &str,
         variables: &[(&str, &str)],
     ) -> Survivors {
         let folder = tempfile::tempdir().unwrap();
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients").join(script);
         let start = |client: &&str| {
-            let mut command = Command::new(python);
-            command
-                .arg("-B")
-                .arg(&script)
-                .args([bootstrap, client])
-                .arg(folder.path())
-                .envs(variables.iter().copied());
+            let mut command = client_command(script);
+            command.args([bootstrap, client]).arg(folder.path()).envs(variables.iter().copied());
             std::thread::spawn(move || {
-                let out = run(&mut command, b"", MAX_RUN).ok();
+                let out = run_long(&mut command, b"").ok();
                 assert!(out.ends_with("ok\n"), "{out}");
                 out
             })
@@ -94,7 +70,7 @@ impl Survivors {
         let acknowledged =
             || self.clients.iter().map(|client| read(client).unwrap_or_default().parse().unwrap_or(0));
         let before: Vec<u64> = acknowledged().collect();
-        wait_until("every client gets acknowledgements", TIMEOUT, || {
+        wait_until("every client gets acknowledgements", || {
             acknowledged().zip(&before).all(|(now, before)| now >= before + MIN_PROGRESS)
                 || self.runs.iter().any(JoinHandle::is_finished)
         });

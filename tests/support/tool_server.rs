@@ -1,83 +1,48 @@
 //! Runs Kafka's tools in one JVM, because starting a JVM takes longer than most of them run.
 
-use super::kafka::{TOOL_TIMEOUT, kafka_home};
-use super::process::Output;
-use parking_lot::Mutex;
+use super::java::java_program;
+use super::kafka::main_class;
+use super::process::{Output, Process, hang_limit};
+use std::cell::Cell;
 use std::io::{self, BufReader, Read, Write};
 use std::os::unix::process::ExitStatusExt;
-use std::path::Path;
-use std::process::{ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
-use std::sync::OnceLock;
+use std::process::{ChildStdout, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 
-/// Main class of each tool.
-const TOOLS: &[(&str, &str)] = &[
-    ("kafka-broker-api-versions", "org.apache.kafka.tools.BrokerApiVersionsCommand"),
-    ("kafka-client-compatibility", "org.apache.kafka.tools.ClientCompatibilityTest"),
-    ("kafka-cluster", "org.apache.kafka.tools.ClusterTool"),
-    ("kafka-configs", "kafka.admin.ConfigCommand"),
-    ("kafka-console-consumer", "org.apache.kafka.tools.consumer.ConsoleConsumer"),
-    ("kafka-console-producer", "org.apache.kafka.tools.ConsoleProducer"),
-    ("kafka-consumer-groups", "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand"),
-    ("kafka-consumer-perf-test", "org.apache.kafka.tools.ConsumerPerformance"),
-    ("kafka-delegation-tokens", "org.apache.kafka.tools.DelegationTokenCommand"),
-    ("kafka-delete-records", "org.apache.kafka.tools.DeleteRecordsCommand"),
-    ("kafka-dump-log", "org.apache.kafka.tools.DumpLogSegments"),
-    ("kafka-e2e-latency", "org.apache.kafka.tools.EndToEndLatency"),
-    ("kafka-features", "org.apache.kafka.tools.FeatureCommand"),
-    ("kafka-get-offsets", "org.apache.kafka.tools.GetOffsetShell"),
-    ("kafka-groups", "org.apache.kafka.tools.GroupsCommand"),
-    ("kafka-leader-election", "org.apache.kafka.tools.LeaderElectionCommand"),
-    ("kafka-log-dirs", "org.apache.kafka.tools.LogDirsCommand"),
-    ("kafka-metadata-quorum", "org.apache.kafka.tools.MetadataQuorumCommand"),
-    ("kafka-producer-perf-test", "org.apache.kafka.tools.ProducerPerformance"),
-    ("kafka-reassign-partitions", "org.apache.kafka.tools.reassign.ReassignPartitionsCommand"),
-    ("kafka-topics", "org.apache.kafka.tools.TopicCommand"),
-    ("kafka-transactions", "org.apache.kafka.tools.TransactionsCommand"),
-];
-
-/// One JVM for all tests of this process. It ends when the process closes its stdin.
-static SERVER: OnceLock<Mutex<Server>> = OnceLock::new();
+thread_local! {
+    /// The JVM of the test that runs on this thread. It is taken out during a call, so that a failed call ends it.
+    static SERVER: Cell<Option<Server>> = const { Cell::new(None) };
+}
 
 struct Server {
-    requests: ChildStdin,
+    process: Process,
     replies: Receiver<(i32, String, String)>,
 }
 
-/// Runs one of Kafka's tools, named like its script without `.sh`.
-pub fn shared_tool(name: &str, args: &[&str], stdin: &str) -> Output {
-    let class = TOOLS.iter().find(|(tool, _)| *tool == name);
-    let (_, class) = class.unwrap_or_else(|| panic!("unknown tool: {name}"));
-    let mut server = SERVER.get_or_init(|| Mutex::new(Server::start())).lock();
-    let command = [&[*class], args].concat();
-    server.requests.write_all(&request(&command, stdin)).expect("the JVM runs");
+/// Runs one of Kafka's tools, named like its script without `.sh`, in the JVM of this test.
+pub fn quick_tool(name: &str, args: &[&str], stdin: &str) -> Output {
+    let mut server = SERVER.take().unwrap_or_else(Server::start);
+    let request = request(&[&[main_class(name)], args].concat(), stdin);
+    server.process.stdin.as_mut().unwrap().write_all(&request).expect("the JVM runs");
     let command = format!("{name} {}", args.join(" "));
-    let reply = server.replies.recv_timeout(TOOL_TIMEOUT);
-    let (status, out, err) =
-        reply.unwrap_or_else(|error| panic!("{command}: did not end within {TOOL_TIMEOUT:?}: {error}"));
+    let reply = server.replies.recv_timeout(hang_limit());
+    let (status, out, err) = reply.unwrap_or_else(|error| panic!("{command}: {error}"));
+    SERVER.set(Some(server));
     Output { command, status: ExitStatus::from_raw(status << 8), out, err }
 }
 
 impl Server {
     fn start() -> Server {
-        let home = kafka_home().expect("a test without Kafka's tools is skipped earlier");
-        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/java/ToolServer.java");
-        let mut command = Command::new("java");
-        command.args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
-        command.arg("-Dorg.apache.logging.log4j.level=OFF");
-        command.arg("-cp").arg(home.join("libs/*")).arg(source);
-        let mut child =
-            command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("java can be run");
-        let requests = child.stdin.take().unwrap();
-        let mut replies = BufReader::new(child.stdout.take().unwrap());
-        let (sender, receiver) = channel();
+        let mut command = java_program("ToolServer", &["-Dlog.level=OFF"]);
+        let mut process = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
+        let mut output = BufReader::new(process.stdout.take().unwrap());
+        let (sender, replies) = channel();
         std::thread::spawn(move || {
-            while let Ok(answer) = reply(&mut replies)
+            while let Ok(answer) = reply(&mut output)
                 && sender.send(answer).is_ok()
             {}
-            child.wait()
         });
-        Server { requests, replies: receiver }
+        Server { process, replies }
     }
 }
 

@@ -1,6 +1,8 @@
 //! A client that sends requests of any API and version.
 
+use super::process::hang_limit;
 use bytes::{Buf, Bytes, BytesMut};
+use common::seam::Clock;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -9,7 +11,7 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
 use std::io::{Error, Read, Result, Write};
 use std::net::TcpStream;
-use std::time::Duration;
+use std::sync::LazyLock;
 use storage::batch::{BatchBuilder, Prepared};
 use storage::compress::Compression;
 pub use transport::wire::text;
@@ -58,7 +60,7 @@ impl Wire {
     pub fn reach(address: &str) -> Result<Wire> {
         let socket = TcpStream::connect(address)?;
         socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(Duration::from_millis(30_000)))?;
+        socket.set_read_timeout(Some(hang_limit()))?;
         Ok(Wire { socket, correlation: 0, client_id: "test" })
     }
 
@@ -159,13 +161,20 @@ pub fn producing(topic: &str, partition: i32, records: Bytes) -> ProduceRequest 
     ProduceRequest::default().with_acks(-1).with_timeout_ms(30_000).with_topic_data(vec![data])
 }
 
+/// The timestamp of the tests' records, in milliseconds since the epoch: an hour before the first call. The default
+/// retention keeps such records, and the lag of a group that has not read them is noticeable.
+pub fn timestamp() -> i64 {
+    static TIMESTAMP: LazyLock<i64> = LazyLock::new(|| Clock::wall().unix_ms() - 3_600_000);
+    *TIMESTAMP
+}
+
 /// A batch with one record.
 pub fn batch() -> Bytes {
     batch_of(b"value")
 }
 
 pub fn batch_of(value: &[u8]) -> Bytes {
-    batch_at(1_000, value)
+    batch_at(timestamp(), value)
 }
 
 /// `timestamp` is in milliseconds since the epoch.

@@ -1,6 +1,4 @@
 //! Kafka's own kafka-dump-log.sh reads the files of a log without complaints, and reports corrupt ones.
-//!
-//! Runs only if DRAVE_KAFKA_HOME is the directory of a Kafka release.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -9,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use storage::epochs::LeaderEpoch;
-use storage::testing::skipped;
 
 use storage::batch::{BatchBuilder, EndTxn, Outcome, ProducerFields};
 use storage::compress::{Codec, Compression};
@@ -24,19 +21,13 @@ const NOW: Now = Now { mono: Mono::MIN, wall: Wall::from_unix_ms(1_700_000_000_0
 /// Output of the tool for invalid files.
 const COMPLAINTS: [&str; 6] = ["isvalid: false", "ismatch", "xception", "orrupt", "out of order", "is empty"];
 
-fn kafka_home() -> Option<PathBuf> {
-    let home = std::env::var_os("DRAVE_KAFKA_HOME").map(PathBuf::from);
-    if home.is_none() {
-        skipped("DRAVE_KAFKA_HOME is not set");
-    }
-    home
-}
-
 /// Runs the tool once for all files of these kinds.
-fn dump(home: &Path, dir: &Path, kinds: &[&str], options: &[&str]) -> String {
+fn dump(dir: &Path, kinds: &[&str], options: &[&str]) -> String {
     let files: Vec<String> =
         kinds.iter().flat_map(|kind| files(dir, kind)).map(|f| f.display().to_string()).collect();
-    let output = Command::new(home.join("bin/kafka-dump-log.sh"))
+    let home = std::env::var_os("DRAVE_KAFKA_HOME");
+    let home = home.expect("this test needs Apache Kafka: set DRAVE_KAFKA_HOME to an unpacked release");
+    let output = Command::new(Path::new(&home).join("bin/kafka-dump-log.sh"))
         .args(options)
         .args(["--files", &files.join(",")])
         .output()
@@ -123,22 +114,22 @@ fn fill(log: &mut LogWriter) -> i64 {
 }
 
 #[test]
+#[ignore = "slow, needs Kafka tools"]
 fn kafka_dump_log_accepts_all_files() {
-    let Some(home) = kafka_home() else { return };
     let dir = tempfile::tempdir().expect("a directory");
     let mut log = open(dir.path());
     let records = fill(&mut log);
     log.close().expect("closed");
     assert!(files(dir.path(), "log").len() > 3);
 
-    let deep = dump(&home, dir.path(), &["log", "snapshot", "txnindex"], &["--deep-iteration"]);
+    let deep = dump(dir.path(), &["log", "snapshot", "txnindex"], &["--deep-iteration"]);
     assert_eq!(complaints(&deep), 0, "{deep}");
     let printed = |what: &str| deep.lines().filter(|line| line.starts_with(what)).count();
     assert_eq!(printed("| offset: ") as i64, records);
     assert!(printed("producerId: 102 ") > 0 && printed("version: 0 producerId: 101 ") == 8);
 
     for options in [&["--index-sanity-check"][..], &["--verify-index-only"], &[]] {
-        let output = dump(&home, dir.path(), &["index", "timeindex"], options);
+        let output = dump(dir.path(), &["index", "timeindex"], options);
         assert_eq!(complaints(&output), 0, "{options:?}: {output}");
         let read = output.lines().filter(|line| line.starts_with("Dumping")).count();
         assert_eq!(read, 2 * files(dir.path(), "log").len(), "{output}");
@@ -153,8 +144,8 @@ fn overwrite(path: &Path, at: usize, change: impl FnOnce(u8) -> u8) {
 
 /// The control for the test above: it must recognise complaints.
 #[test]
+#[ignore = "slow, needs Kafka tools"]
 fn kafka_dump_log_reports_corrupt_files() {
-    let Some(home) = kafka_home() else { return };
     let dir = tempfile::tempdir().expect("a directory");
     let mut log = open(dir.path());
     fill(&mut log);
@@ -168,7 +159,7 @@ fn kafka_dump_log_reports_corrupt_files() {
     for (kind, complaint) in
         [("log", "isvalid: false"), ("index", "ismatch"), ("timeindex", "ismatch"), ("snapshot", "orrupt")]
     {
-        let output = dump(&home, dir.path(), &[kind], &[]);
+        let output = dump(dir.path(), &[kind], &[]);
         assert!(output.contains(complaint), "{kind}: {output}");
     }
 }

@@ -2,8 +2,6 @@
 
 use crate::fixtures::user::User;
 use crate::support::broker::Broker;
-use std::path::Path;
-use storage::testing::skipped;
 
 /// A command, its exit status, and a part of its standard error, which is empty if the command has to be silent.
 const STEPS: &[(&str, i32, &str)] = &[
@@ -47,8 +45,8 @@ const STEPS: &[(&str, i32, &str)] = &[
     ("topic set orders --reset drave.queue.groups", 0, "also deletes unprocessed records"),
 ];
 
-#[test]
-fn mistakes_and_losses_are_named() {
+/// Checks all steps. They leave two records in the topic `orders`.
+fn run_steps() -> (Broker, User) {
     let broker = Broker::start(&[
         ("offsets.topic.num.partitions", "1"),
         ("share.coordinator.state.topic.num.partitions", "1"),
@@ -61,9 +59,18 @@ fn mistakes_and_losses_are_named() {
         assert_eq!(output.status.code(), Some(*code), "{output}");
         assert!(output.err.contains(text) && output.err.is_empty() == text.is_empty(), "{output}");
     }
-    if !Path::new("/usr/bin/script").is_file() {
-        return skipped("script, which stands for a terminal, is not installed");
-    }
+    (broker, user)
+}
+
+#[test]
+fn mistakes_and_losses_are_named() {
+    run_steps();
+}
+
+#[test]
+#[ignore = "needs script"]
+fn a_loss_needs_a_confirmation_at_a_terminal() {
+    let (_broker, user) = run_steps();
     let settings = user.drave("config show topic orders").ok();
     for line in [
         "drave topic set orders drave.schedule.target=other",

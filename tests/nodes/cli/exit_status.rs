@@ -1,9 +1,9 @@
 //! Runs every command and every one of Kafka's tools with an interrupt and with a closed pipe.
 
 use crate::fixtures::schemas::REGISTRY;
-use crate::fixtures::user::{TIMEOUT, User};
+use crate::fixtures::user::User;
 use crate::support::broker::Broker;
-use crate::support::process::{poll, wait_until};
+use crate::support::process::{Process, poll, wait_until};
 use clap::CommandFactory;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
@@ -164,7 +164,7 @@ fn command(user: &User, line: &str) -> Command {
 }
 
 fn end_of(child: &mut Child) -> ExitStatus {
-    poll(TIMEOUT, || child.try_wait().unwrap()).unwrap_or_else(|| {
+    poll(|| child.try_wait().unwrap()).unwrap_or_else(|| {
         child.kill().unwrap();
         child.wait().unwrap()
     })
@@ -195,10 +195,10 @@ fn an_interrupt_is_reported() {
     silent.set_nonblocking(true).unwrap();
     let user = user_with_files(&silent.local_addr().unwrap().to_string());
     for ((line, _), signal) in REMOTE.iter().zip([Signal::INT, Signal::TERM].into_iter().cycle()) {
-        let mut child = command(&user, line).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+        let mut child = Process::spawn(command(&user, line).stdout(Stdio::null()).stderr(Stdio::piped()));
         // The connection stays open, so that the command waits for a response.
         let mut connection = None;
-        wait_until(line, TIMEOUT, || {
+        wait_until(line, || {
             connection = silent.accept().ok();
             connection.is_some() || child.try_wait().unwrap().is_some()
         });
@@ -224,7 +224,7 @@ fn a_closed_pipe_neither_skips_work_nor_hides_a_failure() {
     let closed = || pipe().unwrap().1;
     let mut wrong = vec![];
     for (line, expected) in REMOTE.iter().chain(LOCAL) {
-        let status = end_of(&mut command(&user, line).stdout(closed()).stderr(closed()).spawn().unwrap());
+        let status = end_of(&mut Process::spawn(command(&user, line).stdout(closed()).stderr(closed())));
         if status.code() != Some(*expected) {
             wrong.push(format!("{line}: {status}"));
         }

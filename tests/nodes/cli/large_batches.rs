@@ -1,6 +1,6 @@
 //! A batch above the fetch limit of its partition arrives long before the backlogs of the other partitions end.
 
-use crate::fixtures::user::{TIMEOUT, User};
+use crate::fixtures::user::User;
 use crate::support::broker::Broker;
 use crate::support::process::wait_until;
 use crate::support::wire::{Wire, batch_of};
@@ -35,6 +35,6 @@ fn a_mirror_copies_a_large_batch_between_busy_partitions() {
     let user = User::of(&standby.address());
     user.drave(&format!("mirror create m --from-bootstrap {} --throttle 16KiB --yes", from.address)).ok();
     let copied = || user.drave("consume files --from start --exit --format %p").out;
-    wait_until("the large batch is copied", TIMEOUT, || copied().contains('1'));
+    wait_until("the large batch is copied", || copied().contains('1'));
     assert!(copied().matches('0').count() < BACKLOG);
 }

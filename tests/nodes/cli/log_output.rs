@@ -1,25 +1,22 @@
 //! A node keeps serving when its log output fails, blocks or is closed; signals and memory limits.
 
 use crate::support::port::Port;
-use crate::support::process::{poll, wait_until};
+use crate::support::process::{Process, poll, wait_until};
 use crate::support::wire::{Wire, batch};
 use kafka_protocol::messages::ApiVersionsRequest;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::OpenOptions;
 use std::io::{PipeReader, Read, Write};
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, ExitStatus, Stdio};
 use tempfile::TempDir;
 
-/// Long enough for a busy machine.
-const TIMEOUT: Duration = Duration::from_millis(60_000);
 const TOPIC: &str = "orders";
 /// Capacity of a pipe on Linux.
 const PIPE: usize = 64 << 10;
 
 /// A node with a stderr of the test's choice.
 struct Node {
-    child: Child,
+    child: Process,
     port: Port,
     folder: TempDir,
 }
@@ -38,7 +35,7 @@ impl Node {
         let line = [program, &node].concat();
         let mut command = Command::new(line[0]);
         command.args(&line[1..]).current_dir(&folder).stdin(Stdio::null()).stdout(Stdio::null());
-        let child = command.stderr(stderr).spawn().unwrap();
+        let child = Process::spawn(command.stderr(stderr));
         Node { child, port, folder }
     }
 
@@ -49,7 +46,7 @@ impl Node {
     #[track_caller]
     fn serves(&mut self) {
         // A node that takes long to start closes the connections of its first clients.
-        let mut wire = poll(TIMEOUT, || {
+        let mut wire = poll(|| {
             assert_eq!(self.child.try_wait().unwrap(), None, "the node ended");
             let mut wire = Wire::reach(&self.address()).ok()?;
             wire.try_call(0, &ApiVersionsRequest::default()).is_ok().then_some(wire)
@@ -65,7 +62,7 @@ impl Node {
 
     #[track_caller]
     fn ends(&mut self) -> ExitStatus {
-        poll(TIMEOUT, || self.child.try_wait().unwrap()).expect("the node ends")
+        poll(|| self.child.try_wait().unwrap()).expect("the node ends")
     }
 
     #[track_caller]
@@ -73,14 +70,6 @@ impl Node {
         self.signal(signal);
         let status = self.ends();
         assert!(status.success(), "{status}");
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        // The node may have ended already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 
@@ -132,11 +121,9 @@ fn serves_and_stops_when_the_disk_of_its_log_is_full() {
 #[test]
 fn a_failed_start_does_not_wait_for_a_reader_that_hangs() {
     let (_reader, stderr) = full_pipe();
-    let begun = Instant::now();
     let mut node =
         Node::start_by(&[env!("CARGO_BIN_EXE_drave"), "--override", "num.partitions=many"], stderr);
     assert_eq!(node.ends().code(), Some(1));
-    println!("ended after {:?}", begun.elapsed());
 }
 
 #[test]
@@ -160,7 +147,7 @@ fn further_signals_do_not_interrupt_a_clean_stop() {
     let mut node = Node::start(Stdio::null());
     node.serves();
     let mut signals = [Signal::TERM, Signal::HUP, Signal::INT].into_iter().cycle();
-    wait_until("the node stops", TIMEOUT, || {
+    wait_until("the node stops", || {
         node.signal(signals.next().unwrap());
         node.child.try_wait().unwrap().is_some()
     });

@@ -1,7 +1,7 @@
 //! `consume`, `produce` and `topic copy` keep records intact, and report work that they leave undone.
 
 use crate::fixtures::transaction_requests::Producer;
-use crate::fixtures::user::{TIMEOUT, User};
+use crate::fixtures::user::User;
 use crate::support::broker::Broker;
 use crate::support::process::{Output, wait_until};
 use crate::support::wire::Wire;
@@ -24,7 +24,7 @@ fn assert_fails(output: Output, text: &str) {
 
 #[test]
 fn old_records_survive_imports_and_copies() {
-    let broker = Broker::start(&[("log.retention.ms", "604800000")]);
+    let broker = Broker::start(&[]);
     let user = User::of(&broker.address());
     let export = |topic: &str| {
         user.drave(&format!("consume {topic} --from earliest --exit -o json")).ok().replace(topic, "old")
@@ -173,7 +173,7 @@ fn transactions_neither_hide_records_nor_count_as_records() {
     let refusal = user.drave("topic copy orders copy").failed();
     assert!(refusal.contains("open transaction") && refusal.contains("--from 2"), "{refusal}");
     assert_eq!(producer.end(5, false), 0);
-    wait_until("the transaction has ended", TIMEOUT, || {
+    wait_until("the transaction has ended", || {
         user.drave("topic copy orders copy --from 2").status.success()
     });
     assert_eq!(user.drave("consume copy --from start --exit").ok(), "1\n2\n3\n");

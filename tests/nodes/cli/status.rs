@@ -2,7 +2,7 @@
 //! report needs.
 
 use crate::fixtures::share::{Member, REJECT, begin_at_start, produce};
-use crate::fixtures::user::{TIMEOUT, User};
+use crate::fixtures::user::User;
 use crate::support::broker::Broker;
 use crate::support::cluster::Cluster;
 use crate::support::process::wait_until;
@@ -14,16 +14,16 @@ fn a_missing_node_is_a_problem_until_it_is_back() {
     let mut cluster = Cluster::start(3, &[]);
     let user = User::of(&cluster.bootstrap());
     user.drave("topic create orders").ok();
-    user.drave("status --wait 50s").ok();
+    user.wait_for("status");
     cluster.node(3).kill9();
     for problem in ["node 3 is not serving clients", "under-replicated partitions: orders-0"] {
-        wait_until(problem, TIMEOUT, || user.drave("status").out.contains(problem));
+        wait_until(problem, || user.drave("status").out.contains(problem));
     }
     assert_eq!(user.drave("status -o json").status.code(), Some(1));
     let listed = user.drave("status").out;
     assert!(listed.contains("replacement node") && !listed.contains("drain"), "{listed}");
     cluster.node(3).restart();
-    user.drave("status --wait 50s").ok();
+    user.wait_for("status");
 }
 
 #[test]
@@ -112,14 +112,14 @@ fn assert_copy_waits(user: &User, operation: &str, topic: &str, target: &str) {
     let reason = format!("no {operation} permission on topic {topic}");
     let is_reported = || user.drave("status").out.to_lowercase().contains(&reason);
     let copies = || user.drave(&format!("consume {target} --from start --exit")).ok();
-    wait_until("status names the permission", TIMEOUT, is_reported);
+    wait_until("status names the permission", is_reported);
     assert_eq!(copies(), "");
     denial(user, "add", "describe", target);
     assert!(!is_reported(), "the user may not know the target");
     denial(user, "delete", "describe", target);
     denial(user, "delete", operation, topic);
-    wait_until("the record is copied", TIMEOUT, || copies() == "job\n");
-    user.drave("status --wait 50s").ok();
+    wait_until("the record is copied", || copies() == "job\n");
+    user.wait_for("status");
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn dead_letters_wait_for_a_revoked_permission() {
     produce(&user, "job\n");
     begin_at_start(&broker.address());
     let mut member = Member::connect(&broker.address(), "member", topic);
-    wait_until("the member has the record", TIMEOUT, || member.fetch(1) == [0]);
+    wait_until("the member has the record", || member.fetch(1) == [0]);
     member.acknowledge(REJECT, &[0]);
     assert_copy_waits(&user, "write", "dlq.jobs", "dlq.jobs");
 }

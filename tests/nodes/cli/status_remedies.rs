@@ -1,7 +1,7 @@
 //! The commands that `drave status` recommends end their problems.
 
 use crate::fixtures::http::get;
-use crate::fixtures::user::{TIMEOUT, User};
+use crate::fixtures::user::User;
 use crate::support::broker::Broker;
 use crate::support::cluster::{BOTH, BROKER, Cluster};
 use crate::support::port::Port;
@@ -10,7 +10,7 @@ use crate::support::process::wait_until;
 /// Waits for the problem, and returns its remedy.
 fn remedy(user: &User, problem: &str) -> String {
     let mut found = None;
-    wait_until(problem, TIMEOUT, || {
+    wait_until(problem, || {
         let listed = user.drave("status").out;
         let row = listed.lines().find(|row| row.contains(problem));
         found = row.and_then(|row| row.split('\t').nth(2)).map(str::to_owned);
@@ -24,7 +24,7 @@ fn resolve(user: &User, problem: &str, choice: &str) {
     let remedy = remedy(user, problem);
     let command = remedy.split('`').find(|part| part.starts_with("drave ") && part.contains(choice));
     user.run("sh", &["-c", command.expect(&remedy)], "").ok();
-    wait_until("the problem ends", TIMEOUT, || !user.drave("status").out.contains(problem));
+    wait_until("the problem ends", || !user.drave("status").out.contains(problem));
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn status_metrics_and_log_show_a_problem_until_its_remedy_is_run() {
     user.drave("topic set due --partitions 2").ok();
     resolve(&user, "schedule later delivers to only 1 of the 2 partitions of due", "topic set");
     resolve(&user, "replication factor is below min.insync.replicas", "topic set");
-    user.drave("status --wait 50s").ok();
+    user.wait_for("status");
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn lost_records_are_reported_after_a_restart_until_the_loss_is_acknowledged() {
     resolve(&user, "replication factor is below min.insync.replicas=2: orders-0", "partition move");
     user.drave("topic set orders min.insync.replicas=1 unclean.leader.election.enable=true").ok();
     user.drave("partition move orders 0 --to 2,3").ok();
-    assert_eq!(user.drave("status --wait 50s").ok(), "");
+    assert_eq!(user.wait_for("status"), "");
 
     cluster.node(3).terminate();
     user.run("drave", &["produce", "orders"], "1\n2\n").ok();
@@ -84,5 +84,5 @@ fn lost_records_are_reported_after_a_restart_until_the_loss_is_acknowledged() {
     cluster.node(2).terminate();
     cluster.node(2).restart();
     resolve(&user, lost, "topic set");
-    user.drave("status --wait 50s").ok();
+    user.wait_for("status");
 }

@@ -7,10 +7,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
-/// Long enough for a busy machine.
-const LIMIT: Duration = Duration::from_millis(120_000);
 const NODES: [u16; 3] = [1, 2, 3];
 /// From the ports for clients to those of the controllers.
 const CONTROLLERS: u16 = 10_000;
@@ -33,17 +30,17 @@ fn scripts_start_and_stop_three_nodes() {
     let start = |line: &str, nodes: &[u16]| {
         let said = folder.path().join(format!("said-by-{}", nodes.len()));
         let mut running = Running::start(&mut script(&format!("exec {line}")), &said);
-        wait_until("the nodes serve", LIMIT, || {
+        wait_until("the nodes serve", || {
             assert!(!running.ended(), "{line} ended");
             nodes.iter().all(|node| running.said().contains(&format!("node {node} serves")))
         });
         running
     };
     let mut cluster = start("docs/three-nodes.sh", &NODES);
-    run(&mut script("docs/node.sh 2 stop"), b"", LIMIT).ok();
+    run(&mut script("docs/node.sh 2 stop"), b"").ok();
     let mut restarted = start("docs/node.sh 2", &[2]);
-    restarted.interrupt(LIMIT);
-    cluster.interrupt(LIMIT);
+    restarted.interrupt();
+    cluster.interrupt();
     for node in NODES {
         let log = fs::read_to_string(folder.path().join(format!("three-nodes/node{node}.log"))).unwrap();
         assert!(log.ends_with("stopped\n"), "node {node}: {log}");

@@ -3,24 +3,21 @@
 use super::metrics::commit;
 use crate::fixtures::admin::set_password;
 use crate::fixtures::settings::PLAIN;
-use crate::fixtures::share::TOPIC as JOBS;
-use crate::fixtures::share::{GROUP, Member, REJECT, begin_at_start, leader};
+use crate::fixtures::share::{GROUP, Member, REJECT, TOPIC as JOBS, begin_at_start, leader};
 use crate::support::broker::Broker;
 use crate::support::certificates::Certificates;
 use crate::support::cluster::{BOTH, Cluster};
 use crate::support::port::Port;
-use crate::support::process::{poll, wait_until};
-use crate::support::wire::{Wire, batch, batch_of};
+use crate::support::process::{hang_limit, poll, wait_until};
+use crate::support::wire::{Wire, batch, batch_of, timestamp};
 use common::config::{ClientConfig, HostPort};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use transport::dialer::Dialer;
 
-const TIMEOUT: Duration = Duration::from_millis(60_000);
 const TOPIC: &str = "orders";
 const RECORDS: &str = "POST /api/v1/records";
 const COMMAND: &str = "POST /api/v1/command";
@@ -98,7 +95,7 @@ impl Visitor {
 
     /// Waits until the node serves the console.
     pub fn wait(&self) {
-        wait_until("the console is open", TIMEOUT, || {
+        wait_until("the console is open", || {
             let found = self.try_ask("GET /api/v1/session", "");
             found.is_some_and(|(head, _)| head.starts_with("HTTP/1.1 200 "))
         });
@@ -123,7 +120,7 @@ impl Visitor {
 
 fn exchange(port: u16, request: &str) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.set_read_timeout(Some(hang_limit()))?;
     stream.write_all(request.as_bytes())?;
     let mut response = String::new();
     stream.read_to_string(&mut response)?;
@@ -146,7 +143,7 @@ fn exchange_with_tls(settings: &Path, port: u16, request: &str) -> std::io::Resu
 
 /// The key at the end of the link in the log of a node.
 fn key(node: &Broker) -> String {
-    let found = poll(TIMEOUT, || {
+    let found = poll(|| {
         let log = node.log();
         Some(log.split_once("/console/#key=")?.1.split_whitespace().next()?.to_owned())
     });
@@ -283,7 +280,7 @@ fn sessions_end_with_their_password_and_everything_is_logged() {
         let user = page.log_in(&json!({ "user": name, "password": password }));
         assert_eq!(user.status("GET /api/v1/cluster", ""), 200);
         admin.answer(COMMAND, &json!({ "words": change, "input": "next-secret", "isConfirmed": true }));
-        wait_until("the session has ended", TIMEOUT, || user.status("GET /api/v1/cluster", "") == 401);
+        wait_until("the session has ended", || user.status("GET /api/v1/cluster", "") == 401);
     }
     assert_eq!(admin.data("session")["user"], "User:node");
     for (scheme, status) in [("http", 403), ("https", 401)] {
@@ -322,7 +319,7 @@ fn lists_and_charts_include_only_what_the_user_may_describe() {
         let points = history.as_object().unwrap();
         figures.map(|figure| points.values().any(|point| point.pointer(figure).unwrap().as_f64() > Some(0.0)))
     };
-    wait_until("the charts have all figures", TIMEOUT, || charted(&admin) == [true; 6]);
+    wait_until("the charts have all figures", || charted(&admin) == [true; 6]);
     assert_eq!((charted(&user), read(&user, "topics")), ([false; 6], json!([])));
     let groups = read(&user, "groups");
     assert_eq!((&groups[0]["topics"], &groups[1]), (&json!({}), &Value::Null), "{groups}");
@@ -427,9 +424,8 @@ fn records_of_all_nodes_are_found_and_exact() {
     for (partition, leader) in leaders {
         let address = cluster.node(leader).address();
         let value = value(&partition.into());
-        let produced = poll(TIMEOUT, || {
-            Wire::connect(&address).produce(TOPIC, partition, batch_of(value.as_bytes())).ok()
-        });
+        let produced =
+            poll(|| Wire::connect(&address).produce(TOPIC, partition, batch_of(value.as_bytes())).ok());
         produced.expect("the leader accepts a record");
     }
     let user = page.with_link(cluster.node(1));
@@ -440,10 +436,9 @@ fn records_of_all_nodes_are_found_and_exact() {
         (json!({ "filter": ["--field=id=9223372036854775807"] }), PARTITIONS),
         (json!({ "filter": ["--field=id=9223372036854775808"] }), 0),
         (json!({ "filter": [r"--grep=[12]\}$", "--key=key"] }), 2),
-        // The time of the records is 1,000 ms.
-        (json!({ "start": { "before": 1_000 } }), 0),
-        (json!({ "start": { "before": 1_001 } }), PARTITIONS),
-        (json!({ "start": { "time": 1_000 } }), PARTITIONS),
+        (json!({ "start": { "before": timestamp() } }), 0),
+        (json!({ "start": { "before": timestamp() + 1 } }), PARTITIONS),
+        (json!({ "start": { "time": timestamp() } }), PARTITIONS),
         (json!({ "start": { "offset": "1" } }), 0),
         (json!({ "start": { "below": { "0": "1", "1": "0" } } }), 1),
         (json!({ "start": { "from": { "2": "0" } } }), 1),
@@ -484,12 +479,12 @@ fn partitions_move_to_another_node() {
     assert_eq!(plan["tables"][0]["rows"], json!([["orders", "0", old, [new], "0"]]));
     assert_eq!(replicas(), old);
     user.drave(&change, "", true);
-    wait_until("the partition has moved", TIMEOUT, || {
+    wait_until("the partition has moved", || {
         let moving = user.drave("partition moving", "", false);
         moving["tables"][0]["rows"] == json!([]) && replicas() == json!([new])
     });
     user.drave(&format!("partition move orders 0 --to {},{new}", old[0].as_str().unwrap()), "", true);
-    wait_until("the preferred replica leads", TIMEOUT, || {
+    wait_until("the preferred replica leads", || {
         user.drave("topic show orders", "", false)["tables"][0]["rows"][0][2] == old[0]
     });
 }
@@ -505,18 +500,18 @@ fn a_share_group_shows_records_in_flight_and_returns_dead_letters() {
     user.drave("topic create dlq.jobs --config errors.deadletterqueue.group.enable=true", "", true);
     let letters = "errors.deadletterqueue.topic.name=dlq.jobs";
     user.drave(&format!("config set group {GROUP} {letters}"), "", true);
-    poll(TIMEOUT, || Wire::connect(&address).produce(JOBS, 0, batch()).ok()).expect("a record");
+    poll(|| Wire::connect(&address).produce(JOBS, 0, batch()).ok()).expect("a record");
     begin_at_start(&address);
     let mut member = Member::connect(&address, "member", topic);
     let receive = |member: &mut Member| {
-        wait_until("the member gets the record", TIMEOUT, || member.fetch(1) == [0]);
+        wait_until("the member gets the record", || member.fetch(1) == [0]);
     };
     receive(&mut member);
     let shown = user.drave(&format!("group show {GROUP}"), "", false);
     let line = json!("in flight: 1 records from jobs-0");
     assert!(shown["tables"][0]["heading"].as_array().unwrap().contains(&line), "{shown}");
     member.acknowledge(REJECT, &[0]);
-    wait_until("the record is a dead letter", TIMEOUT, || {
+    wait_until("the record is a dead letter", || {
         let found = user.drave(&format!("group dead-letters {GROUP}"), "", false);
         found["tables"][0]["rows"][0][2] == "0"
     });
@@ -555,7 +550,7 @@ fn avro_records_are_json() {
     let largest = [0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01];
     for id in [&largest[..], &[0]] {
         let value = [&[0, 0, 0, 0, 7], id].concat();
-        poll(TIMEOUT, || wire.produce(TOPIC, 0, batch_of(&value)).ok()).expect("a record");
+        poll(|| wire.produce(TOPIC, 0, batch_of(&value)).ok()).expect("a record");
     }
     let user = page.with_link(cluster.node(1));
     let query = json!({ "topic": TOPIC, "filter": ["--field=id=9223372036854775807"] });
@@ -574,7 +569,7 @@ fn a_group_has_a_history() {
     user.drave("topic create orders --partitions 1", "", true);
     user.drave("produce orders", "a\nb\nc\n", true);
     commit(&mut cluster, "readers", 1);
-    wait_until("there are two samples", 4 * TIMEOUT, || {
+    wait_until("there are two samples", || {
         let samples = user.answer("POST /api/v1/progress", &json!({ "group": "readers" }));
         let samples = samples.as_array().unwrap();
         let is_known = |sample: &Value| sample["consumed"] == "1" && sample["end"] == "3";

@@ -1,9 +1,9 @@
 //! Clients send their metrics to the broker, which forwards them to a receiver (KIP-714).
 
 use crate::support::broker::Broker;
-use crate::support::kafka::{kafka_home, script};
-use crate::support::process::{Running, wait_until};
-use crate::support::survivors;
+use crate::support::kafka::tool_command;
+use crate::support::process::{Running, hang_limit, wait_until};
+use crate::support::python::python;
 use crate::support::wire::{Wire, text};
 use bytes::Bytes;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -15,11 +15,8 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::time::Duration;
 use storage::compress::{Codec, compress};
 
-/// Long enough for a busy machine.
-const TIMEOUT: Duration = Duration::from_millis(120_000);
 const ZSTD: i8 = 4;
 /// The resource type of a subscription (KIP-714).
 const CLIENT_METRICS: i8 = 16;
@@ -98,7 +95,7 @@ fn metrics_are_sent_again_only_if_the_receiver_is_busy() {
         assert_eq!(wire.call(0, &push(&found, 0, metrics)).error_code, 0);
     }
     for expected in ["abcd", "abcd", "abcd", "efgh", "ijkl"] {
-        let body = bodies.recv_timeout(TIMEOUT).unwrap();
+        let body = bodies.recv_timeout(hang_limit()).unwrap();
         assert!(contains(&body, expected), "{expected}: {body:?}");
     }
 }
@@ -125,7 +122,7 @@ fn metrics_of_clients_reach_the_receiver_with_the_name_of_the_client() {
         assert_eq!(wire.call(0, &request).error_code, expected, "{case}");
     }
     for _ in 0..2 {
-        let body = bodies.recv_timeout(TIMEOUT).unwrap();
+        let body = bodies.recv_timeout(hang_limit()).unwrap();
         assert!(contains(&body, "abcd") && contains(&body, "shop"), "{body:?}");
     }
     assert!(bodies.try_recv().is_err());
@@ -134,20 +131,22 @@ fn metrics_of_clients_reach_the_receiver_with_the_name_of_the_client() {
 /// Runs a client until the receiver has a metric of it.
 fn sends(command: &mut Command, broker: &Broker, bodies: &Receiver<Vec<u8>>, metric: &str) {
     let _client = Running::start(command, &broker.scratch().join("client"));
-    wait_until(metric, TIMEOUT, || {
-        bodies.recv_timeout(TIMEOUT).is_ok_and(|body| contains(&body, metric) && contains(&body, "client_id"))
+    wait_until(metric, || {
+        bodies
+            .recv_timeout(hang_limit())
+            .is_ok_and(|body| contains(&body, metric) && contains(&body, "client_id"))
     });
 }
 
 #[test]
+#[ignore = "needs Python clients"]
 fn librdkafka_sends_its_metrics() {
-    let Some(python) = survivors::python() else { return };
     let (broker, bodies) = broker(&[]);
     let program = format!(
         "import confluent_kafka\nproducer = confluent_kafka.Producer({{'bootstrap.servers': '{}'}})\nwhile True: producer.poll(1)",
         broker.address()
     );
-    let mut client = Command::new(python);
+    let mut client = Command::new(python());
     sends(
         client.args(["-c", &program]),
         &broker,
@@ -157,11 +156,11 @@ fn librdkafka_sends_its_metrics() {
 }
 
 #[test]
+#[ignore = "slow, needs Kafka tools"]
 fn java_clients_send_their_metrics() {
-    let Some(home) = kafka_home() else { return };
     let (broker, bodies) = broker(&[]);
     let address = broker.address();
-    let mut client = script(&home, "kafka-producer-perf-test");
+    let mut client = tool_command("kafka-producer-perf-test");
     client.args(["--topic", "t", "--num-records", "1000000", "--record-size", "10", "--throughput", "10"]);
     client.args(["--bootstrap-server", &address]);
     sends(&mut client, &broker, &bodies, "org.apache.kafka.producer.connection.creation.total");

@@ -7,22 +7,22 @@ use crate::queues::share_commands::finish_jobs;
 use crate::support::kafka::LocalKafka;
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka broker, script"]
 fn the_documented_commands_work_with_kafka() {
-    let Some(kafka) = LocalKafka::start() else { return };
+    let kafka = LocalKafka::start();
     follow(PAGE, &kafka.address());
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka broker"]
 fn the_commands_of_the_page_work_with_kafka() {
-    let Some(kafka) = LocalKafka::start() else { return };
+    let kafka = LocalKafka::start();
     follow_the_page(&kafka.address(), true);
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka broker"]
 fn a_share_group_finishes_the_jobs_of_kafka() {
-    let Some(kafka) = LocalKafka::start() else { return };
+    let kafka = LocalKafka::start();
     finish_jobs(&kafka.address());
 }

@@ -2,7 +2,7 @@
 //! worker keeps its state in compacted topics, from which its successor continues.
 
 use crate::support::broker::Broker;
-use crate::support::kafka::{kafka_home, script, tool};
+use crate::support::kafka::{tool, tool_command};
 use crate::support::port::Port;
 use crate::support::process::{Running, wait_until};
 use crate::support::wire::Wire;
@@ -10,43 +10,38 @@ use std::fs::{File, OpenOptions};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-/// Connect loads a few hundred classes; this is long enough for a busy machine.
-const TIMEOUT: Duration = Duration::from_millis(240_000);
 /// Log files of this machine, if one of them exists.
 const LOGS: &[&str] =
     &["/var/log/dpkg.log", "/var/log/pacman.log", "/var/log/dnf.log", "/var/log/apt/history.log"];
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka applications, Kafka tools"]
 fn a_log_file_passes_through_a_topic_unchanged() {
-    let Some(home) = kafka_home() else { return };
     let mut broker = Broker::start(&[]);
     let text = sample_log();
     let half = text[..text.len() / 2].rfind('\n').map_or(0, |at| at + 1);
     let source = broker.scratch().join("source.log");
     let sink = broker.scratch().join("sink.log");
     std::fs::write(&source, &text[..half]).unwrap();
-    let mut connect = start_connect(&home, &broker, &source, &sink);
+    let mut connect = start_connect(&broker, &source, &sink);
     await_contents(&sink, &text[..half], &mut connect);
     broker.kill9();
     append(&source, &text[half..]);
     broker.restart();
     await_contents(&sink, &text, &mut connect);
-    connect.terminate(TIMEOUT);
+    connect.terminate();
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka applications, Kafka tools"]
 fn a_distributed_worker_continues_from_compacted_topics() {
-    let Some(home) = kafka_home() else { return };
     let broker = Broker::start(&[("log.cleaner.backoff.ms", "100")]);
     let text = sample_log();
     let half = text[..text.len() / 2].rfind('\n').map_or(0, |at| at + 1);
     let [source, sink] = ["source.log", "sink.log"].map(|name| broker.scratch().join(name));
     std::fs::write(&source, "").unwrap();
-    let mut first = Worker::start(&home, &broker, "first", "");
+    let mut first = Worker::start(&broker, "first", "");
     first.add("reader", "FileStreamSource", "topic", &source);
     first.add("writer", "FileStreamSink", "topics", &sink);
     // Several commits of the source's offsets: a segment closes with the next one.
@@ -57,40 +52,39 @@ fn a_distributed_worker_continues_from_compacted_topics() {
         written += piece.iter().map(|line| line.len()).sum::<usize>();
         await_contents(&sink, &text[..written], &mut first.running);
     }
-    wait_until("the source's offsets are compacted", TIMEOUT, || {
+    wait_until("the source's offsets are compacted", || {
         broker.log().lines().any(|line| line.contains("compacted a log") && line.contains("connect-offsets"))
     });
-    first.running.terminate(TIMEOUT);
+    first.running.terminate();
     append(&source, &text[half..]);
-    let mut second = Worker::start(&home, &broker, "second", "");
+    let mut second = Worker::start(&broker, "second", "");
     await_contents(&sink, &text, &mut second.running);
-    second.running.terminate(TIMEOUT);
+    second.running.terminate();
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka applications, Kafka tools"]
 fn an_exactly_once_source_survives_the_death_of_its_worker() {
-    let Some(home) = kafka_home() else { return };
     let broker = Broker::start(&[]);
     let text = sample_log();
     let half = text[..text.len() / 2].rfind('\n').map_or(0, |at| at + 1);
     let source = broker.scratch().join("source.log");
     std::fs::write(&source, &text[..half]).unwrap();
     let exactly_once = "exactly.once.source.support=enabled\n";
-    let mut first = Worker::start(&home, &broker, "first", exactly_once);
+    let mut first = Worker::start(&broker, "first", exactly_once);
     first.add("reader", "FileStreamSource", "topic", &source);
     let mut wire = Wire::connect(&broker.address());
     let written = |wire: &mut Wire| wire.end("lines").unwrap_or(0) as usize;
-    wait_until("the first lines are written", TIMEOUT, || written(&mut wire) > 100);
+    wait_until("the first lines are written", || written(&mut wire) > 100);
     append(&source, &text[half..]);
     // Killed in the middle of its work.
     drop(first);
-    let second = Worker::start(&home, &broker, "second", exactly_once);
-    wait_until("the other lines are written", TIMEOUT, || written(&mut wire) >= text.lines().count());
+    let second = Worker::start(&broker, "second", exactly_once);
+    wait_until("the other lines are written", || written(&mut wire) >= text.lines().count());
     let args = ["--topic", "lines", "--from-beginning", "--isolation-level", "read_committed"];
     let address = broker.address();
     let args = [&["--bootstrap-server", &address, "--timeout-ms", "10000"], &args[..]].concat();
-    wait_until("the last line is committed", TIMEOUT, || {
+    wait_until("the last line is committed", || {
         let found = tool("kafka-console-consumer", &args, "").out;
         assert!(found.len() <= text.len(), "lines were written twice");
         found == text
@@ -106,7 +100,7 @@ struct Worker {
 
 impl Worker {
     /// `settings` are lines for its configuration.
-    fn start(home: &Path, broker: &Broker, name: &str, settings: &str) -> Worker {
+    fn start(broker: &Broker, name: &str, settings: &str) -> Worker {
         let port = Port::reserve();
         let mut properties = format!(
             "bootstrap.servers={}
@@ -133,7 +127,7 @@ status.storage.partitions=1
             );
         }
         let properties = write(broker.scratch(), &format!("{name}.properties"), &properties);
-        let mut command = script(home, "connect-distributed");
+        let mut command = tool_command("connect-distributed");
         let log = broker.scratch().join(format!("{name}.log"));
         Worker { running: Running::start(command.arg(properties), &log), port }
     }
@@ -144,7 +138,7 @@ status.storage.partitions=1
             r#"{{"name": "{name}", "config": {{"connector.class": "{class}", "tasks.max": "1", "{topic_key}": "lines", "file": "{}"}}}}"#,
             file.display()
         );
-        wait_until("the connector is created", TIMEOUT, || {
+        wait_until("the connector is created", || {
             assert!(!self.running.ended(), "Connect ended");
             let response = self.post("/connectors", &body).unwrap_or_default();
             response.starts_with("HTTP/1.1 201")
@@ -179,14 +173,14 @@ fn append(path: &Path, text: &str) {
 }
 
 fn await_contents(sink: &Path, text: &str, connect: &mut Running) {
-    wait_until("all lines reach the sink", TIMEOUT, || {
+    wait_until("all lines reach the sink", || {
         assert!(!connect.ended(), "Connect ended");
         std::fs::metadata(sink).is_ok_and(|sink| sink.len() >= text.len() as u64)
     });
     assert!(std::fs::read(sink).unwrap() == text.as_bytes(), "the sink differs from the source");
 }
 
-fn start_connect(home: &Path, broker: &Broker, source: &Path, sink: &Path) -> Running {
+fn start_connect(broker: &Broker, source: &Path, sink: &Path) -> Running {
     let dir = broker.scratch();
     let worker = format!(
         "bootstrap.servers={}
@@ -202,7 +196,7 @@ plugin.discovery=service_load
     let worker = write(dir, "worker.properties", &worker);
     let reader = write(dir, "reader.properties", &connector("FileStreamSource", "topic=lines", source));
     let writer = write(dir, "writer.properties", &connector("FileStreamSink", "topics=lines", sink));
-    let mut command = script(home, "connect-standalone");
+    let mut command = tool_command("connect-standalone");
     Running::start(command.arg(worker).arg(reader).arg(writer), &dir.join("connect.log"))
 }
 

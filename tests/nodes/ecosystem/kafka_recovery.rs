@@ -4,19 +4,13 @@
 //! one flipped bit shows that it would complain.
 
 use crate::support::broker::Broker;
-use crate::support::kafka::{kafka_home, script};
-use crate::support::port::Port;
-use crate::support::process::{Running, run, wait_until};
-use crate::support::tool_server::shared_tool;
+use crate::support::kafka::LocalKafka;
+use crate::support::process::wait_until;
+use crate::support::tool_server::quick_tool;
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::Duration;
 
-/// Time for Kafka to start, or for a log to be compacted, on a busy machine.
-const TIMEOUT: Duration = Duration::from_millis(240_000);
-const CLUSTER: &str = "AAAAAAAAAAAAAAAAAAAAAA";
 /// Topics with one partition each; the second is damaged.
 const TOPICS: &[&str] = &["whole", "damaged"];
 /// A topic whose log was compacted, and a damaged copy of it.
@@ -34,33 +28,31 @@ const DAMAGE: &[&str] =
     &["isvalid: false", "mismatch", "out of order", "Exception", "not found", "non consecutive"];
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka broker, Kafka tools"]
 fn kafka_recovers_our_partitions_without_repairs() {
-    let Some(home) = kafka_home() else { return };
     let mut written = write_partitions();
     let values = contents(&written.address());
     written.kill9();
     let dumped = dump(&written.data().join("whole-0"));
     DAMAGE.iter().for_each(|word| assert!(!dumped.contains(word), "{word}:\n{dumped}"));
     assert!(dumped.matches("isvalid: true").count() > 100, "{dumped}");
-    let kafka = Kafka::format(&home);
-    let mut first = kafka.start("first.log");
+    let mut kafka = start_kafka();
     let all = || TOPICS.iter().chain([&COMPACTED]);
     all().chain([&FLIPPED]).for_each(|topic| create(&kafka.address(), topic, &[]));
-    first.terminate(TIMEOUT);
+    kafka.stop();
     all().for_each(|topic| adopt(&written.data(), topic, &kafka.data(), topic));
     adopt(&written.data(), COMPACTED, &kafka.data(), FLIPPED);
-    kafka.reset_recovery_points();
-    damage(&last_segment(&kafka.partition("damaged")));
-    damage(&kafka.partition(FLIPPED).join("00000000000000000000.log"));
-    let dumped = dump(&kafka.partition("damaged"));
+    reset_recovery_points(&kafka.data());
+    damage(&last_segment(&kafka.data().join("damaged-0")));
+    damage(&kafka.data().join(format!("{FLIPPED}-0/00000000000000000000.log")));
+    let dumped = dump(&kafka.data().join("damaged-0"));
     assert!(DAMAGE.iter().any(|word| dumped.contains(word)), "the dump does not see the flipped bit");
-    let second = kafka.start("second.log");
+    kafka.restart();
     for topic in ["damaged", FLIPPED] {
-        assert!(!repairs(&second, topic).is_empty(), "Kafka does not see the flipped bit");
+        assert!(!repairs(&kafka, topic).is_empty(), "Kafka does not see the flipped bit");
     }
-    assert_eq!(repairs(&second, "whole"), [""; 0]);
-    assert_eq!(repairs(&second, COMPACTED), [""; 0]);
+    assert_eq!(repairs(&kafka, "whole"), [""; 0]);
+    assert_eq!(repairs(&kafka, COMPACTED), [""; 0]);
     assert!(values.lines().count() < LINES / 2, "the log was not compacted");
     assert_eq!(contents(&kafka.address()), values);
     let ends = run_tool(&kafka.address(), "kafka-get-offsets", &["--topic", "whole"]);
@@ -70,18 +62,16 @@ fn kafka_recovers_our_partitions_without_repairs() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka broker, Kafka tools"]
 fn a_log_that_kafka_compacted_is_served_unchanged() {
-    let Some(home) = kafka_home() else { return };
-    let kafka = Kafka::format(&home);
-    let mut running = kafka.start("first.log");
+    let mut kafka = start_kafka();
     write_compacted(&kafka.address());
     let checkpoint = kafka.data().join("cleaner-offset-checkpoint");
-    wait_until("the log is compacted", TIMEOUT, || {
+    wait_until("the log is compacted", || {
         std::fs::read_to_string(&checkpoint).is_ok_and(|text| text.contains(COMPACTED))
     });
     let values = contents(&kafka.address());
-    running.terminate(TIMEOUT);
+    kafka.stop();
     let mut broker = Broker::start(&[("log.cleaner.enable", "false")]);
     create(&broker.address(), COMPACTED, &["--config", "cleanup.policy=compact"]);
     broker.kill9();
@@ -107,7 +97,7 @@ fn write_partitions() -> Broker {
         }
         let ten = (0..10).map(|n| format!("last {n}\n")).collect::<String>();
         let args = ["--bootstrap-server", &broker.address(), "--topic", topic, "--sync"];
-        shared_tool("kafka-console-producer", &args, &ten).ok();
+        quick_tool("kafka-console-producer", &args, &ten).ok();
     }
     broker
 }
@@ -120,7 +110,7 @@ fn write_compacted(address: &str) {
     let keyed = ["--property", "parse.key=true"];
     let args = [&["--bootstrap-server", address, "--topic", COMPACTED], &keyed[..]].concat();
     let lines: String = (0..LINES).map(line).collect();
-    shared_tool("kafka-console-producer", &args, &lines).ok();
+    quick_tool("kafka-console-producer", &args, &lines).ok();
 }
 
 /// Replaces a topic's partition by one from another log directory. It keeps its topic id.
@@ -148,82 +138,18 @@ fn create(address: &str, topic: &str, configs: &[&str]) {
 }
 
 fn run_tool(address: &str, tool: &str, args: &[&str]) -> String {
-    shared_tool(tool, &[&["--bootstrap-server", address], args].concat(), "").ok()
+    quick_tool(tool, &[&["--bootstrap-server", address], args].concat(), "").ok()
 }
 
-/// A single node of Apache Kafka.
-struct Kafka {
-    home: PathBuf,
-    dir: tempfile::TempDir,
-    port: Port,
-    controller: Port,
+fn start_kafka() -> LocalKafka {
+    LocalKafka::start_with(&[("offsets.topic.num.partitions", "1"), ("log.cleaner.backoff.ms", "100")])
 }
 
-impl Kafka {
-    fn format(home: &Path) -> Kafka {
-        let dir = tempfile::tempdir().unwrap();
-        let port = Port::reserve();
-        let controller = Port::reserve();
-        let kafka = Kafka { home: home.to_owned(), dir, port, controller };
-        std::fs::write(kafka.properties(), kafka.config()).unwrap();
-        let mut format = script(home, "kafka-storage");
-        format.args(["format", "-t", CLUSTER, "-c"]).arg(kafka.properties());
-        run(&mut format, b"", TIMEOUT).ok();
-        kafka
-    }
-
-    fn config(&self) -> String {
-        let port = self.port.number();
-        let controller = self.controller.number();
-        format!(
-            "process.roles=broker,controller
-node.id=1
-controller.quorum.voters=1@127.0.0.1:{controller}
-listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}
-controller.listener.names=CONTROLLER
-listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT
-log.dirs={}
-offsets.topic.num.partitions=1
-offsets.topic.replication.factor=1
-log.cleaner.backoff.ms=100
-",
-            self.data().display()
-        )
-    }
-
-    /// Returns once Kafka has started, which it does after the recovery of its logs.
-    fn start(&self, log: &str) -> Running {
-        let mut command: Command = script(&self.home, "kafka-server-start");
-        let mut running = Running::start(command.arg(self.properties()), &self.dir.path().join(log));
-        wait_until("Kafka starts", TIMEOUT, || {
-            assert!(!running.ended(), "Kafka ended");
-            running.said().contains("Kafka Server started")
-        });
-        running
-    }
-
-    /// Resets the recovery points, as after a crash before the first flush.
-    fn reset_recovery_points(&self) {
-        std::fs::remove_file(self.data().join(".kafka_cleanshutdown")).unwrap();
-        for checkpoint in ["recovery-point-offset-checkpoint", "log-start-offset-checkpoint"] {
-            std::fs::write(self.data().join(checkpoint), "0\n0\n").unwrap();
-        }
-    }
-
-    fn address(&self) -> String {
-        format!("127.0.0.1:{}", self.port.number())
-    }
-
-    fn data(&self) -> PathBuf {
-        self.dir.path().join("data")
-    }
-
-    fn partition(&self, topic: &str) -> PathBuf {
-        self.data().join(format!("{topic}-0"))
-    }
-
-    fn properties(&self) -> PathBuf {
-        self.dir.path().join("server.properties")
+/// Resets the recovery points, as after a crash before the first flush.
+fn reset_recovery_points(data: &Path) {
+    std::fs::remove_file(data.join(".kafka_cleanshutdown")).unwrap();
+    for checkpoint in ["recovery-point-offset-checkpoint", "log-start-offset-checkpoint"] {
+        std::fs::write(data.join(checkpoint), "0\n0\n").unwrap();
     }
 }
 
@@ -236,7 +162,7 @@ fn dump(partition: &Path) -> String {
     };
     let mut files: Vec<String> = files.filter(is_dumped).map(|path| path.display().to_string()).collect();
     files.sort();
-    let dumped = shared_tool("kafka-dump-log", &["--deep-iteration", "--files", &files.join(",")], "");
+    let dumped = quick_tool("kafka-dump-log", &["--deep-iteration", "--files", &files.join(",")], "");
     dumped.out + &dumped.err
 }
 
@@ -257,11 +183,11 @@ fn damage(path: &Path) {
 }
 
 /// Log lines about repairs in the partition of this topic.
-fn repairs(kafka: &Running, topic: &str) -> Vec<String> {
+fn repairs(kafka: &LocalKafka, topic: &str) -> Vec<String> {
     let partition = format!("{topic}-0");
     let repairs = |line: &&str| {
         let said = |word: &&str| line.contains(*word) || line.to_lowercase().contains(*word);
         line.contains(&partition) && REPAIRS.iter().any(said)
     };
-    kafka.said().lines().filter(repairs).map(str::to_owned).collect()
+    kafka.log().lines().filter(repairs).map(str::to_owned).collect()
 }

@@ -12,89 +12,100 @@
 //! `{address}`, `{port}`, `{data}`, `{deletions}` and `{moves}` stand for values of this broker.
 
 use crate::support::broker::Broker;
-use crate::support::kafka::{TOOL_TIMEOUT, kafka_home, script, tool};
+use crate::support::kafka::{tool, tool_command};
 use crate::support::process::{Output, Running, wait_until};
-use crate::support::tool_server::shared_tool;
+use crate::support::tool_server::quick_tool;
+use crate::support::wire::timestamp;
 use std::path::Path;
 
 #[test]
+#[ignore = "slow, needs Kafka tools"]
 fn topics() {
     run_scenario("topics");
 }
 
 #[test]
+#[ignore = "slow, needs Kafka tools"]
 fn configs() {
     run_scenario("configs");
 }
 
 #[test]
+#[ignore = "needs Kafka tools"]
 fn console() {
     run_scenario("console");
 }
 
 #[test]
+#[ignore = "slow, needs Kafka tools"]
 fn features() {
     run_scenario("features");
 }
 
 #[test]
+#[ignore = "slow, needs Kafka tools"]
 fn groups() {
     run_scenario("groups");
 }
 
 #[test]
+#[ignore = "slow, needs Kafka tools"]
 fn offsets() {
     run_scenario("offsets");
 }
 
 #[test]
+#[ignore = "slow, needs Kafka tools"]
 fn performance() {
     run_scenario("performance");
 }
 
 #[test]
+#[ignore = "slow, needs Kafka tools"]
 fn leaders() {
     run_scenario("leaders");
 }
 
 #[test]
+#[ignore = "slow, needs Kafka tools"]
 fn cluster() {
     run_scenario("cluster");
 }
 
 /// Two programs that run until they are stopped; the group tool describes them meanwhile.
 #[test]
+#[ignore = "slow, needs Kafka tools"]
 fn verifiable_clients() {
-    let Some(home) = kafka_home() else { return };
     let broker = Broker::start(&[("offsets.topic.num.partitions", "4")]);
     let address = broker.address();
     let bootstrap = ["--bootstrap-server", address.as_str()];
-    let mut consumer = script(&home, "kafka-verifiable-consumer");
+    let mut consumer = tool_command("kafka-verifiable-consumer");
     consumer.args(bootstrap).args(["--topic", "verified", "--group-id", "verifiers"]);
     consumer.args(["--group-instance-id", "first", "--reset-policy", "earliest"]);
     let mut consumer = Running::start(&mut consumer, &broker.scratch().join("consumer.log"));
-    let base = ["--topic", "verified", "--max-messages", "100", "--message-create-time", "1600000000000"];
+    let [created, next_day] = [0, 86_400_000].map(|later| (timestamp() + later).to_string());
+    let base = ["--topic", "verified", "--max-messages", "100", "--message-create-time", &created];
     let sent = tool("kafka-verifiable-producer", &[bootstrap.as_slice(), &base].concat(), "").ok();
     assert_eq!(sent.matches("producer_send_success").count(), 100, "{sent}");
     assert!(sent.contains(r#""sent":100,"acked":100"#), "{sent}");
     let group = |what: &str| {
         let args = [bootstrap.as_slice(), &["--describe", "--group", "verifiers", what]].concat();
-        lines(&shared_tool("kafka-consumer-groups", &args, "").ok())
+        lines(&quick_tool("kafka-consumer-groups", &args, "").ok())
     };
-    wait_until("all records are consumed and committed", TOOL_TIMEOUT, || {
+    wait_until("all records are consumed and committed", || {
         group("--offsets").iter().any(|line| matches(line, "verifiers verified 0 100 100 0 first-*"))
     });
     let is_member = |line: &String| matches(line, "verifiers first-* 1");
     assert!(group("--members").iter().any(is_member), "{:?}", group("--members"));
     assert!(group("--state").iter().any(|line| matches(line, "verifiers * (1) range Stable 1")));
-    consumer.terminate(TOOL_TIMEOUT);
+    consumer.terminate();
     assert!(consumer.said().contains(r#""name":"shutdown_complete""#));
     let by_time = |time: &str| {
         let args = [bootstrap.as_slice(), &["--topic", "verified", "--time", time]].concat();
-        lines(&shared_tool("kafka-get-offsets", &args, "").ok())
+        lines(&quick_tool("kafka-get-offsets", &args, "").ok())
     };
-    assert_eq!(by_time("1600000000000"), ["verified:0:0"]);
-    assert_eq!(by_time("1700000000000"), [""; 0]);
+    assert_eq!(by_time(&created), ["verified:0:0"]);
+    assert_eq!(by_time(&next_day), [""; 0]);
 }
 
 struct Step<'a> {
@@ -106,17 +117,12 @@ struct Step<'a> {
 }
 
 fn run_scenario(name: &str) {
-    if kafka_home().is_none() {
-        return;
-    }
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/scenarios/tools/{name}.txt"));
     let text = std::fs::read_to_string(&path).unwrap();
     let broker = Broker::start(&[("offsets.topic.num.partitions", "4")]);
     let text = fill_in(&text, &broker);
     for step in steps(&text) {
-        let begun = std::time::Instant::now();
         let output = step.run(&broker);
-        println!("{:?} {}", begun.elapsed(), step.command);
         if let Err(why) = step.check(&output) {
             panic!("{}:{}: {why}\n{output}", path.display(), step.line);
         }
@@ -171,7 +177,7 @@ impl<'a> Step<'a> {
             let at = args.iter().position(|arg| arg.starts_with("--")).unwrap_or(args.len());
             args.splice(at..at, ["--bootstrap-server", address.as_str()]);
         }
-        shared_tool(name, &args, &self.stdin)
+        quick_tool(name, &args, &self.stdin)
     }
 
     fn check(&self, output: &Output) -> Result<(), String> {

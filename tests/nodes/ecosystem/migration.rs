@@ -1,20 +1,14 @@
 //! Clients, records and tools move from Apache Kafka to this build.
 
 use crate::fixtures::user::{drave, sum};
-use crate::protocol::clients::script as client_program;
 use crate::support::broker::Broker;
 use crate::support::cluster::Cluster;
-use crate::support::kafka::{BUSY_JVMS, LocalKafka, kafka_home, script};
+use crate::support::kafka::{LocalKafka, tool_command};
 use crate::support::process::{Running, wait_until};
-use crate::support::survivors::python;
+use crate::support::python::{client_command, run_client};
 use std::collections::BTreeSet;
-use std::path::PathBuf;
-use std::process::Command;
-use std::time::Duration;
 use tempfile::TempDir;
 
-/// MirrorMaker 2 starts several connectors; this is long enough for a busy machine.
-const TIMEOUT: Duration = Duration::from_millis(240_000);
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/migrate.md");
 const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 /// The mirror follows at this distance, in records, when consumers move.
@@ -42,8 +36,6 @@ fn follows(copy: u64, original: u64) -> bool {
 
 /// The clients of a service, and the mirror between two clusters.
 struct Service {
-    python: PathBuf,
-    home: PathBuf,
     folder: TempDir,
     started: usize,
 }
@@ -51,9 +43,8 @@ struct Service {
 impl Service {
     fn client(&mut self, bootstrap: &str, args: &[&str]) -> Running {
         self.started += 1;
-        let program = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/migrate.py");
-        let mut command = Command::new(&self.python);
-        command.args(["-B", program, bootstrap]).args(args);
+        let mut command = client_command("migrate.py");
+        command.arg(bootstrap).args(args);
         Running::start(&mut command, &self.folder.path().join(format!("client-{}", self.started)))
     }
 
@@ -66,39 +57,39 @@ impl Service {
         std::fs::write(&path, file).unwrap();
         self.started += 1;
         let log = self.folder.path().join(format!("mirror-{}", self.started));
-        Running::start(script(&self.home, "connect-mirror-maker").arg(path), &log)
+        Running::start(tool_command("connect-mirror-maker").arg(path), &log)
     }
 
     /// Follows the page. The producer writes numbers from `first` on. Returns the first number that it has not written.
     fn moves(&mut self, from: &str, to: &str, first: usize) -> usize {
         let mut producer = self.client(from, &["produce", "orders", &first.to_string()]);
         let mut consumer = self.client(from, &["consume", "orders", "readers"]);
-        wait_until("the consumer reads", TIMEOUT, || consumer.said().lines().count() > 1000);
+        wait_until("the consumer reads", || consumer.said().lines().count() > 1000);
         let mut mirror = self.mirror(from, to);
-        wait_until("the mirror is close behind", TIMEOUT, || {
+        wait_until("the mirror is close behind", || {
             assert!(!mirror.ended(), "MirrorMaker 2 ended");
             follows(records(to), records(from)) && follows(committed(to), committed(from))
         });
-        consumer.terminate(TIMEOUT);
+        consumer.terminate();
         let left_at = committed(from);
-        wait_until("the offsets of the group have arrived", TIMEOUT, || {
+        wait_until("the offsets of the group have arrived", || {
             committed(to) + MAX_DUPLICATES as u64 > left_at
         });
         let mut new_consumer = self.client(to, &["consume", "orders", "readers"]);
-        producer.terminate(TIMEOUT);
+        producer.terminate();
         let next = last_number(&producer).to_string();
-        wait_until("the mirror has copied everything", TIMEOUT, || newest(to) == newest(from));
-        mirror.terminate(TIMEOUT);
+        wait_until("the mirror has copied everything", || newest(to) == newest(from));
+        mirror.terminate();
         let mut new_producer = self.client(to, &["produce", "orders", &next]);
         let begun = records(to);
-        wait_until("the producer writes", TIMEOUT, || records(to) > begun + 1000);
-        new_producer.terminate(TIMEOUT);
+        wait_until("the producer writes", || records(to) > begun + 1000);
+        new_producer.terminate();
         let end = last_number(&new_producer);
-        wait_until("the consumer has read everything", TIMEOUT, || {
+        wait_until("the consumer has read everything", || {
             let read = numbers(&new_consumer);
             (end - 3..end).all(|last_of_a_partition| read.contains(&last_of_a_partition))
         });
-        new_consumer.terminate(TIMEOUT);
+        new_consumer.terminate();
         check_numbers(&[numbers(&consumer), numbers(&new_consumer)], first..end);
         end
     }
@@ -130,18 +121,16 @@ fn check_numbers(read: &[Vec<usize>], expected: std::ops::Range<usize>) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka broker, Kafka applications, Kafka tools, Python clients"]
 fn clients_move_from_kafka_to_this_build_and_back() {
-    let _alone = BUSY_JVMS.lock();
-    let (Some(home), Some(python)) = (kafka_home(), python()) else { return };
     let authorizer = [("authorizer.class.name", AUTHORIZER), ("super.users", "User:ANONYMOUS")];
-    let Some(kafka) = LocalKafka::start_with(&authorizer) else { return };
+    let kafka = LocalKafka::start_with(&authorizer);
     let cluster = Cluster::start(3, &authorizer);
     let old = kafka.address();
     let new = cluster.bootstrap();
     drave(&old, "topic create orders --partitions 3 --config retention.ms=123456789").ok();
     drave(&old, "acl add User:al --operation read --topic orders").ok();
-    let mut service = Service { python, home, folder: tempfile::tempdir().unwrap(), started: 0 };
+    let mut service = Service { folder: tempfile::tempdir().unwrap(), started: 0 };
     let next = service.moves(&old, &new, 0);
     assert!(drave(&new, "config show topic orders").ok().contains("retention.ms\t123456789"));
     assert!(drave(&new, "acl list").ok().contains("User:al\tallow\tread\ttopic\torders"));
@@ -151,18 +140,18 @@ fn clients_move_from_kafka_to_this_build_and_back() {
 }
 
 fn program_of_a_tool(name: &str, settings: &[(&str, &str)]) {
-    let Some(python) = python() else { return };
     let broker = Broker::start(settings);
-    client_program(&python, name, &broker.address(), &[]);
+    run_client(name, &broker.address(), &[]);
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Python clients"]
 fn a_schema_registry_finds_its_schemas_at_every_start() {
     program_of_a_tool("registry.py", &[("log.cleaner.backoff.ms", "100")]);
 }
 
 #[test]
+#[ignore = "slow, needs Python clients"]
 fn consoles_administer_a_cluster() {
     program_of_a_tool("consoles.py", &[]);
 }

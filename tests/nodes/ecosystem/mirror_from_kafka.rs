@@ -5,29 +5,19 @@ use super::streams_applications::count_words;
 use crate::fixtures::mirrors::{SMALL, delete_before};
 use crate::fixtures::user::{User, sum};
 use crate::support::cluster::Cluster;
-use crate::support::kafka::{BUSY_JVMS, kafka_home, script};
+use crate::support::kafka::tool_command;
+use crate::support::local_cluster::LocalCluster;
 use crate::support::process::{Running, poll, wait_until};
-use crate::support::script_cluster::ScriptCluster;
-use crate::support::survivors::python;
+use crate::support::python::client_command;
 use std::collections::BTreeMap;
-use std::path::Path;
-use std::process::Command;
-use std::time::Duration;
 
-/// Long enough for several JVMs on a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(300);
-
-fn client(python: &Path, user: &User, program: &str, args: &[&str]) -> Running {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients").join(program);
-    Running::start(
-        Command::new(python).arg("-B").arg(path).arg(&user.address).args(args),
-        &user.home.path().join(program),
-    )
+fn client(user: &User, program: &str, args: &[&str]) -> Running {
+    Running::start(client_command(program).arg(&user.address).args(args), &user.home.path().join(program))
 }
 
 /// A librdkafka group, a Java group, and a Streams application.
-fn applications(home: &Path, python: &Path, user: &User) -> [Running; 3] {
-    let (mut java, folder) = (script(home, "kafka-console-consumer"), user.home.path());
+fn applications(user: &User) -> [Running; 3] {
+    let (mut java, folder) = (tool_command("kafka-console-consumer"), user.home.path());
     java.args([
         "--bootstrap-server",
         &user.address,
@@ -38,9 +28,9 @@ fn applications(home: &Path, python: &Path, user: &User) -> [Running; 3] {
         "--from-beginning",
     ]);
     [
-        client(python, user, "migrate.py", &["consume", "orders", "librdkafka"]),
+        client(user, "migrate.py", &["consume", "orders", "librdkafka"]),
         Running::start(&mut java, &folder.join("java")),
-        count_words(home, &user.address, "classic", &folder.join("streams")),
+        count_words(&user.address, "classic", &folder.join("streams")),
     ]
 }
 
@@ -50,7 +40,7 @@ fn ends(user: &User, topic: &str) -> usize {
 
 fn await_growth(user: &User, topic: &str) {
     let before = ends(user, topic);
-    wait_until("the mirror copies", TIMEOUT, || ends(user, topic) > before + 200);
+    wait_until("the mirror copies", || ends(user, topic) > before + 200);
 }
 
 /// The offsets and values of each key.
@@ -68,16 +58,14 @@ fn by_key(user: &User, words: &str) -> BTreeMap<String, Vec<String>> {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka cluster, Kafka applications, Kafka tools, Python clients"]
 fn applications_move_without_a_lost_or_repeated_record() {
-    let _alone = BUSY_JVMS.lock();
-    let (Some(home), Some(python)) = (kafka_home(), python()) else { return };
     let settings = [
         "log.cleaner.backoff.ms=500",
         "offsets.topic.num.partitions=3",
         "transaction.state.log.num.partitions=3",
     ];
-    let Some(kafka) = ScriptCluster::up(None, &settings) else { return };
+    let mut kafka = LocalCluster::start(None, &settings);
     let mut cluster = Cluster::start(3, &SMALL);
     let (old, new) = (User::of(&kafka.bootstrap()), User::of(&cluster.bootstrap()));
     let compacted =
@@ -87,36 +75,36 @@ fn applications_move_without_a_lost_or_repeated_record() {
     }
     old.drave("quota set --client slow producer_byte_rate=1000").ok();
     old.await_text(&format!("mirror check --from-bootstrap {}", old.address), "quota ClientId:slow");
-    let mut producer = client(&python, &old, "mirrored.py", &[]);
-    wait_until("compaction", TIMEOUT, || {
+    let mut producer = client(&old, "mirrored.py", &[]);
+    wait_until("compaction", || {
         ends(&old, "compacted") > 200 + old.records("compacted").map_or(1 << 20, |it| it.len())
     });
     delete_before(&old, "deleted", 13);
     new.follow(&old);
     for node in [1, 2] {
         await_growth(&new, "orders");
-        kafka.control(&["kill", &node.to_string()]);
+        kafka.kill(node);
         cluster.node(node).kill9();
         await_growth(&new, "orders");
-        kafka.control(&["start", &node.to_string()]);
+        kafka.restart(node);
         cluster.node(node).restart();
         [&old, &new].iter().for_each(|user| {
-            wait_until("in sync", TIMEOUT, || user.drave("ready --in-sync --wait 5s").status.success())
+            wait_until("in sync", || user.drave("ready --in-sync --wait 5s").status.success())
         });
     }
     delete_before(&old, "deleted", 105);
-    let mut before = applications(&home, &python, &old);
-    wait_until("the groups read", TIMEOUT, || before[..2].iter().all(|it| numbers(it).len() > 200));
-    wait_until("Streams commits", TIMEOUT, || {
+    let mut before = applications(&old);
+    wait_until("the groups read", || before[..2].iter().all(|it| numbers(it).len() > 200));
+    wait_until("Streams commits", || {
         !by_key(&new, r"counts --committed --count 9 --format %k=%v\n").is_empty()
     });
     new.refused("mirror promote m --yes", "members at the source");
-    before.iter_mut().for_each(|application| application.terminate(TIMEOUT));
+    before.iter_mut().for_each(|application| application.terminate());
     await_growth(&new, "orders");
-    producer.terminate(TIMEOUT);
+    producer.terminate();
     let total = numbers(&producer).pop().unwrap_or_else(|| panic!("{}", producer.said()));
     let promote = || new.drave("mirror promote m --yes");
-    poll(TIMEOUT, || promote().status.success().then_some(())).unwrap_or_else(|| _ = promote().ok());
+    poll(|| promote().status.success().then_some(())).unwrap_or_else(|| _ = promote().ok());
 
     for topic in
         ["orders", "payments", "payments --committed", "words", "counts", "counts --committed", "deleted"]
@@ -130,16 +118,15 @@ fn applications_move_without_a_lost_or_repeated_record() {
     };
     assert_eq!((last(&new).len(), last(&new)), (50, last(&old)));
     drop(kafka);
-    let after = applications(&home, &python, &new);
+    let after = applications(&new);
     for (first, second) in before.iter().zip(&after).take(2) {
         let read = || [numbers(first), numbers(second)].concat();
-        let mut all =
-            poll(TIMEOUT, || Some(read()).filter(|all| all.len() >= total)).expect("the group reads on");
+        let mut all = poll(|| Some(read()).filter(|all| all.len() >= total)).expect("the group reads on");
         all.sort_unstable();
         assert!(all.into_iter().eq(0..total), "{} of {total} records", read().len());
     }
     let counts = || by_key(&new, r"counts --committed --format %k=%v\n").into_values();
-    wait_until("all words are counted", TIMEOUT, || counts().flatten().count() >= total);
+    wait_until("all words are counted", || counts().flatten().count() >= total);
     for (key, found) in counts().enumerate() {
         assert!(
             found.into_iter().eq((1..=(key..total).step_by(7).count()).map(|count| count.to_string())),

@@ -2,7 +2,7 @@
 //! by Kafka's tools.
 
 use crate::support::broker::Broker;
-use crate::support::kafka::{TOOL_TIMEOUT, kafka_home, script};
+use crate::support::kafka::tool_command;
 use crate::support::port::Port;
 use crate::support::process::run;
 use crate::support::wire::Wire;
@@ -12,8 +12,8 @@ use std::fs;
 const CLUSTER: &str = "5L6g3nShT-eMCtK--X86sw";
 
 #[test]
+#[ignore = "slow, needs Kafka broker, Kafka tools"]
 fn a_directory_formatted_by_kafka_storage_is_taken_over() {
-    let Some(home) = kafka_home() else { return };
     let port = Port::reserve();
     let quorum = Port::reserve();
     let controller = format!("127.0.0.1:{}", quorum.number());
@@ -30,7 +30,7 @@ fn a_directory_formatted_by_kafka_storage_is_taken_over() {
     fs::write(&file, broker.keys().join("\n")).unwrap();
     let user = "SCRAM-SHA-256=[name=al,password=secret]";
     let format = ["format", "--standalone", "--cluster-id", CLUSTER, "--add-scram", user, "--config"];
-    run(script(&home, "kafka-storage").args(format).arg(&file), b"", TOOL_TIMEOUT).ok();
+    run(tool_command("kafka-storage").args(format).arg(&file), b"").ok();
 
     for _ in 0..2 {
         broker.restart();
@@ -42,7 +42,7 @@ fn a_directory_formatted_by_kafka_storage_is_taken_over() {
     let meta = fs::read_to_string(broker.data().join("meta.properties")).unwrap();
     assert!(meta.contains(&format!("cluster.id={CLUSTER}")), "{meta}");
 
-    let kafka = run(script(&home, "kafka-server-start").arg(&file), b"", TOOL_TIMEOUT).failed();
+    let kafka = run(tool_command("kafka-server-start").arg(&file), b"").failed();
     assert!(kafka.contains("FileAlreadyExistsException"), "{kafka}");
     broker.restart();
 }

@@ -2,21 +2,17 @@
 
 use crate::fixtures::user::User;
 use crate::support::broker::this_build;
-use crate::support::kafka::{BUSY_JVMS, kafka_home};
+use crate::support::java::java_program;
+use crate::support::local_cluster::LocalCluster;
 use crate::support::process::{Running, poll, wait_until};
-use crate::support::script_cluster::ScriptCluster;
 use crate::support::wire::{Wire, text};
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::Duration;
+use std::path::Path;
 use tempfile::TempDir;
 use transport::messages::metadata_response::MetadataResponseTopic;
 use transport::messages::streams_group_describe_response::TaskIds;
 use transport::messages::*;
 
-/// Long enough for several JVMs on a busy machine.
-const TIMEOUT: Duration = Duration::from_millis(300_000);
 /// The `application.id` in `CountWords.java`.
 const APPLICATION: &str = "count-words";
 pub const STREAMS: &str = "streams";
@@ -41,21 +37,20 @@ struct TaskCounts {
 const LAST_TASKS: [TaskCounts; 2] = [TaskCounts { active: 2, standby: 2 }; 2];
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka applications, Kafka tools"]
 fn an_application_with_the_classic_protocol_counts_exactly() {
     tell(Some(this_build()), "classic");
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka applications, Kafka tools"]
 fn an_application_with_a_streams_group_counts_exactly() {
     tell(Some(this_build()), STREAMS);
 }
 
 /// The members of the application use this `group.protocol`. Without a program, the brokers are those of Apache Kafka.
 pub fn tell(program: Option<&'static Path>, protocol: &'static str) {
-    let _alone = BUSY_JVMS.lock();
-    let Some(mut story) = Story::begin(program, protocol) else { return };
+    let mut story = Story::begin(program, protocol);
     let first = story.start("first");
     let _second = story.start("second");
     story.write();
@@ -73,24 +68,21 @@ pub fn tell(program: Option<&'static Path>, protocol: &'static str) {
         story.continue_without(leader);
     }
     if protocol == STREAMS {
-        let settled = poll(TIMEOUT, || (story.tasks() == LAST_TASKS).then_some(()));
+        let settled = poll(|| (story.tasks() == LAST_TASKS).then_some(()));
         assert!(settled.is_some(), "{:?}", story.tasks());
     }
 }
 
 /// Starts an instance of the application with this state directory.
-pub fn count_words(kafka_home: &Path, bootstrap: &str, protocol: &str, state: &Path) -> Running {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/java/CountWords.java");
-    let mut command = Command::new("java");
-    command.args(["-Xmx512m", "-XX:TieredStopAtLevel=1", "-cp"]).arg(kafka_home.join("libs/*"));
-    command.arg(source).arg(bootstrap).arg(protocol).arg(state);
+pub fn count_words(bootstrap: &str, protocol: &str, state: &Path) -> Running {
+    let mut command = java_program("CountWords", &[]);
+    command.arg(bootstrap).arg(protocol).arg(state);
     Running::start(&mut command, &state.with_extension("log"))
 }
 
 struct Story {
-    cluster: ScriptCluster,
+    cluster: LocalCluster,
     user: User,
-    kafka_home: PathBuf,
     protocol: &'static str,
     /// For the states and the logs of the instances.
     scratch: TempDir,
@@ -99,24 +91,17 @@ struct Story {
 }
 
 impl Story {
-    /// `None` without Apache Kafka.
-    fn begin(program: Option<&'static Path>, protocol: &'static str) -> Option<Story> {
-        let kafka_home = kafka_home()?;
-        let cluster = ScriptCluster::up(program, &SETTINGS)?;
+    fn begin(program: Option<&'static Path>, protocol: &'static str) -> Story {
+        let cluster = LocalCluster::start(program, &SETTINGS);
         let user = User::of(&cluster.bootstrap());
         user.drave("topic create words --partitions 4").ok();
         user.drave("topic create counts --partitions 1").ok();
         let scratch = tempfile::tempdir().unwrap();
-        Some(Story { cluster, user, kafka_home, protocol, scratch, written: 0 })
+        Story { cluster, user, protocol, scratch, written: 0 }
     }
 
     fn start(&self, instance: &str) -> Running {
-        count_words(
-            &self.kafka_home,
-            &self.cluster.bootstrap(),
-            self.protocol,
-            &self.scratch.path().join(instance),
-        )
+        count_words(&self.cluster.bootstrap(), self.protocol, &self.scratch.path().join(instance))
     }
 
     fn write(&mut self) {
@@ -129,7 +114,7 @@ impl Story {
     /// Waits until all records are counted. The application writes each new count.
     fn check(&self) {
         let mut counts = BTreeMap::new();
-        wait_until("all records are counted", TIMEOUT, || {
+        wait_until("all records are counted", || {
             // Reading all counts takes CPU time from the application.
             let end = self.cluster.ask("the end of the counts", |wire| wire.end("counts"));
             if end >= self.written as i64 {
@@ -157,9 +142,9 @@ impl Story {
     /// Kills a node while the application counts, and starts it again afterwards.
     fn continue_without(&mut self, node: i32) {
         self.write();
-        self.cluster.control(&["kill", &node.to_string()]);
+        self.cluster.kill(node);
         self.check();
-        self.cluster.control(&["start", &node.to_string()]);
+        self.cluster.restart(node);
         self.cluster.ask("all replicas are in sync", |wire| {
             let topics = topics(wire)?;
             let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);

@@ -1,17 +1,16 @@
 //! Links with the names of Kafka's tools behave like those tools.
 
 use crate::fixtures::share::{produce, queue};
-use crate::fixtures::user::{TIMEOUT, User};
+use crate::fixtures::user::User;
 use crate::groups::streams_groups::{STORY, begin};
 use crate::queues::share_commands::{start_member, work};
 use crate::support::broker::Broker;
-use crate::support::kafka::{LocalKafka, kafka_home, script};
+use crate::support::kafka::{LocalKafka, tool_command};
 use crate::support::process::{run, wait_until};
 use std::collections::BTreeSet;
-use std::path::Path;
 
 /// Runs a tool of Kafka and the link to this build with the same options. Returns the results if they differ.
-pub fn difference(user: &User, home: &Path, tool: &str, options: &str, stdin: &str) -> Option<String> {
+pub fn difference(user: &User, tool: &str, options: &str, stdin: &str) -> Option<String> {
     let connection = format!("--bootstrap-server {}", user.address);
     // The subcommands of these tools have no connection.
     let parts = match tool {
@@ -20,7 +19,7 @@ pub fn difference(user: &User, home: &Path, tool: &str, options: &str, stdin: &s
     };
     let args: Vec<&str> =
         parts.iter().flat_map(|part| part.split(' ')).filter(|arg| !arg.is_empty()).collect();
-    let kafka = run(script(home, tool).args(&args), stdin.as_bytes(), TIMEOUT * 3);
+    let kafka = run(tool_command(tool).args(&args), stdin.as_bytes());
     let own = user.run(tool, &args, stdin);
     // Kafka's tools print topics, groups, ACLs and settings in any order. The first ACL has a space before it.
     // They name the exceptions of Java after "due to".
@@ -43,9 +42,8 @@ pub fn difference(user: &User, home: &Path, tool: &str, options: &str, stdin: &s
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka tools"]
 fn links_with_the_names_of_kafkas_tools_behave_like_them() {
-    let Some(home) = kafka_home() else { return };
     let authorizer = ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
     let broker = Broker::start(&[authorizer, ("super.users", "User:ANONYMOUS")]);
     let user = User::of(&broker.address());
@@ -232,7 +230,7 @@ fn links_with_the_names_of_kafkas_tools_behave_like_them() {
         ("kafka-reassign-partitions", "--execute", ""),
     ];
     let differences =
-        cases.iter().filter_map(|(tool, options, stdin)| difference(&user, &home, tool, options, stdin));
+        cases.iter().filter_map(|(tool, options, stdin)| difference(&user, tool, options, stdin));
     let absent = User::of("127.0.0.1:1");
     let patience = user.home.path().join("client.properties");
     std::fs::write(&patience, "default.api.timeout.ms=1000\nrequest.timeout.ms=1000\n").unwrap();
@@ -240,7 +238,7 @@ fn links_with_the_names_of_kafkas_tools_behave_like_them() {
     let without_broker = without_broker.iter().filter_map(|line| {
         let (tool, options) = line.split_once(' ').unwrap();
         let options = format!("{options} --command-config {}", patience.display());
-        difference(&absent, &home, tool, &options, "")
+        difference(&absent, tool, &options, "")
     });
     let differences: Vec<String> = differences.chain(without_broker).collect();
     assert!(differences.is_empty(), "{}", differences.join("\n"));
@@ -251,9 +249,9 @@ fn links_with_the_names_of_kafkas_tools_behave_like_them() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka broker, Kafka tools"]
 fn links_with_the_names_of_kafkas_tools_know_share_groups() {
-    let (Some(home), Some(kafka)) = (kafka_home(), LocalKafka::start()) else { return };
+    let kafka = LocalKafka::start();
     let user = queue(&kafka.address());
     produce(&user, "a\nb\nc\n");
     assert_eq!(work(&user, "--count 1"), "a\n");
@@ -284,23 +282,21 @@ fn links_with_the_names_of_kafkas_tools_know_share_groups() {
     let cases = consumers.map(|options| ("kafka-console-share-consumer", options)).into_iter();
     let cases = cases.chain(groups.map(|options| ("kafka-share-groups", options)));
     let differences: Vec<String> =
-        cases.filter_map(|(tool, options)| difference(&user, &home, tool, options, "")).collect();
+        cases.filter_map(|(tool, options)| difference(&user, tool, options, "")).collect();
     assert!(differences.is_empty(), "{}", differences.join("\n"));
     let member = start_member(&user);
-    wait_until("the member finishes the jobs", TIMEOUT, || member.said() == "a\nb\nc\n");
+    wait_until("the member finishes the jobs", || member.said() == "a\nb\nc\n");
     let views = ["--members", "--members --verbose", "--state", "--offsets"];
     let options = views.map(|view| format!("--describe --group workers {view}"));
-    let differences: Vec<String> = options
-        .iter()
-        .filter_map(|options| difference(&user, &home, "kafka-share-groups", options, ""))
-        .collect();
+    let differences: Vec<String> =
+        options.iter().filter_map(|options| difference(&user, "kafka-share-groups", options, "")).collect();
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka broker, Kafka tools"]
 fn a_link_with_the_name_of_kafkas_tool_behaves_like_it() {
-    let (Some(home), Some(kafka)) = (kafka_home(), LocalKafka::start()) else { return };
+    let kafka = LocalKafka::start();
     let user = User::of(&kafka.address());
     let mut story = begin(&kafka.address());
     story.tell(&STORY[..1]);
@@ -332,12 +328,12 @@ fn a_link_with_the_name_of_kafkas_tool_behaves_like_it() {
     for options in active {
         // The member must not miss its session.
         story.beat(story.epoch, None);
-        differences.extend(difference(&user, &home, "kafka-streams-groups", options, ""));
+        differences.extend(difference(&user, "kafka-streams-groups", options, ""));
     }
     story.tell(&[("leave", "epoch -1")]);
     user.drave("group seek counter --to start --topic lines --yes").ok();
     for options in idle {
-        differences.extend(difference(&user, &home, "kafka-streams-groups", options, ""));
+        differences.extend(difference(&user, "kafka-streams-groups", options, ""));
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }

@@ -4,7 +4,7 @@ use crate::fixtures::admin::coordinator;
 use crate::fixtures::user::User;
 use crate::support::broker::Broker;
 use crate::support::cluster::Cluster;
-use crate::support::kafka::{kafka_home, tool};
+use crate::support::kafka::tool;
 use crate::support::process::coordinated;
 use crate::support::wire::{Wire, text};
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
@@ -214,11 +214,8 @@ fn members_keep_their_partitions_when_the_coordinator_fails() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka tools"]
 fn java_consumers_use_the_consumer_protocol() {
-    if kafka_home().is_none() {
-        return;
-    }
     let broker = Broker::start(&[]);
     Wire::connect(&broker.address()).create_topic(TOPIC, PARTITIONS);
     let address = broker.address();

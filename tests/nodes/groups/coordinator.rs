@@ -15,8 +15,6 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 use std::time::Duration;
 
-/// Long enough for a busy machine.
-const TIMEOUT: Duration = Duration::from_millis(120_000);
 /// Longer than any acknowledgement takes, shorter than the failure detector's timeout.
 const READ_TIMEOUT: Duration = Duration::from_millis(500);
 const TOPIC: &str = "orders";
@@ -52,9 +50,8 @@ fn members_and_committed_offsets_survive_their_coordinator() {
     let now = coordinator(&mut cluster, GROUP, others[0], dies);
     let mut wire = Wire::connect(&cluster.node(now).address());
     for (member, assignment) in [(&first, "for first"), (&second, "for second")] {
-        let code = poll(TIMEOUT, || {
-            Some(member.heartbeat(&mut wire)).filter(|code| !COORDINATOR_ERRORS.contains(code))
-        });
+        let code =
+            poll(|| Some(member.heartbeat(&mut wire)).filter(|code| !COORDINATOR_ERRORS.contains(code)));
         assert_eq!(code, Some(0), "heartbeat in generation {}", member.generation);
         assert_eq!(member.sync(&mut wire, vec![]), assignment.as_bytes());
     }
@@ -65,9 +62,7 @@ fn members_and_committed_offsets_survive_their_coordinator() {
         "committed offset {kept}, but {acknowledged} was acknowledged"
     );
     // Until the other replica is in sync again, the coordinator cannot commit.
-    let code = poll(TIMEOUT, || {
-        Some(second.commit(&mut wire, 40)).filter(|code| !COORDINATOR_ERRORS.contains(code))
-    });
+    let code = poll(|| Some(second.commit(&mut wire, 40)).filter(|code| !COORDINATOR_ERRORS.contains(code)));
     assert_eq!(code, Some(0));
     cluster.node(dies).restart();
     cluster.until_whole();
@@ -80,7 +75,7 @@ fn committed(wire: &mut Wire) -> i64 {
         OffsetFetchRequestTopics::default().with_name(TopicName(text(TOPIC))).with_partition_indexes(vec![0]);
     let asked = OffsetFetchRequestGroup::default().with_group_id(group()).with_topics(Some(vec![asked]));
     let request = OffsetFetchRequest::default().with_groups(vec![asked]);
-    let answer = poll(TIMEOUT, || {
+    let answer = poll(|| {
         Some(wire.call(8, &request))
             .filter(|answer| !COORDINATOR_ERRORS.contains(&answer.groups[0].error_code))
     });
@@ -104,7 +99,7 @@ fn form_generation(address: &str) -> [Member; 2] {
     let first = Member::join(&mut wire, "");
     let (first, second) = std::thread::scope(|scope| {
         let second = scope.spawn(|| Member::join(&mut Wire::connect(address), ""));
-        let rejoins = poll(TIMEOUT, || (first.heartbeat(&mut wire) == REBALANCE_IN_PROGRESS).then_some(()));
+        let rejoins = poll(|| (first.heartbeat(&mut wire) == REBALANCE_IN_PROGRESS).then_some(()));
         assert!(rejoins.is_some(), "the first member gets no rebalance");
         (Member::join(&mut wire, &first.id), second.join().unwrap())
     });
@@ -133,7 +128,7 @@ impl Member {
             .with_protocol_type(text("consumer"))
             .with_protocols(vec![protocol]);
         // This version accepts new members without a member id.
-        let joined = poll(TIMEOUT, || {
+        let joined = poll(|| {
             Some(wire.call(3, &request)).filter(|answer| !COORDINATOR_ERRORS.contains(&answer.error_code))
         });
         let joined = joined.expect("a coordinator");
@@ -147,7 +142,7 @@ impl Member {
             .with_member_id(self.id.clone())
             .with_generation_id(self.generation)
             .with_assignments(assignments);
-        let answer = poll(TIMEOUT, || {
+        let answer = poll(|| {
             Some(wire.call(3, &request)).filter(|answer| !COORDINATOR_ERRORS.contains(&answer.error_code))
         });
         let answer = answer.expect("a coordinator");

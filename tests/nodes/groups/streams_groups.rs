@@ -5,14 +5,12 @@ use crate::support::broker::Broker;
 use crate::support::process::{coordinated, poll};
 use crate::support::wire::{Wire, text};
 use std::collections::BTreeSet;
-use std::time::Duration;
 use transport::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use transport::messages::streams_group_heartbeat_request::{
     Endpoint, KeyValue, Subtopology, TopicInfo, Topology,
 };
 use transport::messages::*;
 
-const TIMEOUT: Duration = Duration::from_millis(60_000);
 pub const GROUP: &str = "counter";
 
 /// Requests of the member `a` and of an administrator, each with its result: an error code, or the data.
@@ -82,7 +80,7 @@ impl Story {
     pub fn join(&mut self) -> String {
         let mut topology = Some(topology("lines"));
         let mut epoch = 0;
-        let tasks = poll(TIMEOUT, || {
+        let tasks = poll(|| {
             let response = self.beat(epoch, topology.take());
             assert_eq!(response.error_code, 0, "{response:?}");
             epoch = response.member_epoch;

@@ -3,7 +3,7 @@
 use super::node;
 use crate::fixtures::balancer::fill;
 use crate::fixtures::mirrors::SMALL;
-use crate::fixtures::user::{TIMEOUT, User};
+use crate::fixtures::user::User;
 use crate::support::cluster::Cluster;
 use crate::support::process::Running;
 
@@ -38,7 +38,7 @@ fn a_promoted_cluster_continues_where_the_source_has_stopped() {
     old.write("orders", 0..2);
     new.await_text("status", "its source contains 2 later records");
     new.drave("mirror delete m").ok();
-    new.drave("status --wait 30s").ok();
+    new.wait_for("status");
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn a_promotion_waits_for_producers_members_and_the_throttle() {
     new.drave("mirror promote m --topic idle --yes").ok();
     new.write("idle", 0..1);
     drop(producer);
-    member.terminate(TIMEOUT);
+    member.terminate();
     new.drave("mirror set m --throttle 10KiB").ok();
     fill(&old, "large", 1, &[3]);
     new.refused("mirror promote m --yes", "have yet to arrive");
@@ -87,7 +87,7 @@ fn a_promotion_waits_for_members_here_that_would_miss_their_final_offsets() {
     new.await_copy(&old, "late");
     new.refused("mirror promote m", "app: it is in use here");
     new.refused("mirror promote m --yes", "stop its members here");
-    member.terminate(TIMEOUT);
+    member.terminate();
     new.drave("mirror promote m --yes").ok();
     assert_eq!(new.values("late --group app"), "");
 }
@@ -122,5 +122,5 @@ fn a_failback_discards_only_the_confirmed_records_also_on_a_stopped_node() {
     old.drave("partition move orders 0 --to 3,1,2").ok();
     assert_eq!(old.values("orders --group readers"), "50 51");
     assert_eq!(old.values("orders --group replaying"), "2 3 4 50 51");
-    old.drave("status --wait 30s").ok();
+    old.wait_for("status");
 }

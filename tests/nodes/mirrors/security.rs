@@ -1,7 +1,7 @@
 //! TLS, logins, permissions and secrets.
 
 use crate::fixtures::mirrors::SMALL;
-use crate::fixtures::user::{TIMEOUT, User};
+use crate::fixtures::user::User;
 use crate::support::broker::Broker;
 use crate::support::certificates::Certificates;
 use crate::support::cluster::{BOTH, Cluster};
@@ -69,7 +69,7 @@ fn read_only_permissions_suffice_and_secrets_stay_hidden() {
     ["alice", "mirror"]
         .iter()
         .for_each(|user| _ = old.drave(&format!("acl delete User:{user} -a read -t t")).ok());
-    wait_until("the ACL is removed", TIMEOUT, || !new.drave("acl list").ok().contains("alice"));
+    wait_until("the ACL is removed", || !new.drave("acl list").ok().contains("alice"));
     new.await_text("status", "lacks the Read permission at the source");
     let shown = new
         .run("sh", &["-ec", "cd; drave mirror show m -o table; drave debug bundle; tar xOf *.tar*"], "")

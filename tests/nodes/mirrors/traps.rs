@@ -4,7 +4,7 @@ use super::node;
 use crate::fixtures::balancer::fill;
 use crate::fixtures::mirrors::{SMALL, delete_before};
 use crate::fixtures::transaction_requests::Producer;
-use crate::fixtures::user::{TIMEOUT, User};
+use crate::fixtures::user::User;
 use crate::support::broker::Broker;
 use crate::support::cluster::Cluster;
 use crate::support::process::wait_until;
@@ -97,7 +97,7 @@ fn deleted_records_follow_unless_the_source_has_overtaken_the_mirror() {
     new.await_copy(&old, "t");
     for (end, start, expected) in [(9, 9, "3 4"), (14, 12, "3 4 12 13")] {
         new.drave("mirror pause m").ok();
-        wait_until("all nodes know", TIMEOUT, || new.drave("status").out.contains("paused"));
+        wait_until("all nodes know", || new.drave("status").out.contains("paused"));
         old.write("t", if end == 9 { 5..9 } else { 9..12 });
         old.write("t", start as usize..end);
         delete_before(&old, "t", start);
@@ -121,7 +121,7 @@ fn a_mirror_that_lags_behind_compaction_says_so() {
     new.await_copy(&old, "t");
     new.drave("mirror pause m").ok();
     [3..9, 9..15, 15..16].into_iter().for_each(|numbers| old.write("t", numbers));
-    wait_until("compaction", TIMEOUT, || old.values("t") == "12 13 14 15");
+    wait_until("compaction", || old.values("t") == "12 13 14 15");
     new.drave("mirror resume m").ok();
     new.await_text("status", "may lack tombstones");
     new.await_text(r"consume t --from 3 --exit --format %o=%v,", "12=12,13=13,14=14,15=15,");
@@ -208,7 +208,7 @@ fn schedules_queues_and_dead_letters_wait_for_the_promotion() {
     new.await_text("consume due --from start --exit", "b");
     assert_eq!(new.values("due"), "a b");
     assert_eq!(new.drave("consume jobs --share workers --exit").ok(), "2\n3\n");
-    wait_until("the queue deletes its jobs", TIMEOUT, || new.values("jobs").is_empty());
+    wait_until("the queue deletes its jobs", || new.values("jobs").is_empty());
 }
 
 #[test]
@@ -230,7 +230,7 @@ fn records_that_only_one_cluster_has_removed_are_copied_again() {
     new.drave("topic set compacted segment.ms=1 min.cleanable.dirty.ratio=0 delete.retention.ms=1").ok();
     new.run("drave", &["produce", "compacted", "--key", "k0", "--null", "-"], "-\n").ok();
     let has_key = |user: &User| user.values("compacted --format %k").contains("k0");
-    wait_until("the tombstone is removed", TIMEOUT, || {
+    wait_until("the tombstone is removed", || {
         new.write("compacted", 1..2);
         !has_key(&new)
     });

@@ -2,27 +2,25 @@
 
 use crate::support::broker::Broker;
 use crate::support::port::Port;
-use crate::support::process::run;
+use crate::support::process::{run, run_long};
 use crate::support::wire::{Wire, batch};
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
-const TIMEOUT: Duration = Duration::from_secs(3600);
 
 #[test]
-#[ignore = "slow: builds the server once more"]
+#[ignore = "nightly, needs git"]
 fn the_installed_server_stores_records_outside_of_the_clone() {
     let folder = tempfile::tempdir().unwrap();
     let clone = folder.path().join("clone");
-    run(Command::new("git").args(["clone", "--quiet", ROOT]).arg(&clone), b"", TIMEOUT).ok();
+    run(Command::new("git").args(["clone", "--quiet", ROOT]).arg(&clone), b"").ok();
     let mut install = Command::new("cargo");
     install.args(["install", "--quiet", "--offline", "--locked", "--debug", "--path"]);
     install.arg(&clone).arg("--root").arg(folder.path());
     // Shares compiled dependencies with the other tests.
     install.env("CARGO_TARGET_DIR", Path::new(ROOT).join("target")).current_dir("/");
-    run(&mut install, b"", TIMEOUT).ok();
+    run_long(&mut install, b"").ok();
     std::fs::remove_dir_all(clone).unwrap();
 
     let port = Port::reserve();

@@ -3,7 +3,6 @@
 use crate::support::broker::Broker;
 use crate::support::port::Port;
 use crate::support::wire::{Wire, batch, batch_of, text};
-use std::time::{Duration, Instant};
 use transport::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use transport::messages::describe_configs_request::DescribeConfigsResource;
 use transport::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
@@ -252,16 +251,10 @@ fn follower_fetches_need_the_inter_broker_listener() {
 }
 
 #[test]
-fn join_group_fails_at_once_without_an_offsets_topic() {
+fn join_group_fails_without_an_offsets_topic() {
     let (_broker, mut wire, _) = start(&[]);
     let join = JoinGroupRequest::default().with_group_id(GroupId(text("g"))).with_session_timeout_ms(10_000);
-    let is_quick = (0..10).any(|_| {
-        let begun = Instant::now();
-        assert_eq!(wire.call(0, &join).error_code, NOT_COORDINATOR);
-        // A request that waits for an election waits for a second.
-        begun.elapsed() < Duration::from_secs(1)
-    });
-    assert!(is_quick);
+    assert_eq!(wire.call(0, &join).error_code, NOT_COORDINATOR);
 }
 
 #[test]

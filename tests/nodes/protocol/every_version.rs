@@ -3,7 +3,7 @@
 use crate::fixtures::transaction_requests;
 use crate::support::broker::Broker;
 use crate::support::process::coordinated;
-use crate::support::wire::{Wire, batch, text};
+use crate::support::wire::{Wire, batch, text, timestamp};
 use bytes::{Buf, Bytes, BytesMut};
 use drave::api::ROUTES;
 use kafka_protocol::protocol::{Decodable, Encodable, Request, StrBytes};
@@ -391,7 +391,7 @@ fn fetch(wire: &mut Wire, version: i16, id: uuid::Uuid) {
 
 fn list_offsets(wire: &mut Wire, version: i16) {
     use list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-    for timestamp in [-1, -2, 1_000] {
+    for timestamp in [-1, -2, timestamp()] {
         let partition = ListOffsetsPartition::default().with_timestamp(timestamp);
         let asked = ListOffsetsTopic::default().with_name(topic()).with_partitions(vec![partition]);
         let answer = wire.call(

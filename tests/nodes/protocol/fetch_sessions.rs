@@ -7,7 +7,6 @@ use crate::support::cluster::Cluster;
 use crate::support::process::{poll, wait_until};
 use crate::support::wire::{Wire, batch, batch_of, text};
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 use storage::batch::batches;
 use storage::disk::fault::Rng;
 use transport::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -121,7 +120,7 @@ impl Consumer {
             while self.fetch() {}
             self.full_read().filter(|full| *full == self.reports)
         };
-        poll(Duration::from_secs(20), compare).is_some()
+        poll(compare).is_some()
     }
 }
 
@@ -289,7 +288,7 @@ fn a_session_reports_new_leaders_and_preferred_replicas_like_a_full_read() {
                     .find(|found| found.partition_index == partition.1)?;
                 (found.leader_id.0 == replicas[0] && found.isr_nodes.len() == replicas.len()).then_some(())
             });
-            wait_until("the session reports the change", Duration::from_secs(60), || {
+            wait_until("the session reports the change", || {
                 assert!(consumers.iter_mut().all(Consumer::agrees_with_a_full_read), "step {step}");
                 let report = consumers[0].reports[&partition];
                 (report.0, report.4) == expected
@@ -448,7 +447,7 @@ fn a_waiting_fetch_completes_when_its_partition_moves_away() {
     // Consumers can read from followers since version 11.
     let consumers = [10, VERSION].map(|version| {
         let mut wire = Wire::connect(&cluster.node(leader).address());
-        wait_until("the leader serves", Duration::from_secs(60), || wire.end(FIRST.0).is_some());
+        wait_until("the leader serves", || wire.end(FIRST.0).is_some());
         wire.send(version, &request).unwrap();
         (wire, version)
     });
@@ -465,7 +464,7 @@ fn followers_and_consumers_are_served_when_the_session_cache_is_full() {
     let mut wires = [1, 2].map(|node| Wire::connect(&cluster.node(node).address()));
     wires[0].create_topic(FIRST.0, 1);
     let produce = || wires.iter_mut().position(|wire| wire.produce(FIRST.0, 0, batch()).is_ok());
-    let leader = poll(Duration::from_secs(60), produce).expect("both replicas have the record");
+    let leader = poll(produce).expect("both replicas have the record");
     let response = wires[leader].call(VERSION, &fetch_first(FetchPartition::default()).with_session_epoch(0));
     assert_eq!(response.session_id, 0);
     assert!(has_records(&only(response)));

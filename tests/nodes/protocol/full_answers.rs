@@ -4,7 +4,7 @@
 
 use crate::support::broker::Broker;
 use crate::support::process::coordinated;
-use crate::support::wire::{Wire, batch, bytes_of, text};
+use crate::support::wire::{Wire, batch, bytes_of, text, timestamp};
 use bytes::Bytes;
 use drave::api::ROUTES;
 use kafka_protocol::protocol::{Request, StrBytes};
@@ -156,8 +156,8 @@ fn rejected_records() {
         .with_configs(vec![compact]);
     let id = wire.call(7, &CreateTopicsRequest::default().with_topics(vec![topic])).topics[0].topic_id;
     let mut keyless = BatchBuilder::new(Compression::NONE);
-    keyless.push(1_000, Some(b"key"), None, &[]);
-    keyless.push(1_000, None, Some(b"value"), &[]);
+    keyless.push(timestamp(), Some(b"key"), None, &[]);
+    keyless.push(timestamp(), None, Some(b"value"), &[]);
     let records = bytes_of(&keyless.finish().unwrap());
     for version in versions::<ProduceRequest>() {
         let data = PartitionProduceData::default().with_records(Some(records.clone()));
@@ -196,13 +196,14 @@ fn offsets_out_of_range() {
         assert_eq!((beyond.error_code, beyond.high_watermark), (OFFSET_OUT_OF_RANGE, -1));
     }
     for version in versions::<ListOffsetsRequest>() {
-        let partitions = [0, 7]
-            .map(|index| ListOffsetsPartition::default().with_partition_index(index).with_timestamp(1_000));
+        let partitions = [0, 7].map(|index| {
+            ListOffsetsPartition::default().with_partition_index(index).with_timestamp(timestamp())
+        });
         let asked = ListOffsetsTopic::default().with_name(name(TOPIC)).with_partitions(partitions.to_vec());
         let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![asked]);
         let answer = wire.call(version, &request);
         let [found, missing] = &answer.topics[0].partitions[..] else { panic!("{answer:?}") };
-        assert_eq!((found.error_code, found.offset, found.timestamp), (0, 0, 1_000));
+        assert_eq!((found.error_code, found.offset, found.timestamp), (0, 0, timestamp()));
         assert_eq!(found.leader_epoch, since(version, 4, 0, -1), "version {version}");
         assert_eq!((missing.error_code, missing.offset), (UNKNOWN_TOPIC_OR_PARTITION, -1));
     }

@@ -2,7 +2,7 @@
 //! gets the response that it would get alone.
 
 use crate::support::broker::Broker;
-use crate::support::wire::{Wire, batch, bytes_of, producing, text};
+use crate::support::wire::{Wire, batch, bytes_of, producing, text, timestamp};
 use bytes::{Bytes, BytesMut};
 use common::types::ErrorCode;
 use kafka_protocol::messages::{ApiKey, ProduceRequest, ProduceResponse, RequestHeader, ResponseHeader};
@@ -18,7 +18,7 @@ fn numbered(base_sequence: i32, count: usize) -> BatchBuilder {
     let fields = ProducerFields { id: 7, epoch: 0, base_sequence };
     let mut batch = BatchBuilder::new(Compression::NONE).producer(fields);
     for _ in 0..count {
-        batch.push(1_000, None, Some(b"value"), &[]);
+        batch.push(timestamp(), None, Some(b"value"), &[]);
     }
     batch
 }

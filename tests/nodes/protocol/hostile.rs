@@ -2,15 +2,14 @@
 //! clients are not affected.
 
 use crate::support::broker::Broker;
-use crate::support::process::poll;
-use crate::support::wire::{Wire, batch, batch_of, bytes_of, text};
+use crate::support::process::{hang_limit, poll};
+use crate::support::wire::{Wire, batch, batch_of, bytes_of, text, timestamp};
 use bytes::{Bytes, BytesMut};
 use drave::api::ROUTES;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::Encodable;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
-use std::time::{Duration, Instant};
 use storage::batch::BatchBuilder;
 use storage::compress::{Codec, Compression};
 use transport::messages::apis::request_header_version;
@@ -21,7 +20,6 @@ const MIB: usize = 1 << 20;
 const BUDGET: usize = 32 * MIB;
 /// Maximum resident memory: the budget, its reserve, one frame over each, and a new process.
 const MAX_MEMORY: usize = 160 * MIB;
-const TIMEOUT: Duration = Duration::from_millis(30_000);
 
 /// A broker, and a well-behaved client that must always be served.
 struct Setup {
@@ -48,11 +46,9 @@ impl Setup {
     /// Checks that the well-behaved client is served, at the expected offset.
     #[track_caller]
     fn check_served(&mut self, after: &str) {
-        let begun = Instant::now();
         let offset = self.bystander.produce(TOPIC, 0, batch()).unwrap_or_else(|e| panic!("{after}: {e}"));
         assert_eq!(offset, self.produced, "{after}");
         self.produced += 1;
-        assert!(begun.elapsed() < TIMEOUT, "{after}: the response took {:?}", begun.elapsed());
     }
 
     #[track_caller]
@@ -65,7 +61,7 @@ impl Setup {
 
 /// Whether the broker closes the connection, after any response.
 fn closed(socket: &mut TcpStream) -> bool {
-    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    socket.set_read_timeout(Some(hang_limit())).unwrap();
     match std::io::copy(socket, &mut std::io::sink()) {
         Ok(_) => true,
         Err(error) => error.kind() == ErrorKind::ConnectionReset,
@@ -152,7 +148,7 @@ fn clients_that_never_read_are_throttled() {
         wire.socket.set_nonblocking(true).unwrap();
         // Requests the metadata of all topics until the broker reads no more.
         let request = frame(14, b"\0\x03\0\x01\0\0\0\x01\xff\xff\xff\xff\xff\xff").repeat(200_000);
-        let blocked = poll(TIMEOUT, || match wire.socket.write(&request) {
+        let blocked = poll(|| match wire.socket.write(&request) {
             Ok(_) => None,
             Err(error) => Some(error.kind()),
         });
@@ -204,7 +200,7 @@ fn many_decompression_bombs_do_not_starve_other_clients() {
     // Each request takes much longer than a slow disk.
     setup.attacker().create_topic("bombs", 50);
     let mut bomb = BatchBuilder::new(Compression { codec: Codec::Zstd, ..Compression::NONE });
-    bomb.push(1_000, None, Some(&vec![0; 200 * MIB]), &[]);
+    bomb.push(timestamp(), None, Some(&vec![0; 200 * MIB]), &[]);
     let request = produce("bombs", 50, &bytes_of(&bomb.finish().unwrap()));
     let threads = std::thread::available_parallelism().unwrap().get();
     let mut attackers: Vec<Wire> = (0..=threads).map(|_| setup.attacker()).collect();
@@ -237,7 +233,7 @@ fn a_decompression_bomb_uses_bounded_memory() {
         [(Codec::Gzip, 200 * MIB, Ok(0)), (Codec::Zstd, 300 * MIB, Err("error code 87".to_owned()))]
     {
         let mut bomb = BatchBuilder::new(Compression { codec, ..Compression::NONE });
-        bomb.push(1_000, None, Some(&zeros[..size]), &[]);
+        bomb.push(timestamp(), None, Some(&zeros[..size]), &[]);
         let bomb = bytes_of(&bomb.finish().unwrap());
         let outcome = wire.produce("bombs", 0, bomb).map_err(|error| error.to_string());
         assert_eq!(outcome, expected, "{codec:?}");

@@ -20,9 +20,9 @@ const FILE_BYTES: usize = 46;
 const CONTENT_BYTES: usize = 30;
 
 #[test]
+#[ignore = "needs Kafka tools"]
 fn every_stable_version_for_clients_is_served() {
-    let Some(home) = kafka_home() else { return };
-    let schemas = request_schemas(&home);
+    let schemas = request_schemas();
     assert!(schemas.len() > 80, "{} requests", schemas.len());
     let missing: Vec<String> = schemas.iter().filter_map(missing).collect();
     assert!(missing.is_empty(), "\n{}", missing.join("\n"));
@@ -50,8 +50,8 @@ fn versions(text: &str) -> Option<(i16, i16)> {
 }
 
 /// The schemas of all requests.
-fn request_schemas(home: &Path) -> Vec<Value> {
-    let mut jars = home.join("libs").read_dir().unwrap().map(|entry| entry.unwrap().path());
+fn request_schemas() -> Vec<Value> {
+    let mut jars = kafka_home().join("libs").read_dir().unwrap().map(|entry| entry.unwrap().path());
     let is_of_clients =
         |path: &Path| path.file_name().unwrap().to_string_lossy().starts_with("kafka-clients-");
     let jar = std::fs::read(jars.find(|path| is_of_clients(path)).unwrap()).unwrap();

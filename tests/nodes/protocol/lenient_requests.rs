@@ -6,10 +6,8 @@ use crate::support::wire::{Wire, text};
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
-use std::time::Duration;
 
 const TOPIC: &str = "t";
-const TIMEOUT: Duration = Duration::from_millis(30_000);
 
 fn name(topic: &str) -> TopicName {
     TopicName(text(topic))
@@ -50,7 +48,7 @@ fn malformed_text_is_stored_as_kafka_stores_it() {
             .with_group_id(GroupId(text("group~")))
             .with_generation_id_or_member_epoch(-1)
             .with_topics(vec![asked]);
-        let committed = poll(TIMEOUT, || {
+        let committed = poll(|| {
             let answer = call_in_latin_1(&mut wire, version, &commit);
             (answer.topics[0].partitions[0].error_code == 0).then_some(())
         });
@@ -85,7 +83,7 @@ fn malformed_client_ids_are_accepted_and_metadata_is_unchanged() {
             .with_protocol_type(text("consumer"))
             .with_protocols(vec![protocol]);
         let mut member = text("");
-        let joined = poll(TIMEOUT, || {
+        let joined = poll(|| {
             let answer = call_in_latin_1(&mut wire, version, &join.clone().with_member_id(member.clone()));
             member = answer.member_id.clone();
             (answer.error_code == 0).then_some(answer)

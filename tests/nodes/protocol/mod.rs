@@ -13,5 +13,5 @@ mod kafka_schemas;
 mod lenient_requests;
 mod open_file_limit;
 mod parked_fetch;
-mod quotas;
+pub mod quotas;
 mod refused;

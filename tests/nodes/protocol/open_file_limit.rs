@@ -1,7 +1,7 @@
 //! Leaked connections take no descriptors from logs or from other nodes.
 
 use crate::fixtures::http::get;
-use crate::fixtures::user::{TIMEOUT, User};
+use crate::fixtures::user::User;
 use crate::support::broker::this_build;
 use crate::support::cluster::{BOTH, Cluster};
 use crate::support::port::Port;
@@ -19,12 +19,8 @@ fn a_node_at_its_connection_limit_writes_replicates_and_reports_the_leak() {
     let (limited, address) = (node.scratch().join("limited"), node.address());
     let script = format!("#!/bin/sh\nulimit -n 256\nexec '{}' \"$@\"\n", this_build().display());
     // If this process wrote the script, a child of another test could inherit it open, and make it busy.
-    run(
-        Command::new("sh").args(["-c", "cat >\"$0\"; chmod +x \"$0\""]).arg(&limited),
-        script.as_bytes(),
-        TIMEOUT,
-    )
-    .ok();
+    run(Command::new("sh").args(["-c", "cat >\"$0\"; chmod +x \"$0\""]).arg(&limited), script.as_bytes())
+        .ok();
     node.install(&limited);
     node.set("drave.http.listeners", &format!("127.0.0.1:{}", http.number()));
     cluster.begin();
@@ -39,13 +35,13 @@ fn a_node_at_its_connection_limit_writes_replicates_and_reports_the_leak() {
     let batch = batch_of(&vec![0; 600_000]);
     for _ in 0..4 {
         let mut write = |partition| producer.produce("orders", partition, batch.clone()).is_ok();
-        wait_until("a write to a new segment", TIMEOUT, || (0..3).any(&mut write));
+        wait_until("a write to a new segment", || (0..3).any(&mut write));
     }
-    wait_until("the problem", TIMEOUT, || user.drave("status").out.contains("are from 127.0.0.1"));
-    let (_, metrics) = poll(TIMEOUT, || get(http.number(), "/metrics")).unwrap();
+    wait_until("the problem", || user.drave("status").out.contains("are from 127.0.0.1"));
+    let (_, metrics) = poll(|| get(http.number(), "/metrics")).unwrap();
     assert!(metrics.contains("drave_connections_limit 48"));
     assert!(!metrics.contains("drave_connections_rejected_total 0"));
     assert!(!cluster.node(1).log().contains("Too many open files"));
     drop(leaked);
-    user.drave("status --wait 50s").ok();
+    user.wait_for("status");
 }

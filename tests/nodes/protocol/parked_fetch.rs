@@ -15,11 +15,9 @@ use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsRe
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, Request};
-use std::time::Duration;
 use storage::batch::batches;
 
 const TOPIC: &str = "watched";
-const TIMEOUT: Duration = Duration::from_millis(30_000);
 const FETCH_BY_NAME: i16 = 12;
 const FETCH_BY_ID: i16 = 18;
 
@@ -80,7 +78,7 @@ impl Setup {
 
     /// Waits until the records are gone, then appends a third one.
     fn await_deletion_and_append(&mut self) {
-        let gone = poll(TIMEOUT, || (self.earliest() == 2).then_some(()));
+        let gone = poll(|| (self.earliest() == 2).then_some(()));
         assert!(gone.is_some(), "the records were not deleted");
         assert_eq!(self.other.produce(TOPIC, 0, batch()).unwrap(), 2);
         assert_eq!(self.receive_fetch(FETCH_BY_NAME).error_code, OFFSET_OUT_OF_RANGE);

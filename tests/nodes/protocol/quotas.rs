@@ -1,8 +1,8 @@
 //! Quotas of clients, set by Kafka's tool or by its requests.
 
 use crate::fixtures::admin::alter;
+use crate::fixtures::recordings::assert_recorded;
 use crate::support::broker::Broker;
-use crate::support::kafka::LocalKafka;
 use crate::support::process::poll;
 use crate::support::wire::{Wire, batch, batch_of, producing, text};
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -10,9 +10,8 @@ use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
 use kafka_protocol::messages::*;
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-const TIMEOUT: Duration = Duration::from_millis(60_000);
 const THROTTLING_QUOTA_EXCEEDED: i16 = 89;
 
 /// The entities that a filter selects, as in `entity`, with the number of their quotas.
@@ -40,7 +39,7 @@ fn describe(wire: &mut Wire, filter: &[(&str, i8, Option<&str>)], strict: bool) 
 }
 
 /// Error codes and lists of quotas.
-fn answers(address: &str) -> Vec<String> {
+pub fn answers(address: &str) -> Vec<String> {
     let mut wire = Wire::connect(address);
     let changes = [
         ("user=alice", "producer_byte_rate", Some(1000.0)),
@@ -80,7 +79,7 @@ fn answers(address: &str) -> Vec<String> {
     ];
     // Kafka's broker applies changes after the response.
     let complete = |listed: &(i16, BTreeSet<String>)| listed.1.len() == 5;
-    poll(TIMEOUT, || Some(describe(&mut wire, &[], false)).filter(complete)).expect("all quotas are listed");
+    poll(|| Some(describe(&mut wire, &[], false)).filter(complete)).expect("all quotas are listed");
     found.extend(
         filters.iter().map(|(filter, strict)| {
             format!("{filter:?} {strict}: {:?}", describe(&mut wire, filter, *strict))
@@ -90,13 +89,8 @@ fn answers(address: &str) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "slow"]
 fn quotas_are_accepted_and_described_as_in_kafka() {
-    let found = answers(&Broker::start(&[]).address());
-    let Some(kafka) = LocalKafka::start() else { return };
-    for (found, expected) in found.iter().zip(answers(&kafka.address())) {
-        assert_eq!(*found, expected);
-    }
+    assert_recorded("quotas.txt", &answers(&Broker::start(&[]).address()));
 }
 
 fn create(wire: &mut Wire, version: i16, name: &str, partitions: i32) -> (i16, i32) {
@@ -108,16 +102,15 @@ fn create(wire: &mut Wire, version: i16, name: &str, partitions: i32) -> (i16, i
 }
 
 /// One partition in ten seconds: more pass at once, then no further change does.
-fn change_topics(address: &str) -> Vec<String> {
+pub fn check_topic_changes(address: &str) {
     let mut admin = Wire::connect(address);
     assert_eq!(alter(&mut admin, "client-id=limited", "controller_mutation_rate", Some(0.1)), 0);
     let known = [("client-id", 2, None)];
-    poll(TIMEOUT, || Some(describe(&mut admin, &known, true)).filter(|found| found.1.len() == 1)).unwrap();
+    poll(|| Some(describe(&mut admin, &known, true)).filter(|found| found.1.len() == 1)).unwrap();
     let mut wire = Wire::named(address, "limited");
-    let (first, wait) = create(&mut wire, 7, "first", 15);
+    let (first, _) = create(&mut wire, 7, "first", 15);
     let mut found = vec![format!("{first}")];
     // The connection of a client that has to wait is not read.
-    let _ = wait;
     let mut wire = Wire::named(address, "limited");
     let (second, wait) = create(&mut wire, 7, "second", 1);
     found.push(format!("{second} {}", (1_000..=150_000).contains(&wait)));
@@ -126,17 +119,13 @@ fn change_topics(address: &str) -> Vec<String> {
     let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
     found.push(format!("{}", wire.call(6, &request).responses[0].error_code));
     found.push(format!("{}", create(&mut admin, 7, "third", 1).0));
-    found
+    let exceeded = THROTTLING_QUOTA_EXCEEDED;
+    assert_eq!(found, ["0".into(), format!("{exceeded} true"), format!("{exceeded}"), "0".into()]);
 }
 
 #[test]
-#[ignore = "slow"]
 fn topic_changes_are_limited_as_in_kafka() {
-    let found = change_topics(&Broker::start(&[]).address());
-    let exceeded = THROTTLING_QUOTA_EXCEEDED;
-    assert_eq!(found, ["0".into(), format!("{exceeded} true"), format!("{exceeded}"), "0".into()]);
-    let Some(kafka) = LocalKafka::start() else { return };
-    assert_eq!(found, change_topics(&kafka.address()));
+    check_topic_changes(&Broker::start(&[]).address());
 }
 
 #[test]
@@ -144,25 +133,28 @@ fn a_client_over_its_quota_is_told_to_wait_and_others_are_not_slowed_down() {
     let broker = Broker::start(&[]);
     let mut admin = Wire::connect(&broker.address());
     admin.create_topic("orders", 1);
-    assert_eq!(alter(&mut admin, "client-id=greedy", "producer_byte_rate", Some(10_000.0)), 0);
     let request = producing("orders", 0, batch_of(&[7; 30_000]));
     let produce = |greedy: &mut Wire| {
         let answer = greedy.call(9, &request);
         assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
         answer.throttle_time_ms
     };
-    let connect = || Wire::named(&broker.address(), "greedy");
-    poll(TIMEOUT, || (produce(&mut connect()) > 0).then_some(())).expect("the quota applies");
-    // On a busy machine, some of the responses are late.
-    let quick = (0..5).find_map(|_| {
-        let mut greedy = connect();
-        let begun = Instant::now();
-        let wait = produce(&mut greedy);
-        assert!((1_000..=15_000).contains(&wait), "{wait} ms");
-        (0..10).for_each(|_| _ = admin.produce("orders", 0, batch()).unwrap());
-        (begun.elapsed() < Duration::from_millis(1_000)).then_some((greedy, begun, wait))
-    });
-    let (mut greedy, begun, wait) = quick.expect("neither the response nor another client waits");
+    let mut exceed_quota = |client, rate| {
+        assert_eq!(alter(&mut admin, &format!("client-id={client}"), "producer_byte_rate", Some(rate)), 0);
+        let throttled = poll(|| {
+            let (mut wire, begun) = (Wire::named(&broker.address(), client), Instant::now());
+            let wait = produce(&mut wire);
+            (wait >= 1_000).then_some((wire, begun, wait))
+        });
+        throttled.expect("the quota applies")
+    };
+    // This wait outlasts the test, so neither its own response nor the next client waits for its end.
+    let (_stalled, _, wait) = exceed_quota("stalled", 1.0);
+    assert!(wait > 3_600_000, "{wait} ms");
+    Wire::connect(&broker.address()).produce("orders", 0, batch()).unwrap();
+
+    let (mut greedy, begun, wait) = exceed_quota("greedy", 10_000.0);
+    assert!(wait <= 15_000, "{wait} ms");
     produce(&mut greedy);
     let paused = begun.elapsed();
     assert!(
@@ -180,8 +172,8 @@ fn connections_beyond_the_quota_of_an_address_are_closed() {
         let mut wire = Wire::reach(&broker.address()).ok()?;
         wire.try_call(3, &ApiVersionsRequest::default()).ok()
     };
-    let refused = poll(TIMEOUT, || connect().is_none().then_some(()));
+    let refused = poll(|| connect().is_none().then_some(()));
     assert!(refused.is_some(), "no connection is refused");
-    assert!(poll(TIMEOUT, connect).is_some(), "a connection is accepted after a while");
+    assert!(poll(connect).is_some(), "a connection is accepted after a while");
     assert_eq!(alter(&mut admin, "ip=127.0.0.1", "connection_creation_rate", None), 0);
 }

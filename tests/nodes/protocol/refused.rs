@@ -1,7 +1,7 @@
 //! Requests that Kafka rejects get the same error code and have no effect.
 
 use crate::support::broker::Broker;
-use crate::support::wire::{Wire, batch, bytes_of, text};
+use crate::support::wire::{Wire, batch, bytes_of, text, timestamp};
 use bytes::Bytes;
 use common::types::ErrorCode;
 use kafka_protocol::messages::*;
@@ -64,7 +64,7 @@ fn a_transactional_batch_without_a_transaction_is_rejected() -> Result<()> {
     wire.create_topic("t", 1);
     let open = ProducerFields { id: 77, epoch: 0, base_sequence: 0 };
     let mut records = BatchBuilder::new(Compression::NONE).producer(open).transactional();
-    records.push(1_000, Some(b"key"), Some(b"value"), &[]);
+    records.push(timestamp(), Some(b"key"), Some(b"value"), &[]);
     let records = bytes_of(&records.finish().unwrap());
     let refused = ErrorCode::TransactionalIdAuthorizationFailed.code();
     assert_eq!(error_of(&wire.try_call(9, &produce("t", records))?), refused);

@@ -2,7 +2,7 @@
 
 use crate::fixtures::http::get;
 use crate::fixtures::transaction_requests::Producer;
-use crate::fixtures::user::{TIMEOUT, User};
+use crate::fixtures::user::User;
 use crate::support::broker::Broker;
 use crate::support::port::Port;
 use crate::support::process::{Output, wait_until};
@@ -48,7 +48,7 @@ impl Queue {
     }
 
     fn waits_for_log(&self, lines: &str) {
-        wait_until("finished records are deleted", TIMEOUT, || {
+        wait_until("finished records are deleted", || {
             // A deletion can overtake the read.
             let read = self.user.drave("consume jobs --from start --exit");
             read.status.success() && read.out == lines
@@ -64,7 +64,7 @@ impl Queue {
         let line = format!(
             "drave_queue_unfinished_records{{topic=\"jobs\",partition=\"0\",group=\"{group}\"}} {unfinished}\n"
         );
-        wait_until(&line, TIMEOUT, || {
+        wait_until(&line, || {
             get(self.http.number(), "/metrics").is_some_and(|(_, page)| page.contains(&line))
         });
     }
@@ -84,15 +84,15 @@ fn a_full_queue_waits_for_a_slow_a_dead_and_a_missing_group() {
 
     queue.user.drave("topic set jobs drave.queue.groups=slow,dead").ok();
     queue.waits_for("dead", 3);
-    wait_until("finished records are deleted", TIMEOUT, || queue.first() == "3\n");
+    wait_until("finished records are deleted", || queue.first() == "3\n");
     queue.produce("6\n7\n").ok();
     queue.produce("8\n").failed();
 
     assert_eq!(queue.consume("--group dead --exit"), "3\n4\n5\n6\n7\n");
     queue.waits_for("slow", 4);
     assert_eq!(queue.consume("--share slow --exit"), "4\n5\n6\n7\n");
-    wait_until("the queue has room", TIMEOUT, || queue.produce("8\n").status.success());
-    wait_until("all finished records are deleted", TIMEOUT, || queue.first() == "8\n");
+    wait_until("the queue has room", || queue.produce("8\n").status.success());
+    wait_until("all finished records are deleted", || queue.first() == "8\n");
 }
 
 #[test]
@@ -129,7 +129,7 @@ fn dead_letters_return_to_their_group_alone() {
     queue.produce("1\n2\n3\n4\n5\n").ok();
     queue.expire_all("errors.deadletterqueue.copy.record.enable=false");
     assert_eq!(queue.consume("--group audit --exit"), "1\n2\n3\n4\n5\n");
-    wait_until("the queue has room", TIMEOUT, || queue.produce("6\n").status.success());
+    wait_until("the queue has room", || queue.produce("6\n").status.success());
     drave("group redrive workers --record jobs:0:2");
     assert_eq!(queue.consume("--share workers --exit"), "1\n6\n");
     queue.waits_for_log("2\n3\n4\n5\n6\n");
@@ -147,13 +147,11 @@ fn a_commit_beyond_the_log_end_does_not_cover_later_records() {
     let topic =
         OffsetCommitRequestTopic::default().with_name(text("jobs").into()).with_partitions(vec![partition]);
     let commit = OffsetCommitRequest::default().with_group_id(text("plain").into()).with_topics(vec![topic]);
-    wait_until("the commit succeeds", TIMEOUT, || {
-        wire.call(8, &commit).topics[0].partitions[0].error_code == 0
-    });
+    wait_until("the commit succeeds", || wire.call(8, &commit).topics[0].partitions[0].error_code == 0);
     let mut producer = Producer::start(&mut wire, "shop");
-    wait_until("the transaction has the offset", TIMEOUT, || producer.commit_offset(5, "jobs") == 0);
+    wait_until("the transaction has the offset", || producer.commit_offset(5, "jobs") == 0);
     assert_eq!(producer.end(5, true), 0);
-    wait_until("the transaction has ended", TIMEOUT, || producer.init(60_000) == 0);
+    wait_until("the transaction has ended", || producer.init(60_000) == 0);
 
     queue.produce("a\nb\nc\n").ok();
     for group in ["plain", "transactional-group"] {

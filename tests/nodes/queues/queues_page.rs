@@ -3,16 +3,11 @@
 use crate::fixtures::share::{produce, queue};
 use crate::fixtures::user::User;
 use crate::support::broker::Broker;
-use crate::support::kafka::kafka_home;
-use crate::support::process::{Running, run, wait_until};
-use crate::support::survivors::python;
+use crate::support::java::java;
+use crate::support::process::{Running, require, run, wait_until};
+use crate::support::python::python;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
-use storage::testing::skipped;
-
-/// Long enough for a JVM on a busy machine.
-const TIMEOUT: Duration = Duration::from_millis(180_000);
 
 /// Writes an example to the user's folder, for the user's broker.
 fn example(user: &User, file: &str) -> PathBuf {
@@ -24,10 +19,9 @@ fn example(user: &User, file: &str) -> PathBuf {
 }
 
 #[test]
+#[ignore = "slow, needs kcat"]
 fn urgent_jobs_come_twice_as_often() {
-    if !Path::new("/usr/bin/kcat").is_file() {
-        return skipped("kcat is not installed");
-    }
+    require(&["kcat"]);
     let broker = Broker::start(&[]);
     let user = User::of(&broker.address());
     let program = example(&user, "priorities.sh").display().to_string();
@@ -53,12 +47,12 @@ fn finishes_its_jobs(file: &str, command: &mut Command) {
     let worker = Running::start(command.arg(example(&user, file)), &path("output"));
     let has_counted = |name: &str, bytes: usize| {
         let line = format!("{} {bytes}", path(name).display());
-        wait_until(&line, TIMEOUT, || worker.said().lines().any(|said| said == line));
+        wait_until(&line, || worker.said().lines().any(|said| said == line));
     };
     has_counted("ready", 5);
     std::fs::write(path("late"), "later").unwrap();
     has_counted("late", 5);
-    wait_until("the group has finished all jobs", TIMEOUT, || {
+    wait_until("the group has finished all jobs", || {
         // Topic, partition, start, end, lag.
         user.drave("group show workers").ok().split('\t').nth(4) == Some("0")
     });
@@ -67,36 +61,26 @@ fn finishes_its_jobs(file: &str, command: &mut Command) {
 }
 
 #[test]
+#[ignore = "needs Python clients"]
 fn the_python_worker_finishes_its_jobs() {
-    let Some(python) = python() else { return };
-    finishes_its_jobs("worker.py", Command::new(python).args(["-B", "-u"]));
+    finishes_its_jobs("worker.py", Command::new(python()).args(["-B", "-u"]));
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka tools"]
 fn the_java_worker_finishes_its_jobs() {
-    let Some(mut java) = java() else { return };
-    finishes_its_jobs("Worker.java", &mut java);
-}
-
-/// Runs a source file with the libraries of Kafka.
-fn java() -> Option<Command> {
-    let libraries = kafka_home()?.join("libs/*");
-    let mut java = Command::new("java");
-    java.args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp"]).arg(libraries);
-    Some(java)
+    finishes_its_jobs("Worker.java", &mut java());
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka tools"]
 fn the_java_reminder_arrives_later() {
-    let Some(mut java) = java() else { return };
     let broker = Broker::start(&[]);
     let user = User::of(&broker.address());
     user.drave("topic create reminders").ok();
     user.drave("topic create reminders.later --config drave.schedule.target=reminders").ok();
-    run(java.arg(example(&user, "Remind.java")), b"", TIMEOUT).ok();
-    wait_until("the reminder arrives", TIMEOUT, || {
+    run(java().arg(example(&user, "Remind.java")), b"").ok();
+    wait_until("the reminder arrives", || {
         user.drave("consume reminders --from start --exit").ok() == "call Ann\n"
     });
 }

@@ -5,9 +5,7 @@ use crate::support::cluster::Cluster;
 use crate::support::process::poll;
 use crate::support::wire::{Wire, batch};
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-const TIMEOUT: Duration = Duration::from_millis(60_000);
 const RECORDS: i64 = 30;
 const NOT_LEADER_OR_FOLLOWER: i16 = 6;
 
@@ -31,7 +29,7 @@ fn every_record_is_delivered_until_it_is_acknowledged() {
     let lost = leader(&cluster, 1, 0);
     let address = cluster.node(lost).address();
     let mut producer = Wire::connect(&address);
-    let produced = poll(TIMEOUT, || producer.produce(TOPIC, 0, batch()).ok());
+    let produced = poll(|| producer.produce(TOPIC, 0, batch()).ok());
     assert_eq!(produced, Some(0));
     let mut produce = |offset| assert_eq!(producer.produce(TOPIC, 0, batch()).unwrap(), offset);
     (1..20).for_each(&mut produce);
@@ -61,7 +59,7 @@ fn every_record_is_delivered_until_it_is_acknowledged() {
     let next = leader(&cluster, lost % 3 + 1, lost);
     let mut third = Member::connect(&cluster.node(next).address(), "third", topic);
     let mut delivered = BTreeSet::new();
-    let all = poll(TIMEOUT, || {
+    let all = poll(|| {
         let records = third.fetch(7);
         assert!(records.iter().all(|offset| delivered.insert(*offset)), "delivered again: {records:?}");
         if !records.is_empty() {

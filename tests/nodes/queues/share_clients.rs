@@ -3,23 +3,18 @@
 use crate::fixtures::share::{GROUP, TOPIC, leader, share_coordinator};
 use crate::fixtures::user::drave;
 use crate::support::cluster::Cluster;
-use crate::support::kafka::kafka_home;
+use crate::support::java::java_program;
 use crate::support::process::{Running, wait_until};
+use crate::support::python::client_command;
 use crate::support::quorum;
-use crate::support::survivors::python;
 use crate::support::wire::{Wire, batch};
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use uuid::Uuid;
 
-/// Long enough for a busy machine. Otherwise, deliveries go on within a second.
-const TIMEOUT: Duration = Duration::from_millis(120_000);
 /// The records that each member accepts before and after each fault.
 const MIN_PROGRESS: usize = 20;
-const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests");
 /// Each fault may cost a record one of its deliveries.
 const SETTINGS: &str = "share.auto.offset.reset=earliest share.delivery.count.limit=10";
 
@@ -79,7 +74,7 @@ impl Queue {
 
     /// Produces until `is_reached`.
     fn produce_until(&mut self, what: &str, is_reached: impl Fn(&Queue) -> bool) {
-        wait_until(what, TIMEOUT, || {
+        wait_until(what, || {
             self.produce();
             let has_ended = self.programs.iter_mut().any(Running::ended);
             assert!(!has_ended, "a member has failed");
@@ -101,11 +96,9 @@ impl Queue {
     fn lose(&mut self, what: &str, node: i32) {
         let next = self.end;
         self.cluster.node(node).kill9();
-        let killed = Instant::now();
-        self.produce_until("new records are delivered", |queue| {
+        self.produce_until(&format!("new records are delivered without {what}"), |queue| {
             queue.said("accepted").values().flatten().any(|offset| *offset >= next)
         });
-        println!("without {what}, new records were delivered after {:?}", killed.elapsed());
         self.progress();
         self.cluster.node(node).restart();
         self.cluster.until_whole();
@@ -114,12 +107,12 @@ impl Queue {
     /// Every record was accepted by a member, and none was delivered again after its acknowledgement was confirmed.
     fn check(&self) {
         let all: BTreeSet<i64> = (0..self.end).collect();
-        wait_until("every record is accepted", TIMEOUT, || {
+        wait_until("every record is accepted", || {
             let accepted: BTreeSet<i64> = self.said("accepts").into_values().flatten().collect();
             accepted.is_superset(&all)
         });
         let show = format!("group show {GROUP}");
-        wait_until("the group has finished all records", TIMEOUT, || {
+        wait_until("the group has finished all records", || {
             // Topic, partition, start, end, lag.
             drave(&self.cluster.bootstrap(), &show).ok().split('\t').nth(4) == Some("0")
         });
@@ -129,18 +122,13 @@ impl Queue {
     }
 }
 
-fn start_java(queue: &mut Queue, home: &Path) {
-    let mut java = Command::new("java");
-    java.args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp"]).arg(home.join("libs/*"));
-    java.arg(format!("{PROGRAMS}/java/ShareWorkers.java"));
-    queue.start(&mut java, &["java-implicit", "java-explicit"], &[]);
+fn start_java(queue: &mut Queue) {
+    queue.start(&mut java_program("ShareWorkers", &[]), &["java-implicit", "java-explicit"], &[]);
 }
 
-fn start_librdkafka(queue: &mut Queue, python: &Path) {
+fn start_librdkafka(queue: &mut Queue) {
     for (member, mode) in [("librdkafka-implicit", "implicit"), ("librdkafka-explicit", "explicit")] {
-        let mut command = Command::new(python);
-        command.arg("-B").arg(format!("{PROGRAMS}/clients/share_worker.py"));
-        queue.start(&mut command, &[member], &[mode]);
+        queue.start(&mut client_command("share_worker.py"), &[member], &[mode]);
     }
 }
 
@@ -159,20 +147,18 @@ fn survive(queue: &mut Queue) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka tools"]
 fn java_clients_lose_no_record() {
-    let Some(home) = kafka_home() else { return };
     let mut queue = Queue::new();
-    start_java(&mut queue, &home);
+    start_java(&mut queue);
     survive(&mut queue);
     assert!(!queue.said("renewed").is_empty(), "no lock was renewed");
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Python clients"]
 fn librdkafka_loses_no_record() {
-    let Some(python) = python() else { return };
     let mut queue = Queue::new();
-    start_librdkafka(&mut queue, &python);
+    start_librdkafka(&mut queue);
     survive(&mut queue);
 }

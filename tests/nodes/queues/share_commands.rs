@@ -2,7 +2,7 @@
 
 use crate::fixtures::admin::place;
 use crate::fixtures::share::{produce, queue};
-use crate::fixtures::user::{TIMEOUT, User};
+use crate::fixtures::user::User;
 use crate::support::broker::this_build;
 use crate::support::cluster::Cluster;
 use crate::support::process::{Running, wait_until};
@@ -31,12 +31,12 @@ pub fn finish_jobs(address: &str) {
     let moved = user.drave("group seek workers --to -1 --yes").ok();
     assert!(moved.ends_with("\t2\n"), "{moved}");
     let mut member = start_member(&user);
-    wait_until("the member prints the last job again", TIMEOUT, || member.said() == "c\n");
+    wait_until("the member prints the last job again", || member.said() == "c\n");
     let shown = user.drave("group show workers").ok();
     assert!(shown.ends_with("\tdrave\t127.0.0.1\n"), "{shown}");
     let refused = user.drave("group seek workers --to start --yes").failed();
     assert!(refused.contains("group workers has active members: stop drave first"), "{refused}");
-    member.interrupt(TIMEOUT);
+    member.interrupt();
     produce(&user, "d\n");
     assert_eq!(work(&user, "--exit --format %v%c\\n"), "d1\n", "the member has locked nothing else");
     user.drave("group delete workers --yes").ok();
@@ -47,7 +47,7 @@ pub fn finish_jobs(address: &str) {
 fn priorities_hold_for_topics_with_different_leaders() {
     let mut cluster = Cluster::start(2, &[]);
     let user = User::of(&cluster.bootstrap());
-    user.drave("ready --nodes 2 --wait 60s").ok();
+    user.wait_for("ready --nodes 2");
     for (topic, leader) in [("urgent", 1), ("normal", 2)] {
         place(&cluster.node(leader).address(), topic, &[leader], &[]);
         cluster

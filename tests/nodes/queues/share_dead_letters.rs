@@ -9,14 +9,12 @@ use crate::support::cluster::{BOTH, Cluster};
 use crate::support::port::Port;
 use crate::support::process::{poll, wait_until};
 use crate::support::wire::{Wire, batch};
-use std::time::Duration;
 
-const TIMEOUT: Duration = Duration::from_millis(60_000);
 const DEAD_LETTERS: &str = "dlq.jobs";
 
 /// Waits for the next record.
 fn next(member: &mut Member) -> Vec<i64> {
-    poll(TIMEOUT, || Some(member.fetch(1)).filter(|records| !records.is_empty())).unwrap_or_default()
+    poll(|| Some(member.fetch(1)).filter(|records| !records.is_empty())).unwrap_or_default()
 }
 
 #[test]
@@ -36,7 +34,7 @@ fn a_group_gets_no_records_until_its_dead_letter_is_written() {
     );
     user.drave(&format!("config set group {GROUP} {settings}")).ok();
     let mut producer = Wire::connect(&address);
-    let produced = poll(TIMEOUT, || producer.produce(TOPIC, 0, batch()).ok());
+    let produced = poll(|| producer.produce(TOPIC, 0, batch()).ok());
     assert_eq!((produced, producer.produce(TOPIC, 0, batch()).unwrap()), (Some(0), 1));
     begin_at_start(&address);
 
@@ -48,7 +46,7 @@ fn a_group_gets_no_records_until_its_dead_letter_is_written() {
     let partition = format!("{{sharegroup=\"{GROUP}\",topic=\"{TOPIC}\",partition=\"0\"}}");
     let stopped = format!("drave_sharegroup_stopped{partition} 1");
     let reason = format!("cannot write to the dead-letter topic: topic {DEAD_LETTERS} does not exist");
-    wait_until("the leader says why deliveries stop", TIMEOUT, || {
+    wait_until("the leader says why deliveries stop", || {
         cluster.node(leads).log().contains(&reason) && has_metric(&stopped)
     });
     assert!(member.fetch(1).is_empty());
@@ -60,7 +58,7 @@ fn a_group_gets_no_records_until_its_dead_letter_is_written() {
     let enabled = ("errors.deadletterqueue.group.enable", "true");
     place(&address, DEAD_LETTERS, &[3 - leads, leads], &[enabled]);
     assert_eq!(next(&mut member), [1]);
-    wait_until("the metric counts the dead letter", TIMEOUT, || {
+    wait_until("the metric counts the dead letter", || {
         has_metric(&format!("drave_sharegroup_dead_letters_total{partition} 1"))
     });
     let record = "jobs\t0\t0\t1\ta consumer has rejected the record\tkey\tvalue\n";
@@ -103,8 +101,6 @@ fn a_member_that_acknowledges_nothing_is_reported_and_gives_up_no_record() {
     let line = format!(
         "drave_sharegroup_stuck_members{{sharegroup=\"{GROUP}\",topic=\"{TOPIC}\",partition=\"0\"}} 1"
     );
-    wait_until(&line, TIMEOUT, || {
-        get(http.number(), "/metrics").is_some_and(|(_, page)| page.contains(&line))
-    });
+    wait_until(&line, || get(http.number(), "/metrics").is_some_and(|(_, page)| page.contains(&line)));
     assert_eq!(next(&mut Member::connect(&broker.address(), "healthy", topic)), [0]);
 }

@@ -9,9 +9,7 @@ use common::testing::private_message;
 use common::types::ErrorCode;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{FindCoordinatorRequest, ListOffsetsRequest, TopicName};
-use std::time::Duration;
 
-const TIMEOUT: Duration = Duration::from_millis(60_000);
 const SHARE: i8 = 2;
 const TOPIC: &str = "__share_group_state";
 const EARLIEST: i64 = -2;
@@ -31,7 +29,7 @@ fn find(wire: &mut Wire, version: i16, key: &str) -> i16 {
 /// The body of the response to a private request.
 fn ask(wire: &mut Wire, request: &str) -> Bytes {
     let request = private_message(&format!("request.share_state.{request}"));
-    let answered = poll(TIMEOUT, || {
+    let answered = poll(|| {
         wire.frame(&request[4..]).unwrap();
         let body = wire.receive().unwrap().slice(5..);
         (!COORDINATOR_ERRORS.into_iter().any(|code| is_refused(&body, code))).then_some(body)
@@ -76,9 +74,8 @@ fn progress_survives_a_crash_but_not_its_topic() {
     assert!(broker.terminate().success());
     broker.restart();
     let mut wire = Wire::connect(&broker.address());
-    let forgotten =
-        poll(TIMEOUT, || is_refused(&ask(&mut wire, "read"), ErrorCode::InvalidRequest).then_some(()));
+    let forgotten = poll(|| is_refused(&ask(&mut wire, "read"), ErrorCode::InvalidRequest).then_some(()));
     forgotten.expect("the state of a topic that does not exist is deleted");
-    let emptied = poll(TIMEOUT, || (log_start(&mut wire) > 0).then_some(()));
+    let emptied = poll(|| (log_start(&mut wire) > 0).then_some(()));
     emptied.expect("outdated records are deleted");
 }

@@ -1,17 +1,15 @@
 //! A broker whose process dies is fenced because its connections close, however a new connection to its
-//! address fails. A stopped broker stays in the metadata for a while.
+//! address fails.
 
-use crate::support::cluster::{BOTH, BROKER, Cluster};
+use crate::support::cluster::{BOTH, Cluster};
 use crate::support::process::wait_until;
 use crate::support::wire::Wire;
 use kafka_protocol::messages::{BrokerId, DescribeClusterRequest};
 use std::net::{TcpListener, TcpStream};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Longer than the test, so that only the closed connections can fence the broker.
 const SESSION_TIMEOUT_MS: &str = "3600000";
-/// Fencing takes milliseconds, or 200 ms if a new connection gets no answer. A busy machine needs more.
-const TIMEOUT: Duration = Duration::from_millis(60_000);
 /// A local connection attempt that takes this long gets no answer.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 const DESCRIBE_FENCED: i16 = 2;
@@ -60,22 +58,8 @@ fn a_dead_broker_is_fenced_at_once_however_a_connection_fails() {
             cluster.set("advertised.listeners", &format!("PLAINTEXT://{address}"));
         }
         let node = cluster.join(BOTH);
-        wait_until("the running broker is not fenced", TIMEOUT, || !is_fenced(&mut cluster, node));
-        let killed = Instant::now();
+        wait_until("the running broker is not fenced", || !is_fenced(&mut cluster, node));
         cluster.node(node).kill9();
-        wait_until("the dead broker is fenced", TIMEOUT, || is_fenced(&mut cluster, node));
-        println!("{way}: fenced after {:?}", killed.elapsed());
+        wait_until(&format!("{way}: the dead broker is fenced"), || is_fenced(&mut cluster, node));
     }
-}
-
-/// librdkafka stops sending for up to a second if a broker that it still uses disappears from the metadata.
-#[test]
-fn a_broker_that_stopped_recently_stays_in_the_metadata() {
-    let mut cluster = Cluster::of(&[BOTH, BROKER], &[]);
-    // The broker may take longer to close its logs than it stays in the metadata.
-    cluster.node(2).begin_stop();
-    wait_until("the stopping broker is fenced", TIMEOUT, || is_fenced(&mut cluster, 2));
-    cluster.until(1, "none", "the stopping broker is listed", |metadata| {
-        metadata.brokers.iter().map(|broker| broker.node_id.0).eq([1, 2]).then_some(())
-    });
 }

@@ -1,7 +1,7 @@
 //! The identity of a node: in its files, towards other nodes, and after its disk is replaced.
 
 use crate::fixtures::http::get;
-use crate::fixtures::user::{TIMEOUT, User};
+use crate::fixtures::user::User;
 use crate::support::broker::Broker;
 use crate::support::cluster::{BOTH, Cluster};
 use crate::support::port::Port;
@@ -83,7 +83,7 @@ fn a_replaced_voter_is_ready_once_it_votes_although_a_partition_is_lost() {
     cluster.node(3).set("drave.http.listeners", &format!("127.0.0.1:{}", port.number()));
     cluster.node(3).restart();
     let is_ready = || get(port.number(), "/health/ready").is_some_and(|(status, _)| status.contains("200"));
-    wait_until("the node is ready", TIMEOUT, is_ready);
+    wait_until("the node is ready", is_ready);
     let voters = until(&mut cluster, 1, "the voters", |quorum| Some(quorum.voters.clone()));
     assert!(voters.len() == 3 && !voters.contains(&(3, lost)), "{voters:?}");
 }

@@ -3,21 +3,15 @@
 use crate::fixtures::user::drave;
 use crate::support::broker::Broker;
 use crate::support::cluster::{BOTH, BROKER, Cluster};
-use crate::support::kafka::kafka_home;
 use crate::support::process::{poll, wait_until};
 use crate::support::quorum::{directory, quorum, until};
-use crate::support::tool_server::shared_tool;
+use crate::support::tool_server::quick_tool;
 use crate::support::wire::{Wire, text};
 use kafka_protocol::messages::{
     AddRaftVoterRequest, ApiVersionsRequest, RemoveRaftVoterRequest, UnregisterBrokerRequest,
     add_raft_voter_request,
 };
-use std::time::Duration;
-use storage::testing::skipped;
 use uuid::Uuid;
-
-/// Long enough for a busy machine.
-const TIMEOUT: Duration = Duration::from_millis(120_000);
 
 /// Returns the error code of AddRaftVoter.
 fn add(cluster: &mut Cluster, ask: i32, node: i32, directory: Uuid) -> i16 {
@@ -41,7 +35,7 @@ fn remove(cluster: &mut Cluster, ask: i32, node: i32, directory: Uuid) -> i16 {
 
 /// Creates a topic, which needs a majority of the voters.
 fn check_majority(cluster: &mut Cluster, ask: i32, topic: &str) {
-    let made = poll(TIMEOUT, || {
+    let made = poll(|| {
         let address = cluster.node(ask).address();
         // Without a leader the request is refused.
         std::panic::catch_unwind(|| Wire::connect(&address).create_topic(topic, 1)).ok()
@@ -96,7 +90,7 @@ fn a_controller_with_an_empty_disk_gets_its_vote_back_by_itself() {
     cluster.node(new).terminate();
     let remove = format!("node remove {new}");
     let is_removed = || drave(&cluster.bootstrap(), &remove).status.success();
-    wait_until("a stopped controller can be removed", TIMEOUT, is_removed);
+    wait_until("a stopped controller can be removed", is_removed);
     until(&mut cluster, 1, "three votes", |quorum| (quorum.voters.len() == 3).then_some(()));
 }
 
@@ -112,7 +106,7 @@ fn only_controllers_can_become_voters() {
     });
     let witness = away % 3 + 1;
     cluster.node(away).kill9();
-    let gone = poll(TIMEOUT, || (remove(&mut cluster, witness, away, identity) == 0).then_some(()));
+    let gone = poll(|| (remove(&mut cluster, witness, away, identity) == 0).then_some(()));
     assert!(gone.is_some(), "an offline voter must be removable");
     until(&mut cluster, witness, "two voters", |quorum| (quorum.voters.len() == 2).then_some(()));
     cluster.node(away).restart();
@@ -184,10 +178,8 @@ fn a_separate_metadata_directory_has_its_own_meta_properties() {
 
 /// Kafka's own tools add and remove voters, through brokers and through controllers.
 #[test]
+#[ignore = "slow, needs Kafka tools"]
 fn kafkas_tools_add_and_remove_voters() {
-    if kafka_home().is_none() {
-        return;
-    }
     let mut cluster = Cluster::start(3, &[]);
     let node = cluster.join(BOTH);
     let properties = cluster.properties(node);
@@ -195,7 +187,7 @@ fn kafkas_tools_add_and_remove_voters() {
     let controllers = (1..=3).map(|id| cluster.controller(id)).collect::<Vec<_>>().join(",");
     let by_brokers = ["--bootstrap-server", &servers];
     let by_controllers = ["--bootstrap-controller", &controllers];
-    let tool = |via: &[&str], rest: &[&str]| shared_tool("kafka-metadata-quorum", &[via, rest].concat(), "");
+    let tool = |via: &[&str], rest: &[&str]| quick_tool("kafka-metadata-quorum", &[via, rest].concat(), "");
     for via in [by_brokers, by_controllers] {
         let config = [via.as_slice(), &["--command-config", &properties]].concat();
         let added = tool(&config, &["add-controller"]).ok();
@@ -215,7 +207,7 @@ fn kafkas_tools_add_and_remove_voters() {
         assert!(status.contains("CONTROLLER://127.0.0.1:"), "{status}");
     }
     let listed =
-        shared_tool("kafka-cluster", &["list-endpoints", "--bootstrap-controller", &controllers], "").ok();
+        quick_tool("kafka-cluster", &["list-endpoints", "--bootstrap-controller", &controllers], "").ok();
     assert_eq!(listed.matches("controller").count(), 4, "{listed}");
 }
 
@@ -237,10 +229,8 @@ fn an_unregistered_broker_exits_with_an_error() {
 
 /// A broker is added, gets a partition, gives it back and is removed.
 #[test]
+#[ignore = "slow, needs Kafka tools"]
 fn a_broker_is_added_and_removed() {
-    if kafka_home().is_none() {
-        return skipped("moving partitions needs Kafka's tools");
-    }
     let mut cluster = Cluster::start(1, &[]);
     Wire::connect(&cluster.node(1).address()).create_topic("orders", 1);
     let broker = cluster.join(BROKER);
@@ -251,7 +241,7 @@ fn a_broker_is_added_and_removed() {
         std::fs::write(&plan, format!(r#"{{"version": 1, "partitions": [{partition}]}}"#)).unwrap();
         let file = plan.display().to_string();
         let args = ["--bootstrap-server", &servers, "--reassignment-json-file", &file, "--execute"];
-        shared_tool("kafka-reassign-partitions", &args, "").ok();
+        quick_tool("kafka-reassign-partitions", &args, "").ok();
         cluster.until(1, "orders", "the moved partition", |metadata| {
             (metadata.topics.first()?.partitions.first()?.leader_id.0 == leader).then_some(())
         });
@@ -260,7 +250,7 @@ fn a_broker_is_added_and_removed() {
     let controllers = cluster.controller(1);
     let id = broker.to_string();
     let args = ["unregister", "--bootstrap-controller", &controllers, "--id", &id];
-    let said = shared_tool("kafka-cluster", &args, "").ok();
+    let said = quick_tool("kafka-cluster", &args, "").ok();
     assert!(said.contains(&format!("Broker {id} is no longer registered")), "{said}");
     let left = cluster.metadata(1, "orders");
     assert_eq!(left.brokers.len(), 1);

@@ -5,16 +5,13 @@ use crate::support::cluster::Cluster;
 use crate::support::process::poll;
 use crate::support::wire::{Wire, batch_of};
 use std::fs;
-use std::time::Duration;
 
 const TOPIC: &str = "orders";
 const LOG: &str = "drave-metadata/00000000000000000001.wal";
-/// Long enough for a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Produces a record with acks=all to the current leader. Returns its offset.
 fn append(cluster: &mut Cluster) -> i64 {
-    let appended = poll(TIMEOUT, || {
+    let appended = poll(|| {
         let leader = cluster.metadata(1, TOPIC).topics.first()?.partitions.first()?.leader_id.0;
         let address = cluster.node(if leader > 0 { leader } else { return None }).address();
         Wire::reach(&address).ok()?.produce(TOPIC, 0, batch_of(b"order")).ok()

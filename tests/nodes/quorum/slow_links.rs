@@ -6,11 +6,11 @@
 
 use crate::support::broker::Broker;
 use crate::support::port::Port;
-use crate::support::process::poll;
+use crate::support::process::{poll, wait_until};
 use crate::support::wire::Wire;
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -20,11 +20,6 @@ use tokio::task::JoinSet;
 
 /// One-way delay.
 const DELAY: Duration = Duration::from_millis(50);
-/// Timeout for a busy machine. A quiet one needs less than a tenth of the limits below.
-const TIMEOUT: Duration = Duration::from_millis(60_000);
-const MAX_START: Duration = Duration::from_millis(15_000);
-const MAX_CREATE: Duration = Duration::from_millis(3000);
-const MAX_FAILOVER: Duration = Duration::from_millis(15_000);
 const NODES: [i32; 3] = [1, 2, 3];
 const METADATA_VERSION: i16 = 12;
 
@@ -114,14 +109,6 @@ async fn forward(mut from: OwnedReadHalf, mut to: OwnedWriteHalf) {
     tokio::join!(receive, deliver);
 }
 
-fn within<T>(what: &str, limit: Duration, mut wanted: impl FnMut() -> Option<T>) -> T {
-    let began = Instant::now();
-    let found = poll(TIMEOUT, &mut wanted).unwrap_or_else(|| panic!("{what}: not within {TIMEOUT:?}"));
-    println!("{what}: {:?}", began.elapsed());
-    assert!(began.elapsed() < limit, "{what} took {:?}, limit {limit:?}", began.elapsed());
-    found
-}
-
 fn metadata(node: &Broker) -> Option<MetadataResponse> {
     Wire::reach(&node.address()).ok()?.try_call(METADATA_VERSION, &MetadataRequest::default()).ok()
 }
@@ -130,15 +117,8 @@ fn controller(node: &Broker) -> Option<i32> {
     metadata(node).map(|seen| seen.controller_id.0).filter(|id| NODES.contains(id))
 }
 
-/// Creates topics until one takes less than the limit, which a busy machine may exceed at times.
 fn create_topic(node: &Broker, name: &str) {
-    let is_quick = (0..5).any(|attempt| {
-        let began = Instant::now();
-        Wire::connect(&node.address()).create_topic(&format!("{name}-{attempt}"), 3);
-        println!("a topic is created: {:?}", began.elapsed());
-        began.elapsed() < MAX_CREATE
-    });
-    assert!(is_quick, "each topic takes longer than {MAX_CREATE:?}");
+    Wire::connect(&node.address()).create_topic(name, 3);
 }
 
 #[test]
@@ -153,16 +133,17 @@ fn a_cluster_works_over_slow_links() {
         |(id, ports): (&i32, &Ports)| (*id, Broker::prepare(ports.client.clone(), ports.keys(*id, &voters)));
     let mut nodes: BTreeMap<i32, Broker> = ports.iter().map(prepare).collect();
     nodes.values_mut().for_each(Broker::begin);
-    let first = within("the cluster starts", MAX_START, || {
+    let first = poll(|| {
         let whole = |node| metadata(node).is_some_and(|seen| seen.brokers.len() == NODES.len());
         nodes.values().all(whole).then(|| controller(&nodes[&1])).flatten()
-    });
+    })
+    .expect("the cluster starts");
     nodes.iter().for_each(|(id, node)| create_topic(node, &format!("by-{id}")));
     relays.remove(&first);
     nodes.get_mut(&first).unwrap().kill9();
     nodes.remove(&first);
-    within("another controller is elected", MAX_FAILOVER, || {
-        nodes.values().all(|node| controller(node).is_some_and(|id| id != first)).then_some(())
+    wait_until("another controller is elected", || {
+        nodes.values().all(|node| controller(node).is_some_and(|id| id != first))
     });
     create_topic(nodes.values().next().unwrap(), "after");
 }

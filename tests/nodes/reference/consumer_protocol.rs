@@ -4,8 +4,8 @@ use crate::groups::consumer_protocol::{AT_ONCE, tell};
 use crate::support::kafka::LocalKafka;
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "nightly, needs Kafka broker"]
 fn kafka_tells_the_same_story() {
-    let Some(kafka) = LocalKafka::start_with(&[AT_ONCE]) else { return };
+    let kafka = LocalKafka::start_with(&[AT_ONCE]);
     tell(&kafka.address());
 }

@@ -2,5 +2,6 @@
 
 mod compression;
 mod consumer_protocol;
+mod recordings;
 mod share_groups;
 mod streams;

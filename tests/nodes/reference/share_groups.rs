@@ -4,9 +4,9 @@ use crate::queues::share_groups::{MEMBERS, OFFSETS, answers, begin, tell};
 use crate::support::kafka::LocalKafka;
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "nightly, needs Kafka broker"]
 fn kafka_tells_the_same_story() {
-    let Some(kafka) = LocalKafka::start() else { return };
+    let kafka = LocalKafka::start();
     let mut story = begin(&kafka.address());
     tell(&mut story, MEMBERS);
     tell(&mut story, OFFSETS);
@@ -14,8 +14,8 @@ fn kafka_tells_the_same_story() {
 
 /// With `REWRITE_SCENARIOS=1`, this writes the expected results.
 #[test]
-#[ignore = "slow"]
+#[ignore = "nightly, needs Kafka broker"]
 fn kafka_gives_the_expected_responses() {
-    let Some(kafka) = LocalKafka::start() else { return };
+    let mut kafka = LocalKafka::start();
     answers("Kafka", &kafka.address(), || kafka.restart());
 }

@@ -1,12 +1,12 @@
 //! Automatic balancing, and the change of a replication factor.
 
 use crate::fixtures::balancer::{FAST, SLOW, fill};
-use crate::fixtures::user::{TIMEOUT, User};
+use crate::fixtures::user::User;
 use crate::support::broker::Broker;
 use crate::support::cluster::{BROKER, Cluster};
 use crate::support::process::wait_until;
 use crate::support::small_disk::SmallDisk;
-use crate::support::survivors::{Survivors, python};
+use crate::support::survivors::Survivors;
 use storage::testing::skipped;
 
 pub const SETTINGS: [(&str, &str); 3] = [
@@ -29,19 +29,16 @@ fn records(user: &User, topic: &str) -> usize {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka tools, Python clients"]
 fn three_nodes_grow_to_five_and_shrink_again_under_load() {
-    let Some(python) = python() else { return };
     let mut cluster = Cluster::start(3, &SETTINGS);
     let user = User::of(&cluster.bootstrap());
     fill(&user, "skewed", 3, &[8, 4, 1, 1, 0]);
-    let clients = Survivors::start(&python, &cluster.bootstrap());
+    let clients = Survivors::start(&cluster.bootstrap());
     clients.endure("growth", || {
         cluster.join(BROKER);
         cluster.join(BROKER);
-        wait_until("each node hosts its share", TIMEOUT, || {
-            (1..=5).all(|node| hosted(&user, "skewed", node) == 3)
-        });
+        wait_until("each node hosts its share", || (1..=5).all(|node| hosted(&user, "skewed", node) == 3));
     });
     for node in [5, 4] {
         clients.endure("drain", || _ = user.drave(&format!("node drain {node} --yes")).ok());
@@ -64,7 +61,7 @@ fn moves_are_throttled_cancelled_and_continued_by_another_node() {
     user.await_text("balancer status", "moving\t3\t");
     assert!(user.drave("balancer moves").ok().contains("topic spread"));
     user.drave("balancer cancel").ok();
-    wait_until("the copies are removed", TIMEOUT, || hosted(&user, "orders", new) == 0);
+    wait_until("the copies are removed", || hosted(&user, "orders", new) == 0);
     user.await_text("status", "the balancer is paused");
     user.drave("balancer resume").ok();
     user.await_text("balancer status", "moving\t3\t");
@@ -99,7 +96,7 @@ fn a_paused_drain_holds_up_no_other_command() {
     user.drave("balancer resume").ok();
     user.await_text("balancer status", "moving\t2\t");
     user.drave("balancer pause").ok();
-    user.drave("ready --in-sync --wait 10s").ok();
+    user.wait_for("ready --in-sync");
     user.drave("topic empty orders --yes").ok();
     let moving = user.drave("partition moving").ok();
     let command = format!("partition move orders {} --to 1", moving.split('\t').nth(1).unwrap());
@@ -118,7 +115,7 @@ fn a_filling_disk_is_relieved() {
     let user = User::of(&cluster.bootstrap());
     fill(&user, "orders", 1, &[2, 2]);
     first.fill_except(4 << 20);
-    wait_until("the replica leaves", TIMEOUT, || hosted(&user, "orders", 1) == 0);
+    wait_until("the replica leaves", || hosted(&user, "orders", 1) == 0);
     user.await_text("status", "cannot bring the disks of these nodes below 80 %: 1");
     assert_eq!(records(&user, "orders"), 40);
 }
@@ -133,8 +130,8 @@ fn a_new_log_directory_fills_by_the_command_and_by_the_balancer() {
         broker.set("log.dirs", &format!("{},{}", broker.data().display(), new.display()));
         broker.restart();
         user.drave(command).ok();
-        wait_until(command, TIMEOUT, || new.join("orders-0").is_dir() != new.join("orders-1").is_dir());
-        wait_until("the balance", TIMEOUT, || user.drave("partition balance --dry-run").ok().is_empty());
+        wait_until(command, || new.join("orders-0").is_dir() != new.join("orders-1").is_dir());
+        wait_until("the balance", || user.drave("partition balance --dry-run").ok().is_empty());
         assert_eq!(records(&user, "orders"), 400);
     }
 }
@@ -151,7 +148,7 @@ fn one_command_changes_the_replication_factor() {
         assert!(error.contains(refusal), "{error}");
     }
     user.drave("topic set orders --replicas 2 --yes").ok();
-    wait_until("two replicas each", TIMEOUT, || replicas(&user, "orders").iter().all(|ids| ids.len() == 3));
+    wait_until("two replicas each", || replicas(&user, "orders").iter().all(|ids| ids.len() == 3));
     assert_eq!(records(&user, "orders"), 10);
 }
 
@@ -173,17 +170,17 @@ fn a_drain_rebuilds_what_it_can_and_names_the_offline_partitions() {
     for has_balancer in [true, false] {
         let mut cluster = Cluster::start(3, &[("drave.balancer.interval.ms", "200")]);
         let user = User::of(&cluster.node(1).address());
-        user.drave("ready --nodes 3 --wait 50s").ok();
+        user.wait_for("ready --nodes 3");
         user.drave("topic create orders -p 3 -r 2 -c min.insync.replicas=1").ok();
         user.drave("topic create scratch -p 1 -r 1").ok();
         user.drave("partition move scratch 0 --to 3 --yes").ok();
-        user.drave("ready --in-sync --wait 50s").ok();
+        user.wait_for("ready --in-sync");
         cluster.node(3).terminate();
         user.await_text("node list", "fenced");
         user.drave(&format!("config set node default drave.balancer.enable={has_balancer}")).ok();
         let error = user.drave("node drain 3 --yes").failed();
         assert!(error.contains("offline partitions cannot be moved: scratch-0;"), "{error}");
-        wait_until("the other replicas have left", TIMEOUT, || hosted(&user, "orders", 3) == 0);
+        wait_until("the other replicas have left", || hosted(&user, "orders", 3) == 0);
         assert_eq!(replicas(&user, "scratch"), ["3"]);
     }
 }

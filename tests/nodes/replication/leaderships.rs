@@ -1,23 +1,17 @@
 //! Leadership returns to the preferred replicas: by Kafka's tool, and automatically.
 
 use crate::support::cluster::Cluster;
-use crate::support::kafka::kafka_home;
 use crate::support::process::poll;
-use crate::support::tool_server::shared_tool;
+use crate::support::tool_server::quick_tool;
 use crate::support::wire::{Wire, batch};
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
-use std::time::Duration;
 
-/// Long enough for a busy machine.
-const TIMEOUT: Duration = Duration::from_millis(120_000);
 const TOPIC: &str = "orders";
 const PARTITIONS: i32 = 6;
 
 #[test]
+#[ignore = "slow, needs Kafka tools"]
 fn kafkas_tool_elects_preferred_leaders() {
-    if kafka_home().is_none() {
-        return;
-    }
     let mut cluster = Cluster::start(3, &[("auto.leader.rebalance.enable", "false")]);
     let lost = lose_leaderships(&mut cluster);
     cluster.until_whole();
@@ -27,7 +21,7 @@ fn kafkas_tool_elects_preferred_leaders() {
     let servers = cluster.bootstrap();
     let elect = |which: &[&str]| {
         let args = ["--bootstrap-server", &servers, "--election-type", "preferred"];
-        shared_tool("kafka-leader-election", &[&args, which].concat(), "").ok()
+        quick_tool("kafka-leader-election", &[&args, which].concat(), "").ok()
     };
     let partition = cluster.until(1, TOPIC, "one of its partitions", |metadata| {
         let partitions = &metadata.topics.first()?.partitions;
@@ -97,6 +91,6 @@ fn check_produce(cluster: &mut Cluster, ask: i32, partition: i32, offset: i64) {
     });
     let mut wire = Wire::connect(&cluster.node(leads).address());
     // A newly elected leader may not know of its election yet.
-    let taken = poll(TIMEOUT, || wire.produce(TOPIC, partition, batch()).ok());
+    let taken = poll(|| wire.produce(TOPIC, partition, batch()).ok());
     assert_eq!(taken, Some(offset), "partition {partition}");
 }

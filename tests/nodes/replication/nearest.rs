@@ -1,22 +1,17 @@
 //! Three nodes in three racks: consumers read from the replica in their own rack (KIP-392).
 
 use crate::support::cluster::Cluster;
-use crate::support::process::{poll, run};
-use crate::support::survivors::python;
+use crate::support::process::poll;
+use crate::support::python::run_client;
 use crate::support::wire::{Wire, batch_of, text};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{FetchRequest, TopicName};
-use std::path::Path;
-use std::process::Command;
-use std::time::Duration;
 
-/// Long enough for a busy machine.
-const TIMEOUT: Duration = Duration::from_millis(120_000);
 const TOPIC: &str = "orders";
 const RECORDS: i64 = 5;
 /// A follower that does not learn of a new high watermark at once would wait this many milliseconds for it.
-const MAX_WAIT_MS: &str = "200000";
+const MAX_WAIT_MS: &str = "3600000";
 
 /// Starts a cluster and a topic whose records all replicas have. Returns the leader and a follower too.
 fn start() -> (Cluster, i32, i32) {
@@ -39,7 +34,7 @@ fn start() -> (Cluster, i32, i32) {
     let mut wire = Wire::connect(&cluster.node(leader).address());
     // A newly elected leader may not know of its election yet.
     for _ in 0..RECORDS {
-        let taken = poll(TIMEOUT, || wire.produce(TOPIC, 0, batch_of(b"value")).ok());
+        let taken = poll(|| wire.produce(TOPIC, 0, batch_of(b"value")).ok());
         assert!(taken.is_some(), "the leader accepts no record");
     }
     (cluster, leader, leader % 3 + 1)
@@ -67,14 +62,14 @@ fn a_consumer_is_redirected_to_the_follower_in_its_rack() {
     const OUT_OF_RANGE: i16 = 1;
     const NOT_LEADER: i16 = 6;
     let (mut cluster, leader, follower) = start();
-    let sent = poll(TIMEOUT, || {
+    let sent = poll(|| {
         let answer = fetch(&mut cluster, leader, 11, follower, 0);
         (answer.preferred_read_replica.0 == follower).then_some(answer)
     });
     assert_eq!(bytes(&sent.expect("a redirect to the follower")), 0);
     let near = fetch(&mut cluster, leader, 11, leader, 0);
     assert!(near.preferred_read_replica.0 == -1 && bytes(&near) > 0, "the leader is near");
-    let read = poll(TIMEOUT, || {
+    let read = poll(|| {
         Some(fetch(&mut cluster, follower, 11, follower, 0)).filter(|answer| answer.high_watermark == RECORDS)
     });
     assert_eq!(bytes(&read.expect("the leader's high watermark")), bytes(&near));
@@ -87,13 +82,12 @@ fn a_consumer_is_redirected_to_the_follower_in_its_rack() {
 }
 
 #[test]
+#[ignore = "needs Python clients"]
 fn librdkafka_reads_from_the_follower_in_its_rack() {
-    let Some(python) = python() else { return };
     let (cluster, _, follower) = start();
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients/nearest.py");
-    let mut command = Command::new(python);
-    command.arg("-B").arg(script).args([&cluster.bootstrap(), TOPIC, &format!("rack-{follower}")]);
-    command.arg(follower.to_string());
-    let out = run(&mut command, b"", TIMEOUT).ok();
-    assert!(out.ends_with("ok\n"), "{out}");
+    run_client(
+        "nearest.py",
+        &cluster.bootstrap(),
+        &[TOPIC, &format!("rack-{follower}"), &follower.to_string()],
+    );
 }

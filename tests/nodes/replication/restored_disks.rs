@@ -6,17 +6,14 @@ use crate::support::process::poll;
 use crate::support::wire::{Wire, batch_of};
 use std::fs;
 use std::path::Path;
-use std::time::Duration;
 
 const TOPIC: &str = "orders";
-/// Long enough for a busy machine.
-const TIMEOUT: Duration = Duration::from_millis(60_000);
 const RESTORED: i32 = 2;
 const OTHERS: [i32; 2] = [1, 3];
 
 /// Produces a record with acks=all to the current leader. Returns its offset.
 fn append(cluster: &mut Cluster) -> i64 {
-    let appended = poll(TIMEOUT, || {
+    let appended = poll(|| {
         let leader = cluster.metadata(RESTORED, TOPIC).topics.first()?.partitions.first()?.leader_id.0;
         let address = cluster.node(if leader > 0 { leader } else { return None }).address();
         Wire::reach(&address).ok()?.produce(TOPIC, 0, batch_of(b"order")).ok()
@@ -111,7 +108,7 @@ fn an_administrator_continues_without_a_lost_backup() {
     (1..=2).for_each(|id| cluster.node(id).await_ready());
     let user = User::of(&cluster.node(1).address());
     let is_reported = || user.drave("status").out.contains("is waiting for its replicas on nodes 3");
-    poll(TIMEOUT, || is_reported().then_some(())).expect("status names the missing replica");
+    poll(|| is_reported().then_some(())).expect("status names the missing replica");
     user.drave("partition elect --unclean --topic orders --yes").ok();
     assert_eq!(append(&mut cluster), 2);
     fs::remove_dir_all(cluster.node(3).data()).unwrap();

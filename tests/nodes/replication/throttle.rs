@@ -1,15 +1,12 @@
 //! A throttled reassignment (KIP-73), started by Kafka's tool, and completed or cancelled by it.
 
 use crate::support::cluster::Cluster;
-use crate::support::kafka::kafka_home;
 use crate::support::process::{poll, wait_until};
-use crate::support::tool_server::shared_tool;
+use crate::support::tool_server::quick_tool;
 use crate::support::wire::{Wire, batch_of};
 use kafka_protocol::messages::BrokerId;
 use std::time::{Duration, Instant};
 
-/// Long enough for a busy machine.
-const TIMEOUT: Duration = Duration::from_millis(180_000);
 const TOPIC: &str = "orders";
 const RECORD: usize = 250_000;
 const RECORDS: usize = 40;
@@ -61,7 +58,7 @@ impl Setup {
         let mut wire = setup.wire();
         // A newly elected leader may not know of its election yet.
         for _ in 0..RECORDS {
-            let taken = poll(TIMEOUT, || wire.produce(TOPIC, 0, batch_of(&vec![7; RECORD])).ok());
+            let taken = poll(|| wire.produce(TOPIC, 0, batch_of(&vec![7; RECORD])).ok());
             assert!(taken.is_some(), "the leader accepts no record");
         }
         setup
@@ -89,11 +86,11 @@ impl Setup {
 impl Tools {
     fn reassign(&self, args: &[&str]) -> String {
         let common = ["--bootstrap-server", &self.bootstrap, "--reassignment-json-file", &self.plan];
-        shared_tool("kafka-reassign-partitions", &[&common[..], args].concat(), "").ok()
+        quick_tool("kafka-reassign-partitions", &[&common[..], args].concat(), "").ok()
     }
 
     fn list(&self) -> String {
-        shared_tool("kafka-reassign-partitions", &["--bootstrap-server", &self.bootstrap, "--list"], "").ok()
+        quick_tool("kafka-reassign-partitions", &["--bootstrap-server", &self.bootstrap, "--list"], "").ok()
     }
 
     fn configs(&self, kind: &str, name: &str) -> String {
@@ -106,16 +103,13 @@ impl Tools {
             "--entity-name",
             name,
         ];
-        shared_tool("kafka-configs", &args, "").ok()
+        quick_tool("kafka-configs", &args, "").ok()
     }
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka tools"]
 fn a_throttled_reassignment_keeps_its_rate_and_removes_the_throttle() {
-    if kafka_home().is_none() {
-        return;
-    }
     let mut setup = Setup::start();
     let mut wire = setup.wire();
     let begun = Instant::now();
@@ -128,7 +122,7 @@ fn a_throttled_reassignment_keeps_its_rate_and_removes_the_throttle() {
     let early = setup.tools.reassign(&["--verify", "--preserve-throttles"]);
     assert!(early.contains("still in progress"), "{early}");
     assert!(setup.tools.configs("topics", TOPIC).contains("throttled.replicas"));
-    let done = poll(TIMEOUT, || {
+    let done = poll(|| {
         let metadata = setup.cluster.metadata(1, TOPIC);
         let partition = &metadata.topics[0].partitions[0];
         let has = |ids: &[BrokerId], id| ids.contains(&BrokerId(id));
@@ -145,15 +139,12 @@ fn a_throttled_reassignment_keeps_its_rate_and_removes_the_throttle() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka tools"]
 fn a_cancelled_reassignment_restores_the_old_replicas() {
-    if kafka_home().is_none() {
-        return;
-    }
     let mut setup = Setup::start();
     let begun = setup.tools.reassign(&["--execute", "--throttle", &SLOW_RATE.to_string()]);
     assert!(begun.contains("Successfully started partition reassignment"), "{begun}");
-    wait_until("the new replica has records", TIMEOUT, || !setup.copy(setup.newcomer).is_empty());
+    wait_until("the new replica has records", || !setup.copy(setup.newcomer).is_empty());
     let listed = setup.tools.list();
     assert!(listed.contains(&format!("adding: {}", setup.newcomer)), "{listed}");
     let cancelled = setup.tools.reassign(&["--cancel"]);
@@ -175,5 +166,5 @@ fn a_cancelled_reassignment_restores_the_old_replicas() {
     let [first, second, third] = [0, 1, 2].map(|at| setup.copy(setup.replicas[at]));
     assert!(first.len() > RECORDS * RECORD && first == second && second == third, "the logs differ");
     let dir = setup.cluster.node(setup.newcomer).data().join(format!("{TOPIC}-0"));
-    wait_until("the new replica is deleted", TIMEOUT, || !dir.exists());
+    wait_until("the new replica is deleted", || !dir.exists());
 }

@@ -7,7 +7,7 @@ use crate::support::broker::{Broker, this_build};
 use crate::support::certificates::Certificates;
 use crate::support::cluster::{BOTH, Cluster};
 use crate::support::port::Port;
-use crate::support::survivors::python;
+use crate::support::python::python;
 
 const VALIDATED: &str = "--partitions 1 --config confluent.value.schema.validation=true";
 
@@ -21,6 +21,7 @@ fn listen<const N: usize>(cluster: &mut Cluster) -> [Port; N] {
 }
 
 #[test]
+#[ignore = "needs script"]
 fn the_page_can_be_followed() {
     follow(include_str!("../../../docs/schemas.md"), &Broker::start(&[REGISTRY]).address());
 }
@@ -42,8 +43,9 @@ fn a_log_of_many_chunks_is_replayed_after_a_restart() {
 }
 
 #[test]
+#[ignore = "needs Python clients"]
 fn confluents_serializers_work_with_all_formats() {
-    let (Some(python), mut cluster) = (python(), Cluster::prepared(&[BOTH; 3], &[])) else { return };
+    let mut cluster = Cluster::prepared(&[BOTH; 3], &[]);
     let ports = listen::<3>(&mut cluster);
     let urls = ports.each_ref().map(|port| format!("http://127.0.0.1:{}", port.number()));
     cluster.begin();
@@ -51,9 +53,9 @@ fn confluents_serializers_work_with_all_formats() {
         User::of(&cluster.bootstrap()),
         concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/serializers.py"),
     );
-    user.drave("ready --nodes 3 --wait 1m").ok();
+    user.wait_for("ready --nodes 3");
     let args = ["-B", script, &user.address, this_build().to_str().unwrap(), &urls[0], &urls[1], &urls[2]];
-    user.run(python.to_str().unwrap(), &args, "").ok();
+    user.run(python().to_str().unwrap(), &args, "").ok();
 }
 
 #[test]
@@ -97,7 +99,6 @@ fn invalid_scheduled_records_and_dead_letters_are_reported_and_block_nothing() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn backups_mirrors_and_exports_keep_the_ids() {
     let dir = tempfile::tempdir().unwrap();
     let url = format!("file://{}", dir.path().display());
@@ -171,13 +172,13 @@ fn the_users_certificates_and_acls_of_the_broker_apply() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Python clients"]
 fn a_client_certificate_is_a_login() {
     log_in_by_certificate(&[("OUTSIDE", "SSL")], "http", "a client certificate is required");
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Python clients"]
 fn a_client_certificate_is_a_login_beside_passwords() {
     log_in_by_certificate(
         &[("OUTSIDE", "SSL"), ("USERS", "SASL_SSL")],
@@ -188,11 +189,7 @@ fn a_client_certificate_is_a_login_beside_passwords() {
 
 /// A client without a certificate uses `scheme`, and receives `refusal`.
 fn log_in_by_certificate(listeners: &[(&str, &str)], scheme: &str, refusal: &str) {
-    let (Some(python), certificates, mut cluster) =
-        (python(), Certificates::new(), Cluster::prepared(&[BOTH], &[]))
-    else {
-        return;
-    };
+    let (certificates, mut cluster) = (Certificates::new(), Cluster::prepared(&[BOTH], &[]));
     for (name, protocol) in listeners {
         cluster.add_listener(1, name, protocol);
     }
@@ -214,5 +211,5 @@ fn log_in_by_certificate(listeners: &[(&str, &str)], scheme: &str, refusal: &str
     let script = format!(
         "import confluent_kafka.schema_registry as it; print(it.SchemaRegistryClient({conf}).get_subjects())"
     );
-    assert_eq!(user.run(python.to_str().unwrap(), &["-c", &script], "").ok(), "[]\n");
+    assert_eq!(user.run(python().to_str().unwrap(), &["-c", &script], "").ok(), "[]\n");
 }

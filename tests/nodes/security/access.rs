@@ -4,7 +4,7 @@ use crate::fixtures::object_store::settings;
 use crate::fixtures::releases::releases;
 use crate::fixtures::schemas::REGISTRY;
 use crate::fixtures::settings::ACLS;
-use crate::fixtures::user::{TIMEOUT, User, shell};
+use crate::fixtures::user::{User, shell};
 use crate::support::broker::{Broker, this_build};
 use crate::support::certificates::Certificates;
 use crate::support::cluster::{BOTH, Cluster};
@@ -41,10 +41,10 @@ fn a_deny_for_a_range_is_enforced_and_a_useless_acl_is_reported() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs earlier releases"]
 fn an_upgrade_grants_nothing_even_through_backups_and_mirrors() {
     // 0.4.0 has backups, but no ranges.
-    let Some(released) = releases().into_iter().nth(3) else { return };
+    let released = releases().remove(3);
     let store = tempfile::tempdir().unwrap();
     let url = format!("file://{}", store.path().display());
     let settings = [&settings(&url, "")[..], &OPEN, &[("drave.backup.interval.ms", "0")]].concat();
@@ -79,9 +79,7 @@ fn an_upgrade_grants_nothing_even_through_backups_and_mirrors() {
 
     let (_standby, standby) = node(&ACLS);
     standby.drave(&format!("mirror create m --from-bootstrap {} --acls --yes", user.address)).ok();
-    wait_until("the ACLs are copied", TIMEOUT, || {
-        standby.drave("acl list").ok() == user.drave("acl list").ok()
-    });
+    wait_until("the ACLs are copied", || standby.drave("acl list").ok() == user.drave("acl list").ok());
     let status = standby.drave("status").to_string();
     let inactive = hosts.map(|(topic, _)| status.contains(&format!("Allow AlterConfigs on Topic:{topic}")));
     assert_eq!(inactive, [true, true, false], "{status}");
@@ -168,7 +166,8 @@ fn running_nodes_accept_a_certificate_of_a_ca_that_was_added_to_their_trust_stor
     new.write("node", &key);
     cluster.node(1).await_log("reloaded the changed trust store");
     cluster.node(2).restart();
-    shell(&user, "drave ready --nodes 2 --wait 1m; drave topic create t -p 2 --config min.insync.replicas=2");
+    user.wait_for("ready --nodes 2");
+    shell(&user, "drave topic create t -p 2 --config min.insync.replicas=2");
     // Each node leads one partition, and fetches the other.
     shell(&user, "for p in 0 1; do echo x | drave produce t --partition $p; done");
     assert!(!user.drave("status").to_string().contains("trust store"));

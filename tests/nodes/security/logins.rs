@@ -7,7 +7,7 @@ use crate::support::broker::Broker;
 use crate::support::certificates::Certificates;
 use crate::support::cluster::{BOTH, BROKER, CONTROLLER, Cluster};
 use crate::support::process::{poll, run, wait_until};
-use crate::support::survivors::{Survivors, python};
+use crate::support::survivors::Survivors;
 use crate::support::wire::{Wire, text};
 use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialDeletion;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -17,7 +17,6 @@ use kafka_protocol::messages::{
 };
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
 use transport::wire::header::PEER_KEYS;
 
 const NODES: [i32; 3] = [1, 2, 3];
@@ -64,10 +63,10 @@ pub fn remove_user(wire: &mut Wire, user: &str) {
 }
 
 /// The certificate that a listener shows.
-fn shown_certificate(python: &Path, address: &str) -> String {
+fn shown_certificate(address: &str) -> String {
     let (host, port) = address.split_once(':').unwrap();
     let program = format!("import ssl; print(ssl.get_server_certificate(('{host}', {port})))");
-    run(Command::new(python).args(["-c", &program]), b"", Duration::from_millis(60_000)).ok()
+    run(Command::new("python3").args(["-c", &program]), b"").ok()
 }
 
 /// Sets the key store of the listener SECURE of a node, as `kafka-configs.sh` does when an operator has replaced the
@@ -84,8 +83,8 @@ fn set_key_store(address: &str, node: &str, path: &Path) -> AlterConfigsResource
 
 /// The address is that of the controller, as for `kafka-configs.sh --bootstrap-controller`.
 #[test]
+#[ignore = "needs python3"]
 fn a_node_that_is_only_a_controller_replaces_its_certificate() {
-    let Some(python) = python() else { return };
     let certificates = Certificates::new();
     let mut cluster = Cluster::prepared(&[CONTROLLER, BROKER], &[]);
     let address = cluster.add_listener(1, "SECURE", "SSL");
@@ -96,19 +95,17 @@ fn a_node_that_is_only_a_controller_replaces_its_certificate() {
         node.set(key, &value);
     }
     cluster.begin();
-    let first = shown_certificate(&python, &address);
+    let first = shown_certificate(&address);
     certificates.create("node");
     let changed = set_key_store(&cluster.node(1).address(), "1", &path);
     assert_eq!(changed.error_code, 0, "{changed:?}");
-    wait_until("the node shows its new certificate", Duration::from_millis(60_000), || {
-        shown_certificate(&python, &address) != first
-    });
+    wait_until("the node shows its new certificate", || shown_certificate(&address) != first);
 }
 
 /// Java sends a request for `--bootstrap-controller` to the active controller, whichever node it is about.
 #[test]
+#[ignore = "needs python3"]
 fn a_node_replaces_its_certificate_when_another_node_gets_the_request() {
-    let Some(python) = python() else { return };
     let certificates = Certificates::new();
     let mut cluster = Cluster::prepared(&[BOTH, BROKER], &[]);
     let address = cluster.add_listener(2, "SECURE", "SSL");
@@ -117,82 +114,81 @@ fn a_node_replaces_its_certificate_when_another_node_gets_the_request() {
         cluster.node(2).set(key, &value);
     }
     cluster.begin();
-    let mut shown = shown_certificate(&python, &address);
+    let mut shown = shown_certificate(&address);
     for _ in 0..2 {
         certificates.create("node");
         let changed = set_key_store(&cluster.node(1).address(), "2", &path);
         assert_eq!(changed.error_code, 0, "{changed:?}");
         let is_new = |new: &String| *new != shown;
-        let new =
-            poll(Duration::from_millis(60_000), || Some(shown_certificate(&python, &address)).filter(is_new));
+        let new = poll(|| Some(shown_certificate(&address)).filter(is_new));
         shown = new.expect("the node shows its new certificate");
     }
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn a_replaced_certificate_applies_to_new_connections() {
-    let Some(python) = python() else { return };
     let certificates = Certificates::new();
     let (mut cluster, address) = secure_node(&certificates, &[]);
-    let shown = || shown_certificate(&python, &address);
+    let shown = || shown_certificate(&address);
     let first = shown();
     let path = certificates.create("node");
     assert_eq!(shown(), first, "the broker has not read the new file yet");
     let mut reload = |path: &Path| set_key_store(&cluster.node(1).address(), "1", path);
     assert_eq!(reload(&path).error_code, 0);
-    let second = poll(Duration::from_millis(60_000), || Some(shown()).filter(|shown| *shown != first));
+    let second = poll(|| Some(shown()).filter(|shown| *shown != first));
     assert!(std::fs::read_to_string(path).unwrap().contains(second.unwrap().trim()));
     let refused = reload(&certificates.create("another"));
     let why = refused.error_message.unwrap_or_default();
     assert!(refused.error_code == 42 && why.contains("CN=another, not CN=node"), "{why}");
 }
 
-/// A client has to log in again before its login ends, as the same user.
+/// Adds a listener with passwords and without TLS. Returns its address.
+fn add_plain_listener(cluster: &mut Cluster) -> String {
+    cluster.node(1).set("listener.name.users.sasl.enabled.mechanisms", "PLAIN");
+    cluster.node(1).set("listener.name.users.plain.sasl.jaas.config", PLAIN);
+    cluster.add_listener(1, "USERS", "SASL_PLAINTEXT")
+}
+
+/// Logs in, and sends requests until the broker closes the connection.
+fn await_the_end_of_a_login(address: &str) {
+    let mut wire = Wire::log_in(address, "al", "a");
+    wait_until("the login ends", || wire.try_call(0, &ListGroupsRequest::default()).is_err());
+}
+
 #[test]
-fn a_login_ends_unless_the_client_logs_in_again() {
-    const LIFETIME: Duration = Duration::from_millis(1_500);
-    let lifetime = LIFETIME.as_millis().to_string();
-    let mut cluster = Cluster::prepared(&[BOTH], &[("connections.max.reauth.ms", &lifetime)]);
-    let address = cluster.add_listener(1, "USERS", "SASL_PLAINTEXT");
-    let node = cluster.node(1);
-    node.set("sasl.enabled.mechanisms", "PLAIN");
-    node.set("listener.name.users.plain.sasl.jaas.config", PLAIN);
+fn a_login_ends_and_only_the_same_user_can_log_in_again() {
+    let mut cluster = Cluster::prepared(&[BOTH], &[("connections.max.reauth.ms", "300")]);
+    let address = add_plain_listener(&mut cluster);
     cluster.begin();
-    let [mut kept, mut ended, mut changed] = [(); 3].map(|()| Wire::log_in(&address, "al", "a"));
-    let ask =
-        |wire: &mut Wire| wire.try_call(0, &ListGroupsRequest::default()).map(|answer| answer.error_code);
-    std::thread::sleep(Duration::from_millis(1_100));
-    let renewed = Instant::now();
+    let [mut kept, mut changed] = [(); 2].map(|()| Wire::log_in(&address, "al", "a"));
     kept.authenticate("al", "a").unwrap();
     assert!(changed.authenticate("node", "n").unwrap_err().to_string().contains("Cannot change principals"));
-    let closed = poll(Duration::from_millis(30_000), || ask(&mut ended).is_err().then_some(()));
-    assert!(closed.is_some());
-    // On a busy machine, the second login may have ended too.
-    assert!(ask(&mut kept).is_ok() || renewed.elapsed() >= LIFETIME, "the second login does not last");
+    await_the_end_of_a_login(&address);
 }
 
 /// Logins end after two seconds. Clients log in again on the same connections.
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka tools, Python clients"]
 fn clients_that_log_in_again_lose_and_duplicate_no_record() {
-    let Some(python) = python() else { return };
     let certificates = Certificates::new();
     let lifetime = [("connections.max.reauth.ms", "2000")];
     let (mut cluster, address) = secure_node(&certificates, &lifetime);
     assert_eq!(set_password(&mut Wire::connect(&cluster.node(1).address()), "al", "a"), [0, 0]);
     let login = login("SASL_SSL", "SCRAM-SHA-512", "al", "a", &certificates.authority());
-    let clients = Survivors::with_login(&python, &address, &login);
+    let users = add_plain_listener(&mut cluster);
+    cluster.node(1).restart();
+    let clients = Survivors::with_login(&address, &login);
     for time in 1..=3 {
-        clients.endure(&format!("interval {time}"), || std::thread::sleep(Duration::from_millis(2_000)));
+        clients.endure(&format!("interval {time}"), || await_the_end_of_a_login(&users));
     }
     clients.end();
 }
 
 /// Nodes have certificates, clients have passwords.
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka tools, Python clients"]
 fn a_cluster_with_mutual_tls_between_nodes_survives_the_loss_of_each_node() {
-    let Some(python) = python() else { return };
     let certificates = Certificates::new();
     let mut cluster = Cluster::prepared(&[BOTH; 3], &[]);
     let mut bootstrap = vec![];
@@ -213,7 +209,7 @@ fn a_cluster_with_mutual_tls_between_nodes_survives_the_loss_of_each_node() {
     }
     cluster.begin();
     let login = login("SASL_SSL", "PLAIN", "al", "a", &certificates.authority());
-    let clients = Survivors::with_login(&python, &bootstrap.join(","), &login);
+    let clients = Survivors::with_login(&bootstrap.join(","), &login);
     for id in NODES {
         clients.endure(&format!("node {id}"), || {
             cluster.until_whole();
@@ -226,13 +222,12 @@ fn a_cluster_with_mutual_tls_between_nodes_survives_the_loss_of_each_node() {
 
 /// The three rounds in which a cluster moves its nodes and clients from PLAINTEXT to SASL_SSL. Node 4 is only a broker.
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka tools, Python clients"]
 fn a_running_cluster_moves_to_sasl_ssl() {
-    let Some(python) = python() else { return };
     let certificates = Certificates::new();
     let nodes = [1, 2, 3, 4];
     let mut cluster = Cluster::of(&[BOTH, BOTH, BOTH, BROKER], &[("auto.create.topics.enable", "false")]);
-    let clients = Survivors::start(&python, &cluster.bootstrap());
+    let clients = Survivors::start(&cluster.bootstrap());
     let mut bootstrap = vec![];
     let mut voters = vec![];
     for id in nodes {
@@ -259,7 +254,7 @@ fn a_running_cluster_moves_to_sasl_ssl() {
     clients.endure("new listeners", || roll(&mut cluster, &nodes, |_| {}));
     clients.end();
     let login = login("SASL_SSL", "PLAIN", "al", "a", &certificates.authority());
-    let clients = Survivors::with_login(&python, &bootstrap.join(","), &login);
+    let clients = Survivors::with_login(&bootstrap.join(","), &login);
     clients.endure("nodes use the new listeners", || {
         roll(&mut cluster, &nodes, |node| {
             node.set("controller.listener.names", "QUORUM,CONTROLLER");

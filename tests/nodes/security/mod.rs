@@ -2,5 +2,5 @@
 
 mod access;
 pub mod logins;
-mod rights;
+pub mod rights;
 pub mod tokens;

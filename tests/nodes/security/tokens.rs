@@ -1,17 +1,16 @@
 //! Logins with the tokens of an identity provider, and with delegation tokens.
 
 use crate::fixtures::admin::set_password;
-use crate::fixtures::python::script;
+use crate::fixtures::recordings::assert_recorded;
 use crate::fixtures::schemas::REGISTRY;
 use crate::fixtures::user::User;
 use crate::support::broker::{Broker, this_build};
 use crate::support::certificates::Certificates;
 use crate::support::cluster::{BOTH, Cluster};
-use crate::support::kafka::{LocalKafka, kafka_home};
 use crate::support::port::Port;
-use crate::support::process::{poll, run};
-use crate::support::survivors::python;
-use crate::support::tool_server::shared_tool;
+use crate::support::process::{Process, poll, run};
+use crate::support::python::run_client;
+use crate::support::tool_server::quick_tool;
 use crate::support::wire::{Wire, text};
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
@@ -22,11 +21,10 @@ use kafka_protocol::messages::create_delegation_token_request::CreatableRenewers
 use kafka_protocol::messages::*;
 use serde_json::{Value, json};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::process::{Command, Stdio};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required;";
-const TIMEOUT: Duration = Duration::from_millis(60_000);
 const HANDLER: &str = "listener.name.users.oauthbearer.sasl.server.callback.handler.class";
 const UNSIGNED: &str = "org.apache.kafka.common.security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler";
 
@@ -108,19 +106,9 @@ fn the_schema_registry_accepts_signed_tokens() {
     }
 }
 
-/// A web server for one folder. Stopped when dropped.
-struct WebServer(Child);
-
-impl Drop for WebServer {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 #[test]
+#[ignore = "needs python3"]
 fn keys_are_read_from_an_https_server_and_replaced() {
-    let Some(python) = python() else { return };
     let certificates = Certificates::new();
     let folder = tempfile::tempdir().unwrap();
     let port = Port::reserve();
@@ -135,10 +123,10 @@ fn keys_are_read_from_an_https_server_and_replaced() {
         context.load_cert_chain(sys.argv[3])\n\
         server.socket = context.wrap_socket(server.socket, server_side=True)\n\
         server.serve_forever()";
-    let mut command = Command::new(python);
+    let mut command = Command::new("python3");
     command.args(["-c", program]).arg(port.number().to_string()).arg(folder.path());
     command.arg(certificates.create("web")).stdout(Stdio::null()).stderr(Stdio::null());
-    let _server = WebServer(command.spawn().unwrap());
+    let _server = Process::spawn(&mut command);
     let url = format!("https://localhost:{}/keys.json", port.number());
     let module = format!(
         r#"org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required ssl.truststore.location="{}";"#,
@@ -153,7 +141,7 @@ fn keys_are_read_from_an_https_server_and_replaced() {
     ]);
     let accepts = |token: &str| {
         let accepted = |outcome: (i16, String)| (outcome == (0, String::new())).then_some(());
-        poll(TIMEOUT, || log_in(&address, token).and_then(accepted)).is_some()
+        poll(|| log_in(&address, token).and_then(accepted)).is_some()
     };
     assert!(accepts(&old.token("drave")), "the first keys");
     new.publish(&path);
@@ -172,7 +160,7 @@ fn unsigned_tokens_are_accepted_on_request() {
 }
 
 /// The settings of a broker of either kind. Clients log in by PLAIN at the next port, with their names as passwords.
-fn settings(port: u16) -> Vec<(&'static str, String)> {
+pub fn settings(port: u16) -> Vec<(&'static str, String)> {
     let users = ["al", "bo", "cy"].map(|user| format!(r#" user_{user}="{user}""#)).concat();
     let module = "org.apache.kafka.common.security.plain.PlainLoginModule required";
     let clients = format!("PLAINTEXT://127.0.0.1:{port},USERS://127.0.0.1:{}", port + 1);
@@ -199,7 +187,7 @@ fn settings(port: u16) -> Vec<(&'static str, String)> {
 }
 
 /// The address at which clients log in.
-fn users_of(port: u16) -> String {
+pub fn users_of(port: u16) -> String {
     format!("127.0.0.1:{}", port + 1)
 }
 
@@ -212,7 +200,7 @@ fn start() -> Broker {
 }
 
 /// Error codes, and how much later than now a token expires, in seconds.
-fn token_answers(address: &str) -> Vec<String> {
+pub fn token_answers(address: &str) -> Vec<String> {
     let [mut owner, mut renewer] = ["al", "bo"].map(|user| Wire::log_in(address, user, user));
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as i64;
     let later = |time: i64| (time - now + 40_000) / 100_000 * 100;
@@ -231,7 +219,7 @@ fn token_answers(address: &str) -> Vec<String> {
         let token = answer.tokens.first().map(|found| (found.hmac == token.hmac, found.renewers.len()));
         format!("{} {token:?}", answer.error_code)
     };
-    let listed = poll(TIMEOUT, || Some(known(&mut owner)).filter(|found| found.contains("true")));
+    let listed = poll(|| Some(known(&mut owner)).filter(|found| found.contains("true")));
     found.push(format!("describe: {listed:?}"));
     found.push(format!("describe none: {}", {
         let answer = owner.call(3, &DescribeDelegationTokenRequest::default().with_owners(Some(vec![])));
@@ -253,26 +241,21 @@ fn token_answers(address: &str) -> Vec<String> {
     let expire = ExpireDelegationTokenRequest::default().with_hmac(token.hmac.clone());
     found.push(format!("expire: {}", owner.call(2, &expire.with_expiry_time_period_ms(-1)).error_code));
     // Kafka's controller would renew a token whose removal it has not applied yet.
-    poll(TIMEOUT, || known(&mut owner).ends_with("None").then_some(())).expect("the token is gone");
-    let gone =
-        poll(TIMEOUT, || Some(renew(&mut owner, &token.hmac, -1)).filter(|found| !found.starts_with('0')));
+    poll(|| known(&mut owner).ends_with("None").then_some(())).expect("the token is gone");
+    let gone = poll(|| Some(renew(&mut owner, &token.hmac, -1)).filter(|found| !found.starts_with('0')));
     found.push(format!("renew after the end: {gone:?}"));
     found
 }
 
 #[test]
-#[ignore = "slow"]
 fn delegation_tokens_are_managed_as_in_kafka() {
-    let found = token_answers(&users_of(start().port()));
-    let Some(kafka) = LocalKafka::start_at(settings) else { return };
-    assert_eq!(found, token_answers(&users_of(kafka.port())));
+    assert_recorded("delegation-tokens.txt", &token_answers(&users_of(start().port())));
 }
 
 /// As an operator uses them: Kafka's tool creates a token, and Java logs in with it until it ends.
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka tools, Python clients"]
 fn java_logs_in_with_a_delegation_token_until_it_ends() {
-    let (Some(python), Some(_)) = (python(), kafka_home()) else { return };
     let broker = start();
     let address = users_of(broker.port());
     let mut admin = Wire::log_in(&address, "al", "al");
@@ -287,7 +270,7 @@ fn java_logs_in_with_a_delegation_token_until_it_ends() {
     let config = config.display().to_string();
     let tool = |args: &[&str]| {
         let common = ["--bootstrap-server", &address, "--command-config", &config];
-        shared_tool("kafka-delegation-tokens", &[&common[..], args].concat(), "").ok()
+        quick_tool("kafka-delegation-tokens", &[&common[..], args].concat(), "").ok()
     };
     let created = tool(&["--create", "--max-life-time-period", "-1", "--renewer-principal", "User:bo"]);
     let row = created.lines().find(|line| line.contains("User:al")).expect("a token");
@@ -295,14 +278,14 @@ fn java_logs_in_with_a_delegation_token_until_it_ends() {
     let [id, hmac] = [(); 2].map(|()| words.next().unwrap());
     let login =
         json!({"protocol": "SASL_PLAINTEXT", "username": id, "password": hmac, "is_delegation_token": true});
-    script(&python, "logins.py", &address, &[&login.to_string()]);
+    run_client("logins.py", &address, &[&login.to_string()]);
     // The link of Drave prints the same.
     let link = broker.scratch().join("kafka-delegation-tokens.sh");
     std::os::unix::fs::symlink(this_build(), &link).unwrap();
     let own = |args: &[&str]| {
         let mut command = Command::new(&link);
         command.args(["--bootstrap-server", &address, "--command-config", &config]).args(args);
-        run(&mut command, b"", TIMEOUT).ok()
+        run(&mut command, b"").ok()
     };
     let of_owner = ["--describe", "--owner-principal", "User:al"];
     assert_eq!(own(&of_owner), tool(&of_owner));

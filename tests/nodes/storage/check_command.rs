@@ -1,6 +1,6 @@
 //! `drave check`, `drave partition accept-loss`, and the scrubber's progress across restarts.
 
-use crate::fixtures::user::{TIMEOUT, User};
+use crate::fixtures::user::User;
 use crate::support::broker::Broker;
 use crate::support::cluster::{BROKER, CONTROLLER, Cluster};
 use crate::support::process::{Output, wait_until};
@@ -27,7 +27,7 @@ fn fill(user: &User, partition: &str) {
 fn damage(broker: &Broker, partition: &str) {
     let path = broker.data().join(format!("orders-{partition}/00000000000000000000.log"));
     let find = |word: &[u8]| fs::read(&path).ok()?.windows(word.len()).position(|bytes| bytes == word);
-    wait_until("the replica has all records", TIMEOUT, || find(b"plums").is_some());
+    wait_until("the replica has all records", || find(b"plums").is_some());
     let file = File::options().write(true).open(&path).unwrap();
     file.write_all_at(b"b", find(b"pears").unwrap() as u64).unwrap();
     file.sync_all().unwrap();
@@ -148,7 +148,7 @@ fn both_commands_need_alter_on_the_cluster() {
     user.drave("acl add User:ANONYMOUS --operation all --on-cluster").ok();
     user.drave("check").ok();
     user.drave("acl add User:ANONYMOUS --operation alter --on-cluster --deny").ok();
-    wait_until("the ACL applies", TIMEOUT, || user.drave("check").status.code() == Some(5));
+    wait_until("the ACL applies", || user.drave("check").status.code() == Some(5));
     expect(&user, "check orders", 5, "");
     expect(&user, &format!("{ACCEPT} --yes"), 5, "");
 }
@@ -196,7 +196,7 @@ fn the_scrubber_resumes_its_pass_after_a_restart() {
     broker.set("drave.scrub.enable", "true");
     broker.restart();
     let progress = || fs::read_to_string(&path).unwrap();
-    wait_until("the scrubber saves its progress", TIMEOUT, || progress() != unfinished);
+    wait_until("the scrubber saves its progress", || progress() != unfinished);
     assert!(progress().starts_with("5 1"), "the pass that began at 5 ms has not ended: {}", progress());
     // The next pass begins with the first partition again.
     damage(&broker, "0");

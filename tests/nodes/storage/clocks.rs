@@ -3,11 +3,11 @@
 // A static binary loads no library that could shift its clock.
 #![cfg(not(target_feature = "crt-static"))]
 
-use crate::fixtures::user::{TIMEOUT, User};
+use crate::fixtures::user::User;
 use crate::support::broker::{Broker, this_build};
 use crate::support::cluster::Cluster;
 use crate::support::process::{run, wait_until};
-use crate::support::wire::{Wire, batch};
+use crate::support::wire::{Wire, batch_at};
 use std::process::Command;
 
 const SHIFTED_CLOCK: &str = "#include <sys/syscall.h>
@@ -25,11 +25,11 @@ fn shift_clock(node: &mut Broker, days: i32) {
     let (library, program) = (node.scratch().join("clock.so"), node.scratch().join("shifted"));
     let mut compile = Command::new("cc");
     compile.args(["-shared", "-fPIC", &format!("-DDAYS={days}"), "-xc", "-", "-o"]).arg(&library);
-    run(&mut compile, SHIFTED_CLOCK.as_bytes(), TIMEOUT).ok();
+    run(&mut compile, SHIFTED_CLOCK.as_bytes()).ok();
     let script = format!("#!/bin/sh\nLD_PRELOAD={library:?} exec {:?} \"$@\"\n", this_build());
     // Written by another process: a descriptor that a concurrent test inherits would make the file busy.
     let write = ["-c", "cat >\"$0\" && chmod +x \"$0\""];
-    run(Command::new("sh").args(write).arg(&program), script.as_bytes(), TIMEOUT).ok();
+    run(Command::new("sh").args(write).arg(&program), script.as_bytes()).ok();
     node.install(&program);
 }
 
@@ -37,13 +37,13 @@ fn shift_clock(node: &mut Broker, days: i32) {
 fn await_retention(user: &User, node: &Broker) {
     user.drave("topic create old -p 1 -c retention.ms=7d").ok();
     for _ in 0..2 {
-        Wire::connect(&node.address()).produce("old", 0, batch()).unwrap();
-        wait_until("retention", TIMEOUT, || user.drave("consume old --from start --exit").ok().is_empty());
+        Wire::connect(&node.address()).produce("old", 0, batch_at(1_000, b"old")).unwrap();
+        wait_until("retention", || user.drave("consume old --from start --exit").ok().is_empty());
     }
 }
 
 fn await_warning(user: &User, text: &str) {
-    wait_until(text, TIMEOUT, || user.drave("status").out.contains(text));
+    wait_until(text, || user.drave("status").out.contains(text));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use crate::fixtures::http::get;
 use crate::support::broker::Broker;
 use crate::support::port::Port;
-use crate::support::wire::{Wire, batch_of, text};
+use crate::support::wire::{Wire, batch_of, text, timestamp};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::*;
@@ -18,8 +18,6 @@ use storage::testing::skipped;
 const TOPIC: &str = "old";
 const BATCHES: i64 = 400;
 const SEGMENT: &str = "00000000000000000000.log";
-/// Timestamp of every record.
-const TIME: i64 = 1_000;
 
 /// Reads all records, several batches at a time. Each fetch starts at the base offset of the last batch read.
 fn read_all(wire: &mut Wire) -> Vec<u8> {
@@ -78,7 +76,7 @@ fn records_outside_the_page_cache_are_found_too() {
     if !evict(&partition).unwrap() {
         return skipped("this file system cannot evict pages");
     }
-    assert_eq!((offset_of(&mut wire, TIME), offset_of(&mut wire, TIME + 1)), (0, -1));
+    assert_eq!((offset_of(&mut wire, timestamp()), offset_of(&mut wire, timestamp() + 1)), (0, -1));
     evict(&partition).unwrap();
     assert!(read_all(&mut wire) == warm, "the cold read returns different bytes");
     assert!(!broker.log().contains("offline"), "{}", broker.log());

@@ -1,9 +1,9 @@
 //! Topics with `cleanup.policy=compact`, as clients see them while they are compacted.
 
 use crate::support::broker::Broker;
-use crate::support::kafka::{kafka_home, tool};
+use crate::support::kafka::tool;
 use crate::support::process::{coordinated, wait_until};
-use crate::support::wire::{Wire, bytes_of, text};
+use crate::support::wire::{Wire, bytes_of, text, timestamp};
 use bytes::Bytes;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -13,11 +13,9 @@ use kafka_protocol::messages::{
 };
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::{Duration, Instant};
 use storage::batch::{BatchBuilder, batches, records};
 use storage::compress::Compression;
 
-const TIMEOUT: Duration = Duration::from_millis(120_000);
 /// New topics are compacted, often and in small segments.
 const COMPACTED: &[(&str, &str)] = &[
     ("log.cleanup.policy", "compact"),
@@ -38,7 +36,7 @@ fn values(round: usize) -> BTreeMap<Vec<u8>, Vec<u8>> {
 
 fn batch_of(values: &BTreeMap<Vec<u8>, Vec<u8>>) -> Bytes {
     let mut batch = BatchBuilder::new(Compression::NONE);
-    values.iter().for_each(|(key, value)| batch.push(1_000, Some(key), Some(value), &[]));
+    values.iter().for_each(|(key, value)| batch.push(timestamp(), Some(key), Some(value), &[]));
     bytes_of(&batch.finish().unwrap())
 }
 
@@ -81,7 +79,7 @@ fn a_consumer_gets_the_last_value_of_each_key_while_the_log_is_compacted() {
             assert!(read(&mut consumer, topic, end).0 == values(ROUNDS - 1));
         }
     });
-    wait_until("the log is compacted", TIMEOUT, || {
+    wait_until("the log is compacted", || {
         let (last, count) = read(&mut Wire::connect(&broker.address()), topic, end);
         assert!(last == values(ROUNDS - 1));
         count < end as usize / 2
@@ -104,7 +102,7 @@ fn a_coordinator_has_little_to_load_after_a_million_commits() {
     let mut wire = Wire::connect(&broker.address());
     wire.create_topic("orders", PARTITIONS);
     let find = FindCoordinatorRequest::default().with_key(text("readers"));
-    wait_until("the group has a coordinator", TIMEOUT, || wire.call(3, &find).error_code == 0);
+    wait_until("the group has a coordinator", || wire.call(3, &find).error_code == 0);
     for offset in 0..1_000_000 / i64::from(PARTITIONS) {
         let partition = |index| {
             OffsetCommitRequestPartition::default().with_partition_index(index).with_committed_offset(offset)
@@ -120,25 +118,20 @@ fn a_coordinator_has_little_to_load_after_a_million_commits() {
     }
     let partition = broker.data().join("__consumer_offsets-0");
     // The active segment, and what is left of the others.
-    wait_until("the commits are compacted", TIMEOUT, || log_size(&partition) < 3 << 20);
+    wait_until("the commits are compacted", || log_size(&partition) < 3 << 20);
     broker.restart();
-    let begun = Instant::now();
     let mut wire = Wire::connect(&broker.address());
     let fetch = OffsetFetchRequest::default().with_group_id(GroupId(text("readers"))).with_topics(None);
-    wait_until("the group is loaded", TIMEOUT, || {
+    wait_until("the group is loaded", || {
         let answer = wire.call(7, &fetch);
         answer.error_code == 0 && answer.topics[0].partitions.len() == PARTITIONS as usize
     });
-    println!("the group is loaded {:?} after the restart", begun.elapsed());
 }
 
 /// Kafka's own test program writes keys and tombstones, and compares the compacted topics with what it wrote.
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka tools"]
 fn kafkas_compaction_tester_passes() {
-    if kafka_home().is_none() {
-        return;
-    }
     let broker = Broker::start(COMPACTED);
     let address = broker.address();
     let load = ["--messages", "200000", "--topics", "2", "--percent-deletes", "20", "--sleep", "3"];

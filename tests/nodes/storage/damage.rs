@@ -5,7 +5,7 @@ mod ledger;
 mod random;
 
 use crate::fixtures::releases::{has_queues, releases};
-use crate::fixtures::user::{TIMEOUT, User};
+use crate::fixtures::user::User;
 use crate::support::broker::this_build;
 use crate::support::cluster::{BOTH, Cluster};
 use crate::support::process::wait_until;
@@ -51,7 +51,7 @@ fn damage_of_the_only_replica_is_an_error_until_the_loss_is_accepted() {
     user.drave("partition accept-loss ledger 0 --yes").ok();
     let consumers_go_on = || {
         let mut client = Client::of_leader(&address);
-        wait_until("the lost offsets are skipped", TIMEOUT, || {
+        wait_until("the lost offsets are skipped", || {
             let next = client.fetch(TOPIC, DAMAGED).ok().and_then(|bytes| RawBatch::first(&bytes).ok());
             next.is_some_and(|batch| batch.header.base_offset == AFTER_DAMAGE)
         });
@@ -59,7 +59,7 @@ fn damage_of_the_only_replica_is_an_error_until_the_loss_is_accepted() {
         let expected: String = kept.map(|offset| format!("{offset},")).collect();
         assert_eq!(user.drave("consume ledger --from start --exit --format %o,").ok(), expected);
         user.drave("check").ok();
-        wait_until("the status has no problem", TIMEOUT, || user.drave("status").status.success());
+        wait_until("the status has no problem", || user.drave("status").status.success());
     };
     consumers_go_on();
     restart_with(&mut cluster, this_build());
@@ -82,8 +82,9 @@ fn the_scrubber_repairs_a_follower_that_nobody_reads() {
 }
 
 #[test]
+#[ignore = "needs earlier releases"]
 fn a_damaged_leader_hands_over_to_a_node_of_a_release_without_repair() {
-    let Some(released) = release_without_repair() else { return };
+    let released = release_without_repair();
     let mut cluster = Cluster::running(&released, &[BOTH; 3], &[("auto.leader.rebalance.enable", "false")]);
     let user = User::of(&cluster.bootstrap());
     let ledger = Ledger::create(&mut cluster, TOPIC, &NODES);
@@ -95,20 +96,21 @@ fn a_damaged_leader_hands_over_to_a_node_of_a_release_without_repair() {
     node.set("drave.scrub.enable", "false");
     node.restart();
     cluster.until_whole();
-    wait_until("the damaged replica leads", TIMEOUT, || {
+    wait_until("the damaged replica leads", || {
         user.drave("partition elect");
         leader(&cluster) == 1
     });
 
     ledger.read(0..ledger.end());
     cluster.node(1).await_log(DETECTED);
-    wait_until("another replica leads", TIMEOUT, || leader(&cluster) > 1);
+    wait_until("another replica leads", || leader(&cluster) > 1);
     ledger.append(1);
 }
 
 #[test]
+#[ignore = "needs earlier releases"]
 fn segments_that_a_release_without_repair_deletes_or_adds_are_no_damage() {
-    let Some(released) = release_without_repair() else { return };
+    let released = release_without_repair();
     let mut cluster = Cluster::running(&released, &[BOTH], &[("log.retention.check.interval.ms", "100")]);
     let user = User::of(&cluster.bootstrap());
     let ledger = Ledger::create(&mut cluster, TOPIC, &[1]);
@@ -119,7 +121,7 @@ fn segments_that_a_release_without_repair_deletes_or_adds_are_no_damage() {
     let dir = ledger.dir(cluster.node(1));
     let log_start = || files::base_offset(&files::ending_in(&dir, ".log")[0]);
     user.drave("topic set ledger retention.bytes=3MiB").ok();
-    wait_until("retention deletes a segment", TIMEOUT, || log_start() > 0);
+    wait_until("retention deletes a segment", || log_start() > 0);
 
     restart_with(&mut cluster, this_build());
     ledger.read(log_start()..ledger.end());
@@ -129,8 +131,8 @@ fn segments_that_a_release_without_repair_deletes_or_adds_are_no_damage() {
 }
 
 /// The last release that neither verifies nor repairs logs.
-fn release_without_repair() -> Option<PathBuf> {
-    releases().into_iter().find(|released| has_queues(released))
+fn release_without_repair() -> PathBuf {
+    releases().into_iter().find(|released| has_queues(released)).expect("a release with queues")
 }
 
 /// Stops node 1 cleanly, and starts it with `program`.
@@ -148,7 +150,7 @@ fn leader(cluster: &Cluster) -> i32 {
 #[track_caller]
 fn await_loss_in_status(user: &User) {
     let expected = [TOPIC.to_owned(), DAMAGED.to_string(), "accept-loss".to_owned()];
-    wait_until("the status names the offsets and the remedy", TIMEOUT, || {
+    wait_until("the status names the offsets and the remedy", || {
         let shown = user.drave("status");
         !shown.status.success() && expected.iter().all(|text| shown.out.contains(text.as_str()))
     });

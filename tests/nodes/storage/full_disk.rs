@@ -6,10 +6,8 @@ use crate::support::process::wait_until;
 use crate::support::small_disk::SmallDisk;
 use crate::support::wire::{PRODUCE_BY_NAME, Wire, batch_of, producing, text};
 use kafka_protocol::messages::{DeleteTopicsRequest, TopicName};
-use std::time::Duration;
 use storage::testing::skipped;
 
-const TIMEOUT: Duration = Duration::from_millis(60_000);
 const KAFKA_STORAGE_ERROR: i16 = 56;
 
 /// The error of an attempt to produce, 0 if it succeeded.
@@ -47,7 +45,7 @@ fn a_node_on_a_full_disk_serves_reads_and_deletions_and_recovers_by_itself() {
             node.restart();
         }
         wire = Wire::connect(&node.address());
-        wait_until("records are refused", TIMEOUT, || produce(&mut wire, "kept") == KAFKA_STORAGE_ERROR);
+        wait_until("records are refused", || produce(&mut wire, "kept") == KAFKA_STORAGE_ERROR);
         assert!(!wire.fetch(kept, 0, 0).unwrap().is_empty(), "{start}");
         node.await_log("no space left");
     }
@@ -55,7 +53,7 @@ fn a_node_on_a_full_disk_serves_reads_and_deletions_and_recovers_by_itself() {
     let deleted =
         wire.call(5, &DeleteTopicsRequest::default().with_topic_names(large).with_timeout_ms(30_000));
     assert_eq!(deleted.responses[0].error_code, 0);
-    wait_until("records are accepted again", TIMEOUT, || produce(&mut wire, "kept") == 0);
+    wait_until("records are accepted again", || produce(&mut wire, "kept") == 0);
 }
 
 #[test]
@@ -84,7 +82,7 @@ fn clients_leave_half_of_the_disk_free_and_the_largest_topic_is_found() {
     assert!(shown.contains("67.1 MB"), "{shown}");
     assert!(user.drave("disk --count 1").ok().starts_with("large\t"));
     user.drave("topic delete large --yes").ok();
-    wait_until("records are accepted again", TIMEOUT, || produce(&mut wire, "kept") == 0);
+    wait_until("records are accepted again", || produce(&mut wire, "kept") == 0);
 }
 
 #[test]
@@ -109,7 +107,7 @@ fn the_topic_that_was_deleted_first_makes_room_on_a_nearly_full_disk() {
     disk.fill_except(RESERVE - (4 << 20));
     let given_up = "deleted topic first can no longer be restored";
     node.await_log(given_up);
-    wait_until("records are accepted again", TIMEOUT, || produce(&mut wire, "kept") == 0);
+    wait_until("records are accepted again", || produce(&mut wire, "kept") == 0);
     assert_eq!(user.drave("topic restore first").status.code(), Some(3));
     user.drave("topic restore second").ok();
     assert_eq!(user.drave("consume second --from start --exit --format %o\\n").ok().lines().count(), 20);

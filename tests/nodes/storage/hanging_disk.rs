@@ -1,6 +1,6 @@
 //! Three nodes, one of them with a disk that does not respond although the process runs.
 
-use crate::fixtures::user::{TIMEOUT, User};
+use crate::fixtures::user::User;
 use crate::support::cluster::{BOTH, Cluster};
 use crate::support::process::{poll, wait_until};
 use crate::support::small_disk::SmallDisk;
@@ -27,7 +27,7 @@ fn leader(cluster: &Cluster, partition: i32) -> Option<i32> {
 
 /// Produces a record with acks=all.
 fn append(cluster: &mut Cluster, partition: i32) {
-    let appended = poll(TIMEOUT, || {
+    let appended = poll(|| {
         let leader = leader(cluster, partition)?;
         let address = cluster.node(leader).address();
         Wire::reach(&address).ok()?.produce(TOPIC, partition, batch()).ok()
@@ -41,6 +41,7 @@ fn create(user: &User, topic: &str, replicas: &str) {
 }
 
 #[test]
+#[ignore = "needs root, mkfs.ext4"]
 fn a_hanging_disk_loses_no_record_and_is_named() {
     let folder = tempfile::tempdir().unwrap();
     let disk = match SmallDisk::mount_ext4(folder.path().join("disk")) {
@@ -62,8 +63,8 @@ fn a_hanging_disk_loses_no_record_and_is_named() {
     // The leader is another node, which continues without this follower.
     append(&mut cluster, 0);
     let named = format!("node {HANGING} ");
-    wait_until("the node is named", TIMEOUT, || user.drave("status").out.contains(&named));
-    wait_until("other nodes lead", TIMEOUT, || {
+    wait_until("the node is named", || user.drave("status").out.contains(&named));
+    wait_until("other nodes lead", || {
         let mut leaders = PARTITIONS.map(|partition| leader(&cluster, partition));
         leaders.all(|leader| leader.is_some_and(|id| id != HANGING))
     });
@@ -76,6 +77,7 @@ fn a_hanging_disk_loses_no_record_and_is_named() {
 }
 
 #[test]
+#[ignore = "needs root, mkfs.ext4"]
 fn a_hanging_disk_takes_only_its_log_directory_offline() {
     let folder = tempfile::tempdir().unwrap();
     let disk = match SmallDisk::mount_ext4(folder.path().join("disk")) {
@@ -105,7 +107,7 @@ fn a_hanging_disk_takes_only_its_log_directory_offline() {
     }
     cluster.node(2).resume();
     let mut acknowledged = 2;
-    wait_until("another node leads the partition of the hanging disk", TIMEOUT, || {
+    wait_until("another node leads the partition of the hanging disk", || {
         wire.produce(TOPIC, healthy, batch()).expect("the healthy directory accepts every record");
         acknowledged += 1;
         leader(&cluster, hanging).is_some_and(|id| id != HANGING)
@@ -115,14 +117,14 @@ fn a_hanging_disk_takes_only_its_log_directory_offline() {
     let records = user.drave("consume orders --from start --exit").ok();
     assert!(records.lines().count() > acknowledged, "acknowledged records are missing");
     let named = hanging_dir.display().to_string();
-    wait_until("the directory is named", TIMEOUT, || user.drave("status").out.contains(&named));
+    wait_until("the directory is named", || user.drave("status").out.contains(&named));
     create(&user, "later", "3:1:2");
-    wait_until("the node leads a new topic", TIMEOUT, || wire.produce("later", 0, batch()).is_ok());
+    wait_until("the node leads a new topic", || wire.produce("later", 0, batch()).is_ok());
     wire.produce(TOPIC, healthy, batch()).unwrap();
     let node = cluster.node(HANGING);
     assert!(!node.log().contains("other brokers take over leadership"), "the broker was fenced");
     node.begin_stop();
-    wait_until("the healthy directory is closed", TIMEOUT, || healthy_dir.join(CleanShutdown::NAME).exists());
+    wait_until("the healthy directory is closed", || healthy_dir.join(CleanShutdown::NAME).exists());
 
     // The kernel keeps the process until its writes return.
     drop(hang);

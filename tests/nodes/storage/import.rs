@@ -5,18 +5,14 @@ use crate::fixtures::user::drave;
 use crate::support::broker::{Broker, this_build};
 use crate::support::kafka::LocalKafka;
 use crate::support::process::{Output, Running, run, wait_until};
-use crate::support::wire::{Wire, batch};
+use crate::support::wire::{Wire, batch, batch_at};
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
-
-/// Long enough for a busy machine.
-const TIMEOUT: Duration = Duration::from_millis(120_000);
 
 fn produce(bootstrap: &str, topic: &str, args: &[&str], lines: &str) {
     let mut command = Command::new(this_build());
     command.args(["produce", topic]).args(args).env("DRAVE_BOOTSTRAP", bootstrap);
-    run(&mut command, lines.as_bytes(), TIMEOUT).ok();
+    run(&mut command, lines.as_bytes()).ok();
 }
 
 /// Records with keys, compressed ones, and one of an aborted transaction.
@@ -29,7 +25,7 @@ fn fill(bootstrap: &str) {
     let mut producer = Producer::start(&mut wire, "shop");
     assert_eq!((producer.produce(12, "orders", 0), producer.end(5, false)), (0, 0));
     // The last ones are the aborted record and the marker, which the coordinator writes after its response.
-    wait_until("the marker of the transaction", TIMEOUT, || log_ends(bootstrap) == 202);
+    wait_until("the marker of the transaction", || log_ends(bootstrap) == 202);
 }
 
 /// The sum of the log end offsets of all partitions.
@@ -44,7 +40,7 @@ fn contents(bootstrap: &str, topic: &str) -> Vec<String> {
     let format = "%p %T %k %v %h\\n";
     let mut command = Command::new(this_build());
     command.args(["consume", topic, "--from", "start", "--exit", "--committed", "--format", format]);
-    let found = run(command.env("DRAVE_BOOTSTRAP", bootstrap), b"", TIMEOUT).ok();
+    let found = run(command.env("DRAVE_BOOTSTRAP", bootstrap), b"").ok();
     let mut lines: Vec<String> = found.lines().map(str::to_owned).collect();
     lines.sort_by_key(|line| line.split(' ').next().map(str::to_owned));
     lines
@@ -83,9 +79,9 @@ fn the_directory_of_a_stopped_node_is_imported_once() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka broker"]
 fn the_directory_of_a_stopped_kafka_is_imported() {
-    let Some(mut kafka) = LocalKafka::start_with(&[]) else { return };
+    let mut kafka = LocalKafka::start_with(&[]);
     fill(&kafka.address());
     let expected = contents(&kafka.address(), "orders");
     kafka.stop();
@@ -120,7 +116,7 @@ fn an_import_that_was_killed_continues_without_gap_or_duplicate() {
         let mut command = Command::new(this_build());
         command.args(["import", old.data().to_str().unwrap(), "--yes"]).env("DRAVE_BOOTSTRAP", new.address());
         let killed = Running::start(&mut command, &new.scratch().join("import"));
-        wait_until("some records are copied", TIMEOUT, || end() > before || end() == 2000);
+        wait_until("some records are copied", || end() > before || end() == 2000);
         drop(killed);
     }
     import(&old.data(), &new.address()).ok();
@@ -129,14 +125,14 @@ fn an_import_that_was_killed_continues_without_gap_or_duplicate() {
 
 #[test]
 fn records_that_cannot_be_copied_are_named_and_do_not_stop_the_others() {
-    let mut old = Broker::start(&[]);
+    let mut old = Broker::start(&[("log.retention.ms", "-1")]);
     for topic in ["busy", "expiring", "good", "large"] {
         drave(&old.address(), &format!("topic create {topic} --config max.message.bytes=3000000")).ok();
         produce(&old.address(), topic, &[], "first\nsecond\n");
     }
     produce(&old.address(), "large", &[], &"x".repeat(2_000_000));
     // Its records have times of 1970.
-    Wire::connect(&old.address()).produce("expiring", 0, batch()).unwrap();
+    Wire::connect(&old.address()).produce("expiring", 0, batch_at(1_000, b"old")).unwrap();
     old.terminate();
     let new = Broker::start(&[("log.retention.check.interval.ms", "3600000")]);
     let address = new.address();

@@ -2,10 +2,7 @@
 
 use crate::support::broker::Broker;
 use crate::support::process::wait_until;
-use std::time::Duration;
 use storage::disk::{Disk, RealDisk};
-
-const TIMEOUT: Duration = Duration::from_millis(60_000);
 
 /// After a kill the kernel may take a moment to release the files of a process.
 #[test]
@@ -16,7 +13,7 @@ fn a_start_waits_for_the_lock_of_the_previous_process() {
         let reported = broker.log().matches("is using this").count();
         let held = RealDisk.lock(&broker.data().join(lock)).unwrap();
         broker.begin();
-        wait_until("the log says that the start waits", TIMEOUT, || {
+        wait_until("the log says that the start waits", || {
             broker.log().matches("is using this").count() == reported + 1
         });
         drop(held);

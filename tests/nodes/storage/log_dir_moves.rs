@@ -1,18 +1,16 @@
 //! Replicas move between the log directories of a running broker.
 
 use crate::support::broker::Broker;
-use crate::support::kafka::{kafka_home, tool};
+use crate::support::kafka::tool;
 use crate::support::process::{poll, wait_until};
 use crate::support::wire::{Wire, batch_of, text};
 use kafka_protocol::error::ResponseError as Code;
 use kafka_protocol::messages::alter_replica_log_dirs_request::*;
 use kafka_protocol::messages::*;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 use storage::batch::batches;
 
 const TOPIC: &str = "moved";
-const TIMEOUT: Duration = Duration::from_millis(60_000);
 
 /// Requests a move of one partition to `dir`. Returns the error code.
 fn move_to(wire: &mut Wire, topic: &str, partition: i32, dir: &str) -> i16 {
@@ -77,8 +75,7 @@ fn produce(address: &str, stop: &AtomicBool) -> Vec<(i64, String)> {
         let value = format!("{number:06}{}", "x".repeat(2_000));
         let append =
             || Wire::reach(address).and_then(|mut wire| wire.produce(TOPIC, 0, batch_of(value.as_bytes())));
-        let Some(offset) = poll(TIMEOUT, || append().ok().or(stop.load(Ordering::Relaxed).then_some(-1)))
-        else {
+        let Some(offset) = poll(|| append().ok().or(stop.load(Ordering::Relaxed).then_some(-1))) else {
             panic!("the partition accepts no more records");
         };
         if offset >= 0 {
@@ -127,7 +124,7 @@ fn acknowledged_records_survive_moves_and_kills() {
                 wire = Wire::connect(&address);
             }
             // A move that was interrupted continues after the restart.
-            wait_until("the replica has moved", TIMEOUT, || current_dir(&mut wire) == target);
+            wait_until("the replica has moved", || current_dir(&mut wire) == target);
         }
         drop(stops);
         producer.join().unwrap()
@@ -139,9 +136,8 @@ fn acknowledged_records_survive_moves_and_kills() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka tools"]
 fn kafkas_tool_moves_replicas_and_moves_them_back() {
-    let Some(_) = kafka_home() else { return };
     let broker = Broker::start(&[("log.dirs", "one,two")]);
     let mut wire = Wire::connect(&broker.address());
     wire.create_topic(TOPIC, 1);
@@ -159,7 +155,7 @@ fn kafkas_tool_moves_replicas_and_moves_them_back() {
         let wanted =
             format!("Successfully started moving log directory to {dir} for replica {TOPIC}-0 with broker 1");
         assert!(said.contains(&wanted), "{said}");
-        wait_until("the replica has moved", TIMEOUT, || current_dir(&mut wire) == *dir);
+        wait_until("the replica has moved", || current_dir(&mut wire) == *dir);
         let said = reassign("--verify");
         assert!(
             said.contains(&format!("Reassignment of replica {TOPIC}-0-1 completed successfully.")),

@@ -12,11 +12,11 @@ use storage::testing::skipped;
 const TOPIC: &str = "load";
 const BATCHES: i64 = 300;
 
-/// Starts a broker for which these system calls fail. `None` if the kernel has no seccomp filters.
-fn start_without(refused: &[(Call, Errno)]) -> Option<Broker> {
+/// Starts a broker for which these system calls fail. Fails if the kernel has no seccomp filters.
+fn start_without(refused: &[(Call, Errno)]) -> std::io::Result<Broker> {
     let start = || {
-        refuse(refused).inspect_err(|error| skipped(format!("no seccomp filters here: {error}"))).ok()?;
-        Some(Broker::start(&[("log.segment.bytes", "1048576"), ("log.index.interval.bytes", "4096")]))
+        refuse(refused)?;
+        Ok(Broker::start(&[("log.segment.bytes", "1048576"), ("log.index.interval.bytes", "4096")]))
     };
     // The filter applies to this thread and the processes that it starts.
     std::thread::scope(|scope| scope.spawn(start).join().unwrap())
@@ -56,7 +56,10 @@ fn old_and_new_records_are_read_without_optional_system_calls() {
         all.map(|call| (call, Errno::INVAL)).to_vec(),
     ];
     for refused in cases {
-        let Some(broker) = start_without(&refused) else { return };
+        let broker = match start_without(&refused) {
+            Ok(broker) => broker,
+            Err(error) => return skipped(format!("no seccomp filters here: {error}")),
+        };
         let mut wire = Wire::connect(&broker.address());
         let topic = wire.create_topic(TOPIC, 1);
         let batch = batch_of(&[7; 10_000]);

@@ -2,7 +2,7 @@
 
 use crate::fixtures::admin::place;
 use crate::fixtures::transaction_requests::Producer;
-use crate::fixtures::user::{TIMEOUT, User};
+use crate::fixtures::user::User;
 use crate::support::broker::Broker;
 use crate::support::cluster::{BOTH, Cluster};
 use crate::support::process::wait_until;
@@ -21,15 +21,13 @@ fn a_deleted_topic_comes_back_although_its_leader_is_gone() {
 
     user.drave("topic delete orders --yes").ok();
     cluster.node(leader).kill9();
-    wait_until("the topic is there again", TIMEOUT, || {
+    wait_until("the topic is there again", || {
         // An earlier attempt may have succeeded without a response.
         user.drave("topic restore orders");
         user.drave("topic list").out.starts_with("orders\t")
     });
-    wait_until("all records are there", TIMEOUT, || {
-        user.drave("consume orders --from start --exit").out == lines
-    });
-    wait_until("the group has its offset", TIMEOUT, || {
+    wait_until("all records are there", || user.drave("consume orders --from start --exit").out == lines);
+    wait_until("the group has its offset", || {
         user.drave("group show readers").out.starts_with("orders\t0\t40\t100\t60\t")
     });
     let settings = user.drave("config show topic orders").ok();
@@ -79,7 +77,7 @@ fn the_only_replica_with_a_directory_leads_a_restored_topic() {
     user.drave("topic delete orders --yes").ok();
     for node in &replicas[..2] {
         let data = cluster.node(node.0).data();
-        wait_until("the directory is removed", TIMEOUT, || {
+        wait_until("the directory is removed", || {
             let mut paths = std::fs::read_dir(&data).unwrap().map(|entry| entry.unwrap().path());
             paths.any(|path| {
                 path.to_string_lossy().ends_with("-stray") && std::fs::remove_dir_all(path).is_ok()
@@ -98,7 +96,7 @@ fn a_restore_completes_a_commit_whose_marker_was_missing() {
     let (user, mut wire) = (User::of(&address), Wire::connect(&address));
     let mut producer = Producer::start(&mut wire, "shop");
     let leader = cluster.join("broker");
-    user.drave("ready --nodes 2 --wait 60s").ok();
+    user.wait_for("ready --nodes 2");
     place(&cluster.node(leader).address(), "orders", &[leader], &[]);
     assert_eq!(producer.add(3, "orders"), 0);
     let mut to_leader = Wire::connect(&cluster.node(leader).address());
@@ -107,10 +105,10 @@ fn a_restore_completes_a_commit_whose_marker_was_missing() {
     cluster.node(leader).terminate();
     assert_eq!(producer.end_loaded(3, true), 0);
     user.drave("topic delete orders --yes").ok();
-    wait_until("the coordinator has ended the transaction", TIMEOUT, || producer.init(60_000) == 0);
+    wait_until("the coordinator has ended the transaction", || producer.init(60_000) == 0);
     cluster.node(leader).restart();
     user.drave("topic restore orders").ok();
-    wait_until("the record is committed", TIMEOUT, || {
+    wait_until("the record is committed", || {
         user.drave("consume orders --from start --exit --committed --format %o").out == "0"
     });
 }

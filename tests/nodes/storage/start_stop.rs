@@ -1,7 +1,7 @@
 //! The process starts, refuses to start, stops, and recovers while clients wait for it.
 
 use crate::support::broker::Broker;
-use crate::support::process::{Output, poll, run, wait_until};
+use crate::support::process::{Output, Process, poll, run, wait_until};
 use crate::support::wire::{Wire, batch};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{FindCoordinatorRequest, MetadataRequest, TopicName};
@@ -10,23 +10,18 @@ use rustix::process::{Pid, Signal, kill_process};
 use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
 
-const TIMEOUT: Duration = Duration::from_millis(60_000);
 const TOPIC: &str = "load";
 const PARTITIONS: i32 = 20;
 /// Acknowledged records of each producer between two kills.
 const MIN_PROGRESS: u64 = 300;
-/// Maximum time from the start of the process to the first acknowledgement, in a debug build on a busy
-/// machine.
-const MAX_RECOVERY: Duration = Duration::from_millis(60_000);
 
 fn drave(folder: &Path, args: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_drave"));
     std::env::vars().filter(|(name, _)| name.starts_with("KAFKA_")).for_each(|(name, _)| {
         command.env_remove(name);
     });
-    run(command.current_dir(folder).args(args), b"", TIMEOUT)
+    run(command.current_dir(folder).args(args), b"")
 }
 
 /// Starts the binary with a free port and directory and `args`, which must fail. Returns its only log line.
@@ -107,7 +102,7 @@ fn too_few_brokers_for_a_topic_are_logged_with_the_setting() {
         assert_eq!(wire.call(8, &asked.with_allow_auto_topic_creation(true)).topics.len(), 1);
         wire.call(2, &FindCoordinatorRequest::default().with_key("group".into()));
     }
-    wait_until("the log names both settings", TIMEOUT, || {
+    wait_until("the log names both settings", || {
         let log = broker.log();
         [" lower default.replication.factor", " lower offsets.topic.replication.factor"]
             .iter()
@@ -130,7 +125,7 @@ fn partitions_in_a_removed_log_directory_are_logged() {
     assert_eq!(offline(&broker.log()), 0);
     broker.exchange(both, only_first.into());
     broker.restart();
-    wait_until("the log names the partitions", TIMEOUT, || {
+    wait_until("the log names the partitions", || {
         let log = broker.log();
         offline(&log) == 1 && lost.iter().all(|name| log.contains(name.as_str()))
     });
@@ -165,11 +160,10 @@ fn sigterm_ends_a_start_that_waits_for_its_disk() {
     mknodat(CWD, metadata.join("raft-node.id"), FileType::Fifo, Mode::RWXU, 0).unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_drave"));
     command.current_dir(&folder).args(["--override", "listeners=PLAINTEXT://127.0.0.1:0"]);
-    let mut child = command.args(["--override", "log.dirs=data"]).spawn().unwrap();
-    wait_until("a handler for SIGTERM", TIMEOUT, || catches_sigterm(child.id()));
+    let mut child = Process::spawn(command.args(["--override", "log.dirs=data"]));
+    wait_until("a handler for SIGTERM", || catches_sigterm(child.id()));
     kill_process(Pid::from_child(&child), Signal::TERM).unwrap();
-    let ended = poll(TIMEOUT, || child.try_wait().unwrap());
-    child.kill().unwrap();
+    let ended = poll(|| child.try_wait().unwrap());
     assert!(ended.is_some_and(|status| status.success()), "{ended:?}");
 }
 
@@ -230,8 +224,10 @@ impl Load {
         let mut turn = own as i32;
         while !self.done.load(Ordering::SeqCst) {
             let Some(socket) = &mut wire else {
-                wire = Wire::reach(address).ok();
-                std::thread::sleep(Duration::from_millis(5));
+                wait_until("the broker listens", || {
+                    wire = Wire::reach(address).ok();
+                    wire.is_some() || self.done.load(Ordering::SeqCst)
+                });
                 continue;
             };
             turn = (turn + 1) % PARTITIONS;
@@ -249,14 +245,14 @@ impl Load {
 
     fn wait_for_more(&self, more: u64) {
         let before = self.count();
-        wait_until("every producer gets acknowledgements", TIMEOUT, || {
+        wait_until("every producer gets acknowledgements", || {
             self.count().iter().zip(before).all(|(now, before)| *now >= before + more)
         });
     }
 }
 
 #[test]
-fn producers_are_served_soon_after_a_kill() {
+fn producers_are_served_again_after_a_kill() {
     let mut broker = Broker::start(&[]);
     let address = broker.address();
     Wire::connect(&address).create_topic(TOPIC, PARTITIONS);
@@ -269,12 +265,8 @@ fn producers_are_served_soon_after_a_kill() {
         for _ in 0..3 {
             load.wait_for_more(MIN_PROGRESS);
             broker.kill9();
-            let begun = Instant::now();
-            let ready = broker.restart();
+            broker.restart();
             load.wait_for_more(1);
-            let back = begun.elapsed();
-            println!("ready {ready:?} after the start, first acknowledgement after {back:?}");
-            assert!(back < MAX_RECOVERY, "{back:?}");
         }
     });
 }

@@ -2,7 +2,7 @@
 
 use crate::fixtures::object_store::{await_problem, cluster_dir, settings};
 use crate::fixtures::settings::ACLS;
-use crate::fixtures::user::{TIMEOUT, User, shell};
+use crate::fixtures::user::{User, shell};
 use crate::support::broker::Broker;
 use crate::support::cluster::Cluster;
 use crate::support::process::{Running, wait_until};
@@ -43,8 +43,8 @@ fn destroy_and_restore(url: &str, options: &str) {
     let original = Cluster::start(3, &settings);
     let user = User::of(&original.bootstrap());
     shell(&user, FILL);
-    wait_until("compaction", TIMEOUT, || user.drave("consume prices --from start --exit").out == "3\n");
-    wait_until("only the dead letter has the record", TIMEOUT, || {
+    wait_until("compaction", || user.drave("consume prices --from start --exit").out == "3\n");
+    wait_until("only the dead letter has the record", || {
         user.drave("consume mail --from start --exit").ok().is_empty()
     });
     let described = shell(&user, DESCRIBE);
@@ -53,7 +53,8 @@ fn destroy_and_restore(url: &str, options: &str) {
 
     let mut cluster = Cluster::start(3, &settings);
     let user = User::of(&cluster.bootstrap());
-    let report = shell(&user, "drave ready --nodes 3 --wait 1m; drave backup restore --yes 2>&1");
+    user.wait_for("ready --nodes 3");
+    let report = shell(&user, "drave backup restore --yes 2>&1");
     assert!(report.contains("orders\t0\t0\t3\t") && report.contains("topic cache is empty"), "{report}");
     assert_eq!(shell(&user, DESCRIBE), described);
     shell(
@@ -80,7 +81,8 @@ fn destroy_and_restore(url: &str, options: &str) {
     let repeated = "drave backup restore --yes; drave consume orders -g billing --exit; drave consume jobs --share workers --exit";
     assert_eq!(shell(&user, repeated), "", "a repeated restore undoes no progress");
     assert!(user.drave("backup restore --yes").err.contains("group billing keeps offset 4 in orders-0"));
-    shell(&user, "drave backup create; drave status --wait 30s");
+    user.drave("backup create").ok();
+    user.wait_for("status");
 }
 
 #[test]
@@ -90,11 +92,15 @@ fn a_destroyed_cluster_is_restored_from_a_directory() {
 }
 
 #[test]
-#[ignore = "slow"]
-fn a_destroyed_cluster_is_restored_from_minio_and_seaweedfs() {
-    for server in ["minio", "weed"].into_iter().filter_map(S3Server::start) {
-        destroy_and_restore(S3Server::URL, &server.options());
-    }
+#[ignore = "slow, needs S3 servers, curl"]
+fn a_destroyed_cluster_is_restored_from_minio() {
+    destroy_and_restore(S3Server::URL, &S3Server::start("minio").options());
+}
+
+#[test]
+#[ignore = "nightly, needs S3 servers, curl"]
+fn a_destroyed_cluster_is_restored_from_seaweedfs() {
+    destroy_and_restore(S3Server::URL, &S3Server::start("weed").options());
 }
 
 #[test]
@@ -112,7 +118,7 @@ fn periodic_backups_cover_new_records_and_a_restore_refuses_mistakes() {
         &first,
         "echo secret | drave user set alice; drave topic create orders; seq 3 | drave produce orders",
     );
-    wait_until("a backup", TIMEOUT, || {
+    wait_until("a backup", || {
         second.drave("backup restore --dry-run --topic orders").out.starts_with("orders\t0\t0\t3")
     });
     for (user, words, expected) in [
@@ -140,7 +146,7 @@ fn periodic_backups_cover_new_records_and_a_restore_refuses_mistakes() {
         &mut second.command("drave", &["consume", "orders", "-g", "g"]),
         &second.home.path().join("log"),
     );
-    wait_until("the member prevents the restore", TIMEOUT, || {
+    wait_until("the member prevents the restore", || {
         second.drave("backup restore --dry-run --topic other").err.contains("stop them first: g")
     });
     second.drave("topic create other").ok();

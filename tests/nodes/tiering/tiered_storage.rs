@@ -1,7 +1,7 @@
 //! Tiered storage with a directory and with real S3 servers.
 
 use crate::fixtures::object_store::{await_problem, cluster_dir, settings};
-use crate::fixtures::user::{TIMEOUT, User, follow};
+use crate::fixtures::user::{User, documented, follow, shell};
 use crate::support::broker::Broker;
 use crate::support::cluster::Cluster;
 use crate::support::process::wait_until;
@@ -12,20 +12,25 @@ const CREATE: &str = "topic create events --config remote.storage.enable=true";
 
 fn await_local_start(user: &User, offset: usize) {
     let args = ["--bootstrap-server", &user.address, "--topic", "events", "--time", "earliest-local"];
-    wait_until("the records leave the disk", TIMEOUT, || {
+    wait_until("the records leave the disk", || {
         user.run("kafka-get-offsets", &args, "").out == format!("events:0:{offset}\n")
     });
+}
+
+#[test]
+#[ignore = "needs script"]
+fn the_documented_commands_work_at_a_terminal() {
+    let dir = tempfile::tempdir().unwrap();
+    follow(PAGE, &Broker::start(&settings(&format!("file://{}", dir.path().display()), "")).address());
 }
 
 #[test]
 fn the_documented_topic_is_consumed_shared_restored_and_deleted() {
     let dir = tempfile::tempdir().unwrap();
     let mut broker = Broker::start(&settings(&format!("file://{}", dir.path().display()), ""));
-    follow(PAGE, &broker.address());
     let (user, all) = (User::of(&broker.address()), "1\n2\n3\n");
-    if !user.drave("topic list").ok().contains("events") {
-        // `follow` has said why it skipped the commands.
-        return;
+    for (line, expected) in documented(PAGE) {
+        assert_eq!(shell(&user, line), expected, "{line}");
     }
     user.drave("topic delete copy --yes").ok();
     user.drave("topic set events local.retention.ms=1").ok();
@@ -57,7 +62,7 @@ fn the_documented_topic_is_consumed_shared_restored_and_deleted() {
     broker.set("drave.topic.restore.ms", "0");
     broker.restart();
     user.drave("topic delete events --yes").ok();
-    wait_until("the objects are deleted", TIMEOUT, || topics.read_dir().unwrap().count() == 0);
+    wait_until("the objects are deleted", || topics.read_dir().unwrap().count() == 0);
 }
 
 #[test]
@@ -80,17 +85,13 @@ fn a_damaged_segment_is_served_from_the_store_and_a_wrong_url_is_refused() {
     let user = User::of(&broker.address());
     user.drave(&format!("{CREATE} --config internal.segment.bytes=100")).ok();
     user.run("drave", &["produce", "events", "--batch-records", "1"], "a\nb\n").ok();
-    wait_until("the upload", TIMEOUT, || {
-        !user.drave("disk --output json").ok().contains(r#""remote_bytes":0"#)
-    });
+    wait_until("the upload", || !user.drave("disk --output json").ok().contains(r#""remote_bytes":0"#));
     broker.terminate();
     std::fs::write(broker.data().join(format!("events-0/{:020}.log", 0)), "damage").unwrap();
     broker.restart();
     await_local_start(&user, 1);
     assert_eq!(user.drave("consume events --from start --exit").ok(), "a\nb\n");
-    wait_until("the damage is no longer reported", TIMEOUT, || {
-        !user.drave("status").out.contains("events-0")
-    });
+    wait_until("the damage is no longer reported", || !user.drave("status").out.contains("events-0"));
 
     broker.set("drave.remote.storage.url", &format!("{url}s"));
     broker.restart();
@@ -99,27 +100,27 @@ fn a_damaged_segment_is_served_from_the_store_and_a_wrong_url_is_refused() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs S3 servers, curl"]
 fn garage_is_refused() {
-    let Some(server) = S3Server::start("garage") else { return };
+    let server = S3Server::start("garage");
     let broker = Broker::start(&settings(S3Server::URL, &server.options()));
     await_problem(&User::of(&broker.address()), "ignores conditional writes");
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs S3 servers, curl"]
 fn minio_keeps_all_records_while_leaders_and_the_store_fail() {
     survive_failures("minio");
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "nightly, needs S3 servers, curl"]
 fn seaweedfs_keeps_all_records_while_leaders_and_the_store_fail() {
     survive_failures("weed");
 }
 
 fn survive_failures(program: &str) {
-    let Some(mut server) = S3Server::start(program) else { return };
+    let mut server = S3Server::start(program);
     let mut cluster = Cluster::start(3, &settings(S3Server::URL, &server.options()));
     let (user, mut all) = (User::of(&cluster.bootstrap()), vec![]);
     let mut produce = |user: &User, count: usize| {
@@ -139,19 +140,19 @@ fn survive_failures(program: &str) {
         let old = leader(&cluster, 1);
         let (other, dir) = (old % 3 + 1, cluster.node(old).data().join("events-0"));
         let next_segment = dir.join(format!("{:020}.log", produce(&user, 100)));
-        wait_until("the leader seals the segment for its upload", TIMEOUT, || next_segment.exists());
+        wait_until("the leader seals the segment for its upload", || next_segment.exists());
         if is_frozen {
             cluster.node(old).pause()
         } else {
             cluster.node(old).kill9()
         }
-        wait_until("another node leads", TIMEOUT, || ![old, -1].contains(&leader(&cluster, other)));
+        wait_until("another node leads", || ![old, -1].contains(&leader(&cluster, other)));
         let survivor = User::of(&cluster.node(other).address());
         await_local_start(&survivor, produce(&survivor, 100));
         if is_frozen {
             cluster.node(old).resume()
         } else {
-            _ = cluster.node(old).restart()
+            cluster.node(old).restart()
         }
         cluster.node(old).await_log("replication continues after the remote records");
         cluster.until_whole();

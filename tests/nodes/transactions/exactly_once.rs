@@ -1,16 +1,13 @@
 //! A copier of messages with transactions is killed and continued, while brokers fail. Nothing is lost or doubled.
 
 use crate::support::cluster::Cluster;
-use crate::support::kafka::{kafka_home, script, tool};
+use crate::support::kafka::{tool, tool_command};
 use crate::support::process::{Running, poll, wait_until};
-use crate::support::wire::{Wire, bytes_of};
+use crate::support::wire::{Wire, bytes_of, timestamp};
 use std::path::Path;
-use std::time::Duration;
 use storage::batch::BatchBuilder;
 use storage::compress::Compression;
 
-/// Long enough for several JVMs on a busy machine.
-const TIMEOUT: Duration = Duration::from_millis(300_000);
 const NUMBERS: usize = 20_000;
 const KEYS: usize = 7;
 const PER_BATCH: usize = 500;
@@ -24,10 +21,10 @@ fn write(cluster: &mut Cluster) {
         let mut batch = BatchBuilder::new(Compression::NONE);
         for number in first..first + PER_BATCH {
             let key = format!("key-{}", number % KEYS);
-            batch.push(1_000, Some(key.as_bytes()), Some(number.to_string().as_bytes()), &[]);
+            batch.push(timestamp(), Some(key.as_bytes()), Some(number.to_string().as_bytes()), &[]);
         }
         let records = bytes_of(&batch.finish().unwrap());
-        wait_until("the leader accepts a batch", TIMEOUT, || {
+        wait_until("the leader accepts a batch", || {
             (1..=3).any(|node| {
                 let address = cluster.node(node).address();
                 Wire::connect(&address).produce("input", 0, records.clone()).is_ok()
@@ -48,9 +45,8 @@ fn read(cluster: &Cluster) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka applications, Kafka tools"]
 fn a_copier_copies_every_message_once() {
-    let Some(home) = kafka_home() else { return };
     let mut cluster = Cluster::start(3, &[]);
     for topic in ["input", "output"] {
         Wire::connect(&cluster.node(1).address()).create_topic(topic, 1);
@@ -59,25 +55,24 @@ fn a_copier_copies_every_message_once() {
     let bootstrap = cluster.bootstrap();
     let scratch = tempfile::tempdir().unwrap();
     let copied = |copier: &Running| copier.said().lines().count();
-    let mut runs =
-        (0..).map(|run| start_copier(&home, &bootstrap, &scratch.path().join(format!("copier-{run}"))));
+    let mut runs = (0..).map(|run| start_copier(&bootstrap, &scratch.path().join(format!("copier-{run}"))));
     for _ in 0..2 {
         let mut copier = runs.next().unwrap();
-        wait_until("the copier copies", TIMEOUT, || copied(&copier) > 20 || copier.ended());
+        wait_until("the copier copies", || copied(&copier) > 20 || copier.ended());
         // Dropping it kills it in the middle of a transaction.
     }
     let mut copier = runs.next().unwrap();
     drop(runs);
     for node in 1..=3 {
         let before = copied(&copier);
-        wait_until("the copier continues", TIMEOUT, || copied(&copier) > before + 5 || copier.ended());
+        wait_until("the copier continues", || copied(&copier) > before + 5 || copier.ended());
         cluster.node(node).restart();
     }
-    wait_until("the copier ends", TIMEOUT, || copier.ended());
+    wait_until("the copier ends", || copier.ended());
     assert!(copier.said().contains(r#""remaining":0"#), "the copier has failed");
     let mut values: Vec<usize> = vec![];
     // On a busy machine, the tool may end before it gets the next record.
-    let _ = poll(TIMEOUT, || {
+    let _ = poll(|| {
         let lines = read(&cluster);
         values = lines.iter().filter_map(|line| line.split_once('=')?.1.parse().ok()).collect();
         (values.len() >= NUMBERS).then_some(())
@@ -88,8 +83,8 @@ fn a_copier_copies_every_message_once() {
 }
 
 /// Its output goes to the file `said`.
-fn start_copier(home: &Path, bootstrap: &str, said: &Path) -> Running {
-    let mut command = script(home, "kafka-transactional-message-copier");
+fn start_copier(bootstrap: &str, said: &Path) -> Running {
+    let mut command = tool_command("kafka-transactional-message-copier");
     command.args(["--broker-list", bootstrap, "--transactional-id", "copier"]);
     command.args(["--input-topic", "input", "--input-partition", "0", "--output-topic", "output"]);
     command.args(["--consumer-group", "copiers", "--transaction-size", "100", "--enable-random-aborts"]);

@@ -3,26 +3,15 @@
 use crate::fixtures::transaction_requests::Producer;
 use crate::support::broker::Broker;
 use crate::support::cluster::Cluster;
-use crate::support::kafka::kafka_home;
-use crate::support::process::run;
-use crate::support::survivors::python;
-use crate::support::tool_server::shared_tool;
+use crate::support::python::run_client;
+use crate::support::tool_server::quick_tool;
 use crate::support::wire::Wire;
-use std::path::Path;
-use std::process::Command;
-use std::time::Duration;
-
-/// Long enough for a busy machine.
-const TIMEOUT: Duration = Duration::from_millis(300_000);
 
 #[test]
+#[ignore = "needs Python clients"]
 fn every_client_commits_and_aborts_transactions() {
-    let Some(python) = python() else { return };
     let cluster = Cluster::start(3, &[]);
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients/transactions.py");
-    let mut command = Command::new(python);
-    let out = run(command.arg("-B").arg(script).arg(cluster.bootstrap()), b"", TIMEOUT).ok();
-    assert!(out.ends_with("ok\n"), "{out}");
+    run_client("transactions.py", &cluster.bootstrap(), &[]);
 }
 
 /// The last sequence of a transaction does not continue in the next epoch, and an older epoch is refused (KIP-890).
@@ -97,10 +86,8 @@ fn a_saved_producer_ends_its_transaction_after_a_restart() {
 }
 
 #[test]
+#[ignore = "slow, needs Kafka tools"]
 fn kafkas_tool_shows_and_ends_transactions() {
-    if kafka_home().is_none() {
-        return;
-    }
     let broker = Broker::start(&[]);
     let mut wire = Wire::connect(&broker.address());
     wire.create_topic("orders", 1);
@@ -109,7 +96,7 @@ fn kafkas_tool_shows_and_ends_transactions() {
     let address = broker.address();
     let tool = |args: &[&str]| {
         let args = [&["--bootstrap-server", &address], args].concat();
-        shared_tool("kafka-transactions", &args, "").ok()
+        quick_tool("kafka-transactions", &args, "").ok()
     };
     let listed = tool(&["list"]);
     assert!(listed.contains("shop") && listed.contains("Ongoing"), "{listed}");

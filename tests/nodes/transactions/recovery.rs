@@ -9,13 +9,10 @@ use crate::support::wire::{Wire, text};
 use kafka_protocol::messages::{DescribeClusterRequest, FindCoordinatorRequest};
 use std::collections::BTreeSet;
 use std::fs;
-use std::time::Duration;
 use storage::batch::{Outcome, batches};
 use storage::log::marker_of;
 use transport::wire::tagged;
 
-/// Long enough for a busy machine.
-const LIMIT: Duration = Duration::from_secs(120);
 const SMALL: [(&str, &str); 2] =
     [("transaction.state.log.num.partitions", "1"), ("offsets.topic.num.partitions", "1")];
 
@@ -50,7 +47,7 @@ fn all_replicas_sync_each_step_only_if_a_topic_has_flush_messages_1() {
     let mut bank = Producer::start(&mut transactions, "bank");
     let mut offsets = Producer::restore(&mut groups, "bank", bank.producer);
     // Logs are also flushed periodically.
-    wait_until("a transaction causes no fsync", LIMIT, || {
+    wait_until("a transaction causes no fsync", || {
         let before = flushes();
         [bank.add(3, "plain"), offsets.commit_offset(5, "plain"), bank.end(3, true), bank.end(3, true)]
             == [0; 4]
@@ -83,7 +80,7 @@ fn a_transaction_cannot_commit_if_a_machine_crash_may_have_lost_part_of_it() {
     ] {
         let write = |bank: &mut Producer| {
             for topic in topics {
-                wait_until(topic, LIMIT, || bank.produce(12, topic, 0) == 0);
+                wait_until(topic, || bank.produce(12, topic, 0) == 0);
             }
         };
         let mut wire = Wire::connect(&broker.address());
@@ -148,7 +145,7 @@ fn a_transaction_that_its_coordinator_has_lost_is_aborted() {
         ("adds", &[None, abort, commit]),
         ("sleeps", &[None, abort]),
     ] {
-        wait_until(topic, LIMIT, || markers(&broker, topic) == expected);
+        wait_until(topic, || markers(&broker, topic) == expected);
     }
     assert_eq!(Producer::restore(&mut wire, "sleeps", producers[2]).end(3, true), PRODUCER_FENCED);
     assert_eq!(markers(&broker, "intact"), [None]);

@@ -5,19 +5,16 @@ use crate::fixtures::releases::{has_queues, released, releases};
 use crate::fixtures::user::User;
 use crate::support::broker::this_build;
 use crate::support::cluster::{BROKER, CONTROLLER, Cluster};
-use crate::support::kafka::kafka_home;
 use crate::support::process::poll;
-use crate::support::tool_server::shared_tool;
+use crate::support::tool_server::quick_tool;
 use crate::support::wire::{Wire, text};
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
 use std::path::Path;
-use std::time::Duration;
 
 const UNSUPPORTED_VERSION: i16 = 35;
-const TIMEOUT: Duration = Duration::from_millis(120_000);
 const ROLES: &[&str] = &[CONTROLLER, CONTROLLER, CONTROLLER, BROKER];
 const CONTROLLERS: [i32; 3] = [1, 2, 3];
 const BROKER_ID: i32 = 4;
@@ -35,13 +32,25 @@ const RAISED: [(&str, i16); 5] = [
 const ADVICE: &str = "every node supports higher feature levels";
 
 #[test]
+#[ignore = "needs earlier releases"]
 fn levels_rise_once_the_last_controller_is_upgraded() {
-    let Some(released) = released() else { return };
+    upgrade(|cluster, _| assert_eq!(raise(cluster).error_code, 0));
+}
+
+#[test]
+#[ignore = "slow, needs Kafka tools, earlier releases"]
+fn kafkas_tool_raises_the_levels_with_the_logged_command() {
+    upgrade(|cluster, command| follow(command, &cluster.controller(OLD)));
+}
+
+/// `finalise` raises the levels. It gets the command that the active controller has logged.
+fn upgrade(finalise: impl FnOnce(&mut Cluster, &str)) {
+    let released = released();
     let mut cluster = Cluster::running(&released, ROLES, &[]);
     for node in [1, 2, BROKER_ID] {
         replace(&mut cluster, node, this_build());
     }
-    let refused = poll(TIMEOUT, || Some(raise(&mut cluster)).filter(|answer| answer.error_code == 95));
+    let refused = poll(|| Some(raise(&mut cluster)).filter(|answer| answer.error_code == 95));
     let mut users = Wire::connect(&cluster.node(BROKER_ID).address());
     assert_eq!(set_password(&mut users, "al", "a"), [UNSUPPORTED_VERSION; 2], "old nodes cannot read users");
     let message = refused.expect("a refusal").error_message.unwrap_or_default();
@@ -49,16 +58,13 @@ fn levels_rise_once_the_last_controller_is_upgraded() {
     assert!(CONTROLLERS.iter().all(|id| !cluster.node(*id).log().contains(ADVICE)));
 
     replace(&mut cluster, OLD, this_build());
-    let command = poll(TIMEOUT, || CONTROLLERS.iter().find_map(|id| advice(&cluster.node(*id).log())));
+    let command = poll(|| CONTROLLERS.iter().find_map(|id| advice(&cluster.node(*id).log())));
     let command = command.expect("a command in the log of a controller");
     let address = cluster.node(BROKER_ID).address();
     let levels = RAISED.map(|(name, level)| format!(" --feature {name}={level}")).concat();
     let expected = format!("kafka-features.sh --bootstrap-server {address} upgrade{levels}");
     assert_eq!(command, expected);
-    match kafka_home() {
-        Some(_) => follow(&command, &cluster.controller(OLD)),
-        None => assert_eq!(raise(&mut cluster).error_code, 0),
-    }
+    finalise(&mut cluster, &command);
     let finalised = finalised(&mut cluster);
     let mut raised = [&RAISED[..], &[("drave.version", 7)]].concat();
     raised.sort_unstable();
@@ -81,6 +87,7 @@ fn levels_rise_once_the_last_controller_is_upgraded() {
 /// Earlier brokers would ignore the settings of this release, and their controllers refuse all other changes of a topic
 /// with one. So neither an old controller accepts them, nor a new one before the last upgrade.
 #[test]
+#[ignore = "needs earlier releases"]
 fn settings_of_this_release_wait_for_the_last_upgrade() {
     // From 0.4.0 on, releases know all settings of topics.
     for released in releases().into_iter().take(3) {
@@ -93,8 +100,8 @@ fn settings_of_this_release_wait_for_the_last_upgrade() {
         replace(&mut cluster, BROKER_ID, this_build());
         let user = User::of(&cluster.node(BROKER_ID).address());
         let change = |setting: &str| user.drave(&format!("topic set orders {setting}"));
-        let accepts_others = || poll(TIMEOUT, || change("retention.ms=1").status.success().then_some(()));
-        poll(TIMEOUT, || user.drave("topic create orders").status.success().then_some(())).expect("a topic");
+        let accepts_others = || poll(|| change("retention.ms=1").status.success().then_some(()));
+        poll(|| user.drave("topic create orders").status.success().then_some(())).expect("a topic");
         change(setting).failed();
         assert_eq!(accepts_others(), Some(()), "the controller has an earlier release");
 
@@ -102,7 +109,7 @@ fn settings_of_this_release_wait_for_the_last_upgrade() {
             replace(&mut cluster, node, this_build());
         }
         stop(&mut cluster, OLD, &released);
-        let refused = poll(TIMEOUT, || Some(change(setting).failed()).filter(|why| why.contains(level)));
+        let refused = poll(|| Some(change(setting).failed()).filter(|why| why.contains(level)));
         assert!(refused.is_some(), "the new controller names the level");
         assert_eq!(accepts_others(), Some(()), "the controller has this release");
         cluster.node(OLD).restart();
@@ -125,12 +132,12 @@ fn follow(command: &str, controller: &str) {
     let words: Vec<&str> = command.split(' ').collect();
     let ["kafka-features.sh", "--bootstrap-server", _, rest @ ..] = &words[..] else { panic!("{command}") };
     let through_controller = [&["--bootstrap-controller", controller], rest].concat();
-    let said = shared_tool("kafka-features", &[&through_controller, &["--dry-run"][..]].concat(), "").ok();
+    let said = quick_tool("kafka-features", &[&through_controller, &["--dry-run"][..]].concat(), "").ok();
     assert!(said.contains("metadata.version can be upgraded to 30."), "{said}");
-    let said = shared_tool("kafka-features", &words[1..], "").ok();
+    let said = quick_tool("kafka-features", &words[1..], "").ok();
     assert!(said.contains("metadata.version was upgraded to 30."), "{said}");
     let described =
-        shared_tool("kafka-features", &["--bootstrap-controller", controller, "describe"], "").ok();
+        quick_tool("kafka-features", &["--bootstrap-controller", controller, "describe"], "").ok();
     assert!(described.contains("Feature: drave.version"), "{described}");
 }
 

@@ -1,22 +1,19 @@
 //! Runs the commands of docs/releases.md that check a cluster before its upgrade.
 
-use crate::support::process::run;
+use crate::support::process::{require, run};
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
-use storage::testing::skipped;
 
-/// Long enough for a busy machine.
-const LIMIT: Duration = Duration::from_millis(120_000);
 const PAGE: &str = include_str!("../../../docs/releases.md");
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs openssl, keytool"]
 fn the_page_finds_trusted_certificates_that_are_no_authorities() {
+    require(&["openssl", "keytool"]);
     let folder = tempfile::tempdir().unwrap();
     let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/certificates");
     let shell = |line: &str| {
-        run(Command::new("sh").args(["-c", line]).current_dir(&folder).env("DATA", &data), b"", LIMIT).ok()
+        run(Command::new("sh").args(["-c", line]).current_dir(&folder).env("DATA", &data), b"").ok()
     };
     let line = |program: &str| PAGE.lines().find(|line| line.starts_with(program)).unwrap();
     let check = |program: &str, good: &str, bad: &str| {
@@ -33,9 +30,6 @@ fn the_page_finds_trusted_certificates_that_are_no_authorities() {
         shell(&format!("openssl pkcs12 -export -nokeys -in {name}.pem -out {name}.p12 -passout pass:secret"));
     }
     check("openssl", "good.p12", "bad.p12");
-    if Command::new("keytool").arg("-help").output().is_err() {
-        return skipped("keytool is not installed");
-    }
     for format in ["pkcs12", "jks"] {
         for (store, name) in
             [("good", "authority"), ("good", "version-1-authority"), ("bad", "authority"), ("bad", "plain")]

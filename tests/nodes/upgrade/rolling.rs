@@ -5,9 +5,8 @@ use crate::fixtures::releases::{has_queues, has_users, releases, serves};
 use crate::groups::streams_groups::{self, Story};
 use crate::support::broker::this_build;
 use crate::support::cluster::{BOTH, Cluster};
-use crate::support::kafka::TOOL_TIMEOUT;
 use crate::support::process::{run, wait_until};
-use crate::support::survivors::{Survivors, python};
+use crate::support::survivors::Survivors;
 use crate::support::wire::{Wire, batch, text};
 use kafka_protocol::messages::UpdateFeaturesRequest;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
@@ -51,11 +50,11 @@ const QUEUE: [&str; 4] = [
 ];
 
 #[test]
+#[ignore = "slow, needs Kafka tools, Python clients, earlier releases"]
 fn rolling_upgrades_and_downgrades_lose_no_record() {
-    let Some(python) = python() else { return };
     for released in releases().into_iter().filter(|released| !has_users(released)) {
         let mut cluster = Cluster::running(&released, &[BOTH; 3], &[NO_NEW_TOPICS]);
-        let clients = Survivors::start(&python, &cluster.bootstrap());
+        let clients = Survivors::start(&cluster.bootstrap());
         for (step, program) in steps(&released) {
             clients.endure(step, || roll(&mut cluster, program));
         }
@@ -66,9 +65,8 @@ fn rolling_upgrades_and_downgrades_lose_no_record() {
 /// The clients log in as a user with few rights. The groups of two of them use the consumer protocol. After each
 /// step, all nodes know the users and ACLs that were added by nodes of either release.
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka tools, Python clients, earlier releases"]
 fn rolling_upgrades_and_downgrades_keep_users_acls_and_groups() {
-    let Some(python) = python() else { return };
     for released in releases().into_iter().filter(|released| has_users(released)) {
         let mut cluster = Cluster::prepared(&[BOTH; 3], &[&[NO_NEW_TOPICS], &ACCESS_CONTROL[..]].concat());
         let listeners = NODES.map(|id| cluster.add_listener(id, "CLIENTS", "SASL_PLAINTEXT"));
@@ -77,7 +75,6 @@ fn rolling_upgrades_and_downgrades_keep_users_acls_and_groups() {
         add_user(&mut cluster, "shop");
         RIGHTS.iter().for_each(|words| _ = drave(&cluster.bootstrap(), words));
         let clients = Survivors::with_environment(
-            &python,
             &listeners.join(","),
             &[("DRAVE_LOGIN", LOGIN), ("DRAVE_CONSUMER_PROTOCOL", "confluent-kafka java")],
         );
@@ -92,25 +89,25 @@ fn rolling_upgrades_and_downgrades_keep_users_acls_and_groups() {
 
 /// Jobs pass through a schedule topic and a queue all the time, also while the new level is finalised and afterwards.
 #[test]
+#[ignore = "needs Python clients, earlier releases"]
 fn rolling_upgrades_and_downgrades_keep_schedules_queues_and_share_groups() {
-    let Some(python) = python() else { return };
     for released in releases().into_iter().filter(|released| has_queues(released)) {
         let mut cluster =
             Cluster::running(&released, &[BOTH; 3], &[&[NO_NEW_TOPICS], &FEW_COORDINATORS[..]].concat());
         let bootstrap = cluster.bootstrap();
         QUEUE.iter().for_each(|words| _ = drave(&bootstrap, words));
-        let clients = Survivors::of_script(&python, "scheduled_jobs.py", vec!["jobs"], &bootstrap, &[]);
+        let clients = Survivors::of_script("scheduled_jobs.py", vec!["jobs"], &bootstrap, &[]);
         for (step, program) in steps(&released) {
             clients.endure(step, || roll(&mut cluster, program));
         }
-        wait_until("the controller names the new level", TOOL_TIMEOUT, || {
+        wait_until("the controller names the new level", || {
             NODES.iter().any(|id| cluster.node(*id).log().contains("upgrade --feature drave.version=7"))
         });
         clients.endure("finalise", || _ = drave(&bootstrap, "feature upgrade --yes"));
         assert!(drave(&bootstrap, "feature list").contains("drave.version\t7\t"));
         clients.endure("restart", || roll(&mut cluster, this_build()));
         clients.end();
-        wait_until("the queue deletes the finished jobs", TOOL_TIMEOUT, || {
+        wait_until("the queue deletes the finished jobs", || {
             // Takes the jobs whose last acknowledgement has failed.
             drave(&bootstrap, "consume jobs --share workers --exit");
             drave(&bootstrap, "consume jobs --from start --exit").is_empty()
@@ -125,6 +122,7 @@ fn rolling_upgrades_and_downgrades_keep_schedules_queues_and_share_groups() {
 
 /// Share groups leave records in `__consumer_offsets` that releases up to 0.2.0 do not know.
 #[test]
+#[ignore = "needs earlier releases"]
 fn share_groups_end_before_a_downgrade_and_continue_later() {
     for released in releases().into_iter().filter(|released| has_users(released) && !has_queues(released)) {
         let mut cluster = Cluster::running(&released, &[BOTH; 3], &[NO_NEW_TOPICS]);
@@ -152,6 +150,7 @@ fn share_groups_end_before_a_downgrade_and_continue_later() {
 /// Releases up to 0.2.0 ignore the records of a streams group, but not its committed offsets. So an application can
 /// continue with the classic protocol, and return later.
 #[test]
+#[ignore = "needs earlier releases"]
 fn streams_groups_end_before_a_downgrade_and_continue_later() {
     for released in releases().into_iter().filter(|released| has_users(released) && !has_queues(released)) {
         let mut cluster = Cluster::running(&released, &[BOTH; 3], &[NO_NEW_TOPICS, NO_MOVES]);
@@ -180,9 +179,7 @@ fn streams_groups_end_before_a_downgrade_and_continue_later() {
 fn streams_application(cluster: &mut Cluster) -> Story {
     let node = coordinator(cluster, streams_groups::GROUP, 1, 0);
     let address = cluster.node(node).address();
-    wait_until("the coordinator has streams groups", TOOL_TIMEOUT, || {
-        serves(&address, StreamsGroupHeartbeatRequest::KEY)
-    });
+    wait_until("the coordinator has streams groups", || serves(&address, StreamsGroupHeartbeatRequest::KEY));
     Story::at(&address)
 }
 
@@ -194,7 +191,7 @@ fn set_level(cluster: &mut Cluster, feature: &str, level: i16) {
         .with_max_version_level(level)
         .with_upgrade_type(if level > 0 { UPGRADE } else { SAFE_DOWNGRADE });
     let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
-    wait_until("all nodes accept the level", TOOL_TIMEOUT, || {
+    wait_until("all nodes accept the level", || {
         let mut wire = Wire::connect(&cluster.node(1).address());
         wire.call(2, &request).error_code == 0
     });
@@ -229,7 +226,7 @@ fn check_access(cluster: &mut Cluster, listeners: &[String; 3]) {
         let address = cluster.node(id).address();
         ["user list", "acl list"].map(|words| drave(&address, words))
     };
-    wait_until("all nodes list the same users and ACLs", TOOL_TIMEOUT, || {
+    wait_until("all nodes list the same users and ACLs", || {
         let first = listed(1);
         first == listed(2) && first == listed(3)
     });
@@ -247,5 +244,5 @@ fn drave(bootstrap: &str, words: &str) -> String {
 /// Runs a command of this build, which reads `input`.
 fn drave_reads(bootstrap: &str, words: &str, input: &[u8]) -> String {
     let mut command = Command::new(this_build());
-    run(command.args(words.split(' ')).env("DRAVE_BOOTSTRAP", bootstrap), input, TOOL_TIMEOUT).ok()
+    run(command.args(words.split(' ')).env("DRAVE_BOOTSTRAP", bootstrap), input).ok()
 }

@@ -1,6 +1,6 @@
 //! The metrics of damage, repair and the scrubber.
 
-use super::{Monitored, TIMEOUT};
+use super::Monitored;
 use crate::fixtures::admin::place;
 use crate::fixtures::user::User;
 use crate::support::process::wait_until;
@@ -18,7 +18,7 @@ fn metrics_show_a_repair_and_an_accepted_loss() {
         place(&address, topic, brokers, &[("retention.ms", "-1"), ("min.insync.replicas", "1")]);
         let mut wire = Wire::connect(&address);
         for _ in 0..3 {
-            wait_until("a batch is written", TIMEOUT, || wire.produce(topic, 0, batch()).is_ok());
+            wait_until("a batch is written", || wire.produce(topic, 0, batch()).is_ok());
         }
     }
     node.terminate();
@@ -32,7 +32,7 @@ fn metrics_show_a_repair_and_an_accepted_loss() {
     node.restart();
 
     let user = User::of(&address);
-    wait_until("the status shows the repair and the loss", TIMEOUT, || {
+    wait_until("the status shows the repair and the loss", || {
         let shown = user.drave("status").out;
         shown.contains("warning: node 1 repaired a damaged replica") && shown.contains("accept-loss alone 0`")
     });
@@ -50,5 +50,5 @@ fn metrics_show_a_repair_and_an_accepted_loss() {
     ] {
         monitored.until(series, |value| value > 0.0);
     }
-    user.drave("status --wait 50s").ok();
+    user.wait_for("status");
 }

@@ -7,10 +7,10 @@ mod schemas;
 mod story;
 mod tiering;
 
-use crate::fixtures::http::get;
+use crate::fixtures::http::{get, get_within};
 use crate::support::cluster::{BOTH, Cluster};
 use crate::support::port::Port;
-use crate::support::process::{Running, poll, run, wait_until};
+use crate::support::process::{Running, poll, require, run, wait_until};
 use crate::support::wire::{Wire, batch, text};
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -20,11 +20,8 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 use std::time::Duration;
-use storage::testing::skipped;
 use uuid::Uuid;
 
-/// Long enough for a busy machine.
-const TIMEOUT: Duration = Duration::from_millis(60_000);
 const TOPIC: &str = "orders";
 const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs");
 
@@ -60,7 +57,7 @@ impl Monitored {
     /// Status and body. `None` if the node does not respond.
     fn get(&self, node: i32, path: &str) -> Option<(String, String)> {
         let port = self.ports[node as usize - 1].number();
-        get(port, path)
+        get_within(Duration::from_secs(2), port, path)
     }
 
     fn scrape(&self, node: i32, path: &str) -> BTreeMap<String, f64> {
@@ -83,7 +80,7 @@ impl Monitored {
     }
 
     fn until(&self, series: &str, wanted: impl Fn(f64) -> bool) {
-        let reached = poll(TIMEOUT, || wanted(self.sum("/metrics", series)).then_some(()));
+        let reached = poll(|| wanted(self.sum("/metrics", series)).then_some(()));
         assert!(reached.is_some(), "{series} is {}", self.sum("/metrics", series));
     }
 
@@ -109,7 +106,7 @@ impl Monitored {
 fn coordinator(cluster: &mut Cluster, group: &str) -> String {
     let find = FindCoordinatorRequest::default().with_key(text(group));
     let address = cluster.node(1).address();
-    let found = poll(TIMEOUT, || {
+    let found = poll(|| {
         let found = Wire::connect(&address).call(3, &find);
         (found.error_code == 0).then_some(found.port)
     });
@@ -124,7 +121,7 @@ pub fn commit(cluster: &mut Cluster, group: &str, offset: i64) {
         .with_name(TopicName(text(TOPIC)))
         .with_partitions(vec![partition]);
     let request = OffsetCommitRequest::default().with_group_id(GroupId(text(group))).with_topics(vec![topic]);
-    let committed = poll(TIMEOUT, || {
+    let committed = poll(|| {
         let response = Wire::connect(&coordinator).call(8, &request);
         (response.topics[0].partitions[0].error_code == 0).then_some(())
     });
@@ -145,33 +142,32 @@ fn other_names_are_served_on_request() {
         ("/metrics?names=confluent", "kafka_server_brokertopicmetrics_bytesinpersec"),
         ("/metrics?names=confluent", "kafka_server_raft_metrics_current_leader"),
     ] {
-        wait_until(&format!("{path}: {series}"), TIMEOUT, || monitored.scrape(1, path).contains_key(series));
+        wait_until(&format!("{path}: {series}"), || monitored.scrape(1, path).contains_key(series));
     }
     for (path, status) in [("/metrics?names=x", "400"), ("/nothing", "404"), ("/health/live", "200")] {
-        let answer = poll(TIMEOUT, || monitored.get(1, path)).expect("an answer");
+        let answer = poll(|| monitored.get(1, path)).expect("an answer");
         assert!(answer.0.contains(status), "{path}: {answer:?}");
     }
 }
 
 #[test]
+#[ignore = "slow, needs prometheus"]
 fn prometheus_accepts_the_metrics_and_answers_the_queries_of_the_dashboard() {
-    if Command::new("promtool").arg("--version").output().is_err() {
-        return skipped("prometheus is not installed");
-    }
+    require(&["prometheus", "promtool"]);
     let mut monitored = Monitored::start();
     let topic = Wire::connect(&monitored.cluster.node(1).address()).create_topic(TOPIC, 1);
     let leader = monitored.leader();
     monitored.make_traffic(topic);
     commit(&mut monitored.cluster, "slow", 0);
-    let (_, page) = poll(TIMEOUT, || monitored.get(leader, "/metrics")).expect("the metrics");
-    let checked = run(Command::new("promtool").args(["check", "metrics"]), page.as_bytes(), TIMEOUT);
+    let (_, page) = poll(|| monitored.get(leader, "/metrics")).expect("the metrics");
+    let checked = run(Command::new("promtool").args(["check", "metrics"]), page.as_bytes());
     // Dashboards query these labels.
     let has_other_problem =
         checked.err.lines().any(|line| !line.ends_with("should be written in 'snake_case' not 'camelCase'"));
     assert!(!has_other_problem, "{checked}");
     let alerts = format!("{DOCS}/monitoring/alerts.yml");
     let names = format!("{DOCS}/monitoring/other-names.yml");
-    run(Command::new("promtool").args(["check", "rules", &alerts, &names]), b"", TIMEOUT).ok();
+    run(Command::new("promtool").args(["check", "rules", &alerts, &names]), b"").ok();
 
     let dir = tempfile::tempdir().unwrap();
     let port = Port::reserve();
@@ -198,7 +194,7 @@ fn prometheus_accepts_the_metrics_and_answers_the_queries_of_the_dashboard() {
         dashboard.lines().filter_map(|line| line.trim().strip_prefix(r#""expr": ""#)?.strip_suffix(r#"","#));
     for expr in exprs {
         let expr = expr.replace("\\\"", "\"").replace("$__rate_interval", "10s");
-        wait_until(&expr, TIMEOUT, || {
+        wait_until(&expr, || {
             // Rates need it.
             monitored.make_traffic(topic);
             is_found(&query(&expr))
@@ -206,7 +202,7 @@ fn prometheus_accepts_the_metrics_and_answers_the_queries_of_the_dashboard() {
     }
     let names = std::fs::read_to_string(&names).unwrap();
     for name in names.lines().filter_map(|line| line.trim().strip_prefix("- record: ")) {
-        wait_until(name, TIMEOUT, || is_found(&query(name)));
+        wait_until(name, || is_found(&query(name)));
     }
     let alerts = std::fs::read_to_string(&alerts).unwrap();
     let rules: BTreeMap<&str, &str> = alerts
@@ -217,12 +213,12 @@ fn prometheus_accepts_the_metrics_and_answers_the_queries_of_the_dashboard() {
         })
         .collect();
     for (name, expr) in &rules {
-        // Records from 1970 are far behind.
+        // The unread records are an hour old.
         let is_active = *name == "GroupFallsBehind";
-        wait_until(name, TIMEOUT, || is_found(&query(expr)) == is_active);
+        wait_until(name, || is_found(&query(expr)) == is_active);
     }
     monitored.cluster.node(leader).kill9();
     for name in ["NodeDown", "PartitionsUnderReplicated"] {
-        wait_until(name, TIMEOUT, || is_found(&query(rules[name])));
+        wait_until(name, || is_found(&query(rules[name])));
     }
 }

@@ -1,10 +1,10 @@
 //! Everything that a metric can show happens once, and the metrics show it.
 
-use super::{DOCS, Monitored, TIMEOUT, TOPIC, commit, coordinator};
+use super::{DOCS, Monitored, TOPIC, commit, coordinator};
 use crate::fixtures::admin::{alter, place};
 use crate::fixtures::share::{GROUP, Member, initialize};
 use crate::support::process::{coordinated, wait_until};
-use crate::support::wire::{Wire, batch, batch_of, bytes_of, producing, text};
+use crate::support::wire::{Wire, batch, batch_of, bytes_of, producing, text, timestamp};
 use bytes::Bytes;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -109,7 +109,7 @@ fn refused_records() -> [Bytes; 4] {
 
 fn record_without_key() -> Bytes {
     let mut batch = BatchBuilder::new(Compression::NONE);
-    batch.push(1_000, None, Some(b"value"), &[]);
+    batch.push(timestamp(), None, Some(b"value"), &[]);
     bytes_of(&batch.finish().unwrap())
 }
 
@@ -127,7 +127,7 @@ fn traffic(monitored: &mut Monitored, leader: i32) -> Wire {
     for records in refused_records() {
         assert!(wire.produce(TOPIC, 0, records).is_err());
     }
-    wait_until("a record without a key is refused", TIMEOUT, || {
+    wait_until("a record without a key is refused", || {
         // 87 is INVALID_RECORD.
         wire.produce("compacted", 0, record_without_key())
             .is_err_and(|error| error.to_string().ends_with("87"))
@@ -161,7 +161,7 @@ fn exceed_quota(monitored: &mut Monitored, leader: i32) {
     let mut client = Wire::named(&address, "greedy");
     assert_eq!(alter(&mut client, "client-id=greedy", "producer_byte_rate", Some(1.0)), 0);
     let refused = producing("absent", 0, batch());
-    wait_until("a throttled client", TIMEOUT, || {
+    wait_until("a throttled client", || {
         Wire::named(&address, "greedy").call(9, &refused).throttle_time_ms > 0
     });
     let waiting = r#"{quota="producer_byte_rate",user="",client_id="greedy"}"#;
@@ -201,7 +201,7 @@ fn share_group(monitored: &mut Monitored, leader: i32) {
     let take_all = |name| {
         let mut member = Member::connect(&address, name, topic);
         let mut taken = 0;
-        wait_until("a member has all records", TIMEOUT, || {
+        wait_until("a member has all records", || {
             taken += member.fetch(10).len();
             taken == 2
         });
@@ -212,7 +212,7 @@ fn share_group(monitored: &mut Monitored, leader: i32) {
     let partition = format!("{{sharegroup=\"{GROUP}\",topic=\"{TOPIC}\",partition=\"0\"}}");
     monitored.until(&format!("drave_sharegroup_redelivered_total{partition}"), |value| value == 2.0);
     monitored.until(&format!("drave_sharegroup_records_in_flight{partition}"), |value| value == 2.0);
-    monitored.until(&format!("drave_sharegroup_unacknowledged_seconds{partition}"), |value| value > 1e9);
+    monitored.until(&format!("drave_sharegroup_unacknowledged_seconds{partition}"), |value| value > 3e3);
 }
 
 /// A replica falls out of the ISR, the leader is lost, and the replica has to take over.
@@ -260,7 +260,7 @@ fn failures(monitored: &mut Monitored, leader: i32) {
         monitored.until(series, |value| value == 0.0);
     }
     monitored.until("kafka_server_replicamanager_isrexpands_total", |value| value > 0.0);
-    wait_until("the node is ready", TIMEOUT, || {
+    wait_until("the node is ready", || {
         monitored.get(lost, "/health/ready").is_some_and(|(status, _)| status.contains("200"))
     });
 }
@@ -321,8 +321,8 @@ fn metrics_show_what_happens_in_a_cluster() {
     }
     // A replica may also ask the leader before that one knows its role.
     monitored.until(&format!("{traffic}_failedfetchrequests_total{of_topic}"), |value| value >= 1.0);
-    // The records of the test are from 1970.
-    monitored.until(&format!("drave_consumergroup_lag_seconds{of_group}"), |value| value > 1e9);
+    // The records of the test are an hour old.
+    monitored.until(&format!("drave_consumergroup_lag_seconds{of_group}"), |value| value > 3e3);
     delete_topic(&mut monitored, leader);
     exceed_quota(&mut monitored, leader);
     members(&mut monitored);

@@ -1,6 +1,6 @@
 //! The metrics of tiered storage.
 
-use super::{Monitored, TIMEOUT};
+use super::Monitored;
 use crate::fixtures::admin::place;
 use crate::fixtures::object_store::cluster_dir;
 use crate::fixtures::user::User;
@@ -28,7 +28,7 @@ fn metrics_show_uploads_an_outage_downloads_and_deletions() {
     place(&user.address, "t", &[1], &settings);
     user.run("drave", &["produce", "t"], "a\n").ok();
     await_positive(&["copyrequests_total", "copybytes_total", "logsizebytes"]);
-    wait_until("the record leaves the disk", TIMEOUT, || {
+    wait_until("the record leaves the disk", || {
         user.drave("disk --output json").out.contains(r#""size_bytes":0"#)
     });
 
@@ -42,9 +42,7 @@ fn metrics_show_uploads_an_outage_downloads_and_deletions() {
     fs::remove_file(&topics).unwrap();
     fs::rename(&away, &topics).unwrap();
     monitored.until(&series("copylagbytes"), |value| value == 0.0);
-    wait_until("all records are read", TIMEOUT, || {
-        user.drave("consume t --from start --exit").out == "a\nb\n"
-    });
+    wait_until("all records are read", || user.drave("consume t --from start --exit").out == "a\nb\n");
     user.drave("backup create").ok();
     monitored.until("drave_backup_last_complete_timestamp_seconds", |time| time > 0.0);
     user.drave("topic empty t --yes").ok();

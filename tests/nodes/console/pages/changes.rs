@@ -9,9 +9,9 @@ use crate::support::browser::ENTER;
 use serde_json::json;
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Chromium"]
 fn the_keyboard_is_enough_to_create_a_topic() {
-    let Some(site) = Site::open() else { return };
+    let site = Site::open();
     let browser = &site.browser;
     browser.tab_to("Topics");
     browser.press(ENTER);
@@ -30,8 +30,9 @@ fn the_keyboard_is_enough_to_create_a_topic() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn a_deletion_needs_the_name_of_the_topic_and_a_current_plan() {
-    let Some(site) = Site::open() else { return };
+    let site = Site::open();
     let browser = &site.browser;
     site.go("topics/orders/change");
     browser.choose("Delete the topic");
@@ -49,9 +50,9 @@ fn a_deletion_needs_the_name_of_the_topic_and_a_current_plan() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Chromium"]
 fn settings_are_filtered_and_edited_in_place() {
-    let Some(site) = Site::open() else { return };
+    let site = Site::open();
     let browser = &site.browser;
     site.go("topics/orders/settings");
     browser.wait_for("cleanup.policy");
@@ -71,9 +72,9 @@ fn settings_are_filtered_and_edited_in_place() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Chromium"]
 fn the_lag_of_a_group_is_shown_and_its_offsets_move() {
-    let Some(mut site) = Site::open() else { return };
+    let mut site = Site::open();
     site.produce(&["a", "b"]);
     commit(&mut site.cluster, "readers", 0);
     site.go("groups");
@@ -85,9 +86,9 @@ fn the_lag_of_a_group_is_shown_and_its_offsets_move() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Chromium"]
 fn users_get_rights_and_quotas() {
-    let Some(site) = Site::open() else { return };
+    let site = Site::open();
     site.go("access");
     let shown = site.change("Add a user, or set a password", &[("Name", "al"), ("Password", "hidden-1")]);
     assert!(!shown.contains("hidden-1"), "the command has no password");
@@ -98,9 +99,9 @@ fn users_get_rights_and_quotas() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Chromium"]
 fn a_mirror_shows_its_lag_and_is_promoted() {
-    let Some(site) = Site::open() else { return };
+    let site = Site::open();
     let source = Broker::start(&[]);
     let old = User::of(&source.address());
     old.drave("topic create payments -p 1").ok();
@@ -115,9 +116,9 @@ fn a_mirror_shows_its_lag_and_is_promoted() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Chromium"]
 fn schemas_are_registered_compared_and_used_for_records() {
-    let Some(site) = Site::of(super::with_console(1, &[REGISTRY])) else { return };
+    let site = Site::of(super::with_console(1, &[REGISTRY]));
     let (browser, user) = (&site.browser, User::of(&site.cluster.bootstrap()));
     user.register("orders-value", "int");
     site.go("subjects");

@@ -1,6 +1,6 @@
 //! The overview, and the lists of topics, groups and queues.
 
-use super::{RECORD, Site, TIMEOUT};
+use super::{RECORD, Site};
 use crate::console::api::with_console;
 use crate::console::metrics::commit;
 use crate::fixtures::share::{Member, REJECT, begin_at_start};
@@ -10,9 +10,9 @@ use serde_json::json;
 use transport::wire::text;
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Chromium"]
 fn the_group_that_is_behind_comes_first() {
-    let Some(mut site) = Site::open() else { return };
+    let mut site = Site::open();
     site.produce(&["a", "b", "c"]);
     commit(&mut site.cluster, "fast", 3);
     commit(&mut site.cluster, "slow", 1);
@@ -29,9 +29,9 @@ fn the_group_that_is_behind_comes_first() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Chromium"]
 fn a_topic_lists_its_consumers_and_a_group_its_idle_members() {
-    let Some(mut site) = Site::open() else { return };
+    let mut site = Site::open();
     commit(&mut site.cluster, "stopped", 0);
     let members = ["member-a", "member-b", "member-c"];
     for member in members {
@@ -51,9 +51,9 @@ fn a_topic_lists_its_consumers_and_a_group_its_idle_members() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Chromium"]
 fn topics_sort_across_pages() {
-    let Some(mut site) = Site::open() else { return };
+    let mut site = Site::open();
     let names: String = (0..100).map(|number| format!(" a{number}")).collect();
     site.drave(&format!("topic create --config=cleanup.policy=compact{names}"));
     site.produce(&["a", "b"]);
@@ -70,10 +70,10 @@ fn topics_sort_across_pages() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Chromium"]
 fn the_overview_covers_all_nodes_and_names_a_missing_one() {
     let one_replica = [("default.replication.factor", "1"), ("min.insync.replicas", "1")];
-    let Some(mut site) = Site::of(with_console(3, &one_replica)) else { return };
+    let mut site = Site::of(with_console(3, &one_replica));
     site.drave("partition move orders 0 --to 3");
     site.cluster
         .until(1, "orders", "node 3 leads", |all| (all.topics[0].partitions[0].leader_id == 3).then_some(()));
@@ -82,7 +82,7 @@ fn the_overview_covers_all_nodes_and_names_a_missing_one() {
     let chart = "document.querySelector('svg[aria-label=Throughput]')";
     let labels =
         format!("return [...{chart}.querySelectorAll('text')].map((label) => label.textContent).join()");
-    wait_until("both axes have labels", TIMEOUT, || {
+    wait_until("both axes have labels", || {
         site.browser
             .script(&labels)
             .as_str()
@@ -98,10 +98,10 @@ fn the_overview_covers_all_nodes_and_names_a_missing_one() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Chromium"]
 fn queues_show_their_work_and_schedules_their_due_times() {
     const RELEASE: i8 = 2;
-    let Some(mut site) = Site::open() else { return };
+    let mut site = Site::open();
     let (topic, address) = (site.wire().create_topic("jobs", 1), site.cluster.node(1).address());
     site.drave("topic create dlq.jobs --config errors.deadletterqueue.group.enable=true");
     site.drave("config set group workers errors.deadletterqueue.topic.name=dlq.jobs");
@@ -111,10 +111,10 @@ fn queues_show_their_work_and_schedules_their_due_times() {
     begin_at_start(&address);
     let mut member = Member::connect(&address, "member", topic);
     for outcome in [RELEASE, REJECT] {
-        wait_until("the member receives the first record", TIMEOUT, || member.fetch(1) == [0]);
+        wait_until("the member receives the first record", || member.fetch(1) == [0]);
         member.acknowledge(outcome, &[0]);
     }
-    wait_until("the member receives the second record", TIMEOUT, || member.fetch(1) == [1]);
+    wait_until("the member receives the second record", || member.fetch(1) == [1]);
     site.go("queues");
     site.await_row(
         "workers",
@@ -127,15 +127,15 @@ fn queues_show_their_work_and_schedules_their_due_times() {
     site.assert_on_screen("td.buttons button");
     site.browser.choose("Redrive");
     site.confirm("Done");
-    wait_until("the record returns", TIMEOUT, || member.fetch(1) == [0]);
+    wait_until("the record returns", || member.fetch(1) == [0]);
     site.go("topics/later");
     site.browser.wait_for("2099-06-1");
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Chromium"]
 fn pages_fit_on_a_phone_and_into_the_night() {
-    let Some(mut site) = Site::open() else { return };
+    let mut site = Site::open();
     site.produce(&[RECORD]);
     commit(&mut site.cluster, "readers", 0);
     let screen = json!({ "width": 390, "height": 800, "deviceScaleFactor": 2, "mobile": true });

@@ -9,11 +9,11 @@ use super::api::{AUTHORIZER, Visitor, with_console};
 use crate::support::browser::Browser;
 use crate::support::cluster::Cluster;
 use crate::support::process::{poll, wait_until};
-use crate::support::wire::{Wire, batch_of};
+use crate::support::wire::{Wire, batch_at, timestamp};
 use serde_json::{Value, json};
-use std::time::Duration;
 
-const TIMEOUT: Duration = Duration::from_millis(60_000);
+/// Pages show this age of records in days.
+const AGE_MS: i64 = 5 * 86_400_000;
 /// Text that would run a script if it became a part of the page, and a number that browsers round.
 const RECORD: &str = r#"{"id":9223372036854775807,"name":"<img src=x onerror=document.title='run'>"}"#;
 
@@ -25,13 +25,12 @@ struct Site {
 }
 
 impl Site {
-    /// `None` if the browser is not installed.
-    fn open() -> Option<Site> {
+    fn open() -> Site {
         Site::of(with_console(1, &AUTHORIZER))
     }
 
-    fn of((mut cluster, page): (Cluster, Visitor)) -> Option<Site> {
-        let browser = Browser::start()?;
+    fn of((mut cluster, page): (Cluster, Visitor)) -> Site {
+        let browser = Browser::start();
         let screen = json!({ "width": 1280, "height": 900, "deviceScaleFactor": 1, "mobile": false });
         browser.emulate("setDeviceMetricsOverride", &screen);
         cluster.begin();
@@ -40,7 +39,7 @@ impl Site {
         site.wire().create_topic("orders", 1);
         site.browser.open(&page.link(site.cluster.node(1)));
         site.browser.wait_for("Total lag");
-        Some(site)
+        site
     }
 
     fn drave(&self, line: &str) {
@@ -54,7 +53,7 @@ impl Site {
     fn produce(&mut self, values: &[&str]) {
         let mut wire = self.wire();
         for value in values {
-            wire.produce("orders", 0, batch_of(value.as_bytes())).unwrap();
+            wire.produce("orders", 0, batch_at(timestamp() - AGE_MS, value.as_bytes())).unwrap();
         }
     }
 
@@ -89,7 +88,7 @@ impl Site {
         self.browser.choose("Export");
         let text =
             || std::fs::read_to_string(self.browser.download(&format!("{topic}.jsonl"))).unwrap_or_default();
-        wait_until("the records are in a file", TIMEOUT, || text().lines().count() == records);
+        wait_until("the records are in a file", || text().lines().count() == records);
         text().lines().map(str::to_owned).collect()
     }
 
@@ -104,9 +103,8 @@ impl Site {
             Some(end) => row[title].as_str().is_some_and(|cell| cell.ends_with(end)),
             None => row[title] == *text,
         };
-        let row = poll(TIMEOUT, || {
-            Some(self.browser.script(&script)).filter(|row| cells.iter().all(|cell| has(row, cell)))
-        });
+        let row =
+            poll(|| Some(self.browser.script(&script)).filter(|row| cells.iter().all(|cell| has(row, cell))));
         assert!(row.is_some(), "no row {name} has {cells:?}:\n{}", self.browser.text());
     }
 

@@ -1,13 +1,13 @@
 //! Finding, following, producing and exporting records.
 
-use super::{RECORD, Site, TIMEOUT};
+use super::{RECORD, Site};
 use crate::fixtures::transaction_requests::Producer;
 use crate::support::process::wait_until;
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Chromium"]
 fn records_are_found_followed_and_exact() {
-    let Some(mut site) = Site::open() else { return };
+    let mut site = Site::open();
     site.produce(&[RECORD, "second"]);
     site.go("topics");
     site.browser.choose("orders");
@@ -25,7 +25,7 @@ fn records_are_found_followed_and_exact() {
     ] {
         site.browser.fill("//form", label, value);
         site.browser.choose("Search");
-        wait_until(&format!("{label} {value:?}: {found}"), TIMEOUT, || {
+        wait_until(&format!("{label} {value:?}: {found}"), || {
             let text = site.browser.text();
             text.contains(found) && !text.contains(absent)
         });
@@ -39,9 +39,9 @@ fn records_are_found_followed_and_exact() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Chromium"]
 fn records_are_written_sent_again_and_exported() {
-    let Some(site) = Site::open() else { return };
+    let site = Site::open();
     let browser = &site.browser;
     site.go("topics/orders/produce");
     browser.fill("//form", "Value", "a\nb");
@@ -68,9 +68,9 @@ fn records_are_written_sent_again_and_exported() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Chromium"]
 fn large_records_and_escaped_text_are_shown_in_full() {
-    let Some(site) = Site::open() else { return };
+    let site = Site::open();
     let (browser, long) = (&site.browser, format!("{}the-cause", "x".repeat(70_000)));
     site.user.drave(&format!("produce --header=trace={long} -- -dash"), r#"{"city":"\u4e0a\u6d77"}"#, true);
     site.go("topics/-dash");
@@ -83,9 +83,9 @@ fn large_records_and_escaped_text_are_shown_in_full() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Chromium"]
 fn a_search_is_shared_by_its_url_and_can_be_cancelled() {
-    let Some(mut site) = Site::open() else { return };
+    let mut site = Site::open();
     site.produce(&["paid", "refunded & closed"]);
     site.go("topics/orders");
     let Site { browser, cluster, .. } = &mut site;
@@ -108,9 +108,9 @@ fn a_search_is_shared_by_its_url_and_can_be_cancelled() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Chromium"]
 fn following_shows_a_burst_or_marks_the_gap() {
-    let Some(site) = Site::open() else { return };
+    let site = Site::open();
     site.go("topics/orders");
     site.browser.wait_for("0 found");
     site.browser.choose("Follow new records");
@@ -126,16 +126,16 @@ fn following_shows_a_burst_or_marks_the_gap() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Chromium"]
 fn aborted_and_undecided_records_are_marked() {
-    let Some(mut site) = Site::open() else { return };
+    let mut site = Site::open();
     let mut wire = site.wire();
     for (name, commits) in [("a", Some(true)), ("b", Some(false)), ("c", None)] {
         let mut producer = Producer::start(&mut wire, name);
         assert_eq!((producer.add(3, "orders"), producer.produce(10, "orders", 0)), (0, 0));
         commits.into_iter().for_each(|commits| assert_eq!(producer.end(4, commits), 0));
     }
-    wait_until("both markers are written", TIMEOUT, || wire.end("orders") == Some(5));
+    wait_until("both markers are written", || wire.end("orders") == Some(5));
     site.go("topics/orders");
     site.browser.wait_for("3 found");
     let marks = "return [...document.querySelectorAll('.record')].map((row) => row.querySelector('.badge')?.innerText)";

@@ -7,9 +7,9 @@ use crate::support::browser::Browser;
 use serde_json::json;
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Chromium"]
 fn a_developer_sees_no_errors_and_no_forms_that_they_cannot_use() {
-    let Some(browser) = Browser::start() else { return };
+    let browser = Browser::start();
     let (mut cluster, page) = with_console(1, &AUTHORIZER);
     add_password_listener(&mut cluster, 1);
     cluster.node(1).set("drave.console.host.names", "team.localhost");

@@ -4,10 +4,8 @@ use super::story::{Step, outcome, place};
 use crate::support::process::{coordinated, poll};
 use crate::support::wire::text;
 use std::collections::BTreeMap;
-use std::time::Duration;
 use transport::messages::*;
 
-const TIMEOUT: Duration = Duration::from_millis(60_000);
 /// A resource type of settings.
 const GROUP: i8 = 32;
 const SET: i8 = 0;
@@ -72,7 +70,7 @@ impl Step<'_> {
     /// The leader of a partition may have been elected just now. Until it responds, the lag is unknown.
     pub fn offsets(&mut self) -> Vec<String> {
         let is_settled = |lines: &Vec<String>| !lines.iter().any(|line| is_unsettled(line));
-        let settled = poll(TIMEOUT, || Some(self.offsets_now()).filter(is_settled));
+        let settled = poll(|| Some(self.offsets_now()).filter(is_settled));
         settled.unwrap_or_else(|| self.offsets_now())
     }
 
@@ -111,7 +109,7 @@ impl Step<'_> {
     /// Start offsets such as `orders-0:3`. Kafka's coordinator learns of a new topic later than the controller.
     pub fn alter(&mut self) -> Vec<String> {
         let is_known = |line: &String| !line.ends_with("UnknownTopicOrPartition");
-        let known = poll(TIMEOUT, || {
+        let known = poll(|| {
             let results = self.alter_now();
             (results.is_empty() || results.iter().any(is_known)).then_some(results)
         });

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use transport::messages::*;
 use uuid::Uuid;
 
-const TIMEOUT: Duration = Duration::from_millis(60_000);
 const ACKNOWLEDGEMENTS: [&str; 5] = ["gap", "accept", "release", "reject", "renew"];
 
 /// Both requests have types of their own for the same fields.
@@ -58,7 +57,7 @@ impl Step<'_> {
     /// Joins, and sends heartbeats until the member has partitions.
     pub fn join(&mut self) -> Vec<String> {
         let mut epoch = 0;
-        let assigned = poll(TIMEOUT, || {
+        let assigned = poll(|| {
             let response = self.beat(epoch);
             assert_eq!(response.error_code, 0, "{response:?}");
             epoch = response.member_epoch;

@@ -5,22 +5,22 @@ mod members;
 mod story;
 
 use crate::fixtures::admin::coordinator;
+use crate::fixtures::recordings::assert_recorded;
 use crate::support::broker::Broker;
 use crate::support::cluster::Cluster;
-use crate::support::kafka::{LocalKafka, kafka_home, tool};
+use crate::support::kafka::tool;
 use crate::support::process::poll;
 use crate::support::wire::{Wire, batch};
 use common::testing::{come_out_as_written, replay_lines};
 use std::path::Path;
-use std::time::Duration;
 use story::{GROUP, Story};
 use uuid::Uuid;
 
-const TIMEOUT: Duration = Duration::from_millis(60_000);
 const TOPIC: &str = "orders";
 const PARTITIONS: i32 = 2;
 /// The number of records in each partition.
 const RECORDS: i64 = 3;
+pub const ONE_STATE_PARTITION: (&str, &str) = ("share.coordinator.state.topic.num.partitions", "1");
 
 /// Requests of the member `a` and of an administrator, each with its result.
 pub const MEMBERS: &[(&str, &str)] = &[
@@ -75,9 +75,8 @@ fn fill_topic(brokers: &[String]) -> Uuid {
     let topic = wires[0].create_topic(TOPIC, PARTITIONS);
     for partition in 0..PARTITIONS {
         for offset in 0..RECORDS {
-            let produced = poll(TIMEOUT, || {
-                wires.iter_mut().find_map(|wire| wire.produce(TOPIC, partition, batch()).ok())
-            });
+            let produced =
+                poll(|| wires.iter_mut().find_map(|wire| wire.produce(TOPIC, partition, batch()).ok()));
             assert_eq!(produced, Some(offset));
         }
     }
@@ -118,11 +117,8 @@ fn another_coordinator_continues() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, needs Kafka tools"]
 fn kafkas_tool_resets_and_deletes_offsets() {
-    if kafka_home().is_none() {
-        return;
-    }
     let broker = Broker::start(&[]);
     let mut story = begin(&broker.address());
     tell(&mut story, &[("a join topics=orders", "orders-0 orders-1"), ("a heartbeat epoch=-1", "epoch -1")]);
@@ -177,11 +173,11 @@ fn results_of_others(text: &str, step: &str, name: &str) -> Vec<String> {
 #[ignore = "slow"]
 fn every_response_is_that_of_kafka() {
     let mut broker = Broker::start(&[]);
-    answers("Drave", &broker.address(), || _ = broker.restart());
+    answers("Drave", &broker.address(), || broker.restart());
 }
 
 /// The acknowledged and released records in `__share_group_state`, as Kafka's tool prints them.
-fn saved_deliveries(address: &str, data: &Path) -> Vec<String> {
+pub fn saved_deliveries(address: &str, data: &Path) -> Vec<String> {
     let mut story = begin(address);
     let steps = [
         "admin alter orders-0:1",
@@ -199,12 +195,10 @@ fn saved_deliveries(address: &str, data: &Path) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "slow"]
-fn kafkas_tool_reads_the_state_topic_of_both_brokers() {
-    let one = ("share.coordinator.state.topic.num.partitions", "1");
-    let Some(kafka) = LocalKafka::start_with(&[one]) else { return };
-    let broker = Broker::start(&[one]);
-    let expected = saved_deliveries(&kafka.address(), &kafka.data());
-    assert_eq!(expected.len(), 2, "{expected:?}");
-    assert_eq!(saved_deliveries(&broker.address(), &broker.data()), expected);
+#[ignore = "slow, needs Kafka tools"]
+fn kafkas_tool_reads_the_state_topic_like_that_of_kafka() {
+    let broker = Broker::start(&[ONE_STATE_PARTITION]);
+    let found = saved_deliveries(&broker.address(), &broker.data());
+    assert_eq!(found.len(), 2, "{found:?}");
+    assert_recorded("share/deliveries.txt", &found);
 }

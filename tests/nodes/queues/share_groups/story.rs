@@ -4,17 +4,15 @@
 
 use crate::fixtures::transaction_requests::Producer;
 use crate::support::process::poll;
-use crate::support::wire::{Wire, bytes_of, text};
+use crate::support::wire::{Wire, bytes_of, text, timestamp};
 use common::testing::Words;
 use common::types::ErrorCode;
 use kafka_protocol::messages::GroupId;
 use std::collections::BTreeMap;
-use std::time::Duration;
 use storage::batch::BatchBuilder;
 use storage::compress::Compression;
 use uuid::Uuid;
 
-const TIMEOUT: Duration = Duration::from_millis(60_000);
 pub const GROUP: &str = "workers";
 
 pub struct Story {
@@ -50,7 +48,7 @@ impl Story {
     /// Waits until the broker leads the partitions of all topics.
     pub fn await_leaders(&self) {
         let mut wire = Wire::connect(&self.address);
-        let leads = |topic: &String| poll(TIMEOUT, || wire.end(topic)).is_some();
+        let leads = |topic: &String| poll(|| wire.end(topic)).is_some();
         assert!(self.topics.keys().all(leads));
     }
 
@@ -119,7 +117,7 @@ impl Step<'_> {
     fn create_topic(&mut self) -> Vec<String> {
         let name = self.words.name(2);
         let id = self.wire.create_topic(&name, self.words.number("partitions").unwrap_or(1));
-        let elected = poll(TIMEOUT, || self.wire.end(&name));
+        let elected = poll(|| self.wire.end(&name));
         assert_eq!(elected, Some(0));
         self.topics.insert(name, id);
         vec![]
@@ -131,7 +129,8 @@ impl Step<'_> {
         let (topic, partition) = place(&names[0]);
         for records in &names[1..] {
             let mut batch = BatchBuilder::new(Compression::NONE);
-            (0..records.parse().unwrap()).for_each(|_| batch.push(1_000, Some(b"key"), Some(b"value"), &[]));
+            (0..records.parse().unwrap())
+                .for_each(|_| batch.push(timestamp(), Some(b"key"), Some(b"value"), &[]));
             self.wire.produce(topic, partition, bytes_of(&batch.finish().unwrap())).unwrap();
         }
         vec![]
@@ -144,7 +143,7 @@ impl Step<'_> {
         // With an id of its own, it need not wait until the previous transaction has ended.
         let mut producer = Producer::start(self.wire, &format!("{topic}-{end}"));
         assert_eq!((producer.produce(12, &topic, 0), producer.end(5, committed)), (0, 0));
-        let marked = poll(TIMEOUT, || self.wire.end(&topic).filter(|now| *now == end + 2));
+        let marked = poll(|| self.wire.end(&topic).filter(|now| *now == end + 2));
         marked.expect("a marker");
         vec![]
     }

@@ -5,6 +5,7 @@
 
 mod requests;
 
+use crate::fixtures::recordings::recording;
 use crate::support::broker::Broker;
 use crate::support::port::Port;
 use crate::support::process::{coordinated, poll};
@@ -13,10 +14,7 @@ use drave::api::ROUTES;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::*;
 use std::collections::BTreeMap;
-use std::path::Path;
-use std::time::Duration;
 
-const TIMEOUT: Duration = Duration::from_millis(60_000);
 const ADMIN: &str = "admin";
 const NONE: &str = "none";
 const ALL: &str = "all";
@@ -91,7 +89,7 @@ fn users() -> BTreeMap<String, Vec<Right>> {
 }
 
 /// The settings of a broker of either kind with these users. Their passwords are their names.
-fn settings(port: u16) -> Vec<(&'static str, String)> {
+pub fn settings(port: u16) -> Vec<(&'static str, String)> {
     let names = users().into_keys().chain([ADMIN.to_owned()]);
     let users: String = names.map(|name| format!(r#" "user_{name}"="{name}""#)).collect();
     vec![
@@ -134,7 +132,7 @@ fn grant(admin: &mut Wire) {
         .with_host_filter(None)
         .with_operation(1)
         .with_permission_type(1);
-    let known = poll(TIMEOUT, || {
+    let known = poll(|| {
         let found = admin.call(3, &all).resources;
         (found.iter().map(|resource| resource.acls.len()).sum::<usize>() == count).then_some(())
     });
@@ -155,7 +153,7 @@ fn acl(user: &str, right: &Right) -> AclCreation {
 
 /// The results of all requests at this broker. Of users with one right, and of those that lack one, only results are
 /// listed that the right has changed.
-fn results(address: &str) -> String {
+pub fn results(address: &str) -> String {
     let mut admin = Wire::log_in(address, ADMIN, ADMIN);
     let setup = requests::Setup::create(&mut admin);
     grant(&mut admin);
@@ -178,8 +176,6 @@ fn results(address: &str) -> String {
     }
     text
 }
-
-const EXPECTED: &str = "tests/data/rights.txt";
 
 /// A broker with all users, and its ports.
 fn start_broker() -> (Broker, Vec<Port>) {
@@ -216,7 +212,7 @@ fn the_session_of_a_member_is_renewed_only_after_a_login_with_the_right_to_its_g
 fn rights_have_the_effects_that_they_have_in_kafka() {
     let (broker, _ports) = start_broker();
     let found = results(&broker.address());
-    let expected = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(EXPECTED)).unwrap();
+    let expected = recording("rights.txt");
     let free =
         ["SaslHandshake", "SaslAuthenticate", "ApiVersions", "GetTelemetrySubscriptions", "PushTelemetry"];
     let needs_no_right = |name: &&str| free.contains(name);
@@ -228,7 +224,7 @@ fn rights_have_the_effects_that_they_have_in_kafka() {
     let wrong: Vec<_> = found.iter().zip(&expected).filter(|(found, expected)| found != expected).collect();
     let wrong: String =
         wrong.iter().map(|(found, expected)| format!("found {found}expected {expected}")).collect();
-    assert!(wrong.is_empty() && found.len() == expected.len(), "{EXPECTED}:\n{wrong}");
+    assert!(wrong.is_empty() && found.len() == expected.len(), "tests/data/rights.txt:\n{wrong}");
 }
 
 /// Adds an indented line to the request before it.
@@ -238,19 +234,4 @@ fn join_lines(mut requests: Vec<String>, line: &str) -> Vec<String> {
         _ => requests.push(line.to_owned()),
     }
     requests
-}
-
-/// Writes the expected results with the broker of Apache Kafka at `DRAVE_RIGHTS_FROM`, or first prints its settings for
-/// the port `DRAVE_RIGHTS_PORT`.
-#[test]
-#[ignore = "records the expected results"]
-fn record_rights() {
-    if let Ok(port) = std::env::var("DRAVE_RIGHTS_PORT") {
-        for (key, value) in settings(port.parse().unwrap()) {
-            println!("{key}={value}");
-        }
-    }
-    if let Ok(address) = std::env::var("DRAVE_RIGHTS_FROM") {
-        std::fs::write(Path::new(env!("CARGO_MANIFEST_DIR")).join(EXPECTED), results(&address)).unwrap();
-    }
 }

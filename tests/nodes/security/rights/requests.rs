@@ -1,13 +1,12 @@
 //! The requests, in the newest version that both brokers have unless noted.
 
 use crate::support::process::{NOT_YET, poll};
-use crate::support::wire::{Wire, batch, bytes_of, producing, text};
+use crate::support::wire::{Wire, batch, bytes_of, producing, text, timestamp};
 use bytes::Bytes;
 use drave::api::ROUTES;
 use kafka_protocol::protocol::Request;
 use std::collections::BTreeSet;
 use std::fmt::Debug;
-use std::time::Duration;
 use storage::batch::{BatchBuilder, ProducerFields};
 use storage::compress::Compression;
 use transport::messages::*;
@@ -24,8 +23,6 @@ const IDLE_WORKERS: &str = "idle-workers";
 const APPLICATION: &str = "word-counts";
 const TRANSACTION: &str = "payments";
 const ABSENT: &str = "absent";
-
-const START_TIMEOUT: Duration = Duration::from_millis(60_000);
 
 /// A request as one user; returns its result.
 type Call = Box<dyn Fn(&mut Wire) -> String>;
@@ -45,7 +42,7 @@ impl Setup {
         for call in coordinators.into_iter().chain(records) {
             assert_eq!(call(admin), "0");
         }
-        let has_partitions = poll(START_TIMEOUT, || {
+        let has_partitions = poll(|| {
             let joined =
                 admin.call(newest::<ShareGroupHeartbeatRequest>(), &share_group_heartbeat(WORKERS, TOPIC));
             joined.assignment.filter(|assigned| !assigned.topic_partitions.is_empty())
@@ -79,7 +76,7 @@ where
     Box::new(move |wire| {
         let mut codes = || codes(&wire.call(version, &request));
         let done = |codes: &BTreeSet<i16>| !codes.iter().any(|code| NOT_YET.contains(code));
-        let codes = poll(START_TIMEOUT, || Some(codes()).filter(done));
+        let codes = poll(|| Some(codes()).filter(done));
         let codes = codes.unwrap_or_else(|| panic!("API {}: the coordinator does not start", R::KEY));
         codes.iter().map(i16::to_string).collect::<Vec<_>>().join(" ")
     })
@@ -130,7 +127,7 @@ fn records(id: Uuid) -> Vec<(&'static str, Call)> {
         ("Produce in a transaction", {
             let fields = ProducerFields { id: 1 << 40, epoch: 0, base_sequence: 0 };
             let mut batch = BatchBuilder::new(Compression::NONE).producer(fields).transactional();
-            batch.push(1_000, None, Some(b"value"), &[]);
+            batch.push(timestamp(), None, Some(b"value"), &[]);
             ask(12, produce_transactional(bytes_of(&batch.finish().unwrap())))
         }),
         ("Fetch", ask(12, fetch(Some(TOPIC), Uuid::nil(), -1))),

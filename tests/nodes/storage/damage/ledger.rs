@@ -2,11 +2,11 @@
 
 use super::files;
 use crate::fixtures::admin::place;
-use crate::fixtures::user::{TIMEOUT, User};
+use crate::fixtures::user::User;
 use crate::support::broker::Broker;
 use crate::support::cluster::Cluster;
 use crate::support::process::{coordinated, wait_until};
-use crate::support::wire::{PRODUCE_BY_NAME, Wire, bytes_of, producing, text};
+use crate::support::wire::{PRODUCE_BY_NAME, Wire, bytes_of, producing, text, timestamp};
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -46,7 +46,7 @@ struct SentBatch {
 impl Ledger {
     pub fn create(cluster: &mut Cluster, topic: &str, replicas: &[i32]) -> Ledger {
         let address = cluster.node(1).address();
-        User::of(&address).drave(&format!("ready --nodes {} --wait 60s", replicas.len())).ok();
+        User::of(&address).wait_for(&format!("ready --nodes {}", replicas.len()));
         place(&address, topic, replicas, &[("segment.bytes", "1048576")]);
         let request = InitProducerIdRequest::default().with_transactional_id(None);
         let producer = coordinated(|| Wire::connect(&address).call(4, &request), |answer| answer.error_code);
@@ -76,7 +76,7 @@ impl Ledger {
     pub fn append(&self, batches: usize) {
         let mut client = self.client();
         for _ in 0..batches {
-            wait_until("a batch is acknowledged", TIMEOUT, || self.try_append(&mut client));
+            wait_until("a batch is acknowledged", || self.try_append(&mut client));
         }
     }
 
@@ -98,7 +98,7 @@ impl Ledger {
         let mut batch = BatchBuilder::new(Compression::NONE).producer(producer);
         for offset in base_offset..base_offset + RECORDS_PER_BATCH {
             let value = format!("{offset:07} ").repeat(200 + offset as usize % 101);
-            batch.push(1_000 + offset, None, Some(value.as_bytes()), &[]);
+            batch.push(timestamp() + offset, None, Some(value.as_bytes()), &[]);
         }
         bytes_of(&batch.finish().unwrap())
     }
@@ -114,7 +114,7 @@ impl Ledger {
         let mut next = offsets.start;
         while next < offsets.end {
             let from = next;
-            wait_until(&format!("{} serves offset {from}", self.topic), TIMEOUT, || {
+            wait_until(&format!("{} serves offset {from}", self.topic), || {
                 next = self.try_read(&mut client, from);
                 next > from
             });
@@ -151,7 +151,7 @@ impl Ledger {
     #[track_caller]
     pub fn await_stored(&self, node: &Broker) {
         let (dir, end) = (self.dir(node), self.end());
-        wait_until(&format!("{} has all records", dir.display()), TIMEOUT, || {
+        wait_until(&format!("{} has all records", dir.display()), || {
             // A repair may be replacing a file.
             let segments = files::ending_in(&dir, ".log").into_iter().flat_map(std::fs::read);
             let mut stored = segments.flat_map(|bytes| batches(&Bytes::from(bytes)));

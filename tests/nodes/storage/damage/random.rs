@@ -3,7 +3,7 @@
 use super::files::{self, Corruption, StoredBatch};
 use super::ledger::{Client, Ledger};
 use super::{NODES, REPAIRED};
-use crate::fixtures::user::{TIMEOUT, User};
+use crate::fixtures::user::User;
 use crate::support::broker::Broker;
 use crate::support::cluster::Cluster;
 use crate::support::process::wait_until;
@@ -48,7 +48,7 @@ fn consumers_see_no_wrong_or_missing_record_despite_200_corruptions() {
             eprintln!("round {number}");
             damage(&mut cluster, &load, &mut rng, number);
             let user = User::of(&cluster.bootstrap());
-            user.drave("ready --nodes 3 --in-sync --wait 50s").ok();
+            user.wait_for("ready --nodes 3 --in-sync");
             // Lets the restarted node lead again, if it may.
             user.drave("partition elect");
             load.await_progress(|| clients.iter().any(|client| client.is_finished()));
@@ -90,7 +90,7 @@ fn damage(cluster: &mut Cluster, load: &Load, rng: &mut Rng, number: usize) {
     // A direct write evicts its page at once, even between a node's look at the page cache and its `sendfile`.
     let no_fetch_in_flight = load.passes.lock();
     for _ in 0..CORRUPTIONS_PER_ROUND {
-        wait_until("a file can be damaged", TIMEOUT, || round.try_corrupt(cluster, &load.ledgers).is_some());
+        wait_until("a file can be damaged", || round.try_corrupt(cluster, &load.ledgers).is_some());
     }
     drop(no_fetch_in_flight);
     if let Some(id) = stopped {
@@ -149,12 +149,12 @@ impl Load {
         let passes = *self.passes.lock();
         let ends = self.ledgers.each_ref().map(Ledger::end);
         for (nth, ledger) in self.ledgers.iter().enumerate() {
-            wait_until(&format!("ledger{} is read completely", nth + 1), TIMEOUT, || {
+            wait_until(&format!("ledger{} is read completely", nth + 1), || {
                 assert!(!has_failed(), "a client has failed");
                 // The first of these passes began earlier.
                 self.passes.lock()[nth] >= passes[nth] + 2
             });
-            wait_until(&format!("ledger{} grows", nth + 1), TIMEOUT, || ledger.end() > ends[nth]);
+            wait_until(&format!("ledger{} grows", nth + 1), || ledger.end() > ends[nth]);
         }
     }
 }
