@@ -22,6 +22,7 @@ mod registered_broker;
 mod registration;
 mod request_gate;
 mod restore_guard;
+mod stamping_disk;
 mod tasks;
 
 pub use error::BrokerError;

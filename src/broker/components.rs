@@ -1,6 +1,7 @@
 //! The parts of a node that exist before it knows its cluster, and the objects that are built from them.
 
 use super::error::BrokerError;
+use super::stamping_disk::StampingDisk;
 use crate::api::fetch::session::FetchSessionCache;
 use crate::api::{BrokerContext, ControllerContext};
 use crate::services::metadata_wait::{MetadataWait, UNKNOWN_TOPIC_INTERVAL};
@@ -73,7 +74,7 @@ impl BrokerComponents {
         let isolating = IsolatingDisk::new(&config.log_dirs, &config.metadata_log_dir);
         let isolating = Arc::new(isolating.map_err(DirsError::Io)?);
         let reserving = Arc::new(ReservingDisk::new(
-            isolating.clone(),
+            Arc::new(StampingDisk { disk: isolating.clone(), clock }),
             config.log_dirs.iter().chain(metadata_dir).cloned(),
         ));
         let disk: Arc<dyn Disk> = reserving.clone();

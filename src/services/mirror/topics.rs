@@ -5,6 +5,7 @@ use super::{Mirror, MirrorResult, item_error, source_error};
 use cli::{ClusterClient, ConfigOwner, MirroredSettings, OffsetAt, PartitionPlace, SourceTopic};
 use common::config::{Overrides, TopicConfig, is_queue};
 use common::mirror::{MirrorState, NameMatcher};
+use common::seam::Clock;
 use common::types::{ErrorCode, Offset};
 use metadata::change::{AclResourceType, Operation};
 use metadata::controller::MirrorEdit;
@@ -79,7 +80,7 @@ impl Mirror {
                 local.retain(|place, _| place.0 != name);
             } else if has_retention && settings.retention_ms >= 0 {
                 let oldest =
-                    OffsetAt::Time(self.services.broker.clock.now().wall.unix_ms() - settings.retention_ms);
+                    OffsetAt::Time(oldest_retained(self.services.broker.clock, settings.retention_ms));
                 let retained =
                     source.source_offsets(&[(name.clone(), topics[&name].clone())].into(), oldest).await?;
                 local.retain(|place, own| retained.get(place).is_none_or(|first| (0..*own).contains(first)));
@@ -143,5 +144,23 @@ impl Mirror {
             outcome.unwrap_or_else(|error| findings.topic_failed(name, error.message));
         }
         Ok(())
+    }
+}
+
+/// The timestamp from which retention must keep records. Never negative: in ListOffsets, such values are no times.
+fn oldest_retained(clock: Clock, retention_ms: i64) -> i64 {
+    (clock.for_expiry(clock.now()).wall.unix_ms() - retention_ms).max(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use common::testing::{START, guard_at_start};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_clock_that_is_ahead_excuses_no_missing_records() {
+        let clock = guard_at_start().clock();
+        assert_eq!(oldest_retained(clock, 1000), START.wall.unix_ms() - 1000);
+        assert_eq!(oldest_retained(clock, i64::MAX), 0);
     }
 }
