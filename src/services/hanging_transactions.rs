@@ -8,7 +8,7 @@ use super::metadata_wait::catch_up;
 use super::transaction_calls::TransactionCall;
 use super::transaction_client::coordinator_of;
 use super::{Services, markers};
-use common::types::{BrokerId, ErrorCode, LeaderEpoch, ProducerIdAndEpoch};
+use common::types::{BrokerId, ErrorCode, LeaderEpoch, ProducerIdAndEpoch, TopicPartition};
 use coordinator::transaction::record::{NamedPartition, TransactionStatus};
 use metadata::MetadataImage;
 use metadata::controller::TRANSACTIONS_TOPIC;
@@ -20,6 +20,8 @@ use std::time::Duration;
 use tokio::time::sleep_until;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+type Coordinators = BTreeMap<BrokerId, Vec<(i32, LeaderEpoch)>>;
 
 /// A producer as its coordinator knows it.
 #[derive(Debug, Serialize, Deserialize)]
@@ -59,21 +61,26 @@ async fn check(services: &Services) -> Result<(), ErrorCode> {
     let mut open = vec![];
     for replica in services.broker.replicas.all() {
         let epoch = replica.published_offsets().leader_epoch;
-        open.extend(replica.unmarked_transactions().into_iter().map(|found| (replica.clone(), epoch, found)));
+        open.extend(
+            replica
+                .unmarked_transactions()
+                .into_iter()
+                .map(|found| (replica.id(), epoch, (replica.clone(), found))),
+        );
     }
     if open.is_empty() {
         return Ok(());
     }
     let metadata = &services.broker.metadata;
     let asked = coordinators(&metadata.image())?;
-    let producers: BTreeSet<i64> = open.iter().map(|(.., found)| found.producer.id).collect();
+    let producers: BTreeSet<i64> = open.iter().map(|(.., (_, found))| found.producer.id).collect();
     let mut known = BTreeMap::<i64, CoordinatedProducer>::new();
     for (broker, partitions) in asked.clone() {
         let call = TransactionCall::FindProducers { partitions, producers: producers.clone() };
         known.append(&mut call.send(services, broker, |_| true).await?);
     }
     // A transaction that was open before and after the response cannot have completed in between.
-    open.retain(|(replica, _, found)| {
+    open.retain(|(.., (replica, found))| {
         let partition = (replica.topic().to_string(), replica.id().partition);
         known.get(&found.producer.id).is_none_or(|known| !known.partitions.contains(&partition))
             && replica.unmarked_transaction(found.producer.id) == Some(*found)
@@ -81,25 +88,35 @@ async fn check(services: &Services) -> Result<(), ErrorCode> {
     if open.is_empty() {
         return Ok(());
     }
-    // A deposed coordinator does not know the transactions of its successor.
     catch_up(metadata).await?;
-    if coordinators(&metadata.image())? != asked {
-        return Err(ErrorCode::NotCoordinator);
-    }
-    // A deposed leader lacks the markers that its successor has written, and would fence a healthy producer.
-    open.retain(|(replica, epoch, _)| {
-        metadata.image().topics.partition(replica.id()).is_some_and(|current| current.leader_epoch == *epoch)
-    });
+    let confirmed = confirm(&metadata.image(), &asked, open)?;
     let mut outcome = Ok(());
-    for (replica, _, found) in open {
+    for (replica, found) in confirmed {
         outcome = outcome.and(resolve(services, &replica, found, known.get(&found.producer.id)).await);
     }
     outcome
 }
 
+/// Keeps the suspects that the present leaders and coordinators have found. `image` must be newer than their responses.
+fn confirm<T>(
+    image: &MetadataImage,
+    asked: &Coordinators,
+    suspects: Vec<(TopicPartition, LeaderEpoch, T)>,
+) -> Result<Vec<T>, ErrorCode> {
+    // A deposed coordinator does not know the transactions of its successor.
+    if coordinators(image)? != *asked {
+        return Err(ErrorCode::NotCoordinator);
+    }
+    // A deposed leader lacks the markers that its successor has written, and would fence a healthy producer.
+    let confirmed = suspects.into_iter().filter_map(|(at, epoch, suspect)| {
+        (image.topics.partition(at)?.leader_epoch == epoch).then_some(suspect)
+    });
+    Ok(confirmed.collect())
+}
+
 /// All partitions of `__transaction_state` with their leader epochs, by leader. Batches have no transactional id, so
 /// any of them may know a producer.
-fn coordinators(image: &MetadataImage) -> Result<BTreeMap<BrokerId, Vec<(i32, LeaderEpoch)>>, ErrorCode> {
+fn coordinators(image: &MetadataImage) -> Result<Coordinators, ErrorCode> {
     let topic = image.topics.by_name(TRANSACTIONS_TOPIC).ok_or(ErrorCode::CoordinatorNotAvailable)?;
     let mut by_leader = BTreeMap::<_, Vec<_>>::new();
     for partition in topic.partitions() {
@@ -165,4 +182,58 @@ async fn end(
         "ended a hanging transaction whose marker or coordinator state was lost; check its other partitions"
     );
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use common::types::{PartitionEpoch, Uuid};
+    use metadata::change::{BackupRecovery, Change, PartitionChanged, PartitionImage, TopicCreated};
+
+    const STATE: TopicPartition = TopicPartition { topic: Uuid::from_u128(1), partition: 0 };
+    const MOVED: TopicPartition = TopicPartition { topic: Uuid::from_u128(2), partition: 0 };
+    const KEPT: TopicPartition = TopicPartition { topic: Uuid::from_u128(3), partition: 0 };
+
+    fn elected(at: TopicPartition, leader: i32, epoch: i32) -> Change {
+        let partition = PartitionImage {
+            index: at.partition,
+            replicas: vec![],
+            isr: vec![],
+            elr: vec![],
+            leader: Some(BrokerId(leader)),
+            last_known_leader: None,
+            leader_epoch: LeaderEpoch(epoch),
+            partition_epoch: PartitionEpoch(epoch),
+            adding: vec![],
+            removing: vec![],
+            released: vec![],
+            blank: vec![],
+            recovery: BackupRecovery::default(),
+        };
+        Change::PartitionChanged(PartitionChanged { topic: at.topic, partition })
+    }
+
+    /// Broker 1 suspects a transaction in two partitions, and then learns of the changes.
+    fn confirmed_after(changes: &[Change]) -> Result<Vec<TopicPartition>, ErrorCode> {
+        let mut image = MetadataImage::default();
+        for (at, name) in [(STATE, TRANSACTIONS_TOPIC), (MOVED, "moved"), (KEPT, "kept")] {
+            let created = Change::TopicCreated(TopicCreated { id: at.topic, name: name.into() });
+            image.apply_all(&[created, elected(at, 1, 0)]).unwrap();
+        }
+        let asked = coordinators(&image).unwrap();
+        image.apply_all(changes).unwrap();
+        confirm(&image, &asked, [MOVED, KEPT].map(|at| (at, LeaderEpoch(0), at)).into())
+    }
+
+    #[test]
+    fn a_deposed_leader_fences_no_producer_even_if_it_leads_again() {
+        assert_eq!(confirmed_after(&[]), Ok(vec![MOVED, KEPT]));
+        assert_eq!(confirmed_after(&[elected(MOVED, 2, 1)]), Ok(vec![KEPT]));
+        assert_eq!(confirmed_after(&[elected(MOVED, 2, 1), elected(MOVED, 1, 2)]), Ok(vec![KEPT]));
+    }
+
+    #[test]
+    fn the_response_of_a_deposed_coordinator_does_not_count() {
+        assert_eq!(confirmed_after(&[elected(STATE, 1, 2)]), Err(ErrorCode::NotCoordinator));
+    }
 }
