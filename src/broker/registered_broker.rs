@@ -48,13 +48,9 @@ impl RegisteredBroker {
         let (mut reconciler, queues) = tasks::reconciler(components)?;
         reconciler.detect_process_crash(&components.boot_id);
         let intact = reconciler.intact_dirs(&components.boot_id);
-        let is_unclean = intact.len() < components.dirs.all().len();
         let registration = register(components, metadata, advertised, intact).await?;
         components.record_boot(registration.epoch);
         let (context, tasks) = tasks::spawn(components, metadata, registration, reconciler, queues);
-        if is_unclean {
-            context.services.unclean_start.get_or_init(|| components.clock.mono());
-        }
         clock.start(components, metadata).await;
         let desired = watch::Sender::new(DesiredState::Serving);
         let broker = RegisteredBroker { context, registration, tasks, desired };

@@ -6,19 +6,18 @@
 //!   registration ─► records and offsets ─► decision ─► markers ─► the coordinator forgets the transaction
 //! ```
 //! A power failure before the decision can lose offsets, and records of other topics. A producer that outlives it must
-//! abort. Other transactions cause no fsync.
+//! abort: see [`coordinator::transaction::continuity`]. Other transactions cause no fsync.
 
 use super::Services;
 use super::transaction_calls::TransactionCall;
 use common::types::{BrokerId, ErrorCode, Offset, ProducerIdAndEpoch, TopicPartition};
 use coordinator::transaction::command::{TransactionAction, TransactionOutcome, TransactionRequest};
-use coordinator::transaction::record::{NamedPartition, TransactionStatus};
+use coordinator::transaction::record::NamedPartition;
 use futures_util::future::try_join_all;
 use metadata::MetadataImage;
 use metadata::controller::TRANSACTIONS_TOPIC;
-use metadata::image::ConfigResource;
+use metadata::image::{ConfigResource, PartitionImage};
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 /// Sends a request to the coordinator on this broker, with the syncs that its transaction needs.
 pub async fn request(services: &Services, request: TransactionRequest) -> TransactionOutcome {
@@ -35,7 +34,13 @@ async fn try_request(
     })?;
     let needs_sync = match (&request.action, &durable_partitions) {
         (TransactionAction::End { committed: true, producer, bumps_epoch, .. }, Some(partitions)) => {
-            if !sync_for_commit(services, &request.id, *producer, partitions).await? {
+            sync_all(services, partitions).await?;
+            if let Some(topic) = topic_in_doubt(services, &request.id, *producer)? {
+                tracing::warn!(
+                    id = request.id,
+                    topic,
+                    "refusing to commit a transaction: a machine crash or an unclean election may have lost part of it; the producer must abort and retry"
+                );
                 // Clients from before KIP-890 abort after UNKNOWN_PRODUCER_ID.
                 return Err(if *bumps_epoch {
                     ErrorCode::TransactionAbortable
@@ -58,26 +63,18 @@ async fn try_request(
     Ok(outcome)
 }
 
-/// Returns `false` if the transaction is still open, and may have lost records before this sync.
-async fn sync_for_commit(
+/// A topic that may have lost part of the producer's open transaction. Call it after the sync, which ensures that this
+/// broker knows the elections of the present leaders.
+fn topic_in_doubt(
     services: &Services,
     id: &str,
     producer: ProducerIdAndEpoch,
-    partitions: &BTreeSet<NamedPartition>,
-) -> Result<bool, ErrorCode> {
-    let now = services.broker.clock.now().wall;
-    let Some(since_crash) = sync_all(services, partitions).await? else { return Ok(true) };
-    let started = services.transactions.peek(id, |record| {
-        record.started.filter(|_| record.producer == producer && record.status == TransactionStatus::Ongoing)
-    })?;
-    let is_intact = started.is_none_or(|started| now.since(started) <= since_crash);
-    if !is_intact {
-        tracing::warn!(
-            id,
-            "refusing to commit a transaction: a machine crash may have lost part of it; the producer must abort and retry"
-        );
-    }
-    Ok(is_intact)
+) -> Result<Option<String>, ErrorCode> {
+    let image = services.broker.metadata.image();
+    services.transactions.peek(id, |record| {
+        let unsynced = record.topics_in_doubt(&image).find(|topic| !syncs_appends(services, &image, topic));
+        unsynced.filter(|_| record.producer == producer).map(str::to_owned)
+    })
 }
 
 /// Whether a transaction with these partitions must survive a power failure.
@@ -97,54 +94,44 @@ fn syncs_appends(services: &Services, image: &MetadataImage, topic: &str) -> boo
 
 /// Syncs a partition of `__transaction_state`.
 pub(super) async fn sync_state(services: &Services, partition: i32) -> Result<(), ErrorCode> {
-    sync_all(services, &BTreeSet::from([(TRANSACTIONS_TOPIC.to_owned(), partition)])).await.map(drop)
+    sync_all(services, &BTreeSet::from([(TRANSACTIONS_TOPIC.to_owned(), partition)])).await
 }
 
 /// Makes all acknowledged records of the partitions durable. Clients retry after the error.
-///
-/// Returns the time since the latest unclean start among the replicas that needed the sync.
 pub(super) async fn sync_all(
     services: &Services,
     partitions: &BTreeSet<NamedPartition>,
-) -> Result<Option<Duration>, ErrorCode> {
+) -> Result<(), ErrorCode> {
     let image = services.broker.metadata.image();
     let unsynced = partitions.iter().filter(|(topic, _)| !syncs_appends(services, &image, topic));
     let existing = unsynced.filter_map(|(topic, partition)| {
         let topic = image.topics.by_name(topic)?;
-        Some((TopicPartition { topic: topic.id, partition: *partition }, topic.partition(*partition)?.leader))
+        Some((TopicPartition { topic: topic.id, partition: *partition }, topic.partition(*partition)?))
     });
-    let syncs: Vec<_> = existing.map(|(at, leader)| sync(services, at, leader)).collect();
-    try_join_all(syncs).await.map(shortest).map_err(|code| {
+    let syncs: Vec<_> = existing.map(|(at, partition)| sync(services, at, partition)).collect();
+    try_join_all(syncs).await.map(drop).map_err(|code| {
         tracing::debug!(%code, "failed to sync a partition of a transaction");
         ErrorCode::CoordinatorNotAvailable
     })
 }
 
 /// Skips brokers of earlier releases, so that transactions continue during a rolling upgrade.
-async fn sync(
-    services: &Services,
-    at: TopicPartition,
-    leader: Option<BrokerId>,
-) -> Result<Option<Duration>, ErrorCode> {
-    let leader = leader.ok_or(ErrorCode::LeaderNotAvailable)?;
+async fn sync(services: &Services, at: TopicPartition, partition: &PartitionImage) -> Result<(), ErrorCode> {
+    let leader = partition.leader.ok_or(ErrorCode::LeaderNotAvailable)?;
     let leads =
         |image: &MetadataImage| image.topics.partition(at).is_some_and(|it| it.leader == Some(leader));
     let (end, isr): (Offset, Vec<BrokerId>) =
-        match TransactionCall::CommittedEnd(at).send(services, leader, leads).await {
-            Err(ErrorCode::UnsupportedVersion) => return Ok(None),
+        match TransactionCall::CommittedEnd(at, partition.leader_epoch).send(services, leader, leads).await {
+            Err(ErrorCode::UnsupportedVersion) => return Ok(()),
             committed => committed?,
         };
     let syncs = isr.into_iter().map(|member| async move {
         let is_in_sync =
             |image: &MetadataImage| image.topics.partition(at).is_some_and(|it| it.isr.contains(&member));
         match TransactionCall::Sync(at, end).send(services, member, is_in_sync).await {
-            Err(ErrorCode::UnsupportedVersion) => Ok(None),
+            Err(ErrorCode::UnsupportedVersion) => Ok(()),
             synced => synced,
         }
     });
-    try_join_all(syncs).await.map(shortest)
-}
-
-fn shortest(times: Vec<Option<Duration>>) -> Option<Duration> {
-    times.into_iter().flatten().min()
+    try_join_all(syncs).await.map(drop)
 }

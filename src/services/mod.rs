@@ -47,7 +47,7 @@ use backup::Backups;
 use balancer::BalancerStatus;
 use common::config::{BrokerConfig, Overrides, TopicConfig};
 use common::seam::Clock;
-use common::types::{BrokerId, Mono};
+use common::types::BrokerId;
 use coordinator::group::config::GroupConfig;
 use coordinator::group::groups::GroupCoordinator;
 use coordinator::share::config::ShareStateConfig;
@@ -69,7 +69,7 @@ use scrub::Scrubber;
 use share::leader::ShareLeader;
 use share_figures::SharedPartitions;
 use share_state::LocalShareCoordinator;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use storage::sync::Mutex;
 use tiering::Tiering;
 use tokio::sync::{Notify, watch};
@@ -117,8 +117,6 @@ pub struct Services {
     transaction_peers: LeaderClient,
     /// `log.flush.interval.messages` in the configuration file.
     static_flush_messages: i64,
-    /// When this broker started, if a log directory may have lost unsynced records before.
-    pub(crate) unclean_start: OnceLock<Mono>,
     coordinator_tasks: LeaderTasks,
 }
 
@@ -174,7 +172,6 @@ impl Services {
             leaders: leaders(brokers.clone()),
             transaction_peers: leaders(Arc::new(connector())),
             static_flush_messages: TopicConfig::resolve(&config, &Overrides::new()).flush_messages,
-            unclean_start: OnceLock::new(),
             brokers,
             coordinator_tasks: LeaderTasks::default(),
             broker,

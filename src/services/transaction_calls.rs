@@ -18,9 +18,9 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Serving one makes no further call. Responses arrive in order, so two brokers could otherwise wait for each other.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum TransactionCall {
-    /// Asks a leader for its log end offset, once that is committed, and for its ISR.
-    CommittedEnd(TopicPartition),
-    /// Has a replica sync the records below an offset. Returns the time since its broker's unclean start, if any.
+    /// Asks a leader for its log end offset, once that is committed, and for its ISR. Fails in any other leader epoch.
+    CommittedEnd(TopicPartition, LeaderEpoch),
+    /// Has a replica sync the records below an offset.
     Sync(TopicPartition, Offset),
     /// Asks the leader of some `__transaction_state` partitions for the state of producers.
     FindProducers { partitions: Vec<(i32, LeaderEpoch)>, producers: BTreeSet<i64> },
@@ -55,12 +55,8 @@ impl TransactionCall {
         let replicas = &services.broker.replicas;
         let response = async {
             match self {
-                Self::CommittedEnd(at) => replicas.get(at)?.committed_end().await.map(to_json),
-                Self::Sync(at, end) => {
-                    let uptime =
-                        services.unclean_start.get().map(|start| services.broker.clock.mono().since(*start));
-                    replicas.get(at)?.sync_up_to(end).await.map(|()| to_json(uptime))
-                }
+                Self::CommittedEnd(at, epoch) => replicas.get(at)?.committed_end(epoch).await.map(to_json),
+                Self::Sync(at, end) => replicas.get(at)?.sync_up_to(end).await.map(to_json),
                 Self::FindProducers { partitions, producers } => {
                     hanging_transactions::find_here(services, &partitions, &producers).await.map(to_json)
                 }

@@ -4,8 +4,10 @@ use super::controller::Inputs;
 use super::controller_env::ControllerEnv;
 use super::image::{Inconsistent, MetadataImage};
 use super::{Change, MetadataEntry};
-use crate::change::{ControllerElected, PartitionChanged};
-use common::types::{BrokerId, TopicPartition};
+use crate::change::{ControllerElected, PartitionChanged, UncleanElection};
+use crate::features::has_format_5;
+use common::types::{BrokerId, TopicPartition, Uuid};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use thiserror::Error;
 
@@ -59,7 +61,14 @@ impl DecisionBatch {
             fresh_id: &mut *env.fresh_id,
             policy: &env.policy,
         };
-        let changes = decide(&self.scratch, &mut inputs);
+        let mut changes = decide(&self.scratch, &mut inputs);
+        if has_format_5(&self.scratch) {
+            let topics: BTreeSet<Uuid> =
+                changes.iter().filter_map(|change| uncleanly_elected(change, &self.scratch)).collect();
+            let election = |topic| Change::UncleanElection(UncleanElection { topic, index: inputs.index });
+            // They come first, because the decision may also delete the topic.
+            changes.splice(..0, topics.into_iter().map(election));
+        }
         let bytes = self.bytes + changes.iter().map(Change::encoded_len).sum::<usize>();
         if bytes > MAX_BYTES {
             return Err(RejectedDecision::TooLarge(bytes));
@@ -74,7 +83,7 @@ impl DecisionBatch {
 
     /// The partitions whose new leader is neither in the ISR nor in the ELR of `before`.
     pub fn unclean_elections(&self, before: &MetadataImage) -> usize {
-        self.entry.changes.iter().filter(|change| is_unclean_election(change, before)).count()
+        self.entry.changes.iter().filter_map(|change| uncleanly_elected(change, before)).count()
     }
 
     /// The index of the image on which the batch is based.
@@ -97,15 +106,16 @@ impl DecisionBatch {
     }
 }
 
-fn is_unclean_election(change: &Change, before: &MetadataImage) -> bool {
+/// The topic, if the change elects a leader that may lack acknowledged records.
+fn uncleanly_elected(change: &Change, before: &MetadataImage) -> Option<Uuid> {
     let Change::PartitionChanged(PartitionChanged { topic, partition: after }) = change else {
-        return false;
+        return None;
     };
-    let at = TopicPartition { topic: *topic, partition: after.index };
-    let Some(before) = before.topics.partition(at) else { return false };
-    after.leader.is_some_and(|leader| {
-        before.leader != Some(leader) && !before.isr.contains(&leader) && !before.elr.contains(&leader)
-    })
+    let before = before.topics.partition(TopicPartition { topic: *topic, partition: after.index })?;
+    let leader = after.leader.filter(|_| after.leader != before.leader)?;
+    // The change that completes a reassignment can both add a replica to the ISR and elect it.
+    let has_caught_up = before.adding.contains(&leader) && !after.adding.contains(&leader);
+    (!before.isr.contains(&leader) && !before.elr.contains(&leader) && !has_caught_up).then_some(*topic)
 }
 
 #[cfg(test)]
@@ -114,10 +124,11 @@ mod tests {
         Command, CreateTopics, NewTopic, Policy, PreviousShutdown, RegisterBroker, UnfenceBroker,
     };
     use super::*;
+    use crate::change::DRAVE_VERSION;
     use crate::image::MetadataPosition;
     use common::config::BrokerConfig;
     use common::seam::Clock;
-    use common::types::{BrokerEpoch, Uuid};
+    use common::types::BrokerEpoch;
 
     fn env() -> ControllerEnv {
         let policy = Policy { config: BrokerConfig::default(), max_partitions_per_request: 10_000 };
@@ -184,6 +195,47 @@ mod tests {
         assert!(!apply(&mut image, 3, lost.into_entry().expect("changes")));
         assert!(image.topics.by_name("lost").is_none() && image.topics.by_name("next").is_some());
         assert_eq!((image.last_entry, image.applied.index), (2, 3));
+    }
+
+    #[test]
+    fn the_election_after_a_machine_crash_is_recorded_from_level_7_on() {
+        let crash = PreviousShutdown::Unclean(vec![]);
+        for (level, start, expected) in
+            [(7, crash.clone(), Some(6)), (6, crash, None), (7, PreviousShutdown::Clean, None)]
+        {
+            let mut image = MetadataImage::default();
+            let mut batch = DecisionBatch::new(Arc::default(), 1);
+            decide(&mut batch, register());
+            decide(&mut batch, UnfenceBroker { id: BrokerId(1), epoch: BrokerEpoch(1) });
+            decide(&mut batch, topic("t", 2));
+            assert!(apply(&mut image, 5, batch.into_entry().expect("changes")));
+            let mut batch = DecisionBatch::new(Arc::new(image.clone()), 1);
+            decide(&mut batch, RegisterBroker { incarnation: Uuid::max(), start, ..register() });
+            batch.decide(&mut env(), |_, _| vec![Change::feature_level(DRAVE_VERSION, level)]).unwrap();
+            decide(&mut batch, UnfenceBroker { id: BrokerId(1), epoch: BrokerEpoch(6) });
+            assert!(apply(&mut image, 6, batch.into_entry().expect("changes")));
+            assert_eq!(image.topics.by_name("t").unwrap().last_unclean_election(), expected);
+            let mut snapshot = vec![];
+            image.write_snapshot(&mut snapshot).unwrap();
+            assert_eq!(MetadataImage::read_snapshot(&snapshot).unwrap(), image);
+        }
+    }
+
+    #[test]
+    fn a_reassignment_to_another_leader_is_no_unclean_election() {
+        let mut batch = DecisionBatch::new(Arc::default(), 1);
+        decide(&mut batch, register());
+        decide(&mut batch, UnfenceBroker { id: BrokerId(1), epoch: BrokerEpoch(1) });
+        decide(&mut batch, topic("t", 1));
+        let topic = batch.scratch.topics.by_name("t").unwrap().clone();
+        let changed = |leader, adding: &[BrokerId]| {
+            let mut partition = topic.partition(0).unwrap().as_ref().clone();
+            (partition.leader, partition.adding) = (Some(BrokerId(leader)), adding.to_vec());
+            Change::PartitionChanged(PartitionChanged { topic: topic.id, partition })
+        };
+        batch.scratch.apply_all(&[changed(1, &[BrokerId(2)])]).unwrap();
+        assert_eq!(uncleanly_elected(&changed(2, &[]), &batch.scratch), None);
+        assert_eq!(uncleanly_elected(&changed(2, &[BrokerId(2)]), &batch.scratch), Some(topic.id));
     }
 
     #[test]

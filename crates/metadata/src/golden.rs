@@ -302,6 +302,14 @@ fn a_missed_commit_keeps_its_bytes() {
     assert_eq!(Change::decode(&mut &pinned[..]), Ok(missed_commit()));
 }
 
+const ELECTION: UncleanElection = UncleanElection { topic: Uuid::from_bytes([9; 16]), index: 7 };
+
+#[test]
+fn an_unclean_election_keeps_its_bytes() {
+    let pinned = [&[0, 33, 1, 0, 0, 0, 18, 16][..], &[9; 16], &[7]].concat();
+    assert_eq!(Change::decode(&mut &pinned[..]), Ok(Change::UncleanElection(ELECTION)));
+}
+
 fn activated_acl() -> Change {
     Change::AclActivated(AclBinding {
         pattern: AclPattern {
@@ -456,7 +464,7 @@ fn the_newest_version_of_every_change_is_pinned() {
         .concat()
         .iter()
         .flatten()
-        .chain([&missed_commit(), &recovering_partition(), &balancer()])
+        .chain([&missed_commit(), &Change::UncleanElection(ELECTION), &recovering_partition(), &balancer()])
         .chain(&object_store())
         .chain(&mirrors())
         .chain([&activated_acl()])
@@ -499,7 +507,7 @@ const LEVEL_5: &[(u16, u8)] = &[(23, 1), (24, 1)];
 const LEVEL_6: &[(u16, u8)] = &[(7, 4), (25, 1), (26, 1), (27, 1), (28, 1), (29, 1), (30, 1), (31, 1)];
 
 /// The kinds and versions that are written from `drave.version` 7 on.
-const LEVEL_7: &[(u16, u8)] = &[(32, 1)];
+const LEVEL_7: &[(u16, u8)] = &[(32, 1), (33, 1)];
 
 #[test]
 fn every_change_belongs_to_a_level() {

@@ -5,6 +5,7 @@
 
 use super::command::*;
 use super::config::TransactionConfig;
+use super::continuity::Continuity;
 use super::record::{NamedPartition, TransactionEvent, TransactionRecord, TransactionStatus};
 use super::transition::Transition;
 use crate::group::machine::MetadataSource;
@@ -105,10 +106,13 @@ impl TransactionMachine {
             return self.wait(waiting, now);
         }
         match self.decide(&waiting.request, now.wall) {
-            Ok(Transition::Changed(record, producer)) => {
+            Ok(Transition::Changed(mut record, producer)) => {
                 let outcome = match waiting.request.action {
                     TransactionAction::Add { .. } => TransactionOutcome::Missing(BTreeSet::new()),
-                    _ => TransactionOutcome::Producer(producer),
+                    _ => {
+                        record.continuity = Continuity::begin(&(self.metadata)());
+                        TransactionOutcome::Producer(producer)
+                    }
                 };
                 let mut out = StepOutput::reply(waiting.ticket, outcome);
                 self.change(id.clone(), record, &mut out);

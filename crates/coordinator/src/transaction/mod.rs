@@ -9,6 +9,7 @@
 
 pub mod command;
 pub mod config;
+pub mod continuity;
 pub mod coordinator;
 pub mod machine;
 pub mod record;

@@ -104,6 +104,7 @@ kinds! {
     30, 1, TopicMirrorSet;
     31, 1, PartitionMirrorSet;
     32, 1, AclActivated;
+    33, 1, UncleanElection;
 }
 
 /// Kind and version of a partition for which `is_at_rest` holds. The six lists at the end of version 4 are omitted.

@@ -89,6 +89,8 @@ pub enum Change {
     MirrorSet(MirrorSet),
     TopicMirrorSet(TopicMirrorSet),
     PartitionMirrorSet(PartitionMirrorSet),
+    /// A partition of the topic has got a leader that was not eligible, and may lack acknowledged records.
+    UncleanElection(UncleanElection),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -150,6 +152,13 @@ pub struct TopicRestored {
 pub struct CommitMissed {
     pub topic: Uuid,
     pub producer_id: i64,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct UncleanElection {
+    pub topic: Uuid,
+    /// Above the `last_entry` of all images before the election, and of none after it.
+    pub index: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -89,6 +89,7 @@ impl MetadataImage {
             Change::MirrorSet(set) => self.set_mirror(set),
             Change::TopicMirrorSet(set) => return self.topics.set_mirror(set),
             Change::PartitionMirrorSet(set) => return self.topics.set_partition_mirror(set).is_some(),
+            Change::UncleanElection(election) => return self.topics.set_unclean_election(election),
             Change::CommitMissed(missed) => {
                 return self.topics.add_missed_commit(missed.topic, missed.producer_id);
             }

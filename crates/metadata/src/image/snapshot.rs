@@ -165,7 +165,15 @@ fn changes_of(topic: &TopicImage) -> impl Iterator<Item = Change> + '_ {
     let origin = topic.origin.as_deref().cloned().map(Change::TopicOriginSet);
     let link = topic.mirror.as_deref().cloned();
     let link = link.is_some().then_some(Change::TopicMirrorSet(TopicMirrorSet { topic: id, link }));
-    std::iter::once(created).chain(partitions).chain(origin).chain(link).chain(restored.into_iter().flatten())
+    let election = topic
+        .last_unclean_election()
+        .map(|index| Change::UncleanElection(UncleanElection { topic: id, index }));
+    std::iter::once(created)
+        .chain(partitions)
+        .chain(election)
+        .chain(origin)
+        .chain(link)
+        .chain(restored.into_iter().flatten())
 }
 
 fn missed_commits(topic: &TopicImage) -> impl Iterator<Item = Change> + '_ {

@@ -6,7 +6,7 @@
 //!      └────────── TopicRestored ─────┘
 //! ```
 
-use crate::change::{PartitionImage, PartitionMirrorSet, TopicMirrorSet, TopicOrigin};
+use crate::change::{PartitionImage, PartitionMirrorSet, TopicMirrorSet, TopicOrigin, UncleanElection};
 use common::mirror::TopicMirror;
 use common::types::{BrokerId, LeaderEpoch, TopicPartition, Uuid, coordinator_partition};
 use rpds::{RedBlackTreeMapSync, VectorSync};
@@ -40,6 +40,7 @@ pub struct TopicImage {
     pub origin: Option<Arc<TopicOrigin>>,
     /// `None` unless the topic is or was mirrored.
     pub mirror: Option<Arc<TopicMirror>>,
+    last_unclean_election: Option<u64>,
 }
 
 /// A deleted topic as it was.
@@ -61,6 +62,7 @@ impl TopicImage {
             missed_commits: Arc::default(),
             origin: None,
             mirror: None,
+            last_unclean_election: None,
         }
     }
 
@@ -80,6 +82,11 @@ impl TopicImage {
     /// The first leader epoch of a partition after the last restore of the topic. `None` if it was never deleted.
     pub fn restored_in(&self, partition: i32) -> Option<LeaderEpoch> {
         self.restored_in.get(usize::try_from(partition).ok()?).copied()
+    }
+
+    /// The index of the last [`UncleanElection`]. Elections below `drave.version` 7 are not recorded.
+    pub fn last_unclean_election(&self) -> Option<u64> {
+        self.last_unclean_election
     }
 
     pub fn is_read_only(&self) -> bool {
@@ -210,6 +217,13 @@ impl TopicsImage {
         }
         self.by_id.insert_mut(id, Arc::new(TopicImage::new(id, name.to_owned())));
         self.by_name.insert_mut(name.to_owned(), id);
+        true
+    }
+
+    /// False if the topic is unknown.
+    pub(super) fn set_unclean_election(&mut self, election: &UncleanElection) -> bool {
+        let Some(topic) = self.by_id.get_mut(&election.topic).map(Arc::make_mut) else { return false };
+        topic.last_unclean_election = Some(election.index);
         true
     }
 

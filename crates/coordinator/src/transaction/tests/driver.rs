@@ -103,7 +103,14 @@ impl Driver {
     }
 
     pub fn change_metadata(&self, changes: &[Change]) {
-        Arc::make_mut(&mut self.image.lock().unwrap()).apply_all(changes).unwrap();
+        let mut shared = self.image.lock().unwrap();
+        let image = Arc::make_mut(&mut shared);
+        image.apply_all(changes).unwrap();
+        image.last_entry += 1;
+    }
+
+    pub fn image(&self) -> Arc<MetadataImage> {
+        self.image.lock().unwrap().clone()
     }
 
     pub fn send(&mut self, command: TransactionCommand) -> TicketId {

@@ -1,3 +1,4 @@
+mod continuity;
 mod deleted_topics;
 mod driver;
 mod end_txn;

@@ -158,6 +158,7 @@ pub(super) fn change(change: &Change, before: &MetadataImage, after: &MetadataIm
         }
         Change::StoreTokenSet(token) => format!("store token of broker {}", token.broker),
         Change::TopicOriginSet(origin) => format!("restored offsets {:?}", origin.offsets),
+        Change::UncleanElection(election) => format!("unclean election at {}", election.index),
         Change::CommitMissed(missed) => format!("missed commit of producer {}", missed.producer_id),
         Change::TopicRestored(restored) => format!("topic {} restored", topic(&restored.id)),
     };

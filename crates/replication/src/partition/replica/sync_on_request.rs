@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 impl Replica {
     /// Waits until the leader's present log is committed. Returns its end, and the ISR.
-    pub async fn committed_end(&self) -> Result<(Offset, Vec<BrokerId>), ErrorCode> {
+    pub async fn committed_end(&self, epoch: LeaderEpoch) -> Result<(Offset, Vec<BrokerId>), ErrorCode> {
         let offsets = self.published_offsets();
-        offsets.check_leader(LeaderEpoch::NONE)?;
+        offsets.check_leader(epoch)?;
         self.published.clone().wait_for_commit(offsets.log_end, offsets.leader_epoch).await?;
         let inner = self.inner.lock();
         inner.state.check_in_sync()?;
