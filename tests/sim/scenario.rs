@@ -20,6 +20,7 @@ mod stops;
 mod sustained_load;
 mod swarm;
 mod tiering;
+mod timing;
 mod trouble;
 mod two_stops;
 mod wiped_voters;
@@ -84,7 +85,7 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 23] = [
+pub const SCENARIOS: [Scenario; 24] = [
     ("trouble", trouble::run),
     ("swarm", swarm::run),
     ("combined", combined::run),
@@ -106,6 +107,7 @@ pub const SCENARIOS: [Scenario; 23] = [
     ("schemas", schemas::run),
     ("mirroring", mirroring::run),
     ("slow_links", slow_links::run),
+    ("timing", timing::run),
     ("silent_broker", silent_broker::run),
     ("sustained_load", sustained_load::run),
 ];

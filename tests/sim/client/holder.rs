@@ -21,7 +21,7 @@ const MAX_HOLD: usize = 10_000;
 
 /// Runs until the scenario ends.
 pub async fn run(client: Client) {
-    let (mut producer, mut epoch) = client.until_done(|| init(&client)).await;
+    let (mut producer, mut epoch) = client.until_done(|| init(&client, TIMEOUT_MS)).await;
     while client.phase() == Phase::Work {
         client.until_done(|| begin(&client, producer, epoch)).await;
         client.pause(MAX_HOLD).await;
@@ -29,7 +29,7 @@ pub async fn run(client: Client) {
             Ok(next) => next,
             Err(error) => {
                 client.history.violated(format!("a transaction was aborted before its timeout: {error}"));
-                client.until_done(|| init(&client)).await
+                client.until_done(|| init(&client, TIMEOUT_MS)).await
             }
         };
     }
@@ -43,10 +43,10 @@ async fn coordinator(client: &Client) -> io::Result<Wire> {
     client.connect(address(answer.node_id.0 as u8, PORT)).await
 }
 
-async fn init(client: &Client) -> io::Result<(i64, i16)> {
+pub async fn init(client: &Client, timeout_ms: i32) -> io::Result<(i64, i16)> {
     let request = InitProducerIdRequest::default()
         .with_transactional_id(Some(TransactionalId(text(ID))))
-        .with_transaction_timeout_ms(TIMEOUT_MS)
+        .with_transaction_timeout_ms(timeout_ms)
         .with_producer_id(ProducerId(-1))
         .with_producer_epoch(-1);
     let answer = coordinator(client).await?.call(INIT_PRODUCER_ID, &request).await?;
@@ -54,7 +54,7 @@ async fn init(client: &Client) -> io::Result<(i64, i16)> {
     Ok((answer.producer_id.0, answer.producer_epoch))
 }
 
-async fn begin(client: &Client, producer: i64, epoch: i16) -> io::Result<()> {
+pub async fn begin(client: &Client, producer: i64, epoch: i16) -> io::Result<()> {
     let request = AddOffsetsToTxnRequest::default()
         .with_transactional_id(TransactionalId(text(ID)))
         .with_producer_id(ProducerId(producer))
@@ -64,7 +64,11 @@ async fn begin(client: &Client, producer: i64, epoch: i16) -> io::Result<()> {
 }
 
 /// Returns the id and epoch of the next transaction, or why there is nothing to commit. Other errors are transient.
-async fn commit(client: &Client, producer: i64, epoch: i16) -> io::Result<Result<(i64, i16), ResponseError>> {
+pub async fn commit(
+    client: &Client,
+    producer: i64,
+    epoch: i16,
+) -> io::Result<Result<(i64, i16), ResponseError>> {
     let request = EndTxnRequest::default()
         .with_transactional_id(TransactionalId(text(ID)))
         .with_producer_id(ProducerId(producer))

@@ -79,6 +79,18 @@ impl Wire {
         self.receive::<R>(version).await
     }
 
+    /// Calls a private API of the nodes. Returns the body of the response.
+    pub async fn call_private(&mut self, key: i16, version: i16, body: &[u8]) -> io::Result<Bytes> {
+        let header = RequestHeader::default().with_request_api_key(key).with_request_api_version(version);
+        let mut frame = BytesMut::new();
+        header.encode(&mut frame, 2).map_err(io::Error::other)?;
+        frame.extend_from_slice(body);
+        self.requests.write_frame(&frame).await?;
+        let mut response = with_timeout(read_frame(&mut self.responses.input)).await?;
+        ResponseHeader::decode(&mut response, 1).map_err(io::Error::other)?;
+        Ok(response)
+    }
+
     /// The two directions, for concurrent use. They have no timeouts.
     pub fn split(self) -> (RequestWriter, ResponseReader) {
         (self.requests, self.responses)
@@ -96,7 +108,11 @@ impl RequestWriter {
         let mut frame = BytesMut::new();
         header.encode(&mut frame, R::header_version(version)).map_err(io::Error::other)?;
         request.encode(&mut frame, version).map_err(io::Error::other)?;
-        let bytes = [&(frame.len() as u32).to_be_bytes(), &frame[..]].concat();
+        self.write_frame(&frame).await
+    }
+
+    async fn write_frame(&mut self, frame: &[u8]) -> io::Result<()> {
+        let bytes = [&(frame.len() as u32).to_be_bytes(), frame].concat();
         self.output.write_all(&bytes).await
     }
 }
