@@ -1,7 +1,7 @@
 //! History of what clients did and observed. Each event is checked when it is recorded.
 
 use crate::client::share_group::{PARTITIONS, TOPIC};
-use crate::invariants::acknowledged::Acknowledged;
+use crate::invariants::acknowledged::{Acknowledged, Log};
 use crate::invariants::committed::{self, Members};
 use crate::invariants::deleted::Deleted;
 use crate::invariants::reminders::Reminders;
@@ -117,6 +117,20 @@ impl History {
     /// Whether consumers have received all these values.
     pub fn has_shown(&self, topic: &str, partition: i32, values: &[u64]) -> bool {
         self.facts.lock().shown.has(&(topic.to_owned(), partition), values)
+    }
+
+    pub fn consumed_partitions(&self) -> Vec<Name> {
+        self.facts.lock().shown.records().keys().cloned().collect()
+    }
+
+    /// An offset at which a copy of a partition differs from the consumed records. Either may lack deleted records.
+    pub fn first_difference(&self, name: &Name, copy: &Log) -> Option<i64> {
+        let facts = self.facts.lock();
+        let consumed = &facts.shown.records()[name];
+        (0..facts.shown.end(name)).find(|offset| match (consumed.get(offset), copy.get(offset)) {
+            (Some(_), None) | (None, Some(_)) => !facts.deleted.may_be_deleted(name, *offset),
+            (original, copied) => original != copied,
+        })
     }
 
     /// A client is about to schedule a record. It must not be delivered in the next `ahead` ms.

@@ -1,10 +1,12 @@
 //! Random faults.
 
+mod checkpoints;
 mod files;
 pub mod kinds;
 mod network;
 mod stranded;
 
+use crate::client::lossy;
 use crate::damage::backup::Part;
 use crate::damage::partition::StoredReplica;
 use crate::disk::Speed;
@@ -39,12 +41,22 @@ pub const MAX_CLOCK_ERROR: i64 = 1_800_000;
 const MAX_HUNT: usize = 5_000;
 const MAX_LEADERSHIP: usize = 60;
 
+/// The guarantees that the clients of a run rely on. They limit the faults.
+#[derive(Default)]
+pub struct Promises {
+    /// Machines that lose power do not count among those that may lack acknowledged records.
+    pub survives_power_loss: bool,
+    /// Clients check that deleted records do not reappear.
+    pub keeps_log_starts: bool,
+    /// Topics whose committed records may be left on a single replica, where no damage could be repaired.
+    pub fragile_topics: Vec<&'static str>,
+}
+
 /// Faults in progress, and the time at which each of them changes or ends.
 #[derive(Default)]
 pub struct Nemesis {
     faults: Vec<FaultKind>,
-    /// Machines that lose power do not count among those that may lack acknowledged records.
-    is_power_loss_harmless: bool,
+    promises: Promises,
     next: u64,
     due: Vec<(u64, Action)>,
     /// Places whose machine lost power and whose replicas are not in sync again.
@@ -53,6 +65,8 @@ pub struct Nemesis {
     lost: BTreeSet<usize>,
     /// The lost places whose files may still be damaged.
     damaged: BTreeSet<usize>,
+    /// Places with an offset checkpoint that was damaged at some time.
+    without_checkpoints: BTreeSet<usize>,
     /// The replicas of the places that are about to lose power. Their nodes may exit first.
     losing_power: BTreeMap<usize, Vec<StoredReplica>>,
     earlier: BTreeMap<usize, Earlier>,
@@ -85,6 +99,9 @@ enum Action {
     CorrectAddresses,
     CorrectClock(usize),
     Damage(usize),
+    DamageCheckpoint(usize),
+    /// Kills a node, which stays down until this time.
+    KillUntil(usize, u64),
     Restore(usize, Part),
     Speed(usize),
     /// Kills all other nodes. A replica that lacks records must not become leader then.
@@ -99,8 +116,8 @@ impl Nemesis {
     }
 
     /// Also combines the loss of a disk with power failures of other machines. An election may then have to be forced.
-    pub fn with_faults(world: &World, faults: &[FaultKind]) -> Nemesis {
-        Nemesis { faults: faults.into(), is_power_loss_harmless: world.setup.syncs, ..Nemesis::new(world) }
+    pub fn with_faults(world: &World, faults: &[FaultKind], promises: Promises) -> Nemesis {
+        Nemesis { faults: faults.into(), promises, ..Nemesis::new(world) }
     }
 
     /// Runs due actions, and injects the next fault when its time has come.
@@ -135,7 +152,9 @@ impl Nemesis {
                 Action::PowerOff(at) => self.power_off(world, at),
                 Action::KillOthers(at) if !with_all => self.kill_all(world, Some(at)),
                 Action::Damage(at) if !with_all => self.damage_node(world, at),
-                Action::KillOthers(_) | Action::Damage(_) => {}
+                Action::DamageCheckpoint(at) if !with_all => self.damage_checkpoint(world, at),
+                Action::KillOthers(_) | Action::Damage(_) | Action::DamageCheckpoint(_) => {}
+                Action::KillUntil(at, end) => self.kill(world, at, end),
                 Action::Restore(at, part) => self.restore(world, at, part),
                 Action::CorrectAddresses => world.net.misdirect(BTreeMap::new()),
                 Action::CorrectClock(at) => set_clock(world, at, 0),
@@ -176,9 +195,11 @@ impl Nemesis {
             FaultKind::Kill => self.kill(world, at, end),
             FaultKind::KillAll => self.kill_all(world, None),
             FaultKind::Stop => self.stop(world, at),
+            FaultKind::StopAll => (0..world.places.len()).for_each(|at| self.stop(world, at)),
             FaultKind::Pause => self.pause(world, at, end),
             FaultKind::Hunt => self.hunt(world),
             FaultKind::Stranding => self.strand(world),
+            FaultKind::UncleanElection => self.leave_stale_replica(world, end),
             FaultKind::Absence => self.keep_away(world, at, end + MIN_ABSENCE),
             FaultKind::PowerFailure => self.cut_power(world, at),
             FaultKind::Blackout => self.cut_all_power(world),
@@ -189,6 +210,7 @@ impl Nemesis {
             }
             FaultKind::Isolation => self.isolate(world, at, end),
             FaultKind::Latency => self.slow(world, from, to, end),
+            FaultKind::SlowNetwork => self.slow_all(world, end),
             FaultKind::LowBandwidth => self.limit(world, from, to, end),
             FaultKind::Reset => {
                 world.note(&format!("connections between {from} and {to} are reset"));
@@ -196,8 +218,10 @@ impl Nemesis {
             }
             FaultKind::WrongAddresses => self.shuffle_addresses(world, end),
             FaultKind::SlowDisk => self.slow_disk(world, at, end),
+            FaultKind::StalledMetadata => self.stall_metadata(world, at, end),
             FaultKind::FailingDisk => self.fail_disk(world, at, end),
-            FaultKind::DamagedFiles => self.prepare_damage(world, at),
+            FaultKind::DamagedFiles => self.prepare_damage(world, at, Action::Damage(at)),
+            FaultKind::DamagedCheckpoint => self.prepare_damage(world, at, Action::DamageCheckpoint(at)),
             FaultKind::RestoredDisk => self.back_up(world, at, end),
             FaultKind::ClockStep => self.step_clock(world, at),
             FaultKind::WrongDate => self.change_date(world, at, end),
@@ -208,6 +232,18 @@ impl Nemesis {
     fn keep_away(&mut self, world: &mut World, at: usize, end: u64) {
         if (0..world.places.len()).all(|at| self.is_up(world, at)) {
             self.kill(world, at, end);
+        }
+    }
+
+    /// The follower is down until `end`, and the leader from then on.
+    fn leave_stale_replica(&mut self, world: &mut World, end: u64) {
+        let replicas = Vec::from_iter(
+            StoredReplica::all(world).into_iter().filter(|it| it.name.topic == lossy::UNCLEAN),
+        );
+        let Some((leader, _)) = replicas.first().and_then(|replica| world.leader(replica.id)) else { return };
+        if let Some(follower) = replicas.iter().find(|replica| replica.at != leader) {
+            self.kill(world, follower.at, end);
+            self.due.push((end, Action::KillUntil(leader, end + MIN_ABSENCE)));
         }
     }
 
@@ -291,8 +327,8 @@ impl Nemesis {
     fn cut_power(&mut self, world: &mut World, at: usize) {
         let may_lose_data = self.may_lose_data(world, at);
         let on_disks = world.setup.syncs && self.lost.iter().all(|place| *place == at);
-        if self.is_up(world, at) && (self.is_power_loss_harmless || on_disks || may_lose_data) {
-            if !self.is_power_loss_harmless {
+        if self.is_up(world, at) && (self.promises.survives_power_loss || on_disks || may_lose_data) {
+            if !self.promises.survives_power_loss {
                 self.recovering.insert(at);
             }
             self.losing_power.insert(at, StoredReplica::of(world, at));
@@ -305,7 +341,7 @@ impl Nemesis {
 
     /// Cuts the power of all machines. Only allowed if all acknowledged records are synced.
     fn cut_all_power(&mut self, world: &mut World) {
-        if !self.is_power_loss_harmless && (!world.setup.syncs || !self.lost.is_empty()) {
+        if !self.promises.survives_power_loss && (!world.setup.syncs || !self.lost.is_empty()) {
             return;
         }
         world.note("all machines lose power");
@@ -411,6 +447,12 @@ impl Nemesis {
         if with_metadata {
             world.places[at].hardware.metadata.set(speed);
         }
+        self.due.push((end, Action::Speed(at)));
+    }
+
+    fn stall_metadata(&mut self, world: &mut World, at: usize, end: u64) {
+        world.note(&format!("the metadata disk of {} stalls", world.places[at].hardware.id));
+        world.places[at].hardware.metadata.set(Speed::Stalled);
         self.due.push((end, Action::Speed(at)));
     }
 

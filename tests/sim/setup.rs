@@ -23,6 +23,9 @@ pub const CONTROLLERS: [i32; 3] = [1, 2, 3];
 pub const RECORD_LOCK_MS: u64 = 1_000;
 /// The number of deliveries after which a share group gives up a record.
 pub const DELIVERY_LIMIT: i16 = 5;
+/// A setting with which followers use Fetch instead of replication streams.
+pub const WITHOUT_STREAMS: (&str, &str) =
+    ("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector");
 pub const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 
 #[derive(Clone, Debug)]

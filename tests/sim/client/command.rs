@@ -4,28 +4,50 @@ use super::{Client, PORT};
 use crate::net::address;
 use crate::setup::PLAIN_MODULE;
 use cli::{ClusterClient, CommandError, ConsoleCommand};
-use common::config::ClientConfig;
+use common::config::{ClientConfig, Overrides};
+use common::mirror::{MirrorCreation, MirrorOptions, MirrorOrder, MirrorRequest, MirrorSource};
 use serde_json::{Value, json};
 use std::io;
 
 /// Runs the words after `drave`, and returns the output as the console gets it.
 pub async fn run(client: &Client, line: &str) -> Result<Value, CommandError> {
-    let brokers: Vec<_> = client.brokers.iter().map(|broker| address(*broker, PORT).to_string()).collect();
-    let bootstrap = ClientConfig::addresses(&brokers.join(",")).expect("valid addresses");
-    let mut cluster =
-        ClusterClient::connect(&ClientConfig { bootstrap, ..client.user.map(login).unwrap_or_default() })
-            .await?;
+    let mut cluster = connect(client).await?;
     let command = json!({ "words": line.split_whitespace().collect::<Vec<_>>(), "input": "a record", "isConfirmed": true });
     let command: ConsoleCommand = serde_json::from_value(command).expect("a valid command");
     Ok(command.run(&mut cluster).await?.0)
 }
 
-fn login(user: &str) -> ClientConfig {
+/// Does what `drave mirror create --from-config` does. The console cannot run that, because it reads no files.
+pub async fn create_mirror(client: &Client, name: &str, source: &Client) -> Result<(), CommandError> {
+    let mut properties = source.user.map(login).unwrap_or_default();
+    properties.insert("bootstrap.servers".to_owned(), bootstrap(source));
+    let creation = MirrorCreation {
+        source: MirrorSource(properties),
+        options: MirrorOptions::default(),
+        is_failback: false,
+        confirmed: Some(0),
+    };
+    let request =
+        MirrorRequest::Change { name: name.to_owned(), order: Box::new(MirrorOrder::Create(creation)) };
+    connect(client).await?.mirror(&request).await?;
+    Ok(())
+}
+
+async fn connect(client: &Client) -> Result<ClusterClient, CommandError> {
+    let bootstrap = ClientConfig::addresses(&bootstrap(client)).expect("valid addresses");
+    let config = client.user.map(|user| ClientConfig::read(&login(user)).expect("valid properties"));
+    Ok(ClusterClient::connect(&ClientConfig { bootstrap, ..config.unwrap_or_default() }).await?)
+}
+
+pub fn bootstrap(client: &Client) -> String {
+    Vec::from_iter(client.brokers.iter().map(|id| address(*id, PORT).to_string())).join(",")
+}
+
+fn login(user: &str) -> Overrides {
     let jaas = format!(r#"{PLAIN_MODULE} required username="{user}" password="{user}";"#);
     let properties =
         [("security.protocol", "SASL_PLAINTEXT"), ("sasl.mechanism", "PLAIN"), ("sasl.jaas.config", &jaas)];
-    ClientConfig::read(&properties.map(|(key, value)| (key.to_owned(), value.to_owned())).into())
-        .expect("valid properties")
+    properties.map(|(key, value)| (key.to_owned(), value.to_owned())).into()
 }
 
 /// A column of the first table in the output.

@@ -1,6 +1,7 @@
 //! A consumer with `isolation.level=read_committed`: follows a partition of the copiers, and reads it once more in the
 //! end.
 
+use super::consumer::value_of;
 use super::copier::COPIES;
 use super::wire::{Wire, checked, text};
 use super::{Client, Phase, RETRY_INTERVAL};
@@ -9,7 +10,7 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{FetchRequest, TopicName};
 use std::io;
-use storage::batch::{RawBatch, Record, batches};
+use storage::batch::{RawBatch, batches};
 use tokio::time::sleep;
 
 /// Last version that only leaders answer.
@@ -58,8 +59,7 @@ impl Reader {
             let found = fetch(&mut leader, COPIES, self.partition, self.position, -1).await?;
             checked(found.error_code)?;
             for batch in committed_batches(&found, &mut self.position) {
-                let value = |record: Record<'_>| record.key?.try_into().ok().map(u64::from_be_bytes);
-                self.values.extend(map_records(&batch, |record| value(record).expect("eight bytes")));
+                self.values.extend(map_records(&batch, |record| value_of(&record).expect("eight bytes")));
             }
             let is_at_end = self.position >= found.last_stable_offset;
             if client.phase() != phase || phase == Phase::Verify && is_at_end {

@@ -76,12 +76,19 @@ pub async fn commit_partition(
     topic: &str,
     partition: OffsetCommitRequestPartition,
 ) -> io::Result<Option<ResponseError>> {
+    let answer = wire.call(COMMIT_VERSION, &commit_request(group, topic, partition)).await?;
+    Ok(ResponseError::try_from_code(answer.topics[0].partitions[0].error_code))
+}
+
+pub fn commit_request(
+    group: &str,
+    topic: &str,
+    partition: OffsetCommitRequestPartition,
+) -> OffsetCommitRequest {
     let topic = OffsetCommitRequestTopic::default()
         .with_name(TopicName(text(topic)))
         .with_partitions(vec![partition]);
-    let request = OffsetCommitRequest::default().with_group_id(GroupId(text(group))).with_topics(vec![topic]);
-    let answer = wire.call(COMMIT_VERSION, &request).await?;
-    Ok(ResponseError::try_from_code(answer.topics[0].partitions[0].error_code))
+    OffsetCommitRequest::default().with_group_id(GroupId(text(group))).with_topics(vec![topic])
 }
 
 impl Group {

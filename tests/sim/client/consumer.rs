@@ -3,20 +3,26 @@
 //! It names the leader epoch, so that a replaced leader refuses it instead of reporting an offset out of
 //! range. Some connections go to a random broker instead of the leader.
 
-use super::wire::{Wire, text};
+use super::wire::{Wire, checked, text};
 use super::{Client, Phase, RETRY_INTERVAL};
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{BrokerId, FetchRequest, ListOffsetsRequest, TopicName};
+use kafka_protocol::messages::offset_for_leader_epoch_request::{
+    OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
+use kafka_protocol::messages::{
+    BrokerId, FetchRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest, TopicName,
+};
 use std::io;
-use storage::batch::{batches, records};
+use storage::batch::{Record, batches, records};
 use tokio::time::sleep;
 
 /// Last version that only leaders answer. A follower's high watermark may be lower than one already returned.
 const FETCH_VERSION: i16 = 10;
 const LIST_OFFSETS_VERSION: i16 = 6;
+const OFFSET_FOR_LEADER_EPOCH_VERSION: i16 = 3;
 /// Timestamps that ask for the latest and the earliest offset.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -157,6 +163,27 @@ async fn offset_at(
     Ok(ResponseError::try_from_code(part.error_code).map_or(Ok(part.offset), Err))
 }
 
+/// The newest leader epoch of the log that is at most `epoch`, and its end offset. A `current` epoch of -1 matches any.
+pub async fn end_of_epoch(
+    leader: &mut Wire,
+    topic: &str,
+    partition: i32,
+    current: i32,
+    epoch: i32,
+) -> io::Result<(i32, i64)> {
+    let partition = OffsetForLeaderPartition::default()
+        .with_partition(partition)
+        .with_current_leader_epoch(current)
+        .with_leader_epoch(epoch);
+    let topic =
+        OffsetForLeaderTopic::default().with_topic(TopicName(text(topic))).with_partitions(vec![partition]);
+    let request =
+        OffsetForLeaderEpochRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
+    let answer = leader.call(OFFSET_FOR_LEADER_EPOCH_VERSION, &request).await?;
+    let found = &answer.topics[0].partitions[0];
+    checked(found.error_code).map(|()| (found.leader_epoch, found.end_offset))
+}
+
 /// Returns records and the high watermark, or `None` if the offset is out of range.
 async fn fetch(
     wire: &mut Wire,
@@ -203,11 +230,15 @@ pub(super) fn take(client: &Client, topic: &str, partition: i32, bytes: &Bytes, 
         for record in records.iter().filter(|_| !is_control) {
             let record = record.expect("a whole record");
             if record.offset >= *position {
-                let value = record.key.and_then(|key| key.try_into().ok()).map(u64::from_be_bytes);
-                client.history.shown(topic, partition, record.offset, value);
+                client.history.shown(topic, partition, record.offset, value_of(&record));
                 *position = record.offset + 1;
             }
         }
         *position = (*position).max(batch.header.next_offset());
     }
+}
+
+/// The number by which the history knows a record.
+pub fn value_of(record: &Record<'_>) -> Option<u64> {
+    record.key?.try_into().ok().map(u64::from_be_bytes)
 }

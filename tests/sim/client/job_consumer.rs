@@ -2,6 +2,7 @@
 //! clients, it detects truncation (KIP-320), and follows `auto.offset.reset` if it has no valid position.
 
 use super::committed_reader::{committed_batches, fetch};
+use super::consumer::end_of_epoch;
 use super::job_worker::Worker;
 use super::wire::{Wire, checked, text};
 use super::{RETRY_INTERVAL, committer};
@@ -11,15 +12,11 @@ use common::seam::Clock;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestPartition;
-use kafka_protocol::messages::offset_for_leader_epoch_request::{
-    OffsetForLeaderPartition, OffsetForLeaderTopic,
-};
-use kafka_protocol::messages::{BrokerId, ListOffsetsRequest, OffsetForLeaderEpochRequest, TopicName};
+use kafka_protocol::messages::{BrokerId, ListOffsetsRequest, TopicName};
 use std::io;
 use tokio::time::sleep;
 
 const LIST_OFFSETS: i16 = 5;
-const OFFSET_FOR_LEADER_EPOCH: i16 = 3;
 /// Timestamps of ListOffsets.
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
@@ -54,7 +51,9 @@ impl JobConsumer {
         let mut position = match committed {
             (..0, _) => self.reset(&mut leader).await?,
             (offset, ..0) => offset,
-            (offset, epoch) => offset.min(self.end_of_epoch(&mut leader, epoch).await?),
+            (offset, epoch) => {
+                offset.min(end_of_epoch(&mut leader, self.topic, self.partition, -1, epoch).await?.1)
+            }
         };
         tracing::debug!(self.topic, self.partition, ?committed, position, "consumer starts");
         while self.worker.conduct() != Conduct::Stopped {
@@ -115,18 +114,5 @@ impl JobConsumer {
         let answer = leader.call(LIST_OFFSETS, &request).await?;
         let found = &answer.topics[0].partitions[0];
         checked(found.error_code).map(|()| found.offset)
-    }
-
-    async fn end_of_epoch(&self, leader: &mut Wire, epoch: i32) -> io::Result<i64> {
-        let partition =
-            OffsetForLeaderPartition::default().with_partition(self.partition).with_leader_epoch(epoch);
-        let topic = OffsetForLeaderTopic::default()
-            .with_topic(TopicName(text(self.topic)))
-            .with_partitions(vec![partition]);
-        let request =
-            OffsetForLeaderEpochRequest::default().with_replica_id(CONSUMER).with_topics(vec![topic]);
-        let answer = leader.call(OFFSET_FOR_LEADER_EPOCH, &request).await?;
-        let found = &answer.topics[0].partitions[0];
-        checked(found.error_code).map(|()| found.end_offset)
     }
 }

@@ -22,6 +22,7 @@ const TRANSACTIONAL_ID: &str = "importer";
 /// Longer than any run.
 const TRANSACTION_TIMEOUT_MS: i32 = 600_000;
 
+#[derive(Clone)]
 pub struct JobProducer {
     pub client: Client,
     pub ledger: SharedLedger,

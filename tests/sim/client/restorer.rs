@@ -9,7 +9,7 @@ use std::io;
 use storage::batch::BatchBuilder;
 use storage::compress::Compression;
 
-const TOPIC: &str = "restored";
+pub const TOPIC: &str = "restored";
 /// Records written before each deletion.
 const RECORDS: usize = 3;
 

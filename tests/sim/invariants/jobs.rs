@@ -132,6 +132,8 @@ pub struct Ledger {
     pub is_redriving: bool,
     /// TTLs are switched off, and all dead letters have to return.
     pub is_recovering: bool,
+    /// A replaced leader may deliver finished jobs until it learns of its successor.
+    pub has_stale_leaders: bool,
 }
 
 /// A job as a worker receives it.
@@ -198,9 +200,10 @@ impl Ledger {
         self.jobs[delivery.job].place.get_or_insert(delivery.place);
         let account = &mut self.groups[group].accounts[delivery.job];
         account.deliveries += 1;
-        account.is_done = false;
+        account.is_done &= self.has_stale_leaders;
         account.is_redriven |= account.has_failed && rules.has_dead_letters;
-        account.has_failed = rules.is_share_group && delivery.count >= rules.delivery_limit;
+        account.has_failed &= self.has_stale_leaders;
+        account.has_failed |= rules.is_share_group && delivery.count >= rules.delivery_limit;
     }
 
     /// A stuck worker has acquired a job.
@@ -213,7 +216,8 @@ impl Ledger {
 
     fn objection(&self, group: usize, delivery: Delivery) -> Option<&'static str> {
         let GroupLedger { rules, accounts, .. } = &self.groups[group];
-        let (job, end) = (&self.jobs[delivery.job], accounts[delivery.job].end);
+        let (job, end) =
+            (&self.jobs[delivery.job], accounts[delivery.job].end.filter(|_| !self.has_stale_leaders));
         let objections = [
             (end == Some(End::Accepted), "after it was accepted"),
             (end == Some(End::Rejected) && !self.is_redriving, "after it was rejected"),
@@ -240,6 +244,10 @@ impl Ledger {
         tracing::debug!("{} has acknowledged job {} with type {kind}", group.rules.name, delivery.job);
         group.started.insert((self.jobs[delivery.job].topic, delivery.place.0));
         let account = &mut group.accounts[delivery.job];
+        // A queue confirms any acknowledgement of a job that it has deleted, so either outcome may be the real one.
+        if self.has_stale_leaders && account.is_done && account.has_failed {
+            return;
+        }
         if kind == ACCEPT {
             account.end = Some(End::Accepted);
         } else if kind == REJECT && !self.is_redriving {

@@ -1,6 +1,7 @@
 //! The object store holds every record that has left a disk, and only stable ones. No segment is written twice, and no
 //! head is turned back. A head contains only its writer's records.
 
+use crate::client::lossy;
 use crate::net::Machine;
 use crate::world::World;
 use bytes::Bytes;
@@ -39,6 +40,9 @@ impl Tiers {
             }
             let (prefix, head) = head_of(&objects, id);
             check_history(&head, &replicas);
+            if &**replicas[0].1.topic() == lossy::UNCLEAN {
+                continue;
+            }
             let (name, end) = (replicas[0].1.name(), head.end());
             let (epoch, old_start, old_end) =
                 std::mem::replace(&mut seen.head, (head.leader_epoch, head.log_start, end));

@@ -1,6 +1,6 @@
 //! Damaged files and restored disks. Their machine counts as lost until its replicas are intact and in sync again.
 
-use super::{Action, Nemesis};
+use super::{Action, Nemesis, checkpoints};
 use crate::damage::backup::{self, Part};
 use crate::damage::harm::{self, Damage, Files, IN_PLACE, pick};
 use crate::damage::partition::{Bounds, StoredReplica};
@@ -15,16 +15,16 @@ use storage::disk::fault::Rng;
 /// The files and replicas of a node, [`AGE`] before their damage.
 #[derive(Default)]
 pub struct Earlier {
-    files: Files,
+    pub files: Files,
     replicas: Vec<StoredReplica>,
 }
 
 impl Nemesis {
-    pub(super) fn prepare_damage(&mut self, world: &World, at: usize) {
+    pub(super) fn prepare_damage(&mut self, world: &World, at: usize, damage: Action) {
         if self.is_steady(world, at) && !self.earlier.contains_key(&at) {
             let files = harm::read_all(&world.places[at].hardware.disk, Path::new("/"));
             self.earlier.insert(at, Earlier { files, replicas: StoredReplica::of(world, at) });
-            self.due.push((world.now() + AGE, Action::Damage(at)));
+            self.due.push((world.now() + AGE, damage));
         }
     }
 
@@ -46,10 +46,10 @@ impl Nemesis {
         &mut self,
         world: &mut World,
         at: usize,
-        replicas: Vec<StoredReplica>,
+        mut replicas: Vec<StoredReplica>,
         earlier: &Earlier,
     ) {
-        if !self.may_lose_data(world, at) || self.damaged.contains(&at) || self.has_failing_disk(at) {
+        if !self.may_lose_data(world, at) || self.may_have_damage(at) || self.has_failing_disk(at) {
             return;
         }
         self.lost.insert(at);
@@ -59,6 +59,7 @@ impl Nemesis {
         let files = harm::read_all(&disk, Path::new("/"));
         let is_stopped = !self.is_up(world, at);
         let mut plan = vec![];
+        replicas.retain(|replica| !self.promises.fragile_topics.contains(&replica.name.topic.as_str()));
         for mut replica in replicas {
             replica.read_recovery_point(world);
             let end = damage_limit(world, &replica, earlier);
@@ -74,15 +75,20 @@ impl Nemesis {
         }
     }
 
-    /// Describes a replica that has yet to be repaired.
+    /// Describes a replica or a checkpoint that has yet to be repaired.
     pub fn remaining_damage(&self, world: &World) -> Option<String> {
-        self.damaged.iter().find_map(|at| damage_of(world, *at))
+        let replica = self.damaged.iter().find_map(|at| damage_of(world, *at));
+        replica.or_else(|| self.without_checkpoints.iter().find_map(|at| checkpoints::damage_of(world, *at)))
+    }
+
+    fn may_have_damage(&self, at: usize) -> bool {
+        self.damaged.contains(&at) || self.without_checkpoints.contains(&at)
     }
 
     /// Copies the disks of a running node, and restores them at `end`.
     pub(super) fn back_up(&mut self, world: &mut World, at: usize, end: u64) {
         let has_backup = self.due.iter().any(|(_, next)| matches!(next, Action::Restore(of, _) if *of == at));
-        if self.is_steady(world, at) && !has_backup && !self.damaged.contains(&at) {
+        if self.is_steady(world, at) && !has_backup && !self.may_have_damage(at) {
             let part = choose(&mut world.rng, &Part::ALL);
             world.note(&format!("backup of {}: {part:?}", world.places[at].hardware.id));
             backup::take(&world.places[at].hardware.disk, part);
@@ -109,7 +115,7 @@ impl Nemesis {
     }
 
     /// Whether the node serves, and its disk works.
-    fn is_steady(&self, world: &World, at: usize) -> bool {
+    pub(super) fn is_steady(&self, world: &World, at: usize) -> bool {
         world.stage(at) == Some(Stage::Serving) && !self.has_failing_disk(at)
     }
 

@@ -34,6 +34,15 @@ pub enum FaultKind {
     ClockStep,
     /// A clock is wrong by days.
     WrongDate,
+    /// All nodes shut down cleanly at once.
+    StopAll,
+    /// Every link between nodes has latency.
+    SlowNetwork,
+    /// The data disk keeps working.
+    StalledMetadata,
+    DamagedCheckpoint,
+    /// The leader of the topic that allows it fails, and a follower that was down returns.
+    UncleanElection,
 }
 
 /// The faults of most scenarios. Repeated ones are more frequent.
@@ -60,7 +69,7 @@ pub const USUAL: [FaultKind; 20] = [
     ClockStep,
 ];
 
-pub const ALL: [FaultKind; 22] = [
+pub const BASIC: [FaultKind; 22] = [
     Kill,
     KillAll,
     Stop,
@@ -84,3 +93,5 @@ pub const ALL: [FaultKind; 22] = [
     ClockStep,
     WrongDate,
 ];
+
+pub const EXTRA: [FaultKind; 5] = [StopAll, SlowNetwork, StalledMetadata, DamagedCheckpoint, UncleanElection];

@@ -28,6 +28,12 @@ impl Nemesis {
         self.due.push((end, Action::EndDelay(from, to)));
     }
 
+    pub(super) fn slow_all(&mut self, world: &mut World, end: u64) {
+        for from in world.setup.machines() {
+            world.setup.machines().filter(|to| *to != from).for_each(|to| self.slow(world, from, to, end));
+        }
+    }
+
     pub(super) fn limit(&mut self, world: &mut World, from: Machine, to: Machine, end: u64) {
         let bandwidth = 4_000 + world.rng.below(60_000) as u64;
         world.note(&format!("limited: {from} -> {to} to {bandwidth} bytes/s"));

@@ -6,8 +6,9 @@
 
 mod accidents;
 mod actions;
+pub mod background;
 mod checks;
-mod plan;
+pub mod plan;
 
 use super::{Outcome, client, wait_until_healthy};
 use crate::client::job_producer::{JobProducer, LARGE_BYTES, OpenTransaction, SCHEDULE};
@@ -53,8 +54,8 @@ const STEPS: &[Step] = &[
     ("unclean election", Run::elect_uncleanly),
 ];
 
-struct Run {
-    world: World,
+struct Run<W = World> {
+    world: W,
     plan: Plan,
     /// For the current step.
     rng: Rng,
@@ -94,6 +95,10 @@ impl Run {
         world.start_clients(std::iter::empty());
         wait_until_healthy(&mut world);
         let (_, client) = client(seed, &world);
+        Run::within(seed, world, client, plan)
+    }
+
+    fn within(seed: u64, world: World, client: Client, plan: Plan) -> Run {
         let groups = plan.groups.iter().map(|group| GroupLedger {
             rules: group.rules,
             is_named: !group.is_late,
@@ -106,6 +111,7 @@ impl Run {
             jobs: vec![],
             is_redriving: false,
             is_recovering: false,
+            has_stale_leaders: false,
         }));
         let producer = JobProducer { client: client.clone(), ledger: ledger.clone() };
         let workers = plan.groups.iter().map(|_| vec![]).collect();

@@ -2,10 +2,10 @@
 //! over. Then the old cluster fails back, and is promoted again.
 
 use super::{Cluster, Outcome, TOPICS, client, wait_until_healthy};
-use crate::client::{Client, PORT, command, copier, reminders};
+use crate::client::command::{self, bootstrap};
+use crate::client::{Client, copier, reminders};
 use crate::invariants::logs::{between, map_records};
 use crate::nemesis::Nemesis;
-use crate::net::address;
 use crate::setup::Setup;
 use crate::world::World;
 use replication::partition::replica::Replica;
@@ -23,40 +23,53 @@ pub fn run(seed: u64) -> Outcome {
     let mut cluster = Cluster::start(seed, setup, |_| vec![]);
     let world = &mut cluster.world;
     let (_phase, old) = client(seed, world);
-    world.add_standby(seed, Setup { first: 11, ..world.setup.clone() });
-    let new = Client { brokers: standby(world).setup.machines().collect(), ..old.clone() };
-    await_standby(world);
+    let new = start_standby(seed, world, &old, world.setup.clone());
     order(world, &new, &format!("mirror create m --from-bootstrap {}", bootstrap(&old)));
     let (end, mut nemesis) = (world.now() + DURATION, Nemesis::new(world));
     while world.now() < end {
         nemesis.step(world);
         world.tick();
-        if world.now().is_multiple_of(CRASH_INTERVAL) && standby(world).is_healthy() {
-            crash(standby(world));
-        }
+        crash_standby_sometimes(world);
     }
     separate(world, &old, &new, true);
     nemesis.heal(world);
     cluster.recover(|world| nemesis.restart_ended(world));
     let outcome = cluster.verify();
+    fail_over_and_back(&mut cluster.world, &old, &new);
+    outcome
+}
 
-    let world = &mut cluster.world;
+/// Returns a client of the standby, which must have no users.
+pub fn start_standby(seed: u64, world: &mut World, old: &Client, setup: Setup) -> Client {
+    world.add_standby(seed, Setup { first: 11, ..setup });
+    let new = Client { brokers: standby(world).setup.machines().collect(), user: None, ..old.clone() };
+    await_standby(world);
+    new
+}
+
+/// Call this in each step.
+pub fn crash_standby_sometimes(world: &mut World) {
+    if world.now().is_multiple_of(CRASH_INTERVAL) && standby(world).is_healthy() {
+        crash(standby(world));
+    }
+}
+
+pub fn fail_over_and_back(world: &mut World, old: &Client, new: &Client) {
     world.start_clients(std::iter::empty());
     await_standby(world);
     let copied = compare(world);
     assert!(copied > 0, "the mirror has copied nothing");
-    order(world, &new, "mirror failover m");
+    order(world, new, "mirror failover m");
     for replica in replicas(standby(world)).into_iter().filter(|it| it.published_offsets().leads) {
         let is_stable =
             |_: &mut World| replica.published_offsets().last_stable == replica.published_offsets().log_end;
         assert!(world.run_until(TIMEOUT, is_stable), "a transaction stays open in {}", replica.name());
     }
-    (0..4).for_each(|nth| order(world, &new, &format!("produce {} --partition {}", TOPICS[0].0, nth % 2)));
-    separate(world, &old, &new, false);
-    fail_back(world, &old, &new);
+    (0..4).for_each(|nth| order(world, new, &format!("produce {} --partition {}", TOPICS[0].0, nth % 2)));
+    separate(world, old, new, false);
+    fail_back(world, old, new);
     assert!(compare(world) > copied, "the standby's records have not returned");
-    order(world, &old, &format!("produce {}", TOPICS[0].0));
-    outcome
+    order(world, old, &format!("produce {}", TOPICS[0].0));
 }
 
 fn fail_back(world: &mut World, old: &Client, new: &Client) {
@@ -83,11 +96,11 @@ fn fail_back(world: &mut World, old: &Client, new: &Client) {
     );
 }
 
-fn standby(world: &mut World) -> &mut World {
+pub fn standby(world: &mut World) -> &mut World {
     world.standby.as_mut().expect("the standby has started")
 }
 
-fn await_standby(world: &mut World) {
+pub fn await_standby(world: &mut World) {
     assert!(world.run_until(TIMEOUT, |world| standby(world).is_healthy()), "{}", standby(world).state());
 }
 
@@ -101,14 +114,10 @@ fn crash(cluster: &mut World) {
     cluster.start(at);
 }
 
-fn separate(world: &World, old: &Client, new: &Client, is_cut: bool) {
+pub fn separate(world: &World, old: &Client, new: &Client, is_cut: bool) {
     for (from, to) in old.brokers.iter().flat_map(|from| new.brokers.iter().map(move |to| (*from, *to))) {
         if is_cut { world.net.hold(from, to) } else { world.net.release(from, to) }
     }
-}
-
-fn bootstrap(client: &Client) -> String {
-    Vec::from_iter(client.brokers.iter().map(|id| address(*id, PORT).to_string())).join(",")
 }
 
 /// Repeats a command until it succeeds, as an operator would.

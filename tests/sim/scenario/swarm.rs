@@ -2,16 +2,18 @@
 //! is always there to hide the effects of another.
 
 mod clients;
+mod mirror;
 mod plan;
 
+use super::combined::background::BackgroundJobs;
 use super::{Cluster, Outcome, schemas, tiering, wait_until_healthy};
 use crate::client::{Client, command};
 use crate::invariants::tiers::Tiers;
 use crate::nemesis::Nemesis;
 use crate::world::World;
 use metadata::image::{MetadataImage, PartitionImage};
+use mirror::Mirror;
 use plan::{Feature, Plan};
-use storage::disk::fault::Rng;
 
 /// Times in ms.
 const WARM_UP: u64 = 1_000;
@@ -23,7 +25,7 @@ const LOOK_INTERVAL: u64 = 500;
 const PATIENCE: u64 = 20_000;
 
 pub fn run(seed: u64) -> Outcome {
-    let plan = Plan::draw(&mut Rng::new(!seed));
+    let plan = Plan::draw(seed);
     eprintln!("{plan:?}");
     let (registered, mut client) = (schemas::Acknowledged::default(), None);
     let mut cluster = Cluster::start(
@@ -35,7 +37,36 @@ pub fn run(seed: u64) -> Outcome {
         },
     );
     let client = client.expect("the clients have started");
+    let mut jobs = None;
+    if plan.has(Feature::ShareOptions) {
+        let started = BackgroundJobs::start(seed, cluster, &client, plan.has_right_clocks());
+        (cluster, jobs) = (started.0, Some(started.1));
+    }
     clients::start(&mut cluster, &client, &plan);
+    let mirror = plan.has(Feature::Mirror).then(|| Mirror::start(seed, &mut cluster.world, &client));
+
+    disturb_and_heal(&mut cluster, &client, &plan, mirror.as_ref());
+
+    if plan.has(Feature::Schemas) {
+        let registered = registered.lock().clone();
+        cluster.world.complete(schemas::verify(&client, &registered));
+    }
+    wait_until_healthy(&mut cluster.world);
+    let outcome = cluster.verify();
+    // Its redrives move start offsets back, which `verify` would report.
+    if let Some(jobs) = jobs {
+        cluster.world = jobs.check(cluster.world);
+    }
+    if let Some(mirror) = mirror {
+        mirror.check(&mut cluster.world);
+        if plan.has(Feature::MirrorTransitions) {
+            mirror.fail_over_and_back(&mut cluster.world);
+        }
+    }
+    outcome
+}
+
+fn disturb_and_heal(cluster: &mut Cluster, client: &Client, plan: &Plan, mirror: Option<&Mirror>) {
     let mut tiers = plan.has(Feature::Tiering).then(Tiers::default);
     let mut check_tiers = |world: &World| tiers.iter_mut().for_each(|tiers| tiering::check(world, tiers));
 
@@ -45,30 +76,26 @@ pub fn run(seed: u64) -> Outcome {
         false
     });
     let end = world.now() + MIN_DURATION + world.rng.below(MAX_EXTRA) as u64;
-    let mut nemesis = Nemesis::with_faults(world, &plan.faults);
+    let mut nemesis = Nemesis::with_faults(world, &plan.faults, plan.promises());
     while world.now() < end {
         if plan.has(Feature::UnreliableStore) {
             tiering::vary_store_faults(world);
         }
         check_tiers(world);
+        mirror.iter().for_each(|mirror| mirror.disturb(world));
         nemesis.step(world);
         world.tick();
     }
     nemesis.heal(world);
     tiering::heal_store();
+    mirror.iter().for_each(|mirror| mirror.heal(world));
 
     cluster.recover(|world| {
         nemesis.restart_ended(world);
-        force_elections(world, &client, world.now() > end + PATIENCE);
+        force_elections(world, client, world.now() > end + PATIENCE);
         check_tiers(world);
     });
     await_repair(&mut cluster.world, &nemesis);
-    if plan.has(Feature::Schemas) {
-        let registered = registered.lock().clone();
-        cluster.world.complete(schemas::verify(&client, &registered));
-    }
-    wait_until_healthy(&mut cluster.world);
-    cluster.verify()
 }
 
 /// If a disk is lost in a power failure of all replicas, the election may wait for an administrator.

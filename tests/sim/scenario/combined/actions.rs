@@ -1,16 +1,38 @@
 //! The steps that producers and operators take on purpose.
 
 use super::Run;
-use super::plan::{LONG_BACKOFF, QUEUE_LIMIT};
+use super::plan::{LONG_BACKOFF, QUEUE_LIMIT, TopicPlan};
 use crate::client::job_producer::SCHEDULE;
 use crate::invariants::jobs::{Account, Conduct, End, Job, TOPICS, TopicKind};
 use crate::random::choose;
+use storage::disk::fault::Rng;
 
-const MAX_BATCH: usize = 8;
+pub const MAX_BATCH: usize = 8;
 /// Few enough for compaction to remove many jobs.
 const KEYS: usize = 12;
 /// The longest delay of a scheduled job, and the longest TTL of a single one, ms.
 const MAX_DELAY: usize = 2_000;
+
+pub fn draw_jobs(
+    rng: &mut Rng,
+    topics: &[TopicPlan],
+    (topic, partition): (usize, i32),
+    count: usize,
+    now: i64,
+) -> Vec<Job> {
+    let has_ttl = topics[topic].has_record_ttl;
+    let job = |_| Job {
+        topic,
+        partition,
+        key: rng.below(KEYS).to_string(),
+        is_mail: !rng.one_in(3),
+        is_old: rng.one_in(10),
+        is_large: rng.one_in(15),
+        expires: (has_ttl && rng.one_in(5)).then(|| now + rng.below(MAX_DELAY) as i64),
+        ..Job::default()
+    };
+    (0..count).map(job).collect()
+}
 
 impl Run {
     pub(super) fn any_group(&mut self) -> usize {
@@ -22,20 +44,9 @@ impl Run {
         choose(&mut self.rng, &partitions)
     }
 
-    fn draw_jobs(&mut self, (topic, partition): (usize, i32), count: usize) -> Vec<Job> {
-        let (now, has_ttl) = (self.now(), self.plan.topics[topic].has_record_ttl);
-        let rng = &mut self.rng;
-        let job = |_| Job {
-            topic,
-            partition,
-            key: rng.below(KEYS).to_string(),
-            is_mail: !rng.one_in(3),
-            is_old: rng.one_in(10),
-            is_large: rng.one_in(15),
-            expires: (has_ttl && rng.one_in(5)).then(|| now + rng.below(MAX_DELAY) as i64),
-            ..Job::default()
-        };
-        (0..count).map(job).collect()
+    fn draw_jobs(&mut self, partition: (usize, i32), count: usize) -> Vec<Job> {
+        let now = self.now();
+        draw_jobs(&mut self.rng, &self.plan.topics, partition, count, now)
     }
 
     fn draw_scheduled_jobs(&mut self) -> Vec<Job> {

@@ -11,6 +11,11 @@ pub const DEAD_LETTERS: &str = "dlq.jobs";
 pub const QUEUE_LIMIT: usize = 25;
 /// A back-off that outlasts a restart of the workers, ms.
 pub const LONG_BACKOFF: u64 = 1_000;
+pub const SHARE_SETTINGS: [(&str, &str); 3] = [
+    ("share.coordinator.state.topic.num.partitions", "1"),
+    ("group.share.assignment.interval.ms", "0"),
+    ("group.share.min.record.lock.duration.ms", "1000"),
+];
 const MAX_WORKERS: usize = 8;
 /// In one seed of this many, queues and groups keep their default settings.
 const DEFAULTS_ONE_IN: u32 = 6;
@@ -93,11 +98,9 @@ impl Plan {
         let mut overrides = vec![
             ("offsets.topic.num.partitions", "1"),
             ("transaction.state.log.num.partitions", "1"),
-            ("share.coordinator.state.topic.num.partitions", "1"),
-            ("group.share.assignment.interval.ms", "0"),
-            ("group.share.min.record.lock.duration.ms", "1000"),
             ("log.roll.ms", "500"),
         ];
+        overrides.extend(SHARE_SETTINGS);
         if self.nodes == 1 {
             overrides.extend([
                 ("default.replication.factor", "1"),

@@ -4,7 +4,7 @@
 
 use crate::client::load::{ConsumerPlan, ProducerPlan};
 use crate::random::choose;
-use crate::setup::{DIR, Setup};
+use crate::setup::{DIR, Setup, WITHOUT_STREAMS};
 use storage::disk::fault::Rng;
 
 /// The part of a follower's time that the load takes after the peak, at most.
@@ -115,8 +115,7 @@ impl Plan {
             ("log.roll.ms", "10000"),
         ];
         if !self.streams {
-            overrides
-                .push(("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector"));
+            overrides.push(WITHOUT_STREAMS);
         }
         if self.has_one_directory {
             overrides.push(("log.dirs", DIR));

@@ -3,9 +3,15 @@
 use super::plan::Feature::*;
 use super::plan::Plan;
 use crate::client::producer::Producer;
-use crate::client::{Client, Phase, admin, command, consumer, copier, profiles, queue, restorer};
-use crate::scenario::{Cluster, TOPICS, partitions, tiering};
+use crate::client::{
+    Client, Phase, admin, command, consumer, copier, expiring_offsets, lossy, profiles, queue, reminders,
+    restorer, share_group,
+};
+use crate::invariants::jobs;
+use crate::nemesis::kinds::FaultKind;
+use crate::scenario::{Cluster, TOPICS, combined, partitions, tiering};
 use crate::world::World;
+use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 
 /// A topic whose records expire during the absence of a node.
 const EXPIRING: &str = "readings";
@@ -16,8 +22,15 @@ const MAX_SWITCH_TIME: usize = 5_000;
 
 pub fn start(cluster: &mut Cluster, client: &Client, plan: &Plan) {
     start_applications(cluster, client, plan);
+    start_lossy_topics(cluster, client, plan);
+    if plan.has(TopicFsync) {
+        cluster.world.complete(sync_checked_topics(client, plan));
+    }
     cluster.world.as_client(|| start_administrators(client, plan));
     start_switches(&mut cluster.world, client, plan);
+    if plan.has(AddedPartitions) {
+        cluster.world.start_commands(add_partitions(client.clone()));
+    }
     for topic in topics(plan) {
         if plan.has(Tiering) {
             cluster.world.complete(tiering::enable(client.clone(), topic));
@@ -46,6 +59,39 @@ fn topics(plan: &Plan) -> impl Iterator<Item = &'static str> {
     TOPICS.iter().map(|topic| topic.0).chain(optional)
 }
 
+/// Transactions have to survive without this setting on the internal topics.
+async fn sync_checked_topics(client: &Client, plan: &Plan) {
+    let others: [(bool, &[&'static str]); 6] = [
+        (plan.has(Schedules), &[reminders::SCHEDULE, reminders::TARGET]),
+        (plan.has(ShareGroups) && plan.has(DeadLetters), &[share_group::DEAD_LETTERS]),
+        (plan.has(ShareOptions), &[jobs::TOPICS[0], jobs::TOPICS[1], combined::plan::DEAD_LETTERS]),
+        (plan.has(ShareGroups) || plan.has(ShareOptions), &[SHARE_STATE_TOPIC]),
+        (plan.relies_on_groups(), &[OFFSETS_TOPIC]),
+        (plan.has(TopicDeletion), &[restorer::TOPIC]),
+    ];
+    if plan.has(TopicDeletion) {
+        admin::create(client, restorer::TOPIC, 1, -1, &[]).await;
+    }
+    for topic in topics(plan).chain(others.iter().filter(|it| it.0).flat_map(|it| it.1).copied()) {
+        command::perform(client, &format!("topic set {topic} flush.messages=1")).await;
+    }
+}
+
+fn start_lossy_topics(cluster: &mut Cluster, client: &Client, plan: &Plan) {
+    if plan.has(TopicFsync) {
+        cluster.world.complete(admin::create(client, lossy::UNSYNCED, 1, -1, &[]));
+        cluster.add_client(lossy::run(client.clone(), lossy::UNSYNCED));
+    }
+    if plan.faults.contains(&FaultKind::UncleanElection) {
+        let settings = [("min.insync.replicas", "1"), ("unclean.leader.election.enable", "true")];
+        cluster.world.complete(admin::create(client, lossy::UNCLEAN, 1, 2, &settings));
+        if plan.has(Tiering) {
+            cluster.world.complete(tiering::enable(client.clone(), lossy::UNCLEAN));
+        }
+        cluster.add_client(lossy::run(client.clone(), lossy::UNCLEAN));
+    }
+}
+
 fn start_applications(cluster: &mut Cluster, client: &Client, plan: &Plan) {
     if plan.has(ShortLivedProducers) {
         let topic = if plan.has(Queue) { queue::TOPIC } else { TOPICS[0].0 };
@@ -53,6 +99,9 @@ fn start_applications(cluster: &mut Cluster, client: &Client, plan: &Plan) {
     }
     if plan.has(Tombstones) {
         cluster.add_client(profiles::run(client.clone()));
+    }
+    if plan.has(ExpiringOffsets) {
+        cluster.add_client(expiring_offsets::run(client.clone(), TOPICS[0].0, plan.has_right_clocks()));
     }
     if plan.has(ShortRetention) {
         let settings = [("retention.ms", "2000"), ("segment.ms", "500")];
@@ -76,7 +125,8 @@ fn start_administrators(client: &Client, plan: &Plan) {
     if plan.has(PreferredElections) {
         tokio::spawn(admin::elect(client.clone()));
     }
-    for topic in topics(plan).filter(|_| plan.has(Moves)) {
+    let job_topics = jobs::TOPICS.into_iter().filter(|_| plan.has(ShareOptions));
+    for topic in topics(plan).chain(job_topics).filter(|_| plan.has(Moves)) {
         tokio::spawn(admin::reassign(client.clone(), vec![(topic.to_owned(), 0)]));
     }
 }
@@ -94,6 +144,15 @@ fn start_switches(world: &mut World, client: &Client, plan: &Plan) {
     if plan.has(Balancer) {
         world
             .start_commands(switch(client.clone(), ["balancer pause", "balancer resume"].map(str::to_owned)));
+    }
+}
+
+async fn add_partitions(client: Client) {
+    let (topic, first, _) = TOPICS[1];
+    for count in (first + 1..).take_while(|_| client.phase() == Phase::Work) {
+        // The request may be refused or time out.
+        let _ = command::run(&client, &format!("topic set {topic} --partitions {count}")).await;
+        client.pause(2 * MAX_SWITCH_TIME).await;
     }
 }
 

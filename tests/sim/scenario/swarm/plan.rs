@@ -1,11 +1,14 @@
 //! The features and the kinds of faults of a run.
 
-use crate::nemesis::MAX_CLOCK_ERROR;
+use crate::client::lossy;
 use crate::nemesis::kinds::{self, FaultKind};
+use crate::nemesis::{MAX_CLOCK_ERROR, Promises};
 use crate::random::choose;
+use crate::scenario::combined::plan::SHARE_SETTINGS;
 use crate::scenario::{balancing, damaged_files, schemas, tiering};
-use crate::setup::Setup;
+use crate::setup::{Setup, WITHOUT_STREAMS};
 use Feature::*;
+use metadata::controller::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use storage::disk::fault::Rng;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,10 +37,22 @@ pub enum Feature {
     Tiering,
     UnreliableStore,
     Schemas,
+    /// All machines lose power, and only some topics have `flush.messages=1`.
+    TopicFsync,
+    /// Queues and share groups with the options of `combined`.
+    ShareOptions,
+    ExpiringOffsets,
+    AddedPartitions,
+    /// Followers use no replication streams.
+    FetchReplication,
+    SmallFetches,
+    Mirror,
+    /// A failover, a failback and a promotion.
+    MirrorTransitions,
 }
 
 /// Each feature is in one seed of this many. Expensive ones are rarer.
-const FEATURES: [(Feature, u32); 23] = [
+const BASIC_FEATURES: [(Feature, u32); 23] = [
     (Fsync, 3),
     (FrequentCheckpoints, 2),
     (Security, 5),
@@ -63,6 +78,22 @@ const FEATURES: [(Feature, u32); 23] = [
     (Schemas, 5),
 ];
 
+const EXTRA_FEATURES: [(Feature, u32); 8] = [
+    (TopicFsync, 4),
+    (ShareOptions, 4),
+    (ExpiringOffsets, 3),
+    (AddedPartitions, 3),
+    (FetchReplication, 4),
+    (SmallFetches, 4),
+    (Mirror, 4),
+    (MirrorTransitions, 2),
+];
+
+/// One seed in this many has no extra features or faults. With this salt, the seeds in faults.md are among them, so the
+/// lists of extras can grow without changing those runs.
+const BASIC_ONE_IN: u32 = 4;
+const EXTRAS_SALT: u64 = 0x7377_005e;
+
 /// A known defect of the server. A plan that could show it loses a feature.
 struct Exclusion {
     defect: &'static str,
@@ -71,11 +102,18 @@ struct Exclusion {
 }
 
 /// Remove a row together with its defect.
-const EXCLUSIONS: &[Exclusion] = &[Exclusion {
-    defect: "the object store drops tombstones while local segments still serve the deleted values",
-    applies: |plan| plan.has(Tiering),
-    without: Tombstones,
-}];
+const EXCLUSIONS: &[Exclusion] = &[
+    Exclusion {
+        defect: "the object store drops tombstones while local segments still serve the deleted values",
+        applies: |plan| plan.has(Tiering),
+        without: Tombstones,
+    },
+    Exclusion {
+        defect: "a failover skips input, a failback deletes history, and a promotion drops redriven jobs and new topics",
+        applies: |_| true,
+        without: MirrorTransitions,
+    },
+];
 
 #[derive(Debug)]
 pub struct Plan {
@@ -85,14 +123,22 @@ pub struct Plan {
 }
 
 impl Plan {
-    pub fn draw(rng: &mut Rng) -> Plan {
-        let nodes = choose(rng, &[3, 3, 3, 4, 4, 5]);
-        let features = FEATURES.iter().filter(|(_, seeds)| rng.one_in(*seeds)).map(|it| it.0).collect();
-        // With few kinds, each one recurs and meets the others often.
-        let one_in = choose(rng, &[2, 3, 5]);
-        let mut faults = Vec::from_iter(kinds::ALL.into_iter().filter(|_| rng.one_in(one_in)));
-        faults.push(choose(rng, &kinds::ALL));
-        let mut plan = Plan { nodes, features, faults };
+    pub fn draw(seed: u64) -> Plan {
+        let rng = &mut Rng::new(!seed);
+        let mut plan = Plan { nodes: choose(rng, &[3, 3, 3, 4, 4, 5]), features: vec![], faults: vec![] };
+        plan.add_some(rng, &BASIC_FEATURES, &kinds::BASIC);
+        plan.faults.push(choose(rng, &kinds::BASIC));
+        if !Rng::new(seed ^ EXTRAS_SALT).one_in(BASIC_ONE_IN) {
+            let basic = plan.faults.len();
+            plan.add_some(rng, &EXTRA_FEATURES, &kinds::EXTRA);
+            plan.faults.extend(plan.has(ExpiringOffsets).then_some(FaultKind::Absence));
+            // Fewer seeds have these kinds, so they occur twice as often.
+            plan.faults.extend_from_within(basic..);
+            if plan.has(TopicFsync) {
+                // A run has only about ten faults, and this feature needs a blackout.
+                plan.faults.extend(vec![FaultKind::Blackout; plan.faults.len().div_ceil(3)]);
+            }
+        }
         for Exclusion { defect, applies, without } in EXCLUSIONS {
             if plan.has(*without) && applies(&plan) {
                 tracing::info!("{without:?} is excluded: {defect}");
@@ -102,19 +148,62 @@ impl Plan {
         plan
     }
 
+    fn add_some(&mut self, rng: &mut Rng, features: &[(Feature, u32)], faults: &[FaultKind]) {
+        self.features.extend(features.iter().filter(|(_, seeds)| rng.one_in(*seeds)).map(|it| it.0));
+        // With few kinds, each one recurs and meets the others often.
+        let one_in = choose(rng, &[2, 3, 5]);
+        self.faults.extend(faults.iter().filter(|_| rng.one_in(one_in)));
+    }
+
     pub fn has(&self, feature: Feature) -> bool {
         self.features.contains(&feature)
     }
 
+    pub fn has_right_clocks(&self) -> bool {
+        !self.faults.iter().any(|fault| matches!(fault, FaultKind::ClockStep | FaultKind::WrongDate))
+    }
+
+    /// Whether clients check the progress of groups outside transactions.
+    pub fn relies_on_groups(&self) -> bool {
+        self.has(ConsumerGroups) || self.has(ShareGroups) || self.has(ShareOptions)
+    }
+
+    pub fn promises(&self) -> Promises {
+        let mut fragile_topics = vec![lossy::UNCLEAN];
+        if self.has(TopicFsync) {
+            fragile_topics.extend([lossy::UNSYNCED, TRANSACTIONS_TOPIC]);
+            fragile_topics.extend((!self.relies_on_groups()).then_some(OFFSETS_TOPIC));
+        }
+        Promises {
+            survives_power_loss: self.has(Fsync) || self.faults.contains(&FaultKind::Blackout),
+            keeps_log_starts: self.has(RecordDeletion),
+            fragile_topics,
+        }
+    }
+
     pub fn setup(&self) -> Setup {
-        let settings: [(bool, &[_]); 7] = [
+        let damages_checkpoints = self.faults.contains(&FaultKind::DamagedCheckpoint);
+        let settings: [(bool, &[_]); 11] = [
             (true, &[("log.retention.check.interval.ms", "1000")]),
-            (self.faults.contains(&FaultKind::DamagedFiles), &[damaged_files::SCRUBBER]),
-            (self.has(FrequentCheckpoints), &damaged_files::CHECKPOINTS),
-            (self.has(Tombstones), &[("log.cleaner.delete.retention.ms", "500")]),
+            (
+                self.faults.contains(&FaultKind::DamagedFiles) || damages_checkpoints,
+                &[damaged_files::SCRUBBER],
+            ),
+            (self.has(FrequentCheckpoints) || damages_checkpoints, &damaged_files::CHECKPOINTS),
+            (
+                self.has(Tombstones) || self.has(ExpiringOffsets),
+                &[("log.cleaner.delete.retention.ms", "500")],
+            ),
             (self.has(Balancer), &balancing::SETTINGS),
             (self.has(Tiering), &tiering::SETTINGS),
             (self.has(Schemas), &[schemas::LISTENER]),
+            (self.has(ShareOptions), &SHARE_SETTINGS),
+            (self.has(ExpiringOffsets), &[("offsets.retention.check.interval.ms", "500")]),
+            (self.has(FetchReplication), &[WITHOUT_STREAMS]),
+            (
+                self.has(SmallFetches),
+                &[("replica.fetch.max.bytes", "1024"), ("replica.fetch.response.max.bytes", "4096")],
+            ),
         ];
         let clock_error = if self.faults.contains(&FaultKind::ClockStep) { MAX_CLOCK_ERROR } else { 0 };
         Setup {
@@ -127,7 +216,7 @@ impl Plan {
             reminders: self.has(Schedules).then_some(clock_error),
             has_queue: self.has(Queue),
             overrides: settings.iter().filter(|it| it.0).flat_map(|it| it.1).copied().collect(),
-            ..Setup::plain(self.nodes, self.has(Fsync) || self.faults.contains(&FaultKind::Blackout))
+            ..Setup::plain(self.nodes, self.promises().survives_power_loss && !self.has(TopicFsync))
         }
     }
 }
