@@ -319,6 +319,21 @@ mod tests {
     use crate::log::LogEnv;
 
     #[test]
+    fn readahead_after_one_cache_miss_can_reach_the_end_of_the_segment() {
+        const LEN: u64 = 1 << 30;
+        let disk = Arc::new(FaultDisk::new(1));
+        let files = Arc::new(FileCache::new(disk.clone(), 1));
+        let dir = Directory::open(LogEnv { disk: disk.clone(), files }, "/t-0".into()).unwrap();
+        let segment = Segment::new(dir.clone(), 0, 0);
+        let file = segment.open(Open::Create).unwrap();
+        segment.set_len(LEN);
+        disk.make_unreadable(&dir.join(&segment.name(LOG)), 0..1);
+        assert!(segment.has_stayed_cached(LEN - 1..LEN));
+        assert!(!segment.check_cached(&*file, 0..1));
+        assert!(!segment.has_stayed_cached(LEN - 1..LEN));
+    }
+
+    #[test]
     fn removed_segments_do_not_open_new_files_of_the_same_name() {
         let disk: Arc<dyn crate::disk::Disk> = Arc::new(FaultDisk::new(1));
         let files = Arc::new(FileCache::new(disk.clone(), 1));

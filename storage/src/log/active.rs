@@ -57,9 +57,13 @@ impl Active {
     }
 
     /// Appends `parts`. After an error the file is truncated to its previous length, if possible.
-    pub fn write(&mut self, parts: &[IoSlice<'_>]) -> Result<(), (io::Error, Rollback)> {
+    pub fn write(&mut self, parts: &[IoSlice<'_>], was_idle: bool) -> Result<(), (io::Error, Rollback)> {
         let file = self.writable().map_err(|e| (e, Rollback::Done))?;
         let at = self.len();
+        if was_idle && at > 0 {
+            // The kernel reads an evicted last page from the device to complete it.
+            self.segment.check_cached(&*file, at - 1..at);
+        }
         file.write_at(parts, at).map_err(|error| match file.set_len(at) {
             Ok(()) => (error, Rollback::Done),
             Err(_) => (error, Rollback::Failed),

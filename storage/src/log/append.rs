@@ -162,7 +162,8 @@ impl LogWriter {
         now: Now,
     ) -> Result<(), AppendError> {
         self.roll_if_needed(self.addition(batches), self.first_offset_of(batches), now)?;
-        self.active.write(parts).map_err(|(error, rollback)| self.write_failed(error, rollback))?;
+        let was_idle = !self.shared.is_fresh(self.log_end_offset - 1);
+        self.active.write(parts, was_idle).map_err(|(error, rollback)| self.write_failed(error, rollback))?;
         self.sync_active_later()?;
         for batch in batches {
             self.apply(batch);

@@ -84,15 +84,23 @@ impl LogReader {
         self.with_view(|view| read(view, wanted))
     }
 
-    pub(super) fn verification(&self, from: Offset) -> Verify {
-        if from >= self.shared.fresh_from.load(Ordering::Relaxed) {
-            Verify::IfSuspect
-        } else {
-            Verify::UnlessTrusted
-        }
+    /// Like [`Self::read`]. A follower checks the CRCs itself, so recent records need no check of the page cache.
+    pub fn read_for_follower(
+        &self,
+        from: Offset,
+        below: Offset,
+        max_bytes: u64,
+        at_least_one: bool,
+    ) -> Result<LogRead, ReadError> {
+        let verify = if self.shared.is_fresh(from) { Verify::IfSuspect } else { Verify::UnlessTrusted };
+        self.with_view(|view| read(view, Wanted { from, below, last: None, max_bytes, at_least_one, verify }))
     }
 
-    /// From now on, reads of the present records check that they are still in the page cache. Also releases their
+    pub(super) fn verification(&self, from: Offset) -> Verify {
+        if self.shared.is_fresh(from) { Verify::IfEvicted } else { Verify::UnlessTrusted }
+    }
+
+    /// From now on, all reads of the present records check that they are still in the page cache. Also releases their
     /// copies in memory. Must be called soon after appends.
     pub fn age_records(&self) {
         let view = self.view();

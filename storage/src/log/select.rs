@@ -29,8 +29,10 @@ pub(super) struct Wanted {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verify {
-    /// The records have just been appended.
+    /// The records have just been appended, and the receiver checks their CRCs.
     IfSuspect,
+    /// The records have just been appended. The page cache is checked only if the segment has no copy of them.
+    IfEvicted,
     UnlessTrusted,
     Always,
 }
@@ -87,8 +89,8 @@ impl SegmentRead<'_> {
             return Ok(None);
         }
         let len = self.view.len_of(self.nth);
-        let is_trusted =
-            |at, end| wanted.verify == Verify::IfSuspect || at >= end || segment.is_trusted(at..end);
+        let is_fresh = matches!(wanted.verify, Verify::IfSuspect | Verify::IfEvicted);
+        let is_trusted = |at, end| is_fresh || at >= end || segment.is_trusted(at..end);
         let near = segment.locate(wanted.from)?;
         let max_bytes = self.useful_bytes(near.at)?;
         // Before any header is read, which would bring unverified bytes into the page cache.
@@ -108,9 +110,14 @@ impl SegmentRead<'_> {
         if !is_trusted(checked, len.min(end + HEADER_LEN as u64)) {
             return Ok(None);
         }
-        let is_tail = wanted.verify == Verify::IfSuspect && start < end;
+        let is_tail = is_fresh && start < end;
         let cached =
             is_tail.then(|| segment.tail.get(start..end, &segment.dir().files().tail_budget)).flatten();
+        // The scans above have recorded their cache misses.
+        let needs_check = is_tail && cached.is_none() && wanted.verify == Verify::IfEvicted;
+        if needs_check && !segment.has_stayed_cached(near.at..len.min(end + HEADER_LEN as u64)) {
+            return Ok(None);
+        }
         let slice = if cached.is_some() { cached } else { self.slice(start, end)? };
         Ok(Some(Selection { slice, end_offset, stop }))
     }

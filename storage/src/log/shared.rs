@@ -25,7 +25,7 @@ pub(super) struct Shared {
     syncing: Mutex<u64>,
     /// The CRC of the stored segment list. `u64::MAX` if it is unknown.
     pub list_crc: AtomicU64,
-    /// Records from this offset on were appended so recently that they are taken to be in the page cache.
+    /// Records from this offset on were appended so recently that they are probably in the page cache.
     pub fresh_from: AtomicI64,
 }
 
@@ -41,6 +41,10 @@ impl Shared {
             changing_files: RwLock::new(()),
             syncing: Mutex::new(0),
         }
+    }
+
+    pub fn is_fresh(&self, offset: super::Offset) -> bool {
+        offset >= self.fresh_from.load(Ordering::Relaxed)
     }
 
     /// The published view.

@@ -19,8 +19,6 @@ use crate::log::{DamageEvent, Finding, Offset};
 const MAX_UNVERIFIED_RANGES: usize = 64;
 /// The number of sequential readers of a segment that continue without an index lookup.
 const MAX_CURSORS: usize = 4;
-/// An upper limit for the bytes that the kernel reads ahead after a cache miss.
-const READAHEAD_BYTES: u64 = 32 << 20;
 
 /// A part of a log file between two intact batches.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -170,25 +168,29 @@ impl Segment {
         }
     }
 
-    /// Whether the bytes can be used without a checksum: they are verified, and have not left the page cache since.
+    /// Whether the bytes can be used without a checksum.
     pub(crate) fn is_trusted(&self, bytes: Range<u64>) -> bool {
-        let is_verified = || self.health.lock().is_verified(bytes.clone());
-        if !is_verified() {
-            return false;
-        }
-        let Ok(file) = self.file() else { return false };
         // A file that has lost less than a page still has all its pages.
-        let is_whole = || bytes.end < self.len() || file.len().is_ok_and(|len| len >= bytes.end);
-        // Another reader may have brought the bytes back since the first check.
-        self.check_cached(&*file, bytes.clone()) && is_verified() && is_whole()
+        let is_whole = || self.file().and_then(|file| file.len()).is_ok_and(|len| len >= bytes.end);
+        self.has_stayed_cached(bytes.clone()) && (bytes.end < self.len() || is_whole())
     }
 
-    /// Whether the bytes are in the page cache. If not, a read may bring them and later ones back from the device.
+    /// Whether the bytes were written or verified, and have not left the page cache since.
+    pub(crate) fn has_stayed_cached(&self, bytes: Range<u64>) -> bool {
+        let is_verified = || self.health.lock().is_verified(bytes.clone());
+        // Another reader may have brought the bytes back since the first check.
+        is_verified()
+            && self.file().is_ok_and(|file| self.check_cached(&*file, bytes.clone()))
+            && is_verified()
+    }
+
+    /// Whether the bytes are in the page cache. If not, a read may bring them and all later ones back from the device:
+    /// readahead stays ahead of a sequential reader, who then sees no further miss.
     pub(crate) fn check_cached(&self, file: &dyn File, bytes: Range<u64>) -> bool {
         let is_cached = file.is_cached(bytes.start, (bytes.end - bytes.start) as usize);
         if !is_cached {
             let page_start = bytes.start - bytes.start % page_size() as u64;
-            self.health.lock().distrust(page_start..self.len().min(bytes.end + READAHEAD_BYTES));
+            self.health.lock().distrust(page_start..self.len());
         }
         is_cached
     }

@@ -2,29 +2,40 @@
 
 use std::sync::Arc;
 
-use storage::disk::create_dir_durably;
 use storage::disk::fault::FaultDisk;
+use storage::disk::{Disk, Open, create_dir_durably};
 use storage::log::{LogConfig, LogReader, LogWriter, Offset, ReadError};
 
 use super::fixture::*;
 
 const DAMAGED: Offset = 100;
+const SEGMENT: &str = "/logs/t-0/00000000000000000000.log";
 
 /// Its sparse index makes each lookup scan the headers from the start.
-fn damaged_log() -> LogWriter {
+fn log_of(batches: i64, bytes: usize) -> (FaultDisk, LogWriter) {
     let disk = FaultDisk::new(1);
     create_dir_durably(&disk, "/logs".as_ref()).unwrap();
     let config = LogConfig { index_interval_bytes: 1 << 20, ..LogConfig::default() };
     let env = env_on(Arc::new(disk.clone()));
     let mut log = LogWriter::open(env, "/logs/t-0".into(), config, CLEAN, at(0)).unwrap();
-    for timestamp in 0..500 {
-        append(&mut log, batch(1, 1000, timestamp), 0);
+    for timestamp in 0..batches {
+        append(&mut log, batch(1, bytes, timestamp), 0);
     }
-    log.reader().age_records();
-    let position = DAMAGED as usize * batch(1, 1000, 0).size() + 500;
-    disk.damage("/logs/t-0/00000000000000000000.log".as_ref(), |bytes| bytes[position] ^= 1);
     disk.cache_reads();
-    log
+    (disk, log)
+}
+
+fn damage(disk: &FaultDisk, position: usize) {
+    disk.damage(SEGMENT.as_ref(), |bytes| bytes[position] ^= 1);
+}
+
+/// Brings a byte into the page cache without the log's knowledge, as the kernel does.
+fn cache(disk: &FaultDisk, position: usize) {
+    disk.open(SEGMENT.as_ref(), Open::Read).unwrap().read_exact_at(&mut [0], position as u64).unwrap();
+}
+
+fn is_refused(log: &LogWriter, offset: Offset) -> bool {
+    matches!(log.reader().read(offset, Offset::MAX, 1, true), Err(ReadError::Damaged(_)))
 }
 
 #[test]
@@ -36,9 +47,32 @@ fn a_scan_of_headers_does_not_hide_damage() {
         |reader| drop(reader.offset_for_timestamp(DAMAGED + 50, Offset::MAX)),
     ];
     for (nth, earlier_read) in earlier_reads.into_iter().enumerate() {
-        let log = damaged_log();
-        earlier_read(&log.reader());
-        let read = log.reader().read(DAMAGED, Offset::MAX, 1, true);
-        assert!(matches!(read, Err(ReadError::Damaged(_))), "{nth}: {read:?}");
+        for is_aged in [true, false] {
+            let (disk, log) = log_of(500, 1000);
+            if is_aged {
+                log.reader().age_records();
+            }
+            damage(&disk, DAMAGED as usize * batch(1, 1000, 0).size() + 500);
+            earlier_read(&log.reader());
+            assert!(is_refused(&log, DAMAGED), "read {nth}, aged: {is_aged}");
+        }
     }
+}
+
+#[test]
+fn a_batch_that_is_evicted_right_after_its_append_is_verified() {
+    let (disk, log) = log_of(1, 1000);
+    damage(&disk, 500);
+    assert!(is_refused(&log, 0));
+}
+
+#[test]
+fn an_append_to_an_evicted_page_does_not_hide_damage() {
+    let (disk, mut log) = log_of(1, 1000);
+    let last = batch(1, 1000, 0).size() - 1;
+    log.reader().age_records();
+    damage(&disk, last);
+    append(&mut log, batch(1, 1000, 0), 0);
+    cache(&disk, last);
+    assert!(is_refused(&log, 0));
 }

@@ -216,7 +216,7 @@ impl Replica {
         max_bytes: usize,
         at_least_one: bool,
     ) -> Result<LogRead, ErrorCode> {
-        let batches = self.reader.read(range.start, range.end, max_bytes as u64, at_least_one);
+        let batches = self.reader.read_for_follower(range.start, range.end, max_bytes as u64, at_least_one);
         let batches = batches.map_err(|error| self.read_error(&error))?;
         // This replica may have become a follower since, and have truncated its log. Another leader's records must not
         // be sent. A new role is published before any truncation, so this check finds it.
