@@ -18,7 +18,7 @@ use crate::checkpoint::{CheckpointError, MetaProperties};
 use crate::disk::{Disk, DiskErrorKind, classify_error, create_dir_durably};
 
 pub use handle::{DirHandle, OnFailure, PartitionDir, read_text};
-pub use kafka::{FormattedUser, formatted_users, write_bootstrap};
+pub use kafka::{FormattedUser, formatted_users, protect_formatted_users, write_bootstrap};
 pub use name::{DirKind, PartitionName};
 
 /// The file that a running node locks in each of its directories.
