@@ -121,8 +121,9 @@ fn reaches_client_listener(config: &BrokerConfig, visitor: &Visitor) -> bool {
     let names = client_listeners(config);
     let listeners = config.listeners.iter().filter(|it| names.contains(&&it.name));
     let hosts = Vec::from_iter(listeners.map(|it| it.address.host.as_str()));
-    let is_covered = |host: &str| ["", "0.0.0.0", "::", host].iter().any(|wider| hosts.contains(wider));
+    let is_covered = |host: &str| ["", "::", host].iter().any(|wider| hosts.contains(wider));
     visitor.remote.ip().is_loopback()
+        || (visitor.remote.is_ipv4() && hosts.contains(&"0.0.0.0"))
         || config.monitoring.schema_registry.listeners.0.iter().all(|at| is_covered(&at.host))
 }
 

@@ -410,7 +410,10 @@ mod tests {
         use super::super::authorization::listeners_for;
         let (local, remote) = (visitor([127, 0, 0, 1], true, None), visitor([10, 0, 0, 1], true, None));
         let certified = visitor([10, 0, 0, 1], true, Some("B"));
+        let by_ipv6 = Visitor::plain("[fd00::1]:1".parse().unwrap());
         for (protocols, [open, registry], visitor, header, expected) in [
+            ("B:SASL_SSL,C:PLAINTEXT", ["0.0.0.0", ""], &remote, "", "C"),
+            ("B:SASL_SSL,C:PLAINTEXT", ["0.0.0.0", ""], &by_ipv6, "", "B"),
             ("B:SASL_SSL,C:PLAINTEXT", ["localhost", ""], &local, "", "C"),
             ("B:SASL_SSL,C:PLAINTEXT", ["localhost", ""], &local, "Basic x", "B"),
             ("B:SASL_SSL,C:PLAINTEXT", ["localhost", ""], &remote, "", "B"),
