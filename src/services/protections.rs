@@ -22,7 +22,8 @@ pub struct Protections {
     has_rejected_settings: Arc<AtomicBool>,
     /// Locked during each change, so that one cannot undo another.
     trust_stores: Arc<Mutex<TrustStoreFiles>>,
-    has_rejected_trust_store: Arc<AtomicBool>,
+    /// The reason why a changed file was not applied.
+    trust_store_error: Arc<Mutex<Option<String>>>,
 }
 
 /// A listener that cannot be protected as configured.
@@ -83,7 +84,7 @@ impl Protections {
 
     /// Whether a trust store file has changed, but could not be applied.
     pub fn has_rejected_trust_store(&self) -> bool {
-        self.has_rejected_trust_store.load(Ordering::Relaxed)
+        self.trust_store_error.lock().is_some()
     }
 
     /// Applies changed trust store files. Key stores stay as they are: others may not trust a new certificate yet.
@@ -92,10 +93,15 @@ impl Protections {
         let outcome = loaded
             .changed()
             .map_or(Ok(()), |files| self.replace_trust(&files.security).map(|()| *loaded = files));
-        let was_rejected = self.has_rejected_trust_store.swap(outcome.is_err(), Ordering::Relaxed);
-        if let (Err(error), false) = (outcome, was_rejected) {
+        if let Some(error) = self.new_trust_store_error(outcome.err().map(|error| error.to_string())) {
             tracing::warn!("a changed trust store was not applied: {error}");
         }
+    }
+
+    /// Stores `error`, and returns it if it differs from the previous one.
+    fn new_trust_store_error(&self, error: Option<String>) -> Option<String> {
+        let previous = std::mem::replace(&mut *self.trust_store_error.lock(), error.clone());
+        error.filter(|error| previous.as_ref() != Some(error))
     }
 
     fn replace_trust(&self, security: &SecurityConfig) -> Result<(), TlsError> {
@@ -178,6 +184,15 @@ mod tests {
 
     fn settings(pairs: &[(&str, &str)]) -> Overrides {
         pairs.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect()
+    }
+
+    #[test]
+    fn each_new_reason_to_reject_a_trust_store_is_logged_once() {
+        let protections = Protections::default();
+        let is_logged =
+            |error: Option<&str>| protections.new_trust_store_error(error.map(Into::into)).is_some();
+        let errors = [Some("empty"), Some("empty"), Some("wrong CA"), None, Some("wrong CA")];
+        assert_eq!(errors.map(is_logged), [true, false, true, false, true]);
     }
 
     #[test]
