@@ -189,7 +189,7 @@ impl AclsOptions {
             [(&self.allow_principal, &self.allow_host, false), (&self.deny_principal, &self.deny_host, true)]
         {
             for principal in principals {
-                all.extend(hosts.iter().map(|host| (principal.as_str(), host.trim(), is_denial)));
+                all.extend(hosts.iter().map(|host| (principal.trim(), host.trim(), is_denial)));
             }
         }
         all
@@ -248,9 +248,9 @@ impl AclsOptions {
     /// Whether the options name the user and the operation of an ACL. Without a user, they name all.
     fn is_named(&self, acl: &Acl) -> bool {
         let principals = self.principals();
-        // Earlier releases stored the spaces around a host.
+        // Earlier releases stored the spaces around a principal or a host.
         principals.is_empty()
-            || principals.contains(&(acl.principal.as_str(), acl.host.trim(), acl.is_denial))
+            || principals.contains(&(acl.principal.trim(), acl.host.trim(), acl.is_denial))
                 && self.operations(acl.target).contains(&acl.operation)
     }
 }
@@ -341,10 +341,11 @@ mod tests {
     }
 
     #[test]
-    fn hosts_may_be_repeated_and_are_trimmed() {
-        let add = options("--add --deny-principal User:al --deny-host \t::1 --deny-host ::2 --topic shop");
+    fn hosts_may_be_repeated_and_names_are_trimmed() {
+        let add = options("--add --deny-principal User:al\t --deny-host \t::1 --deny-host ::2 --topic shop");
         let added = add.acls(&add.resources()).unwrap();
         assert_eq!(Vec::from_iter(added.iter().map(|acl| &acl.host)), ["::1", "::2"]);
+        assert_eq!(added[0].principal, "User:al");
         assert!(add.is_named(&Acl { host: " ::1".into(), ..added[0].clone() }));
     }
 }
