@@ -15,6 +15,7 @@ from pathlib import Path
 
 import lifecycle
 import manifests
+import pre_stop
 import rendering
 import security
 from control_plane import ControlPlane
@@ -80,6 +81,7 @@ def main() -> None:
     parser.add_argument("binary", type=Path)
     parser.add_argument("--serve", action="store_true", help="only start the cluster, to try the chart by hand")
     arguments, begun = parser.parse_args(), time.monotonic()
+    pre_stop.check()
     if missing := missing_tool():
         print(f"skipped: the test of the Helm chart needs {missing}")
         return

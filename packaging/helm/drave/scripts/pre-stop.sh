@@ -14,9 +14,11 @@ missing_voter() {
     awk -v id="$id" '$1 < 3 && $1 != id && $NF == "fenced" {print "voter " $1 " is down"}'
 }
 
-# Finds another voter that is silent or being replaced in $1, the output of `drave ready --in-sync`.
+# Finds another voter that is silent or being replaced in $1, the output of `drave ready --in-sync`. That is only the
+# first problem, so a stale address, which a new pod can have, may hide such a voter.
 unsettled_voter() {
-  if ((id < 3)) && [[ $1 =~ controller\ ([0-9]+)\ .* ]] && ((BASH_REMATCH[1] != id)); then
+  ((id < 3)) || return 0
+  if [[ $1 =~ the\ address\ that\ .* ]] || { [[ $1 =~ controller\ ([0-9]+)\ .* ]] && ((BASH_REMATCH[1] != id)); }; then
     echo "${BASH_REMATCH[0]}"
   fi
 }
@@ -28,10 +30,15 @@ missing_replicas() {
 
 # Fails if this broker serves no clients, the quorum is lost, or the release is uninstalled. Waiting is useless then.
 reasons_to_wait() {
-  local refusal
+  local refusal status reasons
   # Unlike missing_replicas, this check ignores the new replicas of a reassignment.
   refusal=$(timeout 15 drave ready --in-sync "${connection[@]}" 2>&1) && return
-  timeout 15 drave ready "${connection[@]}" && unsettled_voter "$refusal" && missing_voter && missing_replicas
+  status=$?
+  timeout 15 drave ready "${connection[@]}" || return
+  reasons=$(unsettled_voter "$refusal" && missing_voter && missing_replicas) || return
+  echo "$reasons"
+  # After a timeout or a lost connection, the state of the voters is unknown.
+  [ -n "$reasons" ] || ((status == 1))
 }
 
 failures=0 logged=
