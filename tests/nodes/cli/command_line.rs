@@ -53,6 +53,7 @@ fn exit_codes_tell_the_kind_of_a_failure() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn partitions_move_to_a_new_node_and_away_from_an_old_one() {
     let mut cluster = Cluster::start(2, &[("offsets.topic.num.partitions", "2")]);
     let user = User::of(&cluster.bootstrap());

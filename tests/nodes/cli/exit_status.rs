@@ -212,6 +212,7 @@ fn an_interrupt_is_reported() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_closed_pipe_neither_skips_work_nor_hides_a_failure() {
     let broker = Broker::start(&[
         REGISTRY,

@@ -139,7 +139,7 @@ fn sends(command: &mut Command, broker: &Broker, bodies: &Receiver<Vec<u8>>, met
 }
 
 #[test]
-#[ignore = "needs Python clients"]
+#[ignore = "slow, needs Python clients"]
 fn librdkafka_sends_its_metrics() {
     let (broker, bodies) = broker(&[]);
     let program = format!(

@@ -33,7 +33,7 @@ fn greets(language: &str, file: &str, build: &str, start: &str) {
 }
 
 #[test]
-#[ignore = "needs Python clients"]
+#[ignore = "slow, needs Python clients"]
 fn the_python_program_works() {
     greets("python", "greetings.py", "true", &format!("{} -u greetings.py", python().display()));
 }

@@ -27,7 +27,7 @@ fn every_client_reads_the_records_of_the_others_in_every_codec() {
 }
 
 #[test]
-#[ignore = "needs Python clients, kcat"]
+#[ignore = "slow, needs Python clients, kcat"]
 fn every_client_seeks_by_timestamp() {
     passes("seeks.py");
 }
@@ -49,7 +49,7 @@ fn groups_resume_at_their_committed_offsets() {
 }
 
 #[test]
-#[ignore = "needs Python clients"]
+#[ignore = "slow, needs Python clients"]
 fn restarts_lose_duplicate_and_reorder_no_record() {
     let mut broker = Broker::start(&[]);
     // A single broker has no successor, so the clients have no reason to give up a request early.

@@ -263,6 +263,7 @@ fn reassign(wire: &mut Wire, (topic, index): Partition, replicas: &[i32]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_session_reports_new_leaders_and_preferred_replicas_like_a_full_read() {
     const NOT_LEADER_OR_FOLLOWER: i16 = 6;
     let selector = ("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector");

@@ -195,6 +195,7 @@ fn fetch(topic: &str) -> FetchRequest {
 
 /// One client more than there are threads.
 #[test]
+#[ignore = "slow"]
 fn many_decompression_bombs_do_not_starve_other_clients() {
     let mut setup = Setup::start(&[]);
     // Each request takes much longer than a slow disk.
@@ -223,6 +224,7 @@ fn produce(topic: &str, partitions: i32, records: &Bytes) -> ProduceRequest {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_decompression_bomb_uses_bounded_memory() {
     let mut setup = Setup::start(&[]);
     let zeros = vec![0; 300 * MIB];

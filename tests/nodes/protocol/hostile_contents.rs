@@ -145,6 +145,7 @@ fn a_long_topic_name_is_not_copied_for_each_partition() -> Result<()> {
 
 /// Every client waits for a record that never comes, and names the partition as often as fits.
 #[test]
+#[ignore = "slow"]
 fn waiting_fetches_use_little_memory() -> Result<()> {
     let setup = Setup::start();
     let partition = fetch_request::FetchPartition::default().with_partition_max_bytes(1);

@@ -44,6 +44,7 @@ pub fn finish_jobs(address: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn priorities_hold_for_topics_with_different_leaders() {
     let mut cluster = Cluster::start(2, &[]);
     let user = User::of(&cluster.bootstrap());

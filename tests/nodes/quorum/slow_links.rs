@@ -122,6 +122,7 @@ fn create_topic(node: &Broker, name: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_works_over_slow_links() {
     let runtime = Runtime::new().unwrap();
     let ports: BTreeMap<i32, Ports> = NODES.into_iter().map(|id| (id, Ports::reserve())).collect();

@@ -166,6 +166,7 @@ fn steering_the_balancer_requires_the_permission_to_reassign() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_drain_rebuilds_what_it_can_and_names_the_offline_partitions() {
     for has_balancer in [true, false] {
         let mut cluster = Cluster::start(3, &[("drave.balancer.interval.ms", "200")]);

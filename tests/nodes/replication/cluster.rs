@@ -1,7 +1,7 @@
 //! Three nodes in processes of their own: acknowledged records survive the failure of any of them.
 
 use crate::support::cluster::Cluster;
-use crate::support::process::{hang_limit, poll, wait_until};
+use crate::support::process::{poll, wait_until};
 use crate::support::small_disk::SmallDisk;
 use crate::support::survivors::Survivors;
 use crate::support::wire::{PRODUCE_BY_NAME, Wire, batch_of, producing};
@@ -152,10 +152,7 @@ fn produce_acknowledged(cluster: &mut Cluster, witness: i32, dead: i32, next: i6
     offset + 1
 }
 
-/// REQUEST_TIMED_OUT, and the two errors for too few in-sync replicas: after the append and before it.
-const TIMED_OUT: i16 = 7;
-const NOT_ENOUGH_REPLICAS_AFTER_APPEND: i16 = 20;
-const NOT_ENOUGH_REPLICAS: i16 = 19;
+const REQUEST_TIMED_OUT: i16 = 7;
 
 /// Produces with acks=all and a timeout; returns the error code.
 fn produce_error(wire: &mut Wire, patience: Duration) -> i16 {
@@ -180,31 +177,14 @@ fn too_few_in_sync_replicas_acknowledge_nothing() {
     assert_eq!(wire.produce(TOPIC, 0, batch_of(b"value")).unwrap(), 1);
     cluster.node(second).kill9();
     // No majority is left to shrink the ISR.
-    assert_eq!(produce_error(&mut wire, Duration::from_millis(500)), TIMED_OUT, "one replica is too few");
+    assert_eq!(
+        produce_error(&mut wire, Duration::from_millis(500)),
+        REQUEST_TIMED_OUT,
+        "one replica is too few"
+    );
     cluster.node(first).restart();
     cluster.node(second).restart();
     await_full_isr(&cluster, leads);
-}
-
-#[test]
-fn errors_distinguish_too_few_replicas_before_and_after_the_append() {
-    // Two replicas, and three controllers to shrink the ISR.
-    let mut cluster = Cluster::start(3, &[("default.replication.factor", "2")]);
-    let topic = Wire::connect(&cluster.node(1).address()).create_topic(TOPIC, 1);
-    let leads = leader(&cluster, 1, 0);
-    let follows = cluster.until(leads, TOPIC, "the follower", |metadata| {
-        partition(metadata)?.1.into_iter().find(|id| *id != leads)
-    });
-    assert_eq!(produce_acknowledged(&mut cluster, leads, 0, 0), 1);
-    let mut wire = Wire::connect(&cluster.node(leads).address());
-    cluster.node(follows).pause();
-    // Longer than the paused follower stays in the ISR.
-    assert_eq!(produce_error(&mut wire, hang_limit()), NOT_ENOUGH_REPLICAS_AFTER_APPEND);
-    assert_eq!(produce_error(&mut wire, hang_limit()), NOT_ENOUGH_REPLICAS);
-    assert!(wire.fetch(topic, 0, 1).unwrap().is_empty(), "unacknowledged records must not be readable");
-    cluster.node(follows).resume();
-    // One of the two batches was appended. It counts once enough replicas have it.
-    assert_eq!(produce_acknowledged(&mut cluster, leads, 0, 2), 3);
 }
 
 #[test]

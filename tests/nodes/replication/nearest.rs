@@ -82,7 +82,7 @@ fn a_consumer_is_redirected_to_the_follower_in_its_rack() {
 }
 
 #[test]
-#[ignore = "needs Python clients"]
+#[ignore = "slow, needs Python clients"]
 fn librdkafka_reads_from_the_follower_in_its_rack() {
     let (cluster, _, follower) = start();
     run_client(

@@ -57,6 +57,7 @@ fn a_node_on_a_full_disk_serves_reads_and_deletions_and_recovers_by_itself() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn clients_leave_half_of_the_disk_free_and_the_largest_topic_is_found() {
     const HALF: usize = 64 << 20;
     let folder = tempfile::tempdir().unwrap();

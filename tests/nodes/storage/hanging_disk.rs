@@ -77,7 +77,7 @@ fn a_hanging_disk_loses_no_record_and_is_named() {
 }
 
 #[test]
-#[ignore = "needs root, mkfs.ext4"]
+#[ignore = "slow, needs root, mkfs.ext4"]
 fn a_hanging_disk_takes_only_its_log_directory_offline() {
     let folder = tempfile::tempdir().unwrap();
     let disk = match SmallDisk::mount_ext4(folder.path().join("disk")) {

@@ -87,7 +87,7 @@ fn upgrade(finalise: impl FnOnce(&mut Cluster, &str)) {
 /// Earlier brokers would ignore the settings of this release, and their controllers refuse all other changes of a topic
 /// with one. So neither an old controller accepts them, nor a new one before the last upgrade.
 #[test]
-#[ignore = "needs earlier releases"]
+#[ignore = "slow, needs earlier releases"]
 fn settings_of_this_release_wait_for_the_last_upgrade() {
     // From 0.4.0 on, releases know all settings of topics.
     for released in releases().into_iter().take(3) {

@@ -150,7 +150,7 @@ fn share_groups_end_before_a_downgrade_and_continue_later() {
 /// Releases up to 0.2.0 ignore the records of a streams group, but not its committed offsets. So an application can
 /// continue with the classic protocol, and return later.
 #[test]
-#[ignore = "needs earlier releases"]
+#[ignore = "slow, needs earlier releases"]
 fn streams_groups_end_before_a_downgrade_and_continue_later() {
     for released in releases().into_iter().filter(|released| has_users(released) && !has_queues(released)) {
         let mut cluster = Cluster::running(&released, &[BOTH; 3], &[NO_NEW_TOPICS, NO_MOVES]);

@@ -32,6 +32,7 @@ const CHECKS: &[fn(&mut World, &Client)] = &[
     the_follower_shows_what_the_stopped_leader_has_acknowledged,
     a_follower_that_was_stopped_before_its_leader_may_return_first,
     a_broker_that_stopped_recently_stays_in_the_metadata,
+    errors_distinguish_too_few_replicas_before_and_after_the_append,
     a_killed_node_is_in_sync_soon_after_its_start,
     a_delivery_does_not_wait_for_a_frozen_leader_that_has_a_successor,
     the_active_controller_hands_over_before_it_stops,
@@ -133,6 +134,22 @@ fn a_broker_that_stopped_recently_stays_in_the_metadata(world: &mut World, clien
     let metadata = world.complete(wire.call(12, &MetadataRequest::default())).unwrap();
     assert_eq!(metadata.brokers.len(), world.places.len());
     world.start(place_of(BROKER));
+}
+
+/// The first request arrives before the frozen follower leaves the ISR, and times out afterwards.
+fn errors_distinguish_too_few_replicas_before_and_after_the_append(world: &mut World, client: &Client) {
+    create(world, client, "pair", &[BROKER, OTHER_BROKER]);
+    produce(world, client, BROKER, "pair");
+    let (mut wire, request, frozen) = (connect(world, client, BROKER), producing(world, "pair"), world.now());
+    world.places[place_of(OTHER_BROKER)].pause = Some((frozen, u64::MAX));
+    for expected in [ErrorCode::NotEnoughReplicasAfterAppend, ErrorCode::NotEnoughReplicas] {
+        let response = world.complete(wire.call(PRODUCE, &request)).unwrap();
+        assert_eq!(response.responses[0].partition_responses[0].error_code, expected.code());
+    }
+    assert_eq!(shown_end(world, "pair"), Some(1), "unacknowledged records must not be readable");
+    world.places[place_of(OTHER_BROKER)].pause = Some((frozen, world.now()));
+    wait_until_healthy(world);
+    assert_eq!(produce(world, client, BROKER, "pair"), 2, "one of the two batches was appended");
 }
 
 fn a_killed_node_is_in_sync_soon_after_its_start(world: &mut World, client: &Client) {
