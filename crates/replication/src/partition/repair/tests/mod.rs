@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
 use storage::disk::Disk;
-use storage::disk::fault::Rng;
+use storage::disk::fault::{FaultDisk, Rng};
 
 const RETRY: Option<ErrorCode> = Some(ErrorCode::KafkaStorageError);
 const MIXED: &str = "a=1 b=1 +c=1 d=1 +e=1 abort a=2 +f=1 commit g=1 b=2 +h=1 abort i=1 a=3 j=1 k=1 l=1";
@@ -42,7 +42,7 @@ enum While {
 }
 
 /// The first replica serves nothing wrong, and everything after its repair.
-async fn survives(mut all: Replicas, when: While, case: &str, damage: impl FnOnce(&Node)) {
+async fn survives(all: &mut Replicas, when: While, case: &str, damage: impl FnOnce(&Node)) {
     let (node, case) = (&mut all.0[0], format!("{case}, {when:?}"));
     let expected = node.records();
     if when != While::Running {
@@ -80,32 +80,56 @@ async fn a_flipped_bit_in_any_header_field_is_repaired() {
                 let (path, bytes) = node.find(offset);
                 node.disk.damage(&path, |file| file[bytes.start + byte] ^= 2);
             };
-            survives(Replicas::with("delete", MIXED), when, &format!("byte {byte} of {offset}"), flip).await;
+            survives(&mut Replicas::with("delete", MIXED), when, &format!("byte {byte} of {offset}"), flip)
+                .await;
+        }
+    }
+}
+
+/// `damage` gets the path of each file, and the position of its middle.
+async fn survives_in_any_file(damage: fn(&FaultDisk, &Path, u64)) {
+    let mut all = Replicas::with("delete", MIXED);
+    all.0[0].stop();
+    let files = all.0[0].disk.list(Path::new(DIR)).unwrap();
+    for file in files.iter().filter(|file| file.len > 0 && file.name != "partition.metadata") {
+        let path = Path::new(DIR).join(&file.name);
+        for when in [While::Running, While::Stopped] {
+            // A repair only reads the other replicas.
+            all.0[0] = Node::with(1, "delete", MIXED);
+            let damage = |node: &Node| {
+                if node.disk.modified(&path).is_ok() {
+                    damage(&node.disk, &path, file.len / 2);
+                }
+            };
+            survives(&mut all, when, &file.name, damage).await;
         }
     }
 }
 
 #[tokio::test]
-async fn any_file_can_be_missing_short_changed_or_unreadable() {
-    let mut model = Replicas::with("delete", MIXED);
-    model.0[0].stop();
-    let files = model.0[0].disk.list(Path::new(DIR)).unwrap();
-    for file in files.iter().filter(|file| file.len > 0 && file.name != "partition.metadata") {
-        let (path, middle) = (Path::new(DIR).join(&file.name), file.len / 2);
-        for (when, how) in
-            [While::Running, While::Stopped].into_iter().flat_map(|when| (0..5).map(move |how| (when, how)))
-        {
-            let damage = |node: &Node| match how {
-                _ if node.disk.modified(&path).is_err() => {}
-                0 => node.disk.remove(&path).unwrap(),
-                1 => node.disk.damage(&path, Vec::clear),
-                2 => node.disk.damage(&path, |bytes| bytes.truncate(middle as usize)),
-                3 => node.disk.damage(&path, |bytes| bytes[middle as usize] ^= 1),
-                _ => node.disk.make_unreadable(&path, middle..middle + 1),
-            };
-            survives(Replicas::with("delete", MIXED), when, &format!("{} {how}", file.name), damage).await;
-        }
-    }
+async fn any_file_can_be_missing() {
+    survives_in_any_file(|disk, path, _| disk.remove(path).unwrap()).await;
+}
+
+#[tokio::test]
+async fn any_file_can_be_empty() {
+    survives_in_any_file(|disk, path, _| disk.damage(path, Vec::clear)).await;
+}
+
+#[tokio::test]
+async fn any_file_can_be_short() {
+    survives_in_any_file(|disk, path, middle| disk.damage(path, |bytes| bytes.truncate(middle as usize)))
+        .await;
+}
+
+#[tokio::test]
+async fn any_file_can_be_changed() {
+    survives_in_any_file(|disk, path, middle| disk.damage(path, |bytes| bytes[middle as usize] ^= 1)).await;
+}
+
+#[tokio::test]
+async fn any_file_can_be_unreadable() {
+    survives_in_any_file(|disk, path, middle| disk.make_unreadable(path, middle..middle + 1)).await;
 }
 
 #[tokio::test]
@@ -113,23 +137,23 @@ async fn missing_segments_and_directories_are_not_taken_for_deleted_or_new_ones(
     for when in [While::Running, While::Stopped, While::Crashed] {
         for offsets in [&[0][..], &[4], &[4, 8], &[17], &[0, 4, 8, 12, 17]] {
             let remove = |node: &Node| offsets.iter().for_each(|offset| node.remove_segment(*offset));
-            survives(Replicas::with("delete", MIXED), when, &format!("{offsets:?}"), remove).await;
+            survives(&mut Replicas::with("delete", MIXED), when, &format!("{offsets:?}"), remove).await;
         }
         let remove = |node: &Node| node.disk.remove(Path::new(DIR)).unwrap();
-        survives(Replicas::with("delete", MIXED), when, "directory", remove).await;
+        survives(&mut Replicas::with("delete", MIXED), when, "directory", remove).await;
     }
 }
 
 #[tokio::test]
 async fn a_base_offset_that_moves_within_a_gap_is_repaired() {
     for when in [While::Running, While::Stopped] {
-        let all = Replicas::with("compact", &format!("a=1 a=2 b=1 a=3 a=4 {}", unique(0..12)));
+        let mut all = Replicas::with("compact", &format!("a=1 a=2 b=1 a=3 a=4 {}", unique(0..12)));
         all.0.iter().for_each(|node| node.compact(1));
         let shift = |node: &Node| {
             let (path, bytes) = node.find(2);
             node.disk.damage(&path, |file| file[bytes.start + 7] ^= 2);
         };
-        survives(all, when, "gap", shift).await;
+        survives(&mut all, when, "gap", shift).await;
     }
 }
 

@@ -52,13 +52,7 @@ impl Replicas {
     /// Each word is a batch: `key=value`, the tombstone `key=`, `+key=value` in a transaction, `commit` or `abort`.
     /// `a,b=value` has two records.
     pub fn with(policy: &'static str, words: &str) -> Replicas {
-        Replicas([1, 2, 3].map(|id| {
-            let disk = Arc::new(FaultDisk::new(id as u64));
-            let mut node = Node { id, policy, is_in_sync: true, disk, process: None };
-            node.start();
-            node.append(words);
-            node
-        }))
+        Replicas([1, 2, 3].map(|id| Node::with(id, policy, words)))
     }
 
     pub async fn attempt(&self, nth: usize) -> RepairState {
@@ -88,6 +82,14 @@ impl Replicas {
 }
 
 impl Node {
+    pub fn with(id: i32, policy: &'static str, words: &str) -> Node {
+        let disk = Arc::new(FaultDisk::new(id as u64));
+        let mut node = Node { id, policy, is_in_sync: true, disk, process: None };
+        node.start();
+        node.append(words);
+        node
+    }
+
     pub fn process(&self) -> &BrokerProcess {
         self.process.as_ref().unwrap()
     }
