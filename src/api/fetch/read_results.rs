@@ -250,14 +250,14 @@ impl ReadResults {
             }
             Reader::Follower { id: from, broker_epoch, .. } => {
                 let wanted = request.into();
-                let log_start = request.log_start;
                 let is_throttled = replica.is_throttled_leader()
                     && cx.node.replicas.throttles().leader.is_exhausted(cx.now().mono);
                 let read = FollowerRead {
                     from,
                     broker_epoch,
                     wanted,
-                    log_start,
+                    log_start: request.log_start,
+                    copy: request.copy,
                     max_bytes,
                     at_least_one,
                     is_throttled,
@@ -382,6 +382,7 @@ fn result_of(key: &PartitionKey, replica: Arc<Replica>, found: ReadRecords, max_
         last_stable_offset: found.last_stable,
         log_start_offset: found.log_start,
         diverging_epoch: found.diverging_epoch.map(|(epoch, end)| (epoch.0, end)),
+        compaction: found.compaction,
         aborted: found.aborted,
         records: found.slices.into_iter().map(ResponseChunk::from).collect(),
         ..PartitionReply::default()

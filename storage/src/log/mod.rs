@@ -67,7 +67,7 @@ pub use retain::Retained;
 pub use rewrite::SegmentRewrite;
 pub use segment_list::SEGMENT_LIST;
 pub use tiered::{RemoteStart, SegmentExtent};
-pub use truncated::{CopyState, LogTail, TruncatedRange};
+pub use truncated::{CopyKind, CopyState, LogTail, TruncatedRange};
 pub use unsynced::{Synced, Unsynced};
 pub use view::LogView;
 pub use writer::LogWriter;

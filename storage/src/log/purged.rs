@@ -13,6 +13,11 @@ impl LogWriter {
         self.purged_end.unwrap_or(self.compacted_end).min(self.log_end_offset)
     }
 
+    /// The compacted end, or 0 if only earlier releases have compacted the log: they skipped very large batches.
+    pub fn trusted_compacted_end(&self) -> Offset {
+        self.purged_end.map_or(0, |_| self.compacted_end)
+    }
+
     /// Blocks if the offset rises, and at the first call for a log.
     pub fn raise_purged_end(&mut self, offset: Offset) -> Result<(), LogError> {
         if self.purged_end < Some(offset) {
@@ -23,17 +28,18 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Call this before appending a leader's `records`. Any offset that they skip below its `high_watermark` may have
-    /// been a tombstone. Raising the purged end all the way saves a sync for each of the following fetches.
-    pub fn inherit_purged_end(&mut self, mut records: &[u8], high_watermark: Offset) -> Result<(), LogError> {
+    /// Call this before appending a leader's `records`. Any offset that they skip below `limit` may have been a
+    /// tombstone. That is the leader's purged end if it is known, and otherwise its high watermark. Raising the purged
+    /// end all the way saves a sync for each of the following fetches.
+    pub fn inherit_purged_end(&mut self, mut records: &[u8], limit: Offset) -> Result<(), LogError> {
         let mut end = self.log_end_offset;
-        while end < high_watermark
+        while end < limit
             && let Ok(header) = BatchHeader::parse(records)
         {
             let has_gap = end.saturating_add(header.count.into()) < header.next_offset();
             end = header.next_offset();
             if has_gap && self.purged_end < Some(end) {
-                return self.raise_purged_end(high_watermark);
+                return self.raise_purged_end(limit);
             }
             records = records.get(header.size()..).unwrap_or_default();
         }

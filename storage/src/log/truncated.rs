@@ -1,4 +1,4 @@
-//! Copies of committed batches that a truncation removes.
+//! Copies of the batches that a truncation removes, if they may be committed.
 //!
 //! ```text
 //!   LOG_DIR/drave-truncated/NAME/truncated.NAME-0/*.log      NAME: topic id.partition.first offset.end offset.time
@@ -24,6 +24,16 @@ use crate::time::Wall;
 const ROOT: &str = "drave-truncated";
 /// The directory of the batches until all are durable.
 const PARTIAL: &str = "partial";
+/// The end of the name of a [`CopyKind::Precaution`].
+const PRECAUTION: &str = ".precaution";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CopyKind {
+    /// The batches are committed, or follow damage.
+    Reported,
+    /// They are above the checkpointed high watermark, like the uncommitted batches of any crash.
+    Precaution,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CopyState {
@@ -43,6 +53,7 @@ pub struct TruncatedRange {
     pub offsets: Range<Offset>,
     pub time: Wall,
     pub state: CopyState,
+    pub kind: CopyKind,
 }
 
 impl TruncatedRange {
@@ -66,7 +77,8 @@ impl TruncatedRange {
             [true, _] => CopyState::Partial,
             _ => CopyState::Missing,
         };
-        Some(TruncatedRange { path, topic, partition, offsets, time, state })
+        let kind = if name.ends_with(PRECAUTION) { CopyKind::Precaution } else { CopyKind::Reported };
+        Some(TruncatedRange { path, topic, partition, offsets, time, state, kind })
     }
 
     /// The topic that an import of `path` creates.
@@ -118,17 +130,27 @@ impl TailPart {
 impl LogTail {
     /// Copies the batches durably. Fails only for lack of file descriptors or memory: a full disk or an unreadable
     /// block must not keep the replica out of sync for ever. Blocks, but needs no lock.
-    pub fn keep(mut self, topic: Uuid, partition: i32, time: Wall) -> io::Result<()> {
+    pub fn keep(mut self, topic: Uuid, partition: i32, time: Wall, kind: CopyKind) -> io::Result<()> {
         self.parts.retain(|part| !part.bytes.is_empty());
         if self.parts.is_empty() || self.offsets.is_empty() {
             return Ok(());
         }
         let Range { start, end } = self.offsets;
-        let name = format!("{}.{partition}.{start}.{end}.{}", kafka_uuid::encode(topic), time.unix_ms());
+        let suffix = if kind == CopyKind::Precaution { PRECAUTION } else { "" };
+        let name =
+            format!("{}.{partition}.{start}.{end}.{}{suffix}", kafka_uuid::encode(topic), time.unix_ms());
         let log = self.dir.path();
         let path = parent(&log).join(ROOT).join(name);
         let Err(error) = self.dir.files().with_free_descriptors(|| self.write(&path)) else {
-            tracing::warn!(dir = %log.display(), start, end, copy = %path.display(), "kept a copy of truncated records");
+            let (dir, copy) = (log.display(), path.display());
+            match kind {
+                CopyKind::Reported => {
+                    tracing::warn!(%dir, start, end, %copy, "kept a copy of truncated records")
+                }
+                CopyKind::Precaution => {
+                    tracing::info!(%dir, start, end, %copy, "kept a copy of truncated records as a precaution")
+                }
+            }
             return Ok(());
         };
         let is_retried = classify_error(&error) == DiskErrorKind::Process;

@@ -1,7 +1,7 @@
 //! The configuration of elections and of the minimum ISR. A topic's own value comes first, then the dynamic default for
 //! all brokers, then the static configuration of the controller.
 
-use super::Policy;
+use super::{ElectionWait, Policy};
 use crate::MetadataImage;
 use crate::change::{BalancerState, Change, ConfigSet};
 use crate::features::has_format_5;
@@ -34,8 +34,8 @@ pub(super) struct IsrPolicy<'a> {
     pub blank_election: bool,
     /// Whether all brokers report their log ends for a partition without a leader.
     pub compares_logs: bool,
-    /// Whether an election that compares logs needs those of all replicas.
-    pub awaits_absent: bool,
+    /// The longest wait that an election need not observe.
+    pub ended_wait: Option<ElectionWait>,
     /// With the id of the topic.
     pub balancer: Option<(&'a BalancerState, Uuid)>,
 }
@@ -58,7 +58,7 @@ impl DefaultIsrPolicy {
             unclean_election: flag(image, &own).unwrap_or(self.unclean_election),
             blank_election: false,
             compares_logs: has_format_5(image),
-            awaits_absent: true,
+            ended_wait: None,
             balancer: image.topics.by_name(topic).map(|topic| (&*image.balancer, topic.id)),
         }
     }

@@ -12,7 +12,7 @@
 use super::draft::Draft;
 use super::isr_policy::{DefaultIsrPolicy, IsrPolicy};
 use super::replicas::{Directories, relocate_lost};
-use super::{Inputs, backup_recovery, log_election};
+use super::{ElectionWait, Inputs, backup_recovery, log_election};
 use crate::change::{Change, PartitionChanged};
 use crate::image::{Brokers, PartitionImage, ReplicaPlacement, TopicImage};
 use common::types::{BrokerId, Uuid};
@@ -96,6 +96,8 @@ pub(super) fn fail_over(
     requested.leader = None;
     requested.isr.retain(|id| *id != failed);
     requested.blank.push(failed);
+    // Replicas report their logs only while there is no leader.
+    let policy = &IsrPolicy { ended_wait: Some(ElectionWait::Reports), ..*policy };
     let mut after = settle_after(before, requested, policy, directories, Some(failed))
         .filter(|after| after.leader.is_some_and(|leader| leader != failed))?;
     if is_whole {
@@ -246,6 +248,7 @@ fn unclean_leader(partition: &PartitionImage, policy: &IsrPolicy<'_>) -> Option<
     }
     let best = if policy.compares_logs {
         log_election::best_of(partition, &serving)
+            .filter(|best| !log_election::awaits_reports(partition, *best, policy))
     } else {
         serving.first().copied()
     };

@@ -8,6 +8,9 @@
 //! | none of the last leader | only an unclean one |
 //!
 //! The last leader times the wait, because only it knows whether its recovery has truncated intact batches.
+//!
+//! With `unclean.leader.election.enable`, an election among several replicas waits briefly for their reports. Any
+//! replica that can be elected ends that wait.
 
 use super::backup_recovery::have_all_reported;
 use super::isr_policy::{DefaultIsrPolicy, IsrPolicy};
@@ -20,14 +23,21 @@ use crate::image::{MetadataImage, PartitionImage};
 use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, TopicPartition};
 use serde::{Deserialize, Serialize};
 
-/// `broker`, the last leader of these partitions, has waited long enough for absent replicas, and has found no intact
-/// batch beyond the end of its logs. Since `drave.version` 7.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ElectionWait {
+    /// The short wait of an unclean election.
+    Reports,
+    /// Only the last leader ends this one, if it has found no intact batch beyond the end of its log.
+    AbsentReplicas,
+}
+
+/// `broker` has waited long enough for the other replicas of these partitions. Since `drave.version` 7.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct EndElectionWaits {
     pub broker: BrokerId,
     pub broker_epoch: BrokerEpoch,
     /// Each with its current leader epoch, which fences a delayed command.
-    pub partitions: Vec<(TopicPartition, LeaderEpoch)>,
+    pub partitions: Vec<(TopicPartition, LeaderEpoch, ElectionWait)>,
 }
 
 impl Command for EndElectionWaits {
@@ -37,13 +47,19 @@ impl Command for EndElectionWaits {
         check_epoch(image, self.broker, self.broker_epoch)?;
         let defaults = DefaultIsrPolicy::new(image, inputs.policy);
         let mut directories = Directories::new(image);
-        let changes = self.partitions.iter().filter_map(|(at, epoch)| {
+        let changes = self.partitions.iter().filter_map(|(at, epoch, wait)| {
             let topic = image.topics.by_id(at.topic)?;
             let before = topic.partition(at.partition)?;
-            if before.leader_epoch != *epoch || before.last_known_leader != Some(self.broker) {
+            let may_end = match wait {
+                ElectionWait::Reports => {
+                    is_trusted(before, self.broker) && can_serve(before, self.broker, &image.brokers)
+                }
+                ElectionWait::AbsentReplicas => before.last_known_leader == Some(self.broker),
+            };
+            if before.leader_epoch != *epoch || !may_end {
                 return None;
             }
-            let policy = IsrPolicy { awaits_absent: false, ..defaults.for_topic(image, &topic.name) };
+            let policy = IsrPolicy { ended_wait: Some(*wait), ..defaults.for_topic(image, &topic.name) };
             Some(changed(topic.id, settle(before, PartitionImage::clone(before), &policy, &mut directories)?))
         });
         Ok((changes.collect(), ()))
@@ -66,15 +82,15 @@ pub(super) fn drop_unchecked_reports(partition: &mut PartitionImage, reporter: B
 
 /// The replica to elect if ISR and ELR are empty. The most recent log is awaited even if its broker has failed again.
 pub(super) fn winner(partition: &PartitionImage, policy: &IsrPolicy<'_>) -> Option<BrokerId> {
-    let is_trusted =
-        |id: &BrokerId| !partition.blank.contains(id) && !partition.recovery.restored.contains(id);
     let serves = |id: &BrokerId| can_serve(partition, *id, policy.brokers);
-    let last =
-        partition.last_known_leader.filter(|id| partition.has_no_eligible_replica() && is_trusted(id))?;
+    let last = partition
+        .last_known_leader
+        .filter(|id| partition.has_no_eligible_replica() && is_trusted(partition, *id))?;
     if !policy.compares_logs || partition.replicas.len() == 1 {
         return Some(last).filter(|id| serves(id) && !partition.is_recovering());
     }
-    if partition.recovery.log_end(last).is_none() || (policy.awaits_absent && !have_all_reported(partition)) {
+    let awaits_absent = policy.ended_wait != Some(ElectionWait::AbsentReplicas);
+    if partition.recovery.log_end(last).is_none() || (awaits_absent && !have_all_reported(partition)) {
         return None;
     }
     let replicas = Vec::from_iter(partition.replica_brokers());
@@ -82,6 +98,22 @@ pub(super) fn winner(partition: &PartitionImage, policy: &IsrPolicy<'_>) -> Opti
     let is_equal = |id: &BrokerId| partition.recovery.log_end(*id) == partition.recovery.log_end(best);
     // Only the last leader is sure to know the latest log start offset.
     if best == last { Some(last).filter(serves) } else { replicas.into_iter().filter(is_equal).find(serves) }
+}
+
+fn is_trusted(partition: &PartitionImage, id: BrokerId) -> bool {
+    !partition.blank.contains(&id) && !partition.recovery.restored.contains(&id)
+}
+
+/// Whether the unclean election of `best` waits, because another replica may be about to offer a more recent log. A
+/// fenced broker may be starting. Members of the ELR have failed, and have not restarted from a crash.
+pub(super) fn awaits_reports(partition: &PartitionImage, best: BrokerId, policy: &IsrPolicy<'_>) -> bool {
+    if policy.ended_wait.is_some() || policy.blank_election {
+        return false;
+    }
+    let is_candidate = |id: &BrokerId| is_trusted(partition, *id) && !partition.elr.contains(id);
+    let candidates = Vec::from_iter(partition.replica_brokers().filter(is_candidate));
+    let have_reported = candidates.iter().all(|id| partition.recovery.log_end(*id).is_some());
+    candidates.len() > 1 && !(have_reported && best_of(partition, &candidates) == Some(best))
 }
 
 /// The candidate with the most recent log. The last leader wins unless another log is known to be more recent.

@@ -66,7 +66,7 @@ pub use delete_topics::{ConfirmDeletions, DeleteTopics, DeletedTopic, TopicRef};
 pub use elect_leaders::{ElectLeaders, RebalanceLeaders};
 pub use failed_logs::{FailedLog, LogsFailed};
 pub use internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
-pub use log_election::{EndElectionWaits, wants_log_ends};
+pub use log_election::{ElectionWait, EndElectionWaits, wants_log_ends};
 pub use mirrors::{EditMirror, MirrorEdit};
 pub use missed_commits::RecordMissedCommit;
 pub use missing_logs::{LogsMissing, MissingLog};

@@ -251,7 +251,11 @@ fn partition_commands_keep_their_bytes() {
 
 #[test]
 fn the_end_of_election_waits_keeps_its_bytes() {
-    let partitions = vec![(TopicPartition { topic: TOPIC, partition: 3 }, LeaderEpoch(5))];
+    let partitions = vec![(
+        TopicPartition { topic: TOPIC, partition: 3 },
+        LeaderEpoch(5),
+        crate::controller::ElectionWait::AbsentReplicas,
+    )];
     pin(
         "end_election_waits",
         EndElectionWaits { broker: BrokerId(1), broker_epoch: BrokerEpoch(2), partitions },

@@ -21,6 +21,7 @@ mod balancer;
 mod config;
 mod confirm;
 mod creation;
+mod deleted_names;
 mod disk_inventory;
 mod elections;
 mod lost_logs;
@@ -218,6 +219,7 @@ impl Reconciler {
         let mut delta = image.topics.delta_since(&last.topics);
         self.note_released(&delta);
         self.note_elections(&delta, image, now.mono);
+        self.note_deleted_names(&delta.gone, last, image, now.mono);
         self.note_restored(last, image);
         self.add_unfinished(image, &mut delta.changed);
         for topic in delta.gone.iter().filter_map(|id| last.topics.by_id(*id)) {

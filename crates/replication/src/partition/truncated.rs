@@ -1,4 +1,4 @@
-//! The copies that truncations below the high watermark leave: lists them for `drave status`, and deletes them.
+//! The copies that truncations leave: lists them for `drave status`, and deletes them.
 
 use super::table::PartitionTable;
 use common::seam::{self, Clock};
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use storage::dirs::{DirHandle, LogDirs};
 use storage::disk::{Disk, Space};
-use storage::log::{CopyState, TruncatedRange};
+use storage::log::{CopyKind, CopyState, TruncatedRange};
 use storage::sync::Mutex;
 use tokio::sync::watch;
 use tokio::time::sleep_until;
@@ -27,9 +27,19 @@ pub struct TruncatedRecords {
 }
 
 impl TruncatedRecords {
+    /// The truncations to report.
     pub fn all(&self) -> Vec<TruncatedRange> {
         let known = self.known.lock();
-        known.values().flatten().filter(|range| range.state != CopyState::Partial).cloned().collect()
+        let reported = known.values().flatten().filter(|range| range.kind == CopyKind::Reported);
+        reported.filter(|range| range.state != CopyState::Partial).cloned().collect()
+    }
+
+    /// Whether the known copies need a look at the disk. An operator may have deleted a reported one.
+    pub(super) fn needs_sweep(&self, dir: &DirHandle, image: &MetadataImage, now: Wall) -> bool {
+        let needs_sweep =
+            |range: &TruncatedRange| range.kind == CopyKind::Reported || is_due(range, image, now);
+        is_scarce(dir.space())
+            || self.known.lock().get(&dir.id()).is_none_or(|ranges| ranges.iter().any(needs_sweep))
     }
 
     pub(super) fn may_have_changed(&self) {
@@ -52,12 +62,7 @@ fn sweep(
     now: Wall,
 ) -> io::Result<Vec<TruncatedRange>> {
     let mut ranges = TruncatedRange::list(disk, dir.path())?;
-    let is_due = |range: &mut TruncatedRange| {
-        let exists =
-            image.topics.by_id(range.topic).is_some() || image.topics.restorable_by_id(range.topic).is_some();
-        !exists || now.since(range.time) >= RETENTION
-    };
-    for range in ranges.extract_if(.., is_due) {
+    for range in ranges.extract_if(.., |range| is_due(range, image, now)) {
         disk.remove(&range.path)?;
     }
     if is_scarce(dir.space()) {
@@ -67,6 +72,12 @@ fn sweep(
         }
     }
     Ok(ranges)
+}
+
+fn is_due(range: &TruncatedRange, image: &MetadataImage, now: Wall) -> bool {
+    let exists =
+        image.topics.by_id(range.topic).is_some() || image.topics.restorable_by_id(range.topic).is_some();
+    !exists || now.since(range.time) >= RETENTION
 }
 
 /// The copies go before producers are rejected.
@@ -86,15 +97,21 @@ async fn watch_dir(table: &Arc<PartitionTable>, dir: &Arc<DirHandle>, metadata: 
     while dir.is_online() {
         let (table, dir, image, now) =
             (table.clone(), dir.clone(), metadata.image(), clock.for_expiry(clock.now()).wall);
-        let swept = seam::run_blocking(move || table.truncated().sweep(&dir, &image, now)).await;
+        let has_changed = changes.borrow_and_update().has_changed();
+        let swept = if has_changed || table.truncated().needs_sweep(&dir, &image, now) {
+            seam::run_blocking(move || table.truncated().sweep(&dir, &image, now)).await
+        } else {
+            Ok(true)
+        };
         sleep_until(clock.next_tick(SWEEP_INTERVAL)).await;
         match swept {
-            Ok(true) => {}
+            Ok(true) => continue,
             // The table owns the sender.
             Ok(false) => _ = changes.changed().await,
             Err(error) => {
                 tracing::warn!(%error, "copies of truncated records could not be checked; retrying")
             }
         }
+        changes.mark_changed();
     }
 }

@@ -4,7 +4,9 @@ use bytes::{BufMut, BytesMut};
 use kafka_protocol::protocol::StrBytes;
 
 use super::codec::put_response_header;
+use super::compacted_copy::CompactedRecords;
 use super::response::{MAX_COPIED_RECORDS, ResponseChunk, ResponseFrame};
+use super::tagged::COMPACTED_COPY;
 use super::varint::put_varint;
 use common::types::{Offset, Uuid};
 
@@ -50,6 +52,8 @@ pub struct PartitionReply {
     pub current_leader: Option<(i32, i32)>,
     /// End offset and epoch; sent from version 12.
     pub snapshot_id: Option<(Offset, i32)>,
+    /// Only for followers.
+    pub compaction: Option<CompactedRecords>,
     /// Producer id and first offset of each aborted transaction; `None` unless the consumer reads committed records
     /// only.
     pub aborted: Option<Vec<(i64, Offset)>>,
@@ -78,6 +82,7 @@ impl Default for PartitionReply {
             diverging_epoch: None,
             current_leader: None,
             snapshot_id: None,
+            compaction: None,
             aborted: None,
             preferred_read_replica: -1,
             records: Vec::new(),
@@ -142,7 +147,7 @@ impl Writer {
         self.no_tags();
     }
 
-    fn partition(&mut self, partition: PartitionReply) {
+    fn partition(&mut self, mut partition: PartitionReply) {
         self.buf.put_i32(partition.index);
         self.buf.put_i16(partition.error);
         self.buf.put_i64(partition.high_watermark);
@@ -154,9 +159,9 @@ impl Writer {
         if self.version >= 11 {
             self.buf.put_i32(partition.preferred_read_replica);
         }
-        self.records(partition.records);
+        self.records(std::mem::take(&mut partition.records));
         if self.flexible() {
-            self.partition_tags(partition.diverging_epoch, partition.current_leader, partition.snapshot_id);
+            self.partition_tags(&partition);
         }
     }
 
@@ -188,16 +193,14 @@ impl Writer {
         }
     }
 
-    /// Writes the number of tagged fields, then the tag, size and value of each. A value ends with an empty tag
-    /// section.
-    fn partition_tags(
-        &mut self,
-        diverging: Option<(i32, Offset)>,
-        leader: Option<(i32, i32)>,
-        snapshot: Option<(Offset, i32)>,
-    ) {
+    /// Writes the number of tagged fields, then the tag, size and value of each. Kafka's values end with an empty
+    /// tag section.
+    fn partition_tags(&mut self, partition: &PartitionReply) {
+        let PartitionReply {
+            diverging_epoch: diverging, current_leader: leader, snapshot_id: snapshot, ..
+        } = *partition;
         let buf = &mut self.buf;
-        let set = [diverging.is_some(), leader.is_some(), snapshot.is_some()];
+        let set = [diverging.is_some(), leader.is_some(), snapshot.is_some(), partition.compaction.is_some()];
         buf.put_u8(set.into_iter().map(u8::from).sum());
         if let Some((epoch, end)) = diverging {
             buf.put_slice(&[0, 13]);
@@ -216,6 +219,11 @@ impl Writer {
             buf.put_i64(end);
             buf.put_i32(epoch);
             buf.put_u8(0);
+        }
+        if let Some(value) = partition.compaction.map(CompactedRecords::encode) {
+            put_varint(buf, COMPACTED_COPY as u32);
+            put_varint(buf, value.len() as u32);
+            buf.put_slice(&value);
         }
     }
 

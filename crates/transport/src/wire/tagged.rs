@@ -96,6 +96,9 @@ pub const REDRIVEN: i32 = 10_000;
 /// records that can return.
 pub const GIVEN_UP: i32 = 10_001;
 
+/// A field of a partition in a follower's Fetch and in its response. See [`super::compacted_copy`].
+pub const COMPACTED_COPY: i32 = 10_000;
+
 /// A field of DeleteTopics: the topics cannot be restored.
 pub const FINAL: i32 = 10_000;
 

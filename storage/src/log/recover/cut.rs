@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::Load;
 use crate::log::offset_mark::OffsetMark;
-use crate::log::truncated::{LogTail, TailPart};
+use crate::log::truncated::{CopyKind, LogTail, TailPart};
 use crate::log::{LogWriter, Offset};
 use crate::segment::Segment;
 use crate::segment::inspect::{Found, Inspection};
@@ -45,7 +45,12 @@ impl Load<'_> {
             self.has_offset_marks = true;
         }
         let offsets = end..intact_end.max(replica.high_watermark);
-        LogTail { dir: self.dir.clone(), offsets, parts }.keep(replica.topic, replica.partition, time)
+        LogTail { dir: self.dir.clone(), offsets, parts }.keep(
+            replica.topic,
+            replica.partition,
+            time,
+            CopyKind::Reported,
+        )
     }
 
     /// Begins a new part after each damage, at which readers of a file stop. Returns the offset after the last intact

@@ -1,6 +1,6 @@
 use super::*;
-use crate::controller::EndElectionWaits;
 use crate::controller::scenarios::World;
+use crate::controller::{ElectionWait, EndElectionWaits};
 
 /// Three brokers with the partition t-0, which broker 1 leads.
 fn cluster() -> World {
@@ -147,10 +147,14 @@ fn after_power_failure() -> World {
 }
 
 fn end_wait(world: &mut World, broker: i32) -> Option<i32> {
+    end(world, broker, ElectionWait::AbsentReplicas)
+}
+
+fn end(world: &mut World, broker: i32, wait: ElectionWait) -> Option<i32> {
     let broker = BrokerId(broker);
     let broker_epoch = world.image.brokers.get(broker).unwrap().epoch;
     let at = TopicPartition { topic: world.topic("t").id, partition: 0 };
-    let partitions = vec![(at, partition(world).leader_epoch)];
+    let partitions = vec![(at, partition(world).leader_epoch, wait)];
     world.decide(EndElectionWaits { broker, broker_epoch, partitions }).unwrap();
     partition(world).leader.map(|leader| leader.0)
 }
@@ -171,6 +175,7 @@ fn only_the_last_leader_ends_the_wait_for_absent_replicas() {
     world.run("fence 1");
     assert_eq!([report(&mut world, 2, 0, 200), end_wait(&mut world, 3)], [None; 2]);
     assert_eq!([report(&mut world, 3, 0, 100), end_wait(&mut world, 2)], [None; 2]);
+    assert_eq!(end(&mut world, 3, ElectionWait::Reports), None);
     assert_eq!(end_wait(&mut world, 3), Some(2));
 }
 
@@ -193,4 +198,29 @@ fn an_unclean_election_takes_the_most_recent_log_without_the_last_leader() {
         world.run(command);
         assert_eq!(partition(&world).leader, Some(BrokerId(2)));
     }
+}
+
+fn with_unclean_elections() -> World {
+    let mut world = cluster();
+    world.run("alter-configs\n topic t set:unclean.leader.election.enable=true");
+    world
+}
+
+#[test]
+fn unclean_elections_compare_the_logs_of_replicas_that_start_together() {
+    let mut world = with_unclean_elections();
+    world.run("register 2 crashed");
+    start(&mut world, &[1, 3], "crashed");
+    assert_eq!([(3, 100), (1, 1900), (2, 2000)].map(|(id, end)| report(&mut world, id, 0, end)), [None; 3]);
+    world.run("unfence 2");
+    assert_eq!(partition(&world).leader, Some(BrokerId(2)));
+}
+
+#[test]
+fn any_available_replica_ends_the_wait_of_an_unclean_election() {
+    let mut world = with_unclean_elections();
+    start(&mut world, &[1, 2, 3], "crashed");
+    world.run("fence 3");
+    assert_eq!([report(&mut world, 1, 0, 100), report(&mut world, 2, 0, 2000)], [None; 2]);
+    assert_eq!([3, 1].map(|id| end(&mut world, id, ElectionWait::Reports)), [None, Some(2)]);
 }

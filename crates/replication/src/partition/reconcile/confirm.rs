@@ -4,7 +4,7 @@
 use super::Reconciler;
 use common::types::{LeaderEpoch, Mono, TopicPartition, Uuid};
 use metadata::MetadataImage;
-use metadata::controller::{FailedLog, MissingLog, Released, ReportedLog};
+use metadata::controller::{ElectionWait, FailedLog, MissingLog, Released, ReportedLog};
 use metadata::image::TopicsDelta;
 use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
@@ -25,8 +25,8 @@ pub struct Confirmations {
     pub missing: Vec<MissingLog>,
     /// Log ends that the controller needs for elections.
     pub log_ends: Vec<ReportedLog>,
-    /// Elections that need not wait for absent replicas any longer.
-    pub overdue: Vec<(TopicPartition, LeaderEpoch)>,
+    /// Elections that need not wait for other replicas any longer.
+    pub overdue: Vec<(TopicPartition, LeaderEpoch, ElectionWait)>,
 }
 
 /// The state behind the [`Confirmations`].

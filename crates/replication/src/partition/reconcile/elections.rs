@@ -3,7 +3,7 @@
 use super::Reconciler;
 use common::types::{LeaderEpoch, Mono, TopicPartition};
 use metadata::MetadataImage;
-use metadata::controller::{ReportedLog, wants_log_ends};
+use metadata::controller::{ElectionWait, ReportedLog, wants_log_ends};
 use metadata::features::has_format_5;
 use metadata::image::TopicsDelta;
 use std::time::Duration;
@@ -12,13 +12,17 @@ use std::time::Duration;
 const ABSENT_REPLICA_WAIT: Duration = Duration::from_secs(10);
 /// Delays the reports that only an unclean election can use, so that an ordinary restart causes none.
 const REPORT_DELAY: Duration = Duration::from_secs(1);
+/// How long an unclean election waits for the reports of other replicas once this one is available.
+const REPORT_WAIT: Duration = Duration::from_secs(2);
 
 /// A partition without a leader.
 pub(super) struct PendingElection {
     epoch: LeaderEpoch,
     has_no_eligible_replica: bool,
-    /// The last change of the other fields.
+    /// The last change of the fields above.
     since: Mono,
+    /// Since when this broker has also been active.
+    available_since: Option<Mono>,
 }
 
 impl Reconciler {
@@ -34,7 +38,8 @@ impl Reconciler {
                     let same = known.filter(|known| {
                         known.epoch == epoch && known.has_no_eligible_replica == has_no_eligible_replica
                     });
-                    let new = PendingElection { epoch, has_no_eligible_replica, since: now };
+                    let new =
+                        PendingElection { epoch, has_no_eligible_replica, since: now, available_since: None };
                     self.elections.insert(at, same.unwrap_or(new));
                 }
             }
@@ -65,18 +70,29 @@ impl Reconciler {
         logs.collect()
     }
 
+    /// Only the controller knows whether unclean elections are enabled: its static configuration counts.
     pub(super) fn overdue_elections(
-        &self,
+        &mut self,
         image: &MetadataImage,
         now: Mono,
-    ) -> Vec<(TopicPartition, LeaderEpoch)> {
-        let overdue = self.elections.iter().filter_map(|(at, election)| {
-            let is_overdue = has_format_5(image)
-                && election.has_no_eligible_replica
+    ) -> Vec<(TopicPartition, LeaderEpoch, ElectionWait)> {
+        let (me, table) = (self.parts.me, &self.parts.table);
+        let overdue = self.elections.iter_mut().filter_map(|(at, election)| {
+            let partition = image.topics.partition(*at).filter(|_| has_format_5(image))?;
+            election.available_since =
+                image.brokers.is_active(me).then(|| election.available_since.unwrap_or(now));
+            let ends_all_waits = election.has_no_eligible_replica
                 && now.since(election.since) >= ABSENT_REPLICA_WAIT
-                && image.topics.partition(*at)?.last_known_leader == Some(self.parts.me)
-                && !self.parts.table.get(*at).ok()?.has_cut_intact_batches();
-            is_overdue.then_some((*at, election.epoch))
+                && partition.last_known_leader == Some(me)
+                && table.get(*at).is_ok_and(|replica| !replica.has_cut_intact_batches());
+            if ends_all_waits {
+                return Some((*at, election.epoch, ElectionWait::AbsentReplicas));
+            }
+            (now.since(election.available_since?) >= REPORT_WAIT).then_some((
+                *at,
+                election.epoch,
+                ElectionWait::Reports,
+            ))
         });
         overdue.collect()
     }

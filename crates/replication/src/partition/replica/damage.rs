@@ -90,6 +90,8 @@ impl Replica {
         if inner.state.has_resigned() || inner.shadow.is_some() {
             return Err(io::Error::other("the replica is being moved or closed").into());
         }
+        // The source of a repair may have compacted less.
+        inner.inherited_compaction = None;
         let changed = change(&mut inner.log);
         if inner.log.has_failed() {
             self.resign(&mut inner);

@@ -11,7 +11,8 @@ use common::types::{ErrorCode, LeaderEpoch, Now, Offset};
 use metadata::change::LogEnd;
 use std::ops::Range;
 use std::sync::Arc;
-use storage::log::RemoteStart;
+use storage::log::{CopyKind, RemoteStart};
+use transport::wire::compacted_copy::{CompactedRecords, PartialCopy};
 
 /// The leader's offsets in a fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +34,7 @@ pub struct FetchPosition {
     pub may_acknowledge: bool,
     /// The checkpoint has the log start.
     pub is_log_start_checkpointed: bool,
+    pub copy: Option<PartialCopy>,
 }
 
 /// The position of a fetch, to check that its response still applies.
@@ -51,6 +53,8 @@ pub(in crate::partition) enum Truncation<'a> {
     RestartAt(Offset),
     /// All records: the leader has removed tombstones or transaction markers that this log lacks.
     Recopy,
+    /// The open transactions of a partial copy, from this offset on: the leader may have removed their markers.
+    OpenTransactions(Offset),
     /// All local records: the log continues after those in the object store.
     SkipRemote(&'a RemoteStart),
     /// The damaged offsets from this one to the log end.
@@ -88,6 +92,8 @@ impl Replica {
             log_start: log_start.min(written),
             may_acknowledge,
             is_log_start_checkpointed,
+            // Damage can hide an open transaction.
+            copy: inner.partial_copy().filter(|_| !self.needs_repair()),
         })
     }
 
@@ -128,12 +134,26 @@ impl Replica {
         leader: LeaderOffsets,
         now: Now,
     ) -> Result<Offset, ErrorCode> {
+        self.append_compacted(fetched_at, records, None, leader, now)
+    }
+
+    /// Like [`Replica::append_fetched`], with the leader's account of their compaction.
+    pub fn append_compacted(
+        self: &Arc<Self>,
+        fetched_at: FetchedAt,
+        records: &Bytes,
+        compaction: Option<CompactedRecords>,
+        leader: LeaderOffsets,
+        now: Now,
+    ) -> Result<Offset, ErrorCode> {
         self.check_dir()?;
         let mut inner = self.inner.lock();
         inner.check_position(fetched_at)?;
         if !records.is_empty() {
             self.topic.add(TopicCount::ReplicationBytesIn, records.len() as u64);
-            let inherited = inner.log.inherit_purged_end(records, leader.high_watermark);
+            inner.inherit_compaction(compaction.map(|it| it.compacted));
+            let purged_end = compaction.map_or(leader.high_watermark, |it| it.purged_end);
+            let inherited = inner.log.inherit_purged_end(records, purged_end);
             inherited.map_err(|error| self.storage_error(&mut inner, &error))?;
             let appended = inner.log.append_as_follower(records, now);
             // After an error, the batches before it remain, and the next fetch continues after them.
@@ -184,7 +204,7 @@ impl Replica {
         self.complete_copy().map(drop).map_err(|_| ErrorCode::KafkaStorageError)
     }
 
-    /// Keeps a copy of the batches that `cut` removes, if some are committed. Blocks, but not under the lock.
+    /// Keeps a copy of the batches that `cut` removes, if some may be committed. Blocks, but not under the lock.
     pub(in crate::partition) fn keep_committed(
         &self,
         fetched_at: FetchedAt,
@@ -197,12 +217,14 @@ impl Replica {
         let to = inner.truncation_offset(cut);
         // These records are deleted on all replicas, or are in the object store.
         let is_obsolete = matches!(cut, Truncation::RestartAt(_) | Truncation::SkipRemote(_));
-        if is_obsolete || to >= inner.state.high_watermark() {
+        let is_committed = to < inner.state.high_watermark();
+        if is_obsolete || !(is_committed || to < inner.recovered_end) {
             return Ok(());
         }
         let tail = inner.log.tail_from(to).map_err(|error| self.storage_error(&mut inner, &error))?;
         drop(inner);
-        let kept = tail.keep(self.id.topic, self.id.partition, now.wall);
+        let kind = if is_committed { CopyKind::Reported } else { CopyKind::Precaution };
+        let kept = tail.keep(self.id.topic, self.id.partition, now.wall, kind);
         kept.map_err(|error| self.storage_error(&mut self.inner.lock(), &error.into()))
     }
 
@@ -243,13 +265,19 @@ impl Replica {
         inner.check_truncation(fetched_at, cut)?;
         let to = inner.truncation_offset(cut);
         let done = match cut {
-            Truncation::ByEpoch { .. } | Truncation::LostTail(_) | Truncation::Failback(_) => {
-                inner.log.truncate_to(to, now).map(drop)
-            }
+            Truncation::ByEpoch { .. }
+            | Truncation::LostTail(_)
+            | Truncation::OpenTransactions(_)
+            | Truncation::Failback(_) => inner.log.truncate_to(to, now).map(drop),
             Truncation::SkipRemote(start) => inner.log.restart_after_remote(start, now),
             Truncation::RestartAt(_) | Truncation::Recopy => inner.log.truncate_fully_and_start_at(to, now),
         };
         inner.checkpointed_log_start = inner.checkpointed_log_start.min(inner.log.log_start_offset());
+        inner.recovered_end = inner.recovered_end.min(inner.log.log_end_offset());
+        if inner.partial_copy().is_some_and(|copy| copy.has_open_transaction) {
+            // Overlapping transactions could lead back to the log start, one truncation at a time.
+            inner.inherited_compaction = None;
+        }
         self.log_changed(&mut inner);
         if let Err(error) = done {
             inner.max_recovery_point = max_recovery_point;
@@ -290,9 +318,10 @@ impl Inner {
             }
             Truncation::Recopy => self.log.log_start_offset(),
             Truncation::SkipRemote(start) => start.producers.end(),
-            Truncation::RestartAt(offset) | Truncation::LostTail(offset) | Truncation::Failback(offset) => {
-                offset
-            }
+            Truncation::RestartAt(offset)
+            | Truncation::LostTail(offset)
+            | Truncation::OpenTransactions(offset)
+            | Truncation::Failback(offset) => offset,
         }
     }
 }

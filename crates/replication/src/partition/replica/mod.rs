@@ -17,6 +17,7 @@ mod maintenance;
 mod mirror;
 mod offsets;
 mod overtaking;
+mod partial_copy;
 mod queue;
 mod read;
 mod rejected;
@@ -65,6 +66,7 @@ use storage::dirs::{DirHandle, PartitionName};
 use storage::log::{LogError, LogReader, LogWriter};
 use storage::sync::{ArcSwap, AtomicBool, AtomicI64, AtomicU8};
 use transactions::Verifications;
+use transport::wire::compacted_copy::CompactedEnd;
 
 /// This broker's replica of a partition.
 #[derive(Debug)]
@@ -115,6 +117,11 @@ struct Inner {
     checkpointed_log_start: Offset,
     /// Limits the checkpoints during a truncation: the records above are about to be removed.
     max_recovery_point: Offset,
+    /// The end of the records that the log had when it was opened. The checkpointed high watermark may be older than
+    /// their commit.
+    recovered_end: Offset,
+    /// See `partial_copy`.
+    inherited_compaction: Option<CompactedEnd>,
     /// Set while the replica moves to another log directory.
     shadow: Option<Shadow>,
     /// Transactions whose first batch here waits for the coordinator.
@@ -166,6 +173,8 @@ impl Replica {
             synced_bytes: 0,
             checkpointed_log_start,
             max_recovery_point,
+            recovered_end: view.log_end_offset,
+            inherited_compaction: None,
             shadow: None,
             verifications: Verifications::default(),
             elected: Mono::default(),

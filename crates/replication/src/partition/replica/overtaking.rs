@@ -4,8 +4,9 @@
 //! its state may have expired (KIP-360). If its second batch were appended first, librdkafka would report both as
 //! stored. So the broker remembers the lowest sequence that it has refused, and refuses later ones too.
 //!
-//! That knowledge can be missing: another leader or an earlier process may have refused a batch. A sequence above 0 is
-//! then refused once. Producers retry in order, so any earlier batch arrives before the retry.
+//! That knowledge can be missing: an earlier process or another leader may have refused a batch, even that of
+//! a deleted topic of the same name. A sequence above 0 is then refused once. Producers retry in order, so any earlier
+//! batch arrives before the retry.
 
 use super::{AppendRejected, Inner, Replica};
 use common::types::{ErrorCode, LeaderEpoch, Mono, TopicPartition};
@@ -20,6 +21,8 @@ use storage::sync::Mutex;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// An upper limit for the time that a request is in flight.
 const MAX_REQUEST_AGE: Duration = Duration::from_secs(300);
+/// How long requests for a deleted topic can reach its leaders: the default `metadata.max.age.ms`, and their flight.
+const DELETED_TOPIC_MEMORY: Duration = Duration::from_secs(300).saturating_add(MAX_REQUEST_AGE);
 /// About 6 MB for the whole broker.
 const MAX_REFUSALS: usize = 50_000;
 const RETRY_IN_ORDER: &str =
@@ -37,6 +40,8 @@ struct Refusals {
     lowest: BTreeMap<Key, Refusal>,
     /// The table was full, so it may lack relevant refusals until then.
     incomplete_until: Mono,
+    /// By name, the time until which other brokers may refuse batches.
+    deleted_topics: BTreeMap<String, Mono>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -71,6 +76,12 @@ impl RefusedBatches {
         if let Ok(batch) = BatchHeader::parse(records) {
             self.note_batch(partition, &batch, code, now);
         }
+    }
+
+    pub(in crate::partition) fn topics_deleted(&self, names: Vec<String>, now: Mono) {
+        let deleted = &mut self.0.lock().deleted_topics;
+        deleted.retain(|_, until| *until > now);
+        deleted.extend(names.into_iter().map(|name| (name, now.plus(DELETED_TOPIC_MEMORY))));
     }
 
     pub(super) fn note_batch(
@@ -109,7 +120,7 @@ impl Refusals {
     /// Whether `batch` may be its producer's first one in a partition that this broker has led since `elected`.
     fn admit(
         &mut self,
-        partition: TopicPartition,
+        (topic, partition): (&str, TopicPartition),
         (leader_epoch, elected): (LeaderEpoch, Mono),
         batch: &BatchHeader,
         now: Mono,
@@ -122,6 +133,7 @@ impl Refusals {
         }
         let is_uncertain = earlier.is_some()
             || (leader_epoch > LeaderEpoch(0) && now.since(elected) < MAX_REQUEST_AGE)
+            || self.deleted_topics.get(topic).is_some_and(|until| now < *until)
             || now < self.incomplete_until
             || self.lowest.contains_key(&(batch.producer_id, None));
         let probed_in = Some(leader_epoch);
@@ -157,7 +169,7 @@ impl Replica {
         for run in batches.chunk_by(|one, next| one.header.producer_id == next.header.producer_id) {
             let first = &run[0].header;
             let is_unknown = may_pipeline(first) && inner.log.producers().get(first.producer_id).is_none();
-            if is_unknown && !self.refused().0.lock().admit(self.id, leadership, first, now) {
+            if is_unknown && !self.refused().0.lock().admit((self.topic(), self.id), leadership, first, now) {
                 let message = Some(RETRY_IN_ORDER.into());
                 return Err(AppendRejected { message, ..ErrorCode::NotEnoughReplicas.into() });
             }

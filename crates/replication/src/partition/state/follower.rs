@@ -63,8 +63,8 @@ pub(super) struct FollowerState {
     /// It was caught up a moment ago. The high watermark waits for it even outside the ISR: under constant
     /// load it could not join otherwise.
     pub is_keeping_up: bool,
-    /// Set once it has fetched with an empty log: the purged end of the compaction rounds since then.
-    pub purged_since_empty: Option<Offset>,
+    /// Set once it has begun or continued a copy: the purged end of the compaction rounds since then.
+    pub purged_during_copy: Option<Offset>,
 }
 
 impl FollowerState {
@@ -80,7 +80,7 @@ impl FollowerState {
             caught_up_at: None,
             idle: None,
             is_keeping_up: false,
-            purged_since_empty: None,
+            purged_during_copy: None,
         }
     }
 

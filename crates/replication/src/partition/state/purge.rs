@@ -1,26 +1,38 @@
 //! Keeps followers from missing the tombstones and transaction markers that compaction removes (*purges*).
 //!
-//! - **Safety.** A follower that ends below the leader's purged end starts again with an empty log. Only later rounds
-//!   can invalidate that copy. This needs no clock, and no agreement between the replicas' cleaners.
-//! - **Progress.** The leader purges nothing that a live follower has yet to fetch, so a throttled copy completes. A
-//!   fenced broker holds nothing back.
+//! - **Safety.** A follower that ends below the leader's purged end starts again with an empty log, unless it needs
+//!   nothing that was purged (`replica::partial_copy`). Only later rounds can invalidate that copy. This needs no
+//!   clock, and no agreement between the replicas' cleaners.
+//! - **Progress.** The leader purges nothing that a live follower has yet to fetch, so a throttled copy completes. The
+//!   other replicas may lead next, and purge nothing during a copy. A fenced broker holds nothing back.
 
-use super::{FollowerState, State};
+use super::{Assignment, FollowerState, State};
 use common::types::{BrokerEpoch, BrokerId, Offset};
 
 impl State {
-    /// The first offset that a live follower has yet to fetch.
+    /// The first offset that a live follower has yet to fetch. A blank one whose position is unknown may need any.
     pub fn purge_limit(&self) -> Offset {
-        let live = self.followers.iter().filter(|(id, _)| self.assignment.epochs.contains_key(id));
-        live.filter_map(|(_, follower)| Some(follower.acknowledged?.offset)).min().unwrap_or(Offset::MAX)
+        let Assignment { epochs, blank, .. } = &self.assignment;
+        let needed_by = |id: &BrokerId| {
+            let fetched = self.followers.get(id).and_then(|follower| follower.acknowledged);
+            fetched.map(|fetch| fetch.offset).or_else(|| blank.as_ref()?.contains(id).then_some(0))
+        };
+        epochs.keys().filter(|id| **id != self.me).filter_map(needed_by).min().unwrap_or(Offset::MAX)
     }
 
     /// Call this after [`State::check_fetching`].
     pub fn follower_starts_empty(&mut self, id: BrokerId, epoch: BrokerEpoch) {
+        self.follower_in(id, epoch).purged_during_copy = Some(0);
+    }
+
+    /// Likewise, for a follower that needs nothing that was purged. A delayed request must not hide later rounds.
+    pub fn follower_continues_copy(&mut self, id: BrokerId, epoch: BrokerEpoch) {
+        self.follower_in(id, epoch).purged_during_copy.get_or_insert(0);
+    }
+
+    fn follower_in(&mut self, id: BrokerId, epoch: BrokerEpoch) -> &mut FollowerState {
         let known = self.followers.remove(&id).filter(|follower| follower.broker_epoch == epoch);
-        let mut follower = known.unwrap_or_else(|| FollowerState::new(epoch));
-        follower.purged_since_empty = Some(0);
-        self.followers.insert(id, follower);
+        self.followers.entry(id).or_insert(known.unwrap_or_else(|| FollowerState::new(epoch)))
     }
 
     /// Whether this replica can drop its log without the risk of being elected.
@@ -30,7 +42,7 @@ impl State {
 
     /// Call this under the same lock as the replacement of the segments.
     pub fn purged_below(&mut self, end: Offset) {
-        for purged in self.followers.values_mut().filter_map(|follower| follower.purged_since_empty.as_mut())
+        for purged in self.followers.values_mut().filter_map(|follower| follower.purged_during_copy.as_mut())
         {
             *purged = end.max(*purged);
         }
@@ -45,6 +57,6 @@ impl State {
             return 0;
         }
         let known = self.followers.get(&id).filter(|follower| follower.broker_epoch == epoch);
-        known.and_then(|follower| follower.purged_since_empty).unwrap_or(purged_end)
+        known.and_then(|follower| follower.purged_during_copy).unwrap_or(purged_end)
     }
 }

@@ -63,6 +63,9 @@ pub(crate) fn registered((id, epoch): (i32, i64)) -> (BrokerId, BrokerEpoch) {
     (BrokerId(id), BrokerEpoch(epoch))
 }
 
+/// Resolved once, because tests start thousands of brokers.
+static DEFAULT_CONFIG: std::sync::LazyLock<Arc<BrokerConfig>> = std::sync::LazyLock::new(Arc::default);
+
 /// The partitions of one broker process.
 pub(crate) struct BrokerProcess {
     pub reconciler: Reconciler,
@@ -110,7 +113,7 @@ impl BrokerProcess {
             env: LogEnv { disk, files },
             dirs: dirs.clone(),
             table: table.clone(),
-            config: Arc::new(BrokerConfig::default()),
+            config: DEFAULT_CONFIG.clone(),
             roles: roles_out,
             deletions: doomed_out,
         });
@@ -175,6 +178,7 @@ pub(crate) fn first_read() -> FollowerRead {
         broker_epoch: BrokerEpoch(2),
         wanted: ReadPosition { offset: 0, current_epoch: LeaderEpoch(0), last_epoch: LeaderEpoch::NONE },
         log_start: 0,
+        copy: None,
         max_bytes: 100,
         at_least_one: true,
         is_throttled: false,

@@ -92,3 +92,24 @@ fn a_refusal_without_a_replica_counts_even_after_the_table_was_full() {
         assert_eq!([1, 0, 1].map(|it| leader.send(it)), [RETRY, Ok(0), Ok(1)]);
     }
 }
+
+/// The leader of a new topic, which a cluster of three brokers has created after deleting the topic `deleted`.
+fn created_after(deleted: &str) -> Leader {
+    let mut life = BrokerProcess::begin(&Arc::new(FaultDisk::new(1)));
+    for (index, changes) in (1..).zip([placed(Uuid::from_u128(999), deleted, 1, 0), created(TOPIC, 0)]) {
+        let mut image = MetadataImage::clone(&image(index, &changes));
+        image.brokers = pair::truth(ME, 0, &[ME]).image(0).brokers.clone();
+        life.reconciler.reconcile(Arc::new(image), NOW);
+    }
+    Leader { life, in_groups: false, now: NOW }
+}
+
+#[test]
+fn the_leader_of_a_deleted_topic_of_the_same_name_may_have_refused_a_batch() {
+    let leader = created_after("orders");
+    assert_eq!([41, 40, 41, 40, 41].map(|it| leader.send(it)), [RETRY, RETRY, RETRY, Ok(0), Ok(1)]);
+    assert_eq!(created_after("orders").send(0), Ok(0));
+    assert_eq!(created_after("other").send(41), Ok(0));
+    let later = Leader { now: NOW.plus(Duration::from_secs(600)), ..created_after("orders") };
+    assert_eq!(later.send(41), Ok(0));
+}

@@ -32,6 +32,40 @@ impl Brokers {
         self.assign(None);
     }
 
+    fn elect(&mut self, leader: i32) {
+        (self.leader, self.epoch) = (leader, self.epoch + 1);
+        self.assign(None);
+    }
+
+    fn make_blank(&mut self, id: i32) {
+        let image = self.image(None);
+        let mut partition = PartitionImage::clone(image.topics.by_id(TOPIC).unwrap().partition(0).unwrap());
+        (partition.blank, partition.partition_epoch) = (vec![BrokerId(id)], partition.partition_epoch.next());
+        self.changes.push(Change::PartitionChanged(PartitionChanged { topic: TOPIC, partition }));
+        self.assign(None);
+    }
+
+    /// Appends one transaction of each producer, with all records before the first marker.
+    fn transact(&self, producers: &[i64], outcome: Outcome) {
+        let (epoch, end) = (LeaderEpoch(self.epoch), EndTxn { outcome, coordinator_epoch: LeaderEpoch(0) });
+        let written = self.replica(self.leader).change_for_repair(&mut |log| {
+            for &id in producers {
+                let producer = ProducerFields { id, epoch: 0, base_sequence: 0 };
+                let mut batch = BatchBuilder::new(Compression::NONE).producer(producer).transactional();
+                batch.push(NOW.wall.unix_ms(), Some(b"gone"), Some(b"value"), &[]);
+                batch.push(NOW.wall.unix_ms(), Some(id.to_string().as_bytes()), Some(b"value"), &[]);
+                log.append(&mut batch.finish().unwrap(), AppendOrigin::Client, epoch, NOW).unwrap();
+            }
+            for &id in producers {
+                log.append_marker((id, 0), end, false, epoch, NOW).unwrap();
+                // The emptied last batch of a producer would keep its marker.
+                log.append_marker((id, 1), end, false, epoch, NOW).unwrap();
+            }
+            Ok(())
+        });
+        written.unwrap();
+    }
+
     fn assign(&mut self, fenced: Option<i32>) {
         let image = self.image(fenced);
         self.lives.iter_mut().for_each(|life| _ = life.reconciler.reconcile(image.clone(), NOW));
@@ -70,14 +104,25 @@ impl Brokers {
 
     /// Enough rounds to remove a marker.
     fn compact(&self) {
-        let leader = self.replica(self.leader);
+        self.compact_on(&[self.leader]);
+    }
+
+    fn compact_on(&self, ids: &[i32]) {
         for _ in 0..4 {
             self.put("tick", Some(b""));
-            let segments = leader.compactable(NOW).unwrap().unwrap();
-            let compacted =
-                segments
-                    .compact(&leader.compaction_rules(NOW), &mut OffsetMap::new(1 << 12, 0), &mut |_| true);
-            assert!(leader.install_compacted(compacted.unwrap()).unwrap());
+            for id in ids {
+                if *id != self.leader {
+                    self.catch_up(*id);
+                }
+                let replica = self.replica(*id);
+                let segments = replica.compactable(NOW).unwrap().unwrap();
+                let compacted = segments.compact(
+                    &replica.compaction_rules(NOW),
+                    &mut OffsetMap::new(1 << 12, 0),
+                    &mut |_| true,
+                );
+                assert!(replica.install_compacted(compacted.unwrap()).unwrap());
+            }
         }
     }
 
@@ -152,11 +197,8 @@ fn a_follower_keeps_its_log_until_it_cannot_be_elected() {
     assert_eq!((brokers.try_fetch(3), brokers.history(3)), (Err(ErrorCode::PositionOutOfRange), vec![true]));
     let image = brokers.image(None);
     assert!(brokers.lives[2].reconciler.is_waiting());
-    assert_eq!(brokers.lives[2].reconciler.reconcile(image.clone(), NOW).missing.len(), 1);
-    let mut partition = PartitionImage::clone(image.topics.by_id(TOPIC).unwrap().partition(0).unwrap());
-    (partition.blank, partition.partition_epoch) = (vec![BrokerId(3)], partition.partition_epoch.next());
-    brokers.changes.push(Change::PartitionChanged(PartitionChanged { topic: TOPIC, partition }));
-    brokers.assign(None);
+    assert_eq!(brokers.lives[2].reconciler.reconcile(image, NOW).missing.len(), 1);
+    brokers.make_blank(3);
     brokers.catch_up(3);
     assert!(brokers.history(3).is_empty());
 }
@@ -200,20 +242,8 @@ fn a_follower_that_has_missed_only_values_continues() {
 #[test]
 fn a_follower_that_has_missed_a_marker_copies_the_log_again() {
     let mut brokers = Brokers::new();
-    let producer = ProducerFields { id: 7, epoch: 0, base_sequence: 0 };
-    let mut batch = BatchBuilder::new(Compression::NONE).producer(producer).transactional();
-    batch.push(NOW.wall.unix_ms(), Some(b"gone"), Some(b"aborted"), &[]);
-    let mut batch = batch.finish().unwrap();
-    let written = brokers.replica(1).change_for_repair(&mut |log| {
-        log.append(&mut batch, AppendOrigin::Client, LeaderEpoch(1), NOW).unwrap();
-        let abort = EndTxn { outcome: Outcome::Abort, coordinator_epoch: LeaderEpoch(0) };
-        log.append_marker((7, 0), abort, false, LeaderEpoch(1), NOW).unwrap();
-        // The emptied last batch of a producer would keep its marker.
-        log.append_marker((7, 1), abort, false, LeaderEpoch(1), NOW).unwrap();
-        Ok(())
-    });
-    written.unwrap();
-    assert_eq!(brokers.fetch(3), 1);
+    brokers.transact(&[7], Outcome::Abort);
+    assert_eq!(brokers.fetch(3), 2);
     brokers.assign(Some(3));
     brokers.compact();
     brokers.catch_up(3);
@@ -230,4 +260,95 @@ fn a_copy_in_another_log_directory_has_the_purged_end() {
     let start = storage::log::LogCheckpoint { recovery_point: copy.end(), ..Default::default() };
     let log = storage::log::LogWriter::open(env, copy.path(), Default::default(), start, NOW).unwrap();
     assert_eq!(log.purged_end(), 2);
+}
+
+/// Broker 1 has purged a tombstone after the records of `fill`, and broker 2 has copied the result.
+fn purged_after(fill: impl Fn(&Brokers)) -> Brokers {
+    let brokers = Brokers::new();
+    fill(&brokers);
+    brokers.put("other", None);
+    brokers.compact();
+    brokers.catch_up(2);
+    brokers
+}
+
+#[test]
+fn a_copy_continues_although_the_leader_changes_after_each_fetch() {
+    let mut brokers = purged_after(|it| ["a", "b", "c", "d"].iter().for_each(|key| it.put(key, Some(b""))));
+    let ends = [1, 2, 1, 2].map(|leader| {
+        brokers.elect(leader);
+        brokers.fetch(3)
+    });
+    assert_eq!(ends, [1, 2, 3, 4]);
+}
+
+#[test]
+fn a_copy_starts_again_if_the_new_leader_has_purged_a_tombstone_that_it_needs() {
+    let mut brokers = purged_after(|it| it.put("gone", Some(b"value")));
+    assert_eq!(brokers.fetch(3), 1);
+    brokers.elect(2);
+    brokers.put("gone", None);
+    brokers.compact();
+    brokers.catch_up(3);
+    assert!(brokers.history(3).is_empty());
+}
+
+#[test]
+fn a_copy_is_only_as_compacted_as_each_of_its_sources() {
+    let mut brokers = Brokers::new();
+    ["kept", "gone"].iter().for_each(|key| brokers.put(key, Some(b"value")));
+    brokers.put("gone", None);
+    brokers.catch_up(2);
+    brokers.assign(Some(2));
+    brokers.compact();
+    assert!(brokers.history(1).is_empty());
+    brokers.catch_up(2);
+    let ends = [1, 2, 1].map(|leader| {
+        brokers.elect(leader);
+        brokers.fetch(3)
+    });
+    assert_eq!(ends, [1, 2, 0]);
+}
+
+#[test]
+fn a_copy_starts_again_if_an_unclean_election_has_replaced_the_compacted_records() {
+    let mut brokers = Brokers::new();
+    brokers.put("gone", Some(b"value"));
+    brokers.catch_up(2);
+    brokers.compact();
+    assert_eq!(brokers.fetch(3), 1);
+    brokers.elect(2);
+    brokers.put("gone", None);
+    brokers.compact();
+    assert_eq!(brokers.fetch(3), 0);
+}
+
+#[test]
+fn a_copy_that_ends_within_transactions_continues_before_them() {
+    // The batches are at offsets 1 and 3, and the first marker at 5.
+    for (end, next_ends) in [(3, [1, 3]), (5, [1, 3]), (6, [3, 0])] {
+        let mut brokers = purged_after(|it| {
+            it.put("kept", Some(b"value"));
+            it.transact(&[7, 8], Outcome::Commit);
+        });
+        assert!((0..9).any(|_| brokers.fetch(3) == end));
+        brokers.elect(2);
+        assert_eq!([brokers.fetch(3), brokers.fetch(3)], next_ends);
+        brokers.catch_up(3);
+        assert!(brokers.replica(3).open_transactions().is_empty());
+        assert!(brokers.lives[2].table.data_losses().all().is_empty());
+    }
+}
+
+#[test]
+fn all_replicas_keep_their_tombstones_during_a_copy_to_a_live_broker() {
+    let mut brokers = Brokers::new();
+    brokers.changes.push(Change::feature_level(metadata::change::DRAVE_VERSION, 6));
+    brokers.make_blank(3);
+    brokers.put("gone", None);
+    for (fenced, kept) in [(None, 1), (Some(3), 0)] {
+        brokers.assign(fenced);
+        brokers.compact_on(&[2, 1]);
+        assert_eq!([1, 2].map(|id| brokers.history(id).len()), [kept; 2]);
+    }
 }

@@ -6,6 +6,7 @@ use crate::partition::replica::{FetchedAt, LeaderOffsets};
 use crate::partition::truncated::RETENTION;
 use crate::partition::truncation::truncate_by_epoch;
 use metadata::change::{DRAVE_VERSION, LogEnd};
+use metadata::controller::ElectionWait;
 use std::io::IoSlice;
 use storage::disk::Open;
 use storage::log::{CopyState, TruncatedRange};
@@ -64,6 +65,31 @@ fn committed_records_are_kept_until_they_expire_or_their_topic_is_deleted() {
 }
 
 #[test]
+fn records_above_the_checkpointed_high_watermark_are_kept_without_a_report() {
+    let disk = Arc::new(FaultDisk::new(1));
+    drop(follower(&disk));
+    disk.crash();
+    let mut life = BrokerProcess::begin(&disk);
+    life.reconciler.reconcile(following(), NOW);
+    truncate(&life, 2);
+    // This record is newer than the crash, and not committed.
+    let asked = FetchedAt { epoch: LeaderEpoch(0), offset: 2 };
+    let leader = LeaderOffsets { high_watermark: 2, log_start: 0 };
+    life.replica(TOPIC).append_fetched(asked, &batch_at(2), leader, NOW).unwrap();
+    truncate(&life, 2);
+    assert!(swept(&life, &following(), NOW.wall).is_empty() && life.table.data_losses().all().is_empty());
+    let [range] = &TruncatedRange::list(&*disk, "/data".as_ref()).unwrap()[..] else {
+        panic!("not one copy")
+    };
+    assert_eq!(kept_file(&disk, range, 2), [2, 3, 4].map(batch_at).concat());
+    let expiry = NOW.wall.plus(RETENTION);
+    let needs_sweep = |now| life.table.truncated().needs_sweep(&life.dirs.all()[0], &following(), now);
+    assert_eq!([NOW.wall, expiry].map(needs_sweep), [false, true]);
+    swept(&life, &following(), expiry);
+    assert!(!disk.has_dir(&range.path));
+}
+
+#[test]
 fn kept_records_give_way_on_a_nearly_full_disk() {
     let disk = Arc::new(FaultDisk::new(1));
     let life = follower(&disk);
@@ -100,8 +126,10 @@ fn the_last_leader_ends_the_wait_unless_it_has_truncated_intact_batches() {
             let mut life = BrokerProcess::begin(&disk);
             let first = life.reconciler.reconcile(leaderless(), NOW);
             assert_eq!((first.log_ends[0].end.offset, first.overdue.len()), (damaged as Offset, 0));
+            let soon = life.reconciler.reconcile(leaderless(), NOW.plus(Duration::from_secs(2)));
+            assert_eq!(soon.overdue[0].2, ElectionWait::Reports);
             let later = life.reconciler.reconcile(leaderless(), NOW.plus(Duration::from_secs(10)));
-            assert_eq!(later.overdue.len(), usize::from(is_torn));
+            assert_eq!(later.overdue[0].2 == ElectionWait::AbsentReplicas, is_torn);
             let kept = swept(&life, &leaderless(), NOW.wall).pop();
             let kept = kept.map(|range| (kept_file(&disk, &range, 3), range.offsets));
             assert_eq!(kept, (!is_torn).then(|| ([batch_at(3), batch_at(4)].concat(), 2..5)));

@@ -1,0 +1,121 @@
+//! Replication throttles on a follower.
+
+use super::*;
+
+/// The rate is 100 bytes per second, with a burst of one second.
+#[tokio::test(start_paused = true)]
+async fn a_throttled_follower_does_not_exceed_the_rate() {
+    let mut image = (*truth(1, 0, &[1]).image(0)).clone();
+    let keys = [("follower.replication.throttled.replicas", "*"), ("min.insync.replicas", "1")];
+    image.apply_all(&keys.map(|(key, value)| set(key, value))).unwrap();
+    let image = Arc::new(image);
+    let [mut life, mut follower] = [1, 2].map(|id| broker(id, &[]));
+    life.reconciler.reconcile(image.clone(), NOW);
+    follower.reconciler.reconcile(image, NOW);
+    let (leader, _inbox) = lead(&life);
+    for _ in 0..20 {
+        leader.replica.append_as_coordinator(batch("value"), None, LeaderEpoch(0), NOW).unwrap();
+    }
+    let size = leader.replica.size();
+    follower.table.throttles().follower.set_rate(100, leader.clock.mono());
+    let start = tokio::time::Instant::now();
+    let _fetchers = follow(2, &mut follower, &leader);
+    while follower.replica(TOPIC).published_offsets().log_end != 20 {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    // The last fetch may exceed the rate: nothing waits for it.
+    let minimum = Duration::from_millis((size - 100 - 100) * 1000 / 100);
+    let elapsed = start.elapsed();
+    assert!(elapsed >= minimum, "{size} bytes took {elapsed:?}");
+    assert!(elapsed < minimum * 2, "{size} bytes took {elapsed:?}");
+}
+
+/// Leads several partitions with one record each, and returns one partition per response. Holds the session's fetch
+/// offsets.
+#[derive(Clone, Default)]
+struct OnePartitionPerResponse(Arc<Mutex<BTreeMap<i32, Offset>>>);
+
+impl LeaderConnections for OnePartitionPerResponse {
+    type Connection = OnePartitionPerResponse;
+    fn connect(&self, _to: BrokerId) -> Option<OnePartitionPerResponse> {
+        Some(self.clone())
+    }
+}
+
+impl LeaderConnection for OnePartitionPerResponse {
+    async fn call(
+        &mut self,
+        _key: i16,
+        _version: i16,
+        mut body: Bytes,
+        _timeout: Duration,
+        _: OnProgress<'_>,
+    ) -> Option<Bytes> {
+        let request = FetchRequest::decode(&mut body, VERSION).unwrap();
+        let next = {
+            let mut positions = self.0.lock();
+            let requested = request.topics.iter().flat_map(|topic| &topic.partitions);
+            positions.extend(requested.map(|partition| (partition.partition, partition.fetch_offset)));
+            for forgotten in request.forgotten_topics_data.iter().flat_map(|topic| &topic.partitions) {
+                positions.remove(forgotten);
+            }
+            positions.iter().find(|(_, offset)| **offset == 0).map(|(partition, _)| *partition)
+        };
+        if next.is_none() {
+            tokio::time::sleep(Duration::from_millis(request.max_wait_ms as u64)).await;
+        }
+        let partitions = next.into_iter().map(reply_with_record).collect();
+        let topics = vec![TopicReply { id: TOPIC, partitions, ..TopicReply::default() }];
+        let reply = FetchReply { session_id: 9, topics, ..FetchReply::default() };
+        let frame = reply.encode(0, VERSION).0.into_iter().flat_map(|chunk| match chunk {
+            ResponseChunk::Bytes(bytes) => bytes.to_vec(),
+            ResponseChunk::File(slice) => slice.read().unwrap(),
+        });
+        Some(frame.collect::<Bytes>().slice(HEADER..))
+    }
+}
+
+fn reply_with_record(index: i32) -> PartitionReply {
+    PartitionReply {
+        index,
+        high_watermark: 1,
+        log_start_offset: 0,
+        records: vec![ResponseChunk::Bytes(record("value"))],
+        ..PartitionReply::default()
+    }
+}
+
+/// When one partition exceeds the rate, all others wait too, even if they were requested before.
+#[tokio::test(start_paused = true)]
+async fn a_throttle_limits_all_partitions_together() {
+    const PARTITIONS: i32 = 4;
+    let mut image = (*truth(1, 0, &[1]).image(0)).clone();
+    let first = image.topics.partition(TopicPartition { topic: TOPIC, partition: 0 }).unwrap().clone();
+    let resource = ConfigResource::topic("orders");
+    let value = "*".into();
+    let key = "follower.replication.throttled.replicas".into();
+    let mut changes = vec![Change::ConfigSet(ConfigSet { resource, key, value })];
+    changes.extend((1..PARTITIONS).map(|index| {
+        let partition = PartitionImage { index, ..PartitionImage::clone(&first) };
+        Change::PartitionChanged(PartitionChanged { topic: TOPIC, partition })
+    }));
+    image.apply_all(&changes).unwrap();
+    let mut follower = broker(2, &[]);
+    follower.reconciler.reconcile(Arc::new(image), NOW);
+    let rate = 10;
+    let size = record("value").len();
+    let clock = Clock::start();
+    follower.table.throttles().follower.set_rate(rate, clock.mono());
+    let start = tokio::time::Instant::now();
+    let _fetchers = follow_by(OnePartitionPerResponse::default(), Arc::default(), clock, 2, &mut follower);
+    let has_record = |partition| {
+        let replica = follower.table.get(TopicPartition { topic: TOPIC, partition });
+        replica.unwrap().published_offsets().log_end == 1
+    };
+    while !(0..PARTITIONS).all(has_record) {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    let minimum = Duration::from_secs((PARTITIONS as u64 - 1) * size as u64 / rate as u64 - 1);
+    let elapsed = start.elapsed();
+    assert!(elapsed >= minimum, "{size} bytes of each took {elapsed:?}");
+}
