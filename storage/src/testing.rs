@@ -3,6 +3,7 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::fmt::Display;
+use std::fs::File;
 use std::io::Write;
 
 thread_local! {
@@ -44,9 +45,18 @@ impl MeasuringAllocator {
     }
 }
 
-/// Says that a test needs something that is missing here. Writes to stderr directly, because the output of a passing
-/// test is captured.
+/// Says that the kernel lacks a capability that a test needs: mounts, seccomp, `O_DIRECT` or page eviction. A test that
+/// needs a tool is ignored instead, and fails without it.
+///
+/// Appends `TEST<TAB>reason` to the file that `DRAVE_SKIPS` names, and writes to stderr directly, because the output of
+/// a passing test is captured. The name of the calling thread must be that of the test.
 pub fn skipped(why: impl Display) {
-    let name = std::thread::current().name().unwrap_or("a test").to_owned();
+    let name = std::thread::current().name().expect("the thread of a test").to_owned();
+    let why = why.to_string().replace(['\n', '\t'], " ");
     let _ = writeln!(std::io::stderr(), "skipped: {name}: {why}");
+    if let Some(path) = std::env::var_os("DRAVE_SKIPS") {
+        let mut file = File::options().create(true).append(true).open(path).expect("DRAVE_SKIPS is writable");
+        // In one write, because other tests append too.
+        file.write_all(format!("{name}\t{why}\n").as_bytes()).expect("DRAVE_SKIPS is writable");
+    }
 }

@@ -87,12 +87,10 @@ fn non_blocking_reads_of_uncached_data_are_refused() {
 
 /// Runs `work` on a thread on which these calls fail.
 fn in_sandbox(refused: &[(Call, Errno)], work: impl FnOnce() + Send) {
-    std::thread::scope(|scope| {
-        scope.spawn(|| match refuse(refused) {
-            Ok(()) => work(),
-            Err(error) => skipped(format!("seccomp filters are not supported: {error}")),
-        });
-    });
+    let sandboxed = || refuse(refused).map(|()| work());
+    if let Err(error) = std::thread::scope(|scope| scope.spawn(sandboxed).join().unwrap()) {
+        skipped(format!("seccomp filters are not supported: {error}"));
+    }
 }
 
 /// Linux has two independent kinds of locks. Older releases of Drave use flock, Apache Kafka uses fcntl.

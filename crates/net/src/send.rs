@@ -252,16 +252,17 @@ mod tests {
             (Errno::OPNOTSUPP, true),
             (Errno::IO, false),
         ] {
-            let in_sandbox = || check_without_sendfile(dir.path(), errno, is_remembered);
-            std::thread::scope(|scope| scope.spawn(in_sandbox).join().unwrap());
+            let in_sandbox = || {
+                let refused = refuse(&[(Call::SENDFILE, errno)]);
+                refused.map(|()| check_without_sendfile(dir.path(), errno, is_remembered))
+            };
+            if let Err(error) = std::thread::scope(|scope| scope.spawn(in_sandbox).join().unwrap()) {
+                return skipped(format!("no seccomp filters here: {error}"));
+            }
         }
     }
 
-    /// Refuses `sendfile` to this thread for good.
     fn check_without_sendfile(dir: &Path, errno: Errno, is_remembered: bool) {
-        if let Err(error) = refuse(&[(Call::SENDFILE, errno)]) {
-            return skipped(format!("no seccomp filters here: {error}"));
-        }
         let file = a_file(&RealDisk, dir);
         let runtime = Builder::new_current_thread().enable_all().build().unwrap();
         let received = runtime.block_on(received(file.clone())).expect("a response");
