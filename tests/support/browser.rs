@@ -181,7 +181,7 @@ impl Browser {
 
 impl Drop for Browser {
     fn drop(&mut self) {
-        // Ends the processes of the browser, which the driver has started in a group of their own.
+        // Lets the browser remove its temporary files before it is killed with the driver.
         let _ = self.ask("DELETE", &format!("/session/{}", self.session), &json!({}));
     }
 }

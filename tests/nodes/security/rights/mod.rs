@@ -151,6 +151,17 @@ fn acl(user: &str, right: &Right) -> AclCreation {
         .with_permission_type(ALLOW)
 }
 
+/// Waits until the broker lists all tokens so far. Kafka's broker learns of them after the response, and in any order
+/// within one metadata update, so only the second new token is proof.
+fn await_tokens(admin: &mut Wire) {
+    let all = DescribeDelegationTokenRequest::default().with_owners(None);
+    for _ in 0..2 {
+        let id = admin.call(3, &CreateDelegationTokenRequest::default()).token_id;
+        let listed = poll(|| admin.call(3, &all).tokens.into_iter().find(|token| token.token_id == id));
+        listed.expect("the new token is listed");
+    }
+}
+
 /// The results of all requests at this broker. Of users with one right, and of those that lack one, only results are
 /// listed that the right has changed.
 pub fn results(address: &str) -> String {
@@ -162,6 +173,9 @@ pub fn results(address: &str) -> String {
     let mut connections: BTreeMap<_, _> =
         users.keys().map(|user| (user.as_str(), Wire::log_in(address, user, user))).collect();
     for (name, call) in requests::all(&setup) {
+        if name == "DescribeDelegationToken" {
+            await_tokens(&mut admin);
+        }
         let results: BTreeMap<_, _> =
             connections.iter_mut().map(|(user, wire)| (*user, call(wire))).collect();
         let none = &results[NONE];
