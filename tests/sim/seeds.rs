@@ -1,10 +1,12 @@
 //! Runs the scenarios. Each seed has a process of its own, so that nothing of one run reaches another.
 
+mod table;
+
 use crate::scenario::{Outcome, SCENARIOS};
 use crate::{lines, random};
 use std::io::Write;
 use std::process::{Command, Output, abort};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
@@ -14,7 +16,7 @@ const SCENARIO: &str = "DRAVE_SIM_STORY";
 /// The number of seeds of the scenario, and the first one.
 const SEEDS: &str = "DRAVE_SIM_SEEDS";
 const FIRST: &str = "DRAVE_SIM_FIRST_SEED";
-/// After the minimum, further seeds of [`GENERAL`] run until this many seconds have passed.
+/// After those, further seeds run until this many seconds have passed.
 const SECONDS: &str = "DRAVE_SIM_SECONDS";
 /// Printed by a process whose seed passed.
 const DONE: &str = "passed seed";
@@ -23,46 +25,20 @@ const TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// The scenario in which any fault can happen at any time.
 const GENERAL: &str = "trouble";
-/// The seeds that each run covers. Most of the deliberate faults in faults.md show within these.
-const MINIMUM: &[(&str, u64)] = &[
-    (GENERAL, 10),
-    ("restored_disks", 6),
-    ("damaged_files", 3),
-    ("tiering", 1),
-    ("unclean_tiering", 2),
-    ("stops", 4),
-    ("two_stops", 2),
-    ("lost_log", 4),
-    ("wiped_voters", 4),
-    ("slow_links", 3),
-    ("silent_broker", 3),
-    ("stalled_disk", 2),
-    ("lost_vote", 2),
-    ("in_doubt", 1),
-    ("found_directory", 1),
-    ("own_tail", 2),
-    ("held_stream", 1),
-];
-
-/// Further seeds that each run covers: those that faults.md names.
-const NAMED_SEEDS: &[(&str, &[u64])] = &[
-    ("combined", &[2, 3, 4, 5, 10, 11, 14, 27]),
-    ("sustained_load", &[1, 7, 13]),
-    ("swarm", &[42, 185, 373, 768]),
-];
-
-/// A scenario and its seed.
-type Run = (String, u64);
 
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().expect("a number"))
 }
 
-/// Runs one seed in this process; without a seed there is nothing to do.
+fn selected_scenario() -> String {
+    std::env::var(SCENARIO).unwrap_or_else(|_| GENERAL.into())
+}
+
+/// Runs the selected seed in this process.
 #[test]
 fn one_seed() {
-    let Some(seed) = number(SEED) else { return };
-    let name = std::env::var(SCENARIO).unwrap_or_else(|_| GENERAL.into());
+    let name = selected_scenario();
+    let Some(seed) = number(SEED) else { return assert!(passes(&name, 0)) };
     let found = SCENARIOS.iter().find(|(known, _)| *known == name);
     let scenario: fn(u64) -> Outcome = found.unwrap_or_else(|| panic!("there is no scenario {name:?}")).1;
     lines::keep();
@@ -106,79 +82,33 @@ fn passes(scenario: &str, seed: u64) -> bool {
     outcome(&output).is_some()
 }
 
-/// The seeds to run, in order: first the minimum, then an endless series of the general scenario.
-fn seeds() -> (Vec<Run>, impl Fn(usize) -> Run) {
-    let first = number(FIRST).unwrap_or(0);
-    let only = std::env::var(SCENARIO).ok();
-    let selected: Vec<Run> = match (&only, number(SEEDS)) {
-        (None, None) => MINIMUM.iter().map(|(name, count)| ((*name).to_owned(), *count)).collect(),
-        (name, count) => vec![(name.clone().unwrap_or_else(|| GENERAL.into()), count.unwrap_or(10))],
-    };
-    let last = selected[0].clone();
-    let mut seeds: Vec<Run> = selected
-        .into_iter()
-        .flat_map(|(name, count)| (first..first + count).map(move |seed| (name.clone(), seed)))
-        .collect();
-    if only.is_none() && number(SEEDS).is_none() {
-        for (name, named) in NAMED_SEEDS {
-            seeds.extend(named.iter().map(|seed| ((*name).to_owned(), first + seed)));
-        }
-    }
-    (seeds, move |further| (last.0.clone(), first + last.1 + further as u64))
-}
-
+/// Runs the selected range of seeds on all cores.
 #[test]
-fn clusters_keep_their_guarantees_under_every_seed() {
-    if number(SEED).is_some() {
-        return;
-    }
-    let (minimum, further) = seeds();
+fn every_seed_of_a_range() {
+    let scenario = selected_scenario();
+    let first = number(FIRST).unwrap_or(0);
+    let required = first..first + number(SEEDS).unwrap_or(1);
     let end = Instant::now() + Duration::from_secs(number(SECONDS).unwrap_or(0));
-    let next = AtomicUsize::new(0);
-    let run_some = || failed_seeds(&next, &minimum, &further, end);
+    let next = AtomicU64::new(first);
+    let run_some = || {
+        std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed))
+            .take_while(|seed| required.contains(seed) || Instant::now() < end)
+            .map(|seed| (seed, passes(&scenario, seed)))
+            .collect::<Vec<_>>()
+    };
     let workers = std::thread::available_parallelism().map_or(1, Into::into);
-    let failed: Vec<Run> = std::thread::scope(|scope| {
+    let results: Vec<_> = std::thread::scope(|scope| {
         let running: Vec<_> = (0..workers).map(|_| scope.spawn(run_some)).collect();
         running.into_iter().flat_map(|worker| worker.join().expect("no panic")).collect()
     });
-    // Each worker takes one place more than it runs.
-    let count = next.into_inner() - workers;
     // Unlike `println!`, this is shown for a test that passes, too.
-    let _ = writeln!(
-        std::io::stderr(),
-        "simulation: {count} seeds ran, at least {} were required",
-        minimum.len()
-    );
-    assert!(count >= minimum.len(), "only {count} of {} seeds ran", minimum.len());
-    assert!(failed.is_empty(), "seeds {failed:?} failed");
-}
-
-/// Runs seeds from the place `next` on, which all workers share: the whole minimum, and further ones until `end`.
-fn failed_seeds(
-    next: &AtomicUsize,
-    minimum: &[Run],
-    further: &impl Fn(usize) -> Run,
-    end: Instant,
-) -> Vec<Run> {
-    let mut failed = Vec::new();
-    loop {
-        let place = next.fetch_add(1, Ordering::Relaxed);
-        let (scenario, seed) = match minimum.get(place) {
-            Some(seed) => seed.clone(),
-            None if Instant::now() < end => further(place - minimum.len()),
-            None => return failed,
-        };
-        if !passes(&scenario, seed) {
-            failed.push((scenario, seed));
-        }
-    }
+    let _ = writeln!(std::io::stderr(), "{scenario}: {} seeds ran, from {first} on", results.len());
+    let failed = Vec::from_iter(results.iter().filter(|(_, passed)| !passed).map(|(seed, _)| seed));
+    assert!(failed.is_empty(), "seeds {failed:?} of {scenario} failed");
 }
 
 #[test]
 fn a_seed_always_gives_the_same_run() {
-    if number(SEED).is_some() {
-        return;
-    }
     let [once, again] =
         [run(GENERAL, 1), run(GENERAL, 1)].map(|output| outcome(&output).expect("an outcome"));
     assert_eq!(once, again);

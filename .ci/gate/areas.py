@@ -1,0 +1,65 @@
+"""Assigns each test and each case to one area."""
+
+import re
+
+# Process tests and simulation seeds carry their area in their name. Other tests are matched as "PROGRAM NAME", with
+# nextest's name of the program. The first match wins.
+UNIT_TESTS = {
+    "mirrors": r"drave(-cli)? (\w+::)?mirrors?::",
+    "tiering": r"drave-tiered |drave(-cli|-replication)? (\w+::)*(backup|tiering)::",
+    "schemas": r"drave-schema |drave(-cli)? (\w+::)?schemas?::",
+    "queues": r"drave-(share|schedule)\b|drave(-coordinator)? (\w+::)?(share\w*|queues|schedules|dead_letters)::",
+    "transactions": r"drave(-coordinator)? (\w+::)?(\w*transaction\w*|markers)::",
+    "groups": r"drave-coordinator |drave \w+::group\w*::",
+    "security": r"drave(-\w+)? (\w+::)?(acls?|authorizer|sasl|scram\w*|tls|tokens|trust_stores)::",
+    "console": r"drave (console|http|monitoring)::",
+    "cli": r"drave-cli ",
+    "quorum": r"drave-(raft|metadata|peer|placement)\b|base2histogram |drave \w+::balancer::",
+    "replication": r"drave-(replication|sim)\b",
+    "storage": r"drave-storage\b",
+    "protocol": r"drave-(common|net|transport) |drave(::counts|::bin/drave)? ",
+    "packaging": r"drave::(compose|packaging) ",
+    "ecosystem": r"drave-bench\b",
+    "lint": r"drave::tidy ",
+}
+AREAS = sorted([*UNIT_TESTS, "interleavings", "upgrade"])
+# Not an area of `all`.
+NIGHTLY = "nightly"
+
+# By the first word of a case's name. Other cases belong to `protocol`.
+CASES = {
+    "acl": "security",
+    "backup": "tiering",
+    "balance": "quorum",
+    "command": "cli",
+    "config": "cli",
+    "console": "console",
+    "core": "protocol",
+    "group": "groups",
+    "mirror": "mirrors",
+    "permission": "security",
+    "progress": "replication",
+    "queue": "queues",
+    "quorum": "quorum",
+    "repair": "storage",
+    "schedule": "queues",
+    "schema": "schemas",
+    "share": "queues",
+    "tiered": "tiering",
+    "txn": "transactions",
+}
+
+
+def area_of_test(program: str, name: str) -> str:
+    test = f"{program} {name}"
+    if named := re.match(r"(?:drave::nodes |drave-sim::sim seeds::table::)(\w+)::", test):
+        area = named[1]
+    else:
+        area = next((area for area, pattern in UNIT_TESTS.items() if re.match(pattern, test)), "")
+    if area not in AREAS:
+        raise ValueError(f"{test} belongs to no area: move it, or add it to .ci/gate/areas.py")
+    return area
+
+
+def area_of_case(name: str) -> str:
+    return CASES.get(name.partition("-")[0], "protocol")

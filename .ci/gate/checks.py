@@ -1,0 +1,101 @@
+"""The parts of the gate that are single commands."""
+
+import os
+import random
+from collections.abc import Iterable
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from shlex import join, quote
+
+from .areas import NIGHTLY
+from .commands import CLIPPY, DRAVE, SLOTS, TARGET, shell, step
+from .prerequisites import RELEASES, SHARED, released_binary, runnable
+from .report import Item, Outcome, Report
+
+CARGO = f"cargo {CLIPPY}"
+BINARY = quote(str(DRAVE))
+NIGHTLY_SEED = int(os.environ.get("DRAVE_NIGHTLY_SEED") or random.randrange(10**9))
+
+
+@dataclass(frozen=True)
+class Check(Item):
+    command: str
+
+
+LINTERS = [
+    Check("lint", "rustfmt", (), "cargo fmt --all --check"),
+    Check("lint", "ruff", ("Python linters",), '"$LINTERS/ruff" check .; "$LINTERS/ruff" format --check .'),
+    Check("lint", "mypy", ("Python linters",), '"$LINTERS/mypy"'),
+    Check("lint", "shellcheck", ("shellcheck",), "git grep -lE '^#!.*(bash|sh)$' | xargs shellcheck"),
+    Check("lint", "actionlint", ("actionlint", "shellcheck"), "actionlint"),
+    Check("lint", "cargo-deny", ("cargo-deny",), "cargo deny check licenses bans sources"),
+    Check("lint", "gate", (), "PYTHONPATH=.ci python3 -m unittest discover -s tests/gate"),
+]
+
+
+def release_checks(number: int, release: str) -> list[Check]:
+    # The scripts also use the next port, and those 100, 200 and 300 above.
+    port = 18000 + 10 * number
+    scripts = SHARED / "released"
+    open_data = [f"{scripts}/open.sh", release, str(DRAVE), str(port)]
+    compare = ["python3", f"{scripts}/interfaces.py", released_binary(release), str(DRAVE), str(port + 5)]
+    return [
+        Check("upgrade", f"data-of-{release}", ("released data", "Python clients"), join(open_data)),
+        Check("upgrade", f"interfaces-of-{release}", ("released data",), join(compare)),
+    ]
+
+
+RELEASED = [check for number, release in enumerate(RELEASES) for check in release_checks(number, release)]
+
+
+def fresh_seeds(scenario: str, seconds: int) -> Check:
+    variables = f"DRAVE_SIM_STORY={scenario} DRAVE_SIM_FIRST_SEED={NIGHTLY_SEED}"
+    limit = f"DRAVE_SIM_SECONDS=${{DRAVE_SIM_SECONDS:-{seconds}}}"
+    return Check(NIGHTLY, f"fresh-{scenario}", (), f"{variables} {limit} {CARGO} sim every_seed")
+
+
+# Each of these occupies the whole machine.
+HEAVY = [
+    Check("interleavings", "shuttle-storage", (), f"{CARGO} test -p drave-storage --features shuttle --test turns"),
+    Check(
+        "interleavings",
+        "shuttle-replication",
+        (),
+        f"{CARGO} test -p drave-replication --features shuttle --lib turns::",
+    ),
+    Check("packaging", "cargo-package", (), "cargo package --workspace --no-verify --allow-dirty"),
+    Check("packaging", "helm", ("Kubernetes", "openssl"), f"python3 tests/helm/run.py {BINARY}"),
+    *(
+        Check(
+            NIGHTLY,
+            f"fuzz-targets-{folder}",
+            (),
+            f"cargo check --manifest-path {folder}/fuzz/Cargo.toml --target-dir {quote(str(TARGET))}/fuzz",
+        )
+        for folder in ("storage", "tests")
+    ),
+    # Only whether every benchmark runs: the figures of a debug build mean nothing, and a JVM would take minutes.
+    Check(
+        NIGHTLY,
+        "benchmarks",
+        ("S3 servers", "Python clients"),
+        f"{CARGO} build --workspace --bins --tests; "
+        f'DRAVE_KAFKA_HOME= PATH="$PATH:$DRAVE_S3_SERVERS" {BINARY}-bench --quick --drave {BINARY}',
+    ),
+    Check(NIGHTLY, "fresh-properties", (), f"PROPTEST_RNG_SEED={NIGHTLY_SEED} {CARGO} test --workspace --no-fail-fast"),
+    fresh_seeds("swarm", 900),
+    fresh_seeds("trouble", 600),
+    *(fresh_seeds(name, 60) for name in ("balancing", "combined", "damaged_files", "mirroring", "schemas", "tiering")),
+]
+
+
+def run_checks(checks: Iterable[Check], report: Report, at_once: int = SLOTS) -> None:
+    def run(check: Check) -> None:
+        step(f"{check.name}: started")
+        finished = shell(check.command)
+        outcome = Outcome.FAILED if finished.status else Outcome.PASSED
+        step(f"{check.name}: {outcome.value}" + (f"\n{finished.output}" if finished.status else ""))
+        report.add(check, outcome, finished.output, finished.seconds)
+
+    with ThreadPoolExecutor(at_once) as pool:
+        list(pool.map(run, runnable(checks, report)))

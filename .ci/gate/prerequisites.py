@@ -1,0 +1,223 @@
+"""The prerequisites that a test can name in `#[ignore = "needs ..."]`, and how to install them."""
+
+import os
+import shutil
+import threading
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from functools import cache, partial
+from pathlib import Path
+from shlex import quote
+from typing import TypeVar
+
+from .commands import TARGET, shell, step
+from .report import Item, Outcome, Report
+
+# Material that is kept beside the repository: Apache Kafka, earlier releases with their data, and cases.
+SHARED = Path(os.environ.get("DRAVE_SHARED", "../shared")).resolve()
+# The oldest comes first.
+RELEASES = ["b68020b", "cff76da", "4aed864", "7dbf9c8"]
+IS_CI = bool(os.environ.get("CI"))
+IS_ROOT = os.geteuid() == 0
+
+AnyItem = TypeVar("AnyItem", bound=Item)
+
+
+@dataclass
+class Missing(Exception):
+    reason: str
+    # Whether it should have been there. Its tests then fail; otherwise they are reported as not run.
+    is_required: bool
+
+
+@cache
+def install(command: str) -> None:
+    step(command)
+    finished = shell(command, timeout=1200)
+    if finished.status:
+        raise Missing(f"{finished.output}`{command}` failed", IS_CI or IS_ROOT)
+
+
+def debian(packages: str, *files: str) -> None:
+    if all(os.path.exists(file) if file.startswith("/") else shutil.which(file) for file in files or [packages]):
+        return
+    if not IS_ROOT:
+        raise Missing(f"install the Debian packages: {packages}", IS_CI)
+    install("apt-get update -qq")
+    install(f"DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends {packages}")
+
+
+def conda(name: str, packages: str) -> str:
+    prefix = TARGET / "tools" / name
+    if not (prefix / "installed").exists():
+        if not shutil.which("micromamba"):
+            raise Missing(f"install micromamba, or these programs: {packages}", IS_CI or IS_ROOT)
+        shutil.rmtree(prefix, ignore_errors=True)
+        install(f"micromamba create -qy -p {quote(str(prefix))} -c conda-forge {packages}")
+        (prefix / "installed").touch()
+    return str(prefix / "bin")
+
+
+def conda_program(name: str, version: str) -> None:
+    if not shutil.which(name):
+        os.environ["PATH"] += ":" + conda(name, f"{name}={version}")
+
+
+def conda_directory(variable: str, name: str, packages: str) -> None:
+    os.environ[variable] = os.environ.get(variable) or conda(name, packages)
+
+
+def virtualenv(name: str, requirements: str) -> Path:
+    prefix = TARGET / "tools" / name
+    if not (prefix / "bin/pip").exists():
+        if shell("python3 -c 'import ensurepip'").status:
+            debian("python3-venv")
+        install(f"python3 -m venv {quote(str(prefix))}")
+    install(f"{quote(str(prefix))}/bin/pip install -q {requirements}")
+    return prefix / "bin"
+
+
+def python_clients() -> None:
+    if not os.environ.get("DRAVE_PYTHON"):
+        os.environ["DRAVE_PYTHON"] = str(virtualenv("clients", "-r tests/clients/requirements.txt") / "python")
+
+
+def python_linters() -> None:
+    os.environ["LINTERS"] = str(virtualenv("linters", "--no-compile ruff==0.17.8 mypy==2.5.0"))
+
+
+def shared(name: str, variable: str = "DRAVE_SHARED") -> Path:
+    if not SHARED.is_dir() and "DRAVE_SHARED" not in os.environ:
+        raise Missing(f"{variable} is not set", False)
+    if not (SHARED / name).is_dir():
+        raise Missing(f"{SHARED / name} does not exist", True)
+    return SHARED / name
+
+
+def kafka() -> Path:
+    home = Path(os.environ.get("DRAVE_KAFKA_HOME") or shared("kafka", "DRAVE_KAFKA_HOME")).resolve()
+    if not (home / "libs").is_dir():
+        raise Missing(f"DRAVE_KAFKA_HOME: {home} is not an unpacked Apache Kafka", True)
+    debian("default-jdk-headless", "javac")
+    os.environ["DRAVE_KAFKA_HOME"] = str(home)
+    return home
+
+
+def earlier_java_clients() -> None:
+    home = kafka()
+    if not (home / "earlier-clients").is_dir():
+        raise Missing(f"{home} has no folder earlier-clients", home.is_relative_to(SHARED))
+
+
+def released_binary(release: str) -> str:
+    return str(TARGET / f"drave-{release}")
+
+
+def released_data() -> None:
+    folder = shared("released")
+    debian("zstd")
+    for release in RELEASES:
+        binary = quote(released_binary(release))
+        install(f"zstd -dqf {quote(str(folder))}/{release}/drave.zst -o {binary} && chmod +x {binary}")
+
+
+def earlier_releases() -> None:
+    if not os.environ.get("DRAVE_RELEASED"):
+        shared("released", "DRAVE_RELEASED")
+        released_data()
+        os.environ["DRAVE_RELEASED"] = ":".join(map(released_binary, RELEASES))
+
+
+def docker() -> None:
+    if shell("docker info && { docker compose version || docker-compose version; }").status:
+        raise Missing("there is no Docker engine with Compose", IS_CI)
+    debian("bash-static busybox-static", "bash-static", "busybox")
+
+
+def s3_servers() -> None:
+    debian("curl")
+    conda_directory("DRAVE_S3_SERVERS", "s3", "'seaweedfs>=4.18' minio-server garage")
+
+
+def root() -> None:
+    if not IS_ROOT:
+        raise Missing("only root can run this", IS_CI)
+
+
+DEBIAN_PROGRAMS = [
+    "curl",
+    "debootstrap",
+    "git",
+    "kcat",
+    "make",
+    "openssl",
+    "prometheus",
+    "python3",
+    "shellcheck",
+    "strace",
+]
+SARAMA = "/usr/share/gocode/src/github.com/Shopify/sarama"
+KUBERNETES = "kubernetes-helm=4 kubernetes-server=1.34 kubernetes-client=1.34 etcd"
+PROVIDERS: dict[str, Callable[[], object]] = {
+    **{f"Kafka {use}": kafka for use in ("tools", "broker", "cluster", "applications")},
+    **{program: partial(debian, program) for program in DEBIAN_PROGRAMS},
+    "Chromium": partial(debian, "chromium chromium-driver", "chromium", "chromedriver"),
+    "Docker": docker,
+    "Go client": partial(debian, "golang-go golang-github-shopify-sarama-dev", "go", SARAMA),
+    "Kubernetes": partial(conda_directory, "DRAVE_KUBERNETES", "kubernetes", KUBERNETES),
+    "Python clients": python_clients,
+    "Python linters": python_linters,
+    "S3 servers": s3_servers,
+    "actionlint": partial(conda_program, "actionlint", "1.7"),
+    "cargo-deny": partial(conda_program, "cargo-deny", "0.19"),
+    "cargo-nextest": partial(conda_program, "cargo-nextest", "0.9"),
+    "cases": partial(shared, "cases"),
+    "earlier Java clients": earlier_java_clients,
+    "earlier releases": earlier_releases,
+    "keytool": partial(debian, "default-jdk-headless", "keytool"),
+    "mkfs.ext4": partial(debian, "e2fsprogs", "mkfs.ext4"),
+    "released data": released_data,
+    "root": root,
+    "script": partial(debian, "bsdutils", "script"),
+}
+
+# In slots, of which a core has two. Other tests occupy one.
+WEIGHTS = {
+    "Chromium": 2,
+    "Docker": 2,
+    "Kafka applications": 4,
+    "Kafka broker": 3,
+    "Kafka cluster": 4,
+    "Kafka tools": 2,
+    "S3 servers": 2,
+    "earlier Java clients": 2,
+}
+
+_installing = threading.Lock()
+
+
+@cache
+def _provide(name: str) -> Missing | None:
+    try:
+        PROVIDERS[name]()
+    except Missing as missing:
+        return Missing(f"needs {name}: {missing.reason}", missing.is_required)
+    return None
+
+
+def provide(needs: Iterable[str]) -> list[Missing]:
+    """Installs these prerequisites, and returns the ones that are still missing."""
+    with _installing:
+        return [missing for name in needs if (missing := _provide(name))]
+
+
+def runnable(items: Iterable[AnyItem], report: Report) -> list[AnyItem]:
+    """Reports the items that lack a prerequisite, and returns the others."""
+    ready = []
+    for item in items:
+        if missing := provide(item.needs):
+            outcome = Outcome.FAILED if any(it.is_required for it in missing) else Outcome.NOT_RUN
+            report.add(item, outcome, "\n".join(it.reason for it in missing))
+        else:
+            ready.append(item)
+    return ready

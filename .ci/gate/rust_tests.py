@@ -1,0 +1,113 @@
+"""Runs Rust tests, with cargo or with cargo-nextest."""
+
+import json
+import re
+from collections import defaultdict
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from shlex import quote
+from xml.etree import ElementTree
+
+from .builds import Build, Test, cargo_metadata
+from .commands import CLIPPY, OUTPUT, SLOTS, Finished, echo, shell, step
+from .prerequisites import runnable
+from .report import Outcome, Report, Result
+
+
+def cargo_test(tests: list[Test], report: Report, on_line: Callable[[str], None]) -> None:
+    """Runs the README's command. `tests` are the ones that it does not ignore."""
+    step("cargo test --workspace")
+    skips = empty_file("cargo.skips")
+    finished = shell(f"DRAVE_SKIPS={quote(str(skips))} cargo {CLIPPY} test --workspace --no-fail-fast", on_line)
+    record(tests, libtest_results(tests, finished), skips.read_text(), finished, report)
+
+
+def libtest_results(tests: list[Test], finished: Finished) -> list[Result]:
+    if finished.status == 0:
+        return [Result(test, Outcome.PASSED) for test in tests]
+    passed = set(re.findall(r"^test (\S+) (?:- should panic )?\.\.\. ok$", finished.output, re.MULTILINE))
+    failed = dict(re.findall(r"(?ms)^---- (\S+) stdout ----$(.*?)(?=^---- |^failures:$)", finished.output))
+    return [
+        Result(test, Outcome.FAILED if test.name in failed else Outcome.PASSED, failed.get(test.name, ""))
+        for test in tests
+        if test.name in passed or test.name in failed
+    ]
+
+
+def nextest(label: str, build: Build, selected: Iterable[Test], report: Report, variables: str = "") -> None:
+    tests = runnable(selected, report)
+    if not tests:
+        return
+    step(f"{label}: {len(tests)} tests")
+    config, binaries, junit, skips = (empty_file(f"{label}.{kind}") for kind in ("toml", "json", "xml", "skips"))
+    config.write_text(nextest_config(tests, junit))
+    binaries.write_text(json.dumps(build.binaries))
+    files = {"config-file": config, "binaries-metadata": binaries, "cargo-metadata": cargo_metadata()}
+    options = " ".join(f"--{option} {quote(str(file))}" for option, file in files.items())
+    command = f"{variables} DRAVE_SKIPS={quote(str(skips))} cargo nextest run {options} -P gate --run-ignored all"
+    finished = shell(command, echo)
+    record(tests, junit_results(tests, junit.read_text()), skips.read_text(), finished, report)
+
+
+def nextest_config(tests: list[Test], junit: Path) -> str:
+    lines = [
+        Path(".config/nextest.toml").read_text(),
+        "[profile.gate]",
+        f"default-filter = {filterset(tests)}",
+        f"test-threads = {SLOTS}",
+        f"junit.path = {json.dumps(str(junit))}",
+    ]
+    overrides = defaultdict(list)
+    for test in tests:
+        # Heavy tests start first, so that short ones fill the end of the run.
+        priority = 2 * test.weight + test.is_ignored
+        group = "docker" if "Docker" in test.needs else "@global"
+        overrides[f"threads-required = {test.weight}\npriority = {priority}\ntest-group = '{group}'"].append(test)
+    for settings, members in overrides.items():
+        lines += ["[[profile.gate.overrides]]", f"filter = {filterset(members)}", settings]
+    return "\n".join(lines)
+
+
+def filterset(tests: list[Test]) -> str:
+    names = defaultdict(list)
+    for test in tests:
+        names[test.program].append(test.name)
+    return json.dumps(" | ".join(f"binary_id(={it}) & test(/^({'|'.join(names[it])})$/)" for it in names))
+
+
+def junit_results(tests: list[Test], xml: str) -> list[Result]:
+    by_name = {(test.program, test.name): test for test in tests}
+    results = []
+    for case in ElementTree.fromstring(xml or "<testsuites/>").iter("testcase"):
+        test = by_name.get((case.attrib["classname"], case.attrib["name"]))
+        if test and case.find("skipped") is None:
+            problems = [it.get("type", it.tag) for it in case if it.tag in ("failure", "error")]
+            output = "\n".join([case.findtext("system-err", ""), *problems])
+            outcome = Outcome.FAILED if problems else Outcome.PASSED
+            results.append(Result(test, outcome, output, float(case.attrib["time"])))
+    return results
+
+
+def record(tests: list[Test], results: list[Result], skips: str, finished: Finished, report: Report) -> None:
+    """Accounts for every test: one without a result has failed, and one that skipped itself has not passed."""
+    reasons = dict(line.split("\t", 1) for line in skips.splitlines() if "\t" in line)
+    may_skip = Path(".ci/kernel-tests").read_text().splitlines()
+    by_test = {result.item: result for result in results}
+    has_failure = len(by_test) < len(tests) or any(result.outcome is Outcome.FAILED for result in results)
+    strays = sorted(reasons.keys() - {test.name for test in tests})
+    if strays or (finished.status and not has_failure):
+        by_test = {}
+    cause = f"these threads skipped a part of some test: {strays}" if strays else finished.output
+    for test in tests:
+        result = by_test.get(test) or Result(test, Outcome.FAILED, cause)
+        if result.outcome is Outcome.FAILED or test.name not in reasons:
+            report.results.append(result)
+        elif test.name in may_skip:
+            report.add(test, Outcome.NOT_RUN, reasons[test.name])
+        else:
+            report.add(test, Outcome.FAILED, f"skipped, but not listed in .ci/kernel-tests: {reasons[test.name]}")
+
+
+def empty_file(name: str) -> Path:
+    (OUTPUT / name).write_text("")
+    return OUTPUT / name

@@ -1,0 +1,78 @@
+//! The seeds that CI runs, one test each. `faults.md` lists the deliberate faults that they detect.
+
+use crate::scenario::SCENARIOS;
+
+/// The first seed of a scenario runs in the plain gate, and all of them in its area.
+macro_rules! seeds {
+    ($($area:ident { $($scenario:ident: $first:ident $(, $further:ident)*;)+ })+) => {
+        const LISTED: &[&str] = &[$($(stringify!($scenario),)+)+];
+        $(mod $area {
+            $(mod $scenario {
+                seeds!(@test $scenario $first);
+                $(seeds!(@test $scenario $further #[ignore = "slow"]);)*
+            })+
+        })+
+    };
+    (@test $scenario:ident $seed:ident $(#[$attribute:meta])?) => {
+        #[test]
+        $(#[$attribute])?
+        fn $seed() {
+            let seed = stringify!($seed).trim_start_matches("seed_").parse().expect("seed_NUMBER");
+            assert!(crate::seeds::passes(stringify!($scenario), seed));
+        }
+    };
+}
+
+seeds! {
+    replication {
+        trouble: seed_0, seed_1, seed_2, seed_3, seed_4, seed_5, seed_6, seed_7, seed_8, seed_9;
+        swarm: seed_42, seed_185, seed_373, seed_768;
+        stops: seed_0, seed_1, seed_2, seed_3;
+        two_stops: seed_0, seed_1;
+        own_tail: seed_0, seed_1;
+        held_stream: seed_0, seed_1;
+        timing: seed_0, seed_1;
+        slow_links: seed_0, seed_1, seed_2;
+    }
+    protocol {
+        sustained_load: seed_1, seed_0, seed_2, seed_3, seed_4, seed_5, seed_6, seed_7, seed_8, seed_9,
+            seed_10, seed_11, seed_12, seed_13, seed_14, seed_15, seed_16, seed_17, seed_18, seed_19, seed_20,
+            seed_21, seed_22, seed_23, seed_24, seed_25, seed_26, seed_27, seed_28, seed_29, seed_30, seed_31,
+            seed_32, seed_33, seed_34, seed_35, seed_36, seed_37, seed_38, seed_39;
+    }
+    storage {
+        restored_disks: seed_0, seed_1, seed_2, seed_3, seed_4, seed_5, seed_6, seed_7, seed_8, seed_9,
+            seed_10, seed_11;
+        damaged_files: seed_0, seed_1, seed_2;
+        lost_log: seed_0, seed_1, seed_2, seed_3;
+        stalled_disk: seed_0, seed_1;
+        found_directory: seed_0, seed_1;
+    }
+    quorum {
+        wiped_voters: seed_0, seed_1, seed_2, seed_3;
+        lost_vote: seed_0, seed_1;
+        in_doubt: seed_0, seed_1;
+        silent_broker: seed_0, seed_1, seed_2;
+        balancing: seed_0, seed_1, seed_2, seed_3, seed_4;
+    }
+    queues {
+        combined: seed_2, seed_3, seed_4, seed_5, seed_10, seed_11, seed_14, seed_27;
+    }
+    tiering {
+        tiering: seed_0, seed_1, seed_2, seed_3, seed_4, seed_5, seed_6, seed_7, seed_8, seed_9;
+        unclean_tiering: seed_0, seed_1;
+    }
+    mirrors {
+        mirroring: seed_0, seed_1, seed_2, seed_3;
+    }
+    schemas {
+        schemas: seed_0, seed_1, seed_2, seed_3;
+    }
+}
+
+#[test]
+fn every_scenario_is_listed() {
+    for (name, _) in SCENARIOS {
+        assert!(LISTED.contains(&name), "{name} has no seed in this table");
+    }
+}
