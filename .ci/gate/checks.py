@@ -28,7 +28,8 @@ LINTERS = [
     Check("lint", "mypy", ("Python linters",), '"$LINTERS/mypy"'),
     Check("lint", "shellcheck", ("shellcheck",), "git grep -lE '^#!.*(bash|sh)$' | xargs shellcheck"),
     Check("lint", "actionlint", ("actionlint", "shellcheck"), "actionlint"),
-    Check("lint", "cargo-deny", ("cargo-deny",), "cargo deny check licenses bans sources"),
+    Check("lint", "cargo-deny", ("cargo-deny",), "cargo deny --workspace check licenses bans sources"),
+    Check("lint", "notices", (), "packaging/notices.py >/dev/null"),
     Check("lint", "gate", (), "PYTHONPATH=.ci python3 -m unittest discover -s tests/gate"),
 ]
 
@@ -64,7 +65,7 @@ HEAVY = [
         f"{CARGO} test -p drave-replication --features shuttle --lib turns::",
     ),
     Check("packaging", "cargo-package", (), "cargo package --workspace --no-verify --allow-dirty"),
-    Check("packaging", "helm", ("Kubernetes", "openssl"), f"python3 tests/helm/run.py {BINARY}"),
+    Check("packaging", "helm", ("Docker", "Kubernetes", "openssl"), f"python3 tests/helm/run.py {BINARY}"),
     *(
         Check(
             NIGHTLY,
