@@ -11,6 +11,8 @@ use super::error::ReadError;
 use super::reader::{LogReader, ViewError};
 use super::view::LogView;
 
+const MAX_SCANNED_BYTES: u64 = 16 << 20;
+
 /// The result of a lookup by timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimestampedOffset {
@@ -42,7 +44,7 @@ impl LogReader {
         self.with_view(|view| {
             let mut latest: Option<(TimeEntry, usize)> = None;
             for nth in view.segment_of(view.log_start_offset)..view.segments.len() {
-                if let Some(entry) = view.segments[nth].latest_timestamp()?
+                if let Some(entry) = latest_timestamp(view, nth)?
                     && latest.is_none_or(|(l, _)| entry.timestamp > l.timestamp)
                 {
                     latest = Some((entry, nth));
@@ -56,6 +58,15 @@ impl LogReader {
     }
 }
 
+/// A small active segment has no checksummed timestamp after a restart, and is cheap to scan once.
+fn latest_timestamp(view: &LogView, nth: usize) -> Result<Option<TimeEntry>, ScanError> {
+    let segment = &view.segments[nth];
+    if nth + 1 == view.segments.len() && segment.len() < MAX_SCANNED_BYTES {
+        segment.verify_latest()?;
+    }
+    segment.latest_timestamp()
+}
+
 /// The first record of the nth segment, from the log start offset on, with at least `timestamp`.
 fn first_at_or_after(
     view: &LogView,
@@ -64,7 +75,7 @@ fn first_at_or_after(
     below: Offset,
 ) -> Result<Option<TimestampedOffset>, ViewError> {
     let segment = &*view.segments[nth];
-    if segment.latest_timestamp()?.is_none_or(|latest| latest.timestamp < timestamp) {
+    if latest_timestamp(view, nth)?.is_none_or(|latest| latest.timestamp < timestamp) {
         return if may_be_missing(view, nth, timestamp) {
             Err(ScanError::AwaitsRepair.into())
         } else {

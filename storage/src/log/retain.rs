@@ -322,6 +322,14 @@ mod tests {
     }
 
     #[test]
+    fn an_empty_time_index_hides_no_record_from_a_lookup() {
+        for bytes in [5000, 800_000] {
+            let found = without_time_index(bytes).reader().offset_for_timestamp(4000, 6).unwrap();
+            assert_eq!(found.map(|found| found.offset), Some(0));
+        }
+    }
+
+    #[test]
     fn a_large_active_segment_keeps_its_latest_timestamp_without_a_scan() {
         let mut log = without_time_index(800_000);
         assert_eq!(log.segments[0].verified_latest().map(|latest| latest.timestamp), Some(5000));

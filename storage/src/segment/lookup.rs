@@ -112,6 +112,10 @@ impl Segment {
 
     /// An offset below which all records are older than `timestamp`.
     pub(crate) fn offset_before(&self, timestamp: i64) -> Result<Offset, ScanError> {
+        // An index that lost its end may have been continued with earlier timestamps.
+        if self.needs_repair() && self.health.lock().damage.is_empty() {
+            return Ok(self.base_offset);
+        }
         Ok(self.time_entry(timestamp)?.map_or(self.base_offset, |e| e.offset))
     }
 
