@@ -2,7 +2,8 @@
 //!
 //! Such writes are lost only if a replica is elected that was not eligible, and the metadata records these elections.
 //! If `__transaction_state` has lost the beginning of a transaction, the rest looks like a new one: no request says
-//! that it is the first. After such an election, each producer is in doubt until its next EndTxn or InitProducerId.
+//! that it is the first. After such an election, each producer is in doubt until it asks for a new epoch,
+//! or commits a transaction whose partitions were all added before.
 
 use super::record::{TransactionRecord, TransactionStatus};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -34,6 +35,12 @@ impl Continuity {
         } else {
             Continuity::begin(image)
         }
+    }
+
+    /// Whether this also applies to the next transaction of the same epoch. A partition whose registration was lost gets
+    /// no marker, so the next commit would include its records.
+    pub(super) fn outlasts_end(self, committed: bool) -> bool {
+        !committed || self.may_lack_partitions
     }
 
     fn is_broken_in(self, topic: &str, image: &MetadataImage) -> bool {

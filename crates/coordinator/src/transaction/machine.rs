@@ -109,6 +109,11 @@ impl TransactionMachine {
             Ok(Transition::Changed(mut record, producer)) => {
                 let outcome = match waiting.request.action {
                     TransactionAction::Add { .. } => TransactionOutcome::Missing(BTreeSet::new()),
+                    TransactionAction::End { committed, bumps_epoch: false, .. }
+                        if record.continuity.outlasts_end(committed) =>
+                    {
+                        TransactionOutcome::Producer(producer)
+                    }
                     _ => {
                         record.continuity = Continuity::begin(&(self.metadata)());
                         TransactionOutcome::Producer(producer)

@@ -1,6 +1,7 @@
 //! Transactions whose producer outlives a loss of unsynced writes.
 
 use super::driver::{Driver, FRESH, producer};
+use crate::transaction::command::TransactionAction;
 use common::types::Uuid;
 use metadata::change::{Change, DRAVE_VERSION, TopicCreated, UncleanElection};
 use metadata::controller::TRANSACTIONS_TOPIC as STATE;
@@ -77,4 +78,26 @@ fn a_new_instance_and_a_synced_registration_are_not_in_doubt() {
     driver.add(producer(FRESH, 1), &["ledger"]);
     elect_uncleanly(&mut driver, STATE);
     assert_eq!((driver.record().partitions.len(), in_doubt(&mut driver).as_str()), (1, ""));
+}
+
+#[test]
+fn a_lost_beginning_is_suspected_while_the_producer_keeps_its_epoch() {
+    for committed in [false, true] {
+        let (mut driver, first) = (initialised(), producer(FRESH, 0));
+        let end = |driver: &mut Driver, committed: bool| {
+            let producer = first;
+            driver.ask(TransactionAction::End { producer, committed, bumps_epoch: false, fresh_id: None });
+            complete(driver);
+        };
+        elect_uncleanly(&mut driver, STATE);
+        driver.add(first, &["plain"]);
+        end(&mut driver, committed);
+        driver.add(first, &["ledger"]);
+        assert_eq!(in_doubt(&mut driver), STATE, "{committed}");
+
+        end(&mut driver, false);
+        driver.init(Some(first));
+        driver.add(producer(FRESH, 1), &["ledger"]);
+        assert_eq!((driver.record().partitions.len(), in_doubt(&mut driver).as_str()), (1, ""));
+    }
 }
