@@ -626,6 +626,7 @@ fn three_commands_lead_from_each_file_of_a_release_to_a_first_record() {
     let folder = tempfile::tempdir().unwrap();
     let root = debian_system(folder.path(), SERVER_PACKAGES);
     let files = release(folder.path());
+    smoke_test(&files);
     let image = format!("{IMAGE}-debian");
     let files = files.to_str().unwrap();
     ok("cp", &["--recursive", files, root.join("release").to_str().unwrap()]);
@@ -678,4 +679,44 @@ fn pods_suit_a_restricted_namespace_and_large_volumes() {
     ] {
         assert!(manifest.contains(field), "{field}");
     }
+}
+
+/// The check that precedes the publication of a release.
+fn smoke_test(files: &Path) {
+    let port = Port::reserve();
+    let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/smoke-test.sh"));
+    let said = run_long(script.arg(files).env("PORT", port.number().to_string()), b"").ok();
+    // The archive, the package, two images, the chart and the checksums.
+    assert_eq!(said.matches("passed: ").count(), 6, "{said}");
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn notices_require_a_licence_text_and_print_it_once() {
+    let folder = tempfile::tempdir().unwrap();
+    let write = |file: &str, text: &str| {
+        let path = folder.path().join(file);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    };
+    for (name, dependencies) in [("drave", "library.path = '../library'"), ("library", "")] {
+        write(
+            &format!("{name}/Cargo.toml"),
+            &format!("package.name = '{name}'\n[dependencies]\n{dependencies}"),
+        );
+        write(&format!("{name}/src/lib.rs"), "");
+    }
+    write("drave/packaging/notices.py", include_str!("../packaging/notices.py"));
+    let line = "cd drave; cargo generate-lockfile --offline; python3 packaging/notices.py";
+    let notices = || run(Command::new("sh").args(["-ec", line]).current_dir(folder.path()), b"");
+    let terms = "Permission is granted to every test.";
+    write("library/vendor/COPYING", terms);
+    write("library/LICENSE", "MIT");
+    let refusal = notices();
+    assert!(refusal.err.contains("library has no licence text"), "{refusal}");
+    refusal.failed();
+    write("library/LICENSE", terms);
+    let text = notices().ok();
+    assert!(text.contains("library 0.0.0\n  [1] LICENSE\n  [1] vendor/COPYING\n"), "{text}");
+    assert_eq!(text.matches(terms).count(), 1);
 }
