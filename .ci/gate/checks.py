@@ -65,7 +65,9 @@ HEAVY = [
         f"{CARGO} test -p drave-replication --features shuttle --lib turns::",
     ),
     Check("packaging", "cargo-package", (), "cargo package --workspace --no-verify --allow-dirty"),
-    Check("packaging", "helm", ("Docker", "Kubernetes", "openssl"), f"python3 tests/helm/run.py {BINARY}"),
+    Check(
+        "packaging", "helm", ("Docker", "Kubernetes", "S3 servers", "openssl"), f"python3 tests/helm/run.py {BINARY}"
+    ),
     *(
         Check(
             NIGHTLY,

@@ -1,6 +1,7 @@
 """Tests the Helm chart against a Kubernetes control plane on loopback, with Docker containers as pods.
 
 DRAVE_KUBERNETES names a directory with helm, kubectl, etcd, kube-apiserver and kube-controller-manager.
+DRAVE_S3_SERVERS names a directory with minio.
 """
 
 import argparse
@@ -83,8 +84,9 @@ def main() -> None:
     arguments, begun = parser.parse_args(), time.monotonic()
     pre_stop.check()
     if missing := missing_tool():
-        print(f"skipped: the test of the Helm chart needs {missing}")
-        return
+        raise SystemExit(f"the test of the Helm chart needs {missing}")
+    if not arguments.serve and not os.environ.get("DRAVE_S3_SERVERS"):
+        raise SystemExit("the test of the Helm chart needs DRAVE_S3_SERVERS, a directory with minio")
     prepare_environment()
     with ExitStack() as cleanup:
         runner = start(cleanup, arguments.binary)

@@ -21,9 +21,7 @@ def create_secret(release: Release, name: str, data: dict[str, str]) -> None:
 
 
 def start_object_store(release: Release) -> dict[str, Any]:
-    if not (servers := os.environ.get("DRAVE_S3_SERVERS")):
-        print("skipped: object storage needs DRAVE_S3_SERVERS, a directory with minio")
-        return {}
+    servers = os.environ["DRAVE_S3_SERVERS"]
     (network,) = json.loads(run("docker", "network", "inspect", release.runner.name))
     address = f"{network['IPAM']['Config'][0]['Gateway']}:{free_ports(1)[0]}"
     folder, key = release.api.folder / "store", secrets.token_hex(16)
@@ -95,10 +93,9 @@ def add_a_broker_and_change_a_password(release: Release) -> None:
 
 
 def back_up_to_the_object_store(release: Release) -> None:
-    if release.values["objectStorage"]:
-        release.drave("topic set orders remote.storage.enable=true")
-        until("a backup exists", lambda: release.drave("backup create") is not None)
-        assert any((release.api.folder / "store/bucket").iterdir())
+    release.drave("topic set orders remote.storage.enable=true")
+    until("a backup exists", lambda: release.drave("backup create") is not None)
+    assert any((release.api.folder / "store/bucket").iterdir())
 
 
 def replace_the_volume_of_a_voter(release: Release) -> None:
