@@ -32,7 +32,7 @@ def plain(report: Report) -> None:
                 cargo_is_free.set()
 
         try:
-            cargo_test([test for test in workspace.tests if not test.is_ignored], report, on_line)
+            cargo_test(workspace, report, on_line)
         finally:
             cargo_is_free.set()
         nextest("plain", workspace, (test for test in workspace.tests if test.is_ignored and test.is_plain), report)

@@ -13,12 +13,12 @@ from queue import SimpleQueue
 from shlex import join
 
 from .areas import area_of_case
-from .commands import shell, step, stop_children_on_signals
+from .commands import TIMEOUT_SCALE, shell, step, stop_children_on_signals
 from .prerequisites import runnable
 from .report import Item, Outcome, Report
 
 PORTS_PER_CASE = 250
-SECONDS_PER_CASE = 180
+SECONDS_PER_CASE = 180 * TIMEOUT_SCALE
 
 
 def list_cases(folder: Path) -> list[Item]:
@@ -59,6 +59,8 @@ def main(folder: str, drave: str, *names: str) -> bool:
     cases = [case for case in list_cases(Path(folder)) if not names or case.name in names]
     if unknown := set(names) - {case.name for case in cases}:
         sys.exit(f"{folder} has no case {', '.join(sorted(unknown))}")
+    if not cases:
+        sys.exit(f"{folder} has no cases")
     report = Report()
     run_cases(Path(folder), Path(drave), cases, report)
     print(report.summary())

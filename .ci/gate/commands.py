@@ -17,6 +17,8 @@ DRAVE = TARGET / "debug/drave"
 CLIPPY = "--config 'build.rustc-workspace-wrapper=\"clippy-driver\"'"
 # Most tests wait more than they compute.
 SLOTS = 2 * len(os.sched_getaffinity(0))
+TIMEOUT_SCALE = float(os.environ.get("DRAVE_TEST_TIMEOUT_SCALE") or 1)
+COMMAND_SECONDS = 7200 * TIMEOUT_SCALE
 STARTED = time.monotonic()
 
 _running: set[int] = set()
@@ -37,7 +39,7 @@ def echo(line: str) -> None:
     print(line, end="")
 
 
-def shell(command: str, on_line: Callable[[str], None] | None = None, timeout: int = 7200) -> Finished:
+def shell(command: str, on_line: Callable[[str], None] | None = None, timeout: float = COMMAND_SECONDS) -> Finished:
     """Runs a bash command, and stops whatever it leaves behind in its process group, which `timeout` creates."""
     started = time.monotonic()
     lines = []
@@ -82,4 +84,6 @@ def stop_children_on_signals() -> None:
         os._exit(128 + number)
 
     for number in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, stop)
+        # `nohup` keeps its effect.
+        if signal.getsignal(number) != signal.SIG_IGN:
+            signal.signal(number, stop)

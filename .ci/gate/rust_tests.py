@@ -1,6 +1,7 @@
 """Runs Rust tests, with cargo or with cargo-nextest."""
 
 import json
+import math
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable
@@ -9,28 +10,45 @@ from shlex import quote
 from xml.etree import ElementTree
 
 from .builds import Build, Test, cargo_metadata
-from .commands import CLIPPY, OUTPUT, SLOTS, Finished, echo, shell, step
+from .commands import CLIPPY, OUTPUT, SLOTS, TIMEOUT_SCALE, Finished, echo, shell, step
 from .prerequisites import runnable
 from .report import Outcome, Report, Result
 
+# libtest has no limit for a test, so each program gets one. It stays in cargo's process group, which Ctrl-C stops.
+PROGRAM_LIMIT = f"target.'cfg(all())'.runner='timeout --foreground --verbose --kill-after=10 {1800 * TIMEOUT_SCALE}'"
 
-def cargo_test(tests: list[Test], report: Report, on_line: Callable[[str], None]) -> None:
-    """Runs the README's command. `tests` are the ones that it does not ignore."""
+
+def cargo_test(build: Build, report: Report, on_line: Callable[[str], None]) -> None:
+    """Runs the README's command."""
     step("cargo test --workspace")
     skips = empty_file("cargo.skips")
-    finished = shell(f"DRAVE_SKIPS={quote(str(skips))} cargo {CLIPPY} test --workspace --no-fail-fast", on_line)
-    record(tests, libtest_results(tests, finished), skips.read_text(), finished, report)
+    cargo = f"cargo {CLIPPY} --config {quote(PROGRAM_LIMIT)} --config term.quiet=false --color never"
+    finished = shell(f"DRAVE_SKIPS={quote(str(skips))} {cargo} test --workspace --no-fail-fast", on_line)
+    tests = [test for test in build.tests if not test.is_ignored]
+    # Two programs can have tests of the same name.
+    parts = re.split(r"(?m) {5}Running .*/([\w-]+-[0-9a-f]{16})[)`']+$", finished.output)
+    outputs = dict(zip(parts[1::2], parts[2::2], strict=True))
+    results = []
+    for program, binary in build.binaries["rust-binaries"].items():
+        if output := outputs.get(Path(binary["binary-path"]).name):
+            results += libtest_results([test for test in tests if test.program == program], output)
+    record(tests, results, skips.read_text(), finished, report)
 
 
-def libtest_results(tests: list[Test], finished: Finished) -> list[Result]:
-    if finished.status == 0:
-        return [Result(test, Outcome.PASSED) for test in tests]
-    passed = set(re.findall(r"^test (\S+) (?:- should panic )?\.\.\. ok$", finished.output, re.MULTILINE))
-    failed = dict(re.findall(r"(?ms)^---- (\S+) stdout ----$(.*?)(?=^---- |^failures:$)", finished.output))
+def libtest_results(tests: list[Test], output: str) -> list[Result]:
+    """Reads the output of one program. Its exit status proves nothing: a test can call `exit(0)`."""
+    names = {test.name for test in tests}
+    failed = names & set("".join(re.findall(r"(?m)^failures:\n((?: {4}\S+\n)+)", output)).split())
+    # The totals come first, because the output of other tests can break the line of a test.
+    if re.search(rf" {len(names - failed)} passed; {len(failed)} failed; .*; 0 filtered out", output):
+        passed = names - failed
+    else:
+        passed = set(re.findall(r"(?m)^test (\S+) (?:- should panic )?\.\.\. ok$", output)) - failed
+        output += "the program ended before it had reported all tests"
+    messages = dict(re.findall(r"(?ms)^---- (\S+) stdout ----$(.*?)(?=^---- |^failures:$)", output))
     return [
-        Result(test, Outcome.FAILED if test.name in failed else Outcome.PASSED, failed.get(test.name, ""))
-        for test in tests
-        if test.name in passed or test.name in failed
+        Result(it, Outcome.PASSED) if it.name in passed else Result(it, Outcome.FAILED, messages.get(it.name, output))
+        for it in tests
     ]
 
 
@@ -55,6 +73,7 @@ def nextest_config(tests: list[Test], junit: Path) -> str:
         "[profile.gate]",
         f"default-filter = {filterset(tests)}",
         f"test-threads = {SLOTS}",
+        f"slow-timeout = {{ period = '60s', terminate-after = {math.ceil(15 * TIMEOUT_SCALE)} }}",
         f"junit.path = {json.dumps(str(junit))}",
     ]
     overrides = defaultdict(list)

@@ -58,8 +58,17 @@ class Outcomes(unittest.TestCase):
         xml = """<testsuites><testcase classname="drave::nodes" name="mirrors::copies" time="1"/>
             <testcase classname="drave::nodes" name="queues::delivers" time="2"><failure type="lost"/></testcase>
             </testsuites>"""
-        for results in libtest_results([MIRROR, QUEUE], Finished(101, text, 0)), junit_results([MIRROR, QUEUE], xml):
+        for results in libtest_results([MIRROR, QUEUE], text), junit_results([MIRROR, QUEUE], xml):
             self.assertEqual([(it.outcome, it.detail.strip()) for it in results], [(PASSED, ""), (FAILED, "lost")])
+
+    def test_a_program_that_exits_early_has_not_passed_its_remaining_tests(self):
+        results = libtest_results([MIRROR, QUEUE], "running 2 tests\ntest mirrors::copies ... ok\n")
+        self.assertEqual([it.outcome for it in results], [PASSED, FAILED])
+
+    def test_other_output_in_the_line_of_a_test_does_not_fail_it(self):
+        text = "test mirrors::copies ... warning\nok\nfailures:\n    queues::delivers\n\n"
+        text += "test result: FAILED. 1 passed; 1 failed; 0 ignored; 0 measured; 0 filtered out\n"
+        self.assertEqual([it.outcome for it in libtest_results([MIRROR, QUEUE], text)], [PASSED, FAILED])
 
     def test_a_missing_prerequisite_is_named_and_fails_if_it_is_required(self):
         for name, is_required, outcome in [("required", True, FAILED), ("optional", False, NOT_RUN)]:
