@@ -37,6 +37,7 @@ const CHECKS: &[fn(&mut World, &Client)] = &[
     a_delivery_does_not_wait_for_a_frozen_leader_that_has_a_successor,
     the_active_controller_hands_over_before_it_stops,
     a_rolling_restart_aborts_no_transaction,
+    a_topic_is_created_soon_over_slow_links,
     a_login_ends_unless_the_client_logs_in_again,
 ];
 
@@ -232,6 +233,19 @@ fn pass(world: &mut World, ms: u64) {
 }
 
 #[track_caller]
+fn a_topic_is_created_soon_over_slow_links(world: &mut World, client: &Client) {
+    let delay = |world: &World, ms| {
+        for from in world.setup.machines() {
+            world.setup.machines().filter(|to| *to != from).for_each(|to| world.net.slow(from, to, ms));
+        }
+    };
+    delay(world, 50);
+    let begun = world.now();
+    world.complete(admin::create_on(client, "distant", 3, &CONTROLLERS));
+    assert!(world.now() - begun < 3_000, "it took {} ms", world.now() - begun);
+    delay(world, 0);
+}
+
 fn within(world: &mut World, ms: u64, what: &str, is_done: impl Fn(&World) -> bool) {
     assert!(world.run_until(ms, |world| is_done(world)), "not within {ms} ms: {what}\n{}", world.state());
 }
