@@ -2,6 +2,7 @@
 
 use crate::encoding;
 use crate::object::{ObjectId, PART_BYTES, Section};
+use bytes::Bytes;
 use common::types::{LeaderEpoch, Offset, Wall};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
@@ -64,6 +65,10 @@ impl RemoteSegment {
 }
 
 impl PartitionHead {
+    pub fn encode(&self) -> Bytes {
+        encoding::encode(self)
+    }
+
     pub fn decode(bytes: &[u8]) -> Option<PartitionHead> {
         let mut head: PartitionHead = encoding::decode(bytes)?;
         head.segments.shrink_to_fit();
@@ -111,8 +116,10 @@ impl PartitionHead {
     pub(crate) fn detach_from(&mut self, end: Offset, local_start: Offset) {
         let kept = self.within(self.log_start..end).len();
         self.detached.extend(self.segments.drain(kept..));
-        if let Some(last) = self.segments.last_mut() {
-            last.end = last.end.min(end);
+        if let Some(last) = self.segments.last_mut().filter(|last| last.end > end) {
+            // An upload or a compaction may replace the part that remains.
+            self.detached.push(*last);
+            last.end = end;
         }
         if end < self.log_start {
             self.log_start = self.log_start.min(local_start);
@@ -120,6 +127,13 @@ impl PartitionHead {
         let end = end.min(self.end());
         self.epochs.retain(|entry| entry.start_offset < end);
         self.compacted_end = self.compacted_end.min(end);
+    }
+
+    /// Makes the log end with a segment that starts at or below its end. [`PartitionHead::follow`] adds the epochs.
+    pub(crate) fn attach(&mut self, segment: RemoteSegment) {
+        self.detach_from(segment.id.start.max(self.log_start), self.log_start);
+        self.detached.retain(|other| other.id != segment.id || other.end > segment.end);
+        self.segments.push(segment);
     }
 
     /// Adds the next segment, or replaces those with its offsets.
@@ -163,6 +177,7 @@ impl PartitionHead {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+    use std::collections::BTreeSet;
 
     /// The history of a log whose records have these epochs.
     fn history(records: &[i32]) -> EpochCache {
@@ -202,9 +217,9 @@ mod tests {
             shared in epochs(&[0, 1, 2]), remote in epochs(&[2, 4, 6]), own in epochs(&[3, 5, 7]),
         ) {
             let (mut head, own) = (head(&[shared.clone(), remote].concat()), [shared.clone(), own].concat());
-            let objects = head.objects().count();
+            let objects = BTreeSet::from_iter(head.objects());
             head.detach_from(head.matching_end(&history(&own), own.len() as Offset), 0);
-            prop_assert_eq!((head.end(), head.objects().count()), (shared.len() as Offset, objects));
+            prop_assert_eq!((head.end(), BTreeSet::from_iter(head.objects())), (shared.len() as Offset, objects));
             prop_assert_eq!(PartitionHead::decode(&encoding::encode(&head)), Some(head));
         }
 

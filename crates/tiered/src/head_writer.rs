@@ -8,8 +8,9 @@ use common::metrics::TopicCount;
 use common::seam::bucket::{ObjectVersion, PutCondition};
 use common::types::{LeaderEpoch, Offset};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
-use storage::log::LogView;
+use storage::log::{LogReader, LogView};
 use tokio::time::Instant;
 
 /// Deletions must not delay uploads for long.
@@ -38,18 +39,66 @@ impl HeadWriter {
     ) -> Result<HeadWriter, TierError> {
         let (head, version) = stored.unzip();
         let head = head.unwrap_or_default();
-        let (matching_end, local_start) = (log.publish(&head, local), local.local_log_start_offset());
+        let next = HeadWriter::successor(log, &head, epoch, local).await?;
+        HeadWriter::replace(log, &head, version, next, local).await
+    }
+
+    /// Like [`HeadWriter::claim`], but skips the offsets that an unclean election has left without any object.
+    /// `on_lost` receives them before the head changes, so that no crash hides the loss.
+    pub async fn claim_despite_loss<Reported: Future<Output = ()>>(
+        log: &Arc<RemoteLog>,
+        stored: Option<(Arc<PartitionHead>, ObjectVersion)>,
+        epoch: LeaderEpoch,
+        (local, reader): (&LogView, &LogReader),
+        on_lost: impl Fn(Range<Offset>) -> Reported,
+    ) -> Result<HeadWriter, TierError> {
+        let (head, version) = stored.unzip();
+        let (head, local_start) = (head.unwrap_or_default(), local.local_log_start_offset());
+        let mut next = HeadWriter::successor(log, &head, epoch, local).await?;
+        // An outdated copy of the store has a gap too, but no later leader has written other records in its place.
+        let is_older = |offset| local.epochs.epoch_at(offset).is_some_and(|own| own < head.leader_epoch);
+        let is_overwritten = head.matching_end(&local.epochs, local.log_end_offset) < head.end()
+            && is_older(next.end())
+            && is_older(local_start - 1);
+        while is_overwritten && next.end() < local_start {
+            on_lost(log.skip_lost(&mut next, local, reader.clone()).await?).await;
+            log.reattach(&mut next, local).await?;
+        }
+        HeadWriter::replace(log, &head, version, next, local).await
+    }
+
+    /// The head with only the records of the leader in `epoch`.
+    async fn successor(
+        log: &RemoteLog,
+        head: &Arc<PartitionHead>,
+        epoch: LeaderEpoch,
+        local: &LogView,
+    ) -> Result<PartitionHead, TierError> {
+        let matching_end = log.publish(head, local);
         if head.leader_epoch > epoch {
             return Err(TierError::Fenced(head.leader_epoch));
         }
-        let mut next = PartitionHead::clone(&head);
+        let mut next = PartitionHead::clone(head);
         next.leader_epoch = epoch;
-        next.detach_from(matching_end, local_start);
+        next.detach_from(matching_end, local.local_log_start_offset());
         next.follow(local.log_start_offset, &local.epochs);
-        if next.end() < local_start {
+        log.reattach(&mut next, local).await?;
+        Ok(next)
+    }
+
+    async fn replace(
+        log: &Arc<RemoteLog>,
+        head: &PartitionHead,
+        version: Option<ObjectVersion>,
+        mut next: PartitionHead,
+        local: &LogView,
+    ) -> Result<HeadWriter, TierError> {
+        if next.end() < local.local_log_start_offset() {
             // The URL may be wrong. Further uploads would spread the log over two stores.
-            return Err(TierError::Gap(next.end()..local_start));
+            return Err(TierError::Gap(next.end()..local.local_log_start_offset()));
         }
+        next.follow(local.log_start_offset, &local.epochs);
+        let matching_end = head.matching_end(&local.epochs, local.log_end_offset);
         let condition = version.map_or(PutCondition::IfAbsent, PutCondition::IfUnchanged);
         let writer = HeadWriter::write(log.clone(), next, condition, local).await?;
         if matching_end < head.end() && !head.segments.is_empty() {

@@ -17,7 +17,8 @@
 //! 4. A replica removes a local segment only after it has itself read the current leader's `head`, compared the epoch
 //!    histories, and compared the last batch of each object with its own.
 //! 5. The log start offset rises first. Then the segment leaves `head`, and after a delay its object is deleted.
-//! 6. Replicas use `head` only as far as it matches their epoch history. A new leader detaches the rest.
+//! 6. Replicas use `head` only as far as it matches their epoch history. A new leader detaches the rest, and
+//!    reattaches the detached records of its own history that it no longer has on disk.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 
@@ -32,6 +33,7 @@ mod head;
 mod head_writer;
 mod object;
 mod read;
+mod reattach;
 mod remote_log;
 mod restore;
 mod store;

@@ -1,7 +1,7 @@
 //! The remote segments of one partition, as one replica knows them.
 
 use crate::cluster::partition_prefix;
-use crate::encoding::{decode, encode};
+use crate::encoding::decode;
 use crate::error::{RemoteMiss, TierError, TierFailure};
 use crate::head::{PartitionHead, RemoteSegment};
 use crate::object::{Block, Footer, ObjectId, SCANNED_BLOCKS};
@@ -85,7 +85,7 @@ impl RemoteLog {
     ) -> Result<(Arc<PartitionHead>, ObjectVersion), TierError> {
         self.store.check_writable()?;
         next.nonce = random();
-        let response = self.store.put(&self.head_name(), encode(&next), condition).await;
+        let response = self.store.put(&self.head_name(), next.encode(), condition).await;
         match self.load_head().await?.filter(|(head, _)| head.nonce == next.nonce) {
             Some(written) => Ok(written),
             None => response.and(Err(BucketError::Conflict(self.head_name()).into())),

@@ -31,7 +31,7 @@ pub(super) fn data_loss(node: &BrokerContext) -> Vec<Problem> {
         let name = format!("{topic}-{}", partition.partition);
         let problem = Problem::new(
             format!("{name} lost acknowledged records: offsets {} to {}", offsets.start, offsets.end - 1),
-            "the new leader did not have these records, and their offsets are reused for other records",
+            "the new leader did not have these records, and their offsets are reused for other records, or skipped",
             format!(
                 "produce the records again or import them from a backup, and check consumer group offsets; \
                  to acknowledge the loss: {first}`drave topic set {topic} {LOSS_ACKNOWLEDGED}={now}`"

@@ -1,4 +1,4 @@
-//! Committed records that this broker has lost in a truncation.
+//! Committed records that this broker has lost in a truncation, or from the object store after an unclean election.
 //!
 //! The log shows no trace of them afterwards. A file in the log directory keeps the latest loss of each partition, so
 //! that it is still reported after a restart. Each line has the topic id, the partition, the first and the end offset,

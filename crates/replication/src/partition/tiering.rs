@@ -7,6 +7,7 @@
 //! Only the segments that local retention is about to remove are verified. An idle partition sends no requests.
 
 use super::checkpoint;
+use super::data_loss::DataLoss;
 use super::replica::{FetchedAt, Replica, ReplicaTier, Truncation};
 use super::table::PartitionTable;
 use super::truncation::truncate;
@@ -128,7 +129,11 @@ impl TieringTask {
             Some(writer) => writer,
             None => match self.tier.log.load_head().await? {
                 None if !self.replica.is_tiered() => return Ok(()),
-                stored => HeadWriter::claim(&self.tier.log, stored, epoch, &*self.led_log(epoch)?).await?,
+                stored => {
+                    let local = (&*self.led_log(epoch)?, self.replica.reader());
+                    let on_lost = |offsets| self.report_loss(offsets);
+                    HeadWriter::claim_despite_loss(&self.tier.log, stored, epoch, local, on_lost).await?
+                }
             },
         };
         let (replica, log_start) = (self.replica.clone(), writer.head().log_start);
@@ -155,6 +160,16 @@ impl TieringTask {
         let swept = writer.sweep(&mut self.unused).await;
         self.writer = self.compact(writer).await;
         swept
+    }
+
+    async fn report_loss(&self, offsets: Range<Offset>) {
+        tracing::warn!(
+            partition = %self.replica.name(), from = offsets.start, end = offsets.end,
+            "after an unclean election, committed records are neither on disk nor in the object store; consumers skip them"
+        );
+        let loss = DataLoss { partition: self.replica.id(), offsets, time: self.clock.now().wall };
+        let (table, replica) = (self.table.clone(), self.replica.clone());
+        seam::run_blocking(move || table.data_losses().record(&replica.dir(), loss)).await;
     }
 
     /// Uploads the stable part of the segment that is still active, or contains an open transaction.

@@ -113,11 +113,6 @@ const EXCLUSIONS: &[Exclusion] = &[
         applies: |_| true,
         without: MirrorTransitions,
     },
-    Exclusion {
-        defect: "a second unclean election leaves a gap between the object store and the leader's disk, which stops followers",
-        applies: |plan| plan.faults.contains(&FaultKind::UncleanElection),
-        without: Tiering,
-    },
 ];
 
 #[derive(Debug)]

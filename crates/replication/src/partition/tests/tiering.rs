@@ -2,6 +2,7 @@
 
 mod backup;
 mod compaction;
+mod reattach;
 
 use super::fetch::{Follower, act, ask, values};
 use super::trio::DecidedPartition;
@@ -364,7 +365,7 @@ async fn an_unclean_election_detaches_the_lost_records_without_deleting_them() {
     for node in [&mut new, &mut old] {
         assert_eq!((node.tier().await, node.consume().await.unwrap()), (Ok(5), "abcxy".into()));
     }
-    assert_eq!((head(&bucket).detached.len(), segments(&bucket).len()), (1, 4));
+    assert_eq!((head(&bucket).detached.len(), segments(&bucket).len()), (2, 4));
     assert_eq!(old.life.table.data_losses().all()[0].offsets, 3..6);
 }
 
