@@ -1,5 +1,6 @@
 //! Programs under a time limit.
 
+pub use common::testing::hang_limit;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use std::fs::File;
 use std::io::{Read, Write};
@@ -40,14 +41,6 @@ impl std::fmt::Display for Output {
         let Output { command, status, out, err } = self;
         write!(f, "{command}: {status}\n--- out\n{out}\n--- err\n{err}")
     }
-}
-
-/// The time after which a wait counts as a hang. No test asserts that something is faster: durations are tested in
-/// simulated time. `DRAVE_TEST_TIMEOUT_SCALE` multiplies it.
-pub fn hang_limit() -> Duration {
-    let scale = std::env::var("DRAVE_TEST_TIMEOUT_SCALE")
-        .map_or(1.0, |scale| scale.parse().expect("DRAVE_TEST_TIMEOUT_SCALE is a number"));
-    Duration::from_secs(300).mul_f64(scale)
 }
 
 /// Fails the test unless these programs are installed. For programs that a script runs: it may hide the reason.

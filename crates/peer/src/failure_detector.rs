@@ -311,6 +311,7 @@ async fn fence(metadata: Metadata, id: BrokerId, epoch: BrokerEpoch) {
 mod tests {
     use super::*;
     use common::config::BrokerConfig;
+    use common::testing::hang_limit;
     use common::types::Uuid;
     use metadata::controller::{Policy, PreviousShutdown, RegisterBroker, UnfenceBroker};
     use metadata::image::BrokerEndpoint;
@@ -320,7 +321,6 @@ mod tests {
     use tokio::time::timeout;
     use transport::dialer::Dialers;
 
-    const TIMEOUT: Duration = Duration::from_secs(60);
     const LISTENER: &str = "PLAINTEXT";
 
     /// The failure detector of node 1, which is the only voter. Sessions never expire.
@@ -378,7 +378,7 @@ mod tests {
     async fn wait_until_fenced(metadata: &Metadata) {
         let mut images = metadata.watch();
         let fenced = images.wait_for(|image| !image.brokers.is_alive(BrokerId(2)));
-        timeout(TIMEOUT, fenced).await.expect("it is fenced").unwrap();
+        timeout(hang_limit(), fenced).await.expect("it is fenced").unwrap();
     }
 
     #[tokio::test]

@@ -218,10 +218,10 @@ impl ControllerChannel for QuorumClient {
 mod tests {
     use super::super::peer_client::tests::{request, respond};
     use super::*;
+    use common::testing::hang_limit;
 
     #[tokio::test]
     async fn requests_from_another_runtime_share_the_connection() {
-        const TIMEOUT: Duration = Duration::from_secs(10);
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = QuorumClient::new(1, Dialers::default());
         let address = format!("2@{}", listener.local_addr().unwrap());
@@ -236,10 +236,10 @@ mod tests {
         let at = address.clone();
         let asked = tokio::task::spawn_blocking(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-            runtime.block_on(elsewhere.ask(2, at, Bytes::from_static(b"from there"), TIMEOUT))
+            runtime.block_on(elsewhere.ask(2, at, Bytes::from_static(b"from there"), hang_limit()))
         });
         assert_eq!(asked.await.unwrap(), Ok(Some(Bytes::from_static(b"from there"))));
-        let asked = client.ask(2, address, Bytes::from_static(b"from here"), TIMEOUT).await;
+        let asked = client.ask(2, address, Bytes::from_static(b"from here"), hang_limit()).await;
         assert_eq!(asked, Ok(Some(Bytes::from_static(b"from here"))), "by the same connection");
         server.await.unwrap();
     }

@@ -59,12 +59,10 @@ pub(super) fn parent_runtime() -> Option<Handle> {
 mod tests {
     use super::*;
     use crate::seam::blocking;
+    use crate::testing::hang_limit;
     use std::future::pending;
     use std::sync::mpsc;
-    use std::time::Duration;
     use tokio::runtime::{Builder, Runtime};
-
-    const TIMEOUT: Duration = Duration::from_secs(20);
 
     fn one_worker() -> Runtime {
         Builder::new_multi_thread().worker_threads(1).thread_name("parent").build().unwrap()
@@ -83,9 +81,9 @@ mod tests {
         let _entered = runtime.enter();
         spawn_dedicated("test", async move {
             blocks.send(()).unwrap();
-            end.send(released.recv_timeout(TIMEOUT)).unwrap();
+            end.send(released.recv_timeout(hang_limit())).unwrap();
         });
-        is_blocking.recv_timeout(TIMEOUT).unwrap();
+        is_blocking.recv_timeout(hang_limit()).unwrap();
         runtime.spawn(async move { release.send(()).unwrap() });
         assert_eq!(ended.recv().unwrap(), Ok(()));
     }
@@ -98,7 +96,7 @@ mod tests {
         spawn_dedicated("test", async move {
             report.send([thread_name(), blocking(thread_name).await.unwrap()]).unwrap();
         });
-        assert_eq!(names.recv_timeout(TIMEOUT).unwrap(), ["test", "parent"]);
+        assert_eq!(names.recv_timeout(hang_limit()).unwrap(), ["test", "parent"]);
     }
 
     #[test]
@@ -111,9 +109,9 @@ mod tests {
                 pending::<()>().await;
             });
         });
-        is_running.recv_timeout(TIMEOUT).unwrap();
+        is_running.recv_timeout(hang_limit()).unwrap();
         drop(runtime);
-        assert_eq!(is_running.recv_timeout(TIMEOUT), Err(mpsc::RecvTimeoutError::Disconnected));
+        assert_eq!(is_running.recv_timeout(hang_limit()), Err(mpsc::RecvTimeoutError::Disconnected));
     }
 
     #[tokio::test]

@@ -10,4 +10,4 @@ pub use bucket::{BucketFault, MemoryBucket};
 pub use clock::{START, guard_at_start, time};
 pub use private_messages::{bytes, private_message, private_messages};
 pub use scenarios::{Words, come_out_as_written, replay_lines};
-pub use until::until;
+pub use until::{hang_limit, until};

@@ -1,5 +1,6 @@
 //! The closing of connections.
 
+use common::testing::hang_limit;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -7,9 +8,7 @@ use std::time::Duration;
 use bytes::BufMut;
 use tokio::io::AsyncWriteExt;
 
-use super::service::{
-    BIG_REPLY, Client, TIMEOUT, TestService, in_time, peer_request, request, serve, settings,
-};
+use super::service::{BIG_REPLY, Client, TestService, in_time, peer_request, request, serve, settings};
 use crate::{BindError, BoundListener};
 use common::testing::until;
 
@@ -38,7 +37,7 @@ async fn malformed_frames_close_only_their_connection() {
     for (what, bytes) in cases {
         let mut client = Client::connect(address).await;
         client.send(bytes).await;
-        tokio::time::timeout(TIMEOUT, client.closed()).await.expect(what);
+        tokio::time::timeout(hang_limit(), client.closed()).await.expect(what);
         assert!(in_time(bystander.call(1, b"n")).await.is_some(), "{what}");
     }
 }

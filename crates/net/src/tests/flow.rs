@@ -1,6 +1,7 @@
 //! Order of responses, pipelining, fragmented frames, and file ranges.
 
 use bytes::Bytes;
+use common::testing::hang_limit;
 use std::io::{self, IoSlice, Read, Write};
 use std::os::fd::BorrowedFd;
 use std::path::Path;
@@ -12,7 +13,7 @@ use storage::disk::fault::FaultDisk;
 use storage::disk::{Disk, File, FileSlice, Open};
 use tokio::runtime::Builder;
 
-use super::service::{Client, TIMEOUT, TestService, in_time, request, serve, serve_clients, settings};
+use super::service::{Client, TestService, in_time, request, serve, serve_clients, settings};
 use common::testing::until;
 
 #[tokio::test]
@@ -92,8 +93,8 @@ fn a_client_that_sends_without_pause_gets_responses() {
         Box::leak(Box::new(Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap()));
     let (_server, address) = runtime.block_on(async { serve_clients(settings(), &TestService::default()) });
     let mut client = std::net::TcpStream::connect(address).unwrap();
-    client.set_write_timeout(Some(TIMEOUT)).unwrap();
-    client.set_read_timeout(Some(TIMEOUT)).unwrap();
+    client.set_write_timeout(Some(hang_limit())).unwrap();
+    client.set_read_timeout(Some(hang_limit())).unwrap();
     let silent = request(1, &[b'x'; 4_000]).repeat(100);
     for _ in 0..FRAMES / 100 {
         client.write_all(&silent).expect("the server continues to read");

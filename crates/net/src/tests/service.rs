@@ -15,6 +15,7 @@
 //! | `f` | the file of the service |
 //! | `s` | an immediate response; [`RepeatingStream`] takes over the connection |
 
+use common::testing::hang_limit;
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -36,8 +37,6 @@ use transport::wire::header::PEER_KEYS;
 use transport::wire::{Outgoing, RequestFrame, ResponseChunk, ResponseFrame};
 
 pub const BIG_REPLY: usize = 64 * 1024;
-/// The time limit of all steps of a test.
-pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Default)]
 pub struct TestService {
@@ -222,7 +221,7 @@ impl Client {
     }
 }
 
-/// Fails the test if `work` takes longer than [`TIMEOUT`].
+/// Fails the test if `work` takes longer than the hang limit.
 pub async fn in_time<T>(work: impl Future<Output = T>) -> T {
-    timeout(TIMEOUT, work).await.expect("test step timed out")
+    timeout(hang_limit(), work).await.expect("test step timed out")
 }

@@ -1,5 +1,6 @@
 //! Connections that a handler takes over.
 
+use common::testing::hang_limit;
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
@@ -9,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
-use super::service::{Client, TIMEOUT, TestService, in_time, request, serve, settings};
+use super::service::{Client, TestService, in_time, request, serve, settings};
 use crate::ConnectionSettings;
 use transport::wire::RequestFrame;
 use transport::wire::response_stream::{BorrowedFrame, FrameOutput, StreamHandler};
@@ -96,6 +97,6 @@ async fn a_stream_does_not_delay_the_stop() {
     let (server, address) = serve(settings(), &TestService::default());
     let mut client = Client::connect(address).await;
     client.call(1, b"s").await.unwrap();
-    in_time(server.stop(2 * TIMEOUT)).await;
+    in_time(server.stop(2 * hang_limit())).await;
     in_time(client.closed()).await;
 }
