@@ -11,7 +11,7 @@ from typing import Any
 
 from .areas import NIGHTLY, area_of_test
 from .commands import CLIPPY, OUTPUT, echo, shell, step
-from .prerequisites import PROVIDERS, WEIGHTS
+from .prerequisites import MAX_WEIGHT, PROVIDERS, WEIGHTS
 from .report import Item
 
 WORKSPACE = "--workspace"
@@ -34,7 +34,7 @@ class Test(Item):
     def weight(self) -> int:
         # A seed computes without ever waiting.
         least = 2 if self.program == "drave-sim::sim" else 1
-        return max([least, *(WEIGHTS.get(need, 1) for need in self.needs)])
+        return min(max(least, sum(WEIGHTS.get(need, 0) for need in self.needs)), MAX_WEIGHT)
 
 
 @dataclass

@@ -181,7 +181,8 @@ PROVIDERS: dict[str, Callable[[], object]] = {
     "script": partial(debian, "bsdutils", "script"),
 }
 
-# In slots, of which a core has two. Other tests occupy one.
+# In slots, of which a core has two. A test occupies the sum for its prerequisites, and at least one.
+MAX_WEIGHT = 4
 WEIGHTS = {
     "Chromium": 2,
     "Docker": 2,
@@ -189,8 +190,8 @@ WEIGHTS = {
     "Kafka broker": 3,
     "Kafka cluster": 4,
     "Kafka tools": 2,
+    "Python clients": 1,
     "S3 servers": 2,
-    "earlier Java clients": 2,
 }
 
 _installing = threading.Lock()

@@ -37,8 +37,8 @@ impl Continuity {
         }
     }
 
-    /// Whether this also applies to the next transaction of the same epoch. A partition whose registration was lost gets
-    /// no marker, so the next commit would include its records.
+    /// Whether this also applies to the next transaction of the same epoch. A partition whose registration was lost
+    /// gets no marker, so the next commit would include its records.
     pub(super) fn outlasts_end(self, committed: bool) -> bool {
         !committed || self.may_lack_partitions
     }
