@@ -28,9 +28,9 @@ struct StampingFile {
 impl StampingFile {
     /// Even a failed change may have set the time. Makes no system call unless the system clock is behind.
     fn stamp_after(&self, changed: io::Result<()>) -> io::Result<()> {
-        match self.clock.now().wall {
-            now if now > Clock::wall() => changed.and(self.file.set_modified(now)),
-            _ => changed,
+        match self.clock.corrected_wall() {
+            Some(now) => changed.and(self.file.set_modified(now)),
+            None => changed,
         }
     }
 }

@@ -27,6 +27,12 @@ impl Clock {
         self.bounds.map_or(now, |bounds| bounds.for_timestamps(now))
     }
 
+    /// The time for timestamps, unless it is that of the system clock.
+    pub fn corrected_wall(&self) -> Option<Wall> {
+        let now = self.system_now();
+        Some(self.bounds?.for_timestamps(now).wall).filter(|wall| *wall > now.wall)
+    }
+
     /// Converts a reading to the time by which data is deleted. It does not follow a system clock that is far ahead.
     pub fn for_expiry(&self, now: Now) -> Now {
         self.bounds.map_or(now, |bounds| bounds.for_expiry(Now { wall: now.wall.min(wall()), ..now }))
