@@ -35,6 +35,15 @@ impl Cluster {
         Cluster::of(&vec![BOTH; count], own)
     }
 
+    /// Like [`Cluster::start`], for a test in which no node fails. A busy machine can stall a node for longer than the
+    /// default session timeout. With one controller and long timeouts, that causes no election.
+    pub fn steady(count: usize, own: &[(&str, &str)]) -> Cluster {
+        let mut roles = vec![BROKER; count];
+        roles[0] = BOTH;
+        let patient = [("broker.session.timeout.ms", "30000"), ("replica.lag.time.max.ms", "30000")];
+        Cluster::of(&roles, &[&patient[..], own].concat())
+    }
+
     /// Starts a node for each of these roles.
     pub fn of(roles: &[&str], own: &[(&str, &str)]) -> Cluster {
         Cluster::running(this_build(), roles, own)

@@ -9,7 +9,7 @@ use crate::support::process::Running;
 
 #[test]
 fn a_promoted_cluster_continues_where_the_source_has_stopped() {
-    let ((_source, old), cluster) = (node(), Cluster::start(3, &SMALL));
+    let ((_source, old), cluster) = (node(), Cluster::steady(3, &SMALL));
     let new = User::of(&cluster.bootstrap());
     old.drave("topic create orders -p 1 -c retention.ms=1234567890").ok();
     old.write("orders", 0..3);

@@ -438,7 +438,7 @@ fn a_waiting_fetch_lists_the_transaction_whose_abort_ends_the_wait() {
 #[test]
 fn a_waiting_fetch_completes_when_its_partition_moves_away() {
     const NOT_LEADER_OR_FOLLOWER: i16 = 6;
-    let mut cluster = Cluster::start(2, &[]);
+    let mut cluster = Cluster::steady(2, &[]);
     let mut admin = Wire::connect(&cluster.node(1).address());
     admin.create_topic(FIRST.0, 1);
     let leader = cluster.until(1, FIRST.0, "a leader", |metadata| {
@@ -461,7 +461,7 @@ fn a_waiting_fetch_completes_when_its_partition_moves_away() {
 
 #[test]
 fn followers_and_consumers_are_served_when_the_session_cache_is_full() {
-    let mut cluster = Cluster::start(2, &[("max.incremental.fetch.session.cache.slots", "0")]);
+    let mut cluster = Cluster::steady(2, &[("max.incremental.fetch.session.cache.slots", "0")]);
     let mut wires = [1, 2].map(|node| Wire::connect(&cluster.node(node).address()));
     wires[0].create_topic(FIRST.0, 1);
     let produce = || wires.iter_mut().position(|wire| wire.produce(FIRST.0, 0, batch()).is_ok());

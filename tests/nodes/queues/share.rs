@@ -11,7 +11,7 @@ const NOT_LEADER_OR_FOLLOWER: i16 = 6;
 
 #[test]
 fn other_brokers_name_the_leader() {
-    let mut cluster = Cluster::start(2, &[]);
+    let mut cluster = Cluster::steady(2, &[]);
     let topic = Wire::connect(&cluster.node(1).address()).create_topic(TOPIC, 1);
     let leads = leader(&cluster, 1, 0);
     let response = Member::connect(&cluster.node(3 - leads).address(), "lost", topic).request(1);

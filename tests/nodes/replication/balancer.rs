@@ -138,7 +138,7 @@ fn a_new_log_directory_fills_by_the_command_and_by_the_balancer() {
 
 #[test]
 fn one_command_changes_the_replication_factor() {
-    let cluster = Cluster::start(3, &[]);
+    let cluster = Cluster::steady(3, &[]);
     let user = User::of(&cluster.bootstrap());
     fill(&user, "orders", 1, &[1, 0, 0]);
     user.drave("topic set orders --replicas 3").ok();

@@ -10,7 +10,7 @@ use crate::support::wire::Wire;
 #[test]
 #[ignore = "needs Python clients"]
 fn every_client_commits_and_aborts_transactions() {
-    let cluster = Cluster::start(3, &[]);
+    let cluster = Cluster::steady(3, &[]);
     run_client("transactions.py", &cluster.bootstrap(), &[]);
 }
 

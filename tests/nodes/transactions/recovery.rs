@@ -35,7 +35,7 @@ fn coordinator(address: &str, key_type: i8) -> Wire {
 
 #[test]
 fn all_replicas_sync_each_step_only_if_a_topic_has_flush_messages_1() {
-    let mut cluster = Cluster::start(3, &SMALL);
+    let mut cluster = Cluster::steady(3, &SMALL);
     let nodes = [1, 2, 3].map(|id| cluster.node(id).address());
     drave(&nodes[0], "topic create ledger -p 1 --config flush.messages=1").ok();
     drave(&nodes[0], "topic create plain -p 1").ok();
