@@ -71,8 +71,13 @@ fn a_directory_that_the_nodes_do_not_share_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(2, &settings(&format!("file://{}/{{id}}", dir.path().display()), ""));
     let user = User::of(&cluster.bootstrap());
+    // The node that is ready first passes the check alone, and repeats it when the other one has joined.
+    for other in [1, 2] {
+        await_problem(&user, &format!("broker {other} does not use the same object store"));
+    }
     user.drave(CREATE).ok();
-    await_problem(&user, "does not use the same object store");
+    // A backup asks all leaders to upload at once.
+    user.drave("backup create").failed();
     assert!(["1", "2"].iter().all(|node| !cluster_dir(&dir.path().join(node)).join("topics").exists()));
 }
 
