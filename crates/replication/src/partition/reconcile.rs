@@ -204,6 +204,7 @@ impl Reconciler {
         }
         self.inventory.discard_checkpoints();
         self.parts.table.set_applied(image.applied.index);
+        self.check_last_epochs(&image, now);
         self.confirmations(&image, now.mono)
     }
 

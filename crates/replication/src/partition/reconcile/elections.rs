@@ -1,7 +1,9 @@
 //! This broker's part in elections that compare logs.
 
 use super::Reconciler;
-use common::types::{LeaderEpoch, Mono, TopicPartition};
+use crate::partition::replica::FetchedAt;
+use crate::partition::truncation::drop_lost_tail;
+use common::types::{LeaderEpoch, Mono, Now, TopicPartition};
 use metadata::MetadataImage;
 use metadata::controller::{ElectionWait, ReportedLog, wants_log_ends};
 use metadata::features::has_format_5;
@@ -42,6 +44,26 @@ impl Reconciler {
                         PendingElection { epoch, has_no_eligible_replica, since: now, available_since: None };
                     self.elections.insert(at, same.unwrap_or(new));
                 }
+            }
+        }
+    }
+
+    /// No checksum covers the leader epoch of a batch, and a damaged one would win the election. After a power failure,
+    /// such a last batch is set aside like a torn write. Only restored logs can be ahead of the metadata.
+    pub(super) fn check_last_epochs(&self, image: &MetadataImage, now: Now) {
+        for (at, election) in &self.elections {
+            if let Some(partition) = image.topics.partition(*at)
+                && wants_log_ends(image, partition)
+                && !partition.is_recovering()
+                && !partition.elr.contains(&self.parts.me)
+                && let Ok(replica) = self.parts.table.get(*at)
+                && let Some(tail) = replica.tail_with_epoch_after(election.epoch)
+            {
+                tracing::warn!(partition = %replica.name(), from = tail.end, to = tail.start,
+                    "the last batch has a damaged leader epoch; truncating the log");
+                let position = FetchedAt { epoch: election.epoch, offset: tail.end };
+                // After an error, the batch remains marked for repair.
+                let _ = drop_lost_tail(&self.parts.table, &replica, position, tail.start, now);
             }
         }
     }

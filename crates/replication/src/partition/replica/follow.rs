@@ -194,6 +194,16 @@ impl Replica {
         inner.log.check_last_epoch(rejected.epoch).map_err(|error| self.storage_error(&mut inner, &error))
     }
 
+    /// Like [`Self::check_last_epoch`], before an election. Returns the offsets of the damaged batch, unless they are
+    /// known to be committed. Blocks.
+    pub(in crate::partition) fn tail_with_epoch_after(&self, current: LeaderEpoch) -> Option<Range<Offset>> {
+        let mut inner = self.inner.lock();
+        let (epoch, start) = inner.log.epochs().latest().map(|last| (last.epoch, last.start_offset))?;
+        inner.log.check_last_epoch(current).map_err(|error| self.storage_error(&mut inner, &error)).ok()?;
+        let is_damaged = inner.log.epochs().epoch_at(start) != Some(epoch);
+        (is_damaged && start >= inner.state.high_watermark()).then(|| start..inner.log.log_end_offset())
+    }
+
     /// Makes all records durable, so that the next fetch may acknowledge them. Blocks.
     pub fn sync(&self) -> Result<(), ErrorCode> {
         self.sync_once().map_err(|error| {
@@ -295,9 +305,13 @@ impl Inner {
     }
 
     fn check_truncation(&self, fetched_at: FetchedAt, cut: Truncation) -> Result<(), ErrorCode> {
-        // The epoch of a failback has no leader to follow.
-        if !matches!(cut, Truncation::Failback(_)) || self.state.assignment().leader_epoch != fetched_at.epoch
-        {
+        // A failback and an election have no leader to follow.
+        let is_leaderless = match cut {
+            Truncation::Failback(_) => true,
+            Truncation::LostTail(_) => self.state.assignment().leader.is_none(),
+            _ => false,
+        };
+        if !is_leaderless || self.state.assignment().leader_epoch != fetched_at.epoch {
             self.check_position(fetched_at)?;
         }
         self.check_no_shadow()

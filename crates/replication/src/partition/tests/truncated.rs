@@ -113,6 +113,19 @@ fn leaderless() -> Arc<MetadataImage> {
 }
 
 #[test]
+fn a_damaged_epoch_in_the_last_batch_is_set_aside_before_an_election() {
+    let disk = Arc::new(FaultDisk::new(1));
+    drop(follower(&disk));
+    let file = disk.open(format!("/data/orders-0/{:020}.log", 0).as_ref(), Open::Write).unwrap();
+    file.write_at(&[IoSlice::new(&[1])], 4 * batch_at(0).len() as u64 + 13).unwrap();
+    file.sync().unwrap();
+    disk.crash();
+    let reported = BrokerProcess::begin(&disk).reconciler.reconcile(leaderless(), NOW).log_ends;
+    assert_eq!(reported[0].end, LogEnd { last_epoch: Some(LeaderEpoch(0)), offset: 4 });
+    assert_eq!(TruncatedRange::list(&*disk, "/data".as_ref()).unwrap()[0].offsets, 4..5);
+}
+
+#[test]
 fn the_last_leader_ends_the_wait_unless_it_has_truncated_intact_batches() {
     for (damaged, is_torn) in [(4, true), (2, false)] {
         let disk = Arc::new(FaultDisk::new(1));
