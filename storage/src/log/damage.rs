@@ -201,3 +201,40 @@ impl LogWriter {
         if segment.base_offset() + records < self.log_end_offset { self.roll(now) } else { Ok(()) }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::batch::BatchBuilder;
+    use crate::compress::Compression;
+    use crate::disk::fault::FaultDisk;
+    use crate::epochs::LeaderEpoch;
+    use crate::files::FileCache;
+    use crate::log::{LogCheckpoint, LogConfig, LogEnv, LogWriter};
+    use crate::producers::AppendOrigin;
+    use std::sync::Arc;
+
+    #[test]
+    fn recovery_notices_a_raised_epoch_in_the_last_batch_of_a_closed_segment() {
+        let (disk, now) = (Arc::new(FaultDisk::new(1)), super::Now::default());
+        let open = || {
+            let env = LogEnv { files: Arc::new(FileCache::new(disk.clone(), 8)), disk: disk.clone() };
+            LogWriter::open(env, "/t-0".into(), LogConfig::default(), LogCheckpoint::default(), now).unwrap()
+        };
+        let mut log = open();
+        for offset in 0..3 {
+            let mut batch = BatchBuilder::new(Compression::NONE);
+            batch.push(0, None, None, &[]);
+            log.append(&mut batch.finish().unwrap(), AppendOrigin::Client, LeaderEpoch(1), now).unwrap();
+            if offset == 1 {
+                log.roll(now).unwrap();
+            }
+        }
+        drop(log);
+        assert!(!open().view().needs_repair());
+        disk.damage("/t-0/00000000000000000000.log".as_ref(), |file| {
+            let second = file.len() / 2;
+            file[second + 13] ^= 1;
+        });
+        assert!(open().view().needs_repair());
+    }
+}

@@ -370,6 +370,14 @@ impl Load<'_> {
     fn replace_epochs(&mut self, base: Offset, runs: &[EpochEntry]) {
         let stored = self.epochs.entries().to_vec();
         self.epochs.truncate_from_end(base);
+        // Epochs never decrease. The scan of the previous segment had no later batch to compare its last one with.
+        if let (Some(last), Some(next), [.., previous, _]) =
+            (self.epochs.latest(), runs.first(), &self.segments[..])
+            && next.epoch.known().is_some()
+            && next.epoch < last.epoch
+        {
+            previous.suspect();
+        }
         for run in runs {
             // Compaction may have removed the first batches of the epoch. A later start would hide that a follower has
             // diverged.
