@@ -28,11 +28,11 @@ mod tasks;
 pub use error::BrokerError;
 
 use crate::api::{ControllerContext, Node};
-use crate::services::trust_stores;
+use crate::services::access::trust_stores;
 use clock_keeper::ClockKeeper;
-use common::config::{Loaded, METADATA_DIR};
 use common::seam::{self, Clock, ClockGuard};
 use components::BrokerComponents;
+use config::{Loaded, METADATA_DIR};
 use directory_locks::DirectoryLocks;
 use futures_util::future::BoxFuture;
 use metadata::MetadataImage;

@@ -2,13 +2,13 @@
 
 #![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 
-mod log;
-mod service;
+mod logging;
 mod signals;
+mod systemd;
 
 use clap::Parser;
 use cli::{CommandError, KafkaTool, Program, ProgramCommand, kafka_tool, unknown_word};
-use common::config::{self, Args, Loaded};
+use config::{Args, Loaded};
 use drave::broker::Broker;
 use drave::monitoring::Monitoring;
 use signals::Signals;
@@ -38,7 +38,7 @@ fn main() -> ExitCode {
     // RUST_BACKTRACE would collect a backtrace for every error, even for a malformed request.
     // SAFETY: no other thread runs yet.
     unsafe { std::env::set_var("RUST_LIB_BACKTRACE", "0") };
-    if let Err(error) = log::start() {
+    if let Err(error) = logging::start() {
         let _ = writeln!(std::io::stderr(), "drave: cannot start a thread: {error}");
         return ExitCode::FAILURE;
     }
@@ -47,7 +47,7 @@ fn main() -> ExitCode {
         Some((tool, args)) => tool(args).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS),
         None => run_program(),
     };
-    log::finish();
+    logging::finish();
     code
 }
 
@@ -122,12 +122,12 @@ fn start_log() {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info,openraft=off"));
     tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(|| log::Events)
+        .with_writer(|| logging::Events)
         .with_ansi(has_colours())
-        .fmt_fields(log::EscapedFields)
-        .event_format(service::WithJournalLevel(format()))
+        .fmt_fields(logging::EscapedFields)
+        .event_format(systemd::WithJournalLevel(format()))
         .finish()
-        .with(service::StartStatus)
+        .with(systemd::StartStatus)
         .init();
 }
 
@@ -145,7 +145,7 @@ fn report_bug(panic: &PanicHookInfo) {
         write_error(&format!("{}\n", Backtrace::force_capture()));
     }
     write_error("drave: exiting because of a bug, please report it\n");
-    log::finish();
+    logging::finish();
 }
 
 /// The exit code is that of clap.
@@ -170,7 +170,7 @@ fn failed(line: &dyn std::fmt::Display) -> ExitCode {
 }
 
 fn write_error(text: &str) {
-    log::write(service::with_level(Level::ERROR, text).as_bytes());
+    logging::write(systemd::with_level(Level::ERROR, text).as_bytes());
 }
 
 async fn run(loaded: Loaded) -> Result<(), String> {
@@ -178,7 +178,7 @@ async fn run(loaded: Loaded) -> Result<(), String> {
     loaded.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let id = loaded.config.node_id;
     let ready_message = loaded.config.monitoring.ready_message.clone();
-    let monitoring = Monitoring::start(&loaded.config, log::recent).map_err(|error| error.to_string())?;
+    let monitoring = Monitoring::start(&loaded.config, logging::recent).map_err(|error| error.to_string())?;
     let mut signals = Signals::new().map_err(|error| error.to_string())?;
     // In a task of its own, because it may block on the disk.
     let broker = tokio::select! {
@@ -195,7 +195,7 @@ async fn run(loaded: Loaded) -> Result<(), String> {
     monitoring.serving(broker.node());
     broker.admit_clients();
     let listeners = broker.addresses();
-    service::ready(&format!("serving on {}", listeners.join(", ")));
+    systemd::ready(&format!("serving on {}", listeners.join(", ")));
     tracing::info!(node = id.0, "ready on {} after {:.0?}", listeners.join(", "), started_at.elapsed());
     if let Some(message) = ready_message {
         tracing::info!("{message}");
@@ -204,7 +204,7 @@ async fn run(loaded: Loaded) -> Result<(), String> {
         () = signals.recv() => Ok(()),
         failure = broker.failure() => Err(failure.to_string()),
     };
-    service::stopping();
+    systemd::stopping();
     tracing::info!("stopping");
     monitoring.stopping();
     broker.stop().await;

@@ -1,7 +1,7 @@
 //! The health check for containers: checks whether a node serves clients.
 
-use common::config::HostPort;
 use common::types::look_up;
+use config::HostPort;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;

@@ -9,7 +9,9 @@ use std::sync::LazyLock;
 /// The packages beside the program.
 const PACKAGES: &[&str] = &[
     "crates/cli",
+    "crates/client",
     "crates/common",
+    "crates/config",
     "crates/coordinator",
     "crates/metadata",
     "crates/net",

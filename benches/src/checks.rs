@@ -1,10 +1,10 @@
 //! The costs of ACL checks, metrics and logins, without a network.
 
 use anyhow::{Context, Result};
-use common::config::Secret;
-use common::config::security::{ListenerSecurity, Mechanism, MechanismSettings, NodeLogin};
 use common::metrics::{RequestTimer, TopicCount, TopicTraffic};
 use common::types::Wall;
+use config::Secret;
+use config::security::{ListenerSecurity, Mechanism, MechanismSettings, NodeLogin};
 use metadata::change::{
     AclBinding, AclPattern, AclPatternType, AclPermission, AclResourceType, AclRule, Operation,
 };

@@ -5,7 +5,7 @@
 
 use super::ROUTES;
 use super::context::{Context, ControllerContext, ServingNode};
-use crate::services::acls;
+use crate::services::access::acls;
 use common::types::ErrorCode;
 use metadata::MetadataImage;
 use metadata::change::{AclResourceType, Operation};

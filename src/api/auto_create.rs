@@ -3,7 +3,7 @@
 use super::authorizer::Resource;
 use super::context::Context;
 use super::topic_log::{TopicChange, log_topic_change};
-use crate::services::auto_create::{internal_topic, submit};
+use crate::services::topics::auto_create::{internal_topic, submit};
 use kafka_protocol::messages::TopicName;
 use metadata::MetadataImage;
 use metadata::change::Operation;

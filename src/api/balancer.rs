@@ -3,7 +3,7 @@
 use super::authorizer::Resource;
 use super::context::{Context, Node};
 use crate::services::balancer::{self, BrokerLoad};
-use crate::services::leader_calls::{from_json, to_json};
+use crate::services::leaders::leader_calls::{from_json, to_json};
 use bytes::Bytes;
 use common::types::ErrorCode;
 use metadata::change::Operation;

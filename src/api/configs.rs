@@ -6,9 +6,9 @@ mod warnings;
 
 use super::authorizer::Resource;
 use super::context::{Context, ServingNode};
-use crate::services::configs::effective;
-use common::config::{ConfigEntry, Overrides, SCHEDULE_TARGET};
+use crate::services::topics::configs::effective;
 use common::types::ErrorCode;
+use config::{ConfigEntry, Overrides, SCHEDULE_TARGET};
 use kafka_protocol::messages::create_topics_response::CreatableTopicConfigs;
 use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;

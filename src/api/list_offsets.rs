@@ -4,7 +4,7 @@ use super::authorizer::Resource;
 use super::context::{Context, TopicLookup};
 use super::topics::by_name;
 use super::{Api, ApiReply, Handled};
-use crate::services::partition_ends::LATEST;
+use crate::services::lag::partition_ends::LATEST;
 use crate::services::schedules::target_of;
 use bytes::Bytes;
 use common::seam;

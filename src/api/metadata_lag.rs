@@ -5,7 +5,7 @@
 //! an idempotent producer would have to retry all of them, and the batches of any other could be reordered.
 
 use super::context::{Context, TopicLookup};
-use crate::services::metadata_wait::catch_up;
+use crate::services::topics::metadata_wait::catch_up;
 use common::types::{ErrorCode, Mono, TopicPartition};
 use futures_util::FutureExt;
 use metadata::MetadataImage;

@@ -3,7 +3,7 @@
 use super::authorizer::Resource;
 use super::configs::requester;
 use super::context::{Context, Node};
-use crate::services::leader_calls::{from_json, to_json};
+use crate::services::leaders::leader_calls::{from_json, to_json};
 use crate::services::mirror;
 use bytes::Bytes;
 use common::mirror::MirrorRequest;

@@ -3,11 +3,11 @@
 use super::context::{Context, Node};
 use super::{Api, ApiReply, Handled, tokens};
 use bytes::Bytes;
-use common::config::Secret;
-use common::config::security::{Mechanism, NodeLogin};
 use common::metrics::{CONNECTIONS, LogThrottle};
 use common::seam::{self, Clock};
 use common::types::{ErrorCode, millis};
+use config::Secret;
+use config::security::{Mechanism, NodeLogin};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 use std::sync::LazyLock;

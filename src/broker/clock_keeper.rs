@@ -2,9 +2,9 @@
 
 use super::components::BrokerComponents;
 use super::metadata_runtime::MetadataRuntime;
-use common::config::METADATA_DIR;
 use common::seam::{self, ClockDoubt, ClockGuard};
 use common::types::Mono;
+use config::METADATA_DIR;
 use peer::QuorumAdmin;
 use std::path::PathBuf;
 use std::sync::Arc;

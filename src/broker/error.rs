@@ -1,8 +1,8 @@
 //! Why a node does not start, or stops: one line for the operator.
 
-use crate::services::protections::ProtectionError;
-use common::config::InvalidSetting;
+use crate::services::access::protections::ProtectionError;
 use common::types::{BrokerId, ErrorCode};
+use config::InvalidSetting;
 use net::BindError;
 use peer::BootstrapError;
 use raft::StartError;

@@ -3,9 +3,9 @@
 use super::components::{self, BrokerComponents};
 use super::error::MetadataRuntimeError;
 use super::metadata_dir;
-use crate::services::protections::Protections;
-use common::config::{BrokerConfig, HostPort};
+use crate::services::access::protections::Protections;
 use common::types::Uuid;
+use config::{BrokerConfig, HostPort};
 use metadata::ControllerEnv;
 use metadata::controller::Policy;
 use peer::{Bootstrap, LateBrokers, LocalMember, MemberAddress, Pledge};

@@ -3,9 +3,9 @@
 use super::error::MetadataRuntimeError;
 use super::metadata_setup::MetadataSetup;
 use crate::api::{self, ControllerContext, Node};
-use crate::services::protections::Protections;
-use common::config::HostPort;
+use crate::services::access::protections::Protections;
 use common::seam;
+use config::HostPort;
 use futures_util::future::BoxFuture;
 use metadata::{Metadata, MetadataMachine, features, finish_deletions, rebalance_leaders};
 use net::server::RequestHandler;

@@ -9,10 +9,11 @@ use super::error::BrokerError;
 use super::metadata_runtime::MetadataRuntime;
 use super::registration::Registration;
 use crate::api::BrokerContext;
-use crate::services::{
-    Services, activity, balancer, events, group_lag, hanging_transactions, mirror, queues, scrub,
-    share_figures, share_state, tiering,
-};
+use crate::services::lag::group_lag;
+use crate::services::leaders::events;
+use crate::services::share_groups::{share_state, share_stats};
+use crate::services::transactions::hanging_transactions;
+use crate::services::{Services, activity, balancer, mirror, queues, scrub, tiering};
 use common::seam;
 use common::types::{BrokerEpoch, BrokerId, ErrorCode};
 use futures_util::future::join_all;
@@ -127,7 +128,7 @@ pub fn spawn(
         seam::spawn(activity::run(services.clone(), dirs)),
         seam::spawn(activity::follow_share_groups(services.clone())),
         seam::spawn(group_lag::run(services.clone())),
-        seam::spawn(share_figures::run(services.clone())),
+        seam::spawn(share_stats::run(services.clone())),
     ];
     let graceful = vec![
         // Makes the partitions on disk match the metadata.

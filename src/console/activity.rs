@@ -8,10 +8,11 @@ use crate::api::{Context, is_internal};
 use crate::services::activity::report::{
     ActivityPart, ActivityQuery, ActivityReport, DeliveryCounts, GroupActivity, HistoryPoint, TopicActivity,
 };
-use crate::services::configs::effective;
-use cli::{ClientError, ConsoleClient};
-use common::config::{Overrides, TopicConfig, schedule_target};
+use crate::services::topics::configs::effective;
+use cli::ConsoleClient;
+use client::ClientError;
 use common::types::BrokerId;
+use config::{Overrides, TopicConfig, schedule_target};
 use futures_util::future::join_all;
 use hyper::body::Bytes;
 use metadata::change::Operation;

@@ -3,8 +3,9 @@
 use super::error::ConsoleError;
 use super::user_connection::UserConnection;
 use super::workers::{self, TIMEOUT};
-use cli::{ConsoleClient, ConsoleCommand, PartitionPlace};
-use common::config::{Scope, ValueType, keys};
+use cli::{ConsoleClient, ConsoleCommand};
+use client::NamedPartition;
+use config::{Scope, ValueType, keys};
 use serde_json::Value;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
@@ -42,7 +43,7 @@ pub async fn perform(
     Ok(shown)
 }
 
-fn elect_when_moved(connection: Arc<UserConnection>, moved: Vec<PartitionPlace>) -> Result<(), ConsoleError> {
+fn elect_when_moved(connection: Arc<UserConnection>, moved: Vec<NamedPartition>) -> Result<(), ConsoleError> {
     let permit = REASSIGNMENTS.try_acquire().map_err(|_| ConsoleError::Busy)?;
     workers::spawn(async move || {
         let elected = async { ConsoleClient::within(connection).await?.elect_when_moved(&moved).await };

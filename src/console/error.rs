@@ -2,7 +2,8 @@
 
 use crate::http::HttpBodyError;
 use crate::http::HttpLoginError;
-use cli::{ClientError, CommandError};
+use cli::CommandError;
+use client::ClientError;
 use hyper::StatusCode;
 use thiserror::Error;
 

@@ -1,7 +1,7 @@
 //! Protects the console from other machines, and from foreign pages in the same browser.
 
 use super::error::ConsoleError;
-use common::config::{BrokerConfig, ConsoleAccess};
+use config::{BrokerConfig, ConsoleAccess};
 use hyper::{HeaderMap, Uri};
 use std::net::IpAddr;
 

@@ -33,8 +33,8 @@ use crate::http::{
     with_type,
 };
 use cli::{ConsoleClient, ConsoleCommand};
-use common::config::{ConsoleAccess, MonitoringSettings, RemoteConsoleSettings};
 use common::seam::CatchPanic;
+use config::{ConsoleAccess, MonitoringSettings, RemoteConsoleSettings};
 use cookie::SessionCookie;
 use error::ConsoleError;
 pub use group_records::decode_group_record;

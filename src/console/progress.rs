@@ -1,7 +1,8 @@
 //! The progress of a group over the last hour, as sums over its topics.
 
 use super::error::ConsoleError;
-use cli::{ConsoleClient, ProgressSample};
+use cli::ConsoleClient;
+use client::ProgressSample;
 use serde::{Deserialize, Serialize};
 
 #[derive(Deserialize)]

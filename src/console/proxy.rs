@@ -2,7 +2,7 @@
 
 use super::error::ConsoleError;
 use crate::http::Visitor;
-use common::config::AddressRanges;
+use config::AddressRanges;
 use hyper::HeaderMap;
 use hyper::header::{FORWARDED, HOST, HeaderValue};
 use std::net::{IpAddr, SocketAddr};

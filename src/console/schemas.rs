@@ -2,8 +2,8 @@
 
 use super::decode_group_record;
 use cli::{ConsoleClient, RecordDecoder, registry_client};
-use common::config::SchemaRegistrySettings;
 use common::metrics::LogThrottle;
+use config::SchemaRegistrySettings;
 use metadata::controller::OFFSETS_TOPIC;
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};

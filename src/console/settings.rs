@@ -1,8 +1,9 @@
 //! The settings of a topic, group or node, with their descriptions and defaults.
 
 use super::error::ConsoleError;
-use cli::{ConfigOwner, ConsoleClient, DescribedConfig};
-use common::config::{Scope, UpdateMode, Validator, ValueType, keys};
+use cli::ConsoleClient;
+use client::{ConfigOwner, DescribedConfig};
+use config::{Scope, UpdateMode, Validator, ValueType, keys};
 use serde::{Deserialize, Serialize};
 
 #[derive(Deserialize)]

@@ -1,7 +1,7 @@
 //! The list of topics.
 
 use crate::api::Context;
-use common::config::{CLEANUP_POLICY, Overrides, is_queue, schedule_target};
+use config::{CLEANUP_POLICY, Overrides, is_queue, schedule_target};
 use metadata::MetadataImage;
 use metadata::change::Operation;
 use metadata::image::{ConfigResource, PartitionImage, TopicImage};

@@ -1,7 +1,7 @@
 //! The client of the console within this broker. It has the rights of the user who has logged in.
 
 use crate::api::{self, BrokerContext, Node};
-use cli::{HostAnswer, HostBroker};
+use client::{HostAnswer, HostBroker};
 use common::types::BrokerId;
 use hyper::body::Bytes;
 use metadata::features;

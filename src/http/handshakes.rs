@@ -3,7 +3,7 @@
 use super::authorization::login_listeners;
 use super::login::{certified_listener, client_auth};
 use crate::api::Node;
-use common::config::security::ClientAuth;
+use config::security::ClientAuth;
 use std::sync::Arc;
 use transport::tls::ServerTls;
 

@@ -3,9 +3,9 @@
 use super::sessions::{HttpUser, PasswordState};
 use crate::api::{self, BrokerContext, Context, Node};
 use aws_lc_rs::constant_time::verify_slices_are_equal;
-use common::config::security::{ClientAuth, ListenerSecurity, Mechanism};
-use common::config::{BrokerConfig, Secret};
 use common::metrics::{CONNECTIONS, LogThrottle};
+use config::security::{ClientAuth, ListenerSecurity, Mechanism};
+use config::{BrokerConfig, Secret};
 use hyper::StatusCode;
 use kafka_protocol::messages::ApiKey;
 use serde::{Deserialize, Serialize};
@@ -307,7 +307,7 @@ pub fn context<N>(node: N, client: &Arc<ClientInfo>, api: ApiKey) -> Context<N> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::config::{HostEnvironment, HostPort, Layers};
+    use config::{HostEnvironment, HostPort, Layers};
 
     fn config(protocols: &str, client_auth: &str) -> BrokerConfig {
         let key = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/certificates/plain.pem");

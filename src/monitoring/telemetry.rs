@@ -3,8 +3,8 @@
 
 use crate::api::TelemetryReceiver;
 use chrono::NaiveDateTime;
-use common::config::HttpAddress;
 use common::seam::Clock;
+use config::HttpAddress;
 use hyper::body::Bytes;
 use hyper::header::RETRY_AFTER;
 use hyper::{Response, StatusCode};

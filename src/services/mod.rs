@@ -5,59 +5,40 @@
 //! | to | use |
 //! |---|---|
 //! | run until the broker stops | an `async fn`, listed in `broker::tasks` |
-//! | run while this broker leads a partition | `LeaderTasks`, from [`events::role_changed`] |
-//! | call the leader of a partition | [`LeaderClient::route`] and `leader_calls::send` |
+//! | run while this broker leads a partition | `LeaderTasks`, from [`leaders::events::role_changed`] |
+//! | call the leader of a partition | [`LeaderClient::route`] and `leaders::leader_calls::send` |
 
-pub mod acls;
+pub mod access;
 pub mod activity;
-pub mod auto_create;
 pub mod backup;
 pub mod balancer;
-pub mod configs;
-mod copy_permission;
-mod dead_letters;
-pub mod durable_transactions;
-pub mod events;
-pub mod group_lag;
-pub mod hanging_transactions;
-mod internal_producer;
-pub mod leader_calls;
-mod leader_tasks;
-pub mod markers;
-pub mod metadata_wait;
+pub mod lag;
+pub mod leaders;
 pub mod mirror;
-pub mod partition_ends;
-pub mod producer_ids;
-pub mod protections;
 pub mod queues;
 pub mod schedules;
 pub mod schemas;
 pub mod scrub;
-pub mod share_figures;
-pub mod share_offsets;
-pub mod share_state;
-mod share_work;
+pub mod share_groups;
 pub mod tiering;
-pub mod transaction_calls;
-pub mod transaction_client;
-pub mod trust_stores;
+pub mod topics;
+pub mod transactions;
 
 use activity::ActivityHistory;
 use backup::Backups;
 use balancer::BalancerStatus;
-use common::config::{BrokerConfig, Overrides, TopicConfig};
 use common::seam::Clock;
 use common::types::BrokerId;
+use config::{BrokerConfig, Overrides, TopicConfig};
 use coordinator::group::config::GroupConfig;
 use coordinator::group::groups::GroupCoordinator;
 use coordinator::share::config::ShareStateConfig;
 use coordinator::share::coordinator::ShareCoordinator;
 use coordinator::transaction::config::TransactionConfig;
 use coordinator::transaction::coordinator::TransactionCoordinator;
-use dead_letters::DeadLetterProducer;
-use group_lag::GroupLags;
-use internal_producer::InternalProducer;
-use leader_tasks::LeaderTasks;
+use lag::group_lag::GroupLags;
+use leaders::internal_producer::InternalProducer;
+use leaders::leader_tasks::LeaderTasks;
 use metadata::Metadata;
 use mirror::Mirrors;
 use peer::{BrokerConnector, LeaderClient, ShareStateClient, ShareTurnsClient};
@@ -67,8 +48,9 @@ use schedules::Scheduler;
 use schemas::SchemaRegistry;
 use scrub::Scrubber;
 use share::leader::ShareLeader;
-use share_figures::SharedPartitions;
-use share_state::LocalShareCoordinator;
+use share_groups::dead_letters::DeadLetterProducer;
+use share_groups::share_state::LocalShareCoordinator;
+use share_groups::share_stats::SharedPartitions;
 use std::sync::Arc;
 use storage::sync::Mutex;
 use tiering::Tiering;

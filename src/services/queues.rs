@@ -7,10 +7,10 @@
 //! whose position is deleted applies `auto.offset.reset`, and would skip the records behind them.
 
 use super::Services;
-use common::config::is_queue;
 use common::problems::{Problem, shell_word};
 use common::seam;
 use common::types::{LeaderEpoch, Offset, QueueProgress, SharePartitionKey};
+use config::is_queue;
 use futures_util::future::join_all;
 use replication::partition::replica::{BatchSelection, Isolation, QueueBacklog, Replica};
 use std::sync::Arc;

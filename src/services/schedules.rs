@@ -3,13 +3,13 @@
 mod led_schedule;
 mod problems;
 
-use super::internal_producer::InternalProducer;
-use super::leader_tasks::LeaderTasks;
-use super::producer_ids::ProducerIdBlock;
-use common::config::schedule_target;
+use super::leaders::internal_producer::InternalProducer;
+use super::leaders::leader_tasks::LeaderTasks;
+use super::transactions::producer_ids::ProducerIdBlock;
 use common::problems::Problem;
 use common::seam::SteadyClock;
 use common::types::{LeaderEpoch, TopicPartition};
+use config::schedule_target;
 use led_schedule::LedSchedule;
 pub use led_schedule::ObservedSchedule;
 use metadata::MetadataImage;

@@ -4,9 +4,9 @@
 //! All of it shares one thread, so that signing and encrypting large requests does not delay clients.
 
 use super::{LocalBroker, Services, backup};
-use common::config::may_have_remote_segments;
 use common::seam;
 use common::types::{BrokerId, LeaderEpoch, TopicPartition, Uuid};
+use config::may_have_remote_segments;
 use futures_util::future::join5;
 use metadata::MetadataImage;
 use metadata::controller::RenewStoreToken;

@@ -2,11 +2,11 @@
 
 use crate::disk::{DiskSpeed, Liveness, ProcessDisk};
 use crate::net::{Machine, Net};
-use common::config::Loaded;
 use common::seam::bucket::Bucket;
 use common::seam::simulation::{self, Host, SimulatedListener, SimulatedStream};
 use common::testing::MemoryBucket;
 use common::types::{Mono, Wall};
+use config::Loaded;
 use drave::broker::Broker;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;

@@ -4,7 +4,7 @@ use crate::client::PORT;
 use crate::client::access::{CLIENT, GUEST, INTRUDER, NODE};
 use crate::nemesis::MAX_CLOCK_ERROR;
 use crate::net::{Machine, address};
-use common::config::{Args, Loaded, load};
+use config::{Args, Loaded, load};
 use storage::disk::fault::Rng;
 
 /// Port of the controller listener.

@@ -6,29 +6,29 @@
 //! An `async fn` is compiled again in each crate that awaits it, with everything that it awaits. The server therefore
 //! gets boxed futures from functions that are never inlined.
 
-use super::acl::AclArgs;
-use super::backup::BackupArgs;
-use super::balancer::BalancerArgs;
-use super::config::ConfigArgs;
-use super::disk::DiskArgs;
-use super::error::CommandError;
-use super::group::GroupArgs;
-use super::mirror::MirrorArgs;
-use super::node::NodeArgs;
-use super::partition::{PartitionArgs, elect_when_moved};
-use super::produce::ProduceArgs;
-use super::quota::QuotaArgs;
-use super::schemas::{RecordDecoder, SchemaArgs};
-use super::screen::{CommandPage, Screen};
-use super::status::StatusArgs;
-use super::topic::TopicArgs;
-use super::user::UserArgs;
-use crate::client::{
-    BatchTransaction, ClientError, ClusterClient, ClusterTopic, ConfigOwner, DescribedConfig, HostBroker,
-    OffsetAt, PartitionPlace, ProgressSample,
-};
+use crate::commands::acl::AclArgs;
+use crate::commands::backup::BackupArgs;
+use crate::commands::balancer::BalancerArgs;
+use crate::commands::config::ConfigArgs;
+use crate::commands::disk::DiskArgs;
+use crate::commands::group::GroupArgs;
+use crate::commands::mirror::MirrorArgs;
+use crate::commands::node::NodeArgs;
+use crate::commands::partition::{PartitionArgs, elect_when_moved};
+use crate::commands::produce::ProduceArgs;
+use crate::commands::quota::QuotaArgs;
+use crate::commands::schemas::{RecordDecoder, SchemaArgs};
+use crate::commands::status::StatusArgs;
+use crate::commands::topic::TopicArgs;
+use crate::commands::user::UserArgs;
+use crate::terminal::error::CommandError;
+use crate::terminal::screen::{CommandPage, Screen};
 use bytes::Bytes;
 use clap::{Parser, Subcommand};
+use client::{
+    BatchTransaction, ClientError, ClusterClient, ClusterTopic, ConfigOwner, DescribedConfig, HostBroker,
+    NamedPartition, OffsetAt, ProgressSample,
+};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -40,7 +40,7 @@ use storage::schema_id::SchemaId;
 type Boxed<'a, T, E = ClientError> = Pin<Box<dyn Future<Output = Result<T, E>> + 'a>>;
 
 /// The output for the page, and the partitions for [`ConsoleClient::elect_when_moved`].
-type CommandOutcome = (Value, Vec<PartitionPlace>);
+type CommandOutcome = (Value, Vec<NamedPartition>);
 
 /// The methods of [`ClusterClient`] that the console uses.
 pub struct ConsoleClient(ClusterClient);
@@ -101,9 +101,9 @@ impl ConsoleClient {
     #[inline(never)]
     pub fn offsets<'a>(
         &'a mut self,
-        partitions: &'a [(PartitionPlace, i32)],
+        partitions: &'a [(NamedPartition, i32)],
         at: OffsetAt,
-    ) -> Boxed<'a, BTreeMap<PartitionPlace, i64>> {
+    ) -> Boxed<'a, BTreeMap<NamedPartition, i64>> {
         Box::pin(self.0.offsets(partitions, at))
     }
 
@@ -111,7 +111,7 @@ impl ConsoleClient {
     pub fn fetch_marked<'a>(
         &'a mut self,
         leader: i32,
-        place: &'a PartitionPlace,
+        place: &'a NamedPartition,
         offset: i64,
     ) -> Boxed<'a, Vec<(RawBatch, Option<BatchTransaction>)>> {
         Box::pin(self.0.fetch_marked(leader, place, offset))
@@ -142,7 +142,7 @@ impl ConsoleClient {
 
     /// Waits for the reassignment of these partitions, and elects their preferred leaders.
     #[inline(never)]
-    pub fn elect_when_moved<'a>(&'a mut self, moved: &'a [PartitionPlace]) -> Boxed<'a, ()> {
+    pub fn elect_when_moved<'a>(&'a mut self, moved: &'a [NamedPartition]) -> Boxed<'a, ()> {
         Box::pin(elect_when_moved(&mut self.0, moved))
     }
 

@@ -2,78 +2,28 @@
 
 #![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 
-mod acl;
-mod acl_resources;
-mod backup;
-mod balance;
-mod balancer;
-mod check;
-mod client;
-mod client_list;
-mod completion;
-mod config;
+mod commands;
 mod console;
-mod consume;
-mod consume_shared;
-mod context;
-mod dead_letters;
-mod debug;
-mod delays;
-mod disk;
-mod duration;
-mod error;
-mod feature;
-mod format;
-mod group;
-mod group_progress;
-mod import;
-mod interruption;
 mod kafka;
-mod local_time;
-mod manual;
-mod mirror;
-mod node;
-mod output;
-mod partition;
-mod position;
-mod produce;
-mod progress;
-mod quota;
-mod ready;
-mod record_lines;
-mod redrive;
-mod schemas;
-mod screen;
-mod search;
-mod setting;
-mod status;
-mod stop_signals;
-mod target;
-mod topic;
-mod topic_copy;
-mod topic_identity;
-mod topic_limits;
-mod topic_restore;
-mod unknown_word;
-mod user;
-mod waiting;
+mod operations;
+mod terminal;
 
-pub use check::MetadataLogCheck;
 pub use client::{
     Acl, BatchTransaction, ClientError, ClusterClient, ClusterTopic, ConfigOwner, DescribedConfig,
-    HostAnswer, HostBroker, MirroredSettings, OffsetAt, PartitionPlace, ProgressSample, SourceBatches,
-    SourceFetch, SourceGroup, SourceTopic,
+    HostAnswer, HostBroker, MirroredSettings, NamedPartition as PartitionPlace, OffsetAt, ProgressSample,
+    SourceBatches, SourceFetch, SourceGroup, SourceTopic,
 };
-pub use completion::complete;
+pub use commands::check::MetadataLogCheck;
+pub use commands::completion::complete;
+pub use commands::schemas::{GroupRecordDecoder, RecordDecoder, registry_client, searchable};
+pub use commands::unknown_word::unknown_word;
 pub use console::{ConsoleClient, ConsoleCommand};
-pub use error::CommandError;
 pub use kafka::{KafkaTool, ToolFailed, kafka_tool};
-pub use schemas::{GroupRecordDecoder, RecordDecoder, registry_client, searchable};
-pub use search::RecordFilter;
-pub use unknown_word::unknown_word;
+pub use operations::search::RecordFilter;
+pub use terminal::error::CommandError;
 
 use clap::{Parser, Subcommand};
-use common::config::Args;
+use config::Args;
 use std::path::PathBuf;
 
 /// The arguments of the program: a command, or those of the server.
@@ -82,7 +32,7 @@ use std::path::PathBuf;
     name = "drave",
     version = env!("DRAVE_VERSION"),
     about = "A Kafka-compatible message broker and a command-line client for any Kafka cluster",
-    after_help = common::config::AFTER_HELP,
+    after_help = config::AFTER_HELP,
     args_conflicts_with_subcommands = true,
     subcommand_precedence_over_arg = true
 )]
@@ -96,51 +46,51 @@ pub struct Program {
 #[derive(Clone, Debug, Subcommand)]
 pub enum ProgramCommand {
     /// Lists, shows, creates, changes, empties, deletes and restores topics
-    Topic(topic::TopicArgs),
+    Topic(commands::topic::TopicArgs),
     /// Lists, shows and deletes consumer groups and share groups, and resets their offsets
-    Group(group::GroupArgs),
+    Group(commands::group::GroupArgs),
     /// Consumes records from topics and prints them
-    Consume(consume::ConsumeArgs),
+    Consume(commands::consume::ConsumeArgs),
     /// Produces lines from standard input to a topic
-    Produce(produce::ProduceArgs),
+    Produce(commands::produce::ProduceArgs),
     /// Lists, registers, checks, compares, exports and imports schemas
-    Schema(schemas::SchemaArgs),
+    Schema(commands::schemas::SchemaArgs),
     /// Shows and changes settings
-    Config(config::ConfigArgs),
+    Config(commands::config::ConfigArgs),
     /// Lists, adds and deletes ACLs
-    Acl(acl::AclArgs),
+    Acl(commands::acl::AclArgs),
     /// Manages SCRAM users
-    User(user::UserArgs),
+    User(commands::user::UserArgs),
     /// Lists and sets client quotas
-    Quota(quota::QuotaArgs),
+    Quota(commands::quota::QuotaArgs),
     /// Balances and reassigns partitions
-    Partition(partition::PartitionArgs),
+    Partition(commands::partition::PartitionArgs),
     /// Reports cluster problems, their impact and how to fix them
-    Status(status::StatusArgs),
+    Status(commands::status::StatusArgs),
     /// Verifies the stored data of a cluster or a stopped node; running nodes repair any damage
-    Check(check::CheckArgs),
+    Check(commands::check::CheckArgs),
     /// Shows the free space in each log directory, and the largest topics
-    Disk(disk::DiskArgs),
+    Disk(commands::disk::DiskArgs),
     /// Lists and creates backups in the object store, and restores a cluster or a topic from them
-    Backup(backup::BackupArgs),
+    Backup(commands::backup::BackupArgs),
     /// Shows, pauses and resumes automatic balancing
-    Balancer(balancer::BalancerArgs),
+    Balancer(commands::balancer::BalancerArgs),
     /// Mirrors another Kafka or Drave cluster with the same offsets, for a migration or as a standby
-    Mirror(mirror::MirrorArgs),
+    Mirror(commands::mirror::MirrorArgs),
     /// Lists the clients with the most traffic
-    Client(client_list::ClientArgs),
+    Client(commands::client_list::ClientArgs),
     /// Lists, drains and decommissions brokers
-    Node(node::NodeArgs),
+    Node(commands::node::NodeArgs),
     /// Lists feature levels, and raises them after an upgrade
-    Feature(feature::FeatureArgs),
+    Feature(commands::feature::FeatureArgs),
     /// Exits successfully if the cluster is ready to serve clients
-    Ready(ready::ReadyArgs),
+    Ready(commands::ready::ReadyArgs),
     /// Imports records from the log directory of a stopped Kafka or Drave node
-    Import(import::ImportArgs),
+    Import(commands::import::ImportArgs),
     /// Collects information for bug reports
-    Debug(debug::DebugArgs),
+    Debug(commands::debug::DebugArgs),
     /// Manages saved cluster addresses and connection settings
-    Context(context::ContextArgs),
+    Context(commands::context::ContextArgs),
     /// Prints a completion script for a shell: bash, zsh, fish, elvish or powershell
     Completion { shell: String },
     /// Writes a man page for each command to a directory
@@ -167,10 +117,10 @@ impl ProgramCommand {
         check_metadata_log: MetadataLogCheck,
         group_records: GroupRecordDecoder,
     ) -> Result<(), CommandError> {
-        stop_signals::report_interrupts()?;
+        terminal::stop_signals::report_interrupts()?;
         match self {
-            ProgramCommand::Completion { shell } => return completion::print_script(&shell),
-            ProgramCommand::Manual { folder } => return manual::write_pages(&folder),
+            ProgramCommand::Completion { shell } => return commands::completion::print_script(&shell),
+            ProgramCommand::Manual { folder } => return commands::manual::write_pages(&folder),
             ProgramCommand::Links { folder, to } => return kafka::create_links(&folder, to),
             _ => {}
         }

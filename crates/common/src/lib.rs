@@ -1,9 +1,7 @@
-//! The ground that all higher packages stand on: types, the configuration, the interface to the system, counters and
-//! limits.
+//! The ground that all higher packages stand on: types, the interface to the system, counters and limits.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 
-pub mod config;
 pub mod metrics;
 pub mod mirror;
 pub mod problems;
@@ -13,3 +11,6 @@ pub mod seam;
 pub mod testing;
 pub mod timing;
 pub mod types;
+
+// A released path.
+pub use config;

@@ -3,8 +3,8 @@
 //! A component registers a check, which derives problems from its current state. A problem therefore ends with its
 //! cause, and request paths pay nothing. `drave status`, the console, the metrics and the log all read this registry.
 
-use crate::config::HostPort;
 use crate::types::BrokerId;
+use config::HostPort;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use storage::sync::Mutex;

@@ -6,11 +6,12 @@ mod error_code;
 mod fetch_order;
 mod given_up;
 mod host_lookup;
-mod pattern;
 mod share;
-mod text;
 
 pub use acl_host::{ACTIVATED_ACL_TAG, AclHost, HostRange, unmatchable_acl};
+pub use config::{
+    BrokerId, UTF8_MARK, UTF16_MARKS, configured_pattern, decode_text, utf16, whole_match, without_quotes,
+};
 pub use coordinator_partition::coordinator_partition;
 pub use error_code::ErrorCode;
 pub use fetch_order::{FetchOrder, PartitionTurn};
@@ -18,7 +19,6 @@ pub use given_up::{
     GivenUpIndex, GivenUpRange, LoadedShareState, RedriveSource, ShareHistory, ShareStateChange,
 };
 pub use host_lookup::look_up;
-pub use pattern::{configured_pattern, whole_match, without_quotes};
 pub use share::{
     DISCARD, LIST_GIVEN_UP, QueueProgress, REOPEN, SharePartitionKey, ShareState, ShareStateBatch,
     ShareStateSummary, StoredDeliveryState,
@@ -26,16 +26,10 @@ pub use share::{
 pub use storage::epochs::LeaderEpoch;
 pub use storage::log::Offset;
 pub use storage::time::{ExpiryClock, Mono, Now, Wall};
-pub use text::{UTF8_MARK, UTF16_MARKS, decode_text, utf16};
 pub use uuid::Uuid;
 
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
-
-storage::integer_newtype! {
-    /// The id of a broker or controller: `node.id`.
-    BrokerId(i32)
-}
 
 storage::integer_newtype! {
     /// The index of the metadata entry that registered a broker's process (KIP-380).
@@ -64,6 +58,9 @@ pub struct ProducerIdAndEpoch {
     pub id: i64,
     pub epoch: i16,
 }
+
+/// A topic name and a partition number.
+pub type NamedPartition = (String, i32);
 
 /// A partition by the id of its topic. A new topic with the same name has another id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -126,9 +126,9 @@ mod tests {
     use super::*;
     use crate::change::DRAVE_VERSION;
     use crate::image::MetadataPosition;
-    use common::config::BrokerConfig;
     use common::seam::Clock;
     use common::types::BrokerEpoch;
+    use config::BrokerConfig;
 
     fn env() -> ControllerEnv {
         let policy = Policy { config: BrokerConfig::default(), max_partitions_per_request: 10_000 };

@@ -10,8 +10,8 @@
 
 use super::MetadataImage;
 use super::change::{DRAVE_VERSION, SupportedFeature};
-use common::config::BrokerConfig;
 use common::types::BrokerId;
+use config::BrokerConfig;
 
 pub const METADATA_VERSION: &str = "metadata.version";
 pub const TRANSACTION_VERSION: &str = "transaction.version";

@@ -372,8 +372,7 @@ fn the_state_of_the_balancer_keeps_its_bytes() {
 
 fn mirrors() -> [Change; 3] {
     use common::mirror::*;
-    let (topic, settings) =
-        (Uuid::from_bytes([8; 16]), common::config::Overrides::from([("k".into(), "v".into())]));
+    let (topic, settings) = (Uuid::from_bytes([8; 16]), config::Overrides::from([("k".into(), "v".into())]));
     let patterns = |include: &str| NamePatterns { include: vec![include.into()], exclude: vec![] };
     let definition = MirrorDefinition {
         source: MirrorSource(settings.clone()),

@@ -6,7 +6,7 @@
 
 use crate::features::has_format_4;
 use crate::image::MetadataImage;
-use common::config::{Overrides, SCHEDULE_TARGET};
+use config::{Overrides, SCHEDULE_TARGET};
 use serde::{Deserialize, Serialize};
 
 /// The principal that last set the schedule target or a dead-letter setting.

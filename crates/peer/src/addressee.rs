@@ -1,7 +1,7 @@
 //! The node for which a connection is meant. Stale DNS records and reused IP addresses can lead to another one.
 
-use common::config::HostPort;
 use common::types::BrokerId;
+use config::HostPort;
 use std::io;
 use std::sync::{Arc, OnceLock};
 use transport::dialer::Dialer;

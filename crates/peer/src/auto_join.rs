@@ -88,8 +88,8 @@ fn next_change(me: &MemberAddress, status: &QuorumStatus) -> Option<VoterChange>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::config::HostPort;
     use common::types::{BrokerId, Uuid};
+    use config::HostPort;
 
     fn address(node: i32, directory: u128) -> MemberAddress {
         let at = HostPort { host: "h".into(), port: 1 };

@@ -14,7 +14,7 @@ use super::peer_client::{RESPONSE_HEADER, addressed_frame};
 use super::service::reply;
 use super::{ACT_FOR_USER, VERSION};
 use bytes::Bytes;
-use common::config::HostPort;
+use config::HostPort;
 use serde::{Deserialize, Serialize};
 use std::io;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

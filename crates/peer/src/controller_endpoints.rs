@@ -2,8 +2,8 @@
 
 use super::member_address::MemberAddress;
 use super::peer_client::resolve;
-use common::config::HostPort;
 use common::types::{BrokerId, Uuid};
+use config::HostPort;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;

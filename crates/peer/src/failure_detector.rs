@@ -14,9 +14,9 @@
 use super::late_brokers::LateBrokers;
 use super::member_address::MemberAddress;
 use super::quorum_client::QuorumClient;
-use common::config::HostPort;
 use common::seam::{self, Clock};
 use common::types::{BrokerEpoch, BrokerId, Mono};
+use config::HostPort;
 use metadata::Metadata;
 use metadata::broker_sessions::BrokerSessions;
 use metadata::controller::FenceBroker;
@@ -310,9 +310,9 @@ async fn fence(metadata: Metadata, id: BrokerId, epoch: BrokerEpoch) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::config::BrokerConfig;
     use common::testing::hang_limit;
     use common::types::Uuid;
+    use config::BrokerConfig;
     use metadata::controller::{Policy, PreviousShutdown, RegisterBroker, UnfenceBroker};
     use metadata::image::BrokerEndpoint;
     use metadata::{ControllerEnv, MetadataMachine, SingleController};

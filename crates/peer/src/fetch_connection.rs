@@ -7,7 +7,7 @@
 use super::addressee::Addressee;
 use super::peer_client::{PeerUnreachable, RESPONSE_HEADER, put_frame};
 use bytes::{Buf, Bytes, BytesMut};
-use common::config::HostPort;
+use config::HostPort;
 use std::io;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;

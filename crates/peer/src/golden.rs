@@ -6,13 +6,13 @@ use super::peer_client::tests::frame;
 use super::quorum_client::unwrap_request;
 use super::*;
 use bytes::Bytes;
-use common::config::{BrokerConfig, HostPort};
 use common::seam::Clock;
 use common::testing::private_message;
 use common::types::{
     BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, SharePartitionKey, ShareState, ShareStateBatch,
     ShareStateSummary, StoredDeliveryState, TopicPartition, Uuid,
 };
+use config::{BrokerConfig, HostPort};
 use metadata::controller::Policy;
 use metadata::image::SupportedFeature;
 use metadata::{ControllerChannel, ControllerEnv, Metadata, MetadataMachine, NotSent, SingleController};

@@ -1,7 +1,7 @@
 //! The addresses of the members of the quorum, in its membership and in messages.
 
-use common::config::HostPort;
 use common::types::{BrokerId, Uuid};
+use config::HostPort;
 use std::fmt;
 use storage::kafka_uuid;
 

@@ -15,8 +15,8 @@ use super::message::{
 };
 use super::quorum_client::QuorumClient;
 use super::{DESCRIBE_NODE, JOIN_QUORUM};
-use common::config::HostPort;
 use common::types::BrokerId;
+use config::HostPort;
 use futures_util::future::join_all;
 use metadata::Metadata;
 use raft::{MemberProgress, Quorum, QuorumState, QuorumStatus, VotersError};

@@ -3,7 +3,7 @@
 use super::DESCRIBE_NODE;
 use super::addressee::Addressee;
 use bytes::{BufMut, Bytes, BytesMut};
-use common::config::HostPort;
+use config::HostPort;
 use std::collections::HashMap;
 use std::io;
 use std::net::IpAddr;

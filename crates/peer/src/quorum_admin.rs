@@ -475,7 +475,7 @@ fn end(last: Option<u64>) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::config::HostPort;
+    use config::HostPort;
     use metadata::MetadataMachine;
     use std::cell::RefCell;
     use std::collections::VecDeque;

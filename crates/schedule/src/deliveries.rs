@@ -1,7 +1,7 @@
 //! The deliveries of one partition: applies new records, and sends those that are due.
 
 use super::copies::{MAX_COPY_BYTES, RecordCopies, rejection};
-use super::host::{ScheduleFigures, ScheduleHost, ScheduleMode, TargetError};
+use super::host::{ScheduleHost, ScheduleMode, ScheduleStats, TargetError};
 use super::pending::{PendingRecord, SetAsideRecord};
 use super::progress::{PendingBatch, ScheduleProgress};
 use super::read_ahead::{ReadAhead, load};
@@ -199,7 +199,7 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
     }
 
     fn report(&self) {
-        self.host.report(ScheduleFigures {
+        self.host.report(ScheduleStats {
             waiting: self.schedule.len(),
             uncommitted: self.schedule.uncommitted(),
             set_aside: self.schedule.set_aside(),

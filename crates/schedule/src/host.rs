@@ -60,7 +60,7 @@ pub trait ScheduleHost: Send + Sync {
     /// Reports records that are delivered at once, because their headers have no valid time.
     fn note_malformed(&self, offsets: &[Offset]);
 
-    fn report(&self, figures: ScheduleFigures);
+    fn report(&self, figures: ScheduleStats);
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,7 +93,7 @@ pub enum TargetError {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ScheduleFigures {
+pub struct ScheduleStats {
     /// The records that wait.
     pub waiting: usize,
     /// The records of open transactions.

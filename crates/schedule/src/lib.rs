@@ -41,9 +41,12 @@ mod tests;
 
 pub use content::RecordContent;
 pub use deliveries::deliver;
-pub use host::{ScheduleFigures, ScheduleHost, ScheduleMode, ScheduleTarget, TargetError};
+pub use host::{ScheduleHost, ScheduleMode, ScheduleStats, ScheduleTarget, TargetError};
 pub use pending::{PendingRecord, SetAsideRecord};
 pub use progress::{PendingBatch, ScheduleProgress};
 pub use read_ahead::ReadAheadBudget;
 pub use record::{DueRecord, KeyHash, ScheduledRecord};
 pub use state::Schedule;
+
+// A released name.
+pub use ScheduleStats as ScheduleFigures;

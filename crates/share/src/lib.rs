@@ -33,5 +33,8 @@ pub use limits::ShareLimits;
 pub use offsets::OffsetRange;
 pub use partition::{
     Acknowledgement, AcquireMode, AcquiredRange, Acquisition, CopiedRecords, DeadLetters, Redrive,
-    RedriveCounts, RedriveReply, ShareFigures, SharePartition, ShareWrite, WriteNumber, WrittenLetters,
+    RedriveCounts, RedriveReply, SharePartition, ShareStats, ShareWrite, WriteNumber, WrittenLetters,
 };
+
+// A released name.
+pub use ShareStats as ShareFigures;

@@ -5,9 +5,9 @@ use crate::error::TierError;
 use crate::store::{RemoteStore, with_retries};
 use aws_lc_rs::aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey};
 use aws_lc_rs::hmac;
-use common::config::RemoteStorageSettings;
 use common::seam::Clock;
 use common::seam::bucket::{BucketError, PutCondition};
+use config::RemoteStorageSettings;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -87,9 +87,9 @@ impl RemoteStore {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::config::{BrokerConfig, Secret};
     use common::testing::{BucketFault, MemoryBucket};
     use common::types::Uuid;
+    use config::{BrokerConfig, Secret};
     use std::sync::Arc;
 
     fn with_key(bucket: &MemoryBucket, key: Option<&str>) -> Arc<RemoteStore> {

@@ -134,8 +134,8 @@ impl RemoteStore {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::config::BrokerConfig;
     use common::testing::{BucketFault, MemoryBucket};
+    use config::BrokerConfig;
     use std::sync::Arc;
 
     fn store(bucket: &MemoryBucket) -> Arc<RemoteStore> {

@@ -6,9 +6,9 @@ use crate::tls::{ClientTls, Stream, TlsError, is_alert};
 use crate::wire::sasl_login::{self, LoginAnswer};
 use crate::wrong_addresses::WrongAddresses;
 use arc_swap::ArcSwapOption;
-use common::config::security::PeerSecurity;
-use common::config::{HostPort, SecurityConfig};
 use common::seam::net::{self, TcpStream};
+use config::security::PeerSecurity;
+use config::{HostPort, SecurityConfig};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -179,8 +179,8 @@ async fn call(stream: &mut Stream, request: &[u8]) -> io::Result<bytes::Bytes> {
 mod tests {
     use super::*;
     use crate::tls::ListenerProtection;
-    use common::config::Secret;
-    use common::config::security::{
+    use config::Secret;
+    use config::security::{
         ClientAuth, ListenerSecurity, PrincipalRules, StoreSettings, StoreSource, TlsSettings, TlsVersion,
     };
     use rcgen::{CertificateParams, DnType, KeyPair};

@@ -1,8 +1,8 @@
 //! A cache of host names. It serves the last known addresses while DNS is slow or fails.
 
-use common::config::HostPort;
 use common::seam;
 use common::types::look_up;
+use config::HostPort;
 use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};

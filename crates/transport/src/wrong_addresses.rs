@@ -1,9 +1,9 @@
 //! The addresses at which another node than the intended one has answered, for the log and for `drave status`.
 
 use crate::wire::node_identity::NodeIdentity;
-use common::config::HostPort;
 use common::problems::Problem;
 use common::types::BrokerId;
+use config::HostPort;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use storage::sync::Mutex;

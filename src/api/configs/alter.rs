@@ -5,9 +5,9 @@ use crate::api::authorizer::Resource;
 use crate::api::context::{Context, Node};
 use crate::api::reply::message;
 use crate::api::{Api, ApiReply, Handled};
-use crate::services::configs::overrides;
-use common::config::{Overrides, validate_dynamic};
+use crate::services::topics::configs::overrides;
 use common::types::ErrorCode;
+use config::{Overrides, validate_dynamic};
 use kafka_protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse, alter_configs_response, incremental_alter_configs_request,

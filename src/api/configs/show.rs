@@ -6,9 +6,9 @@ use crate::api::context::{Context, Node};
 use crate::api::reply::message;
 use crate::api::request_merge::first_of_each;
 use crate::api::{Api, ApiReply, Handled};
-use crate::services::configs::{effective, overrides};
-use common::config::{BrokerConfig, ConfigEntry, ConfigSynonym};
+use crate::services::topics::configs::{effective, overrides};
 use common::types::ErrorCode;
+use config::{BrokerConfig, ConfigEntry, ConfigSynonym};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::*;
 use kafka_protocol::messages::{

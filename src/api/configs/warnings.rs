@@ -1,8 +1,8 @@
 //! Warnings about stored settings that the controller would not store in this form now. They keep their effect.
 
 use crate::api::context::ControllerContext;
-use common::config::{FilterMistake, Overrides, SCHEDULE_TARGET, SHARE_FILTER};
 use common::problems::Problem;
+use config::{FilterMistake, Overrides, SCHEDULE_TARGET, SHARE_FILTER};
 use metadata::controller::dead_letter_topic_fault;
 use metadata::image::{ConfigResource, ResourceKind};
 use metadata::principals::{self, DEAD_LETTER_TOPIC};

@@ -5,7 +5,7 @@ use crate::api::context::Context;
 use crate::api::metadata::leaders_elected;
 use crate::api::request_merge::first_of_each;
 use crate::api::{Api, ApiReply, Handled, auto_create};
-use crate::services::metadata_wait::catch_up;
+use crate::services::topics::metadata_wait::catch_up;
 use common::types::{ErrorCode, SharePartitionKey};
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;

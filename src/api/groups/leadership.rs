@@ -9,7 +9,7 @@
 //!   start.
 
 use crate::api::context::BrokerContext;
-use crate::services::metadata_wait::catch_up;
+use crate::services::topics::metadata_wait::catch_up;
 use common::seam::Clock;
 use common::types::{ErrorCode, LeaderEpoch, Mono, TopicPartition};
 use metadata::controller::OFFSETS_TOPIC;

@@ -13,7 +13,7 @@ use crate::api::fetch::session::TopicKey;
 use crate::api::request_merge::{MergedTopics, first_of_each, merged};
 use crate::api::topics::by_name;
 use crate::api::{Api, ApiReply, Handled};
-use crate::services::metadata_wait::catch_up;
+use crate::services::topics::metadata_wait::catch_up;
 use common::types::{ErrorCode, LeaderEpoch, Uuid};
 use coordinator::group::command::*;
 use coordinator::group::groups::GroupCoordinator;

@@ -6,7 +6,7 @@
 
 use super::queue_offsets::CONCURRENT_REQUESTS;
 use crate::api::context::BrokerContext;
-use crate::services::metadata_wait::catch_up;
+use crate::services::topics::metadata_wait::catch_up;
 use common::types::{ErrorCode, LeaderEpoch, SharePartitionKey, TopicPartition};
 use coordinator::group::command::{CommitOffsets, CommitPartition, CommitTopic};
 use futures_util::future::try_join_all;

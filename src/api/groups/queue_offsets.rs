@@ -4,7 +4,7 @@
 //! would let the queue delete these records. So the group receives the offset of its first unfinished record instead.
 
 use crate::api::context::BrokerContext;
-use crate::services::metadata_wait::catch_up;
+use crate::services::topics::metadata_wait::catch_up;
 use common::types::{ErrorCode, LeaderEpoch, Offset, SharePartitionKey, TopicPartition};
 use coordinator::group::command::{FetchOffsets, FetchOffsetsReply, FetchedOffset, FetchedTopic};
 use futures_util::future::join_all;

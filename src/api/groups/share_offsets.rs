@@ -12,7 +12,7 @@ use crate::api::metadata::topic_name;
 use crate::api::request_merge::{first_of_each, merged};
 use crate::api::topics::by_name;
 use crate::api::{Api, ApiReply, Handled};
-use crate::services::share_offsets::{Summaries, UNKNOWN, ends, lag, summaries};
+use crate::services::share_groups::share_offsets::{Summaries, UNKNOWN, ends, lag, summaries};
 use common::types::{ErrorCode, Offset, ShareStateSummary, TopicPartition, Uuid};
 use coordinator::group::groups::GroupCoordinator;
 use coordinator::group::share::command::*;

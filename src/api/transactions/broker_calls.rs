@@ -3,8 +3,8 @@
 use crate::api::authorizer::Resource;
 use crate::api::context::{Context, Node};
 use crate::api::{ApiReply, Handled};
-use crate::services::leader_calls::from_json;
-use crate::services::transaction_calls::TransactionCall;
+use crate::services::leaders::leader_calls::from_json;
+use crate::services::transactions::transaction_calls::TransactionCall;
 use common::types::ErrorCode;
 use kafka_protocol::messages::DescribeClusterResponse;
 use metadata::change::Operation;

@@ -3,7 +3,7 @@
 use crate::api::authorizer::Resource;
 use crate::api::context::{BrokerContext, Context, Envelope};
 use crate::api::reply;
-use crate::services::markers;
+use crate::services::transactions::markers;
 use bytes::Bytes;
 use common::types::{ErrorCode, LeaderEpoch, ProducerIdAndEpoch};
 use futures_util::future::{BoxFuture, FutureExt, join_all};

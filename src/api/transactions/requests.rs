@@ -6,7 +6,7 @@ use crate::api::context::Context;
 use crate::api::request_merge::{MergedTopics, merged};
 use crate::api::topics::by_name;
 use crate::api::{Api, ApiReply, Handled, auto_create, metadata_lag};
-use crate::services::durable_transactions;
+use crate::services::transactions::durable_transactions;
 use common::types::{ErrorCode, ProducerIdAndEpoch};
 use coordinator::transaction::command::{TransactionAction, TransactionOutcome, TransactionRequest};
 use coordinator::transaction::record::NamedPartition;

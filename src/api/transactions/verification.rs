@@ -1,8 +1,8 @@
 //! Before the first batch of a transaction, the partition's leader asks the coordinator for it (KIP-890).
 
 use crate::api::context::BrokerContext;
-use crate::services::hanging_transactions::abort_older;
-use crate::services::transaction_client::include;
+use crate::services::transactions::hanging_transactions::abort_older;
+use crate::services::transactions::transaction_client::include;
 use common::types::{ErrorCode, ProducerIdAndEpoch};
 use coordinator::transaction::record::NamedPartition;
 use replication::partition::replica::{Replica, VerificationGuard};

@@ -8,7 +8,8 @@ mod scan;
 
 use super::error::ConsoleError;
 use super::schemas::ConsoleSchemas;
-use cli::{BatchTransaction, ClusterTopic, ConsoleClient, OffsetAt, PartitionPlace, RecordFilter};
+use cli::{ConsoleClient, RecordFilter};
+use client::{BatchTransaction, ClusterTopic, NamedPartition, OffsetAt};
 use common::types::Offset;
 use hyper::StatusCode;
 use hyper::body::Bytes;
@@ -131,7 +132,7 @@ impl RecordStart {
     async fn logs(
         &self,
         cluster: &mut ConsoleClient,
-        partitions: Vec<(PartitionPlace, i32)>,
+        partitions: Vec<(NamedPartition, i32)>,
         gaps: &mut Vec<String>,
     ) -> Result<BTreeMap<i32, PartitionScan>, ConsoleError> {
         let starts = cluster.offsets(&partitions, OffsetAt::Start).await?;
@@ -152,7 +153,7 @@ impl RecordStart {
                 }
             }
         }
-        let log = |(place, leader): (PartitionPlace, i32)| {
+        let log = |(place, leader): (NamedPartition, i32)| {
             let (index, start, end) = (place.1, *starts.get(&place)?, *ends.get(&place)?);
             let begun = found.get(&place).or(given.get(&index))?;
             if *begun < start {

@@ -2,7 +2,8 @@
 
 use crate::console::error::ConsoleError;
 use crate::console::schemas::TopicDecoder;
-use cli::{BatchTransaction, ConsoleClient, RecordFilter, searchable};
+use cli::{ConsoleClient, RecordFilter, searchable};
+use client::BatchTransaction;
 use common::timing::{is_cancellation, stored_due};
 use common::types::Offset;
 use serde::Serialize;

@@ -3,13 +3,14 @@
 use super::COUNT;
 use super::rows::{ReadOrder, RecordRow, RowReader};
 use crate::console::error::ConsoleError;
-use cli::{ConsoleClient, PartitionPlace};
+use cli::ConsoleClient;
+use client::NamedPartition;
 use common::types::Offset;
 use tokio::time::Instant;
 
 /// The log of a partition, up to its high watermark.
 pub struct PartitionScan {
-    pub place: PartitionPlace,
+    pub place: NamedPartition,
     pub leader: i32,
     pub start: Offset,
     pub end: Offset,

@@ -4,7 +4,7 @@ use super::{Kind, Metric, gauge, zero};
 use crate::monitoring::names::MetricName;
 use crate::monitoring::observation::Observation;
 use crate::monitoring::page::Samples;
-use crate::services::group_lag::{GroupLag, PartitionLag};
+use crate::services::lag::group_lag::{GroupLag, PartitionLag};
 
 const fn manager(name: &'static str) -> MetricName {
     MetricName::Bean("coordinator_group", "GroupMetadataManager", name)

@@ -4,7 +4,7 @@ use super::{Metric, counter, gauge};
 use crate::monitoring::names::MetricName;
 use crate::monitoring::observation::Observation;
 use crate::monitoring::page::{Counted, Samples};
-use crate::services::share_figures::SharedPartition;
+use crate::services::share_groups::share_stats::SharedPartition;
 
 const PARTITION: &[&str] = &["sharegroup", "topic", "partition"];
 

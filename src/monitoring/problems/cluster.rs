@@ -1,9 +1,9 @@
 //! Problems of the cluster's membership.
 
 use crate::api::{BrokerContext, ControllerContext};
-use common::config::HostPort;
 use common::problems::{self, Problem, id_list};
 use common::types::BrokerId;
+use config::HostPort;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use peer::MemberAddress;
 use std::collections::BTreeSet;

@@ -11,7 +11,8 @@ mod stalls;
 mod tiering;
 
 use crate::api::{BrokerContext, ControllerContext, Node};
-use crate::services::{balancer, mirror, share_figures};
+use crate::services::share_groups::share_stats;
+use crate::services::{balancer, mirror};
 use common::problems::{self, Problem};
 use stalls::Stalls;
 
@@ -58,7 +59,7 @@ const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     ("access", access::anonymous_registry),
     ("access", access::inactive_acls),
     ("access", access::unmatchable_acls),
-    ("share_group", |node| share_figures::problems(&node.services)),
+    ("share_group", |node| share_stats::problems(&node.services)),
     ("tiered_storage", tiering::store),
     ("tiered_storage", tiering::topics),
     ("backup", tiering::backups),

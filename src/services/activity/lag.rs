@@ -1,7 +1,7 @@
 //! The consumer lag of each group in each topic, with one sample per minute.
 
 use super::{MINUTE_MS, Minute};
-use crate::services::group_lag::{GroupLag, PartitionLag};
+use crate::services::lag::group_lag::{GroupLag, PartitionLag};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

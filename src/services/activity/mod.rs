@@ -7,7 +7,7 @@ pub mod report;
 mod traffic;
 
 use super::Services;
-use super::share_offsets::share_lags;
+use super::share_groups::share_offsets::share_lags;
 use common::metrics::{Durations, REQUESTS, RecentTraffic, RequestKind};
 use kafka_protocol::messages::ApiKey;
 use lag::LagHistory;

@@ -1,9 +1,9 @@
 //! The stored form of a backup. It may only grow at its end. Times are in milliseconds since the epoch.
 
 use super::abridged;
-use crate::services::configs;
-use common::config::{Overrides, is_sensitive, is_tiered, is_uploaded};
+use crate::services::topics::configs;
 use common::types::{LeaderEpoch, LoadedShareState, SharePartitionKey, Uuid};
+use config::{Overrides, is_sensitive, is_tiered, is_uploaded};
 use coordinator::group::backup::SavedOffset;
 use metadata::MetadataImage;
 use metadata::change::{AclBinding, ClientQuota, ScramUser};

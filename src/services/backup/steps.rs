@@ -1,8 +1,9 @@
 //! The steps of backups, restores and mirrors that run on coordinators and partition leaders. They travel as JSON.
 
 use super::error::{BackupError, BackupResult, patiently};
-use crate::services::leader_calls::{exchange_field, to_json};
-use crate::services::{Services, auto_create};
+use crate::services::Services;
+use crate::services::leaders::leader_calls::{exchange_field, to_json};
+use crate::services::topics::auto_create;
 use bytes::Bytes;
 use common::types::{BrokerId, ErrorCode, Offset, TopicPartition};
 use coordinator::group::backup::SavedOffset;

@@ -1,7 +1,7 @@
 //! The disk space of each broker, and the size and traffic of its replicas. Brokers exchange them as JSON.
 
 use crate::services::Services;
-use crate::services::leader_calls::{exchange_field, from_json, to_json};
+use crate::services::leaders::leader_calls::{exchange_field, from_json, to_json};
 use common::types::{BrokerId, Offset, TopicPartition, Uuid};
 use futures_util::future::join_all;
 use metadata::MetadataImage;

@@ -15,12 +15,13 @@ mod progress;
 pub use directories::move_between_directories;
 pub use load::BrokerLoad;
 
+use super::Services;
 use super::tiering::lowest_broker;
-use super::{Services, configs};
+use super::topics::configs;
 use availability::Absences;
-use common::config::BalancerSettings;
 use common::problems::{Problem, id_list};
 use common::types::BrokerId;
+use config::BalancerSettings;
 use driver::BalancerDriver;
 use metadata::MetadataImage;
 use metadata::image::{ConfigResource, ResourceKind};

@@ -1,7 +1,7 @@
 //! Lets the ACLs of mirrored topics and groups, and of transactional ids, follow the source.
 
 use super::{Mirror, MirrorResult, item_error};
-use cli::{Acl, ClusterClient};
+use client::{Acl, ClusterClient};
 use metadata::change::{
     AclBinding, AclPattern, AclPatternType, AclPermission, AclResourceType, AclRule, Operation,
 };

@@ -5,7 +5,7 @@ use super::failback::Tails;
 use super::supervisor::SyncFindings;
 use super::topics::{SourceTopics, read_settings};
 use super::{Mirror, MirrorResult, item_error, source_error};
-use cli::{ClusterClient, OffsetAt, PartitionPlace};
+use client::{ClusterClient, NamedPartition, OffsetAt};
 use common::mirror::*;
 use common::types::{BrokerId, ErrorCode, Offset, TopicPartition, whole_match};
 use metadata::change::MirrorDefinition;
@@ -150,8 +150,8 @@ impl Mirror {
     fn plan(
         &self,
         topics: &SourceTopics,
-        starts: &BTreeMap<PartitionPlace, Offset>,
-        ends: &BTreeMap<PartitionPlace, Offset>,
+        starts: &BTreeMap<NamedPartition, Offset>,
+        ends: &BTreeMap<NamedPartition, Offset>,
         tails: &Tails,
     ) -> Vec<PlannedCopy> {
         let (image, mut plan) = (self.image(), vec![]);

@@ -6,11 +6,11 @@
 use super::router::SourceRoute;
 use super::status::GRACE_TIME;
 use super::{Mirror, source_error};
-use crate::services::configs;
-use cli::{SourceBatches, SourceFetch};
-use common::config::TopicConfig;
+use crate::services::topics::configs;
+use client::{SourceBatches, SourceFetch};
 use common::mirror::{MirrorEvent, PartitionMirror};
 use common::types::{ErrorCode, LeaderEpoch, Now, Offset, PartitionTurn, Wall, millis};
+use config::TopicConfig;
 use metadata::controller::MirrorEdit;
 use replication::partition::replica::{FetchedAt, Replica};
 use std::collections::VecDeque;

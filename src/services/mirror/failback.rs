@@ -4,11 +4,11 @@ use super::report::positions;
 use super::supervisor::SyncFindings;
 use super::topics::{SourceTopics, TOPIC_OPERATIONS, read_settings};
 use super::{Mirror, MirrorResult};
-use crate::services::configs;
-use cli::{ClusterClient, PartitionPlace};
-use common::config::{Overrides, TopicConfig, may_have_remote_segments};
+use crate::services::topics::configs;
+use client::{ClusterClient, NamedPartition};
 use common::mirror::*;
 use common::types::{Offset, TopicPartition};
+use config::{Overrides, TopicConfig, may_have_remote_segments};
 use metadata::change::{AclResourceType, Operation};
 use metadata::controller::MirrorEdit;
 use metadata::image::{ConfigResource, TopicImage};
@@ -87,9 +87,9 @@ impl Mirror {
         source: &mut ClusterClient,
         topics: &SourceTopics,
         rejoined: &[Rejoined],
-        ends: &BTreeMap<PartitionPlace, Offset>,
+        ends: &BTreeMap<NamedPartition, Offset>,
         findings: &mut SyncFindings,
-    ) -> MirrorResult<BTreeSet<PartitionPlace>> {
+    ) -> MirrorResult<BTreeSet<NamedPartition>> {
         let by_id = BTreeMap::from_iter(rejoined.iter().map(|it| (it.local.id, &it.copy)));
         let topics = SourceTopics::from_iter(
             rejoined.iter().map(|it| (it.local.name.clone(), topics[&it.local.name].clone())),
@@ -120,7 +120,7 @@ impl Mirror {
     pub(super) async fn tails(
         &self,
         rejoined: &[Rejoined],
-        renewed: &BTreeSet<PartitionPlace>,
+        renewed: &BTreeSet<NamedPartition>,
         findings: &mut SyncFindings,
     ) -> MirrorResult<Tails> {
         let ids = BTreeSet::from_iter(rejoined.iter().map(|it| it.local.id));
@@ -173,7 +173,7 @@ impl Mirror {
     pub(super) async fn fail_back(
         &self,
         rejoined: &[Rejoined],
-        renewed: &BTreeSet<PartitionPlace>,
+        renewed: &BTreeSet<NamedPartition>,
         confirmed: i64,
     ) -> MirrorResult<()> {
         if rejoined.is_empty() {

@@ -4,7 +4,7 @@ use super::MirrorResult;
 use super::cursor::{CopyFailure, MirrorCursor};
 use super::router::{MirrorRouter, SourceRoute};
 use super::status::GRACE_TIME;
-use cli::{ClusterClient, OffsetAt, PartitionPlace, SourceBatches};
+use client::{ClusterClient, NamedPartition, OffsetAt, SourceBatches};
 use common::mirror::MirrorEvent;
 use common::types::{ErrorCode, FetchOrder, Offset};
 use std::collections::BTreeMap;
@@ -195,7 +195,7 @@ impl Fetcher {
         source: &mut ClusterClient,
         of: &[usize],
         at: OffsetAt,
-    ) -> MirrorResult<BTreeMap<PartitionPlace, Result<Offset, ErrorCode>>> {
+    ) -> MirrorResult<BTreeMap<NamedPartition, Result<Offset, ErrorCode>>> {
         let places = Vec::from_iter(
             of.iter().map(|nth| (self.cursors[*nth].route.partition.place.clone(), self.broker)),
         );

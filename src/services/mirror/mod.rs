@@ -25,10 +25,10 @@ pub use problems::problems;
 pub use report::{ObservedMirror, local_positions, observe};
 
 use super::Services;
-use super::acls::{RecentDenials, log_refusal, refusal};
+use super::access::acls::{RecentDenials, log_refusal, refusal};
 use super::backup::error::BackupError;
 use super::tiering::lowest_broker;
-use cli::{ClientError, ClusterClient};
+use client::{ClientError, ClusterClient};
 use common::mirror::MirrorSource;
 use common::types::{ErrorCode, TopicPartition};
 use metadata::MetadataImage;

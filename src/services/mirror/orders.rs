@@ -5,7 +5,7 @@ use super::problems::late_records;
 use super::report::{gather, linked_topics};
 use super::{Mirror, MirrorResult, check_cluster};
 use crate::services::Services;
-use cli::ClusterClient;
+use client::ClusterClient;
 use common::mirror::*;
 use metadata::controller::MirrorEdit;
 use metadata::features::has_format_4;
@@ -46,7 +46,7 @@ pub async fn serve(services: &Arc<Services>, request: MirrorRequest, user: Confi
 impl Mirror {
     async fn change(
         &self,
-        order: MirrorOrder,
+        order: MirrorChangeRequest,
         user: ConfigRequester,
         report: &mut MirrorReport,
     ) -> MirrorResult<()> {
@@ -56,16 +56,16 @@ impl Mirror {
             return Err(why.to_owned().into());
         }
         match order {
-            MirrorOrder::Create(creation) => self.create(creation, user, report).await,
-            MirrorOrder::Promote(promotion) => self.promote(promotion, report).await,
-            MirrorOrder::Set { source, options } => self.set(source, options, user).await,
-            MirrorOrder::Pause => self.check_running()?.redefine(|it| it.is_paused = true).await,
-            MirrorOrder::Resume => {
+            MirrorChangeRequest::Create(creation) => self.create(creation, user, report).await,
+            MirrorChangeRequest::Promote(promotion) => self.promote(promotion, report).await,
+            MirrorChangeRequest::Set { source, options } => self.set(source, options, user).await,
+            MirrorChangeRequest::Pause => self.check_running()?.redefine(|it| it.is_paused = true).await,
+            MirrorChangeRequest::Resume => {
                 let _order = self.services.mirrors.order.lock().await;
                 self.edit_all(self.cancellations()).await?;
                 self.check_running()?.redefine(|it| it.is_paused = false).await
             }
-            MirrorOrder::Delete => {
+            MirrorChangeRequest::Delete => {
                 let old = Some(Box::new((*self.definition()?).clone()));
                 self.edit_all(vec![MirrorEdit::Define { old, new: None }]).await
             }

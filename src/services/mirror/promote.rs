@@ -10,10 +10,10 @@ use super::router::leader;
 use super::supervisor::SyncFindings;
 use super::topics::SourceTopics;
 use super::{Mirror, MirrorResult, item_error};
-use cli::{ClusterClient, OffsetAt, PartitionPlace, SourceGroup};
-use common::config::schedule_target;
+use client::{ClusterClient, NamedPartition, OffsetAt, SourceGroup};
 use common::mirror::*;
 use common::types::{Offset, TopicPartition, whole_match};
+use config::schedule_target;
 use metadata::controller::{MirrorEdit, OFFSETS_TOPIC};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,7 +26,7 @@ const QUIET_TIME: Duration = Duration::from_secs(2);
 struct Baseline {
     source: ClusterClient,
     topics: SourceTopics,
-    ends: BTreeMap<PartitionPlace, Offset>,
+    ends: BTreeMap<NamedPartition, Offset>,
 }
 
 impl Mirror {

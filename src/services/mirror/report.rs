@@ -2,7 +2,7 @@
 
 use super::{Mirror, MirrorResult};
 use crate::services::Services;
-use crate::services::leader_calls::{exchange_field, from_json, to_json};
+use crate::services::leaders::leader_calls::{exchange_field, from_json, to_json};
 use common::mirror::{MirrorPosition, MirroredTopic};
 use common::types::{BrokerId, TopicPartition, Uuid};
 use futures_util::future::join_all;

@@ -2,7 +2,7 @@
 
 use super::status::{CopiedPartition, CopyStatus, GRACE_TIME};
 use super::{Mirror, MirrorResult, check_cluster, fetcher, source_error};
-use cli::{ClusterClient, SourceTopic};
+use client::{ClusterClient, SourceTopic};
 use common::mirror::{MirrorState, TopicMirror};
 use common::quota::Throttle;
 use common::seam;

@@ -1,6 +1,6 @@
 //! The lag of a partition, and the reason why it is not being copied.
 
-use cli::PartitionPlace;
+use client::NamedPartition;
 use common::types::{Offset, Wall};
 use replication::partition::replica::Replica;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ const SILENCE: Duration = Duration::from_secs(5);
 
 pub(super) struct CopiedPartition {
     pub mirror: String,
-    pub place: PartitionPlace,
+    pub place: NamedPartition,
     pub replica: Arc<Replica>,
     pub status: Mutex<CopyStatus>,
 }

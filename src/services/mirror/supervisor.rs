@@ -3,7 +3,7 @@
 use super::topics::SourceTopics;
 use super::{Mirror, MirrorResult, check_cluster};
 use crate::services::backup::abridged;
-use cli::{ClusterClient, OffsetAt};
+use client::{ClusterClient, OffsetAt};
 use common::mirror::{MirrorRequest, MirrorState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -2,11 +2,11 @@
 
 use super::supervisor::SyncFindings;
 use super::{Mirror, MirrorResult, item_error, source_error};
-use cli::{ClusterClient, ConfigOwner, MirroredSettings, OffsetAt, PartitionPlace, SourceTopic};
-use common::config::{Overrides, TopicConfig, is_queue};
+use client::{ClusterClient, ConfigOwner, MirroredSettings, NamedPartition, OffsetAt, SourceTopic};
 use common::mirror::{MirrorState, NameMatcher};
 use common::seam::Clock;
 use common::types::{ErrorCode, Offset};
+use config::{Overrides, TopicConfig, is_queue};
 use metadata::change::{AclResourceType, Operation};
 use metadata::controller::MirrorEdit;
 use schema::registry::SCHEMAS_TOPIC;
@@ -62,9 +62,9 @@ impl Mirror {
         &self,
         source: &mut ClusterClient,
         all: &SourceTopics,
-        mut local: BTreeMap<PartitionPlace, Offset>,
+        mut local: BTreeMap<NamedPartition, Offset>,
         findings: &mut SyncFindings,
-    ) -> MirrorResult<BTreeSet<PartitionPlace>> {
+    ) -> MirrorResult<BTreeSet<NamedPartition>> {
         let starts = source.source_offsets(all, OffsetAt::Start).await?;
         local.retain(|place, own| starts.get(place).is_some_and(|start| start < own));
         let topics = SourceTopics::from_iter(

@@ -1,9 +1,9 @@
 //! A partition of a schedule topic that this broker leads.
 
 use super::{ScheduleContext, target_of};
-use crate::services::configs;
-use crate::services::copy_permission::CopySetting;
-use crate::services::internal_producer::AppendFailure;
+use crate::services::access::copy_permission::CopySetting;
+use crate::services::leaders::internal_producer::AppendFailure;
+use crate::services::topics::configs;
 use bytes::Bytes;
 use common::seam;
 use common::types::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicPartition, Wall};
@@ -11,7 +11,7 @@ use metadata::MetadataImage;
 use metadata::features::has_format_4;
 use replication::partition::replica::{Replica, target_rules};
 use schedule::{
-    ReadAheadBudget, ScheduleFigures, ScheduleHost, ScheduleMode, ScheduleTarget, TargetError, deliver,
+    ReadAheadBudget, ScheduleHost, ScheduleMode, ScheduleStats, ScheduleTarget, TargetError, deliver,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,7 +37,7 @@ pub struct ObservedSchedule {
     pub target: String,
     /// The partition counts of the schedule and its target, if both exist.
     pub partition_counts: Option<(i32, i32)>,
-    pub figures: ScheduleFigures,
+    pub figures: ScheduleStats,
     /// Several attempts in a row have failed.
     pub is_stopped: bool,
     pub is_paused: bool,
@@ -66,7 +66,7 @@ pub struct LedSchedule {
 
 #[derive(Default)]
 struct Status {
-    figures: ScheduleFigures,
+    figures: ScheduleStats,
     /// The time of the first failure since the last success.
     failing_since: Option<Mono>,
     /// The reason of the last failure, once the failures have lasted for [`STOPPED_AFTER`].
@@ -346,7 +346,7 @@ impl ScheduleHost for LedSchedule {
         );
     }
 
-    fn report(&self, figures: ScheduleFigures) {
+    fn report(&self, figures: ScheduleStats) {
         self.replica.note_pending(figures.waiting + figures.uncommitted, figures.applied);
         self.status.lock().figures = figures;
     }

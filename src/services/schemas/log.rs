@@ -1,7 +1,7 @@
 //! Reads the committed records of `_schemas` at its leader.
 
 use super::{SchemaRegistry, leader};
-use crate::services::leader_calls::{exchange_field, from_json, to_json};
+use crate::services::leaders::leader_calls::{exchange_field, from_json, to_json};
 use bytes::Bytes;
 use common::seam;
 use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid};

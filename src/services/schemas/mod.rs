@@ -15,8 +15,9 @@ mod write;
 pub use problems::RegistryStatus;
 pub use validation::needs_schemas;
 
-use super::metadata_wait::MetadataWait;
-use super::{LocalBroker, acls};
+use super::LocalBroker;
+use super::access::acls;
+use super::topics::metadata_wait::MetadataWait;
 use common::seam;
 use common::types::{BrokerId, ErrorCode, TopicPartition, Uuid};
 use metadata::MetadataImage;

@@ -2,7 +2,8 @@
 
 use super::log::SchemaLogPosition;
 use super::{SchemaRegistry, leader};
-use crate::services::{LocalBroker, configs};
+use crate::services::LocalBroker;
+use crate::services::topics::configs;
 use common::problems::Problem;
 use common::types::{ErrorCode, Mono};
 use metadata::MetadataImage;

@@ -3,7 +3,7 @@
 use super::log::{SchemaLogChunk, SchemaLogPosition};
 use super::parse::{ParsedBatches, parse_chunk};
 use super::{MAX_DECISIONS, SchemaRegistry};
-use crate::services::metadata_wait;
+use crate::services::topics::metadata_wait;
 use common::seam;
 use common::types::{ErrorCode, Uuid};
 use futures_util::future::join;

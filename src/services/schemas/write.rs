@@ -3,8 +3,8 @@
 use super::problems::topic_problem;
 use super::replay::RETRY_INTERVAL;
 use super::{Decision, SchemaRegistry, UserRequest, leader, unavailable};
-use crate::services::leader_calls::{exchange_field, from_json, to_json};
-use crate::services::{auto_create, configs};
+use crate::services::leaders::leader_calls::{exchange_field, from_json, to_json};
+use crate::services::topics::{auto_create, configs};
 use common::types::ErrorCode;
 use coordinator::log::ShardLog;
 use coordinator::machine::{BatchKind, CoordinatorRecord};

@@ -3,9 +3,9 @@
 use super::walk::{LogWalk, WalkedLog};
 use super::{check_checkpoints, identity};
 use crate::services::LocalBroker;
-use common::config::{BrokerConfig, METADATA_DIR};
 use common::problems::id_list;
 use common::types::{Offset, TopicPartition, Uuid};
+use config::{BrokerConfig, METADATA_DIR};
 use futures_util::future::{BoxFuture, join_all};
 use peer::QuorumAdmin;
 use replication::partition::repair::{DamagedReplica, RepairState};

@@ -10,7 +10,7 @@ use crate::support::cluster::{BOTH, Cluster};
 use crate::support::port::Port;
 use crate::support::process::{hang_limit, poll, wait_until};
 use crate::support::wire::{Wire, batch, batch_of, timestamp};
-use common::config::{ClientConfig, HostPort};
+use config::{ClientConfig, HostPort};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};

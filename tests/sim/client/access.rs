@@ -4,8 +4,8 @@ use super::wire::{Wire, text};
 use super::{Client, PORT, Phase, RETRY_INTERVAL};
 use crate::net::address;
 use bytes::Bytes;
-use common::config::Secret;
-use common::config::security::{Mechanism, NodeLogin};
+use config::Secret;
+use config::security::{Mechanism, NodeLogin};
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };

@@ -4,8 +4,8 @@ use super::{Client, PORT};
 use crate::net::address;
 use crate::setup::PLAIN_MODULE;
 use cli::{ClusterClient, CommandError, ConsoleCommand};
-use common::config::{ClientConfig, Overrides};
-use common::mirror::{MirrorCreation, MirrorOptions, MirrorOrder, MirrorRequest, MirrorSource};
+use common::mirror::{MirrorChangeRequest, MirrorCreation, MirrorOptions, MirrorRequest, MirrorSource};
+use config::{ClientConfig, Overrides};
 use serde_json::{Value, json};
 use std::io;
 
@@ -27,8 +27,10 @@ pub async fn create_mirror(client: &Client, name: &str, source: &Client) -> Resu
         is_failback: false,
         confirmed: Some(0),
     };
-    let request =
-        MirrorRequest::Change { name: name.to_owned(), order: Box::new(MirrorOrder::Create(creation)) };
+    let request = MirrorRequest::Change {
+        name: name.to_owned(),
+        order: Box::new(MirrorChangeRequest::Create(creation)),
+    };
     connect(client).await?.mirror(&request).await?;
     Ok(())
 }

@@ -1,11 +1,11 @@
 //! `kafka-acls.sh`
 
 use super::{ConnectionOptions, ToolOptions};
-use crate::acl::CLUSTER;
-use crate::client::{Acl, AclOperation, AclTarget, ClusterClient};
-use crate::error::CommandError;
-use crate::output::{stderr, stdout};
+use crate::commands::acl::CLUSTER;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::{stderr, stdout};
 use clap::{ArgGroup, Parser, ValueEnum};
+use client::{Acl, AclOperation, AclTarget, ClusterClient};
 use std::collections::BTreeMap;
 use std::io::Write;
 

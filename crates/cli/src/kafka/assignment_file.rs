@@ -1,8 +1,8 @@
 //! The JSON files of `kafka-reassign-partitions.sh`.
 
 use super::{check_unique, check_version, json_version};
-use crate::client::{OngoingMove, PartitionMove, PartitionPlace};
-use crate::error::CommandError;
+use crate::terminal::error::CommandError;
+use client::{NamedPartition, OngoingMove, PartitionMove};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,10 +38,10 @@ pub(super) struct PartitionAssignment {
 }
 
 /// A partition and a broker.
-pub(super) type ReplicaPlace = (PartitionPlace, i32);
+pub(super) type ReplicaPlace = (NamedPartition, i32);
 
 impl PartitionAssignment {
-    pub fn place(&self) -> PartitionPlace {
+    pub fn place(&self) -> NamedPartition {
         (self.topic.clone(), self.partition)
     }
 }
@@ -112,10 +112,10 @@ impl AssignmentFile {
 pub(super) fn throttled_replicas(
     file: &AssignmentFile,
     current: &AssignmentFile,
-    moving: &BTreeMap<PartitionPlace, OngoingMove>,
+    moving: &BTreeMap<NamedPartition, OngoingMove>,
 ) -> BTreeMap<String, [BTreeSet<String>; 2]> {
     let mut throttled: BTreeMap<String, [BTreeSet<String>; 2]> = BTreeMap::new();
-    let mut add = |place: &PartitionPlace, sources: &[i32], targets: &[i32]| {
+    let mut add = |place: &NamedPartition, sources: &[i32], targets: &[i32]| {
         let [leaders, followers] = throttled.entry(place.0.clone()).or_default();
         let name = |broker: &i32| format!("{}:{broker}", place.1);
         leaders.extend(sources.iter().map(name));

@@ -1,8 +1,8 @@
 //! `kafka-broker-api-versions.sh`
 
 use super::{ConnectionOptions, ToolOptions};
-use crate::error::CommandError;
-use crate::output::stdout;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::stdout;
 use clap::Parser;
 use kafka_protocol::messages::ApiKey;
 use std::collections::BTreeMap;

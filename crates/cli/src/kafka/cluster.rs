@@ -1,10 +1,10 @@
 //! `kafka-cluster.sh`
 
 use super::{ConnectionOptions, ToolOptions};
-use crate::client::ClusterBroker;
-use crate::error::CommandError;
-use crate::output::stdout;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::stdout;
 use clap::{Parser, Subcommand};
+use client::ClusterBroker;
 use std::ffi::OsString;
 use std::io::Write;
 
@@ -101,7 +101,7 @@ fn endpoints(brokers: &[(&ClusterBroker, &str)]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::config::HostPort;
+    use config::HostPort;
 
     #[test]
     fn short_and_earlier_options_become_long_ones() {

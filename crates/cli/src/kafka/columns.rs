@@ -1,6 +1,6 @@
 //! Tables as Kafka's tools print them: scripts cut the columns at the spaces.
 
-use crate::client::PartitionPlace;
+use client::NamedPartition;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -10,7 +10,7 @@ pub fn or_none(value: Option<impl ToString>) -> String {
 }
 
 /// `orders:0,1;clicks:3`
-pub fn partition_list(partitions: &[PartitionPlace]) -> String {
+pub fn partition_list(partitions: &[NamedPartition]) -> String {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for (topic, partition) in partitions {
         topics.entry(topic).or_default().push(*partition);

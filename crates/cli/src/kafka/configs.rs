@@ -1,18 +1,18 @@
 //! `kafka-configs.sh`
 
 use super::{ConnectionOptions, ToolOptions, parse_configs};
-use crate::client::{
+use crate::commands::config::SettingChanges;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::stdout;
+use crate::terminal::screen::Screen;
+use clap::{ArgGroup, Parser};
+use client::{
     ClusterClient, ConfigOwner, DescribedConfig, ListedQuotas, ListedUser, OwnerFilter, OwnerName,
     QuotaOwner, ValueSource,
 };
-use crate::config::SettingChanges;
-use crate::error::CommandError;
-use crate::output::stdout;
-use crate::screen::Screen;
-use clap::{ArgGroup, Parser};
-use common::config::ClientConfig;
-use common::config::security::Mechanism;
 use common::types::ErrorCode;
+use config::ClientConfig;
+use config::security::Mechanism;
 use std::ffi::OsString;
 use std::io::Write;
 use std::path::PathBuf;

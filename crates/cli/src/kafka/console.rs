@@ -1,10 +1,10 @@
 //! The options that both console tools have.
 
 use super::ConnectionOptions;
-use crate::client::ClusterClient;
-use crate::error::CommandError;
+use crate::terminal::error::CommandError;
 use clap::Args;
-use common::config::ClientConfig;
+use client::ClusterClient;
+use config::ClientConfig;
 use std::collections::BTreeMap;
 use std::path::Path;
 

@@ -3,11 +3,11 @@
 use super::ToolOptions;
 use super::console::{ConsoleOptions, group_id};
 use super::record_formatter::FormatterOptions;
-use crate::consume::{Printer, RecordSelection, print_records};
-use crate::error::CommandError;
-use crate::output::stderr;
-use crate::position::Position;
-use crate::search::RecordFilter;
+use crate::commands::consume::{Printer, RecordSelection, print_records};
+use crate::operations::position::Position;
+use crate::operations::search::RecordFilter;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::stderr;
 use clap::Parser;
 use std::io::Write;
 use std::time::Duration;

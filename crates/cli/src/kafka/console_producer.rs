@@ -2,9 +2,9 @@
 
 use super::ToolOptions;
 use super::console::{ConsoleOptions, Properties, properties};
-use crate::error::CommandError;
-use crate::produce::produce;
-use crate::record_lines::{HeaderFormat, LineFormat};
+use crate::commands::produce::produce;
+use crate::terminal::error::CommandError;
+use crate::terminal::record_lines::{HeaderFormat, LineFormat};
 use clap::Parser;
 use regex::bytes::Regex;
 use std::path::PathBuf;

@@ -3,11 +3,11 @@
 use super::ToolOptions;
 use super::console::{ConsoleOptions, group_id};
 use super::record_formatter::FormatterOptions;
-use crate::client::AcknowledgeType;
-use crate::consume_shared::{SharedSelection, consume_shared};
-use crate::error::CommandError;
-use crate::output::stderr;
+use crate::commands::consume_shared::{SharedSelection, consume_shared};
+use crate::terminal::error::CommandError;
+use crate::terminal::output::stderr;
 use clap::Parser;
+use client::AcknowledgeType;
 use std::io::Write;
 use std::time::Duration;
 

@@ -1,13 +1,13 @@
 //! `kafka-delegation-tokens.sh`
 
 use super::{ConnectionOptions, ToolOptions};
-use crate::client::{ListedToken, PrincipalName};
-use crate::error::CommandError;
-use crate::output::stdout;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::stdout;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use chrono::DateTime;
 use clap::{ArgGroup, Parser};
+use client::{ListedToken, PrincipalName};
 use std::io::{self, Write};
 
 #[derive(Clone, Debug, Parser)]

@@ -1,8 +1,8 @@
 //! `kafka-delete-records.sh`
 
 use super::{ConnectionOptions, ToolOptions, check_unique, check_version, json_version, read_json};
-use crate::error::CommandError;
-use crate::output::stdout;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::stdout;
 use clap::Parser;
 use serde::Deserialize;
 use std::collections::BTreeMap;

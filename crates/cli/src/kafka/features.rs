@@ -2,10 +2,10 @@
 
 use super::releases::{Release, dependency, level_name};
 use super::{ToolOptions, connect};
-use crate::client::{ClusterClient, ClusterFeatures, Destination, LevelChange, WantedLevel};
-use crate::error::CommandError;
-use crate::output::stdout;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::stdout;
 use clap::{Args, Parser, Subcommand};
+use client::{ClusterClient, ClusterFeatures, Destination, LevelChange, WantedLevel};
 use std::io::Write;
 use std::path::PathBuf;
 

@@ -1,10 +1,10 @@
 //! `kafka-get-offsets.sh`
 
 use super::{ConnectionOptions, ToolOptions, topic_pattern};
-use crate::client::OffsetAt;
-use crate::error::CommandError;
-use crate::output::stdout;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::stdout;
 use clap::Parser;
+use client::OffsetAt;
 use regex::Regex;
 use std::io::Write;
 use std::ops::Range;

@@ -1,10 +1,10 @@
 //! `kafka-leader-election.sh`
 
 use super::{ConnectionOptions, ToolOptions, check_unique, read_json};
-use crate::client::{ElectionKind, PartitionPlace};
-use crate::error::CommandError;
-use crate::output::stdout;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::stdout;
 use clap::{ArgGroup, Parser};
+use client::{ElectionKind, NamedPartition};
 use common::types::ErrorCode;
 use serde::Deserialize;
 use std::io::Write;
@@ -82,7 +82,7 @@ impl ToolOptions for ElectionOptions {
     }
 }
 
-fn read(path: &Path) -> Result<Vec<PartitionPlace>, CommandError> {
+fn read(path: &Path) -> Result<Vec<NamedPartition>, CommandError> {
     let file: PartitionsFile = read_json(path)?;
     let names = file.partitions.iter().map(|entry| format!("{}-{}", entry.topic, entry.partition));
     check_unique("Replica election data contains duplicate partitions", names)?;

@@ -1,7 +1,7 @@
 //! Links with the names of Kafka's tools.
 
 use super::TOOLS;
-use crate::error::CommandError;
+use crate::terminal::error::CommandError;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};

@@ -1,10 +1,10 @@
 //! `kafka-log-dirs.sh`
 
 use super::{ConnectionOptions, ToolOptions};
-use crate::client::LogDirReplica;
-use crate::error::CommandError;
-use crate::output::{object, stdout};
+use crate::terminal::error::CommandError;
+use crate::terminal::output::{object, stdout};
 use clap::Parser;
+use client::LogDirReplica;
 use serde_json::Value;
 use std::io::Write;
 

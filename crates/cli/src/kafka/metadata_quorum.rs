@@ -1,13 +1,13 @@
 //! `kafka-metadata-quorum.sh`
 
 use super::{ToolOptions, connect};
-use crate::client::{ClusterClient, ControllerListener, DescribedQuorum, QuorumMember};
-use crate::error::CommandError;
-use crate::output::stdout;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::stdout;
 use clap::{ArgGroup, Parser, Subcommand};
-use common::config::{self, Args, BrokerConfig};
+use client::{ClusterClient, ControllerListener, DescribedQuorum, QuorumMember};
 use common::seam::Clock;
 use common::types::Uuid;
+use config::{Args, BrokerConfig};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use storage::checkpoint::MetaProperties;

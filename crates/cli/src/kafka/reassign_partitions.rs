@@ -4,11 +4,11 @@ use super::assignment_file::{
     ANY_DIR, AssignmentFile, PartitionAssignment, ReplicaPlace, TopicsFile, throttled_replicas,
 };
 use super::{ConnectionOptions, ToolOptions, check_unique, read_json};
-use crate::balance::ClusterSurvey;
-use crate::client::{ClusterClient, ConfigOwner, OngoingMove, PartitionPlace};
-use crate::error::CommandError;
-use crate::output::{stderr, stdout};
+use crate::operations::balance::ClusterSurvey;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::{stderr, stdout};
 use clap::{ArgGroup, Parser};
+use client::{ClusterClient, ConfigOwner, NamedPartition, OngoingMove};
 use placement::PlanScope;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -141,7 +141,7 @@ impl ReassignOptions {
             ));
         }
         file.partitions.iter().try_for_each(|assignment| check_brokers(cluster, &assignment.replicas))?;
-        let places: BTreeSet<PartitionPlace> =
+        let places: BTreeSet<NamedPartition> =
             file.partitions.iter().map(PartitionAssignment::place).collect();
         let current = assignment(cluster, &file.topics(), |place| places.contains(place)).await?;
         if current.partitions.len() < places.len() {
@@ -167,7 +167,7 @@ impl ReassignOptions {
         cluster: &mut ClusterClient,
         file: &AssignmentFile,
         current: &AssignmentFile,
-        moving: &BTreeMap<PartitionPlace, OngoingMove>,
+        moving: &BTreeMap<NamedPartition, OngoingMove>,
     ) -> Result<(), CommandError> {
         if self.throttle.is_none() && self.replica_alter_log_dirs_throttle.is_none() {
             return Ok(());
@@ -289,7 +289,7 @@ impl ReassignOptions {
 
     async fn cancel(&self, cluster: &mut ClusterClient, file: &AssignmentFile) -> Result<(), CommandError> {
         let moving = cluster.moving().await?;
-        let places: Vec<PartitionPlace> = file
+        let places: Vec<NamedPartition> = file
             .partitions
             .iter()
             .map(PartitionAssignment::place)
@@ -359,7 +359,7 @@ async fn replica_dirs(
 async fn assignment(
     cluster: &mut ClusterClient,
     topics: &[String],
-    is_wanted: impl Fn(&PartitionPlace) -> bool,
+    is_wanted: impl Fn(&NamedPartition) -> bool,
 ) -> Result<AssignmentFile, CommandError> {
     let topics = cluster.topics(topics).await?;
     let dirs = replica_dirs(cluster).await?;
@@ -438,7 +438,7 @@ fn labelled(label: &str, ids: &[i32]) -> String {
 }
 
 /// `topic-partition` for each place, separated by commas.
-fn names<'a>(places: impl IntoIterator<Item = &'a PartitionPlace>) -> String {
-    let name = |(topic, partition): &PartitionPlace| format!("{topic}-{partition}");
+fn names<'a>(places: impl IntoIterator<Item = &'a NamedPartition>) -> String {
+    let name = |(topic, partition): &NamedPartition| format!("{topic}-{partition}");
     places.into_iter().map(name).collect::<Vec<_>>().join(",")
 }

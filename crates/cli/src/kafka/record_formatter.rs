@@ -2,8 +2,8 @@
 
 use super::console::{Properties, properties};
 use super::java_type::JavaType;
-use crate::error::CommandError;
-use crate::format::{JavaFormat, Part, RecordFormat};
+use crate::operations::format::{JavaFormat, Part, RecordFormat};
+use crate::terminal::error::CommandError;
 use clap::Args;
 use std::path::PathBuf;
 
@@ -104,7 +104,7 @@ fn java_format(properties: &Properties, key: &str) -> Result<JavaFormat, Command
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::ConsumedRecord;
+    use client::ConsumedRecord;
     use storage::batch::TimestampType;
 
     /// A record in the form that the properties choose. They are separated by spaces.

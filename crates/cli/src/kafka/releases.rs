@@ -1,6 +1,6 @@
 //! The feature levels of Apache Kafka's releases.
 
-use crate::client::WantedLevel;
+use client::WantedLevel;
 use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;
 

@@ -3,12 +3,12 @@
 use super::columns::{Columns, or_none, partition_list};
 use super::consumer_groups::{NAME_WIDTH, delete, list_by_state, milliseconds, table};
 use super::{ConnectionOptions, ToolOptions, print_failure, succeed_if};
-use crate::client::{ClientError, ClusterClient, DescribedShareGroup, PartitionPlace, SharedOffsets};
-use crate::error::CommandError;
-use crate::group::{PartitionChoice, SeekTarget, leaders};
-use crate::output::{stderr, stdout, warn};
-use crate::position::Position;
+use crate::commands::group::{PartitionChoice, SeekTarget, leaders};
+use crate::operations::position::Position;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::{stderr, stdout, warn};
 use clap::{ArgGroup, Parser};
+use client::{ClientError, ClusterClient, DescribedShareGroup, NamedPartition, SharedOffsets};
 use common::types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -204,7 +204,7 @@ impl ShareGroupsOptions {
     }
 }
 
-fn offsets(name: &str, offsets: &BTreeMap<PartitionPlace, SharedOffsets>, verbose: bool) -> Columns {
+fn offsets(name: &str, offsets: &BTreeMap<NamedPartition, SharedOffsets>, verbose: bool) -> Columns {
     let mut columns = Columns::default();
     if offsets.is_empty() {
         return columns;

@@ -3,14 +3,14 @@
 use super::columns::{Columns, or_none};
 use super::consumer_groups::{ResetOptions, delete, delete_offsets, list_by_state, print_resets};
 use super::{ConnectionOptions, ToolOptions, succeed_if};
-use crate::client::{
-    ClientError, ClusterClient, DescribedStreamsGroup, OffsetAt, PartitionPlace, StreamsThread, ThreadTasks,
-};
-use crate::error::CommandError;
-use crate::group::{PartitionChoice, leaders};
-use crate::output::stdout;
-use crate::topic;
+use crate::commands::group::{PartitionChoice, leaders};
+use crate::commands::topic;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::stdout;
 use clap::{ArgGroup, Parser};
+use client::{
+    ClientError, ClusterClient, DescribedStreamsGroup, NamedPartition, OffsetAt, StreamsThread, ThreadTasks,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
@@ -205,7 +205,7 @@ impl StreamsGroupsOptions {
         cluster: &mut ClusterClient,
         name: &str,
         is_only: bool,
-    ) -> Result<Option<BTreeMap<PartitionPlace, i64>>, CommandError> {
+    ) -> Result<Option<BTreeMap<NamedPartition, i64>>, CommandError> {
         if self.reset.is_from_file() {
             return self.reset.plan(cluster, name, &[], is_only).await;
         }
@@ -262,7 +262,7 @@ async fn delete_topics(cluster: &mut ClusterClient, topics: BTreeSet<String>) ->
 }
 
 struct ReadPartition {
-    place: PartitionPlace,
+    place: NamedPartition,
     committed: Option<i64>,
     leader_epoch: Option<i32>,
     end: i64,
@@ -275,7 +275,7 @@ async fn read_partitions(
     name: &str,
     group: &DescribedStreamsGroup,
 ) -> Result<Vec<ReadPartition>, CommandError> {
-    let read: BTreeSet<&PartitionPlace> =
+    let read: BTreeSet<&NamedPartition> =
         group.members.iter().flat_map(|member| &member.consumer.partitions).collect();
     let topics: BTreeSet<&String> = read.iter().map(|(topic, _)| topic).collect();
     let topics: Vec<_> = topics.into_iter().map(|topic| PartitionChoice::whole(topic)).collect();
@@ -284,7 +284,7 @@ async fn read_partitions(
     let starts = cluster.offsets(&partitions, OffsetAt::Start).await?;
     let ends = cluster.offsets(&partitions, OffsetAt::End).await?;
     let offsets = cluster.group(name).await?;
-    let partition = |(place, end): (PartitionPlace, i64)| {
+    let partition = |(place, end): (NamedPartition, i64)| {
         let is_source = group.source_topics.contains(&place.0);
         let committed = offsets.committed.get(&place).copied().filter(|_| is_source);
         let leader_epoch =

@@ -1,13 +1,11 @@
 //! `kafka-topics.sh`
 
 use super::{ConnectionOptions, ToolOptions, topic_pattern};
-use crate::client::{
-    ClusterClient, ClusterPartition, ClusterTopic, ConfigOwner, DescribedConfig, ItemOutcomes,
-};
-use crate::error::CommandError;
-use crate::output::stdout;
-use crate::topic::{add_partitions, creatable, create, delete, topic_id};
+use crate::commands::topic::{add_partitions, creatable, create, delete, topic_id};
+use crate::terminal::error::CommandError;
+use crate::terminal::output::stdout;
 use clap::Parser;
+use client::{ClusterClient, ClusterPartition, ClusterTopic, ConfigOwner, DescribedConfig, ItemOutcomes};
 use common::types::Uuid;
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;

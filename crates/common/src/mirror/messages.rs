@@ -14,13 +14,13 @@ pub enum MirrorRequest {
     Show(Option<String>),
     Change {
         name: String,
-        order: Box<MirrorOrder>,
+        order: Box<MirrorChangeRequest>,
     },
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum MirrorOrder {
+pub enum MirrorChangeRequest {
     Create(MirrorCreation),
     /// The source is replaced as a whole, so that nobody can send the stored credentials to another address.
     Set {

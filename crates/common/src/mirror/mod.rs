@@ -8,8 +8,11 @@ mod settings;
 pub use messages::*;
 pub use settings::{MirrorSource, TopicSettingRule};
 
-use crate::config::Overrides;
+// A released name.
+pub use MirrorChangeRequest as MirrorOrder;
+
 use crate::types::{LeaderEpoch, Offset, Uuid, whole_match};
+use config::Overrides;
 use regex::Regex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! The client settings that a mirror accepts, and the topic settings that it copies.
 
-use crate::config::{ClientConfig, Overrides, Scope, validate};
+use config::{ClientConfig, Overrides, Scope, validate};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 

@@ -1,7 +1,7 @@
 //! The configuration of the group coordinator.
 
 use super::consumer::Assignor;
-use common::config::{
+use config::{
     BrokerConfig, ClassicGroupSettings, ConsumerGroupSettings, OffsetSettings, ShareGroupDefaults,
     StreamsGroupDefaults,
 };

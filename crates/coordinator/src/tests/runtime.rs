@@ -13,11 +13,11 @@ use crate::transaction::command::{TransactionAction, TransactionRequest};
 use crate::transaction::config::TransactionConfig;
 use crate::transaction::coordinator::TransactionCoordinator;
 use bytes::Bytes;
-use common::config::BrokerConfig;
 use common::seam::Clock;
 use common::types::{
     ErrorCode, LeaderEpoch, Now, Offset, ProducerIdAndEpoch, SharePartitionKey, TopicPartition, Uuid,
 };
+use config::BrokerConfig;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use metadata::MetadataImage;

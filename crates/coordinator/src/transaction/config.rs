@@ -1,6 +1,6 @@
 //! The configuration of the transaction coordinator.
 
-use common::config::BrokerConfig;
+use config::BrokerConfig;
 use std::time::Duration;
 
 /// The fields are named after Kafka's configuration keys.

@@ -22,8 +22,7 @@ const CLIENT_VERSION: u32 = 2;
 const TOPICS: u32 = 10_000;
 const CONTINUITY: u32 = 10_001;
 
-/// Topic name and partition number.
-pub type NamedPartition = (String, i32);
+pub use common::types::NamedPartition;
 
 /// The state of a transactional id, with its code in the records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

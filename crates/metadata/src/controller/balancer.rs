@@ -14,11 +14,11 @@ use crate::features::has_format_4;
 use crate::image::{MetadataImage, PartitionImage};
 use common::types::{BrokerId, ErrorCode, TopicPartition};
 use placement::MoveReason;
-use placement::report::BalancerOrder;
+use placement::report::BalancerRequest;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct SteerBalancer(pub BalancerOrder);
+pub struct SteerBalancer(pub BalancerRequest);
 
 /// Also forgets the completed moves, and elects their preferred leaders. Ignores moves that are no longer valid.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -34,17 +34,17 @@ impl Command for SteerBalancer {
     fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<()> {
         let mut moves = Moves::new(image, inputs)?;
         let is_unknown = |id| image.brokers.get(id).is_none() && image.topics.hosted_by(id).next().is_none();
-        if matches!(self.0, BalancerOrder::Drain(id) if is_unknown(BrokerId(id))) {
+        if matches!(self.0, BalancerRequest::Drain(id) if is_unknown(BrokerId(id))) {
             return Err(ErrorCode::BrokerIdNotRegistered);
         }
-        if self.0 == BalancerOrder::Cancel {
+        if self.0 == BalancerRequest::Cancel {
             image.balancer.moves.keys().for_each(|at| moves.cancel(*at));
         }
         moves.draft.change_balancer(|state| match self.0 {
-            BalancerOrder::Pause | BalancerOrder::Cancel => state.is_paused = true,
-            BalancerOrder::Resume => state.is_paused = false,
-            BalancerOrder::Drain(id) => _ = state.draining.insert(BrokerId(id)),
-            BalancerOrder::Undrain(id) => _ = state.draining.remove(&BrokerId(id)),
+            BalancerRequest::Pause | BalancerRequest::Cancel => state.is_paused = true,
+            BalancerRequest::Resume => state.is_paused = false,
+            BalancerRequest::Drain(id) => _ = state.draining.insert(BrokerId(id)),
+            BalancerRequest::Undrain(id) => _ = state.draining.remove(&BrokerId(id)),
         });
         Ok((moves.draft.into_changes(), ()))
     }

@@ -10,10 +10,8 @@ use super::{
 use crate::change::{Change, ConfigRemoved, ConfigSet};
 use crate::image::{ConfigResource, MetadataImage, ResourceKind};
 use crate::principals::{ConfigRequester, with_principals, without_principals};
-use common::config::{
-    self, BrokerConfig, FilterMistake, InvalidSetting, ListChange, Overrides, SHARE_FILTER, Scope,
-};
 use common::types::{BrokerId, ErrorCode};
+use config::{self, BrokerConfig, FilterMistake, InvalidSetting, ListChange, Overrides, SHARE_FILTER, Scope};
 use serde::{Deserialize, Serialize};
 
 /// The maximum length of a key or value, in bytes. Older versions of DescribeConfigs encode it in 16 bits.

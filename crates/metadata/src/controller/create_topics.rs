@@ -12,8 +12,8 @@ use super::{
 use crate::change::{Change, ConfigSet, PartitionChanged, TopicCreated};
 use crate::image::{ConfigResource, MetadataImage};
 use crate::principals::{ConfigRequester, with_principals};
-use common::config::{self, Overrides, Scope};
 use common::types::{BrokerId, ErrorCode, Uuid};
+use config::{Overrides, Scope};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 

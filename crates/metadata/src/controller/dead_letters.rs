@@ -4,8 +4,8 @@ use super::names::{is_internal, topic_name_error};
 use super::{ApiError, ItemResult};
 use crate::image::{ConfigResource, MetadataImage};
 use crate::principals::copy_target;
-use common::config::{BrokerConfig, CLEANUP_POLICY, GroupDeadLetters, Overrides, schedule_target};
 use common::types::ErrorCode;
+use config::{BrokerConfig, CLEANUP_POLICY, GroupDeadLetters, Overrides, schedule_target};
 
 /// Refuses a topic that could never be written. Nothing would be delivered to the group after its first dead letter.
 pub(super) fn check_group(

@@ -1,8 +1,8 @@
 //! Restrictions that protect the topics in which coordinators keep their state.
 
 use super::{ApiError, ItemResult};
-use common::config::Overrides;
 use common::types::ErrorCode;
+use config::Overrides;
 
 /// Stores consumer groups and their committed offsets. By default, pattern subscriptions of clients exclude internal
 /// topics.

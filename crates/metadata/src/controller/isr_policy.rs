@@ -6,8 +6,8 @@ use crate::MetadataImage;
 use crate::change::{BalancerState, Change, ConfigSet};
 use crate::features::has_format_5;
 use crate::image::{Brokers, ConfigResource};
-use common::config::{Overrides, TopicConfig};
 use common::types::{TopicPartition, Uuid};
+use config::{Overrides, TopicConfig};
 
 pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
@@ -98,7 +98,7 @@ fn flag(image: &MetadataImage, resource: &ConfigResource) -> Option<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::config::BrokerConfig;
+    use config::BrokerConfig;
 
     /// The image contains the values as they were sent.
     #[test]

@@ -13,9 +13,9 @@ use crate::change::{Change, MirrorDefinition, MirrorSet, PartitionMirrorSet, Top
 use crate::features::has_format_4;
 use crate::image::{ConfigResource, MetadataImage, PartitionImage, TopicImage};
 use crate::principals::without_principals;
-use common::config::Overrides;
 use common::mirror::{MirrorEnd, MirrorEvent, MirrorState, PartitionMirror, TopicMirror};
 use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid};
+use config::Overrides;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 

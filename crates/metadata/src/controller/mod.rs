@@ -80,8 +80,8 @@ pub use scram_users::{AlterScramUsers, ScramUserChange};
 pub use update_features::{ControllerFeatures, FeatureUpdate, UpdateDirection, UpdateFeatures};
 
 use super::{Change, MetadataImage};
-use common::config::BrokerConfig;
 use common::types::{BrokerEpoch, BrokerId, ErrorCode, Now, Uuid, Wall};
+use config::BrokerConfig;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

@@ -78,8 +78,8 @@ mod tests {
     use super::super::Policy;
     use super::*;
     use crate::change::DRAVE_VERSION;
-    use common::config::BrokerConfig;
     use common::types::Now;
+    use config::BrokerConfig;
 
     fn renew(image: &mut MetadataImage, stored: Option<Uuid>) -> Option<Uuid> {
         let policy = Policy { config: BrokerConfig::default(), max_partitions_per_request: 1 };

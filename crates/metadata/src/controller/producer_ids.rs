@@ -50,8 +50,8 @@ mod tests {
     use super::super::Policy;
     use super::super::scenarios::World;
     use super::*;
-    use common::config::BrokerConfig;
     use common::types::{Mono, Now};
+    use config::BrokerConfig;
 
     const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 

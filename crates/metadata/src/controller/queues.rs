@@ -4,10 +4,10 @@ use super::names::is_internal;
 use super::{ApiError, ItemResult};
 use crate::features::has_format_4;
 use crate::image::{MetadataImage, ResourceKind};
-use common::config::{
+use common::types::ErrorCode;
+use config::{
     BrokerConfig, CLEANUP_POLICY, CleanupPolicy, Overrides, TopicConfig, is_queue, schedule_target,
 };
-use common::types::ErrorCode;
 
 /// Refuses settings with which a topic would take no records, or delete them too early or never.
 pub(super) fn check(topic: &str, config: &BrokerConfig, requested: &Overrides) -> ItemResult<()> {

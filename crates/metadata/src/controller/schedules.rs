@@ -3,8 +3,8 @@
 use super::names::{is_internal, topic_name_error};
 use super::{ApiError, ItemResult};
 use crate::image::{ConfigResource, MetadataImage, ResourceKind};
-use common::config::{BrokerConfig, Overrides, TopicConfig, schedule_target};
 use common::types::ErrorCode;
+use config::{BrokerConfig, Overrides, TopicConfig, schedule_target};
 use std::sync::Arc;
 
 /// Refuses a target that could never get a record, and chains, in which records could go round for ever. The target may

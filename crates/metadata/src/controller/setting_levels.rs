@@ -3,8 +3,8 @@
 use super::{ApiError, ItemResult};
 use crate::features;
 use crate::image::MetadataImage;
-use common::config::Overrides;
 use common::types::ErrorCode;
+use config::Overrides;
 
 /// Refuses new values while there can be nodes that do not know the setting. As leaders of partitions, they would
 /// ignore it, and as controllers, they would refuse all other changes of the resource.

@@ -4,8 +4,8 @@ use super::names::is_internal;
 use super::{ApiError, ItemResult};
 use crate::features::has_format_4;
 use crate::image::{ConfigResource, MetadataImage};
-use common::config::{BrokerConfig, Overrides, REMOTE_STORAGE, TieringConfig, TopicConfig, is_tiered};
 use common::types::ErrorCode;
+use config::{BrokerConfig, Overrides, REMOTE_STORAGE, TieringConfig, TopicConfig, is_tiered};
 
 /// Applies `drave.remote.storage.new.topics.enable` to a new topic.
 pub(super) fn add_default(

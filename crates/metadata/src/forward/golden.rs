@@ -284,7 +284,7 @@ fn commands_for_the_object_store_keep_their_bytes() {
 
 #[test]
 fn commands_for_the_balancer_keep_their_bytes() {
-    pin("steer_balancer", SteerBalancer(::placement::report::BalancerOrder::Undrain(3)), ());
+    pin("steer_balancer", SteerBalancer(::placement::report::BalancerRequest::Undrain(3)), ());
     let cancel = vec![TopicPartition { topic: TOPIC, partition: 3 }];
     pin("advance_balancer", AdvanceBalancer { cancel, start: vec![], max_moves: 4 }, ());
 }

@@ -1,7 +1,7 @@
 //! Dynamic configuration. It overrides static configuration and defaults.
 
 use crate::change::{ConfigRemoved, ConfigResource, ConfigSet, ResourceKind};
-use common::config::{
+use config::{
     GroupDeadLetters, ShareGroupDefaults, ShareGroupSettings, StreamsGroupDefaults, StreamsGroupSettings,
 };
 use rpds::RedBlackTreeMapSync;

@@ -29,9 +29,9 @@ pub use super::change::{
 };
 
 use super::change::{BalancerState, DRAVE_VERSION, MirrorDefinition, MirrorSet, StoreToken};
-use common::config::Overrides;
 use common::quota::QuotaRules;
 use common::types::{BrokerId, TopicPartition, Uuid};
+use config::Overrides;
 use rpds::RedBlackTreeMapSync;
 use std::sync::Arc;
 

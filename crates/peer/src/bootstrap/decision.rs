@@ -6,7 +6,7 @@ use crate::lost_voters;
 use crate::member_address::MemberAddress;
 use crate::membership::LocalMember;
 use crate::message::NodeDescription;
-use common::config::HostPort;
+use config::HostPort;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 //! The reasons why a node has no cluster yet. Each completes the log line "waiting for the cluster: ...".
 
 use crate::message::{JoinQuorumResponse, NodeDescription};
-use common::config::HostPort;
 use common::types::BrokerId;
+use config::HostPort;
 use std::fmt::Display;
 
 pub(super) fn no_answer(at: &str) -> String {

@@ -4,9 +4,9 @@ use super::*;
 use crate::LeaderCallError;
 use crate::peer_client::tests::frame;
 use crate::peer_client::tests::{keyed_request, respond};
-use common::config::{BrokerConfig, HostEnvironment, Layers};
 use common::seam::Clock;
 use common::types::{TopicPartition, Uuid};
+use config::{BrokerConfig, HostEnvironment, Layers};
 use futures_util::FutureExt;
 use metadata::controller::{
     CreateTopics, FenceBroker, FormCluster, NewTopic, Policy, PreviousShutdown, RegisterBroker, UnfenceBroker,

@@ -16,12 +16,12 @@ use crate::partition::state::{IsrChange, LagLimits};
 use crate::partition::tests::trio::DecidedPartition;
 use crate::partition::tests::{BrokerProcess, NOW, TOPIC, append, record, registered, set};
 use bytes::Bytes;
-use common::config::{BrokerConfig, ReplicationSettings};
 use common::seam::Clock;
 use common::testing::until;
 use common::types::{
     BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionEpoch, TopicPartition, Uuid,
 };
+use config::{BrokerConfig, ReplicationSettings};
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::protocol::Decodable;
 use metadata::MetadataImage;

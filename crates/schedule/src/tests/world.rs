@@ -1,7 +1,7 @@
 //! A schedule topic and its target in memory, with leaders that fail.
 
 use crate::{
-    ReadAheadBudget, ScheduleFigures, ScheduleHost, ScheduleMode, ScheduleTarget, TargetError, deliver,
+    ReadAheadBudget, ScheduleHost, ScheduleMode, ScheduleStats, ScheduleTarget, TargetError, deliver,
 };
 use bytes::Bytes;
 use common::testing::START;
@@ -75,7 +75,7 @@ pub struct State {
     /// The target is removed from the settings while the next batch is under way.
     pub ends_at_send: bool,
     has_failed: bool,
-    pub figures: ScheduleFigures,
+    pub figures: ScheduleStats,
 }
 
 type Leader = Pin<Box<dyn Future<Output = ()>>>;
@@ -118,7 +118,7 @@ impl World {
             late_cancellation: None,
             ends_at_send: false,
             has_failed: false,
-            figures: ScheduleFigures::default(),
+            figures: ScheduleStats::default(),
         };
         let state = Arc::new(Mutex::new(state));
         World { leader: lead(&state), state }
@@ -355,7 +355,7 @@ impl ScheduleHost for Host {
 
     fn note_malformed(&self, _: &[Offset]) {}
 
-    fn report(&self, figures: ScheduleFigures) {
+    fn report(&self, figures: ScheduleStats) {
         self.0.lock().figures = figures;
     }
 }

@@ -1,9 +1,9 @@
 //! The log of a partition, as share groups use it.
 
 use crate::partition::AcquiredRange;
-use common::config::AutoOffsetReset;
 use common::metrics::TopicCount;
 use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Wall};
+use config::AutoOffsetReset;
 use replication::partition::changes::PublishedOffsets;
 use replication::partition::replica::{BatchSelection, Downloads, Isolation, Replica};
 use std::sync::Arc;

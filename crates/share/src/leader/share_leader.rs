@@ -6,10 +6,10 @@ use super::led_partition::{FailureCounts, LedPartition, ShareProblem};
 use super::log::ShareLog;
 use super::session::{FINAL_EPOCH, INITIAL_EPOCH, SESSION_BYTES, ShareSession};
 use super::store::ShareStateStore;
-use crate::ShareFigures;
-use common::config::{ShareGroupDefaults, ShareGroupSettings};
+use crate::ShareStats;
 use common::seam::{self, Clock, SteadyClock};
 use common::types::{ErrorCode, Mono, SharePartitionKey, TopicPartition};
+use config::{ShareGroupDefaults, ShareGroupSettings};
 use metadata::{MetadataImage, features};
 use peer::{SessionTurns, ShareTurnsClient};
 use std::collections::{BTreeMap, HashMap};
@@ -243,7 +243,7 @@ impl ShareLeader {
     }
 
     /// The share partitions that are loaded.
-    pub fn figures(&self) -> BTreeMap<SharePartitionKey, ShareFigures> {
+    pub fn figures(&self) -> BTreeMap<SharePartitionKey, ShareStats> {
         let groups = self.groups.lock();
         let led = groups.by_name.values().flat_map(|group| group.partitions.values());
         led.filter_map(|led| Some((led.key().clone(), led.figures()?))).collect()
@@ -285,7 +285,7 @@ impl ShareLeader {
     }
 
     /// The figures of one share partition. `None` if it is not loaded.
-    pub fn figures_of(&self, group: &str, at: TopicPartition) -> Option<ShareFigures> {
+    pub fn figures_of(&self, group: &str, at: TopicPartition) -> Option<ShareStats> {
         let groups = self.groups.lock();
         groups.by_name.get(group)?.partitions.get(&at)?.figures()
     }

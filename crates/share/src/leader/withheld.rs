@@ -3,9 +3,9 @@
 use super::expiry::RecordExpiry;
 use crate::OffsetRange;
 use bytes::Bytes;
-use common::config::ShareFilter;
 use common::seam;
 use common::types::Offset;
+use config::ShareFilter;
 use std::ops::Range;
 use std::sync::Arc;
 use storage::batch::{RawBatch, RecordError, RecordOutlines, batches};

@@ -53,7 +53,7 @@ pub struct SharePartition {
 
 /// Figures for metrics and tools. Counters begin when the partition is loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ShareFigures {
+pub struct ShareStats {
     /// Every record below it is finished.
     pub start_offset: Offset,
     /// The same record, if it was delivered. `None` if nothing is in flight.
@@ -269,9 +269,9 @@ impl SharePartition {
         }
     }
 
-    pub fn figures(&self) -> ShareFigures {
+    pub fn figures(&self) -> ShareStats {
         let (start_offset, end) = (self.ranges.start(), self.ranges.end());
-        ShareFigures {
+        ShareStats {
             start_offset,
             oldest_unacknowledged: (start_offset < end).then_some(start_offset),
             in_flight: end - start_offset - self.passed_over(),

@@ -6,8 +6,8 @@ mod directory;
 
 use crate::error::TierError;
 use cloud::CloudBucket;
-use common::config::RemoteStorageSettings;
 use common::seam::bucket::Bucket;
+use config::RemoteStorageSettings;
 use connector::StoreConnector;
 use directory::DirectoryBucket;
 use object_store::aws::AmazonS3Builder;
@@ -89,7 +89,7 @@ fn invalid(setting: &str, why: impl Display) -> TierError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::config::{BrokerConfig, Secret};
+    use config::{BrokerConfig, Secret};
 
     #[test]
     fn mistakes_are_refused_without_showing_secrets() {

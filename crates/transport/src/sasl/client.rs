@@ -2,7 +2,7 @@
 
 use super::plain;
 use super::scram::{ScramClient, ScramHash};
-use common::config::security::{Mechanism, NodeLogin};
+use config::security::{Mechanism, NodeLogin};
 use storage::sync::Mutex;
 use uuid::Uuid;
 

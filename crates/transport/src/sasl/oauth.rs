@@ -5,8 +5,8 @@ use super::scram::unescaped;
 use arc_swap::ArcSwap;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use common::config::security::{SignedTokens, TokenSettings};
 use common::types::{Wall, decode_text};
+use config::security::{SignedTokens, TokenSettings};
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, PublicKeyUse};
 use jsonwebtoken::{DecodingKey, Validation, decode, decode_header};
@@ -328,7 +328,7 @@ mod tests {
     use super::*;
     use aws_lc_rs::rand::SystemRandom;
     use aws_lc_rs::signature::{self, EcdsaKeyPair, KeyPair};
-    use common::config::security::KeyLocation;
+    use config::security::KeyLocation;
     use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
     use proptest::prelude::*;
     use serde_json::json;

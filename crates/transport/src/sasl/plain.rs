@@ -3,7 +3,7 @@
 use super::login::LoginFailure;
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::digest::{Digest, SHA256, digest};
-use common::config::Secret;
+use config::Secret;
 use std::collections::BTreeMap;
 
 /// The users of PLAIN. Passwords are kept as digests, which all have the same length.

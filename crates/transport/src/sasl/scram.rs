@@ -10,7 +10,7 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::{digest, hmac, pbkdf2};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use common::config::security::Mechanism;
+use config::security::Mechanism;
 use serde::{Deserialize, Serialize};
 use std::num::NonZeroU32;
 

@@ -4,7 +4,7 @@ use super::scram::{MIN_ITERATIONS, ScramCredential, ScramHash};
 use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use common::config::Secret;
+use config::Secret;
 use std::collections::HashMap;
 use storage::sync::Mutex;
 

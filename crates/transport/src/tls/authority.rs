@@ -5,7 +5,7 @@
 
 use super::certificate::distinguished_name;
 use super::key_store::{name_of, read_trusted};
-use common::config::security::SecurityConfig;
+use config::security::SecurityConfig;
 use rustls::pki_types::CertificateDer;
 use x509_parser::prelude::*;
 

@@ -5,11 +5,9 @@ use super::key_store::{StoreError, name_of, read_key, read_trusted};
 use super::stream::Stream;
 use super::tls_stream::{HandshakeError, TlsStream};
 use super::verifier::CertificateVerifier;
-use common::config::security::{
-    ClientAuth, NameChanges, PrincipalRules, StoreSettings, TlsSettings, TlsVersion,
-};
 use common::seam::net::TcpStream;
 use common::types::Wall;
+use config::security::{ClientAuth, NameChanges, PrincipalRules, StoreSettings, TlsSettings, TlsVersion};
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};

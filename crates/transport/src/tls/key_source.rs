@@ -2,8 +2,8 @@
 
 use crate::http::{HttpClient, HttpError, HttpLimits};
 use crate::sasl::{KeySetError, MIN_REFRESH, TokenKeys};
-use common::config::security::{KeyLocation, SignedTokens};
 use common::seam;
+use config::security::{KeyLocation, SignedTokens};
 use hyper::StatusCode;
 use std::io;
 use std::path::PathBuf;

@@ -3,9 +3,9 @@
 use super::pem::{self, PemSection};
 use super::private_key::{KeyError, private_key};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use common::config::Secret;
-use common::config::security::{StoreSettings, StoreSource};
 use common::types::decode_text;
+use config::Secret;
+use config::security::{StoreSettings, StoreSource};
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use std::io;

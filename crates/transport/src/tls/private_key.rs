@@ -12,7 +12,7 @@ use aes::{Aes128, Aes192, Aes256};
 use cbc::Decryptor;
 use cbc::cipher::block_padding::Pkcs7;
 use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt, KeyInit, KeyIvInit};
-use common::config::Secret;
+use config::Secret;
 use des::{Des, TdesEde2, TdesEde3};
 use md5::{Digest, Md5};
 use pkcs8::der::asn1::OctetStringRef;

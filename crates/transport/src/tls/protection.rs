@@ -4,7 +4,7 @@ use super::handshake_config::{IdentityChange, ServerTls, TlsError};
 use super::key_source::{self, KeySourceError};
 use crate::sasl::{SaslServer, TokenKeys};
 use arc_swap::ArcSwapOption;
-use common::config::security::{ListenerSecurity, MechanismSettings, NameChanges, SignedTokens};
+use config::security::{ListenerSecurity, MechanismSettings, NameChanges, SignedTokens};
 use std::sync::Arc;
 
 #[derive(Debug, Default)]

@@ -8,12 +8,12 @@ use super::protection::{ListenerProtection, ReloadError};
 use super::tls_stream::HandshakeError;
 use super::{OwnedInput, OwnedOutput, Stream, certificate::distinguished_name};
 use base64::Engine;
-use common::config::Secret;
-use common::config::security::{
+use common::seam::net::{connect, listen};
+use config::Secret;
+use config::security::{
     ClientAuth, ListenerSecurity, NameChanges, PrincipalRules, StoreSettings, StoreSource, TlsSettings,
     TlsVersion,
 };
-use common::seam::net::{connect, listen};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use std::net::Ipv4Addr;
 use std::path::Path;

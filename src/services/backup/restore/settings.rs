@@ -3,7 +3,7 @@
 use super::{Restore, refuse};
 use crate::services::backup::contents::SavedCredentials;
 use crate::services::backup::error::BackupResult;
-use common::config::Overrides;
+use config::Overrides;
 use metadata::change::ClientQuota;
 use metadata::controller::{
     AlterClientQuotas, AlterConfigs, AlterScramUsers, ConfigOperation, CreateAcls, KeyChange, QuotaChange,

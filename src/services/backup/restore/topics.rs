@@ -3,10 +3,10 @@
 use super::{Restore, refuse};
 use crate::services::backup::contents::{PartitionBackup, TopicBackup};
 use crate::services::backup::error::BackupResult;
-use crate::services::configs;
-use common::config::{Overrides, TopicConfig, is_queue, is_tiered, schedule_target};
+use crate::services::topics::configs;
 use common::seam::Clock;
 use common::types::{TopicPartition, Uuid};
+use config::{Overrides, TopicConfig, is_queue, is_tiered, schedule_target};
 use futures_util::future::try_join_all;
 use metadata::change::TopicOrigin;
 use metadata::controller::{CreateFromBackup, NewTopic};

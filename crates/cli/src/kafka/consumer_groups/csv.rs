@@ -1,14 +1,14 @@
 //! The files of `--from-file` and `--export`: `topic,partition,offset`, with the group before it if there are several.
 
-use crate::client::PartitionPlace;
+use client::NamedPartition;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// New offsets of a group.
-pub type GroupReset = (String, BTreeMap<PartitionPlace, i64>);
+pub type GroupReset = (String, BTreeMap<NamedPartition, i64>);
 
 /// Reads the lines that belong to `group`. Lines without a group do if it is the only one. The error is a message.
-pub fn read(text: &str, group: &str, is_only: bool) -> Result<BTreeMap<PartitionPlace, i64>, String> {
+pub fn read(text: &str, group: &str, is_only: bool) -> Result<BTreeMap<NamedPartition, i64>, String> {
     let mut offsets = BTreeMap::new();
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     for (number, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
@@ -60,7 +60,7 @@ fn quoted(name: &str) -> Cow<'_, str> {
 mod tests {
     use super::*;
 
-    fn offsets(partition: i32, offset: i64) -> BTreeMap<PartitionPlace, i64> {
+    fn offsets(partition: i32, offset: i64) -> BTreeMap<NamedPartition, i64> {
         [(("orders".to_owned(), partition), offset)].into()
     }
 

@@ -1,10 +1,10 @@
 //! `--describe`
 
 use super::super::columns::{Columns, or_none, partition_list};
-use crate::client::{ClusterClient, ConsumerGroup, GroupConsumer, PartitionPlace};
-use crate::error::CommandError;
-use crate::group::{GroupLagRow, lag};
-use crate::output::stderr;
+use crate::commands::group::{GroupLagRow, lag};
+use crate::terminal::error::CommandError;
+use crate::terminal::output::stderr;
+use client::{ClusterClient, ConsumerGroup, GroupConsumer, NamedPartition};
 use std::io::Write;
 
 /// The protocol type of consumers.
@@ -89,7 +89,7 @@ pub async fn members(
     Ok(columns)
 }
 
-fn assignment(partitions: &[PartitionPlace]) -> String {
+fn assignment(partitions: &[NamedPartition]) -> String {
     or_none(Some(partition_list(partitions)).filter(|list| !list.is_empty()))
 }
 

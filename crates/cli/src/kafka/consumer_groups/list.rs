@@ -1,9 +1,9 @@
 //! `--list`
 
 use super::super::columns::Columns;
-use crate::client::{ClientError, ClusterClient, CoordinatedGroup};
-use crate::error::CommandError;
-use crate::output::stdout;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::stdout;
+use client::{ClientError, ClusterClient, CoordinatedGroup};
 use std::io::Write;
 
 const STATES: &[&str] =

@@ -11,11 +11,11 @@ pub(super) use offsets::{
 };
 
 use super::{ConnectionOptions, ToolOptions, print_failure, succeed_if};
-use crate::client::ClusterClient;
-use crate::error::CommandError;
-use crate::group::PartitionChoice;
-use crate::output::{stderr, stdout};
+use crate::commands::group::PartitionChoice;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::{stderr, stdout};
 use clap::{ArgGroup, Parser};
+use client::ClusterClient;
 use common::types::whole_match;
 use std::ffi::OsString;
 use std::io::Write;

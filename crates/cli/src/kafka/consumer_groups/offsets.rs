@@ -3,15 +3,15 @@
 use super::super::columns::Columns;
 use super::super::succeed_if;
 use super::csv::{self, GroupReset};
-use crate::client::{ClusterClient, PartitionPlace};
-use crate::duration::parse_iso_duration;
-use crate::error::CommandError;
-use crate::group::overshoot::beyond_end;
-use crate::group::{PartitionChoice, SeekTarget, inactive_group, leaders};
-use crate::output::{stdout, warn};
-use crate::position::Position;
+use crate::commands::group::overshoot::beyond_end;
+use crate::commands::group::{PartitionChoice, SeekTarget, inactive_group, leaders};
+use crate::operations::position::Position;
+use crate::terminal::duration::parse_iso_duration;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::{stdout, warn};
 use chrono::DateTime;
 use clap::Args;
+use client::{ClusterClient, NamedPartition};
 use common::types::{ErrorCode, decode_text};
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -95,7 +95,7 @@ impl ResetOptions {
         name: &str,
         chosen: &[PartitionChoice],
         is_only: bool,
-    ) -> Result<Option<BTreeMap<PartitionPlace, i64>>, CommandError> {
+    ) -> Result<Option<BTreeMap<NamedPartition, i64>>, CommandError> {
         let group = match inactive_group(cluster, name).await {
             Err(CommandError::Refused(why)) => {
                 writeln!(
@@ -118,7 +118,7 @@ impl ResetOptions {
             }
             let named: Vec<_> = wanted.keys().map(PartitionChoice::single).collect();
             let partitions = leaders(cluster, &named).await?;
-            let offset = |place: &PartitionPlace, end| wanted.get(place).copied().unwrap_or(end);
+            let offset = |place: &NamedPartition, end| wanted.get(place).copied().unwrap_or(end);
             let offsets = Position::clamp(cluster, &partitions, offset).await?;
             if let Some(warning) = beyond_end(&offsets, |place| wanted.get(place).copied()) {
                 warn(&warning);

@@ -10,8 +10,8 @@ use crate::group::records::{GroupEvent, GroupMetadata};
 use crate::group::subscription::CONSUMER;
 use crate::group::timers::{MemberTimer, MemberTimerKind};
 use crate::machine::{StepOutput, Ticket};
-use common::config::GroupMigration;
 use common::types::{ErrorCode, Now, millis};
+use config::GroupMigration;
 
 impl GroupMachine {
     /// `new_member` is the id to assign if the request has none.

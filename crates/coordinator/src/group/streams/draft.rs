@@ -10,8 +10,8 @@ use super::topology::StreamsTopology;
 use crate::group::consumer::JOIN_EPOCH;
 use crate::group::consumer::reconcile::Reconciliation;
 use crate::group::consumer::records::FIRST_EPOCH;
-use common::config::StreamsGroupSettings;
 use common::types::{ErrorCode, Now};
+use config::StreamsGroupSettings;
 use metadata::MetadataImage;
 use std::sync::Arc;
 

@@ -7,7 +7,7 @@ use crate::features;
 use crate::image::{BrokerEndpoint, ConfigResource, ResourceKind, SupportedFeature};
 use crate::principals::ConfigRequester;
 use ::placement::MoveReason;
-use ::placement::report::BalancerOrder;
+use ::placement::report::BalancerRequest;
 use common::quota::{EntityName, QuotaEntity, QuotaKind};
 use common::testing::Words;
 use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, TopicPartition, Uuid};
@@ -280,9 +280,9 @@ fn balance(items: &[Words<'_>], world: &World) -> AdvanceBalancer {
 
 fn steer_balancer(words: &Words<'_>) -> SteerBalancer {
     SteerBalancer(match words.0[0] {
-        "cancel" => BalancerOrder::Cancel,
-        "resume" => BalancerOrder::Resume,
-        _ => BalancerOrder::Drain(words.number("drain").expect("an order")),
+        "cancel" => BalancerRequest::Cancel,
+        "resume" => BalancerRequest::Resume,
+        _ => BalancerRequest::Drain(words.number("drain").expect("an order")),
     })
 }
 

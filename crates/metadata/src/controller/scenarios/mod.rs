@@ -11,8 +11,8 @@ use super::*;
 use crate::change::MetadataEntry;
 use crate::image::{MetadataPosition, TopicImage};
 use crate::release_0_1::assert_readable;
-use common::config::{BrokerConfig, HostEnvironment, Layers};
 use common::types::{Now, Uuid};
+use config::{BrokerConfig, HostEnvironment, Layers};
 
 /// The cluster of one scenario file.
 pub struct World {

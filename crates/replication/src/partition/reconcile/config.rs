@@ -3,9 +3,9 @@
 use super::SharedSettings;
 use crate::partition::replica::{ReplicaSettings, target_rules};
 use crate::partition::table::PartitionTable;
-use common::config::{BrokerConfig, Overrides, TopicConfig, schedule_target};
 use common::timing::TargetRules;
 use common::types::Mono;
+use config::{BrokerConfig, Overrides, TopicConfig, schedule_target};
 use metadata::MetadataImage;
 use metadata::features::has_format_4;
 use metadata::image::ConfigResource;

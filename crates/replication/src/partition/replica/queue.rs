@@ -1,8 +1,8 @@
 //! Queues: topics that keep each record until some groups have finished it.
 
 use super::{AppendRejected, Replica, ReplicaSettings};
-use common::config::TopicConfig;
 use common::types::{ErrorCode, LeaderEpoch, Offset};
+use config::TopicConfig;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueueSettings {

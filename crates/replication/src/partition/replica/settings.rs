@@ -2,11 +2,11 @@
 
 use super::queue::QueueSettings;
 use super::tier::TierSettings;
-use common::config::{
+use common::timing::{TargetRules, TimingRules};
+use config::{
     CompactionConfig, CompressionConfig, CompressionType, MessageTimestampType, ThrottledReplicas,
     TieringConfig, TopicConfig,
 };
-use common::timing::{TargetRules, TimingRules};
 use std::time::Duration;
 use storage::compress;
 use storage::log::LogConfig;

@@ -8,8 +8,8 @@
 
 use super::follower::FollowerState;
 use super::{IsrChange, IsrReason, State, StateUpdate};
-use common::config::BrokerConfig;
 use common::types::{BrokerEpoch, BrokerId, Mono, Offset};
+use config::BrokerConfig;
 use std::collections::VecDeque;
 use std::time::Duration;
 

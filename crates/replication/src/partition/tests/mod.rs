@@ -29,13 +29,13 @@ use super::replica::{Acks, ConsumerRead, FollowerRead, Isolation, LeaderAppend, 
 use super::table::PartitionTable;
 use super::{checkpoint, log_maintenance, reconcile};
 use bytes::Bytes;
-use common::config::BrokerConfig;
 use common::seam::Clock;
 use common::testing::START;
 use common::types::{
     BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Mono, Now, Offset, PartitionEpoch, TopicPartition, Uuid,
     Wall,
 };
+use config::BrokerConfig;
 use futures_util::FutureExt;
 use metadata::MetadataImage;
 use metadata::change::{Change, ConfigSet, PartitionChanged, TopicCreated, TopicDeleted};

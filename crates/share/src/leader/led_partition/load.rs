@@ -7,9 +7,9 @@
 use super::{LedPartition, limits};
 use crate::leader::store::ShareStateStore;
 use crate::{OffsetRange, SharePartition};
-use common::config::AutoOffsetReset;
 use common::seam;
 use common::types::{ErrorCode, LeaderEpoch, LoadedShareState, Mono, Offset, ShareStateChange};
+use config::AutoOffsetReset;
 use std::sync::Arc;
 
 impl LedPartition {

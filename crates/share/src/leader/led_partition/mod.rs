@@ -13,12 +13,11 @@ use super::dead_letters::DeadLetterTopics;
 use super::log::ShareLog;
 use super::session::ShareSession;
 use crate::{
-    Acknowledgement, OffsetRange, Redrive, RedriveReply, ShareFigures, ShareLimits, SharePartition,
-    WriteNumber,
+    Acknowledgement, OffsetRange, Redrive, RedriveReply, ShareLimits, SharePartition, ShareStats, WriteNumber,
 };
-use common::config::ShareGroupSettings;
 use common::seam::SteadyClock;
 use common::types::{ErrorCode, LeaderEpoch, Mono, Offset, SharePartitionKey, TopicPartition};
+use config::ShareGroupSettings;
 use idle::IdleSessions;
 pub(super) use idle::IdleWatch;
 pub(super) use read::FetchOutcome;
@@ -165,7 +164,7 @@ impl LedPartition {
     }
 
     /// `None` until the state is loaded, and after the end.
-    pub fn figures(&self) -> Option<ShareFigures> {
+    pub fn figures(&self) -> Option<ShareStats> {
         self.inner.lock().state.as_ref().map(SharePartition::figures)
     }
 

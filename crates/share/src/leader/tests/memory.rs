@@ -4,11 +4,11 @@ use crate::leader::{DeadLetterTopics, GivenUpRecords, ShareLog, ShareStateStore}
 use crate::tests::saved::SavedState;
 use crate::{CopiedRecords, DeadLetters, WrittenLetters};
 use bytes::Bytes;
-use common::config::AutoOffsetReset;
 use common::types::{
     ErrorCode, LeaderEpoch, LoadedShareState, Offset, PartitionEpoch, RedriveSource, ShareHistory,
     SharePartitionKey, ShareState, ShareStateChange, ShareStateSummary, TopicPartition, Uuid, Wall,
 };
+use config::AutoOffsetReset;
 use futures_util::future::{BoxFuture, FutureExt};
 use replication::partition::changes::{PartitionOffsets, PublishedOffsets, WakeUps};
 use replication::partition::replica::BatchSelection;

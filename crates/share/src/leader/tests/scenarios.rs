@@ -8,10 +8,10 @@ use crate::leader::{
     ShareFetch, ShareLeader, ShareSession,
 };
 use crate::{Acknowledgement, AcquireMode, DeadLetters, OffsetRange, Redrive, RedriveReply};
-use common::config::BrokerConfig;
 use common::seam::Clock;
 use common::testing::{Words, come_out_as_written, replay_lines};
 use common::types::{ErrorCode, TopicPartition};
+use config::BrokerConfig;
 use metadata::MetadataImage;
 use metadata::change::{Change, ConfigResource, ConfigSet, FeatureLevel};
 use std::collections::BTreeMap;

@@ -5,9 +5,9 @@ use crate::leader::{
     ConnectionSessions, FetchRoom, LedPartition, SessionMember, ShareFetch, ShareLeader, ShareSession,
 };
 use crate::{Acknowledgement, AcquireMode, OffsetRange};
-use common::config::BrokerConfig;
 use common::seam::Clock;
 use common::types::{ErrorCode, Offset, TopicPartition};
+use config::BrokerConfig;
 use metadata::MetadataImage;
 use metadata::change::{Change, ConfigResource, ConfigSet};
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,8 +3,8 @@
 use crate::OffsetRange;
 use crate::leader::expiry::RecordExpiry;
 use crate::leader::withheld::{RecordChecks, WithheldRecords};
-use common::config::{BrokerConfig, ShareFilter};
 use common::types::Wall;
+use config::{BrokerConfig, ShareFilter};
 use std::collections::BTreeMap;
 use std::io::IoSlice;
 use std::path::Path;

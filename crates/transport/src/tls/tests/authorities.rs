@@ -2,8 +2,8 @@
 
 use super::{handshake, settings};
 use crate::tls::key_store::read_trusted;
-use common::config::Secret;
-use common::config::security::{ClientAuth, StoreSettings, StoreSource};
+use config::Secret;
+use config::security::{ClientAuth, StoreSettings, StoreSource};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, GeneralSubtree, IsCa, Issuer, KeyPair, KeyUsagePurpose,
     NameConstraints, SanType,

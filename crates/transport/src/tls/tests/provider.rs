@@ -4,11 +4,11 @@ use super::{Authority, settings};
 use crate::sasl::{Login, LoginStep, TokenError};
 use crate::tls::ListenerProtection;
 use crate::tls::handshake_config::ServerTls;
-use common::config::security::{
-    KeyLocation, ListenerSecurity, Mechanism, MechanismSettings, NameChanges, SignedTokens, TokenSettings,
-};
 use common::seam::net::{TcpListener, listen};
 use common::types::Wall;
+use config::security::{
+    KeyLocation, ListenerSecurity, Mechanism, MechanismSettings, NameChanges, SignedTokens, TokenSettings,
+};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

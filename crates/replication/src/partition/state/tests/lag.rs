@@ -1,7 +1,7 @@
 //! Followers of different speeds under constant load, with the default limits.
 
 use super::*;
-use common::config::BrokerConfig;
+use config::BrokerConfig;
 
 const STEP_MS: u64 = 100;
 

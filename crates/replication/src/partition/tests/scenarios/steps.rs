@@ -9,9 +9,9 @@ use crate::partition::replica::{
 use crate::partition::state::LagLimits;
 use crate::partition::tests::fetch::{self, Answer, Follower, log_of, values};
 use bytes::Bytes;
-use common::config::BrokerConfig;
 use common::testing::Words;
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, Offset};
+use config::BrokerConfig;
 use futures_util::FutureExt;
 use std::sync::Arc;
 use std::time::Duration;

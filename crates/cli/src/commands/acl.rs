@@ -1,0 +1,160 @@
+//! `drave acl`
+
+use super::acl_resources::{AclResource, AclResources};
+use crate::operations::target::ClusterArgs;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::Table;
+use crate::terminal::screen::Screen;
+use clap::{Args, Subcommand, ValueEnum};
+use client::{Acl, AclOperation, ClusterClient};
+use common::types::{AclHost, ErrorCode, unmatchable_acl};
+
+/// The name of the only resource of its kind.
+pub(crate) const CLUSTER: &str = "kafka-cluster";
+
+#[derive(Clone, Debug, Args)]
+pub struct AclArgs {
+    #[command(subcommand)]
+    action: AclAction,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum AclAction {
+    /// Lists the ACLs
+    List,
+    /// Adds ACLs that allow or deny operations for a principal
+    Add(AclOptions),
+    /// Deletes the ACLs that `add` creates with the same options
+    Delete(AclOptions),
+}
+
+#[derive(Clone, Debug, Args)]
+struct AclOptions {
+    /// The principal, such as User:alice; User:* matches all users
+    #[arg(value_name = "user")]
+    principal: String,
+    #[arg(short = 'a', long = "operation", required = true, value_enum, value_delimiter = ',')]
+    operations: Vec<AclOperation>,
+    #[command(flatten)]
+    resources: AclResources,
+    /// Applies to the cluster resource
+    #[arg(long = "on-cluster")]
+    is_cluster: bool,
+    /// Denies the operations. Deny ACLs take precedence over allow ACLs
+    #[arg(long = "deny")]
+    is_denial: bool,
+    /// Applies only to clients that connect from this IP address or CIDR range
+    #[arg(long, default_value = "*")]
+    host: String,
+}
+
+impl AclArgs {
+    pub async fn run(self) -> Result<(), CommandError> {
+        let mut cluster = self.cluster.connect().await?;
+        let mut screen = Screen::Terminal(self.cluster.output);
+        self.perform(&mut cluster, &mut screen).await
+    }
+
+    pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+        match self.action {
+            AclAction::List => Ok(screen.show(table(cluster.acls().await?))?),
+            AclAction::Add(options) => {
+                let acls = options.acls()?;
+                if let Some(why) = unmatchable_acl(&options.principal, &options.host) {
+                    screen.warn(format!("these ACLs can match no client: {why}"))?;
+                }
+                plan(screen, &acls, "Add these ACLs?")?;
+                Ok(cluster.add_acls(&acls).await?)
+            }
+            AclAction::Delete(options) => {
+                let acls = options.acls()?;
+                plan(screen, &acls, "Delete these ACLs?")?;
+                match cluster.delete_acls(&acls).await? {
+                    0 => Err(CommandError::NotFound("no such ACL exists".into())),
+                    deleted if deleted < acls.len() => Ok(screen.warn(format!(
+                        "only {deleted} of these {} ACLs existed: see drave acl list",
+                        acls.len()
+                    ))?),
+                    _ => Ok(()),
+                }
+            }
+        }
+    }
+}
+
+/// Lists the stored ACLs whose hosts matched no client up to release 0.4.0.
+pub(crate) async fn warn_of_stored_ranges(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+) -> Result<(), CommandError> {
+    let acls = match cluster.acls().await {
+        Ok(acls) => acls,
+        Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => return Ok(()),
+        Err(error) => return Ok(screen.warn(format!("cannot look for ACLs with CIDR ranges: {error}"))?),
+    };
+    for acl in acls.iter().filter(|acl| AclHost::parse(&acl.host).range().is_some()) {
+        let (kind, effect) = if acl.is_denial {
+            ("Deny", "is enforced by this release")
+        } else {
+            ("Allow", "stays inactive until you add it again after this upgrade")
+        };
+        screen.warn(format!("ACL {kind} {} from {:?} {effect}", acl.label().escape_debug(), acl.host))?;
+    }
+    Ok(())
+}
+
+fn plan(screen: &mut Screen, acls: &[Acl], question: &str) -> Result<(), CommandError> {
+    if screen.wants_plan() {
+        screen.show(table(acls.to_vec()))?;
+    }
+    screen.announce(question)
+}
+
+fn table(acls: Vec<Acl>) -> Table {
+    let mut table = Table::new(&["user", "permission", "operation", "on", "name", "pattern", "host"]);
+    for acl in acls {
+        table.push([
+            acl.principal.into(),
+            if acl.is_denial { "deny" } else { "allow" }.into(),
+            name(acl.operation).into(),
+            name(acl.target).into(),
+            acl.name.into(),
+            if acl.is_prefix { "prefix" } else { "literal" }.into(),
+            acl.host.into(),
+        ]);
+    }
+    table
+}
+
+impl AclOptions {
+    /// An ACL for each resource and operation.
+    fn acls(&self) -> Result<Vec<Acl>, CommandError> {
+        if !self.principal.contains(':') {
+            return Err(CommandError::Usage(format!("{}: expected User:name", self.principal)));
+        }
+        let resources = self.resources.with_cluster(self.is_cluster)?;
+        let acls = resources
+            .iter()
+            .flat_map(|resource| self.operations.iter().map(move |operation| self.acl(resource, *operation)));
+        Ok(acls.collect())
+    }
+
+    fn acl(&self, resource: &AclResource, operation: AclOperation) -> Acl {
+        Acl {
+            target: resource.target,
+            name: resource.name.clone(),
+            is_prefix: resource.is_prefix,
+            principal: self.principal.clone(),
+            host: self.host.clone(),
+            operation,
+            is_denial: self.is_denial,
+        }
+    }
+}
+
+/// The name of a value on the command line.
+fn name(value: impl ValueEnum) -> String {
+    value.to_possible_value().map_or("unknown".into(), |value| value.get_name().to_owned())
+}

@@ -1,0 +1,65 @@
+//! `drave client`
+
+use crate::operations::target::ClusterArgs;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::Table;
+use crate::terminal::screen::Screen;
+use clap::{Args, Subcommand};
+use std::cmp::Reverse;
+
+#[derive(Clone, Debug, Args)]
+pub struct ClientArgs {
+    #[command(subcommand)]
+    action: ClientAction,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+#[derive(Clone, Copy, Debug, Subcommand)]
+enum ClientAction {
+    /// Lists the connections with the most traffic, sampled for one second on each node
+    List {
+        /// The number of connections to list
+        #[arg(short = 'n', long, value_name = "connections", default_value = "20")]
+        count: u32,
+    },
+}
+
+impl ClientArgs {
+    pub async fn run(self) -> Result<(), CommandError> {
+        let ClientAction::List { count } = self.action;
+        let mut cluster = self.cluster.connect().await?;
+        let mut clients = vec![];
+        let mut silent = vec![];
+        for node in cluster.brokers.keys().copied().collect::<Vec<_>>() {
+            let found = cluster.busiest_clients(node, count).await;
+            if found.as_ref().is_err_and(|error| error.is_outage()) {
+                silent.push(node);
+                continue;
+            }
+            let Some(found) = found? else {
+                return Err(CommandError::Refused(format!("node {node} does not report client traffic")));
+            };
+            clients.extend(found.into_iter().map(|client| (node, client)));
+        }
+        clients.sort_by_key(|(_, client)| Reverse((client.received + client.sent, client.requests)));
+        let columns =
+            &["node", "address", "user", "client", "software", "requests", "received_bytes", "sent_bytes"];
+        let mut table = Table::new(columns);
+        table.add_heading("traffic in one second, as received and sent by the nodes".into());
+        for (node, client) in clients.into_iter().take(count as usize) {
+            let named = |text: String| Some(text).filter(|text| !text.is_empty());
+            table.push([
+                node.into(),
+                client.address.into(),
+                client.user.into(),
+                named(client.client_id).into(),
+                named(client.software).into(),
+                client.requests.into(),
+                client.received.into(),
+                client.sent.into(),
+            ]);
+        }
+        Screen::Terminal(self.cluster.output).show_without(table, &silent)
+    }
+}

@@ -1,0 +1,131 @@
+//! Contexts: each is a file with the keys of `client.properties`, in `~/.config/drave/contexts`.
+
+use crate::operations::target::ClusterArgs;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::{Table, stderr};
+use clap::{Args, Subcommand};
+use config::ClientConfig;
+use std::fs::{self, OpenOptions};
+use std::io::{ErrorKind, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+#[derive(Clone, Debug, Args)]
+pub struct ContextArgs {
+    #[command(subcommand)]
+    action: ContextAction,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum ContextAction {
+    /// Saves --bootstrap and the contents of --command-config as a named context, and switches to it
+    Add { name: String },
+    /// Switches to a context
+    Use { name: String },
+    /// Lists the contexts
+    List,
+    /// Removes a context
+    Remove { name: String },
+}
+
+impl ContextArgs {
+    pub fn run(self) -> Result<(), CommandError> {
+        match &self.action {
+            ContextAction::Add { name } => add(name, &self.cluster),
+            ContextAction::Use { name } => existing(name).and_then(|_| choose(name)),
+            ContextAction::List => list(&self.cluster),
+            ContextAction::Remove { name } => Ok(fs::remove_file(existing(name)?)?),
+        }
+    }
+}
+
+fn add(name: &str, cluster: &ClusterArgs) -> Result<(), CommandError> {
+    let path = path_of(name)?;
+    if cluster.command_config.is_none() && cluster.bootstrap.is_none() {
+        return Err(CommandError::Usage("a context requires --bootstrap or --command-config".into()));
+    }
+    if let Some(file) = &cluster.command_config {
+        ClientConfig::from_file(file).map_err(CommandError::Usage)?;
+    }
+    if let Some(addresses) = &cluster.bootstrap {
+        ClientConfig::addresses(addresses).map_err(CommandError::Usage)?;
+    }
+    let content = ClientConfig::portable(cluster.command_config.as_deref(), cluster.bootstrap.as_deref());
+    write_private(&path, content.map_err(CommandError::Usage)?.as_bytes())?;
+    choose(name)
+}
+
+fn choose(name: &str) -> Result<(), CommandError> {
+    write_private(&folder()?.join("context"), name.as_bytes())?;
+    Ok(writeln!(stderr(), "commands without --bootstrap now use context {name}")?)
+}
+
+fn list(cluster: &ClusterArgs) -> Result<(), CommandError> {
+    let used = current()?;
+    let files = match fs::read_dir(folder()?.join("contexts")) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        files => files?.map(|file| file.map(|file| file.path())).collect::<Result<Vec<_>, _>>()?,
+    };
+    let mut files: Vec<PathBuf> =
+        files.into_iter().filter(|path| path.extension().is_some_and(|end| end == "properties")).collect();
+    files.sort();
+    let mut table = Table::new(&["context", "current", "bootstrap"]);
+    for path in files {
+        let name = path.file_stem().map(|name| name.to_string_lossy().into_owned());
+        // One context that cannot be used does not hide the others.
+        let addresses: Vec<String> = match ClientConfig::from_file(&path) {
+            Ok(config) => config.bootstrap.iter().map(ToString::to_string).collect(),
+            Err(why) => vec![why],
+        };
+        table.push([name.into(), (used.as_ref() == Some(&path)).into(), addresses.into()]);
+    }
+    Ok(table.print(cluster.output)?)
+}
+
+/// The file of the current context. `None` if there is none.
+pub fn current() -> Result<Option<PathBuf>, CommandError> {
+    let Ok(folder) = folder() else { return Ok(None) };
+    match fs::read_to_string(folder.join("context")) {
+        Ok(name) => Ok(path_of(name.trim()).ok().filter(|path| path.is_file())),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// The file of a context.
+pub fn existing(name: &str) -> Result<PathBuf, CommandError> {
+    let path = path_of(name)?;
+    if path.is_file() {
+        Ok(path)
+    } else {
+        Err(CommandError::NotFound(format!("context {name} does not exist: see drave context list")))
+    }
+}
+
+fn path_of(name: &str) -> Result<PathBuf, CommandError> {
+    let is_valid = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
+    if is_valid {
+        Ok(folder()?.join("contexts").join(format!("{name}.properties")))
+    } else {
+        Err(CommandError::Usage(format!("{name}: a context name can contain only letters, digits, - and _")))
+    }
+}
+
+fn folder() -> Result<PathBuf, CommandError> {
+    let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let config = variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")?.join(".config")));
+    config.map(|config| config.join("drave")).ok_or_else(|| CommandError::Usage("HOME is not set".into()))
+}
+
+/// Only the user may read the file: it can have passwords.
+fn write_private(path: &Path, content: &[u8]) -> std::io::Result<()> {
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    let written = path.with_extension("new");
+    // A file from an interrupted command may have other permissions.
+    let _ = fs::remove_file(&written);
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&written)?;
+    file.write_all(content)?;
+    fs::rename(&written, path)
+}

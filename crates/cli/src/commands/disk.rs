@@ -1,0 +1,155 @@
+//! `drave disk`
+
+use crate::operations::target::ClusterArgs;
+use crate::terminal::duration::duration_text;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::Table;
+use crate::terminal::progress::bytes;
+use crate::terminal::screen::Screen;
+use clap::Args;
+use client::{
+    ClientError, ClusterClient, ClusterTopic, ConfigOwner, DescribedConfig, DescribedLogDir, OffsetAt,
+};
+use common::seam::Clock;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+/// The last two appear only with tiered topics.
+const COLUMNS: &[&str] =
+    &["topic", "size_bytes", "oldest_record_ms", "retention_ms", "remote_bytes", "upload_lag_bytes"];
+
+#[derive(Clone, Debug, Args)]
+pub struct DiskArgs {
+    /// Shows only this node's log directories and replicas
+    #[arg(long)]
+    node: Option<i32>,
+    /// The number of topics to list
+    #[arg(short = 'n', long, value_name = "topics", default_value = "20")]
+    count: usize,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+impl DiskArgs {
+    pub async fn run(self) -> Result<(), CommandError> {
+        let mut cluster = self.cluster.connect().await?;
+        let mut screen = Screen::Terminal(self.cluster.output);
+        self.perform(&mut cluster, &mut screen).await
+    }
+
+    pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+        let is_chosen = |node: &i32| self.node.is_none_or(|chosen| chosen == *node);
+        let nodes: Vec<i32> = cluster.brokers.keys().copied().filter(is_chosen).collect();
+        if let (Some(node), []) = (self.node, &*nodes) {
+            return Err(CommandError::NotFound(format!("node {node} does not exist or is not running")));
+        }
+        let mut headings = vec![];
+        let mut remote: BTreeMap<String, [u64; 2]> = BTreeMap::new();
+        let mut sizes: BTreeMap<String, u64> = BTreeMap::new();
+        let mut silent = vec![];
+        for node in nodes {
+            let dirs = match cluster.log_dirs(node).await {
+                // The other nodes do not know it yet.
+                Err(error) if error.is_outage() && self.node.is_none() => {
+                    headings.push(format!("node {node} is not responding"));
+                    silent.push(node.to_string());
+                    continue;
+                }
+                dirs => dirs?,
+            };
+            for dir in dirs {
+                headings.push(format!("node {node}, {}: {}", dir.path, space(&dir)));
+                for replica in dir.replicas {
+                    if let Some((uploaded, waiting)) = replica.remote {
+                        let sums = remote.entry(replica.place.0.clone()).or_default();
+                        *sums = [sums[0].saturating_add(uploaded), sums[1].saturating_add(waiting)];
+                    }
+                    *sizes.entry(replica.place.0).or_default() += replica.size.max(0) as u64;
+                }
+            }
+        }
+        let mut topics = cluster.all_topics().await?;
+        topics.retain(|topic| sizes.contains_key(&topic.name));
+        topics.sort_by_key(|topic| Reverse(sizes[&topic.name]));
+        topics.truncate(self.count);
+        let ages = oldest_records(cluster, &topics).await?;
+        let names: Vec<String> = topics.into_iter().map(|topic| topic.name).collect();
+        let mut table = Table::new(if remote.is_empty() { &COLUMNS[..4] } else { COLUMNS });
+        headings.into_iter().for_each(|heading| table.add_heading(heading));
+        for (name, configs) in cluster.configs(ConfigOwner::Topic, &names).await? {
+            let (size, age) = (sizes.get(&name).copied(), ages.get(&name).copied());
+            let [uploaded, waiting] = [0, 1].map(|nth| remote.get(&name).map(|sums| sums[nth]).into());
+            let [name, size, age, retention] =
+                [name.into(), size.into(), age.into(), retention(&configs).into()];
+            if remote.is_empty() {
+                table.push([name, size, age, retention]);
+            } else {
+                table.push([name, size, age, retention, uploaded, waiting]);
+            }
+        }
+        screen.show(table)?;
+        if silent.is_empty() {
+            return Ok(());
+        }
+        screen.incomplete(format!("the sizes exclude nodes that are not responding: {}", silent.join(", ")))
+    }
+}
+
+/// `None` unless the node leads tiered partitions.
+pub(crate) fn tier_summary(node: i32, dirs: &[DescribedLogDir]) -> Option<String> {
+    let replicas = || dirs.iter().flat_map(|dir| &dir.replicas);
+    let add = |a: (u64, u64), b: (u64, u64)| (a.0.saturating_add(b.0), a.1.saturating_add(b.1));
+    let (remote, lag) = replicas().filter_map(|replica| replica.remote).reduce(add)?;
+    let local = replicas().map(|replica| replica.size.max(0) as u64).fold(0, u64::saturating_add);
+    let full = dirs.iter().filter_map(|dir| dir.full_in_ms).min();
+    let full =
+        full.map(|ms| format!("; its disk will be full in about {}", duration_text(ms))).unwrap_or_default();
+    let [local, remote, lag] = [local, remote, lag].map(bytes);
+    Some(format!("node {node}: {local} on disk, {remote} in the object store, {lag} to upload{full}"))
+}
+
+fn space(dir: &DescribedLogDir) -> String {
+    if let Some(error) = dir.error {
+        return format!("offline, {error}");
+    }
+    let Some(volume) = dir.volume else { return "free space unknown".into() };
+    let free = format!("{} of {} free", bytes(volume.free), bytes(volume.total));
+    match dir.min_free {
+        Some(min) if volume.free < min => {
+            format!("{free}; records are rejected until free space reaches {}", bytes(min))
+        }
+        Some(min) => {
+            let when =
+                dir.full_in_ms.map(|ms| format!(", in about {} at the recent rate", duration_text(ms)));
+            format!(
+                "{free}; records are rejected if free space falls below {}{}",
+                bytes(min),
+                when.unwrap_or_default()
+            )
+        }
+        None => free,
+    }
+}
+
+/// The age of the oldest record of each topic in milliseconds.
+async fn oldest_records(
+    cluster: &mut ClusterClient,
+    topics: &[ClusterTopic],
+) -> Result<BTreeMap<String, u64>, ClientError> {
+    let leaders: Vec<_> = topics.iter().flat_map(ClusterTopic::known_leaders).collect();
+    let starts = cluster.offsets(&leaders, OffsetAt::Start).await?;
+    let now = Clock::wall().unix_ms();
+    let mut ages: BTreeMap<String, u64> = BTreeMap::new();
+    for ((topic, _), time) in cluster.record_times(&leaders, &starts).await? {
+        let oldest = ages.entry(topic).or_default();
+        *oldest = (*oldest).max(now.saturating_sub(time).max(0) as u64);
+    }
+    Ok(ages)
+}
+
+/// The time after which the records of a topic are deleted. `None` if they are kept.
+fn retention(configs: &[DescribedConfig]) -> Option<u64> {
+    let value = |name| configs.iter().find(|config| config.name == name)?.value.as_deref();
+    let is_deleted = value("cleanup.policy")?.contains("delete");
+    value("retention.ms")?.parse().ok().filter(|_| is_deleted)
+}

@@ -1,0 +1,81 @@
+//! `drave feature`
+
+use super::acl::warn_of_stored_ranges;
+use crate::operations::target::{ClusterArgs, confirm};
+use crate::terminal::error::CommandError;
+use crate::terminal::output::Table;
+use crate::terminal::screen::Screen;
+use clap::{Args, Subcommand};
+use client::{ClusterFeature, Destination, LevelChange, WantedLevel};
+
+/// This level decides how the controllers keep their voters, so that it has to be named.
+const KRAFT_VERSION: &str = "kraft.version";
+/// The first level of `drave.version` with ACLs for CIDR ranges.
+const ACL_RANGES_SINCE: i16 = 7;
+
+#[derive(Clone, Debug, Args)]
+pub struct FeatureArgs {
+    #[command(subcommand)]
+    action: FeatureAction,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum FeatureAction {
+    /// Lists each feature's finalized level and the levels that the release supports
+    List,
+    /// Raises feature levels after an upgrade. This may prevent a rollback to an earlier release
+    Upgrade {
+        /// The target levels. Defaults to the highest supported level of each feature
+        #[arg(value_name = "feature=level")]
+        levels: Vec<WantedLevel>,
+        /// Skips the confirmation prompt
+        #[arg(long)]
+        yes: bool,
+    },
+}
+
+impl FeatureArgs {
+    pub async fn run(self) -> Result<(), CommandError> {
+        let mut cluster = self.cluster.connect().await?;
+        let found = cluster.features(Destination::Any).await?.features;
+        match self.action {
+            FeatureAction::List => Ok(table(found).print(self.cluster.output)?),
+            FeatureAction::Upgrade { levels, yes } => {
+                let levels = if levels.is_empty() { highest(&found) } else { levels };
+                if levels.is_empty() {
+                    return Ok(());
+                }
+                // A node that does not support a level is named before the question.
+                cluster.change_features(&levels, LevelChange::Upgrade, true).await?;
+                let has_ranges =
+                    |name: &str, level: i16| name == "drave.version" && level >= ACL_RANGES_SINCE;
+                if levels.iter().any(|it| has_ranges(&it.name, it.level))
+                    && !found.iter().any(|it| has_ranges(&it.name, it.level))
+                {
+                    warn_of_stored_ranges(&mut cluster, &mut Screen::Terminal(self.cluster.output)).await?;
+                }
+                let names = levels.iter().map(|wanted| format!("{} to {}", wanted.name, wanted.level));
+                let names = names.collect::<Vec<_>>().join(", ");
+                confirm(&format!("Raise {names}? This may prevent a rollback to an earlier release."), yes)?;
+                Ok(cluster.change_features(&levels, LevelChange::Upgrade, false).await?)
+            }
+        }
+    }
+}
+
+/// The highest levels of the features that are below them.
+fn highest(features: &[ClusterFeature]) -> Vec<WantedLevel> {
+    let lower =
+        features.iter().filter(|feature| feature.level < feature.max && feature.name != KRAFT_VERSION);
+    lower.map(|feature| WantedLevel { name: feature.name.clone(), level: feature.max }).collect()
+}
+
+pub(crate) fn table(features: Vec<ClusterFeature>) -> Table {
+    let mut table = Table::new(&["feature", "level", "lowest", "highest"]);
+    for feature in features {
+        table.push([feature.name.into(), feature.level.into(), feature.min.into(), feature.max.into()]);
+    }
+    table
+}

@@ -1,0 +1,444 @@
+//! `drave group`
+
+pub(crate) mod overshoot;
+mod seek;
+
+use super::completion::{group_names, topic_names};
+use super::dead_letters::{ShownLetters, dead_letters};
+use super::group_progress::{name_idle_members, state_text, summary};
+use super::redrive::{RecordPlace, discard, redrive};
+use crate::operations::position::{POSITIONS, Position};
+use crate::operations::target::ClusterArgs;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::{Table, clear_terminal, is_stdout_closed};
+use crate::terminal::screen::Screen;
+use clap::{Args, Subcommand};
+use clap_complete::engine::ArgValueCompleter;
+use client::{
+    ClientError, ClusterClient, ClusterTopic, ConsumerGroup, DescribedShareGroup, GroupConsumer,
+    ItemOutcomes, NamedPartition, OffsetAt,
+};
+use common::types::ErrorCode;
+use seek::{NewGroupType, plan_seek, seek};
+use std::collections::{BTreeMap, BTreeSet};
+use std::str::FromStr;
+use std::time::Duration;
+use tokio::time::sleep;
+
+const WATCH_INTERVAL: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Debug, Args)]
+pub struct GroupArgs {
+    #[command(subcommand)]
+    action: GroupAction,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum GroupAction {
+    /// Lists the groups
+    List,
+    /// Shows a group's offsets, consumer lag and members
+    #[command(alias = "describe")]
+    Show {
+        #[arg(add = ArgValueCompleter::new(group_names))]
+        group: String,
+        /// Refreshes the output every two seconds
+        #[arg(short, long)]
+        watch: bool,
+        /// Lists the members instead of the partitions
+        #[arg(long)]
+        members: bool,
+    },
+    /// Resets the committed offsets of a group with no active members
+    Seek {
+        #[arg(add = ArgValueCompleter::new(group_names))]
+        group: String,
+        #[arg(long, value_name = "position", help = format!("The next record to consume: {POSITIONS}"), allow_hyphen_values = true, required_unless_present = "by")]
+        to: Option<Position>,
+        /// Shifts the offsets by this many records: 1 skips a record, -1 consumes the last one again
+        #[arg(long, value_name = "records", allow_negative_numbers = true, conflicts_with = "to")]
+        by: Option<i64>,
+        /// Resets only these topics, or partitions such as orders:0,1, even if the group has not consumed them yet
+        #[arg(short, long = "topic", value_name = "topic", add = ArgValueCompleter::new(topic_names))]
+        topics: Vec<PartitionChoice>,
+        /// Creates the group with this type if it does not exist
+        #[arg(long, value_name = "type", requires = "topics")]
+        create: Option<NewGroupType>,
+        /// Skips the confirmation prompt
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Shows a share group's most recent dead letters and why each record failed
+    DeadLetters {
+        #[arg(add = ArgValueCompleter::new(group_names))]
+        group: String,
+        /// The number of dead letters to show from each partition of the dead-letter topic
+        #[arg(long, value_name = "records", default_value_t = 100)]
+        count: u32,
+    },
+    /// Redelivers records from a share group's dead-letter topic (DLQ) to that group
+    Redrive {
+        #[arg(add = ArgValueCompleter::new(group_names))]
+        group: String,
+        /// Redrives only this record. Defaults to all records dead-lettered since the last redrive
+        #[arg(long, value_name = "topic:partition:offset")]
+        record: Option<RecordPlace>,
+        /// Includes failed records whose dead letters have been deleted, or were already read by an earlier redrive
+        #[arg(long, conflicts_with = "record")]
+        all: bool,
+    },
+    /// Permanently discards dead-lettered records: they cannot be redriven, and queues no longer retain them
+    Discard {
+        #[arg(add = ArgValueCompleter::new(group_names))]
+        group: String,
+        /// Discards only this record. Defaults to all of the share group's dead-lettered records
+        #[arg(long, value_name = "topic:partition:offset")]
+        record: Option<RecordPlace>,
+        /// Skips the confirmation prompt
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Deletes groups with no active members
+    Delete {
+        #[arg(required = true, add = ArgValueCompleter::new(group_names))]
+        groups: Vec<String>,
+        /// Skips the confirmation prompt
+        #[arg(long)]
+        yes: bool,
+    },
+}
+
+impl GroupArgs {
+    pub async fn run(self) -> Result<(), CommandError> {
+        let mut cluster = self.cluster.connect().await?;
+        let mut screen = Screen::Terminal(self.cluster.output);
+        self.perform(&mut cluster, &mut screen).await
+    }
+
+    pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+        match self.action {
+            GroupAction::List => list(cluster, screen).await?,
+            GroupAction::Show { group, members, watch: false } => {
+                let table = show(cluster, screen, &group, members).await?;
+                screen.show(table)?;
+            }
+            GroupAction::Show { group, members, .. } => {
+                screen.need_terminal()?;
+                screen.on_interrupt("stopped watching the group");
+                loop {
+                    let table = show(cluster, screen, &group, members).await?;
+                    clear_terminal()?;
+                    screen.show(table)?;
+                    if is_stdout_closed() {
+                        break;
+                    }
+                    sleep(WATCH_INTERVAL).await;
+                }
+            }
+            GroupAction::Seek { group, to, by, topics, create, yes } => {
+                let to = by.map_or(SeekTarget::To(to.unwrap_or(Position::End)), SeekTarget::By);
+                let plan = plan_seek(cluster, &group, to, topics).await?;
+                seek(cluster, screen, &group, plan, create, yes).await?;
+            }
+            GroupAction::DeadLetters { group, count } => {
+                let part = ShownLetters::on(screen, count);
+                screen.show(dead_letters(cluster, &group, part).await?)?;
+            }
+            GroupAction::Redrive { group, record, all } => {
+                redrive(cluster, screen, &group, record, all).await?
+            }
+            GroupAction::Discard { group, record, yes } => {
+                discard(cluster, screen, &group, record, yes).await?
+            }
+            GroupAction::Delete { groups, yes } => {
+                screen.confirm(&format!("Delete the offsets of {}?", groups.join(", ")), yes)?;
+                let mut outcomes = ItemOutcomes::default();
+                for group in groups {
+                    outcomes.add(format!("group {group}"), cluster.delete_group(&group).await);
+                }
+                outcomes.finish("deleted")?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// How far a group has read a partition.
+#[derive(Clone, Debug)]
+pub(crate) struct GroupLagRow {
+    pub place: NamedPartition,
+    pub leader: Option<i32>,
+    pub committed: Option<i64>,
+    /// `None` if the topic was deleted or the partition is offline.
+    pub end: Option<i64>,
+    /// The member to which the partition is assigned.
+    pub owner: Option<GroupConsumer>,
+}
+
+impl GroupLagRow {
+    pub fn lag(&self) -> Option<i64> {
+        self.committed.zip(self.end).map(|(committed, end)| (end - committed).max(0))
+    }
+}
+
+/// A row for each partition that the group has read, or that is assigned to a member.
+pub(crate) async fn lag(
+    cluster: &mut ClusterClient,
+    group: &str,
+) -> Result<(ConsumerGroup, Vec<GroupLagRow>), ClientError> {
+    let group = cluster.group(group).await?;
+    let mut owners = BTreeMap::new();
+    for member in &group.members {
+        owners.extend(member.partitions.iter().map(|partition| (partition, member)));
+    }
+    let partitions: BTreeSet<&NamedPartition> =
+        group.committed.keys().chain(owners.keys().copied()).collect();
+    let leaders = leaders_of(cluster, &partitions).await?;
+    let ends = cluster.offsets(&leaders, OffsetAt::End).await?;
+    let leaders: BTreeMap<NamedPartition, i32> = leaders.into_iter().collect();
+    let rows = partitions.into_iter().map(|place| GroupLagRow {
+        place: place.clone(),
+        leader: leaders.get(place).copied(),
+        committed: group.committed.get(place).copied(),
+        end: ends.get(place).copied(),
+        owner: owners.get(place).map(|member| (*member).clone()),
+    });
+    let rows = rows.collect();
+    Ok((group, rows))
+}
+
+/// The leaders of these partitions. Deleted topics and offline partitions have none.
+async fn leaders_of(
+    cluster: &mut ClusterClient,
+    partitions: &BTreeSet<&NamedPartition>,
+) -> Result<Vec<(NamedPartition, i32)>, ClientError> {
+    let topics = cluster.all_topics().await?;
+    let leaders = topics.iter().flat_map(ClusterTopic::known_leaders);
+    Ok(leaders.filter(|(place, _)| partitions.contains(place)).collect())
+}
+
+async fn list(cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+    let mut table = Table::new(&["group", "state", "coordinator", "protocol"]);
+    for group in cluster.groups().await? {
+        table.push([group.group.into(), group.state.into(), group.coordinator.into(), group.protocol.into()]);
+    }
+    screen.show(table)?;
+    // The topic may not exist yet, and listing groups needs no permission for it.
+    let offsets_topic = cluster.topics(&["__consumer_offsets".to_owned()]).await.unwrap_or_default();
+    match offsets_topic.iter().find_map(|topic| topic.leaders().err()) {
+        Some(error) => screen.incomplete(format!("groups may be missing: {error}; see drave status")),
+        None => Ok(()),
+    }
+}
+
+fn member_table(members: &[GroupConsumer]) -> Table {
+    let mut table = Table::new(&["member", "client", "host", "partitions"]);
+    for GroupConsumer { id, client_id, host, partitions, .. } in members {
+        let partitions = partitions.iter().map(|(topic, index)| format!("{topic}-{index}"));
+        table.push([
+            id.as_str().into(),
+            client_id.as_str().into(),
+            host.as_str().into(),
+            partitions.collect(),
+        ]);
+    }
+    table
+}
+
+async fn show(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    group: &str,
+    lists_members: bool,
+) -> Result<Table, CommandError> {
+    match cluster.share_group(group).await? {
+        Some(shared) if lists_members => Ok(member_table(&shared.members)),
+        Some(shared) => show_shared(cluster, screen, group, &shared).await,
+        None if lists_members => Ok(member_table(&cluster.group(group).await?.members)),
+        None => show_consumers(cluster, screen, group).await,
+    }
+}
+
+async fn show_consumers(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    group: &str,
+) -> Result<Table, CommandError> {
+    let (group, rows) = lag(cluster, group).await?;
+    let mut table = Table::new(&["topic", "partition", "offset", "end", "lag", "client", "host"]);
+    summary(cluster, &group, &rows).await?.into_iter().for_each(|line| table.add_heading(line));
+    name_idle_members(screen, &mut table, &group.members)?;
+    for row in rows {
+        let owner = row.owner.as_ref();
+        table.push([
+            row.place.0.as_str().into(),
+            row.place.1.into(),
+            row.committed.into(),
+            row.end.into(),
+            row.lag().into(),
+            owner.map(|member| member.client_id.as_str()).into(),
+            owner.map(|member| member.host.as_str()).into(),
+        ]);
+    }
+    Ok(table)
+}
+
+/// Several members of a share group can read the same partition.
+async fn show_shared(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    name: &str,
+    group: &DescribedShareGroup,
+) -> Result<Table, CommandError> {
+    let offsets = cluster.shared_offsets(name).await?;
+    let mut readers: BTreeMap<&NamedPartition, Vec<&GroupConsumer>> =
+        offsets.keys().map(|place| (place, vec![])).collect();
+    for member in &group.members {
+        member.partitions.iter().for_each(|place| readers.entry(place).or_default().push(member));
+    }
+    let leaders = leaders_of(cluster, &readers.keys().copied().collect()).await?;
+    let ends = cluster.offsets(&leaders, OffsetAt::End).await?;
+    let in_flight = cluster.records_in_flight(&leaders, name).await?;
+    let mut table = Table::new(&["topic", "partition", "start", "end", "lag", "shared_by", "hosts"]);
+    table.add_heading(state_text(&group.state, group.members.len()));
+    name_idle_members(screen, &mut table, &group.members)?;
+    for ((topic, partition), records) in in_flight.iter().filter(|(_, records)| **records > 0) {
+        table.add_heading(format!("in flight: {records} records from {topic}-{partition}"));
+    }
+    for (place, readers) in &readers {
+        let offsets = offsets.get(*place).cloned().unwrap_or_default();
+        let unreadable = offsets.error.map(|error| format!("cannot read the offsets: {error}"));
+        if let Some(problem) = offsets.problem.or(unreadable) {
+            screen.warn(format!("{}-{}: {problem}", place.0, place.1))?;
+        }
+        let of_readers = |text: fn(&GroupConsumer) -> &str| {
+            let texts: Vec<&str> = readers.iter().map(|reader| text(reader)).collect();
+            Some(texts).filter(|texts| !texts.is_empty())
+        };
+        table.push([
+            place.0.as_str().into(),
+            place.1.into(),
+            offsets.start.into(),
+            ends.get(*place).copied().into(),
+            offsets.lag.into(),
+            of_readers(|reader| &reader.client_id).into(),
+            of_readers(|reader| &reader.host).into(),
+        ]);
+    }
+    Ok(table)
+}
+
+/// A topic, or some of its partitions: `orders` or `orders:0,1`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PartitionChoice {
+    pub topic: String,
+    /// Empty for all.
+    pub partitions: Vec<i32>,
+}
+
+impl PartitionChoice {
+    pub fn whole(topic: &str) -> PartitionChoice {
+        PartitionChoice { topic: topic.to_owned(), partitions: vec![] }
+    }
+
+    pub fn single((topic, partition): &NamedPartition) -> PartitionChoice {
+        PartitionChoice { topic: topic.clone(), partitions: vec![*partition] }
+    }
+}
+
+impl FromStr for PartitionChoice {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<PartitionChoice, String> {
+        let Some((topic, partitions)) = text.split_once(':') else {
+            return Ok(PartitionChoice::whole(text));
+        };
+        let number = |number: &str| number.trim().parse().ok().filter(|number: &i32| *number >= 0);
+        let partitions = partitions.split(',').map(number).collect::<Option<Vec<_>>>();
+        let partitions =
+            partitions.ok_or("expected a topic, or a topic with partitions such as orders:0,1")?;
+        Ok(PartitionChoice { topic: topic.to_owned(), partitions })
+    }
+}
+
+/// The new offsets of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SeekTarget {
+    To(Position),
+    /// This number of records after the committed offset, or before it if it is negative.
+    By(i64),
+    /// The committed offsets, and the end of partitions without one.
+    Committed,
+}
+
+impl SeekTarget {
+    pub async fn resolve(
+        self,
+        cluster: &mut ClusterClient,
+        committed: &BTreeMap<NamedPartition, i64>,
+        partitions: &[(NamedPartition, i32)],
+    ) -> Result<BTreeMap<NamedPartition, i64>, CommandError> {
+        let records = match self {
+            SeekTarget::To(position) => return Ok(position.resolve(cluster, partitions).await?),
+            SeekTarget::By(records) => records,
+            SeekTarget::Committed => 0,
+        };
+        let without = partitions.iter().find(|(place, _)| !committed.contains_key(place));
+        if let Some(((topic, partition), _)) = without.filter(|_| self != SeekTarget::Committed) {
+            let why = format!("the group has no committed offset for partition {topic}-{partition}");
+            return Err(CommandError::Refused(why));
+        }
+        let wanted = |place: &NamedPartition, end| {
+            committed.get(place).map_or(end, |offset| offset.saturating_add(records))
+        };
+        Ok(Position::clamp(cluster, partitions, wanted).await?)
+    }
+}
+
+/// A group without members, which may not exist yet. Members would not notice a change of their offsets.
+pub(crate) async fn inactive_group(
+    cluster: &mut ClusterClient,
+    name: &str,
+) -> Result<ConsumerGroup, CommandError> {
+    let group = match cluster.group(name).await {
+        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => ConsumerGroup::default(),
+        known => known?,
+    };
+    refuse_members(name, &group.members)?;
+    Ok(group)
+}
+
+/// Fails if there are members.
+fn refuse_members(group: &str, members: &[GroupConsumer]) -> Result<(), CommandError> {
+    if members.is_empty() {
+        return Ok(());
+    }
+    let names: BTreeSet<&str> = members.iter().map(|member| member.client_id.as_str()).collect();
+    let names = names.into_iter().collect::<Vec<_>>().join(", ");
+    Err(CommandError::Refused(format!("group {group} has active members: stop {names} first")))
+}
+
+/// The leaders of the chosen partitions.
+pub(crate) async fn leaders(
+    cluster: &mut ClusterClient,
+    chosen: &[PartitionChoice],
+) -> Result<Vec<(NamedPartition, i32)>, CommandError> {
+    let names: BTreeSet<String> = chosen.iter().map(|choice| choice.topic.clone()).collect();
+    let mut leaders = vec![];
+    for mut topic in cluster.topics(&names.into_iter().collect::<Vec<_>>()).await? {
+        let choices: Vec<_> = chosen.iter().filter(|choice| choice.topic == topic.name).collect();
+        if choices.iter().all(|choice| !choice.partitions.is_empty()) {
+            let wanted: BTreeSet<i32> = choices.iter().flat_map(|choice| choice.partitions.clone()).collect();
+            let exists = |index: &&i32| topic.partitions.iter().any(|partition| partition.index == **index);
+            if let Some(missing) = wanted.iter().find(|index| !exists(index)) {
+                let subject = format!("partition {}-{missing}", topic.name);
+                ClientError::check(&subject, ErrorCode::UnknownTopicOrPartition.code(), None)?;
+            }
+            topic.partitions.retain(|partition| wanted.contains(&partition.index));
+        }
+        leaders.extend(topic.leaders()?);
+    }
+    Ok(leaders)
+}

@@ -1,0 +1,288 @@
+//! `drave import`: copies the records of a stopped node. A repeated import continues where the first one stopped.
+//!
+//! ```text
+//!   directory ──► compare with the cluster ──► plan ──► create topics ──► copy ──► the records that were left out
+//! ```
+
+mod compare;
+mod copy;
+mod directory;
+mod not_copied;
+mod partition_files;
+mod settings;
+
+pub(crate) use directory::lock;
+
+use super::topic::{add_partitions, creatable, create};
+use crate::operations::target::{ClusterArgs, confirm};
+use crate::operations::topic_limits::set_command;
+use crate::terminal::error::CommandError;
+use crate::terminal::interruption::Interruption;
+use crate::terminal::output::{Table, stderr};
+use crate::terminal::progress::{Progress, bytes};
+use clap::Args;
+use client::{ClientError, ClusterClient, ClusterTopic, ConfigOwner, NamedPartition};
+use compare::{ComparedPartition, Comparison, MissingRecords, compare};
+use copy::copy_partition;
+use not_copied::NotCopied;
+use partition_files::PartitionFiles;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+use std::path::PathBuf;
+
+const OTHER_RECORDS: &str =
+    "the target partition contains different records: delete the topic, or import into another cluster";
+const DELETED_RECORDS: &str = "the target partition's oldest records have been deleted, possibly \
+     including these; to copy them, import into another cluster";
+
+#[derive(Clone, Debug, Args)]
+pub struct ImportArgs {
+    /// A stopped node's log directory, such as /var/lib/kafka/data. The directory is not modified
+    dir: PathBuf,
+    /// Imports only this topic; may be repeated
+    #[arg(short, long = "topic", value_name = "topic")]
+    topics: Vec<String>,
+    /// Skips the confirmation prompt
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+/// The partitions of the directory.
+type StoredPartitions = BTreeMap<NamedPartition, PartitionFiles>;
+
+impl ImportArgs {
+    pub async fn run(self) -> Result<(), CommandError> {
+        let _lock = directory::lock(&self.dir)?;
+        let mut not_copied = NotCopied::default();
+        let partitions = directory::partitions(&self.dir, &self.topics, &mut not_copied)?;
+        let mut import =
+            Import { cluster: self.cluster.connect().await?, partitions: &partitions, not_copied };
+        let known = import.known_topics().await?;
+        let compared = import.compare(&known).await?;
+        let mut table = Table::new(&["topic", "partition", "bytes", "plan"]);
+        for ((topic, index), outcome) in &compared {
+            let bytes = partitions[&(topic.clone(), *index)].bytes;
+            table.push([topic.as_str().into(), (*index).into(), bytes.into(), plan(outcome).into()]);
+        }
+        table.print(self.cluster.output)?;
+        let mut missing = BTreeMap::new();
+        for (place, outcome) in compared {
+            if let Comparison::Missing(records) = outcome {
+                missing.insert(place, records);
+            }
+        }
+        import.check_settings(&known, &mut missing).await?;
+        if !missing.is_empty() {
+            confirm("Copy the records of these partitions?", self.yes)?;
+            let created = import.create_topics(&known, &mut missing).await?;
+            import.copy(missing).await?;
+            report_retention(&created)?;
+        }
+        import.not_copied.message().map_or(Ok(()), |message| Err(CommandError::Refused(message)))
+    }
+}
+
+fn plan(outcome: &Comparison) -> String {
+    match outcome {
+        Comparison::Missing(MissingRecords { end: 0, .. }) => "copy".into(),
+        Comparison::Missing(MissingRecords { end, .. }) => format!("continue at offset {end}"),
+        Comparison::Complete => "skip: it is complete".into(),
+        Comparison::Different => "skip: it has other records".into(),
+        Comparison::Deleted => "skip: the cluster has deleted its first records".into(),
+    }
+}
+
+struct Import<'a> {
+    cluster: ClusterClient,
+    partitions: &'a StoredPartitions,
+    not_copied: NotCopied,
+}
+
+impl Import<'_> {
+    /// The topics of the directory that exist in the cluster, by name.
+    async fn known_topics(&mut self) -> Result<BTreeMap<String, ClusterTopic>, ClientError> {
+        let topics: BTreeSet<&String> = self.partitions.keys().map(|(topic, _)| topic).collect();
+        let known = self.cluster.all_topics().await?.into_iter().filter(|topic| topics.contains(&topic.name));
+        Ok(known.map(|topic| (topic.name.clone(), topic)).collect())
+    }
+
+    /// Compares each partition with the cluster. Leaves out those that cannot be read.
+    async fn compare(
+        &mut self,
+        known: &BTreeMap<String, ClusterTopic>,
+    ) -> Result<BTreeMap<NamedPartition, Comparison>, ClientError> {
+        let mut outcomes = BTreeMap::new();
+        for (place, files) in self.partitions {
+            let mut partitions = known.get(&place.0).into_iter().flat_map(|topic| &topic.partitions);
+            let compared = match partitions.find(|partition| partition.index == place.1) {
+                Some(_) => compare(&mut self.cluster, place, files).await,
+                None => Ok(ComparedPartition::new_partition(files)),
+            };
+            files.damage.iter().for_each(|damage| self.not_copied.add(place, damage));
+            let undecided = files.contents.undecided();
+            if undecided > 0 {
+                self.not_copied.add(
+                    place,
+                    format!(
+                        "{undecided} records belong to transactions that were neither committed nor aborted"
+                    ),
+                );
+            }
+            match compared {
+                Ok(ComparedPartition { outcome, damage }) => {
+                    damage.into_iter().for_each(|damage| self.not_copied.add(place, damage));
+                    match outcome {
+                        Comparison::Different => self.not_copied.add(place, OTHER_RECORDS),
+                        Comparison::Deleted => self.not_copied.add(place, DELETED_RECORDS),
+                        Comparison::Missing(_) | Comparison::Complete => {}
+                    }
+                    outcomes.insert(place.clone(), outcome);
+                }
+                Err(why) => self.not_copied.add(place, why),
+            }
+        }
+        Ok(outcomes)
+    }
+
+    /// Leaves out the partitions of existing topics that would delete or refuse their records.
+    async fn check_settings(
+        &mut self,
+        known: &BTreeMap<String, ClusterTopic>,
+        missing: &mut BTreeMap<NamedPartition, MissingRecords>,
+    ) -> Result<(), ClientError> {
+        let topics: BTreeSet<String> = missing.keys().map(|(topic, _)| topic.clone()).collect();
+        let topics: Vec<String> = topics.into_iter().filter(|topic| known.contains_key(topic)).collect();
+        for (topic, settings) in settings::describe(&mut self.cluster, &topics).await? {
+            let needed = settings::needed(&settings, &self.files_of(&topic, missing));
+            if !needed.is_empty() {
+                let why = format!(
+                    "the topic would delete or reject records: run {}, then retry the import",
+                    set_command(&topic, &needed)
+                );
+                self.leave_out(&topic, missing, why);
+            }
+        }
+        Ok(())
+    }
+
+    fn files_of(
+        &self,
+        topic: &str,
+        missing: &BTreeMap<NamedPartition, MissingRecords>,
+    ) -> Vec<&PartitionFiles> {
+        missing.keys().filter(|place| place.0 == topic).map(|place| &self.partitions[place]).collect()
+    }
+
+    fn leave_out(
+        &mut self,
+        topic: &str,
+        missing: &mut BTreeMap<NamedPartition, MissingRecords>,
+        why: impl ToString,
+    ) {
+        for place in missing.keys().filter(|place| place.0 == topic) {
+            self.not_copied.add(place, why.to_string());
+        }
+        missing.retain(|place, _| place.0 != topic);
+    }
+
+    /// Creates the topics that are missing, and adds partitions to the others. Returns the new ones.
+    async fn create_topics(
+        &mut self,
+        known: &BTreeMap<String, ClusterTopic>,
+        missing: &mut BTreeMap<NamedPartition, MissingRecords>,
+    ) -> Result<Vec<String>, ClientError> {
+        // The last partition of each topic counts.
+        let counts: BTreeMap<String, i32> =
+            missing.keys().map(|(topic, index)| (topic.clone(), index + 1)).collect();
+        let mut created = vec![];
+        for (topic, count) in counts {
+            let outcome = match known.get(&topic) {
+                None => self.create_topic(&topic, count, missing).await.map(|()| created.push(topic.clone())),
+                Some(known) if (known.partitions.len() as i32) < count => {
+                    add_partitions(&mut self.cluster, &topic, count, None).await
+                }
+                Some(_) => Ok(()),
+            };
+            match outcome {
+                Err(why @ ClientError::Refused { .. }) => self.leave_out(&topic, missing, why),
+                outcome => outcome?,
+            }
+        }
+        Ok(created)
+    }
+
+    async fn create_topic(
+        &mut self,
+        topic: &str,
+        count: i32,
+        missing: &BTreeMap<NamedPartition, MissingRecords>,
+    ) -> Result<(), ClientError> {
+        let keep = settings::KEEP_EVERYTHING.map(|(key, value)| (key.to_owned(), value.to_owned()));
+        create(&mut self.cluster, vec![creatable(topic, Some(count), None, &keep)], false).await?;
+        let topics = [topic.to_owned()];
+        let described = self
+            .cluster
+            .retry_for_new_topic(async |client| settings::describe(client, &topics).await)
+            .await?;
+        let needed = settings::needed(&described[topic], &self.files_of(topic, missing));
+        let needed: Vec<_> = needed.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
+        match needed[..] {
+            [] => Ok(()),
+            _ => self.cluster.set_configs(ConfigOwner::Topic, topic, &needed, &[]).await,
+        }
+    }
+
+    /// Copies one partition after the other. A partition that fails does not stop the others.
+    async fn copy(&mut self, missing: BTreeMap<NamedPartition, MissingRecords>) -> Result<(), CommandError> {
+        let mut progress =
+            Progress::begin("if the import is interrupted, run the same command again to continue")?;
+        let mut left: u64 = missing.keys().map(|place| self.partitions[place].bytes).sum();
+        let mut copied = 0;
+        let mut lost = None;
+        let mut stop = Interruption::listen()?;
+        for (place, records) in missing {
+            if let Some(why) = &lost {
+                self.not_copied.add(&place, why);
+                continue;
+            }
+            let files = &self.partitions[&place];
+            let what = format!("copying {}-{}", place.0, place.1);
+            let before = left;
+            let on_batch = |size: u64| {
+                left = left.saturating_sub(size);
+                copied += size;
+                progress.show(&what, left)
+            };
+            let copying = copy_partition(&mut self.cluster, &place, files, records, on_batch);
+            let Some(outcome) = stop.cancel(copying).await else {
+                progress.end()?;
+                let advice = format!("copied {}; run the same command again to continue", bytes(copied));
+                return Err(CommandError::Interrupted.with_advice(advice));
+            };
+            match outcome {
+                Ok(damage) => damage.into_iter().for_each(|damage| self.not_copied.add(&place, damage)),
+                Err(error) => {
+                    self.not_copied.add(&place, &error);
+                    lost = error.is_lost_cluster().then(|| error.to_string());
+                }
+            }
+            left = before.saturating_sub(files.bytes);
+        }
+        progress.end()?;
+        Ok(writeln!(stderr(), "copied {}", bytes(copied))?)
+    }
+}
+
+fn report_retention(created: &[String]) -> Result<(), CommandError> {
+    if let Some(first) = created.first() {
+        writeln!(
+            stderr(),
+            "new topics retain all records (retention.ms=-1): {}\nto apply the cluster's default \
+             retention: drave topic set {first} --reset retention.ms --reset retention.bytes",
+            created.join(", ")
+        )?;
+    }
+    Ok(())
+}

@@ -1,0 +1,145 @@
+//! `drave node`
+
+use super::balancer::warn_of_deleted_topics;
+use super::partition::{RebalanceArgs, check_nodes};
+use crate::operations::target::ClusterArgs;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::Table;
+use crate::terminal::screen::Screen;
+use clap::{Args, Subcommand};
+use client::ClusterClient;
+use placement::PlanScope;
+use placement::report::BalancerRequest;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// The longest time until the other nodes know that a broker has stopped.
+const STOP_TIME: Duration = Duration::from_secs(3);
+const INTERVAL: Duration = Duration::from_millis(100);
+
+#[derive(Clone, Debug, Args)]
+pub struct NodeArgs {
+    #[command(subcommand)]
+    action: NodeAction,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum NodeAction {
+    /// Lists the brokers with their state (active, draining or fenced) and partition counts
+    List,
+    /// Reassigns all replicas on a node to other nodes, in preparation for decommissioning
+    Drain {
+        node: i32,
+        /// Skips the confirmation prompt
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Lets automatic balancing place replicas on a drained node again
+    Undrain { node: i32 },
+    /// Decommissions a stopped, drained node: unregisters it and, if it is a voter, removes it from the metadata quorum
+    Remove { node: i32 },
+}
+
+impl NodeArgs {
+    pub async fn run(self) -> Result<(), CommandError> {
+        let mut cluster = self.cluster.connect().await?;
+        let mut screen = Screen::Terminal(self.cluster.output);
+        self.perform(&mut cluster, &mut screen).await
+    }
+
+    pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+        match self.action {
+            NodeAction::List => Ok(screen.show(list(cluster).await?)?),
+            NodeAction::Drain { node, yes } => {
+                RebalanceArgs { without: vec![node], dry_run: false, yes }
+                    .perform(cluster, screen, PlanScope::Required)
+                    .await
+            }
+            NodeAction::Undrain { node } => {
+                check_nodes(cluster, &[node]).await?;
+                screen.announce("Let this node receive replicas again?")?;
+                Ok(cluster.balancer(Some(BalancerRequest::Undrain(node))).await.map(drop)?)
+            }
+            NodeAction::Remove { node } => {
+                screen.need_terminal()?;
+                remove(cluster, screen, node).await
+            }
+        }
+    }
+}
+
+pub(crate) async fn list(cluster: &mut ClusterClient) -> Result<Table, CommandError> {
+    let topics = cluster.all_topics().await?;
+    let fenced = cluster.fenced_brokers().await?;
+    let draining = cluster.stored_balancer_state().await.draining;
+    // A broker that stops between the two requests is in both.
+    let is_fenced = |id: i32| fenced.iter().any(|broker| broker.id == id);
+    let active = cluster.brokers.values().filter(|broker| !is_fenced(broker.id));
+    let active =
+        active.map(|broker| (broker, if draining.contains(&broker.id) { "draining" } else { "active" }));
+    let mut brokers: Vec<_> = active.chain(fenced.iter().map(|broker| (broker, "fenced"))).collect();
+    brokers.sort_by_key(|(broker, _)| broker.id);
+    let partitions = || topics.iter().flat_map(|topic| &topic.partitions);
+    let mut table = Table::new(&["node", "address", "rack", "partitions", "leading", "state"]);
+    for (broker, state) in brokers {
+        let hosted = partitions().filter(|partition| partition.replicas.contains(&broker.id)).count();
+        let led = partitions().filter(|partition| partition.leader == Some(broker.id)).count();
+        table.push([
+            broker.id.into(),
+            broker.address.to_string().into(),
+            broker.rack.clone().into(),
+            hosted.into(),
+            led.into(),
+            state.into(),
+        ]);
+    }
+    Ok(table)
+}
+
+async fn remove(cluster: &mut ClusterClient, screen: &mut Screen, node: i32) -> Result<(), CommandError> {
+    let is_registered = await_stop(cluster, node).await?;
+    let topics = cluster.all_topics().await?;
+    let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+    let hosted = partitions.filter(|partition| partition.replicas.contains(&node)).count();
+    if hosted > 0 {
+        return Err(CommandError::Refused(format!(
+            "node {node} still hosts {hosted} replicas: reassign them with drave node drain {node}"
+        )));
+    }
+    let mut votes = cluster.quorum().await?.voters;
+    votes.retain(|voter| voter.node == node);
+    warn_of_deleted_topics(cluster, screen, &[node]).await?;
+    if !is_registered && cluster.stored_balancer_state().await.draining.contains(&node) {
+        cluster.balancer(Some(BalancerRequest::Undrain(node))).await?;
+    } else if votes.is_empty() && !is_registered {
+        return Err(CommandError::NotFound(format!("node {node}: does not exist")));
+    }
+    for vote in votes {
+        cluster.remove_voter(node, vote.directory).await?;
+    }
+    if is_registered {
+        cluster.unregister(node).await?;
+    }
+    Ok(())
+}
+
+/// Waits until the cluster knows that a broker has stopped. Returns whether it is registered.
+async fn await_stop(cluster: &mut ClusterClient, node: i32) -> Result<bool, CommandError> {
+    let begun = Instant::now();
+    loop {
+        // Updates the brokers that serve clients.
+        cluster.topics(&[]).await?;
+        let is_fenced = cluster.fenced_brokers().await?.iter().any(|broker| broker.id == node);
+        if is_fenced || !cluster.brokers.contains_key(&node) {
+            return Ok(is_fenced);
+        }
+        if begun.elapsed() >= STOP_TIME {
+            return Err(CommandError::Refused(format!(
+                "node {node} is still serving clients: stop it first"
+            )));
+        }
+        sleep(INTERVAL).await;
+    }
+}

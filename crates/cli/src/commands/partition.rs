@@ -1,0 +1,290 @@
+//! `drave partition`
+
+mod accept_loss;
+mod checks;
+mod rebalance;
+
+pub(crate) use checks::{check_nodes, node_list};
+pub(crate) use rebalance::{RebalanceArgs, set_replication_factor};
+
+use crate::operations::target::ClusterArgs;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::Table;
+use crate::terminal::progress::Progress;
+use crate::terminal::screen::Screen;
+use checks::{check_distinct, check_intact, losses, present_replicas, verify};
+use clap::{Args, Subcommand};
+use client::{ClientError, ClusterClient, ElectionKind, NamedPartition, PartitionMove};
+use common::types::ErrorCode;
+use placement::PlanScope;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tokio::time::sleep;
+
+const INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(Clone, Debug, Args)]
+pub struct PartitionArgs {
+    #[command(subcommand)]
+    action: PartitionAction,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum PartitionAction {
+    /// Evens out racks, disk usage, topics, traffic and leaders once, for example after adding a node
+    Balance(RebalanceArgs),
+    /// Reassigns a partition to the given nodes; the first node becomes the leader
+    Move {
+        topic: String,
+        partition: i32,
+        #[arg(long, value_name = "node,…", required = true, value_delimiter = ',')]
+        to: Vec<i32>,
+        /// Skips the confirmation prompt before deleting replicas
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Runs a preferred leader election, which returns leadership to each partition's first replica
+    Elect {
+        /// Runs an unclean leader election instead: elects out-of-sync replicas for offline partitions. Can lose data
+        #[arg(long)]
+        unclean: bool,
+        /// Limits the unclean election to this topic; may be repeated
+        #[arg(long, value_name = "topic", requires = "unclean")]
+        topic: Vec<String>,
+        /// Skips the confirmation prompt
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Follows the progress of partition reassignments
+    Watch,
+    /// Lists the reassignments in progress, with the bytes left to copy
+    Moving,
+    /// Gives up damaged records that no replica has, so that consumers can read past them
+    AcceptLoss {
+        topic: String,
+        partition: i32,
+        /// Also gives up records that a replica may still have, if that replica cannot be asked
+        #[arg(long)]
+        force: bool,
+        /// Skips the confirmation prompt
+        #[arg(long)]
+        yes: bool,
+    },
+}
+
+/// The bytes of each replica, by node.
+pub(crate) struct ReplicaSizes(BTreeMap<i32, BTreeMap<NamedPartition, i64>>);
+
+impl PartitionArgs {
+    pub async fn run(self) -> Result<(), CommandError> {
+        let mut cluster = self.cluster.connect().await?;
+        let mut screen = Screen::Terminal(self.cluster.output);
+        self.perform(&mut cluster, &mut screen).await
+    }
+
+    pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+        match self.action {
+            PartitionAction::Balance(args) => args.perform(cluster, screen, PlanScope::All).await,
+            PartitionAction::Move { topic, partition, to, yes } => {
+                check_distinct(&to)?;
+                check_nodes(cluster, &to).await?;
+                let planned = PartitionMove { place: (topic, partition), replicas: to };
+                check_intact(cluster, &planned).await?;
+                if screen.wants_plan() {
+                    plan_move(cluster, screen, &planned).await?;
+                }
+                if !screen.is_confirmed() {
+                    screen.confirm_losses(
+                        &losses(cluster, &planned).await?,
+                        "Reassign this partition?",
+                        yes,
+                    )?;
+                }
+                screen.announce("Reassign this partition?")?;
+                move_partitions(cluster, screen, &[planned], &[]).await
+            }
+            PartitionAction::Elect { unclean: true, topic, yes } => {
+                elect_unclean(cluster, screen, &topic, yes).await
+            }
+            PartitionAction::Elect { .. } => {
+                screen.announce("Elect each partition's preferred replica as leader, if it is in sync?")?;
+                Ok(cluster.elect_preferred_leaders(None).await?)
+            }
+            PartitionAction::Watch => {
+                screen.need_terminal()?;
+                screen.on_interrupt("the reassignment continues in the background");
+                watch(cluster, |_| true).await
+            }
+            PartitionAction::Moving => Ok(screen.show(moving(cluster).await?)?),
+            PartitionAction::AcceptLoss { topic, partition, force, yes } => {
+                accept_loss::accept_loss(cluster, screen, (topic, partition), force, yes).await
+            }
+        }
+    }
+}
+
+/// Lists the offline partitions of `topics`, or of all topics, and elects a leader for each.
+async fn elect_unclean(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    topics: &[String],
+    yes: bool,
+) -> Result<(), CommandError> {
+    let topics = if topics.is_empty() { cluster.all_topics().await? } else { cluster.topics(topics).await? };
+    let mut table = Table::new(&["topic", "partition", "replicas"]);
+    let mut offline = vec![];
+    for topic in topics {
+        for partition in topic.partitions.into_iter().filter(|partition| partition.leader.is_none()) {
+            table.push([topic.name.as_str().into(), partition.index.into(), partition.replicas.into()]);
+            offline.push((topic.name.clone(), partition.index));
+        }
+    }
+    if offline.is_empty() {
+        return Ok(screen.tell("every partition has a leader".into())?);
+    }
+    screen.show(table)?;
+    screen
+        .confirm("Run an unclean leader election? Records missing from the new leaders will be lost.", yes)?;
+    let mut failed = 0;
+    for ((topic, index), error) in cluster.elect_leaders(ElectionKind::Unclean, Some(&offline)).await? {
+        if let Some(error) = error.filter(|error| *error != ErrorCode::ElectionNotNeeded) {
+            screen.warn(format!("partition {topic}-{index}: {error}"))?;
+            failed += 1;
+        }
+    }
+    let total = offline.len();
+    if failed > 0 {
+        let advice = "start any stopped node that hosts one of their replicas, or restore its \
+                      log directory, and retry. If the data is lost, delete and recreate the topics";
+        return screen.incomplete(format!("{failed} of {total} partitions are still offline: {advice}"));
+    }
+    Ok(screen.tell(format!("leaders elected: {total}"))?)
+}
+
+/// Shows the present and the new replicas of a partition.
+async fn plan_move(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    planned: &PartitionMove,
+) -> Result<(), CommandError> {
+    let PartitionMove { place, replicas } = planned;
+    let present = present_replicas(cluster, place).await?;
+    let is_new = |node: &&i32| !present.contains(*node);
+    let adding: Vec<i32> = replicas.iter().filter(is_new).copied().collect();
+    let to_copy = ReplicaSizes::read(cluster).await?.left(place, &adding);
+    let mut table = Table::new(&["topic", "partition", "replicas", "new_replicas", "to_copy_bytes"]);
+    table.push([
+        place.0.as_str().into(),
+        place.1.into(),
+        present.clone().into(),
+        replicas.clone().into(),
+        to_copy.into(),
+    ]);
+    Ok(screen.show(table)?)
+}
+
+/// On a terminal, waits for the moves. The cluster continues without this client.
+async fn move_partitions(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    moves: &[PartitionMove],
+    drained: &[i32],
+) -> Result<(), CommandError> {
+    cluster.reassign(moves, true).await?;
+    let moved: Vec<NamedPartition> = moves.iter().map(|planned| planned.place.clone()).collect();
+    if let Screen::Page(page) = screen {
+        page.reassigned = moved;
+        let next = "When it is complete, this node elects the preferred leaders, unless it restarts first.";
+        return Ok(screen.tell(format!("The reassignment has started. {next}"))?);
+    }
+    screen.on_interrupt(
+        "the reassignment continues: follow it with drave partition watch, then run drave partition elect",
+    );
+    let own = BTreeSet::from_iter(&moved);
+    watch(cluster, |place| own.contains(place)).await?;
+    verify(cluster, moves, drained).await?;
+    Ok(cluster.elect_preferred_leaders(Some(&moved)).await?)
+}
+
+pub(crate) async fn elect_when_moved(
+    cluster: &mut ClusterClient,
+    moved: &[NamedPartition],
+) -> Result<(), ClientError> {
+    loop {
+        let moving = cluster.moving().await?;
+        if !moved.iter().any(|place| moving.contains_key(place)) {
+            return cluster.elect_preferred_leaders(Some(moved)).await;
+        }
+        sleep(INTERVAL).await;
+    }
+}
+
+/// Shows the progress until no watched partition moves any more.
+async fn watch(
+    cluster: &mut ClusterClient,
+    is_watched: impl Fn(&NamedPartition) -> bool,
+) -> Result<(), CommandError> {
+    let mut progress = Progress::begin("the reassignment continues if you interrupt this command")?;
+    loop {
+        let mut moving = cluster.moving().await?;
+        moving.retain(|place, _| is_watched(place));
+        if moving.is_empty() {
+            return Ok(progress.end()?);
+        }
+        let sizes = ReplicaSizes::read(cluster).await?;
+        let left: u64 = moving.iter().map(|(place, ongoing)| sizes.left(place, &ongoing.adding)).sum();
+        progress.show(&format!("reassigning {} partitions", moving.len()), left)?;
+        sleep(INTERVAL).await;
+    }
+}
+
+async fn moving(cluster: &mut ClusterClient) -> Result<Table, ClientError> {
+    let mut table = Table::new(&["topic", "partition", "replicas", "adding", "removing", "left_bytes"]);
+    let moving = cluster.moving().await?;
+    if moving.is_empty() {
+        return Ok(table);
+    }
+    let sizes = ReplicaSizes::read(cluster).await?;
+    for (place, ongoing) in moving {
+        let left = sizes.left(&place, &ongoing.adding);
+        table.push([
+            place.0.into(),
+            place.1.into(),
+            ongoing.replicas.into(),
+            ongoing.adding.into(),
+            ongoing.removing.into(),
+            left.into(),
+        ]);
+    }
+    Ok(table)
+}
+
+impl ReplicaSizes {
+    pub async fn read(cluster: &mut ClusterClient) -> Result<ReplicaSizes, ClientError> {
+        let mut sizes = BTreeMap::new();
+        for broker in cluster.brokers.keys().copied().collect::<Vec<_>>() {
+            let dirs = match cluster.log_dirs(broker).await {
+                // A node may restart during a move.
+                Err(error) if error.is_outage() => vec![],
+                dirs => dirs?,
+            };
+            let replicas = dirs.into_iter().flat_map(|dir| dir.replicas).filter(|replica| !replica.is_future);
+            sizes.insert(broker, replicas.map(|replica| (replica.place, replica.size)).collect());
+        }
+        Ok(ReplicaSizes(sizes))
+    }
+
+    /// The bytes of the largest replica of a partition.
+    pub fn largest(&self, place: &NamedPartition) -> i64 {
+        self.0.values().filter_map(|sizes| sizes.get(place)).copied().max().unwrap_or(0)
+    }
+
+    /// The bytes that new replicas of a partition still lack, compared with its largest one.
+    fn left(&self, place: &NamedPartition, adding: &[i32]) -> u64 {
+        let size = |broker: &i32| self.0.get(broker).and_then(|sizes| sizes.get(place)).copied().unwrap_or(0);
+        let whole = self.largest(place);
+        adding.iter().map(|broker| (whole - size(broker)).max(0) as u64).sum()
+    }
+}

@@ -1,0 +1,197 @@
+//! `drave produce`
+
+mod exported;
+mod import_warnings;
+mod input;
+mod sender;
+
+use super::completion::topic_names;
+use super::group::{PartitionChoice, leaders};
+use super::redrive::RecordPlace;
+use super::schemas::EncodeArgs;
+use super::topic::assignment;
+use crate::operations::target::ClusterArgs;
+use crate::terminal::duration::parse_duration;
+use crate::terminal::error::CommandError;
+use crate::terminal::interruption::Interruption;
+use crate::terminal::record_lines::{InputRecord, LineFormat};
+use crate::terminal::screen::Screen;
+use bytes::Bytes;
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use clap_complete::engine::ArgValueCompleter;
+use client::{ClusterClient, NamedPartition};
+use input::InputFormat;
+use sender::{LineProducer, SendOptions};
+use std::collections::BTreeMap;
+use std::io::{Cursor, stdin};
+use std::time::Duration;
+use storage::compress::Codec;
+
+/// A share group hands a whole batch to one worker. This is the default of `max.poll.records`.
+const BATCH_RECORDS: u32 = 500;
+
+#[derive(Clone, Debug, Args)]
+pub struct ProduceArgs {
+    #[arg(add = ArgValueCompleter::new(topic_names))]
+    topic: String,
+    /// Input format. Defaults to json if the first line comes from drave consume --output json
+    #[arg(long, value_name = "format", conflicts_with_all = ["key", "separator", "null", "again"])]
+    input: Option<InputFormat>,
+    /// Partitions JSON records by key. By default they keep their partition if it exists in the topic
+    #[arg(long, conflicts_with = "partition")]
+    repartition: bool,
+    /// Imports JSON records even if the topic's retention will delete them
+    #[arg(long)]
+    force: bool,
+    /// How long to retry while a queue is full or there are too few in-sync replicas. Defaults to 10s
+    #[arg(long, value_name = "duration", value_parser = parse_duration)]
+    wait: Option<Duration>,
+    /// Sets this key on every record
+    #[arg(short, long, conflicts_with = "separator")]
+    key: Option<String>,
+    /// Splits each line into a key and a value at this separator
+    #[arg(short, long, value_name = "text", value_parser = NonEmptyStringValueParser::new())]
+    separator: Option<String>,
+    /// Marker for a null key or value. A record with a null value is a tombstone
+    #[arg(long, value_name = "text")]
+    null: Option<String>,
+    /// Adds this header to every record; may be repeated
+    #[arg(short = 'H', long = "header", value_name = "name=value", value_parser = assignment)]
+    headers: Vec<(String, String)>,
+    /// Produces only to this partition. By default, records are partitioned by key, as in the Java client
+    #[arg(short, long)]
+    partition: Option<i32>,
+    /// Produces a copy of this record, with its key, value and headers, instead of reading standard input
+    #[arg(
+        long,
+        value_name = "topic:partition:offset",
+        conflicts_with_all = ["key", "separator", "null", "headers", "encode", "encode_key", "value_schema", "key_schema"]
+    )]
+    again: Option<RecordPlace>,
+    /// Compression codec: none, gzip, snappy, lz4 or zstd
+    #[arg(short = 'z', long, value_name = "codec", default_value = "none", value_parser = codec)]
+    compression: Codec,
+    /// Maximum number of records per batch. Share group consumers acquire whole batches
+    #[arg(long, value_name = "records", default_value_t = BATCH_RECORDS, value_parser = clap::value_parser!(u32).range(1..))]
+    batch_records: u32,
+    #[command(flatten)]
+    schemas: EncodeArgs,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+pub(crate) fn codec(text: &str) -> Result<Codec, String> {
+    Codec::from_name(text).ok_or_else(|| "expected none, gzip, snappy, lz4 or zstd".into())
+}
+
+impl ProduceArgs {
+    pub async fn run(self) -> Result<(), CommandError> {
+        let mut cluster = self.cluster.connect_after_start().await?;
+        let mut screen = Screen::Terminal(self.cluster.output);
+        self.perform(&mut cluster, &mut screen).await
+    }
+
+    pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+        let defaults = SendOptions::new(self.compression);
+        let mut options = SendOptions {
+            partition: self.partition,
+            batch_records: self.batch_records,
+            wait: if matches!(screen, Screen::Page(_)) {
+                Duration::ZERO
+            } else {
+                self.wait.unwrap_or(defaults.wait)
+            },
+            repartition: self.repartition,
+            force: self.force,
+            encoders: self.schemas.encoders(&self.topic, cluster, &self.cluster, screen).await?,
+            ..defaults
+        };
+        if let Some(place) = self.again {
+            let record = existing(cluster, &place).await?;
+            screen.announce(&format!("Produce a copy of record {place} to topic {}?", self.topic))?;
+            // A copy in the same topic goes to the same partition.
+            let own = Some(place.place.1).filter(|_| place.place.0 == self.topic);
+            options.partition = self.partition.or(own);
+            let mut producer = LineProducer::open(cluster, &self.topic, options).await?;
+            producer.send(&vec![(1, record)]).await?;
+            producer.report_offsets(screen);
+            return Ok(());
+        }
+        let has_line_options = self.key.is_some() || self.separator.is_some() || self.null.is_some();
+        let headers =
+            self.headers.into_iter().map(|(name, value)| (name.into_bytes(), Some(value.into_bytes())));
+        let format = LineFormat {
+            key: self.key,
+            separator: self.separator,
+            headers: headers.collect(),
+            null: self.null,
+            ..LineFormat::default()
+        };
+        let mut typed = None;
+        if let Screen::Page(page) = screen {
+            let input = typed.insert(std::mem::take(&mut page.input));
+            let count = input.lines().count();
+            let plural = if count == 1 { "" } else { "s" };
+            screen.announce(&format!("Produce {count} record{plural} to topic {}?", self.topic))?;
+        }
+        let input = self.input.or((has_line_options || typed.is_some()).then_some(InputFormat::Lines));
+        let mut producer = LineProducer::open(cluster, &self.topic, options).await?;
+        if let Some(typed) = typed {
+            producer.write_lines(format, input, Box::new(Cursor::new(typed))).await?;
+            producer.report_offsets(screen);
+            return Ok(());
+        }
+        producer.stop = Interruption::listen()?;
+        producer.write_lines(format, input, Box::new(stdin())).await
+    }
+}
+
+/// Reads a record that a command names.
+async fn existing(cluster: &mut ClusterClient, at: &RecordPlace) -> Result<InputRecord, CommandError> {
+    let RecordPlace { place, offset } = at;
+    let partition = leaders(cluster, &[PartitionChoice::single(place)]).await?;
+    let mut position = BTreeMap::from([(place.clone(), *offset)]);
+    let read = cluster.fetch(partition[0].1, &mut position, Duration::ZERO, false).await?;
+    let Some(found) = read.into_iter().find(|record| record.offset == *offset) else {
+        return Err(CommandError::NotFound(format!("record {at} does not exist")));
+    };
+    let copy = |bytes: Bytes| bytes.to_vec();
+    let headers = found.headers.into_iter().map(|(name, value)| (name.into_bytes(), value.map(copy)));
+    Ok(InputRecord {
+        key: found.key.map(copy),
+        value: found.value.map(copy),
+        headers: headers.collect(),
+        ..InputRecord::default()
+    })
+}
+
+/// Writes the lines of standard input to a topic.
+pub(crate) async fn produce(
+    cluster: &mut ClusterClient,
+    topic: &str,
+    codec: Codec,
+    format: LineFormat,
+) -> Result<(), CommandError> {
+    let mut producer = LineProducer::open(cluster, topic, SendOptions::new(codec)).await?;
+    producer.stop = Interruption::listen()?;
+    producer.write_lines(format, Some(InputFormat::Lines), Box::new(stdin())).await
+}
+
+/// The partitions that can get records, with their leaders.
+async fn targets(
+    cluster: &mut ClusterClient,
+    topic: &str,
+    partition: Option<i32>,
+) -> Result<Vec<(NamedPartition, i32)>, CommandError> {
+    let topics = [topic.to_owned()];
+    cluster.create_by_use(&topics).await?;
+    let mut leaders = vec![];
+    for topic in cluster.topics(&topics).await? {
+        leaders.extend(topic.leaders_of(|index| partition.is_none_or(|wanted| wanted == index))?);
+    }
+    if leaders.is_empty() {
+        return Err(CommandError::NotFound(format!("the requested partition does not exist in {topic}")));
+    }
+    Ok(leaders)
+}

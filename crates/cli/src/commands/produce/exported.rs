@@ -1,0 +1,109 @@
+//! Parses the lines that `drave consume --output json` prints.
+
+use crate::terminal::record_lines::InputRecord;
+use serde::Deserialize;
+use serde_json::Value;
+
+/// The start of every exported line.
+pub const PREFIX: &[u8] = br#"{"topic":"#;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ExportedRecord {
+    topic: Option<String>,
+    partition: Option<u32>,
+    offset: Option<i64>,
+    timestamp: Option<i64>,
+    #[serde(default)]
+    key: Value,
+    /// Required, so that an omission does not become a tombstone.
+    value: Value,
+    headers: Option<Vec<ExportedHeader>>,
+    #[serde(rename = "deliveries")]
+    _deliveries: Option<i16>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ExportedHeader {
+    key: String,
+    value: Value,
+}
+
+/// Whether the line has the fields of an exported record, and no others.
+pub fn is_exported(line: &[u8]) -> bool {
+    line.starts_with(PREFIX)
+        && matches!(
+            serde_json::from_slice(line),
+            Ok(ExportedRecord {
+                topic: Some(_),
+                partition: Some(_),
+                offset: Some(_),
+                timestamp: Some(_),
+                headers: Some(_),
+                ..
+            })
+        )
+}
+
+/// The error is a message.
+pub fn parse(line: &[u8]) -> Result<InputRecord, String> {
+    let record: ExportedRecord = serde_json::from_slice(line).map_err(|error| {
+        let why = error.to_string().replace(" line 1 column", " column");
+        format!("expected a record in the format of drave consume --output json: {}", why.escape_debug())
+    })?;
+    if record.timestamp.is_some_and(|timestamp| timestamp < -1) {
+        return Err("the timestamp is negative".into());
+    }
+    let header = |header: ExportedHeader| Ok((header.key.into_bytes(), bytes(header.value)?));
+    Ok(InputRecord {
+        key: bytes(record.key)?,
+        value: bytes(record.value)?,
+        headers: record.headers.into_iter().flatten().map(header).collect::<Result<_, String>>()?,
+        timestamp: record.timestamp,
+        partition: record.partition.map(|index| index as usize),
+    })
+}
+
+fn bytes(content: Value) -> Result<Option<Vec<u8>>, String> {
+    let decoded = match content {
+        Value::Null => return Ok(None),
+        Value::String(text) => Some(text.into_bytes()),
+        Value::Object(fields) if fields.len() == 1 => {
+            fields.get("hex").and_then(Value::as_str).and_then(from_hex)
+        }
+        _ => None,
+    };
+    decoded.map(Some).ok_or_else(|| r#"a key or value must be a string, null or {"hex":"00ff"}"#.into())
+}
+
+fn from_hex(text: &str) -> Option<Vec<u8>> {
+    let digit = |byte: &u8| char::from(*byte).to_digit(16);
+    text.as_bytes().chunks(2).map(|pair| Some((digit(&pair[0])? << 4 | digit(pair.get(1)?)?) as u8)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn malformed_records_are_refused() {
+        for line in [
+            r#"{"key":"a"}"#,
+            r#"{"value":1}"#,
+            r#"{"value":"a","vaule":"b"}"#,
+            r#"{"value":{"hex":"f"}}"#,
+            r#"{"value":{"hex":"+f"}}"#,
+            r#"{"value":"a","timestamp":-2}"#,
+            r#"{"value":"a""#,
+        ] {
+            assert!(parse(line.as_bytes()).is_err(), "{line}");
+        }
+    }
+
+    #[test]
+    fn similar_json_is_not_taken_for_an_export() {
+        let line = br#"{"topic":"news","key":"a","value":"b"}"#;
+        assert!(parse(line).is_ok() && !is_exported(line));
+    }
+}

@@ -1,0 +1,189 @@
+//! Shows keys and values as JSON, for `drave consume` and the console.
+
+use super::registry::{RegistryClient, SchemaName};
+use crate::terminal::error::CommandError;
+use crate::terminal::output::{visible, warn};
+use client::{ClusterClient, ConsumedRecord};
+use schema::ParsedSchema;
+use schema::registry::RegistryCode;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use storage::schema_id::{FramedContent, RecordPart, SchemaId};
+use storage::sync::Mutex;
+use tokio::time::Instant;
+use transport::http::HttpClient;
+
+const MAX_WARNINGS: u64 = 20;
+/// For the texts of the schemas in memory, apart from the newest one.
+const MAX_KNOWN_BYTES: usize = 16 << 20;
+/// An id without a schema is looked up again after this time.
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Converts the key and value of a record in `__consumer_offsets` to JSON. Only the server knows their format.
+pub type GroupRecordDecoder = fn(&[u8], Option<&[u8]>) -> Option<[String; 2]>;
+
+#[derive(Default)]
+pub struct RecordDecoder {
+    /// `None` for the cluster's built-in registry.
+    http: Option<HttpClient>,
+    pub(crate) group_records: Option<GroupRecordDecoder>,
+    known: Mutex<BTreeMap<SchemaId, KnownSchema>>,
+    /// Of keys, and of values.
+    failures: [AtomicU64; 2],
+}
+
+struct KnownSchema {
+    /// The error is a reason for the user.
+    schema: Result<Arc<ParsedSchema>, String>,
+    read_at: Instant,
+}
+
+impl std::fmt::Debug for RecordDecoder {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("RecordDecoder").finish_non_exhaustive()
+    }
+}
+
+impl RecordDecoder {
+    /// Schemas in memory.
+    pub const CAPACITY: usize = 200;
+
+    pub fn new(http: Option<HttpClient>) -> RecordDecoder {
+        RecordDecoder { http, ..RecordDecoder::default() }
+    }
+
+    pub fn lacks(&self, id: SchemaId) -> bool {
+        self.known
+            .lock()
+            .get(&id)
+            .is_none_or(|it| it.schema.is_err() && it.read_at.elapsed() > RETRY_INTERVAL)
+    }
+
+    /// A missing or invalid schema concerns just its own records. Any other error can be corrected, so a group must not
+    /// read on.
+    pub(crate) async fn load(&self, cluster: &mut ClusterClient, id: SchemaId) -> Result<(), CommandError> {
+        let mut registry = RegistryClient::new(self.http.as_ref(), cluster);
+        let parsed = match registry.find(&SchemaName::Id(id)).await {
+            Ok(found) => registry.parse(found).await,
+            Err(error) => Err(error),
+        };
+        let (schema, outcome) = match parsed {
+            Ok(schema) => (Ok(Arc::new(schema)), Ok(())),
+            Err(CommandError::Registry(error))
+                if error.error_code / 100 == 404 || error.is(RegistryCode::InvalidSchema) =>
+            {
+                (Err(error.message), Ok(()))
+            }
+            Err(CommandError::Registry(error)) if error.status() < 500 => {
+                (Err(error.message.clone()), Err(error.into()))
+            }
+            Err(error) => {
+                (Err("the request to the schema registry failed; see the node's log".into()), Err(error))
+            }
+        };
+        let mut known = self.known.lock();
+        // Other binary data can look like ids, and must not displace real schemas.
+        while is_full(&known)
+            && let Some((&oldest, _)) = known.iter().min_by_key(|(_, it)| (it.schema.is_ok(), it.read_at))
+        {
+            known.remove(&oldest);
+        }
+        known.insert(id, KnownSchema { schema, read_at: Instant::now() });
+        outcome
+    }
+
+    /// A share group counts a delivery even if the command then fails, so a wrong URL must fail earlier.
+    pub(crate) async fn check_registry(&self, cluster: &mut ClusterClient) -> Result<(), CommandError> {
+        match RegistryClient::new(self.http.as_ref(), cluster)
+            .get::<Vec<String>>("/subjects?limit=1".into())
+            .await
+        {
+            Err(CommandError::Registry(error)) if error.status() == 403 => Ok(()),
+            outcome => outcome.map(drop),
+        }
+    }
+
+    /// Returns JSON, or the reason why the content cannot be decoded.
+    pub fn decode(&self, FramedContent { id, suffix, content }: FramedContent<'_>) -> Result<String, String> {
+        let schema = self.known.lock().get(&id).map(|known| known.schema.clone());
+        let schema =
+            schema.unwrap_or_else(|| Err("it has not been read from the registry yet; search again".into()));
+        schema
+            .and_then(|it| it.decode(suffix, content).map_err(|error| error.to_string()))
+            .map_err(|why| format!("schema {id}: {why}"))
+    }
+
+    /// A part that cannot be decoded stays as it is, with a warning.
+    pub(crate) async fn decoded(
+        &self,
+        cluster: &mut ClusterClient,
+        record: &ConsumedRecord,
+    ) -> Result<ConsumedRecord, CommandError> {
+        let mut decoded = record.clone();
+        let group_records = self.group_records.filter(|_| record.topic == "__consumer_offsets");
+        let texts = group_records.and_then(|decode| decode(record.key.as_ref()?, record.value.as_deref()));
+        for (part, bytes) in RecordPart::BOTH.into_iter().zip([&mut decoded.key, &mut decoded.value]) {
+            let Some(bytes) = bytes else { continue };
+            let text = match part.split(bytes, record.raw_headers()) {
+                _ if group_records.is_some() => {
+                    texts.as_ref().map(|it| it[part as usize].clone()).ok_or("unknown record type".into())
+                }
+                Some(framed) => {
+                    if self.lacks(framed.id) {
+                        Box::pin(self.load(cluster, framed.id)).await?;
+                    }
+                    self.decode(framed)
+                }
+                None if part == RecordPart::Key || str::from_utf8(bytes).is_ok() => continue,
+                None => Err("it has no schema id".into()),
+            };
+            match text {
+                Ok(text) => {
+                    *bytes = text.into();
+                    // A copy of the text must not claim to be encoded.
+                    decoded.headers.retain(|(name, _)| name.as_bytes() != part.header());
+                }
+                Err(why) => self.report(record, part, &why),
+            }
+        }
+        Ok(decoded)
+    }
+
+    fn report(
+        &self,
+        ConsumedRecord { topic, partition, offset, .. }: &ConsumedRecord,
+        part: RecordPart,
+        why: &str,
+    ) {
+        match self.failures[part as usize].fetch_add(1, Ordering::Relaxed) {
+            ..MAX_WARNINGS => warn(&format!(
+                "cannot decode the {} of {topic}:{partition}:{offset}: {}",
+                part.name(),
+                visible(why)
+            )),
+            MAX_WARNINGS => warn(&format!("further {}s that cannot be decoded are not listed", part.name())),
+            _ => {}
+        }
+    }
+
+    /// Fails if values were left undecoded since the last call. Keys are often plain numbers that resemble ids.
+    pub(crate) fn verdict(&self) -> Result<(), CommandError> {
+        match self.failures[RecordPart::Value as usize].swap(0, Ordering::Relaxed) {
+            0 => Ok(()),
+            count => Err(CommandError::Refused(format!("values that could not be decoded: {count}"))),
+        }
+    }
+}
+
+fn is_full(known: &BTreeMap<SchemaId, KnownSchema>) -> bool {
+    let bytes: usize = known.values().flat_map(|it| &it.schema).map(|schema| schema.text_bytes).sum();
+    known.len() >= RecordDecoder::CAPACITY || bytes > MAX_KNOWN_BYTES
+}
+
+/// Decoded content as a search sees it: users type a string without its quotes.
+pub fn searchable(json: &[u8]) -> Cow<'_, [u8]> {
+    serde_json::from_slice::<String>(json).map_or(json.into(), |text| text.into_bytes().into())
+}

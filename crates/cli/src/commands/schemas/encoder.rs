@@ -1,0 +1,144 @@
+//! Encodes the JSON input of `drave produce` with registered schemas.
+
+use super::registry::{RegistryArgs, RegistryClient, SchemaName};
+use crate::operations::target::ClusterArgs;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::visible;
+use crate::terminal::record_lines::InputRecord;
+use crate::terminal::screen::Screen;
+use clap::Args;
+use client::ClusterClient;
+use schema::{SchemaType, ValueEncoder};
+use serde_json::Value;
+use storage::schema_id::{RecordPart, SchemaId};
+
+#[derive(Clone, Debug, Args)]
+#[command(next_help_heading = "Schemas")]
+pub struct EncodeArgs {
+    /// Encodes each value from JSON, with the latest schema of the subject TOPIC-value
+    #[arg(long)]
+    encode: bool,
+    /// Encodes each key from JSON, with the latest schema of the subject TOPIC-key
+    #[arg(long)]
+    encode_key: bool,
+    /// Encodes values with this schema: a subject, subject@version or an id
+    #[arg(long, value_name = "schema")]
+    value_schema: Option<SchemaName>,
+    /// Encodes keys with this schema
+    #[arg(long, value_name = "schema")]
+    key_schema: Option<SchemaName>,
+    /// The Protobuf message type of the values. Defaults to the first one in the schema
+    #[arg(long, value_name = "name")]
+    message: Option<String>,
+    /// Puts the schema's GUID into a header, instead of its id in front of the key or value
+    #[arg(long)]
+    id_in_header: bool,
+    #[command(flatten)]
+    registry: RegistryArgs,
+}
+
+pub struct PartEncoder {
+    part: RecordPart,
+    /// With the message index of Protobuf.
+    id: Vec<u8>,
+    is_id_in_header: bool,
+    encode: ValueEncoder,
+}
+
+impl EncodeArgs {
+    pub async fn encoders(
+        &self,
+        topic: &str,
+        cluster: &mut ClusterClient,
+        target: &ClusterArgs,
+        screen: &Screen,
+    ) -> Result<Vec<PartEncoder>, CommandError> {
+        let mut encoders = vec![];
+        for (part, name, is_wanted) in [
+            (RecordPart::Key, &self.key_schema, self.encode_key),
+            (RecordPart::Value, &self.value_schema, self.encode),
+        ] {
+            if let Some(name) =
+                name.clone().or(is_wanted.then(|| SchemaName::Version(part.subject(topic), None)))
+            {
+                let http = self.registry.http(target, screen)?;
+                encoders.push(
+                    self.encoder(&mut RegistryClient::new(http.as_ref(), cluster), part, &name, screen)
+                        .await?,
+                );
+            }
+        }
+        if encoders.is_empty()
+            && (self.message.is_some() || self.id_in_header || self.registry.registry.is_some())
+        {
+            return Err(CommandError::Usage("nothing would be encoded: add --encode or --encode-key".into()));
+        }
+        Ok(encoders)
+    }
+
+    async fn encoder(
+        &self,
+        registry: &mut RegistryClient<'_>,
+        part: RecordPart,
+        name: &SchemaName,
+        screen: &Screen,
+    ) -> Result<PartEncoder, CommandError> {
+        let found = registry.find(name).await?;
+        // The time and the stack that its validation takes have no limit, so it must not run in a broker.
+        if found.schema_type.as_deref() == Some(SchemaType::Json.name()) {
+            screen
+                .need_terminal()
+                .map_err(|it| it.with_advice("for JSON Schema, use drave produce --encode".into()))?;
+        }
+        let id = match name {
+            _ if self.id_in_header => found.guid.map(SchemaId::Guid),
+            SchemaName::Id(id) => Some(*id),
+            SchemaName::Version(..) => found.id.map(SchemaId::Number),
+        };
+        let id = id
+            .ok_or_else(|| CommandError::Refused("this registry has no GUIDs: omit --id-in-header".into()))?;
+        let message = self.message.as_deref().filter(|_| part == RecordPart::Value);
+        let encoder = registry.parse(found).await?.into_encoder(message);
+        let (index, encode) = encoder.map_err(|error| CommandError::Refused(visible(&error.to_string())))?;
+        Ok(PartEncoder {
+            part,
+            id: [id.encode(), index].concat(),
+            is_id_in_header: self.id_in_header,
+            encode,
+        })
+    }
+}
+
+impl PartEncoder {
+    /// A null key or value stays null.
+    pub(crate) fn apply(&self, record: &mut InputRecord) -> Result<(), CommandError> {
+        let Some(bytes) = (if self.part == RecordPart::Key { &mut record.key } else { &mut record.value })
+        else {
+            return Ok(());
+        };
+        let refused = |why: String| {
+            CommandError::Refused(format!(
+                "the {} does not match its schema: {}",
+                self.part.name(),
+                visible(&why)
+            ))
+        };
+        let text = str::from_utf8(bytes).map_err(|error| refused(error.to_string()))?;
+        let encode = |json: &str| {
+            let mut out = if self.is_id_in_header { vec![] } else { self.id.clone() };
+            (self.encode)(json, &mut out).map(|()| out)
+        };
+        // A string needs no quotes, unless it could be a mistyped object.
+        let as_string = || {
+            encode(&Value::from(text).to_string())
+                .ok()
+                .filter(|_| !text.trim_start().starts_with(['{', '[', '"']))
+        };
+        *bytes = encode(text).or_else(|error| as_string().ok_or_else(|| refused(error.to_string())))?;
+        record.headers.retain(|(name, _)| name != self.part.header());
+        record
+            .headers
+            .extend(self.is_id_in_header.then(|| (self.part.header().into(), Some(self.id.clone()))));
+        Ok(())
+    }
+}

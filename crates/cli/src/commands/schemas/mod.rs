@@ -1,0 +1,132 @@
+//! `drave schema`
+
+mod change;
+mod decoder;
+mod encoder;
+mod registry;
+mod show;
+mod transfer;
+
+pub use decoder::{GroupRecordDecoder, RecordDecoder, searchable};
+pub use encoder::{EncodeArgs, PartEncoder};
+pub use registry::{RegistryArgs, registry_client};
+
+use crate::operations::target::ClusterArgs;
+use crate::terminal::error::CommandError;
+use crate::terminal::screen::Screen;
+use change::{NewSchemaArgs, SchemaDeletionArgs, SubjectSettingArgs};
+use clap::{Args, Subcommand};
+use client::ClusterClient;
+use registry::{RegistryClient, SchemaName};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+#[derive(Clone, Debug, Args)]
+pub struct SchemaArgs {
+    #[command(subcommand)]
+    action: SchemaAction,
+    #[command(flatten)]
+    registry: RegistryArgs,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum SchemaAction {
+    /// Lists the subjects, or the versions and settings of one subject
+    List {
+        subject: Option<String>,
+        /// Lists the soft-deleted subjects instead
+        #[arg(long, conflicts_with = "subject")]
+        deleted: bool,
+    },
+    /// Prints a schema
+    Show {
+        /// A subject, subject@version, an id or a GUID
+        schema: SchemaName,
+    },
+    /// Registers a schema as the next version of a subject
+    Add(NewSchemaArgs),
+    /// Exits successfully if a schema is compatible with a subject, without registering it
+    Check(NewSchemaArgs),
+    /// Compares two schemas, or a version with the one before it
+    Diff {
+        /// A subject, subject@version, an id or a GUID
+        schema: SchemaName,
+        newer: Option<SchemaName>,
+    },
+    /// Sets the compatibility level or the mode of a subject, or their defaults
+    Set(SubjectSettingArgs),
+    /// Soft-deletes a subject or a version. Its records can still be decoded
+    Delete(SchemaDeletionArgs),
+    /// Prints all schemas with their ids, versions and settings, as JSON lines
+    Export,
+    /// Imports the output of drave schema export, with the same ids and versions
+    Import {
+        /// The file, or - for standard input
+        file: PathBuf,
+    },
+}
+
+impl SchemaArgs {
+    pub async fn run(self) -> Result<(), CommandError> {
+        let mut screen = Screen::Terminal(self.cluster.output);
+        match self.registry.http(&self.cluster, &screen)? {
+            Some(http) => self.action.perform(&mut RegistryClient::Http(&http), &mut screen).await,
+            None => {
+                let mut cluster = self.cluster.connect().await?;
+                self.perform(&mut cluster, &mut screen).await
+            }
+        }
+    }
+
+    pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+        let http = self.registry.http(&self.cluster, screen)?;
+        self.action.perform(&mut RegistryClient::new(http.as_ref(), cluster), screen).await
+    }
+}
+
+impl SchemaAction {
+    async fn perform(
+        self,
+        registry: &mut RegistryClient<'_>,
+        screen: &mut Screen,
+    ) -> Result<(), CommandError> {
+        match self {
+            SchemaAction::List { subject: Some(subject), .. } => {
+                Ok(screen.show(show::versions(registry, &subject).await?)?)
+            }
+            SchemaAction::List { deleted: true, .. } => {
+                Ok(screen.show(show::deleted_subjects(registry).await?)?)
+            }
+            SchemaAction::List { .. } => Ok(screen.show(show::subjects(registry).await?)?),
+            SchemaAction::Show { schema } => show::schema(registry.find(&schema).await?, screen),
+            SchemaAction::Diff { schema, newer } => {
+                show::difference(registry, &schema, newer.as_ref(), screen).await
+            }
+            SchemaAction::Add(args) => args.add(registry, screen).await,
+            SchemaAction::Check(args) => args.check(registry, screen).await,
+            SchemaAction::Set(args) => args.set(registry, screen).await,
+            SchemaAction::Delete(args) => args.delete(registry, screen).await,
+            SchemaAction::Export => transfer::export(registry, screen).await,
+            SchemaAction::Import { file } => transfer::import(registry, &file, screen).await,
+        }
+    }
+}
+
+/// `-` stands for standard input, which is all that the console offers.
+fn read_text(path: &Path, max_bytes: usize, screen: &Screen) -> Result<String, CommandError> {
+    let failed = |why: &dyn std::fmt::Display| CommandError::Usage(format!("{}: {why}", path.display()));
+    let input: Box<dyn Read> = match screen {
+        Screen::Page(page) if path == "-" => Box::new(page.input.as_bytes()),
+        _ if path == "-" => Box::new(io::stdin()),
+        _ => Box::new(
+            screen.need_terminal().and_then(|()| std::fs::File::open(path).map_err(|it| failed(&it)))?,
+        ),
+    };
+    let text = io::read_to_string(input.take(max_bytes as u64 + 1)).map_err(|error| failed(&error))?;
+    if text.len() > max_bytes {
+        return Err(failed(&format!("it exceeds {} MiB", max_bytes >> 20)));
+    }
+    Ok(text.trim_start_matches('\u{feff}').into())
+}

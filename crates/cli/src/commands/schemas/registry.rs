@@ -1,0 +1,223 @@
+//! A client for any schema registry over HTTP, or for the built-in one over the connection to the cluster.
+
+use crate::operations::target::ClusterArgs;
+use crate::terminal::error::CommandError;
+use crate::terminal::screen::Screen;
+use clap::Args;
+use client::{ClientError, ClusterClient};
+use config::{ClientConfig, SchemaRegistrySettings};
+use schema::registry::*;
+use schema::{ParsedSchema, SchemaImports, SubjectVersion};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use std::str::FromStr;
+use std::time::Duration;
+use storage::schema_id::SchemaId;
+use tokio::time::{Instant, sleep};
+use transport::http::{HttpClient, HttpError, HttpLimits, HttpLogin};
+
+const LIMITS: HttpLimits = HttpLimits { timeout: Duration::from_secs(30), max_response_bytes: 64 << 20 };
+const URL: &str = "schema.registry.url";
+const FAILOVER_TIME: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+const HEADERS: [(&str, &str); 3] = [
+    ("accept", "application/vnd.schemaregistry.v1+json, application/json, */*;q=0.1"),
+    ("content-type", REGISTRY_CONTENT_TYPE),
+    (NEW_FIELDS_HEADER, "true"),
+];
+
+#[derive(Clone, Debug, Default, Args)]
+pub struct RegistryArgs {
+    /// The URL of a schema registry. Defaults to schema.registry.url in the client properties, or to the cluster's
+    /// built-in registry
+    #[arg(long, value_name = "url", global = true)]
+    pub registry: Option<String>,
+}
+
+pub enum RegistryClient<'a> {
+    Http(&'a HttpClient),
+    Cluster(&'a mut ClusterClient),
+}
+
+/// An id, a GUID, `subject` or `subject@version`.
+#[derive(Clone, Debug)]
+pub enum SchemaName {
+    Id(SchemaId),
+    /// `None` for the latest version.
+    Version(String, Option<i32>),
+}
+
+/// `None` without a URL.
+pub fn registry_client(
+    settings: &SchemaRegistrySettings,
+    limits: HttpLimits,
+) -> Result<Option<HttpClient>, HttpError> {
+    let Some(url) = &settings.url else { return Ok(None) };
+    let client = HttpClient::new(&url.0.to_string(), settings.trust_store().as_ref(), limits)?;
+    let basic = settings.user_info.as_ref().map(|user_info| HttpLogin::Basic(&user_info.0));
+    match basic.or(settings.bearer_token.as_ref().map(HttpLogin::Bearer)) {
+        Some(login) => client.with_login(login).map(Some),
+        None => Ok(Some(client)),
+    }
+}
+
+impl RegistryArgs {
+    /// `None` for the built-in registry. A console user must not make the broker read files or call other servers.
+    pub fn http(&self, cluster: &ClusterArgs, screen: &Screen) -> Result<Option<HttpClient>, CommandError> {
+        if let Err(refusal) = screen.need_terminal() {
+            return if self.registry.is_some() { Err(refusal) } else { Ok(None) };
+        }
+        let properties = cluster.file()?.map(|path| ClientConfig::properties(&path)).transpose();
+        let mut properties = properties.map_err(CommandError::Usage)?.unwrap_or_default();
+        if let Some(url) = &self.registry {
+            // The credentials belong to the registry that the file names.
+            if properties.get(URL).is_some_and(|own| own.split(',').all(|own| own.trim() != url)) {
+                properties.retain(|key, _| key.contains(".truststore."));
+            }
+            properties.insert(URL.into(), url.clone());
+        }
+        let settings = SchemaRegistrySettings::of_client(&properties).map_err(CommandError::Usage)?;
+        registry_client(&settings, LIMITS)
+            .map_err(|error| CommandError::Usage(format!("schema registry: {error}")))
+    }
+}
+
+impl<'a> RegistryClient<'a> {
+    pub fn new(http: Option<&'a HttpClient>, cluster: &'a mut ClusterClient) -> RegistryClient<'a> {
+        http.map_or(RegistryClient::Cluster(cluster), RegistryClient::Http)
+    }
+
+    pub async fn get<T: DeserializeOwned>(&mut self, target: String) -> Result<T, CommandError> {
+        let found = self.call("GET", target, Value::Null).await?;
+        serde_json::from_value(found).map_err(unexpected)
+    }
+
+    pub async fn call(&mut self, method: &str, target: String, body: Value) -> Result<Value, CommandError> {
+        let request = RegistryRequest::new(
+            method,
+            target,
+            if body.is_null() { String::new() } else { body.to_string() },
+        );
+        let response = match self {
+            RegistryClient::Http(client) => over_http(client, request).await?,
+            RegistryClient::Cluster(cluster) => Box::pin(over_kafka(cluster, &request)).await?,
+        };
+        if response.is_success() {
+            return serde_json::from_str(&response.body).map_err(unexpected);
+        }
+        let message = format!("the schema registry responded with status {}", response.status);
+        let plain = RegistryError { error_code: response.status.into(), message };
+        Err(serde_json::from_str(&response.body).unwrap_or(plain).into())
+    }
+
+    pub async fn find(&mut self, name: &SchemaName) -> Result<SubjectVersion, CommandError> {
+        self.get(match name {
+            SchemaName::Id(SchemaId::Number(id)) => format!("/schemas/ids/{id}"),
+            SchemaName::Id(SchemaId::Guid(guid)) => format!("/schemas/guids/{guid}"),
+            SchemaName::Version(subject, None) => format!("{}/latest", versions_of(subject)),
+            SchemaName::Version(subject, Some(number)) => {
+                format!("{}/{number}?deleted=true", versions_of(subject))
+            }
+        })
+        .await
+    }
+
+    /// Also those that are soft-deleted, which are marked.
+    pub async fn versions(&mut self, subject: &str) -> Result<Vec<SubjectVersion>, CommandError> {
+        let live: Vec<i32> = if_found(self.get(versions_of(subject)).await)?.unwrap_or_default();
+        let mut versions = vec![];
+        for number in self.get::<Vec<i32>>(format!("{}?deleted=true", versions_of(subject))).await? {
+            let found = self.find(&SchemaName::Version(subject.into(), Some(number))).await?;
+            versions.push(SubjectVersion { deleted: Some(!live.contains(&number)), ..found });
+        }
+        Ok(versions)
+    }
+
+    /// The subject for which this one stands. `None` also if the user may not read its configuration.
+    pub async fn alias_target(&mut self, subject: &str) -> Result<Option<String>, CommandError> {
+        match self.get::<Value>(setting_of("config", Some(subject))).await {
+            Err(CommandError::Registry(error)) if error.status() < 500 => Ok(None),
+            config => Ok(config?["alias"].as_str().filter(|name| !name.is_empty()).map(Into::into)),
+        }
+    }
+
+    /// Reads the schema's references too.
+    pub async fn parse(&mut self, schema: SubjectVersion) -> Result<ParsedSchema, CommandError> {
+        let mut imports = SchemaImports::of(schema.into_source()?)?;
+        while let Some(reference) = imports.next_missing() {
+            let found = self.find(&SchemaName::Version(reference.subject, Some(reference.version))).await?;
+            imports.add(reference.name, found.into_source()?)?;
+        }
+        Ok(ParsedSchema::new(&imports)?)
+    }
+}
+
+async fn over_http(client: &HttpClient, request: RegistryRequest) -> Result<RegistryResponse, RegistryError> {
+    let response = client.call(&request.method, &request.target, &HEADERS, request.body.into()).await;
+    let response = response
+        .map_err(|error| RegistryCode::Forwarding.because(format!("schema registry {client}: {error}")))?;
+    Ok(RegistryResponse {
+        status: response.status().into(),
+        body: String::from_utf8_lossy(response.body()).into(),
+    })
+}
+
+/// Retries during a failover. A repeated DELETE would report an error.
+async fn over_kafka(
+    cluster: &mut ClusterClient,
+    request: &RegistryRequest,
+) -> Result<RegistryResponse, CommandError> {
+    let deadline = Instant::now() + if request.method == "DELETE" { Duration::ZERO } else { FAILOVER_TIME };
+    loop {
+        match cluster.ask_registry(request).await {
+            Err(ClientError::Unsupported { .. }) => {
+                return Err(CommandError::Usage(
+                    "this cluster has no built-in schema registry: add --registry URL".into(),
+                ));
+            }
+            Ok(RegistryResponse { status: 500.., .. }) if Instant::now() < deadline => {}
+            Err(error) if error.is_outage() && Instant::now() < deadline => {}
+            response => return Ok(response?),
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+fn unexpected(error: serde_json::Error) -> CommandError {
+    CommandError::Refused(format!("the response is not that of a schema registry: {error}"))
+}
+
+pub fn versions_of(subject: &str) -> String {
+    format!("/subjects/{}/versions", path_segment(subject))
+}
+
+/// The path of `config` or `mode`, for a subject or for the registry.
+pub fn setting_of(kind: &str, subject: Option<&str>) -> String {
+    subject.map_or(format!("/{kind}"), |subject| format!("/{kind}/{}", path_segment(subject)))
+}
+
+pub fn if_found<T>(outcome: Result<T, CommandError>) -> Result<Option<T>, CommandError> {
+    match outcome {
+        Err(CommandError::Registry(error)) if error.status() == 404 => Ok(None),
+        outcome => outcome.map(Some),
+    }
+}
+
+impl From<schema::SchemaError> for CommandError {
+    fn from(error: schema::SchemaError) -> CommandError {
+        CommandError::Registry(error.into())
+    }
+}
+
+impl FromStr for SchemaName {
+    type Err = std::convert::Infallible;
+
+    fn from_str(text: &str) -> Result<SchemaName, Self::Err> {
+        let id = text.parse().ok().map(SchemaId::Number).or(text.parse().ok().map(SchemaId::Guid));
+        let split = text
+            .rsplit_once('@')
+            .filter(|(_, version)| *version == "latest" || version.parse::<i32>().is_ok());
+        let (subject, version) = split.unwrap_or((text, ""));
+        Ok(id.map_or(SchemaName::Version(subject.into(), version.parse().ok()), SchemaName::Id))
+    }
+}

@@ -1,0 +1,140 @@
+//! Lists, prints and compares schemas.
+
+use super::registry::{RegistryClient, SchemaName, if_found, setting_of, versions_of};
+use crate::terminal::error::CommandError;
+use crate::terminal::output::{OutputFormat, Table, stdout, visible};
+use crate::terminal::screen::Screen;
+use schema::{SchemaType, SubjectVersion};
+use serde_json::{Value, json};
+use similar::TextDiff;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+use std::time::Duration;
+
+/// After this time, the difference is still correct, but no longer minimal.
+const DIFF_TIME: Duration = Duration::from_secs(1);
+
+pub async fn subjects(registry: &mut RegistryClient<'_>) -> Result<Table, CommandError> {
+    let names: BTreeSet<String> = registry.get("/subjects".into()).await?;
+    // It saves requests, but other registries lack it or cut it short.
+    let latest: Vec<SubjectVersion> =
+        registry.get("/schemas?latestOnly=true".into()).await.unwrap_or_default();
+    let mut latest = BTreeMap::from_iter(latest.into_iter().filter_map(|it| Some((it.subject.clone()?, it))));
+    let mut table = Table::new(&["subject", "version", "id", "format"]);
+    table.add_heading(format!("Defaults: {}", settings(registry, None).await?));
+    for name in names {
+        let found = match latest.remove(&name) {
+            None => if_found(registry.find(&SchemaName::Version(name.clone(), None)).await)?,
+            found => found,
+        };
+        found.inspect(|it| table.push([name.into(), it.version.into(), it.id.into(), format_of(it).into()]));
+    }
+    Ok(table)
+}
+
+pub async fn deleted_subjects(registry: &mut RegistryClient<'_>) -> Result<Table, CommandError> {
+    let (all, mut table) =
+        (registry.get::<BTreeSet<String>>("/subjects?deleted=true".into()).await?, Table::new(&["subject"]));
+    all.difference(&registry.get("/subjects".into()).await?).for_each(|name| table.push([json!(name)]));
+    Ok(table)
+}
+
+pub async fn versions(registry: &mut RegistryClient<'_>, subject: &str) -> Result<Table, CommandError> {
+    let mut table = Table::new(&["version", "id", "format", "state", "references"]);
+    for it in registry.versions(subject).await? {
+        let state = if it.deleted == Some(true) { "soft-deleted" } else { "active" };
+        table.push([
+            it.version.into(),
+            it.id.into(),
+            format_of(&it).into(),
+            state.into(),
+            references(&it).into(),
+        ]);
+    }
+    let target = registry.alias_target(subject).await?;
+    let alias = target.as_ref().map_or(String::new(), |name| format!("alias of {}, ", visible(name)));
+    let settings = settings(registry, target.as_deref().or(Some(subject))).await?;
+    table.add_heading(format!("Settings: {alias}{settings}"));
+    Ok(table)
+}
+
+/// Omits what the user may not read.
+async fn settings(registry: &mut RegistryClient<'_>, subject: Option<&str>) -> Result<String, CommandError> {
+    let mut shown = vec![];
+    for kind in ["config", "mode"] {
+        let found: Value = match registry.get(setting_of(kind, subject) + "?defaultToGlobal=true").await {
+            Err(CommandError::Registry(error)) if error.status() < 500 => continue,
+            found => found?,
+        };
+        let names =
+            [("compatibilityLevel", "compatibility"), ("compatibilityPolicy", "policy"), ("mode", "mode")];
+        shown.extend(names.iter().filter_map(|(key, name)| Some(format!("{name} {}", found[key].as_str()?))));
+    }
+    Ok(shown.join(", "))
+}
+
+fn format_of(schema: &SubjectVersion) -> &str {
+    schema.schema_type.as_deref().unwrap_or(SchemaType::Avro.name())
+}
+
+fn references(schema: &SubjectVersion) -> Vec<String> {
+    schema
+        .references
+        .iter()
+        .flatten()
+        .map(|it| format!("{}={}@{}", it.name, it.subject, it.version))
+        .collect()
+}
+
+pub fn schema(found: SubjectVersion, screen: &mut Screen) -> Result<(), CommandError> {
+    match screen {
+        Screen::Terminal(Some(OutputFormat::Json)) => print(&json!(found).to_string(), screen),
+        _ => print(&found.into_source()?.pretty(), screen),
+    }
+}
+
+pub async fn difference(
+    registry: &mut RegistryClient<'_>,
+    first: &SchemaName,
+    second: Option<&SchemaName>,
+    screen: &mut Screen,
+) -> Result<(), CommandError> {
+    let found = registry.find(first).await?;
+    let pair = match (first, second) {
+        (_, Some(second)) => [found, registry.find(second).await?],
+        (SchemaName::Id(_), None) => {
+            return Err(CommandError::Usage("name a second schema to compare this id with".into()));
+        }
+        (SchemaName::Version(subject, _), None) => {
+            let numbers: Vec<i32> = registry.get(versions_of(subject)).await?;
+            let earlier = numbers.into_iter().filter(|number| Some(*number) < found.version).max();
+            let earlier =
+                earlier.ok_or_else(|| CommandError::NotFound("the subject has no earlier version".into()))?;
+            [registry.find(&SchemaName::Version(subject.clone(), Some(earlier))).await?, found]
+        }
+    };
+    let name = |it: &SubjectVersion| {
+        it.subject.as_ref().zip(it.version).map(|(subject, number)| format!("{subject}@{number}"))
+    };
+    let (old_name, new_name) =
+        (name(&pair[0]).unwrap_or("first".into()), name(&pair[1]).unwrap_or("second".into()));
+    let (old, new) = (comparable(&pair[0])?, comparable(&pair[1])?);
+    let diff = TextDiff::configure().timeout(DIFF_TIME).diff_lines(&old, &new);
+    print(&diff.unified_diff().header(&old_name, &new_name).to_string(), screen)
+}
+
+/// Versions can differ in more than their text.
+fn comparable(schema: &SubjectVersion) -> Result<String, CommandError> {
+    let mut text = schema.clone().into_source()?.pretty() + "\n";
+    text.extend(references(schema).iter().map(|reference| format!("reference {reference}\n")));
+    text.extend(schema.metadata.iter().map(|metadata| format!("metadata {metadata:#}\n")));
+    text.extend(schema.rule_set.iter().map(|rules| format!("rules {rules:#}\n")));
+    Ok(text)
+}
+
+fn print(text: &str, screen: &mut Screen) -> Result<(), CommandError> {
+    Ok(text.lines().try_for_each(|line| match screen {
+        Screen::Terminal(_) => writeln!(stdout(), "{}", visible(&line.replace('\t', "  "))),
+        Screen::Page(_) => screen.tell(line.into()),
+    })?)
+}

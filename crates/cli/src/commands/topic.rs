@@ -1,0 +1,460 @@
+//! `drave topic`
+
+mod description;
+
+pub(crate) use description::show;
+
+use super::completion::topic_names;
+use super::config::SettingChanges;
+use super::partition::set_replication_factor;
+use super::topic_copy::CopyArgs;
+use super::topic_restore::restore;
+use super::waiting::{SetAsideArgs, waiting};
+use crate::operations::target::ClusterArgs;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::Table;
+use crate::terminal::screen::Screen;
+use crate::terminal::setting::setting;
+use bytes::Bytes;
+use clap::{ArgGroup, Args, Subcommand};
+use clap_complete::engine::ArgValueCompleter;
+use client::{
+    ClientError, ClusterClient, ClusterTopic, ConfigOwner, Destination, ItemOutcomes, NamedPartition,
+    OffsetAt,
+};
+use common::types::{ErrorCode, Uuid};
+use kafka_protocol::messages::create_partitions_request::{
+    CreatePartitionsAssignment, CreatePartitionsTopic,
+};
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::{
+    BrokerId, CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, TopicName,
+};
+use std::num::NonZeroUsize;
+use storage::kafka_uuid;
+use transport::wire::{tagged, text};
+
+pub(crate) const TIMEOUT_MS: i32 = 30_000;
+/// Stands for the high watermark in DeleteRecords.
+const HIGH_WATERMARK: i64 = -1;
+/// The newest version that names topics in a plain list.
+const DELETE_TOPICS: i16 = 5;
+const RESTORE_HINT: &str = "`drave topic restore` can undo the deletion within drave.topic.restore.ms (one hour \
+    by default), unless the disk space is needed earlier.";
+
+#[derive(Clone, Debug, Args)]
+pub struct TopicArgs {
+    #[command(subcommand)]
+    action: TopicAction,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum TopicAction {
+    /// Lists the topics
+    List {
+        /// Includes internal topics
+        #[arg(long)]
+        internal: bool,
+    },
+    /// Describes each partition: leader, replicas, in-sync replicas (ISR), and start and end offsets
+    #[command(alias = "describe")]
+    Show {
+        #[arg(required = true, add = ArgValueCompleter::new(topic_names))]
+        topics: Vec<String>,
+    },
+    /// Lists the pending records in a schedule topic, with their due times in ms
+    Waiting {
+        #[arg(add = ArgValueCompleter::new(topic_names))]
+        topic: String,
+    },
+    /// Lists, resends or discards the scheduled records that the target topic rejected
+    SetAside(SetAsideArgs),
+    /// Creates topics
+    Create {
+        #[arg(required = true)]
+        topics: Vec<String>,
+        /// Partition count. Defaults to the broker's num.partitions
+        #[arg(short, long, value_parser = clap::value_parser!(i32).range(1..))]
+        partitions: Option<i32>,
+        /// Replication factor. Defaults to the broker's default.replication.factor
+        #[arg(short, long, value_parser = clap::value_parser!(i16).range(1..))]
+        replicas: Option<i16>,
+        /// A topic-level setting; may be repeated
+        #[arg(short, long = "config", value_name = "key=value", value_parser = setting)]
+        configs: Vec<(String, String)>,
+        /// Succeeds even if a topic already exists
+        #[arg(long)]
+        if_missing: bool,
+    },
+    /// Changes a topic's configuration or replication factor, or adds partitions
+    #[command(
+        group(ArgGroup::new("change").required(true).multiple(true)),
+        override_usage = "drave topic set [OPTIONS] <TOPIC> <key=value|--reset <key>|--partitions <N>|--replicas <N>>..."
+    )]
+    Set {
+        #[arg(add = ArgValueCompleter::new(topic_names))]
+        topic: String,
+        #[arg(value_name = "key=value", value_parser = setting, group = "change")]
+        configs: Vec<(String, String)>,
+        /// Resets a setting to its default; may be repeated
+        #[arg(long, value_name = "key", group = "change")]
+        reset: Vec<String>,
+        /// The new partition count. Adding partitions changes the mapping of keys to partitions
+        #[arg(short, long, group = "change")]
+        partitions: Option<i32>,
+        /// The new replication factor. Waits until the replicas are added or removed
+        #[arg(short, long, group = "change", conflicts_with_all = ["configs", "reset", "partitions"])]
+        replicas: Option<NonZeroUsize>,
+        /// Skips the confirmation prompt before a change that deletes records
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Copies records to another topic, in the same or a different cluster
+    Copy(Box<CopyArgs>),
+    /// Purges topics: deletes all records, but keeps the topics
+    Empty {
+        #[arg(required = true, add = ArgValueCompleter::new(topic_names))]
+        topics: Vec<String>,
+        /// Skips the confirmation prompt
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Deletes topics and their records. A topic can be restored within drave.topic.restore.ms (one hour by default)
+    Delete {
+        #[arg(required = true, add = ArgValueCompleter::new(topic_names))]
+        topics: Vec<String>,
+        /// Deletes permanently and frees the disk space immediately. Also works on previously deleted topics
+        #[arg(long)]
+        now: bool,
+        /// Skips the confirmation prompt
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Restores a deleted topic with its records, settings and committed offsets
+    Restore {
+        topic: String,
+        /// The topic id to restore, if several deleted topics share the name
+        #[arg(long, value_parser = topic_id, allow_hyphen_values = true)]
+        id: Option<Uuid>,
+        /// Deletes the newer topic that currently uses the name
+        #[arg(long)]
+        replace: bool,
+        /// Skips the confirmation prompt before deleting the newer topic
+        #[arg(long)]
+        yes: bool,
+    },
+}
+
+pub(crate) fn topic_id(text: &str) -> Result<Uuid, String> {
+    kafka_uuid::decode(text).ok_or_else(|| "expected a 22-character topic id".into())
+}
+
+pub(crate) fn assignment(text: &str) -> Result<(String, String), String> {
+    let pair = text.split_once('=').filter(|(key, _)| !key.is_empty());
+    pair.map(|(key, value)| (key.into(), value.into())).ok_or_else(|| "expected key=value".into())
+}
+
+fn name(topic: &str) -> TopicName {
+    TopicName(text(topic))
+}
+
+impl TopicArgs {
+    pub async fn run(self) -> Result<(), CommandError> {
+        let mut cluster = self.cluster.connect().await?;
+        let mut screen = Screen::Terminal(self.cluster.output);
+        self.perform(&mut cluster, &mut screen).await
+    }
+
+    pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+        match self.action {
+            TopicAction::List { internal } => {
+                let mut table = Table::new(&["topic", "partitions", "replicas"]);
+                for topic in cluster.all_topics().await?.iter().filter(|topic| internal || !topic.is_internal)
+                {
+                    let replicas = topic.partitions.iter().map(|partition| partition.replicas.len()).max();
+                    table.push([topic.name.as_str().into(), topic.partitions.len().into(), replicas.into()]);
+                }
+                screen.show(table)?;
+            }
+            TopicAction::Show { topics } => describe(cluster, screen, &topics).await?,
+            TopicAction::Waiting { topic } => {
+                // It reads the whole topic.
+                screen.need_terminal()?;
+                waiting(cluster, screen, &topic).await?;
+            }
+            TopicAction::SetAside(args) => args.perform(cluster, screen).await?,
+            TopicAction::Create { topics, partitions, replicas, configs, if_missing } => {
+                warn_of_mistakes(cluster, screen, &configs).await?;
+                let topics = topics.iter().map(|topic| creatable(topic, partitions, replicas, &configs));
+                let topics = topics.collect();
+                if screen.wants_plan() {
+                    return plan_creation(cluster, screen, topics).await;
+                }
+                create(cluster, topics, if_missing).await?;
+            }
+            TopicAction::Set { topic, replicas: Some(factor), yes, .. } => {
+                set_replication_factor(cluster, screen, &topic, factor.get(), yes).await?
+            }
+            TopicAction::Set { topic, configs, reset, partitions, replicas: None, yes } => {
+                let changes = SettingChanges {
+                    owner: ConfigOwner::Topic,
+                    name: &topic,
+                    values: &configs,
+                    reset: &reset,
+                };
+                changes.warn_of_mistakes(cluster, screen).await?;
+                changes.review(cluster, screen, yes).await?;
+                if screen.wants_plan() {
+                    return plan_partitions(cluster, screen, topic, partitions).await;
+                }
+                set(cluster, changes, partitions).await?;
+            }
+            TopicAction::Copy(args) => {
+                screen.need_terminal()?;
+                args.run(cluster, &self.cluster).await?;
+            }
+            TopicAction::Empty { topics, yes } => {
+                let found = cluster.topics(&topics).await?;
+                plan(cluster, screen, &found).await?;
+                screen.confirm("Delete all records in these topics?", yes)?;
+                empty(cluster, &found).await?;
+            }
+            TopicAction::Delete { topics, now, yes } => {
+                confirm_deletion(cluster, screen, &topics, now, yes).await?;
+                delete(cluster, &topics, now).await?;
+            }
+            TopicAction::Restore { topic, id, replace, yes } => {
+                restore(cluster, screen, &topic, id, replace, yes).await?
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn confirm_deletion(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    topics: &[String],
+    now: bool,
+    yes: bool,
+) -> Result<(), CommandError> {
+    let found = if now {
+        let mut existing = cluster.all_topics().await?;
+        existing.retain(|topic| topics.contains(&topic.name));
+        existing
+    } else {
+        cluster.topics(topics).await?
+    };
+    plan(cluster, screen, &found).await?;
+    if topics.iter().any(|name| name == schema::registry::SCHEMAS_TOPIC) {
+        screen.warn("warning: without _schemas, records cannot be decoded and schema ids are reused; see drave schema export".into())?;
+    }
+    if screen.wants_plan() && !now {
+        screen.tell(RESTORE_HINT.into())?;
+    }
+    screen.confirm("Delete these topics and their records?", yes)
+}
+
+async fn describe(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    topics: &[String],
+) -> Result<(), CommandError> {
+    let (table, problem) = show(cluster, topics).await?;
+    screen.show(table)?;
+    problem.map_or(Ok(()), |why| screen.incomplete(why))
+}
+
+/// Checks the settings of topics that do not exist yet.
+async fn warn_of_mistakes(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    values: &[(String, String)],
+) -> Result<(), CommandError> {
+    let settings = SettingChanges { owner: ConfigOwner::Topic, name: "", values, reset: &[] };
+    Ok(settings.warn_of_mistakes(cluster, screen).await?)
+}
+
+/// A topic to create, with the broker's defaults for the values that are not given.
+pub(crate) fn creatable(
+    topic: &str,
+    partitions: Option<i32>,
+    replicas: Option<i16>,
+    configs: &[(String, String)],
+) -> CreatableTopic {
+    let config = |(key, value): &(String, String)| {
+        CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value)))
+    };
+    CreatableTopic::default()
+        .with_name(name(topic))
+        .with_num_partitions(partitions.unwrap_or(-1))
+        .with_replication_factor(replicas.unwrap_or(-1))
+        .with_configs(configs.iter().map(config).collect())
+}
+
+/// Returns the number of new topics. With `if_missing`, the others may exist already.
+pub(crate) async fn create(
+    cluster: &mut ClusterClient,
+    topics: Vec<CreatableTopic>,
+    if_missing: bool,
+) -> Result<usize, ClientError> {
+    let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(TIMEOUT_MS);
+    let response = cluster.call(Destination::Controller, i16::MAX, &request).await?;
+    let mut outcomes = ItemOutcomes::default();
+    for topic in &response.topics {
+        if topic.error_code != ErrorCode::TopicAlreadyExists.code() || !if_missing {
+            let subject = format!("topic {}", topic.name.as_str());
+            outcomes.check(subject, topic.error_code, topic.error_message.as_deref());
+        }
+    }
+    outcomes.finish("created")
+}
+
+async fn set(
+    cluster: &mut ClusterClient,
+    changes: SettingChanges<'_>,
+    partitions: Option<i32>,
+) -> Result<(), ClientError> {
+    let SettingChanges { owner, name, values, reset } = changes;
+    let mut outcomes = ItemOutcomes::default();
+    if !values.is_empty() || !reset.is_empty() {
+        cluster.set_configs(owner, name, values, reset).await?;
+        outcomes.add("the settings".into(), Ok(()));
+    }
+    if let Some(count) = partitions {
+        outcomes.add("the partition count".into(), add_partitions(cluster, name, count, None).await);
+    }
+    outcomes.finish("changed").map(drop)
+}
+
+/// `assignments` are the brokers of each new partition. Without them, the controller chooses.
+pub(crate) async fn add_partitions(
+    cluster: &mut ClusterClient,
+    topic: &str,
+    count: i32,
+    assignments: Option<&[Vec<i32>]>,
+) -> Result<(), ClientError> {
+    let assignment = |brokers: &Vec<i32>| {
+        CreatePartitionsAssignment::default()
+            .with_broker_ids(brokers.iter().map(|broker| BrokerId(*broker)).collect())
+    };
+    let assignments = assignments.map(|assignments| assignments.iter().map(assignment).collect());
+    let wanted = CreatePartitionsTopic::default()
+        .with_name(name(topic))
+        .with_count(count)
+        .with_assignments(assignments);
+    let request = CreatePartitionsRequest::default().with_topics(vec![wanted]).with_timeout_ms(TIMEOUT_MS);
+    let response = cluster.call(Destination::Controller, i16::MAX, &request).await?;
+    response.results.iter().try_for_each(|result| {
+        ClientError::check(&format!("topic {topic}"), result.error_code, result.error_message.as_deref())
+    })
+}
+
+/// Shows new topics, with the defaults of the brokers.
+async fn plan_creation(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    topics: Vec<CreatableTopic>,
+) -> Result<(), CommandError> {
+    let request = CreateTopicsRequest::default()
+        .with_topics(topics)
+        .with_timeout_ms(TIMEOUT_MS)
+        .with_validate_only(true);
+    let response = cluster.call(Destination::Controller, i16::MAX, &request).await?;
+    let mut table = Table::new(&["new_topic", "partitions", "replicas"]);
+    for topic in &response.topics {
+        let subject = format!("topic {}", topic.name.as_str());
+        ClientError::check(&subject, topic.error_code, topic.error_message.as_deref())?;
+        // Users who may not see the settings of the topic get -1.
+        let known = |count: i32| Some(count).filter(|count| *count > 0);
+        table.push([
+            topic.name.as_str().into(),
+            known(topic.num_partitions).into(),
+            known(topic.replication_factor.into()).into(),
+        ]);
+    }
+    screen.show(table)?;
+    screen.announce("Create this topic?")
+}
+
+/// Shows the effect of a new number of partitions, and ends the plan.
+async fn plan_partitions(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    topic: String,
+    count: Option<i32>,
+) -> Result<(), CommandError> {
+    if let Some(count) = count {
+        let found = cluster.topics(std::slice::from_ref(&topic)).await?;
+        let present: usize = found.iter().map(|topic| topic.partitions.len()).sum();
+        if count <= present as i32 {
+            return Err(CommandError::Refused(format!("topic {topic} already has {present} partitions")));
+        }
+        screen.tell(format!("Topic {topic} will grow from {present} to {count} partitions."))?;
+        screen.tell("New records with an existing key may be assigned to a different partition.".into())?;
+    }
+    screen.announce("Change this topic?")
+}
+
+/// Names the topics that a command is about to empty or delete.
+async fn plan(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    topics: &[ClusterTopic],
+) -> Result<(), CommandError> {
+    for topic in topics {
+        screen.tell(contents(cluster, topic).await)?;
+    }
+    Ok(())
+}
+
+/// `orders: 2 partitions, 3 records`
+pub(crate) async fn contents(cluster: &mut ClusterClient, topic: &ClusterTopic) -> String {
+    // A topic can be deleted while a partition is offline or corrupt.
+    let count = match topic.leaders() {
+        Ok(leaders) => records_before(cluster, &leaders, OffsetAt::End).await.ok(),
+        Err(_) => None,
+    };
+    let records = count.map_or("an unknown number of".to_owned(), |count| count.to_string());
+    format!("{}: {} partitions, {records} records", topic.name, topic.partitions.len())
+}
+
+/// Counts offsets, so that transaction markers and records removed by compaction are included.
+pub(crate) async fn records_before(
+    cluster: &mut ClusterClient,
+    partitions: &[(NamedPartition, i32)],
+    end: OffsetAt,
+) -> Result<i64, ClientError> {
+    let starts = cluster.offsets(partitions, OffsetAt::Start).await?;
+    let ends = cluster.offsets(partitions, end).await?;
+    Ok(ends.iter().map(|(place, end)| end - starts.get(place).unwrap_or(end)).sum())
+}
+
+/// Deletes the records below the high watermarks.
+async fn empty(cluster: &mut ClusterClient, topics: &[ClusterTopic]) -> Result<(), ClientError> {
+    let leaders = topics.iter().map(ClusterTopic::leaders).collect::<Result<Vec<_>, _>>()?.concat();
+    let offsets = leaders.into_iter().map(|(place, _)| (place, HIGH_WATERMARK)).collect();
+    cluster.delete_records(&offsets).await.map(drop)
+}
+
+/// Unless the deletion `is_final`, the topics can be restored for some time.
+pub(crate) async fn delete(
+    cluster: &mut ClusterClient,
+    topics: &[String],
+    is_final: bool,
+) -> Result<(), ClientError> {
+    let names = topics.iter().map(|topic| name(topic)).collect();
+    let mut request = DeleteTopicsRequest::default().with_topic_names(names).with_timeout_ms(TIMEOUT_MS);
+    if is_final {
+        request.unknown_tagged_fields.insert(tagged::FINAL, Bytes::new());
+    }
+    let response = cluster.call(Destination::Controller, DELETE_TOPICS, &request).await?;
+    let mut outcomes = ItemOutcomes::default();
+    for topic in &response.responses {
+        let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
+        outcomes.check(format!("topic {name}"), topic.error_code, topic.error_message.as_deref());
+    }
+    outcomes.finish("deleted").map(drop)
+}

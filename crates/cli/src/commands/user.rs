@@ -1,0 +1,105 @@
+//! `drave user`
+
+use crate::operations::target::ClusterArgs;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::Table;
+use crate::terminal::screen::Screen;
+use clap::{Args, Subcommand};
+use client::{ClusterClient, ItemOutcomes};
+use std::io::{BufRead, IsTerminal, stdin};
+use transport::sasl::ScramHash;
+
+/// The number that RFC 7677 asks for.
+const ITERATIONS: i32 = 4096;
+
+#[derive(Clone, Debug, Args)]
+pub struct UserArgs {
+    #[command(subcommand)]
+    action: UserAction,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum UserAction {
+    /// Lists the users with SCRAM credentials
+    List,
+    /// Creates a SCRAM user or changes a password. Prompts for the password, or reads one line from standard input
+    Set { name: String },
+    /// Deletes a user's SCRAM credentials
+    Delete { name: String },
+}
+
+impl UserArgs {
+    pub async fn run(self) -> Result<(), CommandError> {
+        let mut cluster = self.cluster.connect().await?;
+        let mut screen = Screen::Terminal(self.cluster.output);
+        self.perform(&mut cluster, &mut screen).await
+    }
+
+    pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+        match self.action {
+            UserAction::List => {
+                let mut table = Table::new(&["user", "mechanisms"]);
+                for user in cluster.scram_users(None).await? {
+                    let mechanisms = user.credentials.iter().map(|(hash, _)| hash.mechanism().name());
+                    table.push([user.name.into(), mechanisms.collect()]);
+                }
+                screen.show(table)?;
+            }
+            UserAction::Set { name } => {
+                let password = password(screen, &name)?;
+                if screen.wants_plan() && !cluster.scram_users(Some(&name)).await?.is_empty() {
+                    screen.tell(format!("User {name} already exists. The password will be replaced."))?;
+                }
+                screen.announce(&format!("Set the password for user {name}?"))?;
+                // Clients choose between both mechanisms.
+                let mut outcomes = ItemOutcomes::default();
+                for hash in [ScramHash::Sha256, ScramHash::Sha512] {
+                    let outcome = cluster.set_password(&name, hash, &password, ITERATIONS).await;
+                    outcomes.add(hash.mechanism().name().into(), outcome);
+                }
+                outcomes.finish("password set")?;
+            }
+            UserAction::Delete { name } => {
+                let users = cluster.scram_users(Some(&name)).await?;
+                let credentials: Vec<_> = users.into_iter().flat_map(|user| user.credentials).collect();
+                if credentials.is_empty() {
+                    return Err(CommandError::NotFound(format!("user {name} does not exist")));
+                }
+                screen
+                    .announce(&format!("Delete user {name}? Existing connections remain authenticated."))?;
+                for (hash, _) in credentials {
+                    cluster.delete_password(&name, hash).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+const NOT_UTF8: &str =
+    "the password is not valid UTF-8: convert it, for example with iconv -f UTF-16 -t UTF-8";
+
+/// A terminal does not show the password.
+fn password(screen: &Screen, user: &str) -> Result<String, CommandError> {
+    let password = if let Screen::Page(page) = screen {
+        page.input.clone()
+    } else if stdin().is_terminal() {
+        rpassword::prompt_password(format!("Password for {user}: "))?
+    } else {
+        let mut line = vec![];
+        stdin().lock().read_until(b'\n', &mut line)?;
+        let line = String::from_utf8(line).map_err(|_| CommandError::Usage(NOT_UTF8.into()))?;
+        // Editors write a byte order mark at the start of a file.
+        line.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned()
+    };
+    // Text in UTF-16 has zeros.
+    if password.contains('\0') {
+        return Err(CommandError::Usage(NOT_UTF8.into()));
+    }
+    if password.is_empty() {
+        return Err(CommandError::Usage("expected a password on standard input".into()));
+    }
+    Ok(password)
+}

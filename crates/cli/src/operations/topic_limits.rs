@@ -1,0 +1,133 @@
+//! The settings with which a topic would delete or reject copied or imported records.
+
+use crate::commands::config::QUEUE_GROUPS;
+use crate::commands::waiting::DescribedSettings;
+use client::{ClientError, ClusterClient};
+use common::seam::Clock;
+use std::collections::BTreeMap;
+use storage::batch::{BatchBuilder, BuildError, HEADER_LEN, Prepared};
+use storage::compress::{Codec, Compression};
+
+pub const BEFORE_MAX: &str = "message.timestamp.before.max.ms";
+pub const AFTER_MAX: &str = "message.timestamp.after.max.ms";
+pub const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+
+/// The effective settings of a topic. Empty if the user may not describe them.
+#[derive(Clone, Debug, Default)]
+pub struct TopicLimits(pub BTreeMap<String, String>);
+
+/// The properties of records that are subject to limits.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RecordExtent {
+    /// The lowest and the highest timestamp.
+    pub times: Option<(i64, i64)>,
+    /// The size of the largest partition.
+    pub partition_bytes: u64,
+    pub largest_batch: usize,
+}
+
+impl RecordExtent {
+    /// A negative timestamp stands for none.
+    pub fn add_time(&mut self, timestamp: i64) {
+        if timestamp >= 0 {
+            let (lowest, highest) = self.times.unwrap_or((timestamp, timestamp));
+            self.times = Some((lowest.min(timestamp), highest.max(timestamp)));
+        }
+    }
+}
+
+impl TopicLimits {
+    pub async fn of(cluster: &mut ClusterClient, topic: &str) -> Result<TopicLimits, ClientError> {
+        Ok(DescribedSettings::of(cluster, topic)
+            .await?
+            .map(|settings| TopicLimits(settings.0))
+            .unwrap_or_default())
+    }
+
+    /// The size up to which records share a batch. It leaves room for the overhead of the batch and its codec.
+    pub fn batch_budget(&self, preferred: usize) -> usize {
+        self.max_batch_bytes().map_or(preferred, |limit| preferred.min(limit / 2))
+    }
+
+    pub fn has(&self, key: &str, word: &str) -> bool {
+        self.0.get(key).is_some_and(|value| value.contains(word))
+    }
+
+    /// Queues and schedules keep records until they are delivered.
+    pub fn is_exempt_from_retention(&self) -> bool {
+        [QUEUE_GROUPS, "drave.schedule.target"]
+            .iter()
+            .any(|key| self.0.get(*key).is_some_and(|value| !value.is_empty()))
+    }
+
+    /// The value of a limit, if it is in effect.
+    pub fn limit(&self, key: &str) -> Option<i64> {
+        let applies = match key {
+            "retention.ms" | "retention.bytes" => {
+                self.has("cleanup.policy", "delete") && !self.is_exempt_from_retention()
+            }
+            BEFORE_MAX | AFTER_MAX => !self.has(TIMESTAMP_TYPE, "LogAppendTime"),
+            _ => true,
+        };
+        self.0.get(key)?.trim().parse().ok().filter(|limit| applies && (0..i64::MAX).contains(limit))
+    }
+
+    pub fn max_batch_bytes(&self) -> Option<usize> {
+        self.limit("max.message.bytes").map(|limit| limit as usize)
+    }
+
+    /// The settings that conflict with these records, and the values that they need.
+    pub fn needed(&self, records: &RecordExtent) -> BTreeMap<&'static str, String> {
+        let now = Clock::wall().unix_ms();
+        let (oldest, newest) = records.times.unwrap_or((now, now));
+        let largest = records.largest_batch as i64;
+        let demands = [
+            ("retention.ms", now - oldest, -1),
+            ("retention.bytes", records.partition_bytes as i64, -1),
+            ("max.message.bytes", largest, largest),
+            (BEFORE_MAX, now - oldest, i64::MAX),
+            (AFTER_MAX, newest - now, i64::MAX),
+        ];
+        let conflicts = demands
+            .into_iter()
+            .filter(|(key, demand, _)| self.limit(key).is_some_and(|limit| *demand > limit));
+        conflicts.map(|(key, _, value)| (key, value.to_string())).collect()
+    }
+
+    /// Warns if the records will lose their timestamps.
+    pub fn warn_of_append_time(&self, topic: &str) {
+        if self.has(TIMESTAMP_TYPE, "LogAppendTime") {
+            crate::terminal::output::warn(&format!(
+                "{topic} uses {TIMESTAMP_TYPE}=LogAppendTime: the record timestamps will be overwritten"
+            ));
+        }
+    }
+
+    /// Builds a batch of existing records. Falls back to other codecs if it exceeds `max.message.bytes`, because the
+    /// original producer may have used a more effective one.
+    pub fn fitting_batch(
+        &self,
+        codec: Codec,
+        fill: &dyn Fn(BatchBuilder) -> BatchBuilder,
+    ) -> Result<Prepared, BuildError> {
+        let build = |codec| fill(BatchBuilder::new(Compression::from(codec))).finish();
+        let fits = |batch: &Prepared| {
+            self.max_batch_bytes().is_none_or(|limit| HEADER_LEN + batch.body.len() <= limit)
+        };
+        let preferred = build(codec)?;
+        if fits(&preferred) {
+            return Ok(preferred);
+        }
+        Ok([Codec::None, Codec::Gzip, Codec::Zstd]
+            .into_iter()
+            .flat_map(build)
+            .find(fits)
+            .unwrap_or(preferred))
+    }
+}
+
+/// The command that gives a topic these settings.
+pub fn set_command(topic: &str, settings: &BTreeMap<&str, String>) -> String {
+    let assignments = settings.iter().map(|(key, value)| format!(" {key}={value}"));
+    format!("drave topic set {topic}{}", assignments.collect::<String>())
+}

@@ -1,0 +1,90 @@
+//! The errors of commands, and their exit codes.
+
+use client::ClientError;
+use common::types::ErrorCode;
+use schema::registry::RegistryError;
+use std::io;
+use thiserror::Error;
+
+#[derive(Debug, Error)]
+pub enum CommandError {
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    #[error("{}", crate::terminal::output::visible(&.0.message))]
+    Registry(#[from] RegistryError),
+    #[error("{0}")]
+    Usage(String),
+    #[error("{0}")]
+    NotFound(String),
+    #[error("{0}")]
+    Refused(String),
+    /// A page of the console shows the plan of a change, which has not begun.
+    #[error("nothing was changed: the plan was not confirmed")]
+    Unconfirmed,
+    /// One of Kafka's tools has printed the errors among its results.
+    #[error("the errors reported on standard output")]
+    Reported,
+    #[error("interrupted")]
+    Interrupted,
+    /// A part of the work may be done.
+    #[error("{cause}; {advice}")]
+    Incomplete { cause: Box<CommandError>, advice: String },
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+impl CommandError {
+    /// For the console: the first paragraph, without the usage and the advice to try `--help`.
+    pub(crate) fn from_parser(error: clap::Error) -> CommandError {
+        let text = error.to_string();
+        CommandError::Usage(
+            text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ").into(),
+        )
+    }
+
+    /// Adds what was done, and how to continue.
+    pub fn with_advice(self, advice: String) -> CommandError {
+        CommandError::Incomplete { cause: Box::new(self), advice }
+    }
+
+    /// 1 failure, 2 wrong usage, 3 not found, 4 not reachable, 5 not allowed.
+    pub fn exit_code(&self) -> u8 {
+        match self {
+            CommandError::Incomplete { cause, .. } => cause.exit_code(),
+            CommandError::Registry(error) => match error.status() {
+                404 => 3,
+                500.. => 4,
+                401 | 403 => 5,
+                _ => 1,
+            },
+            CommandError::Usage(_) => 2,
+            CommandError::NotFound(_) => 3,
+            CommandError::Refused(_)
+            | CommandError::Unconfirmed
+            | CommandError::Reported
+            | CommandError::Interrupted
+            | CommandError::Io(_) => 1,
+            CommandError::Client(error) if error.is_outage() => 4,
+            CommandError::Client(ClientError::Login { .. }) => 5,
+            CommandError::Client(error) => match error.code() {
+                Some(
+                    ErrorCode::UnknownTopicOrPartition
+                    | ErrorCode::UnknownTopicId
+                    | ErrorCode::ResourceNotFound
+                    | ErrorCode::GroupIdNotFound,
+                ) => 3,
+                Some(
+                    ErrorCode::TopicAuthorizationFailed
+                    | ErrorCode::GroupAuthorizationFailed
+                    | ErrorCode::ClusterAuthorizationFailed,
+                ) => 5,
+                _ => 1,
+            },
+        }
+    }
+
+    /// The reader of the output has seen enough.
+    pub fn is_closed_pipe(&self) -> bool {
+        matches!(self, CommandError::Io(error) if error.kind() == io::ErrorKind::BrokenPipe)
+    }
+}

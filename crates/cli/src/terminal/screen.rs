@@ -1,0 +1,168 @@
+//! The place where a command shows its results and asks its questions: a terminal, or a page of the console.
+
+use super::error::CommandError;
+use super::output::{OutputFormat, Table, stderr};
+use super::stop_signals::on_interrupt;
+use crate::operations::target::confirm;
+use client::NamedPartition;
+use serde_json::{Value, json};
+use std::io::{self, IsTerminal, Write};
+
+#[derive(Debug)]
+pub enum Screen {
+    Terminal(Option<OutputFormat>),
+    Page(CommandPage),
+}
+
+/// A command that the console runs for its user, and what it has shown.
+#[derive(Debug, Default)]
+pub struct CommandPage {
+    /// The user has seen the plan, and wants the change.
+    pub is_confirmed: bool,
+    /// Stands for standard input.
+    pub input: String,
+    pub lines: Vec<String>,
+    pub tables: Vec<Table>,
+    /// A terminal would ask before this change too.
+    pub is_dangerous: bool,
+    /// Partitions whose preferred leaders must be elected once they have moved.
+    pub reassigned: Vec<NamedPartition>,
+}
+
+impl Screen {
+    pub fn show(&mut self, table: Table) -> io::Result<()> {
+        match self {
+            Screen::Terminal(format) => table.print(*format)?,
+            Screen::Page(page) => page.tables.push(table),
+        }
+        Ok(())
+    }
+
+    /// Shows a line that is no result.
+    pub fn tell(&mut self, line: String) -> io::Result<()> {
+        match self {
+            Screen::Terminal(_) => writeln!(stderr(), "{line}")?,
+            Screen::Page(page) => page.lines.push(line),
+        }
+        Ok(())
+    }
+
+    /// Shows a problem that does not end the command.
+    pub fn warn(&mut self, problem: String) -> io::Result<()> {
+        match self {
+            Screen::Terminal(_) => self.tell(format!("drave: {problem}")),
+            Screen::Page(_) => self.tell(problem),
+        }
+    }
+
+    /// Sets the message for an interrupt from now on: the work that is done, and how to continue.
+    pub fn on_interrupt(&self, advice: &str) {
+        if matches!(self, Screen::Terminal(_)) {
+            on_interrupt(advice);
+        }
+    }
+
+    /// Asks before a change that loses data, unless `yes` says that the user wants it. The plan is on the screen.
+    pub fn confirm(&mut self, question: &str, yes: bool) -> Result<(), CommandError> {
+        match self {
+            Screen::Terminal(_) => confirm(question, yes),
+            Screen::Page(page) => {
+                page.is_dangerous = true;
+                self.announce(question)
+            }
+        }
+    }
+
+    /// Warns of the replicas or records that a change removes, and asks on a terminal. Unlike [`Screen::confirm`], it
+    /// lets a script continue without `--yes`, as earlier releases did. A page asks with [`Screen::announce`].
+    pub fn confirm_losses(
+        &mut self,
+        losses: &[String],
+        question: &str,
+        yes: bool,
+    ) -> Result<(), CommandError> {
+        losses.iter().try_for_each(|loss| self.warn(format!("warning: {loss}")))?;
+        match self {
+            Screen::Terminal(_) if !losses.is_empty() && io::stdin().is_terminal() => confirm(question, yes),
+            Screen::Terminal(_) => Ok(()),
+            Screen::Page(page) => {
+                page.is_dangerous |= !losses.is_empty();
+                Ok(())
+            }
+        }
+    }
+
+    /// Ends a command whose output lacks a part. A page would hide the output after an error, so it gets a warning.
+    pub fn incomplete(&mut self, why: String) -> Result<(), CommandError> {
+        match self {
+            Screen::Terminal(_) => Err(CommandError::Refused(why)),
+            Screen::Page(_) => Ok(self.warn(why)?),
+        }
+    }
+
+    /// Shows results from all nodes, which are incomplete if any nodes were `silent`.
+    pub fn show_without(&mut self, table: Table, silent: &[i32]) -> Result<(), CommandError> {
+        self.show(table)?;
+        if silent.is_empty() {
+            return Ok(());
+        }
+        let nodes: Vec<String> = silent.iter().map(i32::to_string).collect();
+        self.incomplete(format!("the output excludes nodes that are not responding: {}", nodes.join(", ")))
+    }
+
+    /// Whether the user of a page has seen the plan already.
+    pub fn is_confirmed(&self) -> bool {
+        matches!(self, Screen::Page(page) if page.is_confirmed)
+    }
+
+    /// Names a change for which a terminal does not ask. On a page, it needs the consent of the user.
+    pub fn announce(&mut self, change: &str) -> Result<(), CommandError> {
+        match self {
+            Screen::Page(page) if !page.is_confirmed => {
+                page.lines.push(change.to_owned());
+                Err(CommandError::Unconfirmed)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether [`Screen::announce`] will ask, so that the plan is worth its requests.
+    pub fn wants_plan(&self) -> bool {
+        matches!(self, Screen::Page(page) if !page.is_confirmed)
+    }
+
+    /// Refuses a command that continues until the user stops it, or that needs much memory.
+    pub fn need_terminal(&self) -> Result<(), CommandError> {
+        match self {
+            Screen::Terminal(_) => Ok(()),
+            Screen::Page(_) => {
+                Err(CommandError::Refused("this command is not available in the console".into()))
+            }
+        }
+    }
+}
+
+impl CommandPage {
+    /// `is_plan`: the change waits for the consent of the user.
+    pub fn into_json(self, is_plan: bool) -> Value {
+        let tables: Vec<Value> = self.tables.into_iter().map(Table::into_json).collect();
+        json!({ "isPlan": is_plan, "isDangerous": self.is_dangerous, "lines": self.lines, "tables": tables })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_asks_before_any_change() {
+        for (is_confirmed, expected) in [(false, true), (true, false)] {
+            let mut screen = Screen::Page(CommandPage { is_confirmed, ..CommandPage::default() });
+            assert_eq!(screen.wants_plan(), expected);
+            for asked in [screen.announce("a"), screen.confirm("b", true)] {
+                assert_eq!(matches!(asked, Err(CommandError::Unconfirmed)), expected, "{asked:?}");
+            }
+        }
+        assert!(Screen::Terminal(None).announce("a").is_ok());
+    }
+}

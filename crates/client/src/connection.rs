@@ -1,0 +1,193 @@
+//! A connection to one broker. Each request has the newest version that both sides support.
+
+use super::error::{ClientError, CloseCause};
+use super::link::{Connector, Link, OpenLink};
+use bytes::{Bytes, BytesMut};
+use common::types::Wall;
+use config::HostPort;
+use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader};
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+use transport::messages::apis::name_or_key;
+use transport::wire::codec::decode_response;
+use transport::wire::header::COMMAND_CLIENT_ID;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// For the first response, after which others may take longer. The system accepts connections for a node that hangs.
+const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Far below the 10 minutes after which brokers close idle connections by default.
+const MAX_IDLE: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+/// First version with the name and version of the client's software.
+const VERSIONS_WITH_SOFTWARE: i16 = 3;
+/// UNSUPPORTED_VERSION. The response has version 0 then (KIP-511).
+const UNSUPPORTED: [u8; 2] = 35_i16.to_be_bytes();
+
+#[derive(Debug)]
+pub struct ClientConnection {
+    pub address: HostPort,
+    link: Link,
+    /// The lowest and the highest supported version, by API key.
+    pub versions: BTreeMap<i16, (i16, i16)>,
+    correlation_id: i32,
+    is_bootstrap: bool,
+    last_used: Instant,
+    /// The end of the login, with a margin. `None` if it does not end.
+    expires: Option<Instant>,
+}
+
+impl ClientConnection {
+    /// Connects to the broker with this id at its address.
+    pub async fn open(
+        connector: &Connector,
+        id: i32,
+        address: &HostPort,
+    ) -> Result<ClientConnection, ClientError> {
+        // A broker id comes from a response of the cluster, so the security settings have worked before.
+        let is_bootstrap = id < 0;
+        let cause = if is_bootstrap { CloseCause::NoResponse } else { CloseCause::Stopped };
+        let opened = timeout(CONNECT_TIMEOUT, connector.open(id, address)).await;
+        let OpenLink { link, expires } = match opened {
+            Ok(Ok(opened)) => opened,
+            Ok(Err(error)) => return Err(failed(address, &error, cause)),
+            Err(_) => return Err(failed(address, &io::ErrorKind::TimedOut.into(), cause)),
+        };
+        let mut connection = ClientConnection {
+            address: address.clone(),
+            link,
+            versions: BTreeMap::new(),
+            correlation_id: 0,
+            is_bootstrap,
+            last_used: Instant::now(),
+            expires,
+        };
+        match timeout(FIRST_RESPONSE_TIMEOUT, connection.negotiate()).await {
+            Ok(negotiated) => negotiated.map(|()| connection),
+            Err(_) => Err(failed(address, &io::ErrorKind::TimedOut.into(), cause)),
+        }
+    }
+
+    /// Whether the broker may close this connection soon, so that a request could be lost.
+    pub fn is_stale(&self) -> bool {
+        self.last_used.elapsed() > MAX_IDLE || self.expires.is_some_and(|end| Instant::now() >= end)
+    }
+
+    /// The end of the broker's certificate. `None` without TLS.
+    pub fn certificate_end(&self) -> Option<Wall> {
+        match &self.link {
+            Link::Network(stream) => stream.peer_valid_until(),
+            Link::Process(_) => None,
+        }
+    }
+
+    async fn negotiate(&mut self) -> Result<(), ClientError> {
+        let request = ApiVersionsRequest::default()
+            .with_client_software_name(StrBytes::from_static_str(COMMAND_CLIENT_ID))
+            .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
+        let mut response = self.exchange(VERSIONS_WITH_SOFTWARE, &request).await?;
+        let version = if response.starts_with(&UNSUPPORTED) { 0 } else { VERSIONS_WITH_SOFTWARE };
+        if version == 0 {
+            // The error response of Kafka before 2.4 lists no versions.
+            response = self.exchange(version, &ApiVersionsRequest::default()).await?;
+        }
+        let response: ApiVersionsResponse = decode_response(response, version)
+            .map_err(|error| self.malformed(ApiVersionsRequest::KEY, &error))?;
+        let range = |api: &kafka_protocol::messages::api_versions_response::ApiVersion| {
+            (api.api_key, (api.min_version, api.max_version))
+        };
+        self.versions = response.api_keys.iter().map(range).collect();
+        Ok(())
+    }
+
+    /// Sends a request with `newest` as its highest version, and waits for the response.
+    pub async fn call<R: Request>(&mut self, newest: i16, request: &R) -> Result<R::Response, ClientError> {
+        let (min, max) = self.versions.get(&R::KEY).copied().unwrap_or((1, 0));
+        let version = newest.min(R::VERSIONS.max).min(max);
+        if version < min.max(R::VERSIONS.min) {
+            let address = self.address.to_string();
+            return Err(ClientError::Unsupported { address, api: name_or_key(R::KEY) });
+        }
+        let response = self.exchange(version, request).await?;
+        decode_response(response, version).map_err(|error| self.malformed(R::KEY, &error))
+    }
+
+    /// Returns the body of the response.
+    async fn exchange<R: Request>(&mut self, version: i16, request: &R) -> Result<Bytes, ClientError> {
+        let frame = self.frame(version, request).map_err(|_| ClientError::Unsupported {
+            address: self.address.to_string(),
+            api: format!("{} with these options", name_or_key(R::KEY)),
+        })?;
+        // Responses to ApiVersions always have the first version of the header.
+        let header = if R::KEY == ApiVersionsRequest::KEY { 0 } else { R::Response::header_version(version) };
+        self.exchange_frame(R::KEY, frame.freeze(), header).await
+    }
+
+    /// Does not depend on the API, so that the program has it only once.
+    async fn exchange_frame(&mut self, key: i16, frame: Bytes, header: i16) -> Result<Bytes, ClientError> {
+        let sent = Instant::now();
+        let exchanged = timeout(RESPONSE_TIMEOUT, self.link.exchange(frame)).await;
+        self.last_used = Instant::now();
+        let mut response = match exchanged.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+            Ok(response) => response,
+            Err(error) => return Err(failed(&self.address, &error, self.close_cause(sent))),
+        };
+        match ResponseHeader::decode(&mut response, header) {
+            Ok(header) if header.correlation_id == self.correlation_id => Ok(response),
+            Ok(_) => Err(self.malformed(key, &"the correlation id does not match the request")),
+            Err(error) => Err(self.malformed(key, &error)),
+        }
+    }
+
+    /// Encodes a request with its length. Fails if the version lacks a field that is set.
+    fn frame<R: Request>(&mut self, version: i16, request: &R) -> Result<BytesMut, String> {
+        self.correlation_id += 1;
+        let header = RequestHeader::default()
+            .with_request_api_key(R::KEY)
+            .with_request_api_version(version)
+            .with_correlation_id(self.correlation_id)
+            .with_client_id(Some(StrBytes::from_static_str(COMMAND_CLIENT_ID)));
+        let mut frame = BytesMut::from(&[0; 4][..]);
+        header.encode(&mut frame, R::header_version(version)).map_err(|error| error.to_string())?;
+        request.encode(&mut frame, version).map_err(|error| error.to_string())?;
+        let len = frame.len() as u32 - 4;
+        frame[..4].copy_from_slice(&len.to_be_bytes());
+        Ok(frame)
+    }
+
+    fn close_cause(&self, sent: Instant) -> CloseCause {
+        if self.is_bootstrap {
+            CloseCause::of(self.correlation_id, sent.elapsed())
+        } else {
+            CloseCause::Stopped
+        }
+    }
+
+    fn malformed(&self, key: i16, why: &dyn std::fmt::Display) -> ClientError {
+        ClientError::Malformed {
+            address: self.address.to_string(),
+            api: name_or_key(key),
+            why: why.to_string(),
+        }
+    }
+}
+
+fn failed(address: &HostPort, error: &io::Error, cause: CloseCause) -> ClientError {
+    let address = address.to_string();
+    let why = error.to_string();
+    match error.kind() {
+        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
+            ClientError::Closed { address, cause }
+        }
+        // From the TLS handshake or the login.
+        io::ErrorKind::Other => ClientError::Login { address, why },
+        io::ErrorKind::TimedOut => ClientError::Unreachable { address, why: "it is not responding".into() },
+        // The second kind comes from the address ::1 of localhost on a system without IPv6.
+        io::ErrorKind::ConnectionRefused | io::ErrorKind::AddrNotAvailable => {
+            ClientError::NotListening { address }
+        }
+        _ => ClientError::Unreachable { address, why },
+    }
+}

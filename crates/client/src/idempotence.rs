@@ -1,0 +1,45 @@
+//! Appends that are repeated without duplicates, because their batches have sequence numbers.
+
+use super::cluster::ClusterClient;
+use super::error::ClientError;
+use bytes::Bytes;
+use common::types::ErrorCode;
+use common::types::NamedPartition;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// Long enough for the restart of a broker.
+const MAX_OUTAGE: Duration = Duration::from_secs(30);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+impl ClusterClient {
+    /// Appends a batch of an idempotent producer. Repeats the request while brokers restart, and updates `leader`.
+    /// Returns the offset of the first record.
+    pub async fn append_once(
+        &mut self,
+        place: &NamedPartition,
+        leader: &mut i32,
+        batch: Bytes,
+    ) -> Result<i64, ClientError> {
+        let begun = Instant::now();
+        loop {
+            match self.produce(place, *leader, batch.clone()).await {
+                Err(error) if can_pass(&error) && begun.elapsed() < MAX_OUTAGE => {
+                    sleep(RETRY_INTERVAL).await;
+                    *leader = self.leader(place).await.unwrap_or(*leader);
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+}
+
+fn can_pass(error: &ClientError) -> bool {
+    let codes = [
+        ErrorCode::NotEnoughReplicas,
+        ErrorCode::NotEnoughReplicasAfterAppend,
+        ErrorCode::RequestTimedOut,
+        ErrorCode::UnknownTopicOrPartition,
+    ];
+    error.is_outage() || error.is_transient() || error.code().is_some_and(|code| codes.contains(&code))
+}

@@ -1,0 +1,126 @@
+//! Checks of stored data, the acceptance of lost records, backups, and the balancer. Only Drave has them.
+
+use super::cluster::{ClusterClient, Destination};
+use super::error::ClientError;
+use bytes::Bytes;
+use common::mirror::{MirrorReport, MirrorRequest};
+use common::types::ErrorCode;
+use kafka_protocol::messages::DescribeClusterRequest;
+use placement::report::{BalancerReport, BalancerRequest};
+use schema::registry::{RegistryRequest, RegistryResponse};
+use serde::de::DeserializeOwned;
+use transport::wire::backup::{BackupReport, BackupRequest};
+use transport::wire::integrity::{CheckReport, IntegrityRequest, IntegrityResponse, UnrepairedDamage};
+use transport::wire::tagged;
+
+impl ClusterClient {
+    /// Starts or polls a check.
+    pub async fn check_report(
+        &mut self,
+        node: i32,
+        request: &IntegrityRequest,
+    ) -> Result<CheckReport, ClientError> {
+        match self.integrity(node, request).await? {
+            IntegrityResponse::Check(report) if report.node == node => Ok(report),
+            IntegrityResponse::Check(report) => Err(ClientError::Unreachable {
+                address: format!("node {node}"),
+                why: format!("node {} responds at its address", report.node),
+            }),
+            IntegrityResponse::Loss(_) => Err(malformed(node)),
+        }
+    }
+
+    /// Describes or accepts a loss.
+    pub async fn leader_damage(
+        &mut self,
+        leader: i32,
+        request: &IntegrityRequest,
+    ) -> Result<Option<UnrepairedDamage>, ClientError> {
+        match self.integrity(leader, request).await? {
+            IntegrityResponse::Loss(damage) => Ok(damage),
+            IntegrityResponse::Check(_) => Err(malformed(leader)),
+        }
+    }
+
+    async fn integrity(
+        &mut self,
+        node: i32,
+        request: &IntegrityRequest,
+    ) -> Result<IntegrityResponse, ClientError> {
+        IntegrityResponse::decode(&self.exchange_field(node, tagged::INTEGRITY, request.encode()).await?)
+            .ok_or_else(|| malformed(node))
+    }
+
+    pub async fn backup_report(
+        &mut self,
+        node: i32,
+        request: &BackupRequest,
+    ) -> Result<BackupReport, ClientError> {
+        let field = serde_json::to_vec(request).unwrap_or_default().into();
+        serde_json::from_slice(&self.exchange_field(node, tagged::BACKUP, field).await?)
+            .map_err(|_| malformed(node))
+    }
+
+    /// Asks the broker that runs the balancer.
+    pub async fn balancer(&mut self, order: Option<BalancerRequest>) -> Result<BalancerReport, ClientError> {
+        self.ask_lowest_broker(tagged::BALANCER, serde_json::to_vec(&order).unwrap_or_default()).await
+    }
+
+    /// The parts of the report that every broker knows. Empty without the permission, and for Kafka.
+    pub async fn stored_balancer_state(&mut self) -> BalancerReport {
+        let request =
+            DescribeClusterRequest::default().with_unknown_tagged_field(tagged::BALANCER, "null".into());
+        let response = self.call(Destination::Any, i16::MAX, &request).await.unwrap_or_default();
+        let field = response.unknown_tagged_fields.get(&tagged::BALANCER);
+        field.and_then(|field| serde_json::from_slice(field).ok()).unwrap_or_default()
+    }
+
+    /// Asks the broker that supervises the mirrors.
+    pub async fn mirror(&mut self, request: &MirrorRequest) -> Result<MirrorReport, ClientError> {
+        self.ask_lowest_broker(tagged::MIRROR, serde_json::to_vec(request).unwrap_or_default()).await
+    }
+
+    pub async fn ask_registry(&mut self, request: &RegistryRequest) -> Result<RegistryResponse, ClientError> {
+        self.ask_lowest_broker(tagged::SCHEMA_REQUEST, serde_json::to_vec(request).unwrap_or_default()).await
+    }
+
+    async fn ask_lowest_broker<T: DeserializeOwned>(
+        &mut self,
+        tag: i32,
+        field: Vec<u8>,
+    ) -> Result<T, ClientError> {
+        // Updates the brokers that serve clients.
+        self.topics(&[]).await?;
+        let node = self.brokers.keys().next().copied().unwrap_or(self.controller);
+        serde_json::from_slice(&self.exchange_field(node, tag, field.into()).await?)
+            .map_err(|_| malformed(node))
+    }
+
+    async fn exchange_field(&mut self, node: i32, tag: i32, field: Bytes) -> Result<Bytes, ClientError> {
+        let unsupported = || ClientError::Unsupported {
+            address: format!("node {node}"),
+            api: "this command, which needs Drave 0.4.0 or later".into(),
+        };
+        let request = DescribeClusterRequest::default().with_unknown_tagged_field(tag, field);
+        let response = match self.call(Destination::Broker(node), i16::MAX, &request).await {
+            Err(ClientError::Unsupported { .. }) => return Err(unsupported()),
+            response => response?,
+        };
+        let subject = match ErrorCode::from_code(response.error_code) {
+            // A controller has ignored the field.
+            Some(ErrorCode::MismatchedEndpointType) => return Err(unsupported()),
+            Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) => "the topic".to_owned(),
+            _ => format!("node {node}"),
+        };
+        ClientError::check(&subject, response.error_code, response.error_message.as_deref())?;
+        response.unknown_tagged_fields.get(&tag).cloned().ok_or_else(unsupported)
+    }
+}
+
+fn malformed(node: i32) -> ClientError {
+    ClientError::Malformed {
+        address: format!("node {node}"),
+        api: "DescribeCluster".into(),
+        why: "unknown report format".into(),
+    }
+}

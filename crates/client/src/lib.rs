@@ -1,0 +1,66 @@
+//! A client for the commands, the console and mirrors. It works with any Kafka cluster, by public APIs alone. Only
+//! `reopen` and `integrity` need Drave.
+//!
+//! ```text
+//!   commands ─┬─► ClusterClient ──► ClientConnection ─┬─► Dialer: over the network
+//!   console ──┘                     for each broker   └─► HostBroker: within its process
+//! ```
+
+#![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
+mod acls;
+mod cluster;
+mod configs;
+mod connection;
+mod error;
+mod features;
+mod group_samples;
+mod groups;
+mod idempotence;
+mod integrity;
+mod link;
+mod membership;
+mod moves;
+mod offsets;
+mod outcomes;
+mod quorum;
+mod quotas;
+mod records;
+mod reopen;
+#[cfg(any(test, feature = "testing"))]
+pub mod scripted_broker;
+mod share_groups;
+mod share_membership;
+mod shared_records;
+mod source_groups;
+mod source_topics;
+mod streams_groups;
+mod tokens;
+mod traffic;
+mod users;
+
+pub use acls::{Acl, AclOperation, AclTarget};
+pub use cluster::{ClusterBroker, ClusterClient, ClusterPartition, ClusterTopic, Destination};
+pub use common::types::NamedPartition;
+pub use configs::{ConfigOwner, DescribedConfig, ValueSource};
+pub use error::ClientError;
+pub use features::{ClusterFeature, ClusterFeatures, LevelChange, WantedLevel};
+pub use group_samples::ProgressSample;
+pub use groups::{ConsumerGroup, CoordinatedGroup, GroupConsumer};
+pub use link::{HostAnswer, HostBroker};
+pub use membership::GroupMembership;
+pub use moves::{DescribedLogDir, ElectionKind, LogDirReplica, OngoingMove, PartitionMove};
+pub use offsets::OffsetAt;
+pub use outcomes::ItemOutcomes;
+pub use quorum::{ControllerListener, DescribedQuorum, QuorumMember};
+pub use quotas::{ListedQuotas, OwnerFilter, OwnerName, QuotaOwner};
+pub use records::{BatchTransaction, ConsumedRecord, partition_of, read_batch};
+pub use reopen::RedriveOutcome;
+pub use share_groups::{DescribedShareGroup, SharedOffsets};
+pub use share_membership::ShareMembership;
+pub use shared_records::{AcknowledgeType, SharedRecords};
+pub use source_groups::SourceGroup;
+pub use source_topics::{MirroredSettings, SourceBatches, SourceFetch, SourceTopic};
+pub use streams_groups::{DescribedStreamsGroup, StreamsThread, ThreadTasks};
+pub use tokens::{ListedToken, PrincipalName};
+pub use users::ListedUser;

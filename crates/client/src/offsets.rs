@@ -1,0 +1,280 @@
+//! The offsets of partitions.
+
+use super::cluster::{ClusterClient, Destination};
+use super::error::ClientError;
+use super::outcomes::ItemOutcomes;
+use bytes::Bytes;
+use common::types::ErrorCode;
+use common::types::NamedPartition;
+use kafka_protocol::protocol::StrBytes;
+use std::collections::{BTreeMap, BTreeSet};
+use transport::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use transport::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use transport::messages::list_offsets_response::ListOffsetsPartitionResponse;
+use transport::messages::{BrokerId, DeleteRecordsRequest, ListOffsetsRequest, TopicName};
+use transport::wire::tagged;
+
+const TIMEOUT_MS: i32 = 30_000;
+/// The offset of a response if there is no such record.
+const NONE: i64 = -1;
+/// DeleteRecords has no error messages, and one code for all causes.
+const NOT_DELETABLE: &str = "the topic is protected, compacted or a read-only mirror: deleting records requires \
+     drave.deletion.protection=false and a cleanup.policy that includes delete";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OffsetAt {
+    Start,
+    End,
+    /// The last stable offset: the end for readers of committed records.
+    StableEnd,
+    /// The first record with this timestamp or a later one, in milliseconds since the epoch. The end if there is none.
+    Time(i64),
+    /// The record with the highest timestamp.
+    Newest,
+    /// The first record that is on the disks of the brokers, and not only in tiered storage.
+    LocalStart,
+    /// The last record in tiered storage.
+    TieredEnd,
+    /// The first record that is not yet in tiered storage.
+    PendingUpload,
+}
+
+impl OffsetAt {
+    fn timestamp(self) -> i64 {
+        match self {
+            OffsetAt::Start => -2,
+            OffsetAt::End | OffsetAt::StableEnd => -1,
+            OffsetAt::Time(ms) => ms.max(0),
+            OffsetAt::Newest => -3,
+            OffsetAt::LocalStart => -4,
+            OffsetAt::TieredEnd => -5,
+            OffsetAt::PendingUpload => -6,
+        }
+    }
+}
+
+impl ClusterClient {
+    /// The offsets of partitions, each with its leader.
+    pub async fn offsets(
+        &mut self,
+        partitions: &[(NamedPartition, i32)],
+        at: OffsetAt,
+    ) -> Result<BTreeMap<NamedPartition, i64>, ClientError> {
+        let mut found = self.existing_offsets(partitions, at).await?;
+        let is_missing = |partition: &&(NamedPartition, i32)| !found.contains_key(&partition.0);
+        let missing: Vec<_> = partitions.iter().filter(is_missing).cloned().collect();
+        if !missing.is_empty() {
+            found.extend(self.existing_offsets(&missing, OffsetAt::End).await?);
+        }
+        Ok(found)
+    }
+
+    /// Like [`ClusterClient::offsets`], without the partitions that have no such record.
+    pub async fn existing_offsets(
+        &mut self,
+        partitions: &[(NamedPartition, i32)],
+        at: OffsetAt,
+    ) -> Result<BTreeMap<NamedPartition, i64>, ClientError> {
+        let found = self.list_offsets(partitions, at, |_| BTreeMap::new()).await?;
+        let existing = found.into_iter().filter(|(_, partition)| partition.offset != NONE);
+        Ok(existing.map(|(place, partition)| (place, partition.offset)).collect())
+    }
+
+    /// The times of the records at these offsets in milliseconds since the epoch. Brokers of Kafka do not tell them.
+    pub async fn record_times(
+        &mut self,
+        partitions: &[(NamedPartition, i32)],
+        offsets: &BTreeMap<NamedPartition, i64>,
+    ) -> Result<BTreeMap<NamedPartition, i64>, ClientError> {
+        let offset = |place: &NamedPartition| {
+            BTreeMap::from([(tagged::RECORD_TIMES, tagged::encode_numbers(offsets.get(place).copied()))])
+        };
+        let found = self.list_offsets(partitions, OffsetAt::End, offset).await?;
+        let time = |(place, partition): (NamedPartition, ListOffsetsPartitionResponse)| {
+            let times = partition.unknown_tagged_fields.get(&tagged::RECORD_TIMES)?;
+            Some((place, tagged::decode_numbers(times).next().filter(|time| *time >= 0)?))
+        };
+        Ok(found.into_iter().filter_map(time).collect())
+    }
+
+    /// The number of records that a share group has in flight. Lacks the partitions that none of its members reads, and
+    /// those of brokers of Kafka.
+    pub async fn records_in_flight(
+        &mut self,
+        partitions: &[(NamedPartition, i32)],
+        group: &str,
+    ) -> Result<BTreeMap<NamedPartition, i64>, ClientError> {
+        let group = Bytes::copy_from_slice(group.as_bytes());
+        let name = |_: &NamedPartition| BTreeMap::from([(tagged::IN_FLIGHT, group.clone())]);
+        let found = self.list_offsets(partitions, OffsetAt::End, name).await?;
+        let count = |(place, partition): (NamedPartition, ListOffsetsPartitionResponse)| {
+            let count = partition.unknown_tagged_fields.get(&tagged::IN_FLIGHT)?;
+            Some((place, tagged::decode_numbers(count).next()?))
+        };
+        Ok(found.into_iter().filter_map(count).collect())
+    }
+
+    /// Whether the partition belongs to a schedule topic. Every producer and consumer of the topic may ask this.
+    pub async fn is_schedule(&mut self, partition: &(NamedPartition, i32)) -> Result<bool, ClientError> {
+        let question = |_: &NamedPartition| BTreeMap::from([(tagged::IS_SCHEDULE, Bytes::new())]);
+        let found = self.list_offsets(std::slice::from_ref(partition), OffsetAt::Start, question).await?;
+        Ok(found
+            .iter()
+            .any(|(_, partition)| partition.unknown_tagged_fields.contains_key(&tagged::IS_SCHEDULE)))
+    }
+
+    /// Asks the leaders, and their successors if the partitions are moving. `fields` returns further fields of the
+    /// request for a partition.
+    async fn list_offsets(
+        &mut self,
+        partitions: &[(NamedPartition, i32)],
+        at: OffsetAt,
+        fields: impl Fn(&NamedPartition) -> BTreeMap<i32, Bytes>,
+    ) -> Result<Vec<(NamedPartition, ListOffsetsPartitionResponse)>, ClientError> {
+        match self.ask_leaders(partitions, at, &fields).await {
+            Err(error) if error.is_transient() => {
+                self.retry(async |client| {
+                    let partitions = client.with_current_leaders(partitions).await?;
+                    client.ask_leaders(&partitions, at, &fields).await
+                })
+                .await
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// Makes one attempt, with a result for each partition.
+    pub async fn each_offset(
+        &mut self,
+        partitions: &[(NamedPartition, i32)],
+        at: OffsetAt,
+    ) -> Result<BTreeMap<NamedPartition, Result<i64, ErrorCode>>, ClientError> {
+        fn no_fields(_: &NamedPartition) -> BTreeMap<i32, Bytes> {
+            BTreeMap::new()
+        }
+        let found = self.send_to_leaders(partitions, at, &no_fields).await?.into_iter();
+        Ok(found
+            .map(|(place, it)| (place, ErrorCode::from_code(it.error_code).map_or(Ok(it.offset), Err)))
+            .collect())
+    }
+
+    async fn ask_leaders(
+        &mut self,
+        partitions: &[(NamedPartition, i32)],
+        at: OffsetAt,
+        fields: &impl Fn(&NamedPartition) -> BTreeMap<i32, Bytes>,
+    ) -> Result<Vec<(NamedPartition, ListOffsetsPartitionResponse)>, ClientError> {
+        let found = self.send_to_leaders(partitions, at, fields).await?;
+        for ((topic, index), partition) in &found {
+            ClientError::check(&format!("partition {topic}-{index}"), partition.error_code, None)?;
+        }
+        Ok(found)
+    }
+
+    async fn send_to_leaders(
+        &mut self,
+        partitions: &[(NamedPartition, i32)],
+        at: OffsetAt,
+        fields: &impl Fn(&NamedPartition) -> BTreeMap<i32, Bytes>,
+    ) -> Result<Vec<(NamedPartition, ListOffsetsPartitionResponse)>, ClientError> {
+        let mut by_leader: BTreeMap<i32, BTreeMap<&str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
+        for (place, leader) in partitions {
+            let mut asked = ListOffsetsPartition::default()
+                .with_partition_index(place.1)
+                .with_current_leader_epoch(-1)
+                .with_timestamp(at.timestamp());
+            asked.unknown_tagged_fields = fields(place);
+            by_leader.entry(*leader).or_default().entry(&place.0).or_default().push(asked);
+        }
+        let mut found = vec![];
+        for (leader, topics) in by_leader {
+            let topic = |(name, partitions): (&str, Vec<ListOffsetsPartition>)| {
+                let name = TopicName(StrBytes::from_string(name.to_owned()));
+                ListOffsetsTopic::default().with_name(name).with_partitions(partitions)
+            };
+            let request = ListOffsetsRequest::default()
+                .with_replica_id(BrokerId(-1))
+                .with_isolation_level(i8::from(at == OffsetAt::StableEnd))
+                .with_topics(topics.into_iter().map(topic).collect())
+                .with_timeout_ms(TIMEOUT_MS);
+            let response = self.call(Destination::Broker(leader), i16::MAX, &request).await?;
+            for topic in response.topics {
+                for partition in topic.partitions {
+                    found.push(((topic.name.to_string(), partition.partition_index), partition));
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// Deletes the records of partitions before these offsets. Returns the new log start offsets.
+    pub async fn delete_records(
+        &mut self,
+        before: &BTreeMap<NamedPartition, i64>,
+    ) -> Result<BTreeMap<NamedPartition, i64>, ClientError> {
+        let names: BTreeSet<String> = before.keys().map(|(topic, _)| topic.clone()).collect();
+        let topics = self.topics(&names.into_iter().collect::<Vec<_>>()).await?;
+        let mut leaders = vec![];
+        for topic in &topics {
+            leaders.extend(topic.leaders_of(|index| before.contains_key(&(topic.name.clone(), index)))?);
+        }
+        let mut starts = BTreeMap::new();
+        let mut outcomes = ItemOutcomes::default();
+        for (place, leader) in &leaders {
+            let partition = DeleteRecordsPartition::default().with_partition_index(place.1);
+            let topic = DeleteRecordsTopic::default()
+                .with_name(TopicName(StrBytes::from_string(place.0.clone())))
+                .with_partitions(vec![partition.with_offset(before[place])]);
+            let request =
+                DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
+            let subject = format!("partition {}-{}", place.0, place.1);
+            let response = match self.call(Destination::Broker(*leader), i16::MAX, &request).await {
+                Ok(response) => response,
+                Err(error) => {
+                    outcomes.add(subject, Err(error));
+                    break;
+                }
+            };
+            for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
+                if partition.error_code == ErrorCode::PolicyViolation.code() {
+                    outcomes.check(format!("topic {}", place.0), partition.error_code, Some(NOT_DELETABLE));
+                } else {
+                    outcomes.check(subject.clone(), partition.error_code, None);
+                }
+                starts.insert(place.clone(), partition.low_watermark);
+            }
+        }
+        outcomes.finish("records deleted")?;
+        Ok(starts)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::scripted_broker::{ScriptedRequest, client_of};
+    use common::types::ErrorCode;
+    use transport::messages::ListOffsetsResponse;
+    use transport::messages::list_offsets_response::ListOffsetsTopicResponse;
+    use transport::wire::text;
+
+    /// Learns after three requests that it leads the partition.
+    fn new_leader(request: &ScriptedRequest) -> Option<Bytes> {
+        let partition = if request.number < 3 {
+            ListOffsetsPartitionResponse::default().with_error_code(ErrorCode::NotLeaderOrFollower.code())
+        } else {
+            ListOffsetsPartitionResponse::default().with_offset(7)
+        };
+        let topic = ListOffsetsTopicResponse::default()
+            .with_name(TopicName(text("t")))
+            .with_partitions(vec![partition]);
+        request.respond(&ListOffsetsResponse::default().with_topics(vec![topic]))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_leader_of_a_new_topic_is_asked_until_it_knows_the_partition() {
+        let place = ("t".to_owned(), 0);
+        let found = client_of(new_leader).await.offsets(&[(place.clone(), 1)], OffsetAt::End).await.unwrap();
+        assert_eq!(found, [(place, 7)].into());
+    }
+}

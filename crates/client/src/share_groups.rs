@@ -1,0 +1,230 @@
+//! Share groups (KIP-932): members, start offsets, and changes of them.
+
+use super::cluster::{ClusterClient, Destination};
+use super::error::ClientError;
+use super::groups::{DEAD, GroupConsumer, id, subject};
+use super::outcomes::ItemOutcomes;
+use common::types::ErrorCode;
+use common::types::NamedPartition;
+use std::collections::BTreeMap;
+use transport::messages::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
+use transport::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
+use transport::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic as DeletedTopic;
+use transport::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use transport::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponsePartition;
+use transport::messages::share_group_describe_response::{DescribedGroup, Member};
+use transport::messages::{
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest,
+    ShareGroupDescribeRequest, TopicName,
+};
+use transport::wire::text;
+
+/// The errors for a name that is not that of a share group, or for a cluster without share groups.
+const ABSENT: &[ErrorCode] = &[ErrorCode::GroupIdNotFound, ErrorCode::UnsupportedVersion];
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DescribedShareGroup {
+    pub state: String,
+    pub coordinator: i32,
+    pub epoch: i32,
+    /// The group epoch for which the partitions were assigned.
+    pub assignment_epoch: i32,
+    pub members: Vec<GroupConsumer>,
+}
+
+/// How far a share group has come in a partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SharedOffsets {
+    /// Every record before it is finished. `None` until a member has read the partition.
+    pub start: Option<i64>,
+    pub leader_epoch: Option<i32>,
+    /// The records that are not finished. `None` if the broker does not know it.
+    pub lag: Option<i64>,
+    /// The reason for which Drave delivers no records.
+    pub problem: Option<String>,
+    /// Set if the coordinator could not read the offsets.
+    pub error: Option<ErrorCode>,
+}
+
+impl ClusterClient {
+    /// `None` if there is no share group with this name.
+    pub async fn share_group(&mut self, group: &str) -> Result<Option<DescribedShareGroup>, ClientError> {
+        let described = self.retry(async |client| client.describe_share_group(group).await).await;
+        match described {
+            Err(ClientError::Unsupported { .. }) => Ok(None),
+            Err(error) if error.code().is_some_and(|code| ABSENT.contains(&code)) => Ok(None),
+            described => Ok(described?.filter(|group| group.state != DEAD)),
+        }
+    }
+
+    async fn describe_share_group(
+        &mut self,
+        group: &str,
+    ) -> Result<Option<DescribedShareGroup>, ClientError> {
+        let coordinator = self.coordinator_id(group).await?;
+        let request = ShareGroupDescribeRequest::default().with_group_ids(vec![id(group)]);
+        let response = self.call(Destination::Broker(coordinator), i16::MAX, &request).await?;
+        let Some(found) = response.groups.into_iter().next() else { return Ok(None) };
+        ClientError::check(&subject(group), found.error_code, found.error_message.as_deref())?;
+        Ok(Some(DescribedShareGroup::of(&found, coordinator)))
+    }
+
+    /// The partitions that a share group reads.
+    pub async fn shared_offsets(
+        &mut self,
+        group: &str,
+    ) -> Result<BTreeMap<NamedPartition, SharedOffsets>, ClientError> {
+        self.retry(async |client| client.read_shared_offsets(group).await).await
+    }
+
+    /// Likewise, but fails unless the offsets of every partition can be read.
+    pub async fn complete_shared_offsets(
+        &mut self,
+        group: &str,
+    ) -> Result<BTreeMap<NamedPartition, SharedOffsets>, ClientError> {
+        self.retry(async |client| {
+            let offsets = client.read_shared_offsets(group).await?;
+            for ((topic, index), offsets) in &offsets {
+                let code = offsets.error.map_or(0, |error| error.code());
+                ClientError::check(&format!("partition {topic}-{index}"), code, None)?;
+            }
+            Ok(offsets)
+        })
+        .await
+    }
+
+    pub(super) async fn read_shared_offsets(
+        &mut self,
+        group: &str,
+    ) -> Result<BTreeMap<NamedPartition, SharedOffsets>, ClientError> {
+        let asked =
+            DescribeShareGroupOffsetsRequestGroup::default().with_group_id(id(group)).with_topics(None);
+        let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![asked]);
+
+        let coordinator = self.coordinator(group).await?;
+        let response = self.call(coordinator, i16::MAX, &request).await?;
+        let mut offsets = BTreeMap::new();
+        for found in response.groups {
+            ClientError::check(&subject(group), found.error_code, found.error_message.as_deref())?;
+            for topic in found.topics {
+                let deleted = [ErrorCode::UnknownTopicOrPartition.code(), ErrorCode::UnknownTopicId.code()];
+                let known =
+                    topic.partitions.iter().filter(|partition| !deleted.contains(&partition.error_code));
+                offsets.extend(known.map(|partition| {
+                    let place = (topic.topic_name.to_string(), partition.partition_index);
+                    (place, SharedOffsets::of(partition))
+                }));
+            }
+        }
+        Ok(offsets)
+    }
+
+    /// Sets the start offsets of a share group without members.
+    pub async fn set_shared_offsets(
+        &mut self,
+        group: &str,
+        offsets: &BTreeMap<NamedPartition, i64>,
+    ) -> Result<(), ClientError> {
+        let mut topics: BTreeMap<&str, Vec<AlterShareGroupOffsetsRequestPartition>> = BTreeMap::new();
+        for ((topic, partition), offset) in offsets {
+            let partition =
+                AlterShareGroupOffsetsRequestPartition::default().with_partition_index(*partition);
+            topics.entry(topic).or_default().push(partition.with_start_offset(*offset));
+        }
+        let topic = |(name, partitions): (&str, Vec<AlterShareGroupOffsetsRequestPartition>)| {
+            let topic = AlterShareGroupOffsetsRequestTopic::default().with_topic_name(TopicName(text(name)));
+            topic.with_partitions(partitions)
+        };
+        let request = AlterShareGroupOffsetsRequest::default()
+            .with_group_id(id(group))
+            .with_topics(topics.into_iter().map(topic).collect());
+        self.retry(async |client| {
+            let coordinator = client.coordinator(group).await?;
+            let response = client.call(coordinator, i16::MAX, &request).await?;
+            ClientError::check(&subject(group), response.error_code, response.error_message.as_deref())?;
+            let mut outcomes = ItemOutcomes::default();
+            for topic in &response.responses {
+                for partition in &topic.partitions {
+                    let subject =
+                        format!("partition {}-{}", topic.topic_name.as_str(), partition.partition_index);
+                    outcomes.check(subject, partition.error_code, partition.error_message.as_deref());
+                }
+            }
+            outcomes.finish("moved").map(drop)
+        })
+        .await
+    }
+
+    /// Deletes the offsets of a share group without members, topic by topic. Returns the errors of single topics.
+    pub async fn delete_shared_offsets(
+        &mut self,
+        group: &str,
+        topics: &[String],
+    ) -> Result<BTreeMap<String, ClientError>, ClientError> {
+        let topic = |name: &String| {
+            DeleteShareGroupOffsetsRequestTopic::default().with_topic_name(TopicName(text(name)))
+        };
+        let request = DeleteShareGroupOffsetsRequest::default()
+            .with_group_id(id(group))
+            .with_topics(topics.iter().map(topic).collect());
+        self.retry(async |client| {
+            let coordinator = client.coordinator(group).await?;
+            let response = client.call(coordinator, i16::MAX, &request).await?;
+            ClientError::check(&subject(group), response.error_code, response.error_message.as_deref())?;
+            let failure = |topic: &DeletedTopic| {
+                let name = topic.topic_name.to_string();
+                let subject = format!("topic {name}");
+                let checked = ClientError::check(&subject, topic.error_code, topic.error_message.as_deref());
+                checked.err().map(|error| (name, error))
+            };
+            Ok(response.responses.iter().filter_map(failure).collect())
+        })
+        .await
+    }
+}
+
+impl DescribedShareGroup {
+    fn of(found: &DescribedGroup, coordinator: i32) -> DescribedShareGroup {
+        DescribedShareGroup {
+            state: found.group_state.to_string(),
+            coordinator,
+            epoch: found.group_epoch,
+            assignment_epoch: found.assignment_epoch,
+            members: found.members.iter().map(share_member).collect(),
+        }
+    }
+}
+
+impl SharedOffsets {
+    /// Negative numbers stand for unknown ones.
+    fn of(partition: &DescribeShareGroupOffsetsResponsePartition) -> SharedOffsets {
+        if let Some(error) = ErrorCode::from_code(partition.error_code) {
+            return SharedOffsets { error: Some(error), ..SharedOffsets::default() };
+        }
+        let start = Some(partition.start_offset).filter(|start| *start >= 0);
+        SharedOffsets {
+            start,
+            error: None,
+            leader_epoch: start.and(Some(partition.leader_epoch)).filter(|epoch| *epoch >= 0),
+            lag: Some(partition.lag).filter(|lag| *lag >= 0),
+            problem: partition.error_message.as_ref().map(ToString::to_string),
+        }
+    }
+}
+
+fn share_member(member: &Member) -> GroupConsumer {
+    let topics = member.assignment.topic_partitions.iter();
+    let partitions = topics.flat_map(|topic| {
+        topic.partitions.iter().map(|partition| (topic.topic_name.to_string(), *partition))
+    });
+    GroupConsumer {
+        id: member.member_id.to_string(),
+        client_id: member.client_id.to_string(),
+        host: member.client_host.trim_start_matches('/').to_owned(),
+        partitions: partitions.collect(),
+        epoch: Some(member.member_epoch),
+        target: None,
+    }
+}

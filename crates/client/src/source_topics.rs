@@ -1,0 +1,233 @@
+//! The topics and batches of a mirror's source. Each request is a single attempt, with a result for each item.
+
+use super::cluster::{ClusterClient, Destination, METADATA};
+use super::{AclOperation, ClientError, ConfigOwner, DescribedConfig, OffsetAt};
+use bytes::Bytes;
+use common::mirror::TopicSettingRule;
+use common::types::NamedPartition;
+use common::types::{ErrorCode, LeaderEpoch, Offset, Uuid};
+use config::Overrides;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+use kafka_protocol::messages::{FetchRequest, MetadataRequest};
+use kafka_protocol::protocol::Request;
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+use transport::wire::text;
+
+const METADATA_WITH_PERMISSIONS: i16 = 8;
+const FETCH_WITH_DIVERGENCE: i16 = 12;
+const FETCH_BY_TOPIC_ID: i16 = 13;
+
+#[derive(Clone, Debug)]
+pub struct SourceTopic {
+    pub id: Uuid,
+    pub error: Option<ErrorCode>,
+    pub is_internal: bool,
+    /// Also if the source does not tell.
+    pub may_read: bool,
+    /// By partition. `None` if it is offline.
+    pub leaders: Vec<Option<(i32, LeaderEpoch)>>,
+}
+
+#[derive(Debug, Default, PartialEq)]
+pub struct MirroredSettings {
+    pub copied: Overrides,
+    /// The other overrides of the topic.
+    pub omitted: Vec<(String, TopicSettingRule)>,
+}
+
+pub struct SourceFetch<'a> {
+    pub place: &'a NamedPartition,
+    pub topic_id: Uuid,
+    pub leader_epoch: LeaderEpoch,
+    pub offset: Offset,
+    pub last_epoch: Option<LeaderEpoch>,
+}
+
+#[derive(Debug)]
+pub struct SourceBatches {
+    pub log_start: Offset,
+    pub high_watermark: Offset,
+    /// The last batch can be incomplete.
+    pub records: Bytes,
+}
+
+impl ClusterClient {
+    /// The named topics, or all.
+    pub async fn source_topics(
+        &mut self,
+        names: Option<Vec<String>>,
+    ) -> Result<BTreeMap<String, SourceTopic>, ClientError> {
+        let version = self.newest_version(Destination::Any, MetadataRequest::KEY).await?;
+        let named = |name| MetadataRequestTopic::default().with_name(Some(text(name).into()));
+        let request = MetadataRequest::default()
+            .with_include_topic_authorized_operations(names.is_none() && version >= METADATA_WITH_PERMISSIONS)
+            .with_topics(names.map(|names| names.into_iter().map(named).collect()))
+            .with_allow_auto_topic_creation(false);
+        let response = self.call(Destination::Any, METADATA, &request).await?;
+        self.update(&response);
+        Ok(response
+            .topics
+            .into_iter()
+            .filter_map(|it| Some((it.name.as_ref()?.to_string(), SourceTopic::of(it))))
+            .collect())
+    }
+
+    /// Omits the partitions that are offline or respond with an error.
+    pub async fn source_offsets(
+        &mut self,
+        topics: &BTreeMap<String, SourceTopic>,
+        at: OffsetAt,
+    ) -> Result<BTreeMap<NamedPartition, Offset>, ClientError> {
+        let mut places = vec![];
+        for (name, topic) in topics {
+            places.extend(
+                (0..)
+                    .zip(&topic.leaders)
+                    .filter_map(|(index, leader)| Some(((name.clone(), index), (*leader)?.0))),
+            );
+        }
+        Ok(self
+            .each_offset(&places, at)
+            .await?
+            .into_iter()
+            .filter_map(|(place, it)| Some((place, it.ok()?)))
+            .collect())
+    }
+
+    /// Reads uncommitted records, and returns a result for each of `wanted`. A diverging log is OFFSET_OUT_OF_RANGE.
+    pub async fn source_batches(
+        &mut self,
+        broker: i32,
+        wanted: &[SourceFetch<'_>],
+        bytes: RangeInclusive<i32>,
+        max_wait: Duration,
+    ) -> Result<Vec<Result<SourceBatches, ErrorCode>>, ClientError> {
+        let has_ids = wanted.iter().all(|it| !it.topic_id.is_nil());
+        let newest = if has_ids { FETCH_BY_TOPIC_ID } else { FETCH_WITH_DIVERGENCE };
+        let version = newest.min(self.newest_version(Destination::Broker(broker), FetchRequest::KEY).await?);
+        let request = fetch_request(wanted, *bytes.end(), version)
+            .with_min_bytes(*bytes.start())
+            .with_max_wait_ms(max_wait.as_millis() as i32);
+        let response = self.call(Destination::Broker(broker), version, &request).await?;
+        ClientError::check("the fetch", response.error_code, None)?;
+        let mut found = BTreeMap::new();
+        for topic in &response.responses {
+            found.extend(
+                topic
+                    .partitions
+                    .iter()
+                    .map(|it| ((topic.topic_id, topic.topic.as_str(), it.partition_index), it)),
+            );
+        }
+        let result = |SourceFetch { place: (name, index), topic_id, .. }: &SourceFetch<'_>| {
+            let key = if version >= FETCH_BY_TOPIC_ID {
+                (*topic_id, "", *index)
+            } else {
+                (Uuid::nil(), &**name, *index)
+            };
+            // A quota empties the whole response.
+            let partition = found.get(&key).ok_or(ErrorCode::ThrottlingQuotaExceeded)?;
+            ErrorCode::from_code(partition.error_code).map_or(Ok(()), Err)?;
+            if partition.diverging_epoch.end_offset >= 0 {
+                return Err(ErrorCode::OffsetOutOfRange);
+            }
+            let records = partition.records.clone().unwrap_or_default();
+            Ok(SourceBatches {
+                log_start: partition.log_start_offset,
+                high_watermark: partition.high_watermark,
+                records,
+            })
+        };
+        Ok(wanted.iter().map(result).collect())
+    }
+}
+
+fn fetch_request(wanted: &[SourceFetch<'_>], max_bytes: i32, version: i16) -> FetchRequest {
+    let partition = |it: &SourceFetch<'_>| {
+        FetchPartition::default()
+            .with_partition(it.place.1)
+            .with_current_leader_epoch(it.leader_epoch.0)
+            .with_fetch_offset(it.offset)
+            .with_last_fetched_epoch(
+                it.last_epoch.filter(|_| version >= FETCH_WITH_DIVERGENCE).map_or(-1, |epoch| epoch.0),
+            )
+            .with_partition_max_bytes(max_bytes / 2)
+    };
+    let topics = wanted.chunk_by(|a, b| a.place.0 == b.place.0).map(|same| {
+        FetchTopic::default()
+            .with_topic(text(&same[0].place.0).into())
+            .with_topic_id(same[0].topic_id)
+            .with_partitions(same.iter().map(partition).collect())
+    });
+    FetchRequest::default().with_max_bytes(max_bytes).with_topics(topics.collect())
+}
+
+impl SourceTopic {
+    fn of(mut topic: MetadataResponseTopic) -> SourceTopic {
+        topic.partitions.sort_by_key(|partition| partition.partition_index);
+        let leaders = topic.partitions.iter().map(|it| (it.leader_id.0, LeaderEpoch(it.leader_epoch)));
+        let operations = topic.topic_authorized_operations;
+        SourceTopic {
+            id: topic.topic_id,
+            error: ErrorCode::from_code(topic.error_code),
+            is_internal: topic.is_internal,
+            may_read: operations <= 0 || operations & 1 << AclOperation::Read as i32 != 0,
+            leaders: leaders.map(|leader| (leader.0 >= 0).then_some(leader)).collect(),
+        }
+    }
+}
+
+impl MirroredSettings {
+    pub fn of(configs: Vec<DescribedConfig>) -> MirroredSettings {
+        let mut found = MirroredSettings::default();
+        for DescribedConfig { name, value, source, .. } in configs {
+            let (is_own, Some(value)) = (source.is_own(ConfigOwner::Topic, false), value) else { continue };
+            match (TopicSettingRule::of(&name, &value), is_own) {
+                (TopicSettingRule::Essential, _) | (TopicSettingRule::Copied, true) => {
+                    _ = found.copied.insert(name, value)
+                }
+                (rule, true) => found.omitted.push((format!("{name}={value}"), rule)),
+                (_, false) => {}
+            }
+        }
+        found
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ValueSource;
+
+    #[test]
+    fn unknown_and_local_settings_are_listed_and_retention_defaults_are_copied() {
+        let (own, default) = (ValueSource(1), ValueSource(4));
+        let configs = [
+            ("confluent.tier.enable", own),
+            ("min.insync.replicas", own),
+            ("segment.ms", own),
+            ("retention.ms", default),
+            ("flush.ms", default),
+        ];
+        let described = configs.map(|(name, source)| DescribedConfig {
+            name: name.into(),
+            value: Some("2".into()),
+            source,
+            is_sensitive: false,
+            candidates: vec![],
+        });
+        let MirroredSettings { copied, omitted } = MirroredSettings::of(described.into());
+        assert_eq!(Vec::from_iter(copied.keys()), ["retention.ms", "segment.ms"]);
+        assert_eq!(
+            omitted,
+            [
+                ("confluent.tier.enable=2".into(), TopicSettingRule::Unsupported),
+                ("min.insync.replicas=2".into(), TopicSettingRule::Local)
+            ]
+        );
+    }
+}

@@ -1,5 +1,0 @@
-//! Topic keys without effect here.
-
-use crate::config::key::{Key, flag};
-
-pub(super) const KEYS: &[Key] = &[flag("preallocate").default("false").broker("log.preallocate")];

@@ -1,0 +1,215 @@
+//! The effective configuration of a node.
+
+use std::path::PathBuf;
+
+use super::check::InvalidSetting;
+use super::layers::{Layers, Overrides};
+use super::network::NetworkConfig;
+use super::read::ConfigReader;
+use super::security::{NameChanges, SecurityConfig};
+use super::settings::*;
+use super::{HostPort, Listener, rules};
+use crate::BrokerId;
+
+/// The directory of the metadata log, in `metadata.log.dir`.
+pub const METADATA_DIR: &str = "drave-metadata";
+
+/// `process.roles`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Roles {
+    pub broker: bool,
+    pub controller: bool,
+}
+
+/// The replication factor of an internal topic. Unless set explicitly, it is limited by the number of brokers, so that
+/// a single node works without configuration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReplicationFactor {
+    pub wanted: i16,
+    pub explicit: bool,
+}
+
+/// The heartbeats of brokers to the controller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BrokerHeartbeats {
+    pub interval_ms: i32,
+    pub session_timeout_ms: i32,
+}
+
+/// Defaults that depend on the machine.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HostEnvironment {
+    /// Advertised for listeners on all interfaces.
+    pub host_name: String,
+    /// The base of relative data directories.
+    pub working_dir: PathBuf,
+}
+
+/// The settings of a node. Durations are in milliseconds and sizes in bytes, as in Kafka. Unless noted, -1 means no
+/// limit.
+#[derive(Clone, Debug, PartialEq)]
+pub struct BrokerConfig {
+    pub(super) layers: Layers,
+    host_environment: HostEnvironment,
+
+    pub node_id: BrokerId,
+    pub roles: Roles,
+    pub rack: Option<String>,
+
+    /// All listeners to bind, including those of the controller.
+    pub listeners: Vec<Listener>,
+    /// The listeners in Metadata responses. Port 0 stands for the port that was bound.
+    pub advertised_listeners: Vec<Listener>,
+    /// The address of this controller for other nodes, if `advertised.listeners` has one.
+    pub advertised_controller: Option<HostPort>,
+    pub controller_listener_names: Vec<String>,
+    pub security: SecurityConfig,
+    pub inter_broker_listener_name: String,
+    pub heartbeats: BrokerHeartbeats,
+
+    /// Log directories as absolute paths. Never empty.
+    pub log_dirs: Vec<PathBuf>,
+    pub metadata_log_dir: PathBuf,
+
+    pub controllers: ControllerSettings,
+    pub topics: TopicManagement,
+    pub sockets: SocketSettings,
+    pub fetch: FetchSettings,
+    pub replication: ReplicationSettings,
+    pub throttled_rates: ThrottledRates,
+    pub log_maintenance: LogMaintenanceSettings,
+    pub cleaner: CleanerSettings,
+    pub scrub: ScrubSettings,
+    pub balancer: BalancerSettings,
+    pub remote_storage: RemoteStorageSettings,
+    pub group_coordinator: GroupCoordinatorSettings,
+    pub classic_groups: ClassicGroupSettings,
+    pub consumer_groups: ConsumerGroupSettings,
+    pub share_groups: ShareGroupDefaults,
+    pub streams_groups: StreamsGroupDefaults,
+    pub dead_letter_topics: DeadLetterTopicSettings,
+    pub offsets: OffsetSettings,
+    pub transactions: TransactionSettings,
+    pub share_state: ShareStateSettings,
+    pub monitoring: MonitoringSettings,
+    pub telemetry: TelemetrySettings,
+}
+
+impl ReplicationFactor {
+    /// The replication factor for a cluster with this number of brokers, including those that are expected to register.
+    pub fn with_brokers(self, brokers: usize) -> i16 {
+        if self.explicit {
+            self.wanted
+        } else {
+            self.wanted.min(i16::try_from(brokers).unwrap_or(i16::MAX)).max(1)
+        }
+    }
+}
+
+impl SettingType for ReplicationFactor {
+    fn read(read: &ConfigReader<'_>, name: &'static str) -> Result<ReplicationFactor, InvalidSetting> {
+        Ok(ReplicationFactor { wanted: read.int(name) as i16, explicit: read.is_set(name) })
+    }
+}
+
+impl Default for BrokerConfig {
+    /// The configuration without any settings: one node on `localhost:9092`.
+    fn default() -> BrokerConfig {
+        BrokerConfig::new(Layers::default(), HostEnvironment::default())
+            .unwrap_or_else(|why| unreachable!("the table's defaults fit each other: {why}"))
+    }
+}
+
+impl BrokerConfig {
+    /// Resolves `layers`. Each value was checked before; this checks their combinations.
+    pub fn new(layers: Layers, host_environment: HostEnvironment) -> Result<BrokerConfig, InvalidSetting> {
+        let read = ConfigReader::of(&layers);
+        rules::check(&read)?;
+        let network = NetworkConfig::read(&read, &host_environment.host_name)?;
+        let log_dirs = read.log_dirs(&host_environment.working_dir)?;
+        let config = BrokerConfig::read(&read, network, log_dirs, &host_environment)?;
+        Ok(BrokerConfig { layers, ..config })
+    }
+
+    /// The host name of the machine.
+    pub fn host_name(&self) -> &str {
+        &self.host_environment.host_name
+    }
+
+    /// Whether a setting has an explicit value, even if that equals the default.
+    pub fn is_set(&self, name: &'static str) -> bool {
+        self.layers.is_set(name)
+    }
+
+    /// Whether this node supports feature levels that are not complete yet.
+    pub fn unstable_features(&self) -> bool {
+        ConfigReader::of(&self.layers).flag("unstable.feature.versions.enable")
+    }
+
+    /// The same configuration with other dynamic values: `default` for all brokers, `own` for this one.
+    pub fn with_dynamic(&self, default: &Overrides, own: &Overrides) -> Result<BrokerConfig, InvalidSetting> {
+        let layers = Layers { fixed: self.layers.fixed.clone(), default: default.clone(), own: own.clone() };
+        BrokerConfig::new(layers, self.host_environment.clone())
+    }
+
+    /// The security settings with these dynamic values, and the allowed changes of certificates.
+    pub fn dynamic_security(
+        &self,
+        default: &Overrides,
+        own: &Overrides,
+    ) -> Result<(SecurityConfig, NameChanges), InvalidSetting> {
+        let layers = Layers { fixed: self.layers.fixed.clone(), default: default.clone(), own: own.clone() };
+        let read = ConfigReader::of(&layers);
+        let allowed = NameChanges {
+            distinguished_name: read.flag("ssl.allow.dn.changes"),
+            fewer_alternative_names: read.flag("ssl.allow.san.changes"),
+        };
+        Ok((NetworkConfig::read(&read, &self.host_environment.host_name)?.security, allowed))
+    }
+
+    fn read(
+        read: &ConfigReader<'_>,
+        network: NetworkConfig,
+        log_dirs: Vec<PathBuf>,
+        host: &HostEnvironment,
+    ) -> Result<BrokerConfig, InvalidSetting> {
+        Ok(BrokerConfig {
+            layers: Layers::default(),
+            host_environment: host.clone(),
+            node_id: read.node_id()?,
+            roles: read.roles()?,
+            rack: read.optional_text("broker.rack"),
+            listeners: network.listeners,
+            advertised_listeners: network.advertised,
+            advertised_controller: network.advertised_controller,
+            controller_listener_names: network.controller_names,
+            security: network.security,
+            inter_broker_listener_name: network.inter_broker_name,
+            heartbeats: read.heartbeats(),
+            metadata_log_dir: read.metadata_log_dir(&host.working_dir, &log_dirs),
+            log_dirs,
+            controllers: ControllerSettings::read(read)?,
+            topics: TopicManagement::read(read)?,
+            sockets: SocketSettings::read(read)?,
+            fetch: FetchSettings::read(read)?,
+            replication: ReplicationSettings::read(read)?,
+            throttled_rates: ThrottledRates::read(read)?,
+            log_maintenance: LogMaintenanceSettings::read(read)?,
+            cleaner: CleanerSettings::read(read)?,
+            scrub: ScrubSettings::read(read)?,
+            balancer: BalancerSettings::read(read)?,
+            remote_storage: RemoteStorageSettings::read(read)?,
+            group_coordinator: GroupCoordinatorSettings::read(read)?,
+            classic_groups: ClassicGroupSettings::read(read)?,
+            consumer_groups: ConsumerGroupSettings::read(read)?,
+            share_groups: ShareGroupDefaults::read(read)?,
+            streams_groups: StreamsGroupDefaults::read(read)?,
+            dead_letter_topics: DeadLetterTopicSettings::read(read)?,
+            offsets: OffsetSettings::read(read)?,
+            transactions: TransactionSettings::read(read)?,
+            share_state: ShareStateSettings::read(read)?,
+            monitoring: MonitoringSettings::read(read)?,
+            telemetry: TelemetrySettings::read(read)?,
+        })
+    }
+}

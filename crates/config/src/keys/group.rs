@@ -1,0 +1,121 @@
+//! Keys of consumer, share and streams groups.
+
+use crate::key::{Key, flag, int, list, long, text};
+
+pub(super) const KEYS: &[Key] = &[
+    int("consumer.assignment.interval.ms")
+        .default("1000")
+        .at_least(0)
+        .broker("group.consumer.assignment.interval.ms"),
+    int("consumer.heartbeat.interval.ms")
+        .default("5000")
+        .at_least(1)
+        .broker("group.consumer.heartbeat.interval.ms")
+        .doc("The heartbeat interval for consumer group members."),
+    int("consumer.session.timeout.ms")
+        .default("45000")
+        .at_least(1)
+        .broker("group.consumer.session.timeout.ms")
+        .doc("How long a consumer group member can go without a heartbeat before it is removed."),
+    int("drave.share.backoff.max.ms")
+        .default("3600000")
+        .at_least(0)
+        .doc("The maximum retry backoff when drave.share.backoff.ms is set."),
+    int("drave.share.backoff.ms").default("0").at_least(0).doc(
+        "The retry backoff before a share group redelivers a released record. It doubles with each delivery \
+         attempt.",
+    ),
+    int("drave.share.breaker.ms").default("0").at_least(0).doc(
+        "How long the circuit breaker pauses delivery from a partition in which nearly all records fail; 0 \
+         disables it. The pause doubles until a record succeeds.",
+    ),
+    list("drave.share.filter").default("").share_filter().doc(
+        "Conditions on the record key and headers. The share group receives matching records and skips all \
+         others.",
+    ),
+    list("drave.share.priority").default("").topic_priorities().doc(
+        "The relative delivery weights of a share group's topics, such as urgent:2,normal:1. Unlisted \
+         topics share a weight of 1.",
+    ),
+    long("drave.share.ttl.ms").default("-1").at_least(-1).doc(
+        "The time to live (TTL): the age at which a record expires and is no longer delivered to the \
+             share group; -1 means no expiry.",
+    ),
+    flag("errors.deadletterqueue.copy.record.enable").default("false").doc(
+        "Whether dead letters include a copy of the original record. If not set, only records from \
+             queue topics are copied.",
+    ),
+    text("errors.deadletterqueue.topic.name").default("").doc(
+        "The dead-letter topic (DLQ) for records that the share group gives up on. If not set, those \
+             records are discarded.",
+    ),
+    int("share.assignment.interval.ms")
+        .default("1000")
+        .at_least(0)
+        .broker("group.share.assignment.interval.ms")
+        .doc("The minimum interval between partition assignments in a share group."),
+    text("share.auto.offset.reset")
+        .default("latest")
+        .offset_reset()
+        .doc("Where a share group starts consuming a partition for which it has no stored offset."),
+    int("share.delivery.count.limit")
+        .default("5")
+        .at_least(2)
+        .broker("group.share.delivery.count.limit")
+        .doc("The maximum number of delivery attempts per record."),
+    int("share.heartbeat.interval.ms")
+        .default("5000")
+        .at_least(1)
+        .broker("group.share.heartbeat.interval.ms")
+        .doc("The heartbeat interval for share group members."),
+    text("share.isolation.level")
+        .default("read_uncommitted")
+        .one_of(&["read_committed", "read_uncommitted"])
+        .doc(
+            "Whether a share group also receives records from open and aborted transactions \
+             (read_uncommitted).",
+        ),
+    int("share.partition.max.record.locks")
+        .default("2000")
+        .at_least(100)
+        .broker("group.share.partition.max.record.locks")
+        .doc("The maximum number of in-flight records per partition for a share group."),
+    int("share.record.lock.duration.ms")
+        .default("30000")
+        .at_least(1_000)
+        .broker("group.share.record.lock.duration.ms")
+        .doc("How long a record stays locked by the consumer that acquired it."),
+    flag("share.renew.acknowledge.enable")
+        .default("true")
+        .doc("Whether share consumers can renew their acquisition locks."),
+    int("share.session.timeout.ms")
+        .default("45000")
+        .at_least(1)
+        .broker("group.share.session.timeout.ms")
+        .doc("How long a share group member can go without a heartbeat before it is removed."),
+    int("streams.assignment.interval.ms")
+        .default("1000")
+        .at_least(0)
+        .broker("group.streams.assignment.interval.ms")
+        .doc("The minimum interval between task assignments in a streams group."),
+    int("streams.heartbeat.interval.ms")
+        .default("5000")
+        .at_least(1)
+        .broker("group.streams.heartbeat.interval.ms")
+        .doc("The heartbeat interval for streams group members."),
+    int("streams.initial.rebalance.delay.ms")
+        .default("3000")
+        .at_least(0)
+        .broker("group.streams.initial.rebalance.delay.ms")
+        .doc("How long an empty streams group waits for more members to join before its first assignment."),
+    int("streams.num.standby.replicas")
+        .default("0")
+        .at_least(0)
+        .broker("group.streams.num.standby.replicas")
+        .doc("The number of standby replicas per stateful task."),
+    int("streams.session.timeout.ms")
+        .default("45000")
+        .at_least(1)
+        .broker("group.streams.session.timeout.ms")
+        .doc("How long a streams group member can go without a heartbeat before it is removed."),
+];

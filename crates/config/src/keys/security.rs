@@ -1,0 +1,123 @@
+//! Broker keys for TLS, SASL, delegation tokens and the authorizer. Those for one listener have the prefix
+//! `listener.name.<listener>.`.
+
+use crate::key::{Key, class, flag, int, list, long, password, text};
+
+pub(super) const KEYS: &[Key] = &[
+    text("authorizer.class.name").default("").doc(
+        "Set to org.apache.kafka.metadata.authorizer.StandardAuthorizer to enforce ACLs. If empty, \
+             every client has all permissions.",
+    ),
+    int("connection.failed.authentication.delay.ms")
+        .default("100")
+        .at_least(0)
+        .doc("How long the response to a failed authentication is delayed."),
+    long("connections.max.reauth.ms").default("0").doc(
+        "The maximum SASL session lifetime; 0 means no limit. A client that does not re-authenticate in \
+         time is disconnected.",
+    ),
+    long("delegation.token.expiry.time.ms").default("86400000").at_least(1).doc(
+        "How long a delegation token is valid after it is created, and the maximum period of each renewal.",
+    ),
+    long("delegation.token.max.lifetime.ms")
+        .default("604800000")
+        .at_least(1)
+        .doc("The maximum lifetime of a delegation token, including all renewals."),
+    password("delegation.token.secret.key").doc(
+        "The secret from which delegation token passwords (HMACs) are derived. It must be the same on all \
+         nodes. If not set, delegation tokens are disabled.",
+    ),
+    list("sasl.enabled.mechanisms").default("GSSAPI").per_broker().doc(
+        "The SASL mechanisms that clients can authenticate with. PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and \
+         OAUTHBEARER are supported.",
+    ),
+    password("sasl.jaas.config").per_broker().doc(
+        "The JAAS configuration that defines PLAIN users and this node's own credentials. It must be set as \
+         listener.name.LISTENER.MECHANISM.sasl.jaas.config.",
+    ),
+    text("sasl.mechanism.controller.protocol")
+        .default("GSSAPI")
+        .doc("The SASL mechanism that this node uses to authenticate to controllers."),
+    text("sasl.mechanism.inter.broker.protocol")
+        .default("GSSAPI")
+        .per_broker()
+        .doc("The SASL mechanism that this node uses to authenticate to brokers."),
+    int("sasl.oauthbearer.clock.skew.seconds")
+        .default("30")
+        .doc("The tolerated clock skew between the token issuer and this node."),
+    list("sasl.oauthbearer.expected.audience")
+        .default("")
+        .doc("The accepted token audiences (aud claim). Required for signed tokens."),
+    text("sasl.oauthbearer.expected.issuer")
+        .doc("The accepted token issuer (iss claim). Required for signed tokens."),
+    long("sasl.oauthbearer.jwks.endpoint.refresh.ms")
+        .default("3600000")
+        .doc("How often the issuer's public keys (JWKS) are refreshed."),
+    long("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms")
+        .default("10000")
+        .doc("The maximum backoff before a failed JWKS fetch is retried."),
+    long("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms")
+        .default("100")
+        .doc("The initial backoff before a failed JWKS fetch is retried."),
+    text("sasl.oauthbearer.jwks.endpoint.url")
+        .doc("The https or file URL of the OAuth or OIDC issuer's public keys (JWKS)."),
+    class("sasl.oauthbearer.jwt.validator.class")
+        .doc("The JWT validator. Only Kafka's built-in class names are accepted."),
+    text("sasl.oauthbearer.sub.claim.name")
+        .default("sub")
+        .doc("The token claim that contains the user name."),
+    class("sasl.server.callback.handler.class")
+        .doc("Determines whether OAUTHBEARER tokens must be signed. Not supported for other mechanisms."),
+    int("sasl.server.max.receive.size")
+        .default("524288")
+        .doc("The maximum request size before authentication, in bytes."),
+    flag("ssl.allow.dn.changes")
+        .default("false")
+        .doc("Whether a reloaded certificate can have a different distinguished name (DN)."),
+    flag("ssl.allow.san.changes").default("false").doc(
+        "Whether a reloaded certificate can omit subject alternative names (SANs) listed in the previous \
+         certificate.",
+    ),
+    list("ssl.cipher.suites")
+        .default("")
+        .per_broker()
+        .doc("The IANA names of the enabled cipher suites. If empty, all supported suites are enabled."),
+    text("ssl.client.auth").default("none").one_of(&["required", "requested", "none"]).per_broker().doc(
+        "Whether clients must present a certificate (mutual TLS, mTLS). On a SASL_SSL listener, it applies \
+         only when set with the listener prefix.",
+    ),
+    list("ssl.enabled.protocols").default("TLSv1.2,TLSv1.3").per_broker().doc("The enabled TLS versions."),
+    text("ssl.endpoint.identification.algorithm").default("https").per_broker().doc(
+        "Host name verification for connections to other nodes: https enables it, and an empty value \
+         disables it.",
+    ),
+    password("ssl.key.password")
+        .per_broker()
+        .doc("The private key password. Defaults to the key store password."),
+    password("ssl.keystore.certificate.chain")
+        .per_broker()
+        .doc("This node's certificate chain, as PEM text."),
+    password("ssl.keystore.key").per_broker().doc("The private key, as PEM text in PKCS#8 format."),
+    text("ssl.keystore.location")
+        .per_broker()
+        .doc("The PKCS#12 or PEM file that contains the private key and the certificate chain."),
+    password("ssl.keystore.password").per_broker().doc("The key store password."),
+    text("ssl.keystore.type").default("JKS").per_broker().doc(
+        "PKCS12, PEM or JKS. The actual format is detected from the file contents; a file in JKS format \
+         must be converted.",
+    ),
+    text("ssl.principal.mapping.rules")
+        .default("DEFAULT")
+        .doc("Rules that map a certificate's distinguished name to a principal name."),
+    password("ssl.truststore.certificates")
+        .per_broker()
+        .doc("The trusted certificate authority (CA) certificates, as PEM text."),
+    text("ssl.truststore.location")
+        .per_broker()
+        .doc("The PKCS#12 or PEM file that contains the trusted certificate authority (CA) certificates."),
+    password("ssl.truststore.password").per_broker().doc("The trust store password."),
+    text("ssl.truststore.type").default("JKS").per_broker().doc(
+        "PKCS12, PEM or JKS. The actual format is detected from the file contents; a file in JKS format \
+         must be converted.",
+    ),
+];

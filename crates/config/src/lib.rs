@@ -1,0 +1,81 @@
+//! Kafka's configuration: a table of keys, whose values come from a file, the environment and the command line.
+//!
+//! ```text
+//! sources (file, environment, --override) ─┐
+//!                                          ▼
+//! keys (the table) ─► check one value ─► Layers: dynamic broker > dynamic default > static > default
+//!                                          ├─► BrokerConfig, TopicConfig (typed)
+//!                                          └─► describe (as text, with source)
+//! ```
+
+#![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
+mod args;
+mod broker;
+mod check;
+mod client;
+mod contradictions;
+mod describe;
+mod filter_mistakes;
+mod host;
+mod http_address;
+mod key;
+pub mod keys;
+mod layers;
+mod listeners;
+mod load;
+mod network;
+mod offset_reset;
+mod pattern;
+mod priorities;
+mod protection;
+mod read;
+mod rules;
+pub mod security;
+mod settings;
+mod share_filter;
+mod sources;
+mod text;
+mod topic;
+mod validate;
+
+pub use args::{AFTER_HELP, Args};
+pub use broker::{BrokerConfig, HostEnvironment, METADATA_DIR, ReplicationFactor, Roles};
+pub use check::{InvalidSetting, Value, check, expected};
+pub use client::ClientConfig;
+pub use contradictions::check_dynamic_values;
+pub use describe::{ConfigEntry, ConfigSource, ConfigSynonym, is_sensitive};
+pub use filter_mistakes::{FilterMistake, SHARE_FILTER};
+pub use http_address::HttpAddress;
+pub use key::{Key, Scope, UpdateMode, Validator, ValueType};
+pub use layers::{Layers, Overrides};
+pub use listeners::{HostPort, Listener, SecurityProtocol};
+pub use load::{ConfigError, Loaded, load};
+pub use offset_reset::AutoOffsetReset;
+pub use pattern::{configured_pattern, whole_match, without_quotes};
+pub use priorities::TopicPriorities;
+pub use read::QuorumVoter;
+pub use security::{Secret, SecurityConfig};
+pub use settings::{
+    AddressRanges, BalancerSettings, ClassicGroupSettings, CleanerSettings, CompactionConfig,
+    CompressionConfig, ConsoleAccess, ConsumerGroupSettings, GroupCoordinatorSettings, GroupDeadLetters,
+    GroupMigration, LogMaintenanceSettings, MonitoringSettings, OffsetSettings, RemoteConsoleSettings,
+    RemoteStorageSettings, ReplicaSelector, ReplicationSettings, SchemaRegistrySettings, ShareGroupDefaults,
+    ShareGroupSettings, ShareStateSettings, StreamsGroupDefaults, StreamsGroupSettings, Temporality,
+    TieringConfig, TopicConfig,
+};
+pub use share_filter::ShareFilter;
+pub use text::{UTF8_MARK, UTF16_MARKS, decode_text, utf16};
+pub use topic::{
+    CLEANUP_POLICY, CleanupPolicy, CompressionType, MessageTimestampType, REMOTE_STORAGE, SCHEDULE_TARGET,
+    ThrottledReplicas, is_queue, is_tiered, is_uploaded, may_have_remote_segments, schedule_target,
+};
+pub use validate::{ListChange, change_list, validate, validate_all, validate_dynamic};
+
+storage::integer_newtype! {
+    /// The id of a broker or controller: `node.id`.
+    BrokerId(i32)
+}
+
+#[cfg(test)]
+mod tests;

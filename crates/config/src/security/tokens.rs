@@ -1,0 +1,221 @@
+//! How a listener verifies the tokens of OAUTHBEARER, and the settings of delegation tokens.
+
+use super::jaas::LoginModule;
+use super::listener_reader::ListenerReader;
+use super::{Secret, StoreSettings, StoreSource, refused};
+use crate::check::{InvalidSetting, split_list};
+use crate::read::ConfigReader;
+use hyper::Uri;
+use std::path::PathBuf;
+use std::time::Duration;
+
+const HANDLER: &str = "sasl.server.callback.handler.class";
+/// The class by which Kafka verifies signatures, with its name in older releases.
+const SIGNED: [&str; 2] = [
+    "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
+    "org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
+];
+/// The class by which Kafka accepts unsigned tokens.
+const UNSIGNED: &str = "org.apache.kafka.common.security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler";
+const KEYS: &str = "sasl.oauthbearer.jwks.endpoint.url";
+const AUDIENCE: &str = "sasl.oauthbearer.expected.audience";
+const ISSUER: &str = "sasl.oauthbearer.expected.issuer";
+const VALIDATOR: &str = "sasl.oauthbearer.jwt.validator.class";
+const STANDARD_VALIDATORS: [&str; 2] = [
+    "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator",
+    "org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator",
+];
+/// A year, which keeps sums of times in range.
+const MAX_MS: u64 = 1000 * 3600 * 24 * 365;
+/// JAAS options of Kafka's unsigned mode that would restrict the tokens.
+const UNSIGNED_OPTIONS: &str = "unsecuredValidator";
+
+/// The requirements for tokens of OAUTHBEARER.
+#[derive(Clone, Debug, PartialEq)]
+pub struct TokenSettings {
+    /// `None` if unsigned tokens are accepted.
+    pub signed: Option<SignedTokens>,
+    /// The claim with the name of the user.
+    pub subject_claim: String,
+    /// How far the clocks of the issuer and of this node may differ.
+    pub clock_skew: Duration,
+}
+
+/// The requirements for signed tokens.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SignedTokens {
+    pub keys: KeyLocation,
+    /// Between two reads of the keys.
+    pub refresh: Duration,
+    /// The first and the longest wait after a failed read.
+    pub retry: (Duration, Duration),
+    /// The certificates that the server of the keys must have; `None` for those of the system.
+    pub trust_store: Option<StoreSettings>,
+    /// A token must be for one of them.
+    pub audiences: Vec<String>,
+    pub issuer: String,
+}
+
+/// The place of the issuer's public keys (JWKS).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeyLocation {
+    Https(Uri),
+    File(PathBuf),
+}
+
+/// The settings of delegation tokens.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct DelegationTokenSettings {
+    /// `None` if there are no delegation tokens.
+    pub secret: Option<Secret>,
+    /// In milliseconds, for a new or renewed token.
+    pub lifetime_ms: i64,
+    /// In milliseconds, with all renewals.
+    pub max_lifetime_ms: i64,
+}
+
+impl DelegationTokenSettings {
+    pub(super) fn read(values: &ConfigReader<'_>) -> DelegationTokenSettings {
+        let secret = values.optional_text("delegation.token.secret.key");
+        DelegationTokenSettings {
+            secret: secret.map(|secret| Secret::new(&secret)),
+            lifetime_ms: values.long("delegation.token.expiry.time.ms"),
+            max_lifetime_ms: values.long("delegation.token.max.lifetime.ms"),
+        }
+    }
+}
+
+impl TokenSettings {
+    /// `mechanism` is in lower case.
+    pub(super) fn read(
+        reader: &ListenerReader<'_>,
+        mechanism: &str,
+        module: Option<&LoginModule>,
+    ) -> Result<TokenSettings, InvalidSetting> {
+        let text = |key| reader.text_for(mechanism, key);
+        let handler_name = reader.own_name(&format!("{mechanism}.{HANDLER}"));
+        let handler = reader.own(&format!("{mechanism}.{HANDLER}")).unwrap_or_default();
+        let (name, location) = text(KEYS);
+        let signed = match (handler, location) {
+            (UNSIGNED, None) => {
+                let options = module.iter().flat_map(|module| module.options.keys());
+                if let Some(option) = options.into_iter().find(|option| option.starts_with(UNSIGNED_OPTIONS))
+                {
+                    let name = reader.own_name(&format!("{mechanism}.sasl.jaas.config"));
+                    return Err(refused(name, format!("the option {option} is not supported: remove it")));
+                }
+                None
+            }
+            (UNSIGNED, Some(_)) => {
+                return Err(refused(
+                    name,
+                    format!(
+                        "{UNSIGNED} does not verify signatures: remove either that handler or this setting"
+                    ),
+                ));
+            }
+            (class, Some(location)) if class.is_empty() || SIGNED.contains(&class) => {
+                let keys = KeyLocation::parse(&location).map_err(|why| refused(name, why))?;
+                Some(SignedTokens::read(reader, mechanism, keys, module)?)
+            }
+            (class, None) if class.is_empty() || SIGNED.contains(&class) => {
+                let why = format!(
+                    "OAUTHBEARER requires the issuer's public keys (JWKS), as an https URL or a file URL. \
+                     To accept unsigned tokens for testing, set {handler_name}={UNSIGNED}"
+                );
+                return Err(refused(name, why));
+            }
+            (class, _) => {
+                return Err(refused(
+                    handler_name,
+                    format!("{class} is not supported: expected {}", SIGNED[0]),
+                ));
+            }
+        };
+        let (validator_name, validator) = text(VALIDATOR);
+        if validator.is_some_and(|class| !STANDARD_VALIDATORS.contains(&&*class)) {
+            return Err(refused(
+                validator_name,
+                "custom Java classes are not supported: remove this setting",
+            ));
+        }
+        let skew = reader.number_for(mechanism, "sasl.oauthbearer.clock.skew.seconds")?;
+        Ok(TokenSettings {
+            signed,
+            subject_claim: text("sasl.oauthbearer.sub.claim.name").1.unwrap_or_else(|| "sub".into()),
+            clock_skew: Duration::from_secs(skew.max(0) as u64),
+        })
+    }
+}
+
+impl SignedTokens {
+    fn read(
+        reader: &ListenerReader<'_>,
+        mechanism: &str,
+        keys: KeyLocation,
+        module: Option<&LoginModule>,
+    ) -> Result<SignedTokens, InvalidSetting> {
+        // Without it, a token that the issuer made for another service would log in here.
+        let required = |key| {
+            let (name, value) = reader.text_for(mechanism, key);
+            let why =
+                "this setting is required; without it, tokens issued for other services would be accepted";
+            value.ok_or_else(|| refused(name, why))
+        };
+        let time = |key| {
+            let ms = reader.number_for(mechanism, key)?;
+            Ok::<_, InvalidSetting>(Duration::from_millis((ms.max(1) as u64).min(MAX_MS)))
+        };
+        let option = |name: &str| module.and_then(|module| module.options.get(name));
+        let trust_store = option("ssl.truststore.location").map(|path| StoreSettings {
+            source: StoreSource::File(path.into()),
+            password: option("ssl.truststore.password").map(|password| Secret::new(password)),
+            key_password: None,
+        });
+        Ok(SignedTokens {
+            keys,
+            refresh: time("sasl.oauthbearer.jwks.endpoint.refresh.ms")?,
+            retry: (
+                time("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms")?,
+                time("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms")?,
+            ),
+            trust_store,
+            audiences: split_list(&required(AUDIENCE)?),
+            issuer: required(ISSUER)?,
+        })
+    }
+}
+
+impl KeyLocation {
+    fn parse(url: &str) -> Result<KeyLocation, String> {
+        if let Some(path) = url.strip_prefix("file:") {
+            // file:/path, file:///path or file://localhost/path
+            let path = path.strip_prefix("//").map_or(path, |rest| rest.trim_start_matches("localhost"));
+            return if path.starts_with('/') {
+                Ok(KeyLocation::File(path.into()))
+            } else {
+                Err("a file URL must have an absolute path: file:///path".into())
+            };
+        }
+        let uri: Uri = url.parse().map_err(|error| format!("malformed URL: {error}"))?;
+        match (uri.scheme_str(), uri.host()) {
+            (Some("https"), Some(_)) => Ok(KeyLocation::Https(uri)),
+            _ => Err(format!(
+                "{}: expected an https URL or a file URL; keys fetched without TLS could be tampered with",
+                without_secrets(&uri)
+            )),
+        }
+    }
+}
+
+/// The host and the port in a URL.
+fn host_and_port(url: &Uri) -> &str {
+    let authority = url.authority().map_or("", |authority| authority.as_str());
+    authority.rsplit_once('@').map_or(authority, |(_user_and_password, host)| host)
+}
+
+/// A URL for messages: without user, password and query.
+fn without_secrets(url: &Uri) -> String {
+    let scheme = url.scheme_str().map_or_else(String::new, |scheme| format!("{scheme}://"));
+    format!("{scheme}{}{}", host_and_port(url), url.path())
+}

@@ -1,0 +1,260 @@
+//! Settings of share groups (KIP-932).
+
+use super::groups::{cluster_number, group_number, group_time};
+use super::settings;
+use crate::check::check;
+use crate::key::{Key, Scope, flag, int, short, text};
+use crate::{AutoOffsetReset, Overrides, ReplicationFactor, ShareFilter, TopicPriorities, keys};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The group key that names the dead-letter topic.
+const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+
+settings! {
+    /// The share coordinator, and the topic in which it keeps the progress of share groups.
+    pub struct ShareStateSettings {
+        /// The partition count of __share_group_state. It cannot be changed once the topic exists.
+        topic_partitions: i32 = int("share.coordinator.state.topic.num.partitions").default("50").at_least(1),
+        /// The replication factor of __share_group_state. The default is capped at the number of brokers.
+        topic_replication_factor: ReplicationFactor = short("share.coordinator.state.topic.replication.factor")
+            .default("3")
+            .at_least(1),
+        /// The min.insync.replicas value for __share_group_state, capped at its replication factor.
+        topic_min_isr: i32 = short("share.coordinator.state.topic.min.isr").default("2").at_least(1),
+        /// The segment size of __share_group_state.
+        topic_segment_bytes: i32 = int("share.coordinator.state.topic.segment.bytes")
+            .default("104857600")
+            .at_least(1),
+        /// How often obsolete records are pruned from __share_group_state.
+        prune_interval: Duration = int("share.coordinator.state.topic.prune.interval.ms")
+            .default("300000")
+            .at_least(1)
+            .internal(),
+        /// The number of updates to a share partition after which a full snapshot of its state is written.
+        updates_per_snapshot: usize = int("share.coordinator.snapshot.update.records.per.snapshot")
+            .default("500")
+            .between(0, 500),
+        /// How long a write to __share_group_state waits for replication before it times out.
+        write_timeout: Duration = int("share.coordinator.write.timeout.ms").default("5000").at_least(1),
+    }
+}
+
+settings! {
+    /// The defaults of share groups, and the limits for their own settings.
+    pub struct ShareGroupDefaults {
+        /// The maximum number of members in a share group.
+        max_size: usize = int("group.share.max.size").default("200").between(1, 1_000),
+        /// The maximum number of share sessions on this broker. Each share consumer that fetches from it uses one.
+        max_sessions: usize = int("group.share.max.share.sessions").default("2000").at_least(1),
+        /// How long a share group member can go without a heartbeat before it is removed.
+        session_timeout_ms: i32 = int("group.share.session.timeout.ms").default("45000").at_least(1),
+        /// The minimum session timeout that a share group can set.
+        min_session_timeout_ms: i32 = int("group.share.min.session.timeout.ms").default("45000").at_least(1),
+        /// The maximum session timeout that a share group can set.
+        max_session_timeout_ms: i32 = int("group.share.max.session.timeout.ms").default("60000").at_least(1),
+        /// The heartbeat interval for share group members.
+        heartbeat_interval_ms: i32 = int("group.share.heartbeat.interval.ms").default("5000").at_least(1),
+        /// The minimum heartbeat interval that a share group can set.
+        min_heartbeat_interval_ms: i32 = int("group.share.min.heartbeat.interval.ms").default("5000").at_least(1),
+        /// The maximum heartbeat interval that a share group can set.
+        max_heartbeat_interval_ms: i32 = int("group.share.max.heartbeat.interval.ms").default("15000").at_least(1),
+        /// The minimum interval between partition assignments in a share group.
+        assignment_interval_ms: i32 = int("group.share.assignment.interval.ms")
+            .default("1000")
+            .at_least(0)
+            .cluster_wide(),
+        /// The minimum assignment interval that a share group can set.
+        min_assignment_interval_ms: i32 = int("group.share.min.assignment.interval.ms").default("0").at_least(0),
+        /// The maximum assignment interval that a share group can set.
+        max_assignment_interval_ms: i32 = int("group.share.max.assignment.interval.ms").default("15000").at_least(0),
+        /// The retry interval for initialising the state of new partitions on the share coordinators.
+        initialize_retry_interval: Duration = int("group.share.initialize.retry.interval.ms")
+            .default("30000")
+            .at_least(1)
+            .internal(),
+        /// How long a record stays locked by the consumer that acquired it.
+        record_lock_duration_ms: i32 = int("group.share.record.lock.duration.ms")
+            .default("30000")
+            .between(1_000, 3_600_000),
+        /// The minimum lock duration that a share group can set.
+        min_record_lock_duration_ms: i32 = int("group.share.min.record.lock.duration.ms")
+            .default("15000")
+            .between(1_000, 30_000),
+        /// The maximum lock duration that a share group can set.
+        max_record_lock_duration_ms: i32 = int("group.share.max.record.lock.duration.ms")
+            .default("60000")
+            .between(30_000, 3_600_000),
+        /// The maximum number of delivery attempts per record.
+        delivery_count_limit: i32 = int("group.share.delivery.count.limit").default("5").between(2, 10),
+        /// The minimum delivery limit that a share group can set.
+        min_delivery_count_limit: i32 = int("group.share.min.delivery.count.limit").default("2").between(2, 5),
+        /// The maximum delivery limit that a share group can set.
+        max_delivery_count_limit: i32 = int("group.share.max.delivery.count.limit").default("10").between(5, 25),
+        /// The maximum number of in-flight records per partition for a share group.
+        record_lock_limit: i32 = int("group.share.partition.max.record.locks").default("2000").between(100, 10_000),
+        /// The minimum in-flight record limit that a share group can set.
+        min_record_lock_limit: i32 = int("group.share.min.partition.max.record.locks")
+            .default("100")
+            .between(100, 2_000),
+        /// The maximum in-flight record limit that a share group can set.
+        max_record_lock_limit: i32 = int("group.share.max.partition.max.record.locks")
+            .default("4000")
+            .between(2_000, 10_000),
+    }
+}
+
+settings! {
+    /// The dead-letter topics of share groups (KIP-1191).
+    pub struct DeadLetterTopicSettings {
+        /// The required prefix for dead-letter topic (DLQ) names.
+        name_prefix: Option<String> = text("errors.deadletterqueue.topic.name.prefix").default("dlq.").cluster_wide(),
+        /// Whether a share group's dead-letter topic is created automatically if it does not exist.
+        auto_create: bool = flag("errors.deadletterqueue.auto.create.topics.enable").default("false").cluster_wide(),
+    }
+}
+
+/// The settings of one share group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShareGroupSettings {
+    pub session_timeout: Duration,
+    pub heartbeat_interval: Duration,
+    /// The time for which a record is locked for the consumer that received it.
+    pub record_lock_duration: Duration,
+    /// The number of deliveries after which a record is not delivered again.
+    pub delivery_count_limit: i16,
+    /// The time between the release of a record and its second delivery. It doubles with each delivery, up to
+    /// `max_backoff`.
+    pub backoff: Duration,
+    pub max_backoff: Duration,
+    /// The first pause after nearly all records of a partition have failed. Zero: there is none.
+    pub breaker_pause: Duration,
+    /// The turns of topics. `None`: all have the same.
+    pub priorities: Option<Arc<TopicPriorities>>,
+    /// The records that the group gets. `None`: all.
+    pub filter: Option<Arc<ShareFilter>>,
+    /// The age at which a record is not delivered again.
+    pub time_to_live: Option<Duration>,
+    /// The largest number of records in a partition that are in flight.
+    pub record_lock_limit: usize,
+    /// The first record to deliver from a partition without state.
+    pub auto_offset_reset: AutoOffsetReset,
+    /// Whether only records of committed transactions are delivered, and those without a transaction.
+    pub reads_committed: bool,
+    /// Whether consumers may renew their locks (KIP-1222).
+    pub can_renew_locks: bool,
+    /// Whether rejected records, and those at the delivery limit, go to a dead-letter topic (KIP-1191).
+    pub has_dead_letter_topic: bool,
+}
+
+/// The dead letters of a share group that has a topic for them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupDeadLetters {
+    pub topic: String,
+    /// Whether they contain the record. `None` if the group has not chosen: only those of queues do.
+    pub copies_records: Option<bool>,
+}
+
+impl GroupDeadLetters {
+    /// `None` if a group with its own values `group` has no dead-letter topic.
+    pub fn of(group: Option<&Overrides>) -> Option<GroupDeadLetters> {
+        let topic = Some(text_of(group, DEAD_LETTER_TOPIC)).filter(|topic| !topic.is_empty())?;
+        let key = "errors.deadletterqueue.copy.record.enable";
+        let copies_records = group?.contains_key(key).then(|| text_of(group, key) == "true");
+        Some(GroupDeadLetters { topic, copies_records })
+    }
+}
+
+impl ShareGroupDefaults {
+    /// The shortest time between two assignments in a group with its own values `group`. `all_brokers` has the dynamic
+    /// values for all brokers.
+    pub fn assignment_interval(
+        &self,
+        group: Option<&Overrides>,
+        all_brokers: Option<&Overrides>,
+    ) -> Duration {
+        let default =
+            cluster_number(all_brokers, "group.share.assignment.interval.ms", self.assignment_interval_ms);
+        let limits = self.min_assignment_interval_ms..=self.max_assignment_interval_ms;
+        group_time(group, "share.assignment.interval.ms", default, limits)
+    }
+
+    /// The settings of a group with its own values `group`. Values that were set under other limits are adapted.
+    pub fn of(&self, group: Option<&Overrides>) -> ShareGroupSettings {
+        let number = |key, default, least, most| group_number(group, key, default, least..=most);
+        let time = |key, default, least, most| group_time(group, key, default, least..=most);
+        let delivery_count_limit = number(
+            "share.delivery.count.limit",
+            self.delivery_count_limit,
+            self.min_delivery_count_limit,
+            self.max_delivery_count_limit,
+        );
+        let record_lock_limit = number(
+            "share.partition.max.record.locks",
+            self.record_lock_limit,
+            self.min_record_lock_limit,
+            self.max_record_lock_limit,
+        );
+        ShareGroupSettings {
+            session_timeout: time(
+                "share.session.timeout.ms",
+                self.session_timeout_ms,
+                self.min_session_timeout_ms,
+                self.max_session_timeout_ms,
+            ),
+            heartbeat_interval: time(
+                "share.heartbeat.interval.ms",
+                self.heartbeat_interval_ms,
+                self.min_heartbeat_interval_ms,
+                self.max_heartbeat_interval_ms,
+            ),
+            record_lock_duration: time(
+                "share.record.lock.duration.ms",
+                self.record_lock_duration_ms,
+                self.min_record_lock_duration_ms,
+                self.max_record_lock_duration_ms,
+            ),
+            // The limits of both keys are far below the largest values of these types.
+            delivery_count_limit: delivery_count_limit as i16,
+            backoff: time_of(group, "drave.share.backoff.ms").unwrap_or_default(),
+            max_backoff: time_of(group, "drave.share.backoff.max.ms").unwrap_or_default(),
+            breaker_pause: time_of(group, "drave.share.breaker.ms").unwrap_or_default(),
+            priorities: priorities(group),
+            filter: filter(group),
+            time_to_live: time_of(group, "drave.share.ttl.ms"),
+            record_lock_limit: record_lock_limit as usize,
+            auto_offset_reset: auto_offset_reset(group),
+            reads_committed: text_of(group, "share.isolation.level") == "read_committed",
+            can_renew_locks: text_of(group, "share.renew.acknowledge.enable") == "true",
+            has_dead_letter_topic: !text_of(group, DEAD_LETTER_TOPIC).is_empty(),
+        }
+    }
+}
+
+fn auto_offset_reset(group: Option<&Overrides>) -> AutoOffsetReset {
+    AutoOffsetReset::parse(&text_of(group, "share.auto.offset.reset")).unwrap_or(AutoOffsetReset::Latest)
+}
+
+fn priorities(group: Option<&Overrides>) -> Option<Arc<TopicPriorities>> {
+    let priorities = TopicPriorities::parse(&text_of(group, "drave.share.priority"));
+    priorities.filter(|priorities| !priorities.is_empty()).map(Arc::new)
+}
+
+fn filter(group: Option<&Overrides>) -> Option<Arc<ShareFilter>> {
+    let filter = ShareFilter::parse(&text_of(group, "drave.share.filter"));
+    filter.filter(|filter| !filter.is_empty()).map(Arc::new)
+}
+
+/// A time that brokers have no limits for. `None` for -1.
+fn time_of(group: Option<&Overrides>, name: &str) -> Option<Duration> {
+    text_of(group, name).parse().ok().map(Duration::from_millis)
+}
+
+/// The group's own value of a key, else the default in the table.
+fn text_of(group: Option<&Overrides>, name: &str) -> String {
+    let value = keys::find(Scope::Group, name).and_then(|key| {
+        let own = group.and_then(|values| check(key, values.get(name)?).ok());
+        own.or_else(|| check(key, key.default?).ok())
+    });
+    value.map(|value| value.to_string()).unwrap_or_default()
+}

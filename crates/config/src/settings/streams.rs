@@ -1,0 +1,96 @@
+//! Settings of streams groups (KIP-1071).
+
+use super::groups::{cluster_number, group_number, group_time};
+use super::settings;
+use crate::Overrides;
+use crate::key::{Key, int};
+use std::time::Duration;
+
+settings! {
+    /// The defaults of streams groups, and the limits for their own settings.
+    pub struct StreamsGroupDefaults {
+        /// The maximum number of members in a streams group.
+        max_size: usize = int("group.streams.max.size").default("2147483647").at_least(1),
+        /// How long a streams group member can go without a heartbeat before it is removed.
+        session_timeout_ms: i32 = int("group.streams.session.timeout.ms").default("45000").at_least(1),
+        /// The minimum session timeout that a streams group can set.
+        min_session_timeout_ms: i32 = int("group.streams.min.session.timeout.ms").default("45000").at_least(1),
+        /// The maximum session timeout that a streams group can set.
+        max_session_timeout_ms: i32 = int("group.streams.max.session.timeout.ms").default("60000").at_least(1),
+        /// The heartbeat interval for streams group members.
+        heartbeat_interval_ms: i32 = int("group.streams.heartbeat.interval.ms").default("5000").at_least(1),
+        /// The minimum heartbeat interval that a streams group can set.
+        min_heartbeat_interval_ms: i32 = int("group.streams.min.heartbeat.interval.ms").default("5000").at_least(1),
+        /// The maximum heartbeat interval that a streams group can set.
+        max_heartbeat_interval_ms: i32 = int("group.streams.max.heartbeat.interval.ms").default("15000").at_least(1),
+        /// The minimum interval between task assignments in a streams group.
+        assignment_interval_ms: i32 = int("group.streams.assignment.interval.ms")
+            .default("1000")
+            .at_least(0)
+            .cluster_wide(),
+        /// The minimum assignment interval that a streams group can set.
+        min_assignment_interval_ms: i32 = int("group.streams.min.assignment.interval.ms").default("0").at_least(0),
+        /// The maximum assignment interval that a streams group can set.
+        max_assignment_interval_ms: i32 = int("group.streams.max.assignment.interval.ms").default("15000").at_least(0),
+        /// How long an empty streams group waits for more members to join before its first assignment.
+        initial_rebalance_delay_ms: i32 = int("group.streams.initial.rebalance.delay.ms").default("3000").at_least(0),
+        /// The number of standby replicas per stateful task.
+        standby_replicas: i32 = int("group.streams.num.standby.replicas").default("0").at_least(0),
+        /// The maximum number of standby replicas that a streams group can set.
+        max_standby_replicas: i32 = int("group.streams.max.standby.replicas").default("2").at_least(0),
+    }
+}
+
+/// The settings of one streams group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StreamsGroupSettings {
+    pub session_timeout: Duration,
+    pub heartbeat_interval: Duration,
+    /// The shortest time between two assignments of tasks.
+    pub assignment_interval: Duration,
+    /// The time for which the first assignment of an empty group waits for more members.
+    pub initial_rebalance_delay: Duration,
+    /// The number of standby tasks for each task with state.
+    pub standby_replicas: i32,
+}
+
+impl StreamsGroupDefaults {
+    /// The settings of a group with its own values `group`. `all_brokers` has the dynamic values for all brokers.
+    pub fn of(&self, group: Option<&Overrides>, all_brokers: Option<&Overrides>) -> StreamsGroupSettings {
+        let time = |key, default, least, most| group_time(group, key, default, least..=most);
+        let assignment_interval_ms =
+            cluster_number(all_brokers, "group.streams.assignment.interval.ms", self.assignment_interval_ms);
+        StreamsGroupSettings {
+            session_timeout: time(
+                "streams.session.timeout.ms",
+                self.session_timeout_ms,
+                self.min_session_timeout_ms,
+                self.max_session_timeout_ms,
+            ),
+            heartbeat_interval: time(
+                "streams.heartbeat.interval.ms",
+                self.heartbeat_interval_ms,
+                self.min_heartbeat_interval_ms,
+                self.max_heartbeat_interval_ms,
+            ),
+            assignment_interval: time(
+                "streams.assignment.interval.ms",
+                assignment_interval_ms,
+                self.min_assignment_interval_ms,
+                self.max_assignment_interval_ms,
+            ),
+            initial_rebalance_delay: time(
+                "streams.initial.rebalance.delay.ms",
+                self.initial_rebalance_delay_ms,
+                0,
+                i32::MAX,
+            ),
+            standby_replicas: group_number(
+                group,
+                "streams.num.standby.replicas",
+                self.standby_replicas,
+                0..=self.max_standby_replicas,
+            ),
+        }
+    }
+}

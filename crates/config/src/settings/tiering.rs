@@ -1,0 +1,63 @@
+//! Settings for tiered storage (KIP-405).
+
+use super::settings;
+use crate::Secret;
+use crate::key::{Key, flag, long, password, text};
+use std::time::Duration;
+
+settings! {
+    /// The object store of the cluster.
+    pub struct RemoteStorageSettings {
+        /// The object store for tiered topics and backups: s3://bucket/prefix, gs://bucket/prefix,
+        /// az://container/prefix or file:///directory. Must be the same on all nodes.
+        url: Option<String> = text("drave.remote.storage.url"),
+        /// Comma-separated name=value pairs for the object store client, such as endpoint, region, access_key_id and
+        /// secret_access_key. They take precedence over environment variables.
+        options: Option<Secret> = password("drave.remote.storage.options"),
+        /// Whether credentials for the object store may come from the cloud's instance metadata service.
+        uses_instance_credentials: bool = flag("drave.remote.storage.instance.credentials.enable").default("false"),
+        /// The memory for transfers: half for uploads, and half for downloads and their cache.
+        buffer_bytes: usize = long("drave.remote.storage.buffer.bytes").default("134217728").at_least(50_331_648),
+        /// How long a deleted segment remains in the object store.
+        delete_delay: Duration = long("drave.remote.storage.delete.delay.ms").default("3600000").at_least(0),
+        /// How often each tiered partition checks for segments to upload or delete.
+        task_interval: Duration = long("remote.log.manager.task.interval.ms").default("30000").at_least(1),
+        /// Whether new topics are created with remote.storage.enable=true unless they set it, so that backups include
+        /// their records.
+        tiers_new_topics: bool = flag("drave.remote.storage.new.topics.enable").default("false"),
+        /// How often the cluster is backed up to the object store. Each backup also uploads the active segments of
+        /// tiered topics, so this bounds the age of records that are only on disk. 0 disables periodic backups.
+        backup_interval: Duration = long("drave.backup.interval.ms").default("300000").at_least(0),
+        /// A random text of at least 32 characters with which backups encrypt SCRAM credentials and passwords. Without
+        /// it, backups omit them. Must be the same on all brokers.
+        backup_key: Option<Secret> = password("drave.backup.encryption.key"),
+    }
+}
+
+settings! {
+    /// The use of the object store by one topic.
+    pub struct TieringConfig {
+        /// Whether closed segments are uploaded to the object store (tiered storage).
+        is_enabled: bool = flag("remote.storage.enable").default("false"),
+        /// The local size of a tiered partition above which uploaded segments are removed from disk; -2 uses
+        /// retention.bytes.
+        local_retention_bytes: i64 = long("local.retention.bytes")
+            .default("-2")
+            .at_least(-2)
+            .broker("log.local.retention.bytes"),
+        /// How long the uploaded records of a tiered topic also remain on disk; -2 uses retention.ms.
+        local_retention_ms: i64 = long("local.retention.ms")
+            .default("-2")
+            .at_least(-2)
+            .broker("log.local.retention.ms"),
+        /// Whether uploads are suspended. Records in the object store remain readable.
+        is_copy_disabled: bool = flag("remote.log.copy.disable").default("false"),
+        /// Confirms that disabling remote.storage.enable deletes the records that are only in the object store.
+        deletes_on_disable: bool = flag("remote.log.delete.on.disable").default("false"),
+    }
+}
+
+impl TieringConfig {
+    /// The local retention that equals the total one.
+    pub const LIKE_TOTAL: i64 = -2;
+}

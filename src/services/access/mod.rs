@@ -1,0 +1,6 @@
+//! Permissions and the security of connections.
+
+pub mod acls;
+pub(super) mod copy_permission;
+pub mod protections;
+pub mod trust_stores;

@@ -1,0 +1,55 @@
+//! Notices changed trust store files, so that running nodes accept one that restarts with a certificate of a new CA.
+
+use super::protections::Protections;
+use common::seam::{self, Clock};
+use config::SecurityConfig;
+use config::security::{ClientAuth, StoreSource};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::sleep_until;
+
+const INTERVAL: Duration = Duration::from_secs(5);
+
+/// Security settings, and the contents of their trust stores. Modification times would miss a restored file.
+#[derive(Debug, Default)]
+pub struct TrustStoreFiles {
+    pub security: SecurityConfig,
+    contents: Vec<Option<Vec<u8>>>,
+}
+
+impl TrustStoreFiles {
+    /// Must precede the loading of the stores, so that a change in between is noticed.
+    pub fn read(security: &SecurityConfig) -> TrustStoreFiles {
+        let listeners = security.listeners.values().filter_map(|listener| listener.tls.as_ref());
+        let verifying = listeners
+            .filter(|tls| tls.client_auth != ClientAuth::None)
+            .chain(&security.to_brokers.tls)
+            .chain(&security.to_controllers.tls);
+        let paths =
+            BTreeSet::from_iter(verifying.filter_map(|tls| match &tls.trust_store.as_ref()?.source {
+                StoreSource::File(path) => Some(path),
+                StoreSource::Text { .. } => None,
+            }));
+        let contents = paths.into_iter().map(|path| std::fs::read(path).ok()).collect();
+        TrustStoreFiles { security: security.clone(), contents }
+    }
+
+    pub fn changed(&self) -> Option<TrustStoreFiles> {
+        Some(TrustStoreFiles::read(&self.security)).filter(|now| now.contents != self.contents)
+    }
+}
+
+/// Starts a task that runs as long as the node, if the node uses TLS.
+pub fn watch(protections: &Protections, security: &SecurityConfig, clock: Clock) {
+    if security.listeners.values().any(|it| it.tls.is_some()) || !security.trust_stores().is_empty() {
+        seam::spawn(keep_fresh(protections.clone(), clock));
+    }
+}
+
+async fn keep_fresh(protections: Protections, clock: Clock) {
+    loop {
+        sleep_until(clock.next_tick(INTERVAL)).await;
+        let protections = protections.clone();
+        let _ = seam::blocking(move || protections.refresh_trust_stores()).await;
+    }
+}

@@ -1,0 +1,163 @@
+//! Writes the dead letters of share groups: records that a group rejects, or does not acknowledge in all its attempts
+//! (KIP-1191).
+//!
+//! The leader of such a record's partition produces the dead letter to the topic that the group names. If that fails,
+//! it keeps the record and tries again, whereas Apache Kafka gives the record up.
+
+mod batch;
+mod copy;
+
+use crate::services::access::copy_permission::CopySetting;
+use crate::services::leaders::internal_producer::InternalProducer;
+use crate::services::topics::{auto_create, configs};
+use batch::LetterBatch;
+use bytes::Bytes;
+use common::seam;
+use common::types::{ErrorCode, GivenUpRange, LeaderEpoch, Offset, SharePartitionKey, TopicPartition};
+use config::{CompressionType, GroupDeadLetters};
+use futures_util::future::{BoxFuture, FutureExt};
+use peer::ShareStateClient;
+use share::leader::{DeadLetterTopics, GivenUpRecords};
+use share::{CopiedRecords, WrittenLetters};
+use std::sync::Arc;
+
+/// Produces dead letters for the partitions that this broker leads.
+pub struct DeadLetterProducer {
+    pub producer: InternalProducer,
+    /// Reads dead letters from their leaders.
+    pub leaders: Arc<ShareStateClient>,
+}
+
+/// The partition for dead letters, and an empty batch for it.
+struct Destination {
+    topic: String,
+    at: TopicPartition,
+    batch: LetterBatch,
+}
+
+impl DeadLetterTopics for DeadLetterProducer {
+    fn write(
+        self: Arc<Self>,
+        given_up: GivenUpRecords,
+    ) -> BoxFuture<'static, Result<WrittenLetters, String>> {
+        async move {
+            let Destination { topic, at, mut batch } = self.destination(&given_up.key).await?;
+            let restored = match given_up.copies.clone() {
+                Some(copies) => self.clone().restore(given_up.key.clone(), copies).await?,
+                None => vec![],
+            };
+            let key = SharePartitionKey { partition: at, ..given_up.key.clone() };
+            // Decompression can take long.
+            let filled = seam::run_blocking(move || {
+                let letters = batch.fill(&given_up, &restored)?;
+                Ok::<_, ErrorCode>((letters, batch.finish()?))
+            });
+            let (letters, batch) =
+                filled.await.map_err(|code| format!("the original records cannot be read: {code}"))?;
+            let Some((records, contents)) = batch else {
+                return Ok(WrittenLetters { letters, ..WrittenLetters::default() });
+            };
+            let epoch =
+                self.producer.broker.metadata.image().topics.partition(at).map(|found| found.leader_epoch);
+            let epoch = epoch.ok_or_else(|| format!("topic {topic} does not exist"))?;
+            let appended = self
+                .producer
+                .append(at, records)
+                .await
+                .map_err(|reason| format!("topic {topic}: {reason}"))?;
+            let sources = contents.sources(at, epoch, appended.base_offset);
+            if sources.iter().any(GivenUpRange::is_copied) {
+                let confirmed = self.confirm_epoch(key, epoch, appended.base_offset).await;
+                confirmed.map_err(|code| format!("topic {topic}: {code}"))?;
+            }
+            Ok(WrittenLetters { letters, sources, log_start: Some((at, appended.log_start)) })
+        }
+        .boxed()
+    }
+
+    fn restore(
+        self: Arc<Self>,
+        key: SharePartitionKey,
+        copies: CopiedRecords,
+    ) -> BoxFuture<'static, Result<Vec<Bytes>, String>> {
+        async move {
+            let CopiedRecords { at, epoch, offsets } = copies;
+            let image = self.producer.broker.metadata.image();
+            let Some(topic) = image.topics.by_id(at.topic) else {
+                let waits = "the dead-letter topic was deleted, but can still be restored";
+                return if self.exists(at) { Err(waits.to_owned()) } else { Ok(vec![]) };
+            };
+            let first = offsets[0].1;
+            let last = offsets.iter().fold(first, |last, (_, letter)| last.max(*letter));
+            let letters = SharePartitionKey { partition: at, ..key.clone() };
+            let failure = |code| format!("partition {}-{}: {code}", topic.name, at.partition);
+            let read = self.leaders.dead_letters(letters, first, last).await.map_err(failure)?;
+            let restored =
+                seam::run_blocking(move || copy::restore(&key, &read.into(), epoch, &offsets)).await;
+            restored.ok_or_else(|| failure(ErrorCode::CorruptMessage))
+        }
+        .boxed()
+    }
+
+    fn exists(&self, at: TopicPartition) -> bool {
+        self.producer.broker.metadata.peek().topics.is_kept(at.topic)
+    }
+}
+
+impl DeadLetterProducer {
+    /// Checks that the batch at `offset` was written in `epoch` or before, as a redrive would ignore it otherwise. The
+    /// metadata of this broker may be outdated, and a Produce response does not contain the epoch.
+    async fn confirm_epoch(
+        &self,
+        letters: SharePartitionKey,
+        epoch: LeaderEpoch,
+        offset: Offset,
+    ) -> Result<(), ErrorCode> {
+        match self.leaders.bounds(letters, Some(epoch)).await {
+            Ok((_, end)) if end <= offset => Err(ErrorCode::FencedLeaderEpoch),
+            // While a broker runs release 0.3.0, the positions of dead letters are not stored.
+            Ok(_) | Err(ErrorCode::UnsupportedVersion) => Ok(()),
+            Err(code) => Err(code),
+        }
+    }
+
+    /// The partition for the dead letters of a share partition, by the present settings.
+    async fn destination(&self, key: &SharePartitionKey) -> Result<Destination, String> {
+        let broker = &self.producer.broker;
+        let mut image = broker.metadata.image();
+        let GroupDeadLetters { topic, copies_records } =
+            image.configs.dead_letters(&key.group).ok_or("the group no longer has a dead-letter topic")?;
+        let config = configs::effective(&broker.config, &image);
+        let prefix = config.dead_letter_topics.name_prefix.as_deref().unwrap_or_default();
+        if !topic.starts_with(prefix) {
+            return Err(format!("topic {topic}: its name does not begin with {prefix}"));
+        }
+        let source =
+            image.topics.by_id(key.partition.topic).ok_or("the source topic no longer exists")?.clone();
+        broker
+            .authorize_copy(&image, CopySetting::DeadLetters { group: &key.group }, &source.name, &topic)
+            .map_err(|denied| format!("{denied}; {}", denied.remedy()))?;
+        if image.topics.by_name(&topic).is_none() && config.dead_letter_topics.auto_create {
+            auto_create::for_dead_letters(broker, &topic).await;
+            image = broker.metadata.image();
+            broker.replicas.caught_up(image.applied.index).await;
+        }
+        let found = image.topics.by_name(&topic).ok_or_else(|| format!("topic {topic} does not exist"))?;
+        let settings = configs::of_topic(&config, &image, &topic);
+        if !settings.takes_dead_letters {
+            return Err(format!("topic {topic} does not have errors.deadletterqueue.group.enable=true"));
+        }
+        let is_queue = image.configs.is_queue_of(&source.name, &key.group);
+        if is_queue && settings.cleanup.compact {
+            return Err(format!("topic {topic} is compacted, and would lose records that the queue deletes"));
+        }
+        let copies_records = copies_records.unwrap_or(is_queue);
+        let partition = key.partition.partition % found.partition_count().max(1);
+        let at = TopicPartition { topic: found.id, partition };
+        let max_bytes = settings.max_message_bytes.max(0) as usize;
+        let mut batch =
+            LetterBatch::new(key, &source.name, copies_records, max_bytes, broker.clock.now().wall);
+        batch.keeps_codec = settings.compression.codec == CompressionType::Producer;
+        Ok(Destination { topic, at, batch })
+    }
+}

@@ -1,0 +1,7 @@
+//! Share groups (KIP-932): their state, offsets, dead letters and statistics.
+
+pub(super) mod dead_letters;
+pub mod share_offsets;
+pub mod share_state;
+pub mod share_stats;
+pub(super) mod share_work;

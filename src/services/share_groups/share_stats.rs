@@ -1,0 +1,130 @@
+//! The share groups that read partitions of this broker, for metrics and `drave status`.
+//!
+//! A task looks up the times of the oldest unacknowledged records, so that no scrape waits for a disk.
+
+use crate::services::Services;
+use common::problems::{Problem, shell_word};
+use common::seam;
+use common::types::SharePartitionKey;
+use share::ShareStats;
+use share::leader::ShareProblem;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::sleep_until;
+
+const INTERVAL: Duration = Duration::from_secs(5);
+
+/// A partition of this broker at one moment, as one share group reads it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SharedPartition {
+    pub group: String,
+    pub topic: Arc<str>,
+    pub partition: i32,
+    pub figures: ShareStats,
+    /// The time of the oldest unacknowledged record in milliseconds since the epoch. `None` if there is none, or if it
+    /// is unknown.
+    pub unacknowledged_since: Option<i64>,
+}
+
+/// The partitions of this broker that members of share groups read.
+pub type SharedPartitions = Arc<Vec<SharedPartition>>;
+
+/// Keeps [`Services::shared_partitions`] up to date.
+pub async fn run(services: Arc<Services>) {
+    loop {
+        if let Some((_, found)) = seam::read_file_data(services.clone(), shared_partitions).await {
+            services.shared_partitions.send_replace(found.into());
+        }
+        sleep_until(services.broker.clock.next_tick(INTERVAL)).await;
+    }
+}
+
+fn shared_partitions(services: &Arc<Services>) -> Vec<SharedPartition> {
+    let read = |(key, figures)| shared_partition(services, key, figures);
+    services.share_leader.figures().into_iter().filter_map(read).collect()
+}
+
+/// `None` if this broker has lost the partition.
+fn shared_partition(
+    services: &Services,
+    key: SharePartitionKey,
+    figures: ShareStats,
+) -> Option<SharedPartition> {
+    let replica = services.broker.replicas.get(key.partition).ok()?;
+    let time = |offset| replica.timestamp_at(offset).ok().flatten();
+    Some(SharedPartition {
+        group: key.group,
+        topic: replica.topic().clone(),
+        partition: key.partition.partition,
+        figures,
+        unacknowledged_since: figures.oldest_unacknowledged.and_then(time),
+    })
+}
+
+pub fn problems(services: &Services) -> Vec<Problem> {
+    let image = services.broker.metadata.image();
+    let problem = |(SharePartitionKey { group, partition: at }, problem)| {
+        let topic = &image.topics.by_id(at.topic)?.name;
+        let subject = format!("share group {group} on {topic}-{}", at.partition);
+        let letters =
+            image.configs.dead_letters(&group).map_or_else(|| topic.clone(), |letters| letters.topic);
+        let problem = match problem {
+            ShareProblem::UnwrittenDeadLetters(reason) => Problem::new(
+                format!("{subject} cannot write its dead letters: {reason}"),
+                "the group receives no records from this partition",
+                "fix the cause, or change the group's errors.deadletterqueue.topic.name",
+            )
+            .topic(&letters),
+            ShareProblem::UnreadableDeadLetters(reason) => Problem::new(
+                format!("{subject} cannot read its dead letters: {reason}"),
+                "redriven records are not delivered",
+                "start the brokers that host the dead-letter topic, or restore the topic",
+            )
+            .topic(&letters),
+            ShareProblem::DeletedDeadLetters(count) => Problem::new(
+                format!(
+                    "{subject}: the dead letters of {count} redriven records were deleted before delivery"
+                ),
+                "these records are lost; the partition leader's server log lists their offsets",
+                "raise retention.ms on the dead-letter topic, and only empty that topic while the lag is 0",
+            )
+            .warning(),
+            ShareProblem::MissingState => Problem::new(
+                format!("{subject} has no state in __share_group_state"),
+                "the group receives no records from this partition",
+                format!(
+                    "stop its members, and set a new position: `drave group seek {} --topic {topic}:{} --to start`",
+                    shell_word(&group),
+                    at.partition
+                ),
+            ),
+            ShareProblem::OpenBreaker => Problem::new(
+                format!("{subject}: the circuit breaker is open"),
+                "the group receives one record at a time until one succeeds",
+                format!(
+                    "fix the consumers, or disable the circuit breaker: `drave config set group {} \
+                     drave.share.breaker.ms=0`",
+                    shell_word(&group)
+                ),
+            ),
+            ShareProblem::StuckMember(member) => Problem::new(
+                format!("{subject}: member {member} acquires records but acknowledges none"),
+                "the member is paused, and its records are delivered to other members",
+                format!(
+                    "restart the consumer; kafka-share-groups.sh --describe --members --group {} shows its \
+                     host",
+                    shell_word(&group)
+                ),
+            ),
+        };
+        Some(problem.group(&group).topic(topic))
+    };
+    let full = services.share_leader.is_full().then(|| {
+        Problem::new(
+            format!("node {} has no capacity for another share session", services.broker.id),
+            "new share consumers receive no records from this node",
+            "raise group.share.max.share.sessions and queued.max.request.bytes",
+        )
+    });
+    services.share_leader.problems().into_iter().filter_map(problem).chain(full).collect()
+}

@@ -1,0 +1,8 @@
+//! Transactions and idempotent producers.
+
+pub mod durable_transactions;
+pub mod hanging_transactions;
+pub mod markers;
+pub mod producer_ids;
+pub mod transaction_calls;
+pub mod transaction_client;
