@@ -595,9 +595,9 @@ fn an_upgrade_keeps_records_in_the_private_tmp_of_the_old_service() {
     ok("docker", &["rmi", &image]);
 }
 
-/// The commands of docs/install.md that begin with this one, with the names for this architecture.
+/// The commands of docs/start/install.md that begin with this one, with the names for this architecture.
 fn first_commands(first: &str) -> Vec<String> {
-    let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/install.md")).unwrap();
+    let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/start/install.md")).unwrap();
     let (_, block) = page.split_once(&format!("```sh\n{first}")).expect("the page has the command");
     let (block, _) = block.split_once("\n```").expect("the block ends");
     let debian = if ARCH == "aarch64" { "arm64" } else { "amd64" };

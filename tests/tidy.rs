@@ -256,14 +256,12 @@ fn the_readme_is_short() {
 }
 
 #[test]
-fn two_clicks_lead_from_the_readme_to_each_page() {
+fn the_index_links_to_each_page() {
+    const INDEX: &str = "docs/README.md";
     let pages = pages();
-    let clicked = |path: &String| links(path, &pages[path]).into_iter().map(|(to, _)| to);
-    let near: BTreeSet<String> =
-        clicked(&"README.md".to_owned()).filter(|to| pages.contains_key(to)).collect();
-    let reached: BTreeSet<String> = near.iter().flat_map(clicked).chain(near.clone()).collect();
-    let missing = pages.keys().filter(|path| *path != "README.md" && !reached.contains(*path));
-    report(missing.map(|path| format!("{path} is more than two clicks away from the README")).collect());
+    let listed: BTreeSet<String> = links(INDEX, &pages[INDEX]).into_iter().map(|(to, _)| to).collect();
+    let missing = pages.keys().filter(|path| *path != INDEX && !listed.contains(*path));
+    report(missing.map(|path| format!("{INDEX} does not link to {path}")).collect());
 }
 
 #[test]
@@ -286,12 +284,29 @@ fn links_of_pages_lead_to_their_sections() {
     report(wrong);
 }
 
+/// Messages, comments and scripts name pages by their path from the root.
+#[test]
+fn named_pages_exist() {
+    let folders = ["src", "benches", "tests", "docs", "packaging", ".cargo", ".ci", ".github"];
+    let in_root = fs::read_dir(root()).unwrap().flatten().map(|entry| entry.path());
+    let mut wrong = vec![];
+    for path in in_root.chain(files(&[PACKAGES, &folders].concat())) {
+        let Ok(text) = fs::read_to_string(&path) else { continue };
+        for (at, _) in text.match_indices("docs/") {
+            let name = text[at..].split(|c: char| !c.is_alphanumeric() && !"/-_.".contains(c)).next();
+            let name = name.unwrap().trim_end_matches('.');
+            if name.ends_with(".md") && !root().join(name).exists() {
+                wrong.push(format!("{}: {name} does not exist", path.display()));
+            }
+        }
+    }
+    report(wrong);
+}
+
 /// The README and the pages in docs/, by path.
 fn pages() -> BTreeMap<String, String> {
-    let files = fs::read_dir(root().join("docs")).unwrap().flatten();
-    let paths = files.map(|file| format!("docs/{}", file.file_name().to_string_lossy()));
-    let paths = paths.filter(|path| path.ends_with(".md")).chain(["README.md".to_owned()]);
-    paths.map(|path| (path.clone(), fs::read_to_string(root().join(path)).unwrap())).collect()
+    let pages = read_files(&["docs"], "md").into_iter().chain([Source::read(&root().join("README.md"))]);
+    pages.map(|page| (page.path, page.text)).collect()
 }
 
 /// The files and sections to which a page links.
@@ -300,15 +315,21 @@ fn links(path: &str, text: &str) -> Vec<(String, String)> {
     let targets = targets.filter(|target| !target.contains("://"));
     let link = |target: &str| {
         let (file, section) = target.split_once('#').unwrap_or((target, ""));
-        let file = match file.strip_prefix("../") {
-            _ if file.is_empty() => path.to_owned(),
-            Some(file) => file.to_owned(),
-            None if path.starts_with("docs/") => format!("docs/{file}"),
-            None => file.to_owned(),
-        };
-        (file, section.to_owned())
+        (if file.is_empty() { path.to_owned() } else { resolve(path, file) }, section.to_owned())
     };
     targets.map(link).collect()
+}
+
+/// The path from the root of a link that is relative to `page`.
+fn resolve(page: &str, link: &str) -> String {
+    let mut parts: Vec<&str> = page.split('/').collect();
+    parts.pop();
+    for part in link.split('/') {
+        if part != ".." || parts.pop().is_none() {
+            parts.push(part);
+        }
+    }
+    parts.join("/")
 }
 
 /// The name that a heading has in links.
@@ -343,19 +364,30 @@ fn read_product() -> Vec<ProductSource> {
 }
 
 fn sources(folders: &[&str]) -> Vec<Source> {
+    read_files(folders, "rs")
+}
+
+fn read_files(folders: &[&str], extension: &str) -> Vec<Source> {
+    let paths =
+        files(folders).into_iter().filter(|path| path.extension().is_some_and(|end| end == extension));
+    paths.map(|path| Source::read(&path)).collect()
+}
+
+fn files(folders: &[&str]) -> Vec<PathBuf> {
     let mut paths = vec![];
     folders.iter().for_each(|folder| collect(&root().join(folder), &mut paths));
     paths.sort();
-    paths.iter().map(|path| Source::read(path)).collect()
+    paths
 }
 
+/// Skips build directories, which Cargo marks as caches.
 fn collect(folder: &Path, into: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         let path = entry.path();
-        if path.is_dir() {
-            collect(&path, into);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
+        if !path.is_dir() {
             into.push(path);
+        } else if !path.join("CACHEDIR.TAG").exists() {
+            collect(&path, into);
         }
     }
 }

@@ -16,7 +16,7 @@ from .report import Item
 
 WORKSPACE = "--workspace"
 SIMULATION = "--workspace --features drave-sim/simulation --test sim"
-# These run whichever seeds the variables of docs/simulation.md select. The gate has a test for each of its seeds.
+# These run whichever seeds the variables of docs/contribute/simulation.md select. The gate has a test for each of its seeds.
 SEED_RUNNERS = ("seeds::one_seed", "seeds::every_seed_of_a_range")
 
 

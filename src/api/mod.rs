@@ -1,6 +1,6 @@
 //! The APIs of the Kafka protocol: one trait, one table.
 //!
-//! Dispatch, version checks, ApiVersions, the table in docs/protocol.md and the tests of every version all use
+//! Dispatch, version checks, ApiVersions, docs/reference/protocol.md and the tests of every version all use
 //! [`ROUTES`], so that a node serves exactly the versions that it advertises.
 
 mod acls;

@@ -303,7 +303,7 @@ mod tests {
 
     #[test]
     fn the_protocol_page_lists_the_apis() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/protocol.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/protocol.md");
         let page = std::fs::read_to_string(path).unwrap();
         let (before, rest) = page.split_once(BEGIN).unwrap();
         let (_, after) = rest.split_once(END).unwrap();

@@ -1,12 +1,12 @@
-//! Machines with systemd follow docs/production.md, without and with TLS.
+//! Machines with systemd follow docs/operate/production.md, without and with TLS.
 
 use super::{IMAGE, Network, SERVER_PACKAGES, SystemdMachine, debian_system, make_system_image, package};
 use crate::support::docker::ok;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-const PAGE: &str = include_str!("../../docs/production.md");
-const CLIENTS: &str = include_str!("../../docs/clients.md");
+const PAGE: &str = include_str!("../../docs/operate/production.md");
+const CLIENTS: &str = include_str!("../../docs/start/clients.md");
 const NODES: [&str; 3] = ["node1", "node2", "node3"];
 /// The computer of the reader, where the commands without `sudo` run.
 const OFFICE: &str = "office";
@@ -230,7 +230,7 @@ fn back_up_and_restore(site: &mut Site) {
     site.check_records();
 }
 
-/// The machines forget the old cluster. A client uses the new one with the settings of docs/clients.md.
+/// The machines forget the old cluster. A client uses the new one with the settings of docs/start/clients.md.
 fn start_a_cluster_with_tls(site: &mut Site) {
     let [restart, _] = commands("Start a cluster");
     let [_, _, users] = commands("TLS and users");

@@ -1,8 +1,8 @@
 //! Simulated clusters: real nodes on machines that lose power, with a network that delays and breaks
 //! connections and disks that are slow or fail. A seed determines everything.
 //!
-//! See `docs/simulation.md`. Each seed runs in a process of its own, so that a run depends on nothing but its
-//! seed.
+//! See `docs/contribute/simulation.md`. Each seed runs in a process of its own, so that a run depends on nothing
+//! but its seed.
 //!
 //! This is no general simulator such as turmoil, which provides runtimes and connections: most of the code here
 //! simulates synchronous disks, blocking work, paused processes and links that hold packets in one direction.

@@ -1,4 +1,4 @@
-# docs/kubernetes.md has examples.
+# docs/operate/kubernetes.md has examples.
 
 image:
   # Required: where you pushed the default image. The static image lacks the shell that the chart needs.

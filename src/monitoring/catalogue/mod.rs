@@ -1,4 +1,4 @@
-//! All metrics, one row for each. `docs/metrics.md` is written from this table.
+//! All metrics, one row for each. `docs/reference/metrics.md` is written from this table.
 
 mod balancer;
 mod broker;
@@ -143,7 +143,7 @@ mod tests {
 
     #[test]
     fn the_metrics_page_lists_the_metrics() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/metrics.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/metrics.md");
         let page = std::fs::read_to_string(path).unwrap();
         let (before, rest) = page.split_once(BEGIN).unwrap();
         let (_, after) = rest.split_once(END).unwrap();

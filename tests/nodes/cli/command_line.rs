@@ -10,7 +10,7 @@ use crate::support::wire::Wire;
 use std::collections::BTreeSet;
 use std::process::Command;
 
-pub const PAGE: &str = include_str!("../../../docs/command-line.md");
+pub const PAGE: &str = include_str!("../../../docs/use/command-line.md");
 
 #[test]
 #[ignore = "needs script"]

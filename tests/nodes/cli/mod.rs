@@ -1,6 +1,5 @@
 //! The `drave` command: its subcommands, and the settings and log output of the server.
 
-pub mod bad_days_page;
 mod command_guards;
 pub mod command_line;
 mod copied_records;
@@ -13,3 +12,4 @@ mod settings;
 mod status;
 mod status_remedies;
 mod three_nodes;
+pub mod troubleshooting_page;

@@ -1,4 +1,4 @@
-//! Runs the commands of docs/questions.md, and compares their output.
+//! Runs the commands of docs/concepts/questions.md, and compares their output.
 
 use crate::fixtures::user::follow;
 use crate::support::broker::Broker;
@@ -6,5 +6,5 @@ use crate::support::broker::Broker;
 #[test]
 #[ignore = "needs script"]
 fn the_commands_of_the_page_show_the_answers() {
-    follow(include_str!("../../../docs/questions.md"), &Broker::start(&[]).address());
+    follow(include_str!("../../../docs/concepts/questions.md"), &Broker::start(&[]).address());
 }

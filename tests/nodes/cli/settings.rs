@@ -64,7 +64,7 @@ fn a_broker_listens_on_the_ports_that_it_advertises() {
 
 #[test]
 fn the_file_of_the_configuration_page_starts_a_node() {
-    let page = include_str!("../../../docs/configuration.md");
+    let page = include_str!("../../../docs/reference/configuration.md");
     let file = page.split("```properties\n").nth(1).unwrap().split("```").next().unwrap();
     let file = file.replace("node1", "127.0.0.1").replace("9092", "{port}").replace("/disk", "{dir}/disk");
     let broker = Broker::start_with_file(&file);

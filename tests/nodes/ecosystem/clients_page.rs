@@ -1,4 +1,4 @@
-//! Runs the programs of docs/clients.md as they are written there.
+//! Runs the programs of docs/start/clients.md as they are written there.
 
 use crate::support::cluster::Cluster;
 use crate::support::kafka::kafka_home;
@@ -8,7 +8,7 @@ use crate::support::python::python;
 use std::path::Path;
 use std::process::Command;
 
-const PAGE: &str = include_str!("../../../docs/clients.md");
+const PAGE: &str = include_str!("../../../docs/start/clients.md");
 
 /// Runs a program until it prints the record that it has written. `build` prepares it for `start`.
 fn greets(language: &str, file: &str, build: &str, start: &str) {

@@ -1,7 +1,7 @@
 //! The `drave` commands work with a broker of Apache Kafka.
 
-use crate::cli::bad_days_page::follow_the_page;
 use crate::cli::command_line::PAGE;
+use crate::cli::troubleshooting_page::follow_the_page;
 use crate::fixtures::user::follow;
 use crate::queues::share_commands::finish_jobs;
 use crate::support::kafka::LocalKafka;

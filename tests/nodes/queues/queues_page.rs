@@ -1,4 +1,4 @@
-//! Runs the programs in docs/examples, as docs/queues.md describes them.
+//! Runs the programs in docs/examples, as docs/use/queues.md describes them.
 
 use crate::fixtures::share::{produce, queue};
 use crate::fixtures::user::User;

@@ -7,7 +7,7 @@ use crate::support::cluster::Cluster;
 use crate::support::process::wait_until;
 use crate::support::s3::S3Server;
 
-const PAGE: &str = include_str!("../../../docs/tiered-storage.md");
+const PAGE: &str = include_str!("../../../docs/operate/tiered-storage.md");
 const CREATE: &str = "topic create events --config remote.storage.enable=true";
 
 fn await_local_start(user: &User, offset: usize) {

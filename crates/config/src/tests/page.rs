@@ -1,4 +1,4 @@
-//! Generates the lists of keys in `docs/configuration.md` and `docs/keys-without-effect.md` from the table of keys.
+//! Generates `docs/reference/configuration.md` and `docs/reference/keys-without-effect.md` from the table of keys.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -99,7 +99,7 @@ fn the_configuration_pages_are_up_to_date() {
 }
 
 fn check_page(name: &str, lists: &str) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(name);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference").join(name);
     let page = std::fs::read_to_string(&path).unwrap();
     let (intro, rest) = page.split_once(BEGIN).unwrap();
     let (mark, _) = rest.split_once('\n').unwrap();
@@ -108,5 +108,5 @@ fn check_page(name: &str, lists: &str) {
         std::fs::write(&path, &expected_page).unwrap();
     }
     let page = std::fs::read_to_string(&path).unwrap();
-    assert!(page == expected_page, "docs/{name} is outdated; DRAVE_BLESS=1 regenerates it");
+    assert!(page == expected_page, "docs/reference/{name} is outdated; DRAVE_BLESS=1 regenerates it");
 }

@@ -267,7 +267,7 @@ fn failures(monitored: &mut Monitored, leader: i32) {
 
 /// The metrics of the page in docs/, except those that are always 0.
 fn documented() -> Vec<String> {
-    let page = std::fs::read_to_string(format!("{DOCS}/metrics.md")).unwrap();
+    let page = std::fs::read_to_string(format!("{DOCS}/reference/metrics.md")).unwrap();
     let rows = page.lines().filter(|line| line.starts_with("| `") && !line.contains("Always 0"));
     let names = rows.filter_map(|row| row.split('`').nth(1));
     names.filter(|name| name.contains('_') && !name.starts_with('/')).map(str::to_owned).collect()

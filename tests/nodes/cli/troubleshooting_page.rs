@@ -1,9 +1,9 @@
-//! Runs the commands of docs/bad-days.md as they are written there.
+//! Runs the commands of docs/operate/troubleshooting.md as they are written there.
 
 use crate::fixtures::user::User;
 use crate::support::broker::Broker;
 
-const PAGE: &str = include_str!("../../../docs/bad-days.md");
+const PAGE: &str = include_str!("../../../docs/operate/troubleshooting.md");
 
 /// Commands that a cluster of Apache Kafka cannot serve.
 const ONLY_DRAVE: &[&str] = &[
