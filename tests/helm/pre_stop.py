@@ -19,7 +19,7 @@ timeout() {
 
 def problem(words: str, node: int) -> str:
     """The message of `drave ready` with these words, so that the test fails if the hook no longer recognises it."""
-    (message,) = re.findall(rf'format!\("(.*{words}.*)"\)', (ROOT / "crates/cli/src/commands/status.rs").read_text())
+    (message,) = re.findall(rf'format!\("(.*{words}.*)"\)', (ROOT / "crates/cli/src/operations/health.rs").read_text())
     return str(message).format(node=node, other="node 3")
 
 

@@ -1,4 +1,13 @@
 //! Commands for any Kafka cluster. They run without the server, in a runtime of one thread.
+//!
+//! A module imports only from the rows below its own:
+//!
+//! | modules | responsibility |
+//! |---|---|
+//! | `program`, `console` | run a command, from the command line or from a page of the console |
+//! | `commands`, `kafka` | one module for each command of `drave`, and for each of Kafka's tools |
+//! | `operations` | the work that several of them share |
+//! | `terminal` | text in and out, prompts, progress, signals and exit codes |
 
 #![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 
@@ -6,178 +15,23 @@ mod commands;
 mod console;
 mod kafka;
 mod operations;
+mod program;
 mod terminal;
 
+pub use commands::check::MetadataLogCheck;
+pub use console::{ConsoleClient, ConsoleCommand};
+pub use kafka::{KafkaTool, ToolFailed, kafka_tool};
+pub use operations::schemas::decoder::{GroupRecordDecoder, RecordDecoder, searchable};
+pub use operations::schemas::registry::registry_client;
+pub use operations::search::RecordFilter;
+pub use program::completion::complete;
+pub use program::unknown_word::unknown_word;
+pub use program::{Program, ProgramCommand};
+pub use terminal::error::CommandError;
+
+// Released paths.
 pub use client::{
     Acl, BatchTransaction, ClientError, ClusterClient, ClusterTopic, ConfigOwner, DescribedConfig,
     HostAnswer, HostBroker, MirroredSettings, NamedPartition as PartitionPlace, OffsetAt, ProgressSample,
     SourceBatches, SourceFetch, SourceGroup, SourceTopic,
 };
-pub use commands::check::MetadataLogCheck;
-pub use commands::completion::complete;
-pub use commands::schemas::{GroupRecordDecoder, RecordDecoder, registry_client, searchable};
-pub use commands::unknown_word::unknown_word;
-pub use console::{ConsoleClient, ConsoleCommand};
-pub use kafka::{KafkaTool, ToolFailed, kafka_tool};
-pub use operations::search::RecordFilter;
-pub use terminal::error::CommandError;
-
-use clap::{Parser, Subcommand};
-use config::Args;
-use std::path::PathBuf;
-
-/// The arguments of the program: a command, or those of the server.
-#[derive(Clone, Debug, Parser)]
-#[command(
-    name = "drave",
-    version = env!("DRAVE_VERSION"),
-    about = "A Kafka-compatible message broker and a command-line client for any Kafka cluster",
-    after_help = config::AFTER_HELP,
-    args_conflicts_with_subcommands = true,
-    subcommand_precedence_over_arg = true
-)]
-pub struct Program {
-    #[command(subcommand)]
-    pub command: Option<ProgramCommand>,
-    #[command(flatten)]
-    pub server: Args,
-}
-
-#[derive(Clone, Debug, Subcommand)]
-pub enum ProgramCommand {
-    /// Lists, shows, creates, changes, empties, deletes and restores topics
-    Topic(commands::topic::TopicArgs),
-    /// Lists, shows and deletes consumer groups and share groups, and resets their offsets
-    Group(commands::group::GroupArgs),
-    /// Consumes records from topics and prints them
-    Consume(commands::consume::ConsumeArgs),
-    /// Produces lines from standard input to a topic
-    Produce(commands::produce::ProduceArgs),
-    /// Lists, registers, checks, compares, exports and imports schemas
-    Schema(commands::schemas::SchemaArgs),
-    /// Shows and changes settings
-    Config(commands::config::ConfigArgs),
-    /// Lists, adds and deletes ACLs
-    Acl(commands::acl::AclArgs),
-    /// Manages SCRAM users
-    User(commands::user::UserArgs),
-    /// Lists and sets client quotas
-    Quota(commands::quota::QuotaArgs),
-    /// Balances and reassigns partitions
-    Partition(commands::partition::PartitionArgs),
-    /// Reports cluster problems, their impact and how to fix them
-    Status(commands::status::StatusArgs),
-    /// Verifies the stored data of a cluster or a stopped node; running nodes repair any damage
-    Check(commands::check::CheckArgs),
-    /// Shows the free space in each log directory, and the largest topics
-    Disk(commands::disk::DiskArgs),
-    /// Lists and creates backups in the object store, and restores a cluster or a topic from them
-    Backup(commands::backup::BackupArgs),
-    /// Shows, pauses and resumes automatic balancing
-    Balancer(commands::balancer::BalancerArgs),
-    /// Mirrors another Kafka or Drave cluster with the same offsets, for a migration or as a standby
-    Mirror(commands::mirror::MirrorArgs),
-    /// Lists the clients with the most traffic
-    Client(commands::client_list::ClientArgs),
-    /// Lists, drains and decommissions brokers
-    Node(commands::node::NodeArgs),
-    /// Lists feature levels, and raises them after an upgrade
-    Feature(commands::feature::FeatureArgs),
-    /// Exits successfully if the cluster is ready to serve clients
-    Ready(commands::ready::ReadyArgs),
-    /// Imports records from the log directory of a stopped Kafka or Drave node
-    Import(commands::import::ImportArgs),
-    /// Collects information for bug reports
-    Debug(commands::debug::DebugArgs),
-    /// Manages saved cluster addresses and connection settings
-    Context(commands::context::ContextArgs),
-    /// Prints a completion script for a shell: bash, zsh, fish, elvish or powershell
-    Completion { shell: String },
-    /// Writes a man page for each command to a directory
-    Manual {
-        #[arg(value_name = "DIRECTORY")]
-        folder: PathBuf,
-    },
-    /// Creates symbolic links to this binary, named after Kafka's tools
-    Links {
-        #[arg(value_name = "DIRECTORY")]
-        folder: PathBuf,
-        /// The binary that the links point to. Defaults to this binary
-        #[arg(long, value_name = "binary")]
-        to: Option<PathBuf>,
-    },
-    /// Starts the server; this is the default when no command is given
-    Serve(Args),
-}
-
-impl ProgramCommand {
-    /// Runs a command other than [`ProgramCommand::Serve`].
-    pub fn run(
-        self,
-        check_metadata_log: MetadataLogCheck,
-        group_records: GroupRecordDecoder,
-    ) -> Result<(), CommandError> {
-        terminal::stop_signals::report_interrupts()?;
-        match self {
-            ProgramCommand::Completion { shell } => return commands::completion::print_script(&shell),
-            ProgramCommand::Manual { folder } => return commands::manual::write_pages(&folder),
-            ProgramCommand::Links { folder, to } => return kafka::create_links(&folder, to),
-            _ => {}
-        }
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let outcome = runtime.block_on(async {
-            match self {
-                ProgramCommand::Topic(args) => args.run().await,
-                ProgramCommand::Group(args) => args.run().await,
-                ProgramCommand::Consume(args) => args.run(group_records).await,
-                ProgramCommand::Produce(args) => args.run().await,
-                ProgramCommand::Schema(args) => args.run().await,
-                ProgramCommand::Config(args) => args.run().await,
-                ProgramCommand::Acl(args) => args.run().await,
-                ProgramCommand::User(args) => args.run().await,
-                ProgramCommand::Quota(args) => args.run().await,
-                ProgramCommand::Partition(args) => args.run().await,
-                ProgramCommand::Status(args) => args.run().await,
-                ProgramCommand::Check(args) => args.run(check_metadata_log).await,
-                ProgramCommand::Disk(args) => args.run().await,
-                ProgramCommand::Balancer(args) => args.run().await,
-                ProgramCommand::Mirror(args) => args.run().await,
-                ProgramCommand::Backup(args) => args.run().await,
-                ProgramCommand::Client(args) => args.run().await,
-                ProgramCommand::Node(args) => args.run().await,
-                ProgramCommand::Feature(args) => args.run().await,
-                ProgramCommand::Ready(args) => args.run().await,
-                ProgramCommand::Import(args) => args.run().await,
-                ProgramCommand::Debug(args) => args.run().await,
-                ProgramCommand::Context(args) => args.run(),
-                ProgramCommand::Completion { .. }
-                | ProgramCommand::Manual { .. }
-                | ProgramCommand::Links { .. }
-                | ProgramCommand::Serve(_) => Ok(()),
-            }
-        });
-        // Does not wait for a lookup of a host name.
-        runtime.shutdown_background();
-        outcome
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_change_names_a_setting() {
-        for (line, is_valid) in [
-            ("topic set orders", false),
-            ("topic set orders retention.ms=1", true),
-            ("topic set orders --reset retention.ms", true),
-            ("topic set orders retention.ms=1 --partitions 3", true),
-            ("config set topic orders", false),
-            ("config set topic orders retention.ms=1 --reset retention.bytes", true),
-        ] {
-            let words = ["drave"].into_iter().chain(line.split(' '));
-            assert_eq!(Program::try_parse_from(words).is_ok(), is_valid, "{line}");
-        }
-    }
-}

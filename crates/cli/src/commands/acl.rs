@@ -1,16 +1,15 @@
 //! `drave acl`
 
-use super::acl_resources::{AclResource, AclResources};
+mod resources;
+
 use crate::operations::target::ClusterArgs;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use clap::{Args, Subcommand, ValueEnum};
 use client::{Acl, AclOperation, ClusterClient};
-use common::types::{AclHost, ErrorCode, unmatchable_acl};
-
-/// The name of the only resource of its kind.
-pub(crate) const CLUSTER: &str = "kafka-cluster";
+use common::types::unmatchable_acl;
+use resources::{AclResource, AclResources};
 
 #[derive(Clone, Debug, Args)]
 pub struct AclArgs {
@@ -82,27 +81,6 @@ impl AclArgs {
             }
         }
     }
-}
-
-/// Lists the stored ACLs whose hosts matched no client up to release 0.4.0.
-pub(crate) async fn warn_of_stored_ranges(
-    cluster: &mut ClusterClient,
-    screen: &mut Screen,
-) -> Result<(), CommandError> {
-    let acls = match cluster.acls().await {
-        Ok(acls) => acls,
-        Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => return Ok(()),
-        Err(error) => return Ok(screen.warn(format!("cannot look for ACLs with CIDR ranges: {error}"))?),
-    };
-    for acl in acls.iter().filter(|acl| AclHost::parse(&acl.host).range().is_some()) {
-        let (kind, effect) = if acl.is_denial {
-            ("Deny", "is enforced by this release")
-        } else {
-            ("Allow", "stays inactive until you add it again after this upgrade")
-        };
-        screen.warn(format!("ACL {kind} {} from {:?} {effect}", acl.label().escape_debug(), acl.host))?;
-    }
-    Ok(())
 }
 
 fn plan(screen: &mut Screen, acls: &[Acl], question: &str) -> Result<(), CommandError> {

@@ -3,11 +3,10 @@
 mod directory;
 mod nodes;
 
-use super::completion::topic_names;
+use crate::operations::completion::topic_names;
 use crate::operations::target::ClusterArgs;
 use crate::terminal::error::CommandError;
-use crate::terminal::output::{OutputFormat, Table};
-use crate::terminal::progress::bytes;
+use crate::terminal::output::{OutputFormat, Table, bytes};
 use crate::terminal::screen::Screen;
 use crate::terminal::stop_signals::on_interrupt;
 use clap::Args;

@@ -1,8 +1,7 @@
 //! `drave debug`
 
-use super::config;
-use super::{feature, node, status, topic};
 use crate::operations::target::ClusterArgs;
+use crate::operations::{features, health, nodes, settings, topics};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{Table, stderr};
 use bytes::Bytes;
@@ -81,29 +80,29 @@ struct Bundle {
 
 impl Bundle {
     async fn add_cluster(&mut self, cluster: &mut ClusterClient) -> io::Result<()> {
-        self.add_table("problems.txt", status::problems(cluster).await.map(|found| status::table(&found)))?;
-        self.add_table("nodes.txt", node::list(cluster).await)?;
+        self.add_table("problems.txt", health::problems(cluster).await.map(|found| health::table(&found)))?;
+        self.add_table("nodes.txt", nodes::list(cluster).await)?;
         let features = cluster.features(Destination::Any).await;
-        self.add_table("features.txt", features.map(|found| feature::table(found.features)))?;
+        self.add_table("features.txt", features.map(|found| features::table(found.features)))?;
         let topics = match cluster.all_topics().await {
             Ok(topics) => topics,
             Err(error) => return self.add("topics.txt", Err(error)),
         };
         let names: Vec<String> = topics.into_iter().map(|topic| topic.name).collect();
-        let described = topic::show(cluster, &names).await;
+        let described = topics::show(cluster, &names).await;
         if let Ok((_, Some(problem))) = &described {
             self.missing.push(format!("topics.txt: {problem}"));
         }
         self.add_table("topics.txt", described.map(|(table, _)| table))?;
         for name in names {
-            let settings = config::show(cluster, ConfigOwner::Topic, name.clone(), false).await;
+            let settings = settings::show(cluster, ConfigOwner::Topic, name.clone(), false).await;
             self.add_table(&format!("topics/{name}.txt"), settings)?;
         }
         Ok(())
     }
 
     async fn add_node(&mut self, cluster: &mut ClusterClient, node: i32) -> io::Result<()> {
-        let settings = config::show(cluster, ConfigOwner::Node, node.to_string(), false).await;
+        let settings = settings::show(cluster, ConfigOwner::Node, node.to_string(), false).await;
         self.add_table(&format!("node-{node}/settings.txt"), settings)?;
         for name in [tagged::LOG, tagged::METRICS, tagged::DELAYS] {
             let report = cluster.report(node, name).await;

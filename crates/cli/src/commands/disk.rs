@@ -3,8 +3,7 @@
 use crate::operations::target::ClusterArgs;
 use crate::terminal::duration::duration_text;
 use crate::terminal::error::CommandError;
-use crate::terminal::output::Table;
-use crate::terminal::progress::bytes;
+use crate::terminal::output::{Table, bytes};
 use crate::terminal::screen::Screen;
 use clap::Args;
 use client::{
@@ -93,19 +92,6 @@ impl DiskArgs {
         }
         screen.incomplete(format!("the sizes exclude nodes that are not responding: {}", silent.join(", ")))
     }
-}
-
-/// `None` unless the node leads tiered partitions.
-pub(crate) fn tier_summary(node: i32, dirs: &[DescribedLogDir]) -> Option<String> {
-    let replicas = || dirs.iter().flat_map(|dir| &dir.replicas);
-    let add = |a: (u64, u64), b: (u64, u64)| (a.0.saturating_add(b.0), a.1.saturating_add(b.1));
-    let (remote, lag) = replicas().filter_map(|replica| replica.remote).reduce(add)?;
-    let local = replicas().map(|replica| replica.size.max(0) as u64).fold(0, u64::saturating_add);
-    let full = dirs.iter().filter_map(|dir| dir.full_in_ms).min();
-    let full =
-        full.map(|ms| format!("; its disk will be full in about {}", duration_text(ms))).unwrap_or_default();
-    let [local, remote, lag] = [local, remote, lag].map(bytes);
-    Some(format!("node {node}: {local} on disk, {remote} in the object store, {lag} to upload{full}"))
 }
 
 fn space(dir: &DescribedLogDir) -> String {

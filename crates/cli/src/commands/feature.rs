@@ -1,10 +1,10 @@
 //! `drave feature`
 
-use super::acl::warn_of_stored_ranges;
-use crate::operations::target::{ClusterArgs, confirm};
+use crate::operations::acls::warn_of_stored_ranges;
+use crate::operations::features::table;
+use crate::operations::target::ClusterArgs;
 use crate::terminal::error::CommandError;
-use crate::terminal::output::Table;
-use crate::terminal::screen::Screen;
+use crate::terminal::screen::{Screen, confirm};
 use clap::{Args, Subcommand};
 use client::{ClusterFeature, Destination, LevelChange, WantedLevel};
 
@@ -70,12 +70,4 @@ fn highest(features: &[ClusterFeature]) -> Vec<WantedLevel> {
     let lower =
         features.iter().filter(|feature| feature.level < feature.max && feature.name != KRAFT_VERSION);
     lower.map(|feature| WantedLevel { name: feature.name.clone(), level: feature.max }).collect()
-}
-
-pub(crate) fn table(features: Vec<ClusterFeature>) -> Table {
-    let mut table = Table::new(&["feature", "level", "lowest", "highest"]);
-    for feature in features {
-        table.push([feature.name.into(), feature.level.into(), feature.min.into(), feature.max.into()]);
-    }
-    table
 }

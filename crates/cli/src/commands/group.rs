@@ -1,12 +1,13 @@
 //! `drave group`
 
-pub(crate) mod overshoot;
+mod dead_letters;
+mod progress;
+mod redrive;
 mod seek;
 
-use super::completion::{group_names, topic_names};
-use super::dead_letters::{ShownLetters, dead_letters};
-use super::group_progress::{name_idle_members, state_text, summary};
-use super::redrive::{RecordPlace, discard, redrive};
+use crate::operations::completion::{group_names, topic_names};
+use crate::operations::groups::{SeekTarget, lag, leaders_of};
+use crate::operations::partitions::{PartitionChoice, RecordPlace};
 use crate::operations::position::{POSITIONS, Position};
 use crate::operations::target::ClusterArgs;
 use crate::terminal::error::CommandError;
@@ -14,14 +15,12 @@ use crate::terminal::output::{Table, clear_terminal, is_stdout_closed};
 use crate::terminal::screen::Screen;
 use clap::{Args, Subcommand};
 use clap_complete::engine::ArgValueCompleter;
-use client::{
-    ClientError, ClusterClient, ClusterTopic, ConsumerGroup, DescribedShareGroup, GroupConsumer,
-    ItemOutcomes, NamedPartition, OffsetAt,
-};
-use common::types::ErrorCode;
+use client::{ClusterClient, DescribedShareGroup, GroupConsumer, ItemOutcomes, NamedPartition, OffsetAt};
+use dead_letters::{ShownLetters, dead_letters};
+use progress::{name_idle_members, state_text, summary};
+use redrive::{discard, redrive};
 use seek::{NewGroupType, plan_seek, seek};
-use std::collections::{BTreeMap, BTreeSet};
-use std::str::FromStr;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -165,60 +164,6 @@ impl GroupArgs {
     }
 }
 
-/// How far a group has read a partition.
-#[derive(Clone, Debug)]
-pub(crate) struct GroupLagRow {
-    pub place: NamedPartition,
-    pub leader: Option<i32>,
-    pub committed: Option<i64>,
-    /// `None` if the topic was deleted or the partition is offline.
-    pub end: Option<i64>,
-    /// The member to which the partition is assigned.
-    pub owner: Option<GroupConsumer>,
-}
-
-impl GroupLagRow {
-    pub fn lag(&self) -> Option<i64> {
-        self.committed.zip(self.end).map(|(committed, end)| (end - committed).max(0))
-    }
-}
-
-/// A row for each partition that the group has read, or that is assigned to a member.
-pub(crate) async fn lag(
-    cluster: &mut ClusterClient,
-    group: &str,
-) -> Result<(ConsumerGroup, Vec<GroupLagRow>), ClientError> {
-    let group = cluster.group(group).await?;
-    let mut owners = BTreeMap::new();
-    for member in &group.members {
-        owners.extend(member.partitions.iter().map(|partition| (partition, member)));
-    }
-    let partitions: BTreeSet<&NamedPartition> =
-        group.committed.keys().chain(owners.keys().copied()).collect();
-    let leaders = leaders_of(cluster, &partitions).await?;
-    let ends = cluster.offsets(&leaders, OffsetAt::End).await?;
-    let leaders: BTreeMap<NamedPartition, i32> = leaders.into_iter().collect();
-    let rows = partitions.into_iter().map(|place| GroupLagRow {
-        place: place.clone(),
-        leader: leaders.get(place).copied(),
-        committed: group.committed.get(place).copied(),
-        end: ends.get(place).copied(),
-        owner: owners.get(place).map(|member| (*member).clone()),
-    });
-    let rows = rows.collect();
-    Ok((group, rows))
-}
-
-/// The leaders of these partitions. Deleted topics and offline partitions have none.
-async fn leaders_of(
-    cluster: &mut ClusterClient,
-    partitions: &BTreeSet<&NamedPartition>,
-) -> Result<Vec<(NamedPartition, i32)>, ClientError> {
-    let topics = cluster.all_topics().await?;
-    let leaders = topics.iter().flat_map(ClusterTopic::known_leaders);
-    Ok(leaders.filter(|(place, _)| partitions.contains(place)).collect())
-}
-
 async fn list(cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
     let mut table = Table::new(&["group", "state", "coordinator", "protocol"]);
     for group in cluster.groups().await? {
@@ -328,117 +273,4 @@ async fn show_shared(
         ]);
     }
     Ok(table)
-}
-
-/// A topic, or some of its partitions: `orders` or `orders:0,1`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PartitionChoice {
-    pub topic: String,
-    /// Empty for all.
-    pub partitions: Vec<i32>,
-}
-
-impl PartitionChoice {
-    pub fn whole(topic: &str) -> PartitionChoice {
-        PartitionChoice { topic: topic.to_owned(), partitions: vec![] }
-    }
-
-    pub fn single((topic, partition): &NamedPartition) -> PartitionChoice {
-        PartitionChoice { topic: topic.clone(), partitions: vec![*partition] }
-    }
-}
-
-impl FromStr for PartitionChoice {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<PartitionChoice, String> {
-        let Some((topic, partitions)) = text.split_once(':') else {
-            return Ok(PartitionChoice::whole(text));
-        };
-        let number = |number: &str| number.trim().parse().ok().filter(|number: &i32| *number >= 0);
-        let partitions = partitions.split(',').map(number).collect::<Option<Vec<_>>>();
-        let partitions =
-            partitions.ok_or("expected a topic, or a topic with partitions such as orders:0,1")?;
-        Ok(PartitionChoice { topic: topic.to_owned(), partitions })
-    }
-}
-
-/// The new offsets of a group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SeekTarget {
-    To(Position),
-    /// This number of records after the committed offset, or before it if it is negative.
-    By(i64),
-    /// The committed offsets, and the end of partitions without one.
-    Committed,
-}
-
-impl SeekTarget {
-    pub async fn resolve(
-        self,
-        cluster: &mut ClusterClient,
-        committed: &BTreeMap<NamedPartition, i64>,
-        partitions: &[(NamedPartition, i32)],
-    ) -> Result<BTreeMap<NamedPartition, i64>, CommandError> {
-        let records = match self {
-            SeekTarget::To(position) => return Ok(position.resolve(cluster, partitions).await?),
-            SeekTarget::By(records) => records,
-            SeekTarget::Committed => 0,
-        };
-        let without = partitions.iter().find(|(place, _)| !committed.contains_key(place));
-        if let Some(((topic, partition), _)) = without.filter(|_| self != SeekTarget::Committed) {
-            let why = format!("the group has no committed offset for partition {topic}-{partition}");
-            return Err(CommandError::Refused(why));
-        }
-        let wanted = |place: &NamedPartition, end| {
-            committed.get(place).map_or(end, |offset| offset.saturating_add(records))
-        };
-        Ok(Position::clamp(cluster, partitions, wanted).await?)
-    }
-}
-
-/// A group without members, which may not exist yet. Members would not notice a change of their offsets.
-pub(crate) async fn inactive_group(
-    cluster: &mut ClusterClient,
-    name: &str,
-) -> Result<ConsumerGroup, CommandError> {
-    let group = match cluster.group(name).await {
-        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => ConsumerGroup::default(),
-        known => known?,
-    };
-    refuse_members(name, &group.members)?;
-    Ok(group)
-}
-
-/// Fails if there are members.
-fn refuse_members(group: &str, members: &[GroupConsumer]) -> Result<(), CommandError> {
-    if members.is_empty() {
-        return Ok(());
-    }
-    let names: BTreeSet<&str> = members.iter().map(|member| member.client_id.as_str()).collect();
-    let names = names.into_iter().collect::<Vec<_>>().join(", ");
-    Err(CommandError::Refused(format!("group {group} has active members: stop {names} first")))
-}
-
-/// The leaders of the chosen partitions.
-pub(crate) async fn leaders(
-    cluster: &mut ClusterClient,
-    chosen: &[PartitionChoice],
-) -> Result<Vec<(NamedPartition, i32)>, CommandError> {
-    let names: BTreeSet<String> = chosen.iter().map(|choice| choice.topic.clone()).collect();
-    let mut leaders = vec![];
-    for mut topic in cluster.topics(&names.into_iter().collect::<Vec<_>>()).await? {
-        let choices: Vec<_> = chosen.iter().filter(|choice| choice.topic == topic.name).collect();
-        if choices.iter().all(|choice| !choice.partitions.is_empty()) {
-            let wanted: BTreeSet<i32> = choices.iter().flat_map(|choice| choice.partitions.clone()).collect();
-            let exists = |index: &&i32| topic.partitions.iter().any(|partition| partition.index == **index);
-            if let Some(missing) = wanted.iter().find(|index| !exists(index)) {
-                let subject = format!("partition {}-{missing}", topic.name);
-                ClientError::check(&subject, ErrorCode::UnknownTopicOrPartition.code(), None)?;
-            }
-            topic.partitions.retain(|partition| wanted.contains(&partition.index));
-        }
-        leaders.extend(topic.leaders()?);
-    }
-    Ok(leaders)
 }

@@ -4,7 +4,7 @@ mod check;
 mod options;
 mod tables;
 
-use crate::commands::balancer::retry_outages;
+use crate::operations::outages::retry_outages;
 use crate::operations::target::ClusterArgs;
 use crate::terminal::duration::duration_text;
 use crate::terminal::error::CommandError;

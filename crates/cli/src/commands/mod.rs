@@ -1,37 +1,25 @@
-//! The commands of `drave`.
+//! The commands of `drave`. They do not import each other: shared work belongs in `operations`.
 
 pub mod acl;
-pub mod acl_resources;
 pub mod backup;
 pub mod balancer;
 pub mod check;
 pub mod client_list;
-pub mod completion;
 pub mod config;
 pub mod consume;
-pub mod consume_shared;
 pub mod context;
-pub mod dead_letters;
 pub mod debug;
-pub mod delays;
 pub mod disk;
 pub mod feature;
 pub mod group;
-pub mod group_progress;
 pub mod import;
-pub mod manual;
 pub mod mirror;
 pub mod node;
 pub mod partition;
 pub mod produce;
 pub mod quota;
 pub mod ready;
-pub mod redrive;
 pub mod schemas;
 pub mod status;
 pub mod topic;
-pub mod topic_copy;
-pub mod topic_restore;
-pub mod unknown_word;
 pub mod user;
-pub mod waiting;

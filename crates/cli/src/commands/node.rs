@@ -1,10 +1,10 @@
 //! `drave node`
 
-use super::balancer::warn_of_deleted_topics;
-use super::partition::{RebalanceArgs, check_nodes};
+use crate::operations::balancer::warn_of_deleted_topics;
+use crate::operations::nodes::{check_nodes, list};
+use crate::operations::reassignment::rebalance::RebalanceArgs;
 use crate::operations::target::ClusterArgs;
 use crate::terminal::error::CommandError;
-use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use clap::{Args, Subcommand};
 use client::ClusterClient;
@@ -68,34 +68,6 @@ impl NodeArgs {
             }
         }
     }
-}
-
-pub(crate) async fn list(cluster: &mut ClusterClient) -> Result<Table, CommandError> {
-    let topics = cluster.all_topics().await?;
-    let fenced = cluster.fenced_brokers().await?;
-    let draining = cluster.stored_balancer_state().await.draining;
-    // A broker that stops between the two requests is in both.
-    let is_fenced = |id: i32| fenced.iter().any(|broker| broker.id == id);
-    let active = cluster.brokers.values().filter(|broker| !is_fenced(broker.id));
-    let active =
-        active.map(|broker| (broker, if draining.contains(&broker.id) { "draining" } else { "active" }));
-    let mut brokers: Vec<_> = active.chain(fenced.iter().map(|broker| (broker, "fenced"))).collect();
-    brokers.sort_by_key(|(broker, _)| broker.id);
-    let partitions = || topics.iter().flat_map(|topic| &topic.partitions);
-    let mut table = Table::new(&["node", "address", "rack", "partitions", "leading", "state"]);
-    for (broker, state) in brokers {
-        let hosted = partitions().filter(|partition| partition.replicas.contains(&broker.id)).count();
-        let led = partitions().filter(|partition| partition.leader == Some(broker.id)).count();
-        table.push([
-            broker.id.into(),
-            broker.address.to_string().into(),
-            broker.rack.clone().into(),
-            hosted.into(),
-            led.into(),
-            state.into(),
-        ]);
-    }
-    Ok(table)
 }
 
 async fn remove(cluster: &mut ClusterClient, screen: &mut Screen, node: i32) -> Result<(), CommandError> {

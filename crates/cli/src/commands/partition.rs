@@ -1,27 +1,20 @@
 //! `drave partition`
 
 mod accept_loss;
-mod checks;
-mod rebalance;
 
-pub(crate) use checks::{check_nodes, node_list};
-pub(crate) use rebalance::{RebalanceArgs, set_replication_factor};
-
+use crate::operations::nodes::check_nodes;
+use crate::operations::reassignment::checks::{check_distinct, check_intact, losses};
+use crate::operations::reassignment::rebalance::RebalanceArgs;
+use crate::operations::reassignment::{move_partitions, watch};
+use crate::operations::replicas::{ReplicaSizes, present_replicas};
 use crate::operations::target::ClusterArgs;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
-use crate::terminal::progress::Progress;
 use crate::terminal::screen::Screen;
-use checks::{check_distinct, check_intact, losses, present_replicas, verify};
 use clap::{Args, Subcommand};
-use client::{ClientError, ClusterClient, ElectionKind, NamedPartition, PartitionMove};
+use client::{ClientError, ClusterClient, ElectionKind, PartitionMove};
 use common::types::ErrorCode;
 use placement::PlanScope;
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
-use tokio::time::sleep;
-
-const INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug, Args)]
 pub struct PartitionArgs {
@@ -73,9 +66,6 @@ enum PartitionAction {
         yes: bool,
     },
 }
-
-/// The bytes of each replica, by node.
-pub(crate) struct ReplicaSizes(BTreeMap<i32, BTreeMap<NamedPartition, i64>>);
 
 impl PartitionArgs {
     pub async fn run(self) -> Result<(), CommandError> {
@@ -185,61 +175,6 @@ async fn plan_move(
     Ok(screen.show(table)?)
 }
 
-/// On a terminal, waits for the moves. The cluster continues without this client.
-async fn move_partitions(
-    cluster: &mut ClusterClient,
-    screen: &mut Screen,
-    moves: &[PartitionMove],
-    drained: &[i32],
-) -> Result<(), CommandError> {
-    cluster.reassign(moves, true).await?;
-    let moved: Vec<NamedPartition> = moves.iter().map(|planned| planned.place.clone()).collect();
-    if let Screen::Page(page) = screen {
-        page.reassigned = moved;
-        let next = "When it is complete, this node elects the preferred leaders, unless it restarts first.";
-        return Ok(screen.tell(format!("The reassignment has started. {next}"))?);
-    }
-    screen.on_interrupt(
-        "the reassignment continues: follow it with drave partition watch, then run drave partition elect",
-    );
-    let own = BTreeSet::from_iter(&moved);
-    watch(cluster, |place| own.contains(place)).await?;
-    verify(cluster, moves, drained).await?;
-    Ok(cluster.elect_preferred_leaders(Some(&moved)).await?)
-}
-
-pub(crate) async fn elect_when_moved(
-    cluster: &mut ClusterClient,
-    moved: &[NamedPartition],
-) -> Result<(), ClientError> {
-    loop {
-        let moving = cluster.moving().await?;
-        if !moved.iter().any(|place| moving.contains_key(place)) {
-            return cluster.elect_preferred_leaders(Some(moved)).await;
-        }
-        sleep(INTERVAL).await;
-    }
-}
-
-/// Shows the progress until no watched partition moves any more.
-async fn watch(
-    cluster: &mut ClusterClient,
-    is_watched: impl Fn(&NamedPartition) -> bool,
-) -> Result<(), CommandError> {
-    let mut progress = Progress::begin("the reassignment continues if you interrupt this command")?;
-    loop {
-        let mut moving = cluster.moving().await?;
-        moving.retain(|place, _| is_watched(place));
-        if moving.is_empty() {
-            return Ok(progress.end()?);
-        }
-        let sizes = ReplicaSizes::read(cluster).await?;
-        let left: u64 = moving.iter().map(|(place, ongoing)| sizes.left(place, &ongoing.adding)).sum();
-        progress.show(&format!("reassigning {} partitions", moving.len()), left)?;
-        sleep(INTERVAL).await;
-    }
-}
-
 async fn moving(cluster: &mut ClusterClient) -> Result<Table, ClientError> {
     let mut table = Table::new(&["topic", "partition", "replicas", "adding", "removing", "left_bytes"]);
     let moving = cluster.moving().await?;
@@ -259,32 +194,4 @@ async fn moving(cluster: &mut ClusterClient) -> Result<Table, ClientError> {
         ]);
     }
     Ok(table)
-}
-
-impl ReplicaSizes {
-    pub async fn read(cluster: &mut ClusterClient) -> Result<ReplicaSizes, ClientError> {
-        let mut sizes = BTreeMap::new();
-        for broker in cluster.brokers.keys().copied().collect::<Vec<_>>() {
-            let dirs = match cluster.log_dirs(broker).await {
-                // A node may restart during a move.
-                Err(error) if error.is_outage() => vec![],
-                dirs => dirs?,
-            };
-            let replicas = dirs.into_iter().flat_map(|dir| dir.replicas).filter(|replica| !replica.is_future);
-            sizes.insert(broker, replicas.map(|replica| (replica.place, replica.size)).collect());
-        }
-        Ok(ReplicaSizes(sizes))
-    }
-
-    /// The bytes of the largest replica of a partition.
-    pub fn largest(&self, place: &NamedPartition) -> i64 {
-        self.0.values().filter_map(|sizes| sizes.get(place)).copied().max().unwrap_or(0)
-    }
-
-    /// The bytes that new replicas of a partition still lack, compared with its largest one.
-    fn left(&self, place: &NamedPartition, adding: &[i32]) -> u64 {
-        let size = |broker: &i32| self.0.get(broker).and_then(|sizes| sizes.get(place)).copied().unwrap_or(0);
-        let whole = self.largest(place);
-        adding.iter().map(|broker| (whole - size(broker)).max(0) as u64).sum()
-    }
 }

@@ -1,16 +1,13 @@
 //! `drave produce`
 
-mod exported;
-mod import_warnings;
-mod input;
-mod sender;
-
-use super::completion::topic_names;
-use super::group::{PartitionChoice, leaders};
-use super::redrive::RecordPlace;
-use super::schemas::EncodeArgs;
-use super::topic::assignment;
+use crate::operations::completion::topic_names;
+use crate::operations::partitions::{PartitionChoice, RecordPlace, leaders};
+use crate::operations::produce::BATCH_RECORDS;
+use crate::operations::produce::input::InputFormat;
+use crate::operations::produce::sender::{LineProducer, SendOptions};
+use crate::operations::schemas::encoder::EncodeArgs;
 use crate::operations::target::ClusterArgs;
+use crate::terminal::arguments::{assignment, codec};
 use crate::terminal::duration::parse_duration;
 use crate::terminal::error::CommandError;
 use crate::terminal::interruption::Interruption;
@@ -20,16 +17,11 @@ use bytes::Bytes;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use clap_complete::engine::ArgValueCompleter;
-use client::{ClusterClient, NamedPartition};
-use input::InputFormat;
-use sender::{LineProducer, SendOptions};
+use client::ClusterClient;
 use std::collections::BTreeMap;
 use std::io::{Cursor, stdin};
 use std::time::Duration;
 use storage::compress::Codec;
-
-/// A share group hands a whole batch to one worker. This is the default of `max.poll.records`.
-const BATCH_RECORDS: u32 = 500;
 
 #[derive(Clone, Debug, Args)]
 pub struct ProduceArgs {
@@ -79,10 +71,6 @@ pub struct ProduceArgs {
     schemas: EncodeArgs,
     #[command(flatten)]
     cluster: ClusterArgs,
-}
-
-pub(crate) fn codec(text: &str) -> Result<Codec, String> {
-    Codec::from_name(text).ok_or_else(|| "expected none, gzip, snappy, lz4 or zstd".into())
 }
 
 impl ProduceArgs {
@@ -164,34 +152,4 @@ async fn existing(cluster: &mut ClusterClient, at: &RecordPlace) -> Result<Input
         headers: headers.collect(),
         ..InputRecord::default()
     })
-}
-
-/// Writes the lines of standard input to a topic.
-pub(crate) async fn produce(
-    cluster: &mut ClusterClient,
-    topic: &str,
-    codec: Codec,
-    format: LineFormat,
-) -> Result<(), CommandError> {
-    let mut producer = LineProducer::open(cluster, topic, SendOptions::new(codec)).await?;
-    producer.stop = Interruption::listen()?;
-    producer.write_lines(format, Some(InputFormat::Lines), Box::new(stdin())).await
-}
-
-/// The partitions that can get records, with their leaders.
-async fn targets(
-    cluster: &mut ClusterClient,
-    topic: &str,
-    partition: Option<i32>,
-) -> Result<Vec<(NamedPartition, i32)>, CommandError> {
-    let topics = [topic.to_owned()];
-    cluster.create_by_use(&topics).await?;
-    let mut leaders = vec![];
-    for topic in cluster.topics(&topics).await? {
-        leaders.extend(topic.leaders_of(|index| partition.is_none_or(|wanted| wanted == index))?);
-    }
-    if leaders.is_empty() {
-        return Err(CommandError::NotFound(format!("the requested partition does not exist in {topic}")));
-    }
-    Ok(leaders)
 }

@@ -1,7 +1,8 @@
 //! `drave quota`
 
-use super::topic::assignment;
+use crate::operations::quotas::OWNERS;
 use crate::operations::target::ClusterArgs;
+use crate::terminal::arguments::assignment;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
@@ -12,13 +13,6 @@ use serde_json::Value;
 
 /// Stands for all names without a quota of their own.
 const ALL: &str = "*";
-/// The types of owners that can have quotas.
-pub(crate) const OWNERS: &[&[QuotaOwner]] = &[
-    &[QuotaOwner::User],
-    &[QuotaOwner::User, QuotaOwner::ClientId],
-    &[QuotaOwner::ClientId],
-    &[QuotaOwner::Ip],
-];
 
 #[derive(Clone, Debug, Args)]
 pub struct QuotaArgs {

@@ -1,6 +1,6 @@
 //! `drave ready`
 
-use super::status::{first_wrong_address, lost_quorum, missing_replicas};
+use crate::operations::health::{first_wrong_address, lost_quorum, missing_replicas};
 use crate::operations::target::{ClusterArgs, SILENT_TIME};
 use crate::terminal::duration::parse_duration;
 use crate::terminal::error::CommandError;

@@ -1,44 +1,32 @@
 //! `drave topic`
 
-mod description;
+mod copy;
+mod restore;
+mod waiting;
 
-pub(crate) use description::show;
-
-use super::completion::topic_names;
-use super::config::SettingChanges;
-use super::partition::set_replication_factor;
-use super::topic_copy::CopyArgs;
-use super::topic_restore::restore;
-use super::waiting::{SetAsideArgs, waiting};
+use crate::operations::completion::topic_names;
+use crate::operations::reassignment::rebalance::set_replication_factor;
+use crate::operations::settings::SettingChanges;
 use crate::operations::target::ClusterArgs;
+use crate::operations::topics::{TIMEOUT_MS, add_partitions, contents, creatable, create, delete, show};
+use crate::terminal::arguments::topic_id;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use crate::terminal::setting::setting;
-use bytes::Bytes;
 use clap::{ArgGroup, Args, Subcommand};
 use clap_complete::engine::ArgValueCompleter;
-use client::{
-    ClientError, ClusterClient, ClusterTopic, ConfigOwner, Destination, ItemOutcomes, NamedPartition,
-    OffsetAt,
-};
-use common::types::{ErrorCode, Uuid};
-use kafka_protocol::messages::create_partitions_request::{
-    CreatePartitionsAssignment, CreatePartitionsTopic,
-};
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kafka_protocol::messages::{
-    BrokerId, CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, TopicName,
-};
+use client::{ClientError, ClusterClient, ClusterTopic, ConfigOwner, Destination, ItemOutcomes};
+use common::types::Uuid;
+use copy::CopyArgs;
+use kafka_protocol::messages::CreateTopicsRequest;
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use restore::restore;
 use std::num::NonZeroUsize;
-use storage::kafka_uuid;
-use transport::wire::{tagged, text};
+use waiting::{SetAsideArgs, waiting};
 
-pub(crate) const TIMEOUT_MS: i32 = 30_000;
 /// Stands for the high watermark in DeleteRecords.
 const HIGH_WATERMARK: i64 = -1;
-/// The newest version that names topics in a plain list.
-const DELETE_TOPICS: i16 = 5;
 const RESTORE_HINT: &str = "`drave topic restore` can undo the deletion within drave.topic.restore.ms (one hour \
     by default), unless the disk space is needed earlier.";
 
@@ -145,19 +133,6 @@ enum TopicAction {
         #[arg(long)]
         yes: bool,
     },
-}
-
-pub(crate) fn topic_id(text: &str) -> Result<Uuid, String> {
-    kafka_uuid::decode(text).ok_or_else(|| "expected a 22-character topic id".into())
-}
-
-pub(crate) fn assignment(text: &str) -> Result<(String, String), String> {
-    let pair = text.split_once('=').filter(|(key, _)| !key.is_empty());
-    pair.map(|(key, value)| (key.into(), value.into())).ok_or_else(|| "expected key=value".into())
-}
-
-fn name(topic: &str) -> TopicName {
-    TopicName(text(topic))
 }
 
 impl TopicArgs {
@@ -277,41 +252,6 @@ async fn warn_of_mistakes(
     Ok(settings.warn_of_mistakes(cluster, screen).await?)
 }
 
-/// A topic to create, with the broker's defaults for the values that are not given.
-pub(crate) fn creatable(
-    topic: &str,
-    partitions: Option<i32>,
-    replicas: Option<i16>,
-    configs: &[(String, String)],
-) -> CreatableTopic {
-    let config = |(key, value): &(String, String)| {
-        CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value)))
-    };
-    CreatableTopic::default()
-        .with_name(name(topic))
-        .with_num_partitions(partitions.unwrap_or(-1))
-        .with_replication_factor(replicas.unwrap_or(-1))
-        .with_configs(configs.iter().map(config).collect())
-}
-
-/// Returns the number of new topics. With `if_missing`, the others may exist already.
-pub(crate) async fn create(
-    cluster: &mut ClusterClient,
-    topics: Vec<CreatableTopic>,
-    if_missing: bool,
-) -> Result<usize, ClientError> {
-    let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(TIMEOUT_MS);
-    let response = cluster.call(Destination::Controller, i16::MAX, &request).await?;
-    let mut outcomes = ItemOutcomes::default();
-    for topic in &response.topics {
-        if topic.error_code != ErrorCode::TopicAlreadyExists.code() || !if_missing {
-            let subject = format!("topic {}", topic.name.as_str());
-            outcomes.check(subject, topic.error_code, topic.error_message.as_deref());
-        }
-    }
-    outcomes.finish("created")
-}
-
 async fn set(
     cluster: &mut ClusterClient,
     changes: SettingChanges<'_>,
@@ -327,29 +267,6 @@ async fn set(
         outcomes.add("the partition count".into(), add_partitions(cluster, name, count, None).await);
     }
     outcomes.finish("changed").map(drop)
-}
-
-/// `assignments` are the brokers of each new partition. Without them, the controller chooses.
-pub(crate) async fn add_partitions(
-    cluster: &mut ClusterClient,
-    topic: &str,
-    count: i32,
-    assignments: Option<&[Vec<i32>]>,
-) -> Result<(), ClientError> {
-    let assignment = |brokers: &Vec<i32>| {
-        CreatePartitionsAssignment::default()
-            .with_broker_ids(brokers.iter().map(|broker| BrokerId(*broker)).collect())
-    };
-    let assignments = assignments.map(|assignments| assignments.iter().map(assignment).collect());
-    let wanted = CreatePartitionsTopic::default()
-        .with_name(name(topic))
-        .with_count(count)
-        .with_assignments(assignments);
-    let request = CreatePartitionsRequest::default().with_topics(vec![wanted]).with_timeout_ms(TIMEOUT_MS);
-    let response = cluster.call(Destination::Controller, i16::MAX, &request).await?;
-    response.results.iter().try_for_each(|result| {
-        ClientError::check(&format!("topic {topic}"), result.error_code, result.error_message.as_deref())
-    })
 }
 
 /// Shows new topics, with the defaults of the brokers.
@@ -410,51 +327,9 @@ async fn plan(
     Ok(())
 }
 
-/// `orders: 2 partitions, 3 records`
-pub(crate) async fn contents(cluster: &mut ClusterClient, topic: &ClusterTopic) -> String {
-    // A topic can be deleted while a partition is offline or corrupt.
-    let count = match topic.leaders() {
-        Ok(leaders) => records_before(cluster, &leaders, OffsetAt::End).await.ok(),
-        Err(_) => None,
-    };
-    let records = count.map_or("an unknown number of".to_owned(), |count| count.to_string());
-    format!("{}: {} partitions, {records} records", topic.name, topic.partitions.len())
-}
-
-/// Counts offsets, so that transaction markers and records removed by compaction are included.
-pub(crate) async fn records_before(
-    cluster: &mut ClusterClient,
-    partitions: &[(NamedPartition, i32)],
-    end: OffsetAt,
-) -> Result<i64, ClientError> {
-    let starts = cluster.offsets(partitions, OffsetAt::Start).await?;
-    let ends = cluster.offsets(partitions, end).await?;
-    Ok(ends.iter().map(|(place, end)| end - starts.get(place).unwrap_or(end)).sum())
-}
-
 /// Deletes the records below the high watermarks.
 async fn empty(cluster: &mut ClusterClient, topics: &[ClusterTopic]) -> Result<(), ClientError> {
     let leaders = topics.iter().map(ClusterTopic::leaders).collect::<Result<Vec<_>, _>>()?.concat();
     let offsets = leaders.into_iter().map(|(place, _)| (place, HIGH_WATERMARK)).collect();
     cluster.delete_records(&offsets).await.map(drop)
-}
-
-/// Unless the deletion `is_final`, the topics can be restored for some time.
-pub(crate) async fn delete(
-    cluster: &mut ClusterClient,
-    topics: &[String],
-    is_final: bool,
-) -> Result<(), ClientError> {
-    let names = topics.iter().map(|topic| name(topic)).collect();
-    let mut request = DeleteTopicsRequest::default().with_topic_names(names).with_timeout_ms(TIMEOUT_MS);
-    if is_final {
-        request.unknown_tagged_fields.insert(tagged::FINAL, Bytes::new());
-    }
-    let response = cluster.call(Destination::Controller, DELETE_TOPICS, &request).await?;
-    let mut outcomes = ItemOutcomes::default();
-    for topic in &response.responses {
-        let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
-        outcomes.check(format!("topic {name}"), topic.error_code, topic.error_message.as_deref());
-    }
-    outcomes.finish("deleted").map(drop)
 }

@@ -1,7 +1,7 @@
 //! `kafka-acls.sh`
 
 use super::{ConnectionOptions, ToolOptions};
-use crate::commands::acl::CLUSTER;
+use crate::operations::acls::CLUSTER;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{stderr, stdout};
 use clap::{ArgGroup, Parser, ValueEnum};

@@ -1,7 +1,7 @@
 //! `kafka-configs.sh`
 
 use super::{ConnectionOptions, ToolOptions, parse_configs};
-use crate::commands::config::SettingChanges;
+use crate::operations::settings::SettingChanges;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::stdout;
 use crate::terminal::screen::Screen;

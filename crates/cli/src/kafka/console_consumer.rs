@@ -3,7 +3,7 @@
 use super::ToolOptions;
 use super::console::{ConsoleOptions, group_id};
 use super::record_formatter::FormatterOptions;
-use crate::commands::consume::{Printer, RecordSelection, print_records};
+use crate::operations::consume::{Printer, RecordSelection, print_records};
 use crate::operations::position::Position;
 use crate::operations::search::RecordFilter;
 use crate::terminal::error::CommandError;

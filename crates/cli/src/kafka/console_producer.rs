@@ -2,7 +2,7 @@
 
 use super::ToolOptions;
 use super::console::{ConsoleOptions, Properties, properties};
-use crate::commands::produce::produce;
+use crate::operations::produce::produce;
 use crate::terminal::error::CommandError;
 use crate::terminal::record_lines::{HeaderFormat, LineFormat};
 use clap::Parser;

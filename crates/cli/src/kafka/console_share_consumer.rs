@@ -3,7 +3,7 @@
 use super::ToolOptions;
 use super::console::{ConsoleOptions, group_id};
 use super::record_formatter::FormatterOptions;
-use crate::commands::consume_shared::{SharedSelection, consume_shared};
+use crate::operations::consume::{SharedSelection, consume_shared};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::stderr;
 use clap::Parser;

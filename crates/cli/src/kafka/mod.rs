@@ -15,7 +15,6 @@ mod delegation_tokens;
 mod delete_records;
 mod features;
 mod get_offsets;
-mod java_type;
 mod leader_election;
 mod links;
 mod log_dirs;
@@ -30,7 +29,6 @@ mod streams_groups;
 mod tests;
 mod topics;
 
-pub use java_type::JavaType;
 pub use links::create_links;
 
 use crate::terminal::error::CommandError;

@@ -1,9 +1,9 @@
 //! The form in which both console consumers print records.
 
 use super::console::{Properties, properties};
-use super::java_type::JavaType;
-use crate::operations::format::{JavaFormat, Part, RecordFormat};
 use crate::terminal::error::CommandError;
+use crate::terminal::java_type::JavaType;
+use crate::terminal::record_format::{JavaFormat, Part, RecordFormat};
 use clap::Args;
 use std::path::PathBuf;
 

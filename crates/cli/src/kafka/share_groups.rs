@@ -3,7 +3,8 @@
 use super::columns::{Columns, or_none, partition_list};
 use super::consumer_groups::{NAME_WIDTH, delete, list_by_state, milliseconds, table};
 use super::{ConnectionOptions, ToolOptions, print_failure, succeed_if};
-use crate::commands::group::{PartitionChoice, SeekTarget, leaders};
+use crate::operations::groups::SeekTarget;
+use crate::operations::partitions::{PartitionChoice, leaders};
 use crate::operations::position::Position;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{stderr, stdout, warn};

@@ -3,8 +3,8 @@
 use super::columns::{Columns, or_none};
 use super::consumer_groups::{ResetOptions, delete, delete_offsets, list_by_state, print_resets};
 use super::{ConnectionOptions, ToolOptions, succeed_if};
-use crate::commands::group::{PartitionChoice, leaders};
-use crate::commands::topic;
+use crate::operations::partitions::{PartitionChoice, leaders};
+use crate::operations::topics;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::stdout;
 use clap::{ArgGroup, Parser};
@@ -257,7 +257,7 @@ async fn delete_topics(cluster: &mut ClusterClient, topics: BTreeSet<String>) ->
         return Ok(());
     }
     let topics: Vec<String> = topics.into_iter().collect();
-    topic::delete(cluster, &topics, false).await?;
+    topics::delete(cluster, &topics, false).await?;
     Ok(writeln!(stdout(), "These internal topics were deleted: {}", topics.join(", "))?)
 }
 

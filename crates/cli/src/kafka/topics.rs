@@ -1,7 +1,8 @@
 //! `kafka-topics.sh`
 
 use super::{ConnectionOptions, ToolOptions, topic_pattern};
-use crate::commands::topic::{add_partitions, creatable, create, delete, topic_id};
+use crate::operations::topics::{add_partitions, creatable, create, delete};
+use crate::terminal::arguments::topic_id;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::stdout;
 use clap::Parser;

@@ -1,10 +1,8 @@
 //! Plans reassignments for the commands, and shows the plans.
 
-use crate::commands::balancer;
-use crate::commands::partition::node_list;
+use super::balancer;
 use crate::terminal::error::CommandError;
-use crate::terminal::output::Table;
-use crate::terminal::progress::bytes;
+use crate::terminal::output::{Table, bytes, node_list};
 use crate::terminal::screen::Screen;
 use client::{ClientError, ClusterClient, DescribedLogDir, NamedPartition, PartitionMove};
 use placement::*;

@@ -1,9 +1,29 @@
 //! Work on a cluster that several commands, or a command and one of Kafka's tools, have in common.
 
+pub mod acls;
 pub mod balance;
-pub mod format;
+pub mod balancer;
+pub mod completion;
+pub mod consume;
+pub mod contexts;
+pub mod features;
+pub mod groups;
+pub mod health;
+pub mod log_dir;
+pub mod nodes;
+pub mod outages;
+pub mod partitions;
 pub mod position;
+pub mod produce;
+pub mod quotas;
+pub mod reassignment;
+pub mod replicas;
+pub mod schedules;
+pub mod schemas;
 pub mod search;
+pub mod settings;
 pub mod target;
 pub mod topic_identity;
 pub mod topic_limits;
+pub mod topic_settings;
+pub mod topics;

@@ -3,9 +3,10 @@
 mod json;
 
 use super::position::{POSITIONS, Position};
+use super::schemas::decoder::{RecordDecoder, searchable};
+use super::schemas::registry::RegistryArgs;
 use super::target::ClusterArgs;
-use crate::commands::schemas::{RecordDecoder, RegistryArgs, searchable};
-use crate::commands::topic::assignment;
+use crate::terminal::arguments::assignment;
 use crate::terminal::error::CommandError;
 use crate::terminal::screen::Screen;
 use clap::{Args, Parser};

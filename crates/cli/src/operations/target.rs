@@ -1,13 +1,12 @@
 //! The cluster that a command is for, and the confirmation of changes that lose data.
 
-use crate::commands::context;
+use super::contexts;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{OutputFormat, stderr};
-use crate::terminal::stop_signals::with_advice;
 use clap::Args;
 use client::{ClientError, ClusterClient};
 use config::ClientConfig;
-use std::io::{self, BufRead, IsTerminal, Write};
+use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -74,9 +73,9 @@ impl ClusterArgs {
     pub fn file(&self) -> Result<Option<PathBuf>, CommandError> {
         Ok(match (&self.command_config, self.context.clone().or_else(|| variable("DRAVE_CONTEXT"))) {
             (Some(path), _) => Some(path.clone()),
-            (None, Some(name)) => Some(context::existing(&name)?),
+            (None, Some(name)) => Some(contexts::existing(&name)?),
             (None, None) if self.bootstrap.is_none() && variable("DRAVE_BOOTSTRAP").is_none() => {
-                context::current()?
+                contexts::current()?
             }
             (None, None) => None,
         })
@@ -106,26 +105,4 @@ fn option_value(words: &[String], names: &[&str]) -> Option<String> {
         _ if names.contains(&word.as_str()) => words.get(at + 1).cloned(),
         _ => None,
     })
-}
-
-/// Asks before a change that loses data, unless `yes` says that the user wants it. The plan is on the screen already.
-pub fn confirm(question: &str, yes: bool) -> Result<(), CommandError> {
-    if yes {
-        return Ok(());
-    }
-    let stdin = io::stdin();
-    let mut stderr = io::stderr();
-    if !stdin.is_terminal() {
-        return Err(CommandError::Usage(format!(
-            "nothing was changed: {question} To confirm, rerun the command with --yes"
-        )));
-    }
-    write!(stderr, "{question} [y/N] ")?;
-    stderr.flush()?;
-    let mut answer = String::new();
-    with_advice("nothing was changed", || stdin.lock().read_line(&mut answer))?;
-    match answer.trim().to_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err(CommandError::Refused("nothing was changed".into())),
-    }
 }

@@ -1,7 +1,6 @@
 //! The settings with which a topic would delete or reject copied or imported records.
 
-use crate::commands::config::QUEUE_GROUPS;
-use crate::commands::waiting::DescribedSettings;
+use super::topic_settings::{DescribedSettings, QUEUE_GROUPS};
 use client::{ClientError, ClusterClient};
 use common::seam::Clock;
 use std::collections::BTreeMap;

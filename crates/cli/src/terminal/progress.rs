@@ -1,6 +1,6 @@
 //! The progress of a long operation: one line on a terminal, otherwise a line every ten seconds.
 
-use super::output::stderr;
+use super::output::{bytes, stderr};
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -61,18 +61,6 @@ fn estimate(first: u64, left: u64, elapsed: Duration) -> String {
     } else {
         format!("{} left", bytes(left))
     }
-}
-
-/// `1.5 GB`
-pub fn bytes(count: u64) -> String {
-    let units = ["bytes", "KB", "MB", "GB", "TB"];
-    let mut value = count as f64;
-    let mut unit = 0;
-    while value >= 1000.0 && unit + 1 < units.len() {
-        (value, unit) = (value / 1000.0, unit + 1);
-    }
-    let digits = usize::from(unit > 0 && value < 100.0);
-    format!("{value:.digits$} {}", units[unit])
 }
 
 #[cfg(test)]

@@ -2,11 +2,10 @@
 
 use super::error::CommandError;
 use super::output::{OutputFormat, Table, stderr};
-use super::stop_signals::on_interrupt;
-use crate::operations::target::confirm;
+use super::stop_signals::{on_interrupt, with_advice};
 use client::NamedPartition;
 use serde_json::{Value, json};
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, BufRead, IsTerminal, Write};
 
 #[derive(Debug)]
 pub enum Screen {
@@ -147,6 +146,28 @@ impl CommandPage {
     pub fn into_json(self, is_plan: bool) -> Value {
         let tables: Vec<Value> = self.tables.into_iter().map(Table::into_json).collect();
         json!({ "isPlan": is_plan, "isDangerous": self.is_dangerous, "lines": self.lines, "tables": tables })
+    }
+}
+
+/// Asks before a change that loses data, unless `yes` says that the user wants it. The plan is on the screen already.
+pub fn confirm(question: &str, yes: bool) -> Result<(), CommandError> {
+    if yes {
+        return Ok(());
+    }
+    let stdin = io::stdin();
+    let mut stderr = io::stderr();
+    if !stdin.is_terminal() {
+        return Err(CommandError::Usage(format!(
+            "nothing was changed: {question} To confirm, rerun the command with --yes"
+        )));
+    }
+    write!(stderr, "{question} [y/N] ")?;
+    stderr.flush()?;
+    let mut answer = String::new();
+    with_advice("nothing was changed", || stdin.lock().read_line(&mut answer))?;
+    match answer.trim().to_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err(CommandError::Refused("nothing was changed".into())),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Settings on the command line. Kafka knows times in milliseconds and sizes in bytes; people write `7d` and `10GiB`.
 
+use super::arguments::assignment;
 use super::duration::parse_duration;
-use crate::commands::topic::assignment;
 
 pub(crate) const EXPECTED_SIZE: &str = "expected a whole number of bytes, optionally followed by KB, MB, \
     GB, TB (powers of 1000) or K, M, G, T, KiB, MiB, GiB, TiB (powers of 1024)";

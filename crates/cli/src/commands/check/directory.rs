@@ -1,7 +1,7 @@
 //! The check of a stopped node's log directory. It only reads.
 
 use super::{MetadataLogCheck, NO_NODE};
-use crate::commands::import::lock;
+use crate::operations::log_dir::lock;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::warn;
 use crate::terminal::progress::Progress;

@@ -1,7 +1,7 @@
 //! The check of running nodes. All brokers work at the same time, and are polled in turn.
 
 use super::NO_NODE;
-use crate::commands::partition::check_nodes;
+use crate::operations::nodes::check_nodes;
 use crate::operations::target::SILENT_TIME;
 use crate::terminal::error::CommandError;
 use crate::terminal::progress::Progress;

@@ -1,13 +1,14 @@
 //! `drave group seek`
 
-use super::{PartitionChoice, SeekTarget, inactive_group, leaders, refuse_members};
-use crate::commands::redrive::skip_finished;
-use crate::commands::unknown_word::suggestion;
+use super::redrive::skip_finished;
+use crate::operations::groups::{SeekTarget, inactive_group, refuse_members};
+use crate::operations::partitions::{PartitionChoice, leaders};
 use crate::operations::position::{Position, shift};
 use crate::terminal::error::CommandError;
 use crate::terminal::local_time::local_text;
 use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
+use crate::terminal::suggestion::suggestion;
 use clap::ValueEnum;
 use client::{ClusterClient, ConfigOwner, NamedPartition};
 use std::collections::{BTreeMap, BTreeSet};

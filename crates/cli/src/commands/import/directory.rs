@@ -5,12 +5,11 @@ use super::partition_files::PartitionFiles;
 use crate::terminal::error::CommandError;
 use client::NamedPartition;
 use std::collections::BTreeMap;
-use std::io;
 use std::ops::Range;
 use std::path::Path;
 use storage::checkpoint::{OffsetFile, read_deletion_offsets, read_epochs, read_topic_id};
-use storage::dirs::{DirKind, LOCK, PartitionName};
-use storage::disk::{Disk, RealDisk, at_path};
+use storage::dirs::{DirKind, PartitionName};
+use storage::disk::{Disk, RealDisk};
 use storage::log::stored_segments;
 use uuid::Uuid;
 
@@ -19,24 +18,6 @@ const INTERNAL: &[&str] =
     &["__cluster_metadata", "__consumer_offsets", "__transaction_state", "__share_group_state"];
 /// Longer topic names are cut in the names of directories with a suffix.
 const NAME_MAX_BYTES: usize = 255;
-
-/// Fails if a process uses the directory.
-pub fn lock(dir: &Path) -> Result<Option<Box<dyn Send + Sync>>, CommandError> {
-    let path = dir.join(LOCK);
-    if !path.is_file() {
-        return Ok(None);
-    }
-    match RealDisk.lock(&path) {
-        Ok(lock) => Ok(Some(lock)),
-        // No node can use it either.
-        Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => Ok(None),
-        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(CommandError::Refused(format!(
-            "{} is in use by a running node: stop the node first",
-            dir.display()
-        ))),
-        Err(error) => Err(at_path(&path, error).into()),
-    }
-}
 
 /// Opens the partitions of these topics, or of all. Adds those that cannot be read to `not_copied`.
 pub fn partitions(

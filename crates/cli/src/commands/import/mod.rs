@@ -11,15 +11,15 @@ mod not_copied;
 mod partition_files;
 mod settings;
 
-pub(crate) use directory::lock;
-
-use super::topic::{add_partitions, creatable, create};
-use crate::operations::target::{ClusterArgs, confirm};
+use crate::operations::log_dir;
+use crate::operations::target::ClusterArgs;
 use crate::operations::topic_limits::set_command;
+use crate::operations::topics::{add_partitions, creatable, create};
 use crate::terminal::error::CommandError;
 use crate::terminal::interruption::Interruption;
-use crate::terminal::output::{Table, stderr};
-use crate::terminal::progress::{Progress, bytes};
+use crate::terminal::output::{Table, bytes, stderr};
+use crate::terminal::progress::Progress;
+use crate::terminal::screen::confirm;
 use clap::Args;
 use client::{ClientError, ClusterClient, ClusterTopic, ConfigOwner, NamedPartition};
 use compare::{ComparedPartition, Comparison, MissingRecords, compare};
@@ -54,7 +54,7 @@ type StoredPartitions = BTreeMap<NamedPartition, PartitionFiles>;
 
 impl ImportArgs {
     pub async fn run(self) -> Result<(), CommandError> {
-        let _lock = directory::lock(&self.dir)?;
+        let _lock = log_dir::lock(&self.dir)?;
         let mut not_copied = NotCopied::default();
         let partitions = directory::partitions(&self.dir, &self.topics, &mut not_copied)?;
         let mut import =

@@ -1,6 +1,6 @@
 //! `drave mirror check`: the parts of a Kafka cluster that need attention before a move.
 
-use crate::commands::quota::OWNERS;
+use crate::operations::quotas::OWNERS;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;

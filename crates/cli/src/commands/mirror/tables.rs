@@ -1,7 +1,6 @@
 //! The output of `drave mirror`.
 
-use crate::terminal::output::{Table, visible};
-use crate::terminal::progress::bytes;
+use crate::terminal::output::{Table, bytes, visible};
 use common::mirror::*;
 
 const NO_LEADER: &str = "its leader here is not responding";

@@ -1,6 +1,6 @@
 //! `drave partition accept-loss`
 
-use super::checks::present_replicas;
+use crate::operations::replicas::present_replicas;
 use crate::operations::target::SILENT_TIME;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;

@@ -1,7 +1,7 @@
 //! Registers, configures and deletes schemas.
 
 use super::read_text;
-use super::registry::{RegistryClient, SchemaName, if_found, setting_of, versions_of};
+use crate::operations::schemas::registry::{RegistryClient, SchemaName, if_found, setting_of, versions_of};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{Table, visible};
 use crate::terminal::screen::Screen;

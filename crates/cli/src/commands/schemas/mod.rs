@@ -1,23 +1,16 @@
 //! `drave schema`
 
 mod change;
-mod decoder;
-mod encoder;
-mod registry;
 mod show;
 mod transfer;
 
-pub use decoder::{GroupRecordDecoder, RecordDecoder, searchable};
-pub use encoder::{EncodeArgs, PartEncoder};
-pub use registry::{RegistryArgs, registry_client};
-
+use crate::operations::schemas::registry::{RegistryArgs, RegistryClient, SchemaName};
 use crate::operations::target::ClusterArgs;
 use crate::terminal::error::CommandError;
 use crate::terminal::screen::Screen;
 use change::{NewSchemaArgs, SchemaDeletionArgs, SubjectSettingArgs};
 use clap::{Args, Subcommand};
 use client::ClusterClient;
-use registry::{RegistryClient, SchemaName};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 

@@ -1,6 +1,6 @@
 //! Lists, prints and compares schemas.
 
-use super::registry::{RegistryClient, SchemaName, if_found, setting_of, versions_of};
+use crate::operations::schemas::registry::{RegistryClient, SchemaName, if_found, setting_of, versions_of};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{OutputFormat, Table, stdout, visible};
 use crate::terminal::screen::Screen;

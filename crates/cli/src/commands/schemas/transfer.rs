@@ -1,7 +1,7 @@
 //! Copies a registry through its REST API. An import can be repeated.
 
 use super::read_text;
-use super::registry::{RegistryClient, if_found, setting_of, versions_of};
+use crate::operations::schemas::registry::{RegistryClient, if_found, setting_of, versions_of};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{is_stdout_closed, stdout, visible};
 use crate::terminal::screen::Screen;

@@ -1,7 +1,7 @@
 //! `--describe`
 
-use super::super::columns::{Columns, or_none, partition_list};
-use crate::commands::group::{GroupLagRow, lag};
+use crate::kafka::columns::{Columns, or_none, partition_list};
+use crate::operations::groups::{GroupLagRow, lag};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::stderr;
 use client::{ClusterClient, ConsumerGroup, GroupConsumer, NamedPartition};

@@ -11,7 +11,7 @@ pub(super) use offsets::{
 };
 
 use super::{ConnectionOptions, ToolOptions, print_failure, succeed_if};
-use crate::commands::group::PartitionChoice;
+use crate::operations::partitions::PartitionChoice;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{stderr, stdout};
 use clap::{ArgGroup, Parser};

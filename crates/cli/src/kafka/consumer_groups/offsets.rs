@@ -1,10 +1,10 @@
 //! `--reset-offsets` and `--delete-offsets`
 
-use super::super::columns::Columns;
-use super::super::succeed_if;
 use super::csv::{self, GroupReset};
-use crate::commands::group::overshoot::beyond_end;
-use crate::commands::group::{PartitionChoice, SeekTarget, inactive_group, leaders};
+use crate::kafka::columns::Columns;
+use crate::kafka::succeed_if;
+use crate::operations::groups::{SeekTarget, beyond_end, inactive_group};
+use crate::operations::partitions::{PartitionChoice, leaders};
 use crate::operations::position::Position;
 use crate::terminal::duration::parse_iso_duration;
 use crate::terminal::error::CommandError;

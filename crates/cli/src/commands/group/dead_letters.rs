@@ -1,0 +1,280 @@
+//! `drave group dead-letters`: the records that a share group has given up (KIP-1191).
+//!
+//! Dead letters name the records, but need not contain them. The keys and values of the others come from their own
+//! topics, as long as these have them.
+
+use crate::operations::partitions::{PartitionChoice, leaders};
+use crate::terminal::error::CommandError;
+use crate::terminal::output::Table;
+use crate::terminal::screen::Screen;
+use bytes::Bytes;
+use client::{ClientError, ClusterClient, ConfigOwner, ConsumedRecord, NamedPartition, OffsetAt};
+use common::types::{ErrorCode, Uuid};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use storage::kafka_uuid;
+
+const TOPIC: &str = "errors.deadletterqueue.topic.name";
+const HEADERS: &str = "__dlq.errors.";
+const FETCH_WAIT: Duration = Duration::from_millis(500);
+
+/// A record that the group has given up, as the headers of its dead letter describe it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct DeadLetter {
+    pub place: NamedPartition,
+    pub offset: i64,
+    deliveries: Option<i16>,
+    reason: Option<String>,
+    /// Releases up to 0.3.0 wrote neither this nor the timestamp of the record.
+    topic_id: Option<Uuid>,
+    timestamp: Option<i64>,
+    /// The key and value, if the dead letter contains them.
+    copy: Option<[Option<Bytes>; 2]>,
+}
+
+impl DeadLetter {
+    /// `None` if another group has given up the record.
+    fn of(group: &str, letter: &ConsumedRecord) -> Option<DeadLetter> {
+        let header = |name: &str| {
+            let found = letter.headers.iter().find(|(key, _)| key.strip_prefix(HEADERS) == Some(name));
+            std::str::from_utf8(found?.1.as_deref()?).ok()
+        };
+        let letter = DeadLetter {
+            place: (header("topic")?.to_owned(), header("partition")?.parse().ok()?),
+            offset: header("offset")?.parse().ok().filter(|offset| (0..i64::MAX).contains(offset))?,
+            deliveries: header("delivery.count").and_then(|count| count.parse().ok()),
+            reason: header("message").map(str::to_owned),
+            topic_id: header("topic.id").and_then(kafka_uuid::decode),
+            timestamp: header("timestamp").and_then(|time| time.parse().ok()),
+            copy: (letter.key.is_some() || letter.value.is_some() || header("copy").is_some())
+                .then(|| [letter.key.clone(), letter.value.clone()]),
+        };
+        (header("group")? == group).then_some(letter)
+    }
+
+    /// Whether its topic is the one with this id, and not an earlier one of the same name.
+    pub fn is_of(&self, topic: Option<Uuid>) -> bool {
+        topic.is_some_and(|topic| self.topic_id.is_none_or(|own| kafka_uuid::are_related(own, topic)))
+    }
+}
+
+/// The dead letters in a table.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ShownLetters {
+    /// The newest ones from each partition of their topic.
+    pub count: u32,
+    /// Bytes of a key or value.
+    pub max_bytes: usize,
+    /// Records of topics that the user may not read appear without their content, instead of failing the command.
+    pub omits_forbidden: bool,
+}
+
+impl ShownLetters {
+    pub fn on(screen: &Screen, count: u32) -> ShownLetters {
+        match screen {
+            Screen::Terminal(_) => ShownLetters { count, max_bytes: usize::MAX, omits_forbidden: false },
+            // The broker holds them in memory.
+            Screen::Page(_) => {
+                ShownLetters { count: count.min(100), max_bytes: 1_000, omits_forbidden: true }
+            }
+        }
+    }
+}
+
+/// Reads a partition of a dead-letter topic, up to its current end.
+pub(crate) struct DeadLetterReader {
+    leader: i32,
+    end: i64,
+    /// The next offset.
+    pub position: BTreeMap<NamedPartition, i64>,
+}
+
+impl DeadLetterReader {
+    /// `from` returns the first offset to read for the end of the partition.
+    pub async fn open(
+        cluster: &mut ClusterClient,
+        partition: (NamedPartition, i32),
+        from: impl FnOnce(i64) -> i64,
+    ) -> Result<DeadLetterReader, ClientError> {
+        let start = cluster.offsets(std::slice::from_ref(&partition), OffsetAt::Start).await?;
+        let end = cluster.offsets(std::slice::from_ref(&partition), OffsetAt::StableEnd).await?;
+        let (place, leader) = partition;
+        let (start, end) = (start[&place], end[&place]);
+        Ok(DeadLetterReader { leader, end, position: BTreeMap::from([(place, start.max(from(end)))]) })
+    }
+
+    /// The next dead letters of a group, perhaps none. `None` at the end.
+    pub async fn next(
+        &mut self,
+        cluster: &mut ClusterClient,
+        group: &str,
+    ) -> Result<Option<Vec<DeadLetter>>, ClientError> {
+        if self.position.values().all(|next| *next >= self.end) {
+            return Ok(None);
+        }
+        let read = cluster.fetch(self.leader, &mut self.position, FETCH_WAIT, true).await?;
+        Ok(Some(read.iter().filter_map(|letter| DeadLetter::of(group, letter)).collect()))
+    }
+}
+
+/// The newest dead letters of a group, with the records that they stand for.
+pub(crate) async fn dead_letters(
+    cluster: &mut ClusterClient,
+    group: &str,
+    shown: ShownLetters,
+) -> Result<Table, CommandError> {
+    let topic = topic_of(cluster, group).await?;
+    let mut letters = vec![];
+    for partition in leaders(cluster, &[PartitionChoice::whole(&topic)]).await? {
+        let mut newest =
+            DeadLetterReader::open(cluster, partition, |end| end - i64::from(shown.count)).await?;
+        while let Some(read) = newest.next(cluster, group).await? {
+            letters.extend(read.into_iter().map(|letter| DeadLetter {
+                copy: letter.copy.map(|copy| cut(copy, shown.max_bytes)),
+                ..letter
+            }));
+        }
+    }
+    let mut places: BTreeMap<&NamedPartition, BTreeSet<i64>> = BTreeMap::new();
+    for letter in letters.iter().filter(|letter| letter.copy.is_none()) {
+        places.entry(&letter.place).or_default().insert(letter.offset);
+    }
+    let mut originals = BTreeMap::new();
+    for (place, offsets) in places {
+        let read = async {
+            let Some(id) = topic_id(cluster, place).await? else { return Ok(None) };
+            Ok(Some((place.clone(), (id, records_at(cluster, place, &offsets, shown.max_bytes).await?))))
+        };
+        match read.await {
+            Err(CommandError::Client(error))
+                if shown.omits_forbidden && error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {}
+            read => originals.extend(read?),
+        }
+    }
+    let mut table = Table::new(&["topic", "partition", "offset", "deliveries", "reason", "key", "value"]);
+    for letter in letters {
+        let records = originals.get(&letter.place).filter(|(id, _)| letter.is_of(Some(*id)));
+        // After an unclean election, another record can have the offset.
+        let original = records
+            .and_then(|(_, records)| records.get(&letter.offset))
+            .filter(|record| letter.timestamp.is_none_or(|time| time == record.timestamp));
+        let content =
+            letter.copy.or_else(|| original.map(|record| [record.key.clone(), record.value.clone()]));
+        let [key, value] =
+            content.unwrap_or_default().map(|bytes| Some(String::from_utf8_lossy(&bytes?).into_owned()));
+        table.push([
+            letter.place.0.into(),
+            letter.place.1.into(),
+            letter.offset.into(),
+            letter.deliveries.into(),
+            letter.reason.into(),
+            key.into(),
+            value.into(),
+        ]);
+    }
+    Ok(table)
+}
+
+pub(crate) async fn topic_of(cluster: &mut ClusterClient, group: &str) -> Result<String, CommandError> {
+    let configs = cluster.configs(ConfigOwner::Group, &[group.to_owned()]).await?;
+    let topic = configs.into_iter().flat_map(|(_, configs)| configs).find(|config| config.name == TOPIC);
+    let topic = topic.and_then(|topic| topic.value).filter(|topic| !topic.is_empty());
+    topic.ok_or_else(|| {
+        CommandError::NotFound(format!("group {group} has no dead-letter topic: {TOPIC} is not set"))
+    })
+}
+
+/// The id of a partition's topic. `None` if the partition does not exist.
+pub(crate) async fn topic_id(
+    cluster: &mut ClusterClient,
+    (topic, partition): &NamedPartition,
+) -> Result<Option<Uuid>, ClientError> {
+    let topics = match cluster.topics(std::slice::from_ref(topic)).await {
+        Err(error)
+            if matches!(
+                error.code(),
+                Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidTopicException)
+            ) =>
+        {
+            return Ok(None);
+        }
+        topics => topics?,
+    };
+    Ok(topics
+        .first()
+        .filter(|topic| (0..topic.partitions.len() as i32).contains(partition))
+        .map(|topic| topic.id))
+}
+
+fn cut(content: [Option<Bytes>; 2], max_bytes: usize) -> [Option<Bytes>; 2] {
+    content.map(|bytes| bytes.map(|bytes| Bytes::copy_from_slice(&bytes[..bytes.len().min(max_bytes)])))
+}
+
+/// The records with these offsets, without those that are deleted. Keys and values are cut.
+async fn records_at(
+    cluster: &mut ClusterClient,
+    place: &NamedPartition,
+    offsets: &BTreeSet<i64>,
+    max_bytes: usize,
+) -> Result<BTreeMap<i64, ConsumedRecord>, CommandError> {
+    let partition = leaders(cluster, &[PartitionChoice::single(place)]).await?;
+    let mut found = BTreeMap::new();
+    for offset in offsets {
+        if found.contains_key(offset) {
+            continue;
+        }
+        let mut position = BTreeMap::from([(place.clone(), *offset)]);
+        match cluster.fetch(partition[0].1, &mut position, Duration::ZERO, false).await {
+            Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {}
+            read => {
+                let wanted = read?.into_iter().filter(|record| offsets.contains(&record.offset));
+                found.extend(wanted.map(|record| {
+                    let [key, value] = cut([record.key, record.value], max_bytes);
+                    (record.offset, ConsumedRecord { key, value, ..record })
+                }));
+            }
+        }
+    }
+    Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use storage::batch::TimestampType;
+
+    #[test]
+    fn a_dead_letter_names_its_record() {
+        let headers = ["topic=jobs", "partition=3", "offset=17", "group=workers", "delivery.count=5"];
+        let header = |header: &str| {
+            let (name, value) = header.split_once('=').unwrap();
+            (format!("{HEADERS}{name}"), Some(value.to_owned().into()))
+        };
+        let letter = ConsumedRecord {
+            topic: "dlq.jobs".into(),
+            partition: 0,
+            offset: 0,
+            timestamp: 0,
+            timestamp_type: TimestampType::CreateTime,
+            key: None,
+            value: None,
+            headers: headers.map(header).into(),
+            deliveries: None,
+            is_transactional: false,
+        };
+        let expected = DeadLetter {
+            place: ("jobs".into(), 3),
+            offset: 17,
+            deliveries: Some(5),
+            reason: None,
+            topic_id: None,
+            timestamp: None,
+            copy: None,
+        };
+        let [old, new] = [1, 2].map(|id| Some(Uuid::from_u128(id)));
+        let with_id = DeadLetter { topic_id: old, ..expected.clone() };
+        assert_eq!([old, new, None].map(|topic| with_id.is_of(topic)), [true, false, false]);
+        assert_eq!(DeadLetter::of("workers", &letter), Some(expected));
+        assert_eq!(DeadLetter::of("others", &letter), None);
+    }
+}

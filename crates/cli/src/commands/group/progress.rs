@@ -1,0 +1,183 @@
+//! The lines above the table of `drave group show`: whether the group keeps up, and why not.
+
+use crate::operations::groups::GroupLagRow;
+use crate::terminal::duration::duration_text;
+use crate::terminal::output::{OutputFormat, Table};
+use crate::terminal::screen::Screen;
+use client::{ClientError, ClusterClient, ConsumerGroup, GroupConsumer, NamedPartition, OffsetAt};
+use common::seam::Clock;
+use common::types::ErrorCode;
+use std::collections::BTreeMap;
+use std::io::{self, IsTerminal};
+use std::time::Duration;
+
+/// The time over which new records are counted.
+const WINDOW: Duration = Duration::from_secs(60);
+
+/// The progress of a group in all its partitions.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+struct GroupProgress {
+    /// Records after the committed offsets.
+    lag: i64,
+    /// The time since the oldest of them was written.
+    unread_ms: Option<u64>,
+    /// Records in a second.
+    written: f64,
+    /// `None` if it is unknown: Kafka does not tell it, and Drave only after the second commit.
+    read: Option<f64>,
+}
+
+/// Describes the group in a line for each fact.
+pub async fn summary(
+    cluster: &mut ClusterClient,
+    group: &ConsumerGroup,
+    rows: &[GroupLagRow],
+) -> Result<Vec<String>, ClientError> {
+    let now = Clock::wall();
+    let leaders: Vec<_> = rows.iter().filter_map(|row| Some((row.place.clone(), row.leader?))).collect();
+    let begun = unless_damaged(cluster.offsets(&leaders, OffsetAt::Time(now.minus(WINDOW).unix_ms())).await)?;
+    let times = unless_damaged(cluster.record_times(&leaders, &group.committed).await)?.unwrap_or_default();
+    let oldest = rows.iter().filter(|row| row.lag() > Some(0)).filter_map(|row| times.get(&row.place)).min();
+    let progress = GroupProgress {
+        lag: rows.iter().filter_map(GroupLagRow::lag).sum(),
+        unread_ms: oldest.map(|time| now.unix_ms().saturating_sub(*time).max(0) as u64),
+        written: begun.as_ref().map_or(0, |begun| written(rows, begun)) as f64 / WINDOW.as_secs_f64(),
+        read: read(group),
+    };
+    let state = state_text(&group.state, group.members.len());
+    let rebalances = group.rebalances.iter();
+    let rebalances = rebalances
+        .map(|rebalance| format!("rebalance {} ago: {}", duration_text(rebalance.age_ms), rebalance.reason));
+    let rates = begun
+        .map_or("rates: unknown, because records cannot be read; see drave status".into(), |_| {
+            progress.rate_text()
+        });
+    Ok([state, lag_line(&progress, rows), rates].into_iter().chain(rebalances).collect())
+}
+
+/// A group that is stuck at damaged records must still be shown.
+fn unless_damaged<T>(outcome: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
+    match outcome {
+        Err(error) if error.code() == Some(ErrorCode::KafkaStorageError) => Ok(None),
+        outcome => outcome.map(Some),
+    }
+}
+
+pub(crate) fn state_text(state: &str, members: usize) -> String {
+    format!("{state}, {members} member{}", if members == 1 { "" } else { "s" })
+}
+
+/// Names the members that appear in no row. Formats without a heading get these lines on standard error.
+pub(crate) fn name_idle_members(
+    screen: &mut Screen,
+    table: &mut Table,
+    members: &[GroupConsumer],
+) -> io::Result<()> {
+    let has_heading = match screen {
+        Screen::Terminal(None) => io::stdout().is_terminal(),
+        Screen::Terminal(Some(format)) => *format == OutputFormat::Table,
+        Screen::Page(_) => true,
+    };
+    for member in members.iter().filter(|member| member.partitions.is_empty()) {
+        let client = member.client_id.escape_debug();
+        let line = format!("member with no assigned partitions: {client} on {}", member.host);
+        if has_heading {
+            table.add_heading(line);
+        } else {
+            screen.tell(line)?;
+        }
+    }
+    Ok(())
+}
+
+/// The lag of a partition is unknown if it is offline, or has records but no committed offset.
+fn lag_line(progress: &GroupProgress, rows: &[GroupLagRow]) -> String {
+    if rows.iter().all(|row| row.lag().is_none()) {
+        return "lag: unknown".into();
+    }
+    match rows.iter().filter(|row| row.lag().is_none() && row.end != Some(0)).count() {
+        0 => progress.lag_text(),
+        unknown => format!("{}; partitions with unknown lag: {unknown}", progress.lag_text()),
+    }
+}
+
+/// The records that were written since these offsets.
+fn written(rows: &[GroupLagRow], begun: &BTreeMap<NamedPartition, i64>) -> i64 {
+    rows.iter().filter_map(|row| Some((row.end? - begun.get(&row.place)?).max(0))).sum()
+}
+
+/// The rate at which the committed offsets advance.
+fn read(group: &ConsumerGroup) -> Option<f64> {
+    let rates = group.earlier.iter().filter_map(|(place, earlier)| {
+        let records = (group.committed.get(place)? - earlier.offset).max(0);
+        Some(records as f64 * 1e3 / earlier.age_ms.max(1) as f64)
+    });
+    (!group.earlier.is_empty()).then(|| rates.sum())
+}
+
+impl GroupProgress {
+    fn lag_text(&self) -> String {
+        match self.unread_ms {
+            Some(age) => format!("lag: {} records, the oldest is {} old", self.lag, duration_text(age)),
+            None => format!("lag: {} records", self.lag),
+        }
+    }
+
+    fn rate_text(&self) -> String {
+        let written = format!("produced: {:.1} records/s", self.written);
+        let Some(read) = self.read else { return written };
+        let rates = format!("{written}, consumed: {read:.1} records/s");
+        let gain = read - self.written;
+        if gain < 0.0 {
+            format!("{rates}, so the lag is growing")
+        } else if gain > 0.0 && self.lag > 0 {
+            format!(
+                "{rates}, expected to catch up in {}",
+                duration_text((self.lag as f64 / gain * 1e3) as u64)
+            )
+        } else {
+            rates
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_lag_is_unknown_without_a_committed_offset() {
+        let row = |committed| GroupLagRow {
+            place: ("t".into(), 0),
+            leader: Some(1),
+            committed,
+            end: Some(5),
+            owner: None,
+        };
+        let line = |rows: &[GroupLagRow]| lag_line(&GroupProgress::default(), rows);
+        assert_eq!(line(&[row(None)]), "lag: unknown");
+        assert_eq!(line(&[row(None), row(Some(5))]), "lag: 0 records; partitions with unknown lag: 1");
+    }
+
+    #[test]
+    fn the_time_to_catch_up_follows_from_the_rates() {
+        let behind = GroupProgress { lag: 1200, unread_ms: Some(180_000), written: 80.0, read: Some(100.0) };
+        assert_eq!(behind.lag_text(), "lag: 1200 records, the oldest is 3m old");
+        let rates = "produced: 80.0 records/s, consumed: 100.0 records/s";
+        for (progress, expected) in [
+            (behind, format!("{rates}, expected to catch up in 60s")),
+            (GroupProgress { lag: 0, ..behind }, rates.into()),
+            (
+                GroupProgress { written: 0.0, read: Some(0.0), ..behind },
+                "produced: 0.0 records/s, consumed: 0.0 records/s".into(),
+            ),
+            (GroupProgress { read: None, ..behind }, "produced: 80.0 records/s".into()),
+            (
+                GroupProgress { read: Some(0.0), ..behind },
+                "produced: 80.0 records/s, consumed: 0.0 records/s, so the lag is growing".into(),
+            ),
+        ] {
+            assert_eq!(progress.rate_text(), expected);
+        }
+    }
+}

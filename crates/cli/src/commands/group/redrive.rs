@@ -1,0 +1,348 @@
+//! `drave group redrive` and `discard`: the records that a share group has given up (KIP-1191).
+//!
+//! The command only names records. Their leader knows whether the group has given them up, and delivers them from the
+//! log or from their dead letters, so that other groups notice nothing. A consumer group, `NAME.redrive`, has committed
+//! the dead letters whose records were returned before.
+
+use super::dead_letters::{DeadLetter, DeadLetterReader, topic_id, topic_of};
+use crate::operations::groups::inactive_group;
+use crate::operations::partitions::{PartitionChoice, RecordPlace, leaders};
+use crate::operations::topic_settings::QUEUE_GROUPS;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::{Table, stderr};
+use crate::terminal::screen::Screen;
+use client::{ClusterClient, ConfigOwner, Destination, NamedPartition, OffsetAt, RedriveOutcome};
+use common::types::{ErrorCode, GivenUpIndex, GivenUpRange, Uuid};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// Records in one request. The group can have only so many returned ones at a time.
+const RECORDS_AT_ONCE: usize = 1_000;
+/// Between two attempts while the group has too many returned records.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// First level of `drave.version` at which records return from their copies, and accepted ones do not.
+const COPIES_SINCE: i16 = 6;
+/// The reasons for which a record does not return.
+const SKIPPED: &str = "accepted, discarded, never dead-lettered, or lost in an unclean election";
+const DELETED: &str =
+    "deleted from the topic (already accepted or discarded, or no usable dead-letter copy exists)";
+
+type CountsByPartition = BTreeMap<NamedPartition, RedriveOutcome>;
+
+/// Dead-lettered records that no new dead letter has named yet, with the ids of their topics.
+type Remaining = BTreeMap<NamedPartition, (Uuid, GivenUpIndex)>;
+
+/// Returns one record, or those of all new dead letters, or `all` that can return.
+pub async fn redrive(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    group: &str,
+    single: Option<RecordPlace>,
+    all: bool,
+) -> Result<(), CommandError> {
+    screen.announce(&format!("Redrive dead-lettered records to share group {group}?"))?;
+    screen.on_interrupt("some records may have been redriven: run the command again for the rest");
+    let mut counts = CountsByPartition::new();
+    let mut left: i64 = 0;
+    match &single {
+        Some(RecordPlace { place, offset }) => {
+            let outcome = match topic_id(cluster, place).await? {
+                Some(topic) => reopen(cluster, group, topic, place, &[*offset]).await?,
+                None => RedriveOutcome { deleted: 1, ..RedriveOutcome::default() },
+            };
+            counts.insert(place.clone(), outcome);
+        }
+        None => {
+            let mut remaining = list_given_up(cluster, group, all).await?;
+            return_new(cluster, group, &mut counts, &mut remaining).await?;
+            if all {
+                return_remaining(cluster, group, &mut counts, remaining).await?;
+            } else {
+                left = remaining.values().map(|(_, index)| record_count(index)).sum();
+            }
+        }
+    }
+    let mut table = Table::new(&["topic", "partition", "returned", "deleted"]);
+    for ((topic, partition), outcome) in &counts {
+        table.push([
+            topic.as_str().into(),
+            (*partition).into(),
+            outcome.changed.into(),
+            outcome.deleted.into(),
+        ]);
+    }
+    screen.show(table)?;
+    let sum = |count: fn(&RedriveOutcome) -> i64| counts.values().map(count).sum::<i64>();
+    let (skipped, deleted) = (sum(|counts| counts.skipped), sum(|counts| counts.deleted));
+    if let Some(record) = single.filter(|_| skipped + deleted > 0) {
+        let why = if deleted > 0 { DELETED } else { SKIPPED };
+        return Err(CommandError::Refused(format!("record {record} was not redriven: {why}")));
+    }
+    for (count, why) in [(skipped, SKIPPED), (deleted, DELETED)] {
+        if count > 0 {
+            screen.warn(format!("{count} records were not redriven: {why}"))?;
+        }
+    }
+    if left > 0 {
+        return screen.incomplete(format!(
+            "{left} dead-lettered records were not redriven because the dead-letter topic contains no new \
+             entry for them: redrive them with --all, or drop them with drave group discard"
+        ));
+    }
+    Ok(())
+}
+
+fn record_count(index: &GivenUpIndex) -> i64 {
+    index.within(0, i64::MAX).map(|range| range.last - range.first + 1).sum()
+}
+
+/// With `needs_all`, a partition that cannot be listed is an error.
+async fn list_given_up(
+    cluster: &mut ClusterClient,
+    group: &str,
+    needs_all: bool,
+) -> Result<Remaining, CommandError> {
+    let mut remaining = Remaining::new();
+    let offsets = if needs_all {
+        cluster.complete_shared_offsets(group).await?
+    } else {
+        cluster.shared_offsets(group).await?
+    };
+    for (place, offsets) in offsets {
+        let (Some(_), Some(topic)) = (offsets.start, topic_id(cluster, &place).await?) else { continue };
+        match cluster.given_up(group, topic, &place).await {
+            // The user could not return these records.
+            Err(error) if !needs_all && error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {}
+            listed => remaining.extend(listed?.map(|(_, index)| (place, (topic, index)))),
+        }
+    }
+    Ok(remaining)
+}
+
+async fn return_remaining(
+    cluster: &mut ClusterClient,
+    group: &str,
+    counts: &mut CountsByPartition,
+    remaining: Remaining,
+) -> Result<(), CommandError> {
+    for (place, (topic, index)) in remaining {
+        let mut next = 0;
+        loop {
+            let part: Vec<i64> = index
+                .within(next, i64::MAX)
+                .flat_map(|range| range.first..=range.last)
+                .take(RECORDS_AT_ONCE)
+                .collect();
+            let Some(last) = part.last() else { break };
+            next = last + 1;
+            let outcome = reopen(cluster, group, topic, &place, &part).await?;
+            counts.entry(place.clone()).or_default().add(outcome);
+        }
+    }
+    Ok(())
+}
+
+/// Moves the start offsets of a share group past its finished records. The coordinator learns of that only with the
+/// next write, so a relative seek would repeat them.
+pub async fn skip_finished(
+    cluster: &mut ClusterClient,
+    group: &str,
+    starts: &mut BTreeMap<NamedPartition, i64>,
+    partitions: &[(NamedPartition, i32)],
+) -> Result<(), CommandError> {
+    for (place, _) in partitions {
+        if let Some(start) = starts.get_mut(place)
+            && let Some(topic) = topic_id(cluster, place).await?
+            && let Some((exact, _)) = cluster.given_up(group, topic, place).await?
+        {
+            *start = exact;
+        }
+    }
+    Ok(())
+}
+
+/// Discards one dead-lettered record, or all of them.
+pub async fn discard(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    group: &str,
+    single: Option<RecordPlace>,
+    yes: bool,
+) -> Result<(), CommandError> {
+    let (records, places) = match &single {
+        Some(record) => (format!("record {record}"), vec![record.place.clone()]),
+        None => {
+            ("all records".to_owned(), cluster.complete_shared_offsets(group).await?.into_keys().collect())
+        }
+    };
+    if places.is_empty() {
+        return Err(CommandError::NotFound(format!("share group {group} does not exist or has no offsets")));
+    }
+    if single.is_none() && !yes && !screen.is_confirmed() {
+        for ((topic, partition), (_, index)) in list_given_up(cluster, group, true).await? {
+            screen.tell(format!("{topic}-{partition}: {} dead-lettered records", record_count(&index)))?;
+        }
+    }
+    screen.confirm(
+        &format!("Discard {records} dead-lettered by group {group}? Discarded records cannot be redriven."),
+        yes,
+    )?;
+    let mut table = Table::new(&["topic", "partition", "discarded"]);
+    for place in places {
+        let unknown = || CommandError::NotFound(format!("partition {}-{} does not exist", place.0, place.1));
+        let topic = topic_id(cluster, &place).await?.ok_or_else(unknown)?;
+        let discarded =
+            cluster.discard(group, topic, &place, single.as_ref().map(|record| record.offset)).await?;
+        if single.is_some() && discarded == 0 {
+            return Err(CommandError::NotFound(format!(
+                "{records} is not a dead-lettered record that group {group} can redrive"
+            )));
+        }
+        table.push([place.0.into(), place.1.into(), discarded.into()]);
+    }
+    Ok(screen.show(table)?)
+}
+
+/// Returns the records of the dead letters that came since the last time.
+async fn return_new(
+    cluster: &mut ClusterClient,
+    group: &str,
+    counts: &mut CountsByPartition,
+    remaining: &mut Remaining,
+) -> Result<(), CommandError> {
+    let topic = topic_of(cluster, group).await?;
+    let progress_group = format!("{group}.redrive");
+    let committed = inactive_group(cluster, &progress_group).await?.committed;
+    let commit_deletes = commit_deletes_copies(cluster, &topic, &progress_group).await?;
+    for partition in leaders(cluster, &[PartitionChoice::whole(&topic)]).await? {
+        let next = committed.get(&partition.0).copied().unwrap_or_default();
+        let mut letters = DeadLetterReader::open(cluster, partition, |_| next).await?;
+        while let Some(read) = letters.next(cluster, group).await? {
+            let mut records: BTreeMap<NamedPartition, Vec<DeadLetter>> = BTreeMap::new();
+            for letter in read {
+                records.entry(letter.place.clone()).or_default().push(letter);
+            }
+            for (place, letters) in records {
+                if let Some((topic, index)) = remaining.get_mut(&place) {
+                    for letter in letters.iter().filter(|letter| letter.is_of(Some(*topic))) {
+                        index.apply(GivenUpRange { first: letter.offset, last: letter.offset, source: None });
+                    }
+                }
+                return_records(cluster, group, &place, &letters, counts.entry(place.clone()).or_default())
+                    .await?;
+            }
+            if commit_deletes && counts.values().any(|counts| counts.changed > 0) {
+                // A later run commits, once the group has accepted them.
+                continue;
+            }
+            // After an interruption, the next run continues here.
+            cluster.commit_for_good(&progress_group, &letters.position).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether the dead-letter topic is a queue that deletes what the redrive has committed, while the leaders may still
+/// need the copies in it.
+async fn commit_deletes_copies(
+    cluster: &mut ClusterClient,
+    topic: &str,
+    progress_group: &str,
+) -> Result<bool, CommandError> {
+    let configs = match cluster.configs(ConfigOwner::Topic, &[topic.to_owned()]).await {
+        Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => return Ok(false),
+        configs => configs?,
+    };
+    let groups =
+        configs.into_iter().flat_map(|(_, configs)| configs).find(|config| config.name == QUEUE_GROUPS);
+    let groups = groups.and_then(|config| config.value).unwrap_or_default();
+    if !groups.split(',').any(|group| group.trim() == progress_group) {
+        return Ok(false);
+    }
+    let features = cluster.features(Destination::Any).await?.features;
+    Ok(features.iter().any(|feature| feature.name == "drave.version" && feature.level >= COPIES_SINCE))
+}
+
+async fn return_records(
+    cluster: &mut ClusterClient,
+    group: &str,
+    place: &NamedPartition,
+    letters: &[DeadLetter],
+    counts: &mut RedriveOutcome,
+) -> Result<(), CommandError> {
+    let topic = topic_id(cluster, place).await?;
+    let offsets = |exists| -> BTreeSet<i64> {
+        letters.iter().filter(|letter| letter.is_of(topic) == exists).map(|letter| letter.offset).collect()
+    };
+    counts.deleted += offsets(false).len() as i64;
+    for part in Vec::from_iter(offsets(true)).chunks(RECORDS_AT_ONCE) {
+        let outcome = match reopen(cluster, group, topic.unwrap_or_default(), place, part).await {
+            // The group has no state there. Such a dead letter must not block the later ones.
+            Err(CommandError::Client(error))
+                if error.code() == Some(ErrorCode::UnknownServerError)
+                    && cluster.shared_offsets(group).await.is_ok_and(|known| !known.is_empty()) =>
+            {
+                RedriveOutcome { skipped: part.len() as i64, ..RedriveOutcome::default() }
+            }
+            outcome => outcome?,
+        };
+        counts.add(outcome);
+    }
+    Ok(())
+}
+
+/// The outcome on a leader of release 0.3.0, which returns every record that its log contains.
+async fn assumed_outcome(
+    cluster: &mut ClusterClient,
+    place: &NamedPartition,
+    offsets: &[i64],
+) -> Result<RedriveOutcome, CommandError> {
+    let partition = leaders(cluster, &[PartitionChoice::single(place)]).await?;
+    let start = cluster.offsets(&partition, OffsetAt::Start).await?[place];
+    let deleted = offsets.partition_point(|offset| *offset < start) as i64;
+    Ok(RedriveOutcome { changed: offsets.len() as i64 - deleted, deleted, skipped: 0 })
+}
+
+/// Waits while the group has to finish other returned records first.
+async fn reopen(
+    cluster: &mut ClusterClient,
+    group: &str,
+    topic: Uuid,
+    place: &NamedPartition,
+    offsets: &[i64],
+) -> Result<RedriveOutcome, CommandError> {
+    let mut is_told = false;
+    loop {
+        match cluster.reopen(group, topic, place, offsets).await {
+            Err(error) if error.code() == Some(ErrorCode::ThrottlingQuotaExceeded) => {
+                if !is_told {
+                    let progress =
+                        format!("waiting for group {group} to process some of the redriven records");
+                    writeln!(stderr(), "drave: {progress}")?;
+                    is_told = true;
+                }
+                sleep(RETRY_INTERVAL).await;
+            }
+            Err(error) => return Err(error.into()),
+            Ok(Some(outcome)) => return Ok(outcome),
+            Ok(None) => return assumed_outcome(cluster, place, offsets).await,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_has_a_topic_a_partition_and_an_offset() {
+        let expected = RecordPlace { place: ("jobs".into(), 3), offset: 17 };
+        assert_eq!("jobs:3:17".parse(), Ok(expected));
+        for invalid in ["", "jobs", "jobs:3", "jobs:-1:17", "jobs:3:x"] {
+            assert!(invalid.parse::<RecordPlace>().is_err(), "{invalid}");
+        }
+    }
+}

@@ -1,0 +1,368 @@
+//! `drave topic copy`
+
+mod pending;
+mod settings;
+
+use crate::operations::completion::{group_names, topic_names};
+use crate::operations::consume::{RecordSelection, RecordSink, consume};
+use crate::operations::position::{POSITIONS, Position};
+use crate::operations::schedules::{ScheduleRole, schedule_role};
+use crate::operations::schemas::decoder::RecordDecoder;
+use crate::operations::search::SearchArgs;
+use crate::operations::target::ClusterArgs;
+use crate::operations::topic_identity::TopicIdentity;
+use crate::operations::topic_limits::{RecordExtent, TopicLimits, set_command};
+use crate::operations::topic_settings::QUEUE_GROUPS;
+use crate::terminal::arguments::codec;
+use crate::terminal::error::CommandError;
+use crate::terminal::interruption::Interruption;
+use crate::terminal::output::{stderr, warn};
+use crate::terminal::progress::Progress;
+use crate::terminal::screen::Screen;
+use clap::Args;
+use clap_complete::engine::ArgValueCompleter;
+use client::{ClientError, ClusterClient, ClusterTopic, ConsumedRecord, NamedPartition, partition_of};
+use common::timing::max_encoded_size;
+use settings::{SourceSettings, TargetCheck};
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::sync::Arc;
+use storage::batch::{BatchBuilder, ProducerFields, next_sequence};
+use storage::compress::Codec;
+use storage::schema_id::RecordPart;
+
+/// A batch does not grow beyond this size.
+const BATCH_BYTES: usize = 256 << 10;
+
+#[derive(Clone, Debug, Args)]
+pub struct CopyArgs {
+    #[arg(add = ArgValueCompleter::new(topic_names))]
+    topic: String,
+    /// The target topic. If it does not exist, it is created with the source's partition count and settings
+    to: String,
+    #[arg(long, value_name = "position", default_value = "start", help = format!("Where to start: {POSITIONS}"), allow_hyphen_values = true)]
+    from: Position,
+    /// Commits progress to this consumer group, so that rerunning the command resumes the copy
+    #[arg(short, long, conflicts_with = "partition", add = ArgValueCompleter::new(group_names))]
+    group: Option<String>,
+    /// Bootstrap servers of the target cluster, if it differs from the source cluster
+    #[arg(long, value_name = "host:port,…")]
+    to_bootstrap: Option<String>,
+    /// Saved context for the target cluster, if it differs from the source cluster
+    #[arg(long, value_name = "name")]
+    to_context: Option<String>,
+    /// Compression codec: none, gzip, snappy, lz4 or zstd
+    #[arg(short = 'z', long, value_name = "codec", default_value = "lz4", value_parser = codec)]
+    compression: Codec,
+    /// Copies a schedule topic as a consumer would see it, instead of copying its pending records
+    #[arg(long)]
+    raw: bool,
+    /// Copies even if the target topic's settings would delete or reject records
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    search: SearchArgs,
+    #[arg(skip)]
+    decoder: Option<Arc<RecordDecoder>>,
+}
+
+impl CopyArgs {
+    /// Copies records from `cluster`, which `source` describes.
+    pub async fn run(
+        mut self,
+        cluster: &mut ClusterClient,
+        source: &ClusterArgs,
+    ) -> Result<(), CommandError> {
+        self.decoder = self.search.decoder(source)?.map(Arc::new);
+        if self.decoder.is_some() && self.search.filter.is_empty() {
+            return Err(CommandError::Usage(
+                "records are copied unchanged, so --decode needs a search such as --field".into(),
+            ));
+        }
+        self.copy(cluster, source).await
+    }
+
+    async fn copy(&self, cluster: &mut ClusterClient, source: &ClusterArgs) -> Result<(), CommandError> {
+        let other = ClusterArgs {
+            bootstrap: self.to_bootstrap.clone(),
+            context: self.to_context.clone(),
+            ..ClusterArgs::default()
+        };
+        let is_other = other.bootstrap.is_some() || other.context.is_some();
+        let mut target = if is_other { other.connect().await? } else { source.connect().await? };
+        let is_same_cluster = cluster.cluster_id == target.cluster_id;
+        if self.topic == self.to && is_same_cluster {
+            return Err(CommandError::Usage("a topic cannot be copied to itself".into()));
+        }
+        let topics = [self.topic.clone()];
+        let found = cluster.topics(&topics).await?;
+        let partitions: usize = found.iter().map(|topic| topic.partitions.len()).sum();
+        if let Some(index) = self.search.partition.filter(|index| !(0..partitions as i32).contains(index)) {
+            return Err(CommandError::NotFound(format!("partition {index} does not exist")));
+        }
+        let mut sources: Vec<_> = found.iter().flat_map(ClusterTopic::known_leaders).collect();
+        sources.retain(|((_, index), _)| self.search.partition.is_none_or(|wanted| wanted == *index));
+        if !self.raw && sources.len() < self.search.partition.map_or(partitions, |_| 1) {
+            // Fails for the partition without a leader.
+            found.iter().try_for_each(|topic| topic.leaders().map(drop))?;
+        }
+        let role = if self.raw { ScheduleRole::None } else { schedule_role(cluster, &sources).await? };
+        let is_schedule = role != ScheduleRole::None;
+        if is_schedule && self.decoder.is_some() {
+            return Err(CommandError::Usage(
+                "the pending records of a schedule cannot be searched with --decode".into(),
+            ));
+        }
+        let configs = if is_schedule { self.prepare_schedule(cluster, &target).await? } else { vec![] };
+        self.selection().check_positions(cluster).await?;
+        let settings = SourceSettings::of(cluster, &self.topic).await?;
+        self.confirm_skipped_jobs(&settings.limits())?;
+        for source in &found {
+            settings.create_target(&mut target, source, &self.to, is_same_cluster, &configs).await?;
+        }
+        let mut writer = TopicWriter::open(target, self.to.clone(), partitions, self.compression).await?;
+        writer.warns_of_schema_ids = !is_same_cluster;
+        let mut stop = Interruption::listen()?;
+        let outcome = if is_schedule {
+            let copied = stop.cancel(self.copy_pending(cluster, &sources, &role, &mut writer)).await;
+            copied.unwrap_or(Err(CommandError::Interrupted)).map_err(|error| match writer.written {
+                0 if !stop.is_received() => error,
+                count => {
+                    error.with_advice(format!("records copied: {count}; delete {} and start again", self.to))
+                }
+            })
+        } else {
+            self.check_target(cluster, &settings.limits(), &writer, &mut stop).await?;
+            self.copy_log(cluster, &mut writer, &mut stop).await
+        };
+        writer.progress.end()?;
+        self.search.filter.warn_of_misses();
+        outcome?;
+        let needed = writer.limits.needed(&writer.extent);
+        if needed.contains_key("retention.ms") {
+            warn(&format!(
+                "retention will delete the oldest copied records; to keep them: {}",
+                set_command(&self.to, &needed)
+            ));
+        }
+        Ok(writeln!(stderr(), "records copied: {}", writer.written)?)
+    }
+
+    /// The group also commits the records that the filter skips, and a queue deletes committed records.
+    fn confirm_skipped_jobs(&self, source: &TopicLimits) -> Result<(), CommandError> {
+        let (Some(group), Some(groups)) = (&self.group, source.0.get(QUEUE_GROUPS)) else {
+            return Ok(());
+        };
+        if self.search.filter.is_empty() || !groups.split(',').any(|name| name.trim() == group.as_str()) {
+            return Ok(());
+        }
+        let loss = format!(
+            "group {group} also commits the records that do not match, so queue {} will delete them uncopied; \
+             to keep them, omit --group",
+            self.topic
+        );
+        Screen::Terminal(None).confirm_losses(&[loss], "Copy anyway?", self.force)
+    }
+
+    /// Refuses a target that would lose records, before any is written.
+    async fn check_target(
+        &self,
+        cluster: &mut ClusterClient,
+        source: &TopicLimits,
+        writer: &TopicWriter,
+        stop: &mut Interruption,
+    ) -> Result<(), CommandError> {
+        writer.limits.warn_of_append_time(&self.to);
+        if writer.limits.0.is_empty() {
+            warn(&format!("no permission to describe the settings of {}: check its retention", self.to));
+        }
+        let Some(mut check) = TargetCheck::new(source, writer).filter(|_| !self.force) else { return Ok(()) };
+        let selection = RecordSelection { commits: false, is_strict: false, ..self.selection() };
+        let read = consume(cluster, &selection, &mut check, stop).await;
+        read.outcome.map_err(|error| error.with_advice("nothing was copied".into()))?;
+        // The copy counts them again.
+        selection.filter.take_unreadable();
+        check.verdict(&self.to)
+    }
+
+    async fn copy_log(
+        &self,
+        cluster: &mut ClusterClient,
+        writer: &mut TopicWriter,
+        stop: &mut Interruption,
+    ) -> Result<(), CommandError> {
+        let read = consume(cluster, &self.selection(), writer, stop).await;
+        if writer.identity.is_recreated {
+            return read.outcome.map_err(|error| match self.group {
+                Some(_) => error.with_advice("use a new --group".into()),
+                None => error,
+            });
+        }
+        let mut advice = format!("the copy is incomplete; records copied: {}", writer.written);
+        if let Some(how) = read.continuation {
+            advice += &format!("; {how}");
+        }
+        if writer.is_writing {
+            advice += "; resuming may duplicate the last records";
+        }
+        read.outcome.map_err(|error| error.with_advice(advice))
+    }
+
+    fn selection(&self) -> RecordSelection<'_> {
+        RecordSelection {
+            topics: std::slice::from_ref(&self.topic),
+            partition: self.search.partition,
+            from: self.from,
+            until: Some(self.search.until.unwrap_or(Position::End)),
+            filter: self.search.filter.clone(),
+            decoder: self.decoder.as_deref(),
+            count: self.search.count,
+            max_silence: None,
+            group: self.group.as_deref(),
+            commits: true,
+            committed: true,
+            is_strict: true,
+        }
+    }
+}
+
+/// Writes records to a topic, with their keys, headers and times.
+struct TopicWriter {
+    cluster: ClusterClient,
+    partitions: Vec<TargetPartition>,
+    /// Records keep the number of their partition. Otherwise the key chooses it, as in Java clients.
+    keeps_partitions: bool,
+    codec: Codec,
+    progress: Progress,
+    written: usize,
+    /// A write has begun and not completed.
+    is_writing: bool,
+    /// The target is in another cluster, and no record with a schema id has been seen yet.
+    warns_of_schema_ids: bool,
+    /// The source offset of the last acknowledged record, by source partition and target partition.
+    acknowledged: BTreeMap<(i32, usize), i64>,
+    identity: TopicIdentity,
+    limits: TopicLimits,
+    extent: RecordExtent,
+}
+
+struct TargetPartition {
+    place: NamedPartition,
+    leader: i32,
+    producer: ProducerFields,
+}
+
+impl TopicWriter {
+    /// `partitions` is the partition count of the source.
+    async fn open(
+        mut cluster: ClusterClient,
+        topic: String,
+        partitions: usize,
+        codec: Codec,
+    ) -> Result<TopicWriter, ClientError> {
+        let names = [topic];
+        let leaders = cluster.retry_for_new_topic(async |client| {
+            let topics = client.topics(&names).await?;
+            Ok(topics.iter().map(ClusterTopic::leaders).collect::<Result<Vec<_>, _>>()?.concat())
+        });
+        let leaders = leaders.await?;
+        let producer = cluster.new_producer().await?;
+        let partition = |(place, leader)| TargetPartition { place, leader, producer };
+        Ok(TopicWriter {
+            limits: TopicLimits::of(&mut cluster, &names[0]).await?,
+            identity: TopicIdentity::of(&mut cluster, &names).await?,
+            cluster,
+            keeps_partitions: leaders.len() == partitions,
+            partitions: leaders.into_iter().map(partition).collect(),
+            codec,
+            progress: Progress::without_hint(),
+            written: 0,
+            is_writing: false,
+            warns_of_schema_ids: false,
+            acknowledged: BTreeMap::new(),
+            extent: RecordExtent::default(),
+        })
+    }
+
+    fn target_of(&self, record: &ConsumedRecord) -> usize {
+        match &record.key {
+            Some(key) if !self.keeps_partitions => partition_of(key, self.partitions.len()),
+            _ => record.partition as usize % self.partitions.len(),
+        }
+    }
+
+    async fn send(&mut self, at: usize, records: &[&ConsumedRecord]) -> Result<(), ClientError> {
+        let TargetPartition { place, leader, producer } = &mut self.partitions[at];
+        let batch = self.limits.fitting_batch(self.codec, &|batch| push(batch.producer(*producer), records));
+        let batch = batch.map_err(ClientError::unwritable)?;
+        self.cluster.append_once(place, leader, batch.to_bytes()).await?;
+        producer.base_sequence = next_sequence(batch.header.last_sequence());
+        self.written += records.len();
+        self.acknowledged.extend(records.iter().map(|record| ((record.partition, at), record.offset)));
+        Ok(())
+    }
+
+    /// Writes each record to the partition with this index.
+    async fn write_to(&mut self, records: &[(usize, &ConsumedRecord)]) -> Result<(), CommandError> {
+        let outcome = self.send_batches(records).await;
+        // A recreated topic can also be the cause of a failure.
+        self.identity.verify(&mut self.cluster).await?;
+        outcome
+    }
+
+    async fn send_batches(&mut self, records: &[(usize, &ConsumedRecord)]) -> Result<(), CommandError> {
+        self.is_writing = true;
+        let max_bytes = self.limits.batch_budget(BATCH_BYTES);
+        let mut open: BTreeMap<usize, (Vec<&ConsumedRecord>, usize)> = BTreeMap::new();
+        for &(at, record) in records {
+            let size = encoded_size(record);
+            let (batch, bytes) = open.entry(at).or_default();
+            if !batch.is_empty() && *bytes + size > max_bytes {
+                self.send(at, &std::mem::take(batch)).await?;
+                *bytes = 0;
+            }
+            batch.push(record);
+            *bytes += size;
+            self.extent.add_time(record.timestamp);
+        }
+        for (at, (batch, _)) in open {
+            self.send(at, &batch).await?;
+        }
+        self.is_writing = false;
+        Ok(self.progress.show_line(&format!("{} records", self.written))?)
+    }
+}
+
+fn encoded_size(record: &ConsumedRecord) -> usize {
+    max_encoded_size(record.key.as_deref(), record.value.as_deref(), record.raw_headers())
+}
+
+fn push(mut batch: BatchBuilder, records: &[&ConsumedRecord]) -> BatchBuilder {
+    for record in records {
+        let headers: Vec<_> = record.raw_headers().collect();
+        batch.push(record.timestamp, record.key.as_deref(), record.value.as_deref(), &headers);
+    }
+    batch
+}
+
+impl RecordSink for TopicWriter {
+    async fn write(&mut self, records: &[&ConsumedRecord]) -> Result<(), CommandError> {
+        let has_id = |it: &&ConsumedRecord| {
+            it.value.iter().any(|value| RecordPart::Value.split(value, it.raw_headers()).is_some())
+        };
+        if self.warns_of_schema_ids && records.iter().any(has_id) {
+            self.warns_of_schema_ids = false;
+            warn(
+                "warning: the records seem to contain schema ids, which another registry would misread; copy the \
+                 schemas too, with drave schema export and import",
+            );
+        }
+        let placed: Vec<_> = records.iter().map(|record| (self.target_of(record), *record)).collect();
+        self.write_to(&placed).await
+    }
+
+    fn has_written(&self, record: &ConsumedRecord) -> bool {
+        let last = self.acknowledged.get(&(record.partition, self.target_of(record)));
+        !self.identity.is_recreated && last.is_some_and(|last| record.offset <= *last)
+    }
+}

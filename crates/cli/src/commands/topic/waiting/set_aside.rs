@@ -1,0 +1,203 @@
+//! `drave topic set-aside`: the records that the target of a schedule has rejected.
+
+use super::{schedule_partitions, text};
+use crate::operations::completion::topic_names;
+use crate::operations::schedules::PendingRecords;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::Table;
+use crate::terminal::screen::Screen;
+use clap::Args;
+use clap_complete::engine::ArgValueCompleter;
+use client::{ClientError, ClusterClient, NamedPartition};
+use common::seam::Clock;
+use common::types::ErrorCode;
+use schedule::SetAsideRecord;
+use storage::batch::{BatchBuilder, HEADER_LEN, ProducerFields, next_sequence};
+use storage::compress::Codec;
+
+#[derive(Clone, Debug, Args)]
+pub struct SetAsideArgs {
+    #[arg(add = ArgValueCompleter::new(topic_names))]
+    topic: String,
+    /// Only this partition
+    #[arg(short, long)]
+    partition: Option<i32>,
+    /// Only the record at this offset
+    #[arg(long, requires = "partition")]
+    offset: Option<i64>,
+    /// Reschedules the records for delivery
+    #[arg(long)]
+    resend: bool,
+    /// Sets this key on resent records that have no key
+    #[arg(short, long, requires = "resend", requires = "offset")]
+    key: Option<String>,
+    /// Deletes the records
+    #[arg(long, conflicts_with = "resend")]
+    discard: bool,
+    /// Skips the confirmation prompt
+    #[arg(long)]
+    yes: bool,
+}
+
+/// Writes to one partition of the schedule.
+struct Writer {
+    place: NamedPartition,
+    leader: i32,
+    producer: Option<ProducerFields>,
+}
+
+impl SetAsideArgs {
+    pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
+        // It reads the whole topic.
+        screen.need_terminal()?;
+        let mut partitions = schedule_partitions(cluster, &self.topic).await?;
+        partitions.retain(|((_, index), _)| self.partition.is_none_or(|wanted| wanted == *index));
+        if self.discard && !self.yes {
+            let listing = SetAsideArgs { discard: false, ..self.clone() };
+            listing.process(cluster, screen, &partitions).await?;
+            screen.confirm(&format!("Delete these set-aside records from {}?", self.topic), false)?;
+        }
+        self.process(cluster, screen, &partitions).await
+    }
+
+    /// Lists, resends or discards the chosen records.
+    async fn process(
+        &self,
+        cluster: &mut ClusterClient,
+        screen: &mut Screen,
+        partitions: &[(NamedPartition, i32)],
+    ) -> Result<(), CommandError> {
+        let mut table = Table::new(&["due", "partition", "offset", "reason", "key", "value"]);
+        let (mut found, mut rejected) = (0, 0);
+        for partition in partitions {
+            let mut pending = PendingRecords::find(cluster, partition).await?;
+            self.check_unique(cluster, &pending).await?;
+            let (place, leader) = partition.clone();
+            let index = place.1;
+            let mut writer = Writer { place, leader, producer: None };
+            while let Some(records) = pending.next(cluster).await? {
+                for (at, record) in records {
+                    let is_chosen =
+                        |aside: &SetAsideRecord| self.offset.is_none_or(|wanted| wanted == aside.at.offset);
+                    let Some(aside) = SetAsideRecord::of(at.due, &record).filter(is_chosen) else { continue };
+                    found += 1;
+                    if !self.resend && !self.discard {
+                        let SetAsideRecord { at, reason, record } = aside;
+                        let [key, value] =
+                            [record.key, record.value].map(|part| text(part.as_deref()).into());
+                        table.push([
+                            at.due.into(),
+                            index.into(),
+                            at.offset.into(),
+                            reason.into(),
+                            key,
+                            value,
+                        ]);
+                    } else if let Err(error) = self.settle(cluster, &mut writer, &aside).await {
+                        if !matches!(
+                            error.code(),
+                            Some(ErrorCode::InvalidRecord | ErrorCode::MessageTooLarge)
+                        ) {
+                            return Err(error.into());
+                        }
+                        rejected += 1;
+                        screen.warn(self.rejection(&aside, &error))?;
+                    }
+                }
+            }
+        }
+        if partitions.is_empty() || (found == 0 && self.offset.is_some()) {
+            return Err(CommandError::NotFound(format!(
+                "{} contains no matching set-aside record",
+                self.topic
+            )));
+        }
+        match (self.resend, self.discard) {
+            (true, _) => screen.tell(format!("records resent: {}", found - rejected))?,
+            (_, true) => screen.tell(format!("records discarded: {}", found - rejected))?,
+            _ => screen.show(table)?,
+        }
+        if rejected > 0 {
+            return Err(CommandError::Refused(format!("records that remain set aside: {rejected}")));
+        }
+        Ok(())
+    }
+
+    /// Records that were copied from another schedule can share an offset with others.
+    async fn check_unique(
+        &self,
+        cluster: &mut ClusterClient,
+        pending: &PendingRecords,
+    ) -> Result<(), CommandError> {
+        let Some(offset) = self.offset.filter(|_| self.resend || self.discard) else { return Ok(()) };
+        let (mut pending, mut count) = (pending.clone(), 0);
+        while let Some(records) = pending.next(cluster).await? {
+            let aside = records.iter().filter_map(|(at, record)| SetAsideRecord::of(at.due, record));
+            count += aside.filter(|aside| aside.at.offset == offset).count();
+        }
+        if count > 1 {
+            return Err(CommandError::Refused(format!(
+                "{count} set-aside records have offset {offset}: omit --offset to select all records, or move the \
+                 schedule with drave topic copy, which renumbers them"
+            )));
+        }
+        Ok(())
+    }
+
+    fn rejection(&self, aside: &SetAsideRecord, error: &ClientError) -> String {
+        let message = format!("offset {} of {error}", aside.at.offset);
+        if error.code() != Some(ErrorCode::MessageTooLarge) {
+            return message;
+        }
+        let size = HEADER_LEN + self.batch(aside, aside.record.codec).len();
+        format!("{message}; raise max.message.bytes on {} and its target to at least {size}", self.topic)
+    }
+
+    /// Resends or discards a record.
+    async fn settle(
+        &self,
+        cluster: &mut ClusterClient,
+        writer: &mut Writer,
+        aside: &SetAsideRecord,
+    ) -> Result<(), ClientError> {
+        match writer.append(cluster, self.batch(aside, aside.record.codec)).await {
+            // The record may have fitted only with the compression of its producer, which copies do not keep.
+            Err(error) if error.code() == Some(ErrorCode::MessageTooLarge) => {
+                writer.append(cluster, self.batch(aside, Codec::Gzip)).await
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// The cancellation of the stored copy and the new record share a batch, so that both take effect or neither.
+    fn batch(&self, aside: &SetAsideRecord, codec: Codec) -> BatchBuilder {
+        let now = Clock::wall().unix_ms();
+        let mut batch = BatchBuilder::new(codec.into());
+        batch.push(now, Some(&aside.stored_key()), None, &[]);
+        if self.resend {
+            let record = aside.record.clone().due_at(aside.at.due);
+            let content = record.content();
+            batch.push(
+                now,
+                content.key.or(self.key.as_deref().map(str::as_bytes)),
+                content.value,
+                &content.headers,
+            );
+        }
+        batch
+    }
+}
+
+impl Writer {
+    async fn append(&mut self, cluster: &mut ClusterClient, batch: BatchBuilder) -> Result<(), ClientError> {
+        let producer = match self.producer {
+            Some(producer) => producer,
+            None => *self.producer.insert(cluster.new_producer().await?),
+        };
+        let batch = batch.producer(producer).finish().map_err(ClientError::unwritable)?;
+        cluster.append_once(&self.place, &mut self.leader, batch.to_bytes()).await?;
+        self.producer =
+            Some(ProducerFields { base_sequence: next_sequence(batch.header.last_sequence()), ..producer });
+        Ok(())
+    }
+}

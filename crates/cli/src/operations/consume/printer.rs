@@ -1,0 +1,77 @@
+//! Prints records from a separate thread, so that a full pipe does not block signals.
+
+use super::RecordSink;
+use crate::terminal::error::CommandError;
+use crate::terminal::record_format::RecordFormat;
+use client::ConsumedRecord;
+use std::io::{self, ErrorKind, IsTerminal, Write, stdout};
+use std::sync::mpsc;
+use tokio::sync::oneshot;
+
+pub struct Printer {
+    format: RecordFormat,
+    /// Continues after a record that does not have the expected type.
+    skips_unreadable: bool,
+    is_terminal: bool,
+    /// For an uncommitted export: its import would commit aborted records.
+    pub warns_of_transactions: bool,
+    buffer: Vec<u8>,
+    writer: mpsc::Sender<(Vec<u8>, oneshot::Sender<io::Result<()>>)>,
+}
+
+impl Printer {
+    #[expect(clippy::disallowed_methods, reason = "standard output is not simulated")]
+    pub fn start(format: RecordFormat, skips_unreadable: bool) -> io::Result<Printer> {
+        let (writer, queue) = mpsc::channel::<(Vec<u8>, oneshot::Sender<_>)>();
+        std::thread::Builder::new().spawn(move || {
+            for (bytes, reply) in queue {
+                let _ = reply.send(stdout().write_all(&bytes).and_then(|()| stdout().flush()));
+            }
+        })?;
+        Ok(Printer {
+            format,
+            skips_unreadable,
+            is_terminal: stdout().is_terminal(),
+            warns_of_transactions: false,
+            buffer: vec![],
+            writer,
+        })
+    }
+
+    /// Buffers a record. Returns false if it is skipped.
+    pub fn push(&mut self, record: &ConsumedRecord) -> io::Result<bool> {
+        let len = self.buffer.len();
+        let Err(error) = self.format.write(record, self.is_terminal, &mut self.buffer) else {
+            return Ok(true);
+        };
+        self.buffer.truncate(len);
+        let why = format!("record {}:{}:{}: {error}", record.topic, record.partition, record.offset);
+        if !self.skips_unreadable {
+            return Err(io::Error::new(error.kind(), why));
+        }
+        crate::terminal::output::warn(&format!("skipped {why}"));
+        Ok(false)
+    }
+
+    pub async fn flush(&mut self) -> io::Result<()> {
+        let (reply, written) = oneshot::channel();
+        self.writer.send((std::mem::take(&mut self.buffer), reply)).map_err(|_| ErrorKind::BrokenPipe)?;
+        written.await.map_err(|_| ErrorKind::BrokenPipe)?
+    }
+}
+
+impl RecordSink for Printer {
+    const TAKES_DECODED: bool = true;
+
+    async fn write(&mut self, records: &[&ConsumedRecord]) -> Result<(), CommandError> {
+        if self.warns_of_transactions && records.iter().any(|record| record.is_transactional) {
+            self.warns_of_transactions = false;
+            crate::terminal::output::warn(
+                "the output may include records of aborted and open transactions: add --committed to omit them",
+            );
+        }
+        let formatted = records.iter().try_for_each(|record| self.push(record).map(drop));
+        self.flush().await?;
+        Ok(formatted?)
+    }
+}

@@ -1,0 +1,12 @@
+//! Feature levels.
+
+use crate::terminal::output::Table;
+use client::ClusterFeature;
+
+pub fn table(features: Vec<ClusterFeature>) -> Table {
+    let mut table = Table::new(&["feature", "level", "lowest", "highest"]);
+    for feature in features {
+        table.push([feature.name.into(), feature.level.into(), feature.min.into(), feature.max.into()]);
+    }
+    table
+}

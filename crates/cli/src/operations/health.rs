@@ -1,0 +1,455 @@
+//! Finds the problems of a cluster, from its metadata and from the reports of its nodes.
+
+use crate::terminal::duration::duration_text;
+use crate::terminal::output::{Table, bytes};
+use client::{
+    ClientError, ClusterBroker, ClusterClient, ClusterPartition, ClusterTopic, ConfigOwner, DescribedConfig,
+    DescribedLogDir, DescribedQuorum, Destination, QuorumMember,
+};
+use common::problems::{self, CERTIFICATE_NOTICE, MAX_DISK_SILENCE, MAX_VOTER_SILENCE, Problem};
+use common::seam::Clock;
+use common::types::{BrokerId, ErrorCode, Wall};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::timeout;
+use transport::wire::tagged;
+
+/// The most partitions that a problem names.
+const NAMED: usize = 3;
+/// A disk is nearly full if clients may write less than this share of it.
+const NEARLY_FULL: u64 = 10;
+/// Fewer nodes cannot tolerate a failure.
+const MIN_CLUSTER_SIZE: usize = 3;
+/// A node that has not responded after this time has a problem.
+const MAX_RESPONSE_TIME: Duration = Duration::from_secs(5);
+const MAX_CLOCK_DIFFERENCE_MS: u64 = 1_000;
+/// The features whose levels follow the release. Those of others are a choice.
+const RELEASE_FEATURES: &[&str] = &["drave.version", "metadata.version"];
+/// Marks a row that does not make the command fail.
+const WARNING_LABEL: &str = "warning: ";
+
+/// A state of the cluster that somebody should change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StatusRow {
+    pub problem: String,
+    consequence: String,
+    remedy: String,
+}
+
+impl From<Problem> for StatusRow {
+    fn from(Problem { summary, consequence, remedy, .. }: Problem) -> StatusRow {
+        StatusRow { problem: summary, consequence, remedy }
+    }
+}
+
+impl StatusRow {
+    /// Reads a line of a broker's report, unless this command finds its kind itself. Later releases may add fields.
+    fn parse(line: &str) -> Option<StatusRow> {
+        let mut fields = line.split('\t');
+        let label = if fields.next()? == tagged::WARNING { WARNING_LABEL } else { "" };
+        let problem = format!("{label}{}", fields.next()?);
+        let row = StatusRow { problem, consequence: fields.next()?.into(), remedy: fields.next()?.into() };
+        (!matches!(fields.next(), Some(problems::AVAILABILITY | problems::DISK))).then_some(row)
+    }
+
+    pub fn is_warning(&self) -> bool {
+        self.problem.starts_with(WARNING_LABEL)
+    }
+}
+
+/// The result of the requests to one node.
+struct NodeReport {
+    problems: Vec<StatusRow>,
+    clock_ahead_ms: Option<i64>,
+    tiers: Option<String>,
+}
+
+pub async fn problems(cluster: &mut ClusterClient) -> Result<Vec<StatusRow>, ClientError> {
+    Ok(survey(cluster).await?.0)
+}
+
+/// The problems, and a line for each node that leads tiered partitions.
+pub async fn survey(cluster: &mut ClusterClient) -> Result<(Vec<StatusRow>, Vec<String>), ClientError> {
+    let mut problems = duplicate_addresses(cluster);
+    problems.extend(missing_replicas(cluster).await?);
+    let (mut clocks, mut tiers) = (vec![], vec![]);
+    for node in cluster.brokers.keys().copied().collect::<Vec<_>>() {
+        let report = check_node(cluster, node).await?;
+        problems.extend(report.problems);
+        tiers.extend(report.tiers);
+        clocks.extend(report.clock_ahead_ms.map(|ahead_ms| (ahead_ms, node)));
+    }
+    problems.extend(different_clocks(&clocks));
+    // The requests above have connected to all of them.
+    let now = Clock::wall();
+    for (node, end) in cluster.certificate_ends() {
+        let subject = format!("the certificate of node {node} ");
+        if !problems.iter().any(|reported| reported.problem.starts_with(&subject)) {
+            problems.extend(old_certificate(node, end, now));
+        }
+    }
+    problems.extend(low_levels(cluster).await?);
+    Ok((merged(problems), tiers))
+}
+
+fn duplicate_addresses(cluster: &ClusterClient) -> Vec<StatusRow> {
+    let listeners = cluster.brokers.values().map(|broker| (BrokerId(broker.id), broker.address.clone()));
+    problems::duplicate_addresses(listeners.collect()).into_iter().map(StatusRow::from).collect()
+}
+
+/// Finds an address that leads to another node, however it is spelt.
+async fn wrong_address(cluster: &mut ClusterClient, node: i32) -> Result<Option<StatusRow>, ClientError> {
+    let other = cluster.other_node_at(node).await?;
+    Ok(other.map(|other| StatusRow {
+        problem: format!("the address that node {node} advertises belongs to {other}"),
+        consequence: format!("requests for node {node} reach the wrong node"),
+        remedy: format!("correct advertised.listeners on node {node}, and restart the node"),
+    }))
+}
+
+/// Skips the nodes that cannot be reached from here.
+pub async fn first_wrong_address(cluster: &mut ClusterClient) -> Option<StatusRow> {
+    if let Some(duplicate) = duplicate_addresses(cluster).pop() {
+        return Some(duplicate);
+    }
+    for node in cluster.brokers.keys().copied().collect::<Vec<_>>() {
+        if let Ok(Ok(Some(wrong))) = timeout(MAX_RESPONSE_TIME, wrong_address(cluster, node)).await {
+            return Some(wrong);
+        }
+    }
+    None
+}
+
+/// Each problem once, although several brokers report it, and the warnings last.
+fn merged(mut problems: Vec<StatusRow>) -> Vec<StatusRow> {
+    problems.sort_by_key(StatusRow::is_warning);
+    let mut seen = BTreeSet::new();
+    problems.retain(|found| {
+        seen.insert((found.problem.trim_start_matches(WARNING_LABEL).to_owned(), found.consequence.clone()))
+    });
+    problems
+}
+
+/// The time limit is for all requests: a node can begin to hang after any of them.
+async fn check_node(cluster: &mut ClusterClient, node: i32) -> Result<NodeReport, ClientError> {
+    let problem = match timeout(MAX_RESPONSE_TIME, ask_node(cluster, node)).await {
+        Err(_) => silent_node(node),
+        // The other nodes do not know it yet.
+        Ok(Err(error)) if error.is_outage() => unreachable_node(node, &error),
+        Ok(Err(error)) if error.code() != Some(ErrorCode::ClusterAuthorizationFailed) => {
+            unchecked_node(node, &error)
+        }
+        Ok(report) => return report,
+    };
+    Ok(NodeReport { problems: vec![problem], clock_ahead_ms: None, tiers: None })
+}
+
+async fn ask_node(cluster: &mut ClusterClient, node: i32) -> Result<NodeReport, ClientError> {
+    if let Some(wrong) = wrong_address(cluster, node).await? {
+        return Ok(NodeReport { problems: vec![wrong], clock_ahead_ms: None, tiers: None });
+    }
+    let dirs = cluster.log_dirs(node).await?;
+    let mut problems: Vec<StatusRow> = dirs.iter().filter_map(|dir| disk_problem(node, dir)).collect();
+    match cluster.report(node, tagged::PROBLEMS).await {
+        // Apache Kafka before 2.8 has no DescribeCluster.
+        Err(ClientError::Unsupported { .. }) => {}
+        report => problems.extend(report?.unwrap_or_default().lines().filter_map(StatusRow::parse)),
+    }
+    Ok(NodeReport {
+        problems,
+        clock_ahead_ms: cluster.clock_ahead(node).await?,
+        tiers: tier_summary(node, &dirs),
+    })
+}
+
+/// Missing nodes, and replicas that are not in sync. While there are some, no other node should stop.
+pub async fn missing_replicas(cluster: &mut ClusterClient) -> Result<Vec<StatusRow>, ClientError> {
+    let fenced = cluster.fenced_brokers().await?;
+    let topics = cluster.all_topics().await?;
+    let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+    let needed = partitions.map(|partition| partition.replicas.len()).fold(MIN_CLUSTER_SIZE, usize::max);
+    // The metadata can still list a broker that was just fenced.
+    let mut serving: BTreeSet<i32> = cluster.brokers.keys().copied().collect();
+    serving.retain(|id| fenced.iter().all(|broker| broker.id != *id));
+    let is_spare = serving.len() >= needed;
+    let mut problems = missing_controllers(cluster, &fenced).await?;
+    problems.extend(fenced.iter().map(|broker| missing_node(broker.id, is_spare)));
+    problems.extend(offline_partitions(&serving, &topics));
+    problems.extend(partitions_out_of_sync(cluster, &topics).await?);
+    Ok(problems)
+}
+
+pub fn table(problems: &[StatusRow]) -> Table {
+    let mut table = Table::new(&["problem", "consequence", "remedy"]);
+    for StatusRow { problem, consequence, remedy } in problems {
+        table.push([problem.as_str().into(), consequence.as_str().into(), remedy.as_str().into()]);
+    }
+    table
+}
+
+/// `is_spare`: the other nodes can take over its replicas.
+fn missing_node(node: i32, is_spare: bool) -> StatusRow {
+    let mut row = StatusRow::from(problems::missing_node(BrokerId(node)));
+    if is_spare {
+        row.remedy += &format!(
+            "; or decommission it: `drave node drain {node} --yes`, then `drave node remove {node}`"
+        );
+    }
+    row
+}
+
+fn unreachable_node(node: i32, error: &ClientError) -> StatusRow {
+    let mut row = missing_node(node, false);
+    row.remedy += &format!("; if it is running, check its advertised.listeners ({error})");
+    row
+}
+
+fn unchecked_node(node: i32, error: &ClientError) -> StatusRow {
+    StatusRow {
+        problem: format!("node {node} cannot be checked: {error}"),
+        consequence: "the node's health is unknown, and other clients may fail in the same way".into(),
+        remedy: "check its log, and compare certificates and security settings across the nodes".into(),
+    }
+}
+
+/// It accepts connections: its disk may hang, or it has far too much to do.
+fn silent_node(node: i32) -> StatusRow {
+    StatusRow {
+        problem: format!("node {node} is not responding"),
+        consequence: "requests to the partitions it leads are stalled".into(),
+        remedy: "check the node's log; stopping the node moves leadership to other nodes".into(),
+    }
+}
+
+/// Voters that do not follow the metadata log.
+fn silent_voters(quorum: &DescribedQuorum) -> Vec<i32> {
+    let newest = quorum.voters.iter().map(|voter| voter.last_fetch).max().unwrap_or(-1);
+    let limit = MAX_VOTER_SILENCE.as_millis() as i64;
+    let silent = quorum.voters.iter().filter(|voter| newest - voter.last_fetch > limit);
+    silent.map(|voter| voter.node).filter(|node| *node != quorum.leader).collect()
+}
+
+/// Nodes that run with a new metadata directory while their lost one is still a voter.
+fn replaced_voters(quorum: &DescribedQuorum) -> BTreeSet<i32> {
+    let replaced = quorum.voters.iter().filter(|voter| {
+        let is_twin = |other: &QuorumMember| other.node == voter.node && other.directory != voter.directory;
+        // An observer that is not ahead is the lost directory itself, or a broker with the id of a controller.
+        let is_ahead =
+            |other: &QuorumMember| other.log_end > voter.log_end && other.last_fetch > voter.last_fetch;
+        quorum.voters.iter().any(is_twin)
+            || quorum.observers.iter().any(|other| is_twin(other) && is_ahead(other))
+    });
+    replaced.map(|voter| voter.node).collect()
+}
+
+/// `None` also if the quorum cannot be described for another reason, such as a missing permission.
+pub fn lost_quorum(described: &Result<DescribedQuorum, ClientError>) -> Option<StatusRow> {
+    let is_lost = match described {
+        Ok(quorum) => !quorum.voters.is_empty() && 2 * silent_voters(quorum).len() >= quorum.voters.len(),
+        Err(error) => {
+            matches!(error.code(), Some(ErrorCode::NotLeaderOrFollower | ErrorCode::RequestTimedOut))
+        }
+    };
+    is_lost.then(|| problems::lost_quorum().into())
+}
+
+/// A lost quorum, replaced voters, and the silent controllers that are not reported as fenced brokers.
+async fn missing_controllers(
+    cluster: &mut ClusterClient,
+    fenced: &[ClusterBroker],
+) -> Result<Vec<StatusRow>, ClientError> {
+    let described = cluster.quorum().await;
+    let lost = lost_quorum(&described);
+    let replaced = described.as_ref().map(replaced_voters).unwrap_or_default();
+    let mut missing = match described {
+        // A cluster with ZooKeeper.
+        Err(ClientError::Unsupported { .. }) => return Ok(vec![]),
+        Err(_) if lost.is_some() => vec![],
+        quorum => silent_voters(&quorum?),
+    };
+    missing.retain(|node| !replaced.contains(node) && fenced.iter().all(|broker| broker.id != *node));
+    let consequence = if lost.is_some() {
+        "the metadata quorum has too few voters"
+    } else {
+        "the metadata quorum tolerates fewer additional failures"
+    };
+    let problem = |node: i32| StatusRow {
+        problem: format!("controller {node} is not responding"),
+        consequence: consequence.into(),
+        remedy: "start the controller".into(),
+    };
+    // The pre-stop hook of the Helm chart recognises both problems by their first two words.
+    let replaced = replaced.into_iter().map(|node| StatusRow {
+        problem: format!("controller {node} has a new metadata directory, but its lost one is still a voter"),
+        consequence: consequence.into(),
+        remedy: "with controller.quorum.auto.join.enable, wait; otherwise run add-controller and \
+                 remove-controller of kafka-metadata-quorum.sh"
+            .into(),
+    });
+    Ok(lost.into_iter().chain(missing.into_iter().map(problem)).chain(replaced).collect())
+}
+
+fn offline_partitions(serving: &BTreeSet<i32>, topics: &[ClusterTopic]) -> Option<StatusRow> {
+    let offline: Vec<_> = select(topics, |_, partition| partition.leader.is_none());
+    let replicas = offline.iter().flat_map(|(_, partition)| &partition.replicas);
+    let missing: BTreeSet<&i32> = replicas.filter(|node| !serving.contains(*node)).collect();
+    let missing: Vec<String> = missing.iter().map(|node| format!("node {node}")).collect();
+    let remedy = if missing.is_empty() {
+        "check the node logs for failed disks and missing directories".into()
+    } else {
+        format!("start {}", missing.join(", "))
+    };
+    let problem = format!("offline partitions: {}", names(&offline)?);
+    Some(StatusRow {
+        problem,
+        consequence: "clients cannot produce to or consume from these partitions".into(),
+        remedy,
+    })
+}
+
+async fn partitions_out_of_sync(
+    cluster: &mut ClusterClient,
+    topics: &[ClusterTopic],
+) -> Result<Vec<StatusRow>, ClientError> {
+    let is_out_of_sync = |partition: &ClusterPartition| {
+        partition.leader.is_some() && partition.isr.len() < partition.replicas.len()
+    };
+    let affected = topics.iter().filter(|topic| topic.partitions.iter().any(is_out_of_sync));
+    let names_of_affected: Vec<String> = affected.map(|topic| topic.name.clone()).collect();
+    let configs = cluster.configs(ConfigOwner::Topic, &names_of_affected).await?;
+    let refuses = |topic: &ClusterTopic, partition: &ClusterPartition| {
+        let configs = configs.iter().find(|(name, _)| *name == topic.name).map(|(_, configs)| configs);
+        partition.isr.len() < configs.map_or(0, |configs| min_insync(configs))
+    };
+    let below: Vec<_> =
+        select(topics, |topic, partition| is_out_of_sync(partition) && refuses(topic, partition));
+    let mut above =
+        select(topics, |topic, partition| is_out_of_sync(partition) && !refuses(topic, partition));
+    if !above.is_empty() {
+        // The copy that will replace an in-sync replica is not missing.
+        let moving = cluster.visible_moves().await;
+        above.retain(|(topic, partition)| {
+            let ongoing = moving.get(&(topic.to_string(), partition.index));
+            let replacements = ongoing.map_or(0, |it| it.adding.len().min(it.removing.len()));
+            partition.isr.len() + replacements < partition.replicas.len()
+        });
+    }
+    let refused =
+        out_of_sync(&below, "writes with acks=all are rejected: the ISR is below min.insync.replicas");
+    let accepted = out_of_sync(&above, "new records are stored on fewer replicas");
+    Ok([refused, accepted].into_iter().flatten().collect())
+}
+
+fn out_of_sync(partitions: &[(&str, &ClusterPartition)], consequence: &'static str) -> Option<StatusRow> {
+    let problem = format!("under-replicated partitions: {}", names(partitions)?);
+    let remedy = "start any stopped nodes, or wait for their replicas to catch up".into();
+    Some(StatusRow { problem, consequence: consequence.into(), remedy })
+}
+
+fn min_insync(configs: &[DescribedConfig]) -> usize {
+    let found = configs.iter().find(|config| config.name == "min.insync.replicas");
+    found.and_then(|config| config.value.as_ref()?.parse().ok()).unwrap_or(1)
+}
+
+fn disk_problem(node: i32, dir: &DescribedLogDir) -> Option<StatusRow> {
+    let place = format!("{} on node {node}", dir.path);
+    if let Some(error) = dir.error {
+        return Some(StatusRow {
+            problem: format!("{place} is offline: {error}"),
+            consequence: "its partitions are under-replicated".into(),
+            remedy: "repair the disk and restart the node".into(),
+        });
+    }
+    if Duration::from_millis(dir.unresponsive_ms) >= MAX_DISK_SILENCE {
+        return Some(StatusRow {
+            problem: format!("{place} has not responded for {}", duration_text(dir.unresponsive_ms)),
+            consequence: "requests to the leader replicas on this disk are stalled".into(),
+            remedy: "stop the node to move leadership to other nodes, then repair the disk".into(),
+        });
+    }
+    let volume = dir.volume?;
+    let left = volume.free.saturating_sub(dir.min_free.unwrap_or(0));
+    let consequence = match left {
+        0 => "produce requests are rejected",
+        left if left < volume.total / NEARLY_FULL => "produce requests will be rejected if the disk fills up",
+        _ => return None,
+    };
+    let problem = format!("low disk space: {} free in {place}", bytes(volume.free));
+    Some(StatusRow { problem, consequence: consequence.into(), remedy: format!("drave disk --node {node}") })
+}
+
+/// Each clock has its distance from the one here, in milliseconds.
+fn different_clocks(clocks: &[(i64, i32)]) -> Option<StatusRow> {
+    let ((first, slow), (last, fast)) = (clocks.iter().min()?, clocks.iter().max()?);
+    let apart = last.abs_diff(*first);
+    (apart > MAX_CLOCK_DIFFERENCE_MS).then(|| StatusRow {
+        problem: format!("clock skew: node {fast} is {} ahead of node {slow}", duration_text(apart)),
+        consequence: "timestamps are inaccurate, and records are deleted too early or too late".into(),
+        remedy: "synchronise the clocks, for example with chrony".into(),
+    })
+}
+
+fn old_certificate(node: i32, end: Wall, now: Wall) -> Option<StatusRow> {
+    let left = end.since(now);
+    (left < CERTIFICATE_NOTICE).then(|| StatusRow {
+        problem: format!(
+            "the certificate of node {node} expires in {}",
+            duration_text(left.as_millis() as u64)
+        ),
+        consequence: "TLS connections from clients and other nodes will fail after expiry".into(),
+        remedy: "replace the node's keystore; no restart is needed".into(),
+    })
+}
+
+async fn low_levels(cluster: &mut ClusterClient) -> Result<Option<StatusRow>, ClientError> {
+    let features = cluster.features(Destination::Any).await?.features;
+    let is_low = features.iter().any(|feature| {
+        RELEASE_FEATURES.contains(&feature.name.as_str()) && feature.level > 0 && feature.level < feature.max
+    });
+    Ok(is_low.then(|| StatusRow {
+        problem: "the finalized feature levels are lower than this release supports".into(),
+        consequence: "some features are disabled".into(),
+        remedy: "run drave feature upgrade once all nodes are on the new release".into(),
+    }))
+}
+
+fn select(
+    topics: &[ClusterTopic],
+    is_wanted: impl Fn(&ClusterTopic, &ClusterPartition) -> bool,
+) -> Vec<(&str, &ClusterPartition)> {
+    let partitions = topics.iter().flat_map(|topic| topic.partitions.iter().map(move |found| (topic, found)));
+    let wanted = partitions.filter(|(topic, found)| is_wanted(topic, found));
+    wanted.map(|(topic, found)| (&*topic.name, found)).collect()
+}
+
+/// The first of these partitions, and the number of the others. `None` if there is none.
+pub fn names(partitions: &[(&str, &ClusterPartition)]) -> Option<String> {
+    let first: Vec<String> = partitions
+        .iter()
+        .take(NAMED)
+        .map(|(topic, partition)| format!("{topic}-{}", partition.index))
+        .collect();
+    let others = partitions.len() - first.len();
+    let first = first.join(", ");
+    match (partitions.is_empty(), others) {
+        (true, _) => None,
+        (false, 0) => Some(first),
+        (false, others) => Some(format!("{first} and {others} others")),
+    }
+}
+
+/// `None` unless the node leads tiered partitions.
+pub fn tier_summary(node: i32, dirs: &[DescribedLogDir]) -> Option<String> {
+    let replicas = || dirs.iter().flat_map(|dir| &dir.replicas);
+    let add = |a: (u64, u64), b: (u64, u64)| (a.0.saturating_add(b.0), a.1.saturating_add(b.1));
+    let (remote, lag) = replicas().filter_map(|replica| replica.remote).reduce(add)?;
+    let local = replicas().map(|replica| replica.size.max(0) as u64).fold(0, u64::saturating_add);
+    let full = dirs.iter().filter_map(|dir| dir.full_in_ms).min();
+    let full =
+        full.map(|ms| format!("; its disk will be full in about {}", duration_text(ms))).unwrap_or_default();
+    let [local, remote, lag] = [local, remote, lag].map(bytes);
+    Some(format!("node {node}: {local} on disk, {remote} in the object store, {lag} to upload{full}"))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,21 @@
+//! Retries of requests to a service that moves to another broker.
+
+use client::ClientError;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// Covers the time in which another broker takes over.
+const OUTAGE_TIME: Duration = Duration::from_secs(30);
+
+pub async fn retry_outages<T>(
+    mut attempt: impl AsyncFnMut() -> Result<T, ClientError>,
+) -> Result<T, ClientError> {
+    let begun = Instant::now();
+    loop {
+        match attempt().await {
+            Err(error) if error.is_outage() && begun.elapsed() < OUTAGE_TIME => sleep(RETRY_INTERVAL).await,
+            outcome => return outcome,
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Reads the input in a separate thread, so that waiting for a line does not block signals.
+
+use super::exported;
+use crate::operations::schemas::encoder::PartEncoder;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::warn;
+use crate::terminal::record_lines::{InputRecord, LineFormat, line_end, read_line, skip_mark};
+use clap::ValueEnum;
+use std::io::{self, BufRead, BufReader, Read};
+use tokio::sync::mpsc;
+
+/// Records are sent at this size, or when no more input is ready.
+pub const CHUNK_BYTES: usize = 256 << 10;
+/// The limit for lines that shrink when they are decoded or compressed.
+pub const MAX_LINE_BYTES: usize = 256 << 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum InputFormat {
+    /// Each line is a value, or a key and a value
+    Lines,
+    /// Each line is a record in the format of drave consume --output json
+    Json,
+}
+
+/// Records with their line numbers.
+pub type NumberedRecords = Vec<(u64, InputRecord)>;
+
+pub struct InputReader {
+    pub lines: LineFormat,
+    /// `None` if the first line decides.
+    pub format: Option<InputFormat>,
+    pub max_line_bytes: usize,
+    pub encoders: Vec<PartEncoder>,
+}
+
+impl InputReader {
+    /// An error is the last item, and follows the records of all lines before it.
+    #[expect(clippy::disallowed_methods, reason = "standard input is not simulated")]
+    pub fn start(
+        self,
+        input: Box<dyn Read + Send>,
+    ) -> io::Result<mpsc::Receiver<Result<NumberedRecords, CommandError>>> {
+        let (sender, receiver) = mpsc::channel(1);
+        std::thread::Builder::new().spawn(move || {
+            if let Err(error) = self.read_all(input, &|chunk| sender.blocking_send(Ok(chunk)).is_ok()) {
+                let _ = sender.blocking_send(Err(error));
+            }
+        })?;
+        Ok(receiver)
+    }
+
+    fn read_all(
+        mut self,
+        input: Box<dyn Read + Send>,
+        send: &dyn Fn(NumberedRecords) -> bool,
+    ) -> Result<(), CommandError> {
+        let mut input = BufReader::with_capacity(CHUNK_BYTES, input);
+        skip_mark(&mut input)?;
+        self.lines.line_end = line_end(&mut input)?;
+        if !input.fill_buf()?.starts_with(exported::PREFIX) {
+            self.format.get_or_insert(InputFormat::Lines);
+        }
+        let (mut chunk, mut bytes, mut number) = (vec![], 0, 0);
+        let outcome = loop {
+            match self.read(&mut input, &mut number) {
+                // A blank line is no JSON value.
+                Ok(Some(InputRecord { key: None, value: Some(value), .. }))
+                    if !self.encoders.is_empty()
+                        && value.is_empty()
+                        && self.format == Some(InputFormat::Lines) => {}
+                Ok(Some(mut record)) => {
+                    if let Err(error) =
+                        self.encoders.iter().try_for_each(|encoder| encoder.apply(&mut record))
+                    {
+                        break Err(error);
+                    }
+                    bytes += record.max_encoded_size();
+                    chunk.push((number, record));
+                }
+                end => break end.map(drop),
+            }
+            if bytes >= CHUNK_BYTES || !self.lines.has_next(input.buffer()) {
+                bytes = 0;
+                if !send(std::mem::take(&mut chunk)) {
+                    return Ok(());
+                }
+            }
+        };
+        send(chunk);
+        outcome.map_err(|error| CommandError::Refused(format!("line {number}: {error}")))
+    }
+
+    fn read(
+        &mut self,
+        input: &mut impl BufRead,
+        number: &mut u64,
+    ) -> Result<Option<InputRecord>, CommandError> {
+        *number += 1;
+        if self.format == Some(InputFormat::Lines) {
+            return self.lines.read(input, self.max_line_bytes);
+        }
+        while let Some(line) = read_line(input, self.lines.line_end, MAX_LINE_BYTES)? {
+            if *self.format.get_or_insert_with(|| detect(&line)) == InputFormat::Lines {
+                return self.lines.parse(&line).map(Some);
+            }
+            if !line.trim_ascii().is_empty() {
+                let mut record = exported::parse(&line).map_err(CommandError::Refused)?;
+                record.headers.extend_from_slice(&self.lines.headers);
+                return Ok(Some(record));
+            }
+            *number += 1;
+        }
+        Ok(None)
+    }
+}
+
+fn detect(first_line: &[u8]) -> InputFormat {
+    if !exported::is_exported(first_line) {
+        return InputFormat::Lines;
+    }
+    warn(
+        "importing the output of drave consume --output json; --input lines would store each line as a value",
+    );
+    InputFormat::Json
+}

@@ -1,0 +1,334 @@
+//! Distributes records over the partitions of a topic, and tracks which lines are written.
+
+use super::import_warnings::ImportWarning;
+use super::input::{CHUNK_BYTES, InputFormat, InputReader, MAX_LINE_BYTES, NumberedRecords};
+use super::{BATCH_RECORDS, targets};
+use crate::operations::schedules::{ScheduleRole, schedule_role};
+use crate::operations::schemas::encoder::PartEncoder;
+use crate::operations::topic_identity::TopicIdentity;
+use crate::operations::topic_limits::{RecordExtent, TopicLimits, set_command};
+use crate::terminal::error::CommandError;
+use crate::terminal::interruption::Interruption;
+use crate::terminal::output::warn;
+use crate::terminal::record_lines::{InputRecord, LineFormat};
+use crate::terminal::screen::Screen;
+use bytes::Bytes;
+use client::{ClientError, ClusterClient, NamedPartition, partition_of};
+use common::seam::Clock;
+use common::timing::is_cancellation;
+use common::types::ErrorCode;
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::time::Duration;
+use storage::batch::BatchBuilder;
+use storage::compress::{Codec, Compression};
+use tokio::time::{Instant, sleep};
+
+/// Just below the default of `socket.request.max.bytes`, at which a broker closes the connection.
+const MAX_REQUEST_BYTES: usize = (100 << 20) - 1024;
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+pub struct LineProducer<'a> {
+    cluster: &'a mut ClusterClient,
+    topic: &'a str,
+    /// The partitions that can get records, with their leaders.
+    leaders: Vec<(NamedPartition, i32)>,
+    limits: TopicLimits,
+    options: SendOptions,
+    pub stop: Interruption,
+    /// Chooses the partition for records without a key.
+    turn: usize,
+    /// Unknown until the first record that could be a cancellation.
+    is_schedule: Option<bool>,
+    has_waited: bool,
+    /// Uncompressed bytes of imported records, by partition.
+    imported: BTreeMap<usize, u64>,
+    import_warning: ImportWarning,
+    written: WrittenLines,
+    /// The first and the last written offset, by partition.
+    offsets: BTreeMap<i32, (i64, i64)>,
+}
+
+pub struct SendOptions {
+    pub partition: Option<i32>,
+    pub codec: Codec,
+    pub batch_records: u32,
+    /// How long a batch waits for a full queue or for in-sync replicas.
+    pub wait: Duration,
+    /// Ignores the partitions of exported records.
+    pub repartition: bool,
+    /// Imports records even if retention will delete them.
+    pub force: bool,
+    pub encoders: Vec<PartEncoder>,
+}
+
+impl SendOptions {
+    pub fn new(codec: Codec) -> SendOptions {
+        let wait = Duration::from_secs(10);
+        SendOptions {
+            partition: None,
+            codec,
+            batch_records: BATCH_RECORDS,
+            wait,
+            repartition: false,
+            force: false,
+            encoders: vec![],
+        }
+    }
+}
+
+#[derive(Default)]
+struct WrittenLines {
+    records: usize,
+    /// All lines up to this one are written.
+    last_line: u64,
+    /// The number of written records after a gap.
+    ahead: usize,
+    /// A batch has neither been acknowledged nor rejected.
+    is_in_doubt: bool,
+}
+
+impl WrittenLines {
+    fn advice(&self) -> String {
+        let mut text = format!("records written: {}", self.records);
+        if self.last_line > 0 {
+            text += &format!("; continue at line {0} (tail -n +{0})", self.last_line + 1);
+        }
+        if self.ahead > 0 {
+            text += &format!("; {} later lines went to other partitions and would be duplicated", self.ahead);
+        }
+        if self.is_in_doubt {
+            text += "; the last batch was not acknowledged, but may have been written too";
+        }
+        text
+    }
+}
+
+impl<'a> LineProducer<'a> {
+    pub async fn open(
+        cluster: &'a mut ClusterClient,
+        topic: &'a str,
+        options: SendOptions,
+    ) -> Result<LineProducer<'a>, CommandError> {
+        Ok(LineProducer {
+            leaders: targets(cluster, topic, options.partition).await?,
+            limits: TopicLimits::of(cluster, topic).await?,
+            cluster,
+            topic,
+            options,
+            stop: Interruption::default(),
+            turn: uuid::Uuid::new_v4().as_fields().0 as usize,
+            is_schedule: None,
+            has_waited: false,
+            imported: BTreeMap::new(),
+            import_warning: ImportWarning::None,
+            written: WrittenLines::default(),
+            offsets: BTreeMap::new(),
+        })
+    }
+
+    pub async fn write_lines(
+        &mut self,
+        lines: LineFormat,
+        format: Option<InputFormat>,
+        input: Box<dyn Read + Send>,
+    ) -> Result<(), CommandError> {
+        let max_line_bytes = match self.options.codec {
+            Codec::None if self.options.encoders.is_empty() => {
+                self.limits.max_batch_bytes().unwrap_or(MAX_REQUEST_BYTES)
+            }
+            _ => MAX_LINE_BYTES,
+        };
+        let mut identity = TopicIdentity::of(self.cluster, &[self.topic.to_owned()]).await?;
+        let encoders = std::mem::take(&mut self.options.encoders);
+        let mut chunks = InputReader { lines, format, max_line_bytes, encoders }.start(input)?;
+        let outcome = async {
+            while let Some(chunk) = self.stop.cancel(chunks.recv()).await.ok_or(CommandError::Interrupted)? {
+                self.send(&chunk?).await?;
+            }
+            self.stop.cancel(identity.verify(self.cluster)).await.ok_or(CommandError::Interrupted)??;
+            // Ctrl-C also ends the writer of the pipe, and the end of the input can arrive before the signal.
+            self.stop.cancel(tokio::task::yield_now()).await.ok_or(CommandError::Interrupted)
+        };
+        let outcome = outcome.await;
+        if identity.is_recreated {
+            return outcome;
+        }
+        outcome.map_err(|error| error.with_advice(self.written.advice()))
+    }
+
+    /// Records without a key of one call go to the same partition.
+    pub async fn send(&mut self, records: &NumberedRecords) -> Result<(), CommandError> {
+        self.turn += 1;
+        self.check_import(records)?;
+        let mut batches = self.plan(records).await?.into_iter().peekable();
+        let mut outcome = Ok(());
+        while let Some((at, members)) = batches.peek() {
+            let members: Vec<_> = members.iter().map(|index| &records[*index]).collect();
+            outcome = self.append(*at, &members).await;
+            if outcome.is_err() {
+                break;
+            }
+            batches.next();
+        }
+        let mut is_written = vec![true; records.len()];
+        batches.flat_map(|(_, members)| members).for_each(|index| is_written[index] = false);
+        let gap = is_written.iter().take_while(|is_written| **is_written).count();
+        self.written.ahead = is_written[gap..].iter().filter(|is_written| **is_written).count();
+        self.written.records += gap + self.written.ahead;
+        self.written.last_line = records[..gap].last().map_or(self.written.last_line, |(line, _)| *line);
+        outcome
+    }
+
+    /// Tells the user of a page where the records are.
+    pub fn report_offsets(&self, screen: &mut Screen) {
+        let Screen::Page(page) = screen else { return };
+        page.lines.extend(self.offsets.iter().map(|(partition, (first, last))| match last - first {
+            0 => format!("Produced to partition {partition} at offset {first}."),
+            _ => format!("Produced to partition {partition} at offsets {first} to {last}."),
+        }));
+    }
+
+    /// Refuses exported records that the topic would delete or reject because of their age or volume.
+    fn check_import(&mut self, records: &NumberedRecords) -> Result<(), CommandError> {
+        let mut extent = RecordExtent::default();
+        for (line, record) in records {
+            let Some(timestamp) = record.timestamp else { continue };
+            if self.imported.is_empty() {
+                self.limits.warn_of_append_time(self.topic);
+                self.import_warning = ImportWarning::of(&self.limits);
+            }
+            if let Some(message) = self.import_warning.check(record) {
+                warn(&format!("line {line}: {message}"));
+            }
+            extent.add_time(timestamp);
+            let bytes = self.imported.entry(self.partition_for(record)).or_default();
+            *bytes += record.max_encoded_size() as u64;
+            extent.partition_bytes = extent.partition_bytes.max(*bytes);
+        }
+        let needed = self.limits.needed(&extent);
+        if needed.is_empty() || self.options.force {
+            return Ok(());
+        }
+        let (topic, command) = (self.topic, set_command(self.topic, &needed));
+        Err(CommandError::Refused(format!(
+            "{topic} would delete or reject records: run {command}, or add --force"
+        )))
+    }
+
+    fn partition_for(&self, record: &InputRecord) -> usize {
+        let count = self.leaders.len();
+        match (record.partition.filter(|_| !self.options.repartition), &record.key) {
+            (Some(original), _) if original < count => original,
+            (_, Some(key)) => partition_of(key, count),
+            (original, None) => original.unwrap_or(self.turn) % count,
+        }
+    }
+
+    /// The partition and the record indexes of each batch, ordered by first record.
+    async fn plan(&mut self, records: &NumberedRecords) -> Result<Vec<(usize, Vec<usize>)>, ClientError> {
+        let (partitions, max_bytes) = (self.leaders.len(), self.limits.batch_budget(CHUNK_BYTES));
+        let mut batches: Vec<(usize, Vec<usize>)> = vec![];
+        // The index and size of the last batch of each partition.
+        let mut open: BTreeMap<usize, (usize, usize)> = BTreeMap::new();
+        for (index, (_, record)) in records.iter().enumerate() {
+            let (own, size) = (self.partition_for(record), record.max_encoded_size());
+            // The records with this key may have had another partitioner, or fewer partitions to choose from.
+            let is_for_all = partitions > 1
+                && record.partition != Some(own)
+                && is_cancellation(record.key.as_deref(), record.value.as_deref(), record.headers())
+                && self.is_schedule().await?;
+            for at in if is_for_all { 0..partitions } else { own..own + 1 } {
+                if let Some((last, bytes)) = open.get_mut(&at)
+                    && *bytes + size <= max_bytes
+                    && batches[*last].1.len() < self.options.batch_records as usize
+                {
+                    *bytes += size;
+                    batches[*last].1.push(index);
+                } else {
+                    open.insert(at, (batches.len(), size));
+                    batches.push((at, vec![index]));
+                }
+            }
+        }
+        Ok(batches)
+    }
+
+    async fn is_schedule(&mut self) -> Result<bool, ClientError> {
+        if self.is_schedule.is_none() {
+            self.is_schedule =
+                Some(schedule_role(self.cluster, &self.leaders[..1]).await? != ScheduleRole::None);
+        }
+        Ok(self.is_schedule == Some(true))
+    }
+
+    fn encode(&self, records: &[&(u64, InputRecord)]) -> Result<Bytes, CommandError> {
+        let now = Clock::wall().unix_ms();
+        let fill = |mut batch: BatchBuilder| {
+            for (_, record) in records {
+                let headers: Vec<_> = record.headers().collect();
+                batch.push(
+                    record.timestamp.unwrap_or(now),
+                    record.key.as_deref(),
+                    record.value.as_deref(),
+                    &headers,
+                );
+            }
+            batch
+        };
+        let batch = if self.imported.is_empty() {
+            fill(BatchBuilder::new(Compression::from(self.options.codec))).finish()
+        } else {
+            self.limits.fitting_batch(self.options.codec, &fill)
+        };
+        let batch = batch.map_err(ClientError::unwritable)?.to_bytes();
+        if batch.len() > self.limits.max_batch_bytes().unwrap_or(0).max(MAX_REQUEST_BYTES) {
+            let (line, size) = (records[0].0, batch.len());
+            return Err(CommandError::Refused(format!(
+                "line {line}: too long: {size} bytes exceed max.message.bytes"
+            )));
+        }
+        Ok(batch)
+    }
+
+    async fn append(&mut self, at: usize, records: &[&(u64, InputRecord)]) -> Result<(), CommandError> {
+        let batch = self.encode(records)?;
+        let (place, leader) = &self.leaders[at];
+        let begun = Instant::now();
+        while !self.stop.is_received() {
+            let outcome = self.stop.finish(self.cluster.produce(place, *leader, batch.clone())).await;
+            let Some(outcome) = outcome else {
+                self.written.is_in_doubt = true;
+                break;
+            };
+            let error = match outcome {
+                Ok(first) => {
+                    self.offsets.entry(place.1).or_insert((first, first)).1 =
+                        first + records.len() as i64 - 1;
+                    return Ok(());
+                }
+                Err(error) => error,
+            };
+            match error.code() {
+                // The broker has appended nothing, so a retry cannot duplicate records.
+                Some(ErrorCode::NotEnoughReplicas) if begun.elapsed() < self.options.wait => {
+                    if !std::mem::replace(&mut self.has_waited, true) {
+                        warn(&format!("{error}; retrying"));
+                    }
+                    self.stop.cancel(sleep(RETRY_INTERVAL)).await;
+                }
+                Some(ErrorCode::MessageTooLarge) => {
+                    return Err(CommandError::Refused(format!("line {}: too long: {error}", records[0].0)));
+                }
+                code => {
+                    self.written.is_in_doubt = matches!(
+                        code,
+                        None | Some(ErrorCode::RequestTimedOut | ErrorCode::NotEnoughReplicasAfterAppend)
+                    );
+                    return Err(error.into());
+                }
+            }
+        }
+        Err(CommandError::Interrupted)
+    }
+}

@@ -1,0 +1,11 @@
+//! Client quotas.
+
+use client::QuotaOwner;
+
+/// The types of owners that can have quotas.
+pub const OWNERS: &[&[QuotaOwner]] = &[
+    &[QuotaOwner::User],
+    &[QuotaOwner::User, QuotaOwner::ClientId],
+    &[QuotaOwner::ClientId],
+    &[QuotaOwner::Ip],
+];

@@ -1,0 +1,156 @@
+//! Checks before and after a move of partitions.
+
+use crate::operations::health;
+use crate::operations::replicas::{ReplicaAssignments, assignments, present_replicas};
+use crate::operations::topic_settings::DescribedSettings;
+use crate::terminal::error::CommandError;
+use crate::terminal::output::node_list;
+use client::{ClientError, ClusterClient, PartitionMove};
+use common::types::ErrorCode;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// The longest time until a broker knows that a move has ended.
+const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+pub fn check_distinct(nodes: &[i32]) -> Result<(), CommandError> {
+    match nodes.iter().enumerate().find(|&(at, node)| nodes[..at].contains(node)) {
+        Some((_, node)) => Err(CommandError::Refused(format!("--to lists node {node} more than once"))),
+        None => Ok(()),
+    }
+}
+
+/// Describes the replicas that a move deletes. Empty if it keeps them all.
+pub async fn losses(
+    cluster: &mut ClusterClient,
+    planned: &PartitionMove,
+) -> Result<Vec<String>, CommandError> {
+    let present = match present_replicas(cluster, &planned.place).await {
+        // A move needs no permission for the topic.
+        Err(CommandError::Client(error)) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
+            return Ok(vec![format!("cannot check whether this reassignment deletes replicas: {error}")]);
+        }
+        present => present?,
+    };
+    Ok(describe_losses(planned, &present, min_insync(cluster, &planned.place.0).await?))
+}
+
+/// Refuses to reduce a partition to replicas that are all known to be damaged. A new replica verifies its records.
+pub async fn check_intact(cluster: &mut ClusterClient, planned: &PartitionMove) -> Result<(), CommandError> {
+    let PartitionMove { place, replicas } = planned;
+    let present = match present_replicas(cluster, place).await {
+        // A move needs no permission for the topic.
+        Err(CommandError::Client(error)) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
+            return Ok(());
+        }
+        present => present?,
+    };
+    if replicas.len() >= present.len() {
+        return Ok(());
+    }
+    check_undamaged(cluster, std::slice::from_ref(planned)).await
+}
+
+pub async fn check_undamaged(
+    cluster: &mut ClusterClient,
+    moves: &[PartitionMove],
+) -> Result<(), CommandError> {
+    let problems = health::problems(cluster).await?;
+    for PartitionMove { place: (topic, index), replicas } in moves {
+        let is_damaged = |node: &i32| {
+            let subject = format!("node {node} has a damaged replica of {topic}-{index} at offsets");
+            problems.iter().any(|row| row.problem.starts_with(&subject))
+        };
+        if replicas.iter().all(is_damaged) {
+            return Err(CommandError::Refused(format!(
+                "all remaining replicas of {topic}-{index} would be damaged ones: repair them first, see drave status"
+            )));
+        }
+    }
+    Ok(())
+}
+
+pub async fn min_insync(cluster: &mut ClusterClient, topic: &str) -> Result<usize, ClientError> {
+    let settings = DescribedSettings::of(cluster, topic).await?;
+    Ok(settings.and_then(|settings| settings.get("min.insync.replicas")?.parse().ok()).unwrap_or(1))
+}
+
+fn describe_losses(planned: &PartitionMove, present: &[i32], min_insync: usize) -> Vec<String> {
+    let PartitionMove { place: (topic, index), replicas } = planned;
+    let removed: Vec<i32> = present.iter().copied().filter(|node| !replicas.contains(node)).collect();
+    if removed.is_empty() {
+        return vec![];
+    }
+    let [old, new, removed] = [present, replicas, &removed].map(node_list);
+    let mut lines =
+        vec![format!("moving {topic}-{index} from nodes {old} to {new} deletes its replicas on {removed}")];
+    let (before, after) = (present.len(), replicas.len());
+    if after < before {
+        let mut line = format!("the replication factor drops from {before} to {after}");
+        if after < min_insync {
+            line += &format!(", below min.insync.replicas={min_insync}");
+        }
+        if replicas.iter().all(|node| present.contains(node)) {
+            line += &format!("; to change only the leader, use --to {new},{removed}");
+        }
+        lines.push(line);
+    }
+    lines
+}
+
+/// Fails unless the partitions have their planned replicas, and the `drained` nodes have none.
+pub async fn verify(
+    cluster: &mut ClusterClient,
+    moves: &[PartitionMove],
+    drained: &[i32],
+) -> Result<(), CommandError> {
+    let deadline = Instant::now() + METADATA_TIMEOUT;
+    while let Some(why) = shortfall(&assignments(cluster.all_topics().await?), moves, drained) {
+        if Instant::now() >= deadline {
+            return Err(CommandError::Refused(format!("{why}: run the command again")));
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+    Ok(())
+}
+
+fn shortfall(present: &ReplicaAssignments, moves: &[PartitionMove], drained: &[i32]) -> Option<String> {
+    for PartitionMove { place: place @ (topic, index), replicas } in moves {
+        if let Some(found) = present.get(place).filter(|found| *found != replicas) {
+            let nodes = node_list(found);
+            return Some(format!(
+                "the reassignment of {topic}-{index} was cancelled or replaced; its replicas are {nodes}"
+            ));
+        }
+    }
+    present.iter().find_map(|((topic, index), replicas)| {
+        let node = replicas.iter().find(|node| drained.contains(node))?;
+        Some(format!("node {node} was assigned a replica of {topic}-{index} in the meantime"))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn to(replicas: &[i32]) -> PartitionMove {
+        PartitionMove { place: ("t".into(), 0), replicas: replicas.to_vec() }
+    }
+
+    #[test]
+    fn deleted_replicas_are_named() {
+        let losses = |replicas: &[i32]| describe_losses(&to(replicas), &[1, 2, 3], 2).join("\n");
+        assert_eq!(losses(&[2, 1, 3, 4]), "");
+        assert_eq!(losses(&[2, 3, 4]), "moving t-0 from nodes 1,2,3 to 2,3,4 deletes its replicas on 1");
+        assert!(losses(&[2]).ends_with("min.insync.replicas=2; to change only the leader, use --to 2,1,3"));
+    }
+
+    #[test]
+    fn a_cancelled_move_and_an_incomplete_drain_are_failures() {
+        let present = ReplicaAssignments::from([(("t".into(), 0), vec![1, 2])]);
+        assert_eq!(shortfall(&present, &[to(&[1, 2])], &[3]), None);
+        assert!(shortfall(&present, &[to(&[1, 3])], &[]).unwrap().contains("cancelled"));
+        assert!(shortfall(&present, &[], &[2]).unwrap().starts_with("node 2"));
+    }
+}

@@ -1,0 +1,200 @@
+//! Reads the state of a schedule from its log, which has the records and the progress of their delivery.
+
+use super::topic_settings::{DescribedSettings, if_permitted};
+use crate::terminal::output::warn;
+use client::{ClientError, ClusterClient, NamedPartition, OffsetAt};
+use common::timing::is_due_header;
+use common::types::ErrorCode;
+use config::SCHEDULE_TARGET;
+use schedule::{DueRecord, PendingRecord, RecordContent, Schedule, ScheduleProgress};
+use std::collections::BTreeMap;
+use std::slice;
+use storage::batch::{RawBatch, records};
+
+/// Decompressed bytes of one batch.
+const MAX_BATCH_BYTES: usize = 256 << 20;
+/// The last offsets of an ordinary topic that are searched for the progress of a schedule.
+const TAIL: i64 = 100;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ScheduleRole {
+    /// An ordinary topic.
+    None,
+    /// The schedule is paused, or its target was removed.
+    Paused,
+    /// `target` is `None` if the user may not see the settings.
+    Delivering { target: Option<String> },
+}
+
+/// A range of a partition's committed log, which is read from its start.
+#[derive(Clone)]
+struct Log {
+    place: NamedPartition,
+    leader: i32,
+    next: i64,
+    end: i64,
+}
+
+/// The records of a partition that wait or are set aside.
+#[derive(Clone)]
+pub struct PendingRecords {
+    log: Log,
+    /// The due times by offset of those that are not read yet.
+    unread: BTreeMap<i64, i64>,
+    /// The number of them that are under way to the target, which may have them already.
+    pub under_way: i32,
+    /// The records and cancellations of open transactions. They are not taken into account.
+    pub uncommitted: usize,
+}
+
+/// Whether the log has anything but progress and transaction markers, or anything that the user may not read.
+pub async fn may_have_records(
+    cluster: &mut ClusterClient,
+    partition: &(NamedPartition, i32),
+) -> Result<bool, ClientError> {
+    let mut log = Log::of(cluster, partition).await?;
+    let mut is_found = false;
+    while !is_found && let Some(read) = if_permitted(log.read(cluster).await)? {
+        let Some(batches) = read else { return Ok(false) };
+        batches.iter().for_each(|batch| visit(batch, |_, _| is_found = true));
+    }
+    Ok(true)
+}
+
+/// The role of the topic to which these partitions belong.
+pub async fn schedule_role(
+    cluster: &mut ClusterClient,
+    partitions: &[(NamedPartition, i32)],
+) -> Result<ScheduleRole, ClientError> {
+    let Some(first @ ((topic, _), _)) = partitions.first() else { return Ok(ScheduleRole::None) };
+    if let Some(settings) = DescribedSettings::of(cluster, topic).await? {
+        if let Some(target) = settings.get(SCHEDULE_TARGET).filter(|target| !target.is_empty()) {
+            let is_paused =
+                settings.get("drave.schedule.paused").is_some_and(|flag| flag.eq_ignore_ascii_case("true"));
+            return Ok(if is_paused {
+                ScheduleRole::Paused
+            } else {
+                ScheduleRole::Delivering { target: Some(target.into()) }
+            });
+        }
+        if settings.get("cleanup.policy").is_some_and(|policy| policy.contains("compact")) {
+            return Ok(ScheduleRole::None);
+        }
+    } else if cluster.is_schedule(first).await? {
+        return Ok(ScheduleRole::Delivering { target: None });
+    }
+    for partition in partitions {
+        match Log::of(cluster, partition).await?.has_progress(cluster).await {
+            Ok(true) => return Ok(ScheduleRole::Paused),
+            // Retention or the groups of a queue have deleted records meanwhile.
+            Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {}
+            // The intact records of a damaged topic must remain accessible.
+            Err(error) if error.code() == Some(ErrorCode::KafkaStorageError) => warn(&format!(
+                "{topic}-{} is damaged and is treated as an ordinary partition; if it was a schedule, its \
+                 records may include delivered and cancelled ones",
+                partition.0.1
+            )),
+            other => _ = if_permitted(other)?,
+        }
+    }
+    Ok(ScheduleRole::None)
+}
+
+impl PendingRecords {
+    pub async fn find(
+        cluster: &mut ClusterClient,
+        partition: &(NamedPartition, i32),
+    ) -> Result<PendingRecords, ClientError> {
+        let log = Log::of(cluster, partition).await?;
+        let progress = log.clone().last_progress(cluster).await?.unwrap_or_default();
+        let mut schedule = Schedule::new(&progress, log.next);
+        let mut needed = Log { next: schedule.applied(), ..log.clone() };
+        while let Some(batches) = needed.read(cluster).await? {
+            // Nobody can read the other records of a malformed batch, either.
+            batches.iter().for_each(|batch| _ = schedule.apply(batch));
+        }
+        Ok(PendingRecords {
+            log,
+            unread: schedule.waiting().iter().map(|at| (at.offset, at.due)).collect(),
+            under_way: progress.pending.map_or(0, |pending| pending.count),
+            uncommitted: schedule.uncommitted(),
+        })
+    }
+
+    /// The next records in the order of their offsets. `None` after the last ones.
+    pub async fn next(
+        &mut self,
+        cluster: &mut ClusterClient,
+    ) -> Result<Option<Vec<(DueRecord, PendingRecord)>>, ClientError> {
+        let Some((first, _)) = self.unread.range(self.log.next..).next() else { return Ok(None) };
+        self.log.next = *first;
+        let mut found = vec![];
+        for batch in self.log.read(cluster).await?.unwrap_or_default() {
+            visit(&batch, |offset, content| {
+                if let Some(due) = self.unread.remove(&offset) {
+                    found.push((DueRecord { due, offset }, PendingRecord::of(&batch.header, content)));
+                }
+            });
+        }
+        Ok(Some(found))
+    }
+}
+
+impl Log {
+    async fn of(cluster: &mut ClusterClient, partition: &(NamedPartition, i32)) -> Result<Log, ClientError> {
+        let (place, leader) = partition.clone();
+        let next = cluster.offsets(slice::from_ref(partition), OffsetAt::Start).await?.remove(&place);
+        let end = cluster.offsets(slice::from_ref(partition), OffsetAt::End).await?.remove(&place);
+        Ok(Log { place, leader, next: next.unwrap_or(0), end: end.unwrap_or(0) })
+    }
+
+    /// The next batches. `None` at the end.
+    async fn read(&mut self, cluster: &mut ClusterClient) -> Result<Option<Vec<RawBatch>>, ClientError> {
+        if self.next >= self.end {
+            return Ok(None);
+        }
+        let mut batches = cluster.fetch_batches(self.leader, &self.place, self.next).await?;
+        // A response can be empty before the end, for example under a quota.
+        self.next = batches.last().map_or(self.next, |last| last.header.next_offset());
+        batches.retain(|batch| batch.header.base_offset < self.end);
+        Ok(Some(batches))
+    }
+
+    async fn last_progress(
+        mut self,
+        cluster: &mut ClusterClient,
+    ) -> Result<Option<ScheduleProgress>, ClientError> {
+        let mut last = None;
+        while let Some(batches) = self.read(cluster).await? {
+            last = batches.iter().rev().find_map(ScheduleProgress::of).or(last);
+        }
+        Ok(last)
+    }
+
+    /// Whether the topic was a schedule. The whole log is read only if it begins with scheduled records.
+    async fn has_progress(mut self, cluster: &mut ClusterClient) -> Result<bool, ClientError> {
+        let mut has_due_times = false;
+        for batch in self.read(cluster).await?.unwrap_or_default() {
+            if ScheduleProgress::of(&batch).is_some() {
+                return Ok(true);
+            }
+            visit(&batch, |_, content| {
+                has_due_times |= content.headers.iter().any(|(name, _)| is_due_header(name))
+            });
+        }
+        if !has_due_times {
+            self.next = self.next.max(self.end - TAIL);
+        }
+        Ok(self.last_progress(cluster).await?.is_some())
+    }
+}
+
+/// Calls `each` with the offset and content of the records in a batch, including copies.
+fn visit(batch: &RawBatch, mut each: impl FnMut(i64, &RecordContent<'_>)) {
+    let Ok(records) = records(batch, MAX_BATCH_BYTES) else { return };
+    for record in records.iter().map_while(Result::ok) {
+        if let Some(content) = RecordContent::of(&batch.header, &record) {
+            each(record.offset, &content);
+        }
+    }
+}

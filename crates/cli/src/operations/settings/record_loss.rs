@@ -1,0 +1,297 @@
+//! Finds the stored records that a change of settings would delete.
+
+use super::SettingChanges;
+use crate::operations::replicas::ReplicaSizes;
+use crate::operations::topic_settings::QUEUE_GROUPS;
+use crate::operations::topics::records_before;
+use crate::terminal::duration::duration_text;
+use crate::terminal::output::bytes;
+use client::{ClientError, ClusterClient, ConfigOwner, DescribedConfig, OffsetAt};
+use common::seam::Clock;
+use common::types::ErrorCode;
+use config::{CLEANUP_POLICY, REMOTE_STORAGE, SCHEDULE_TARGET, SHARE_FILTER};
+use std::collections::BTreeSet;
+use std::fmt;
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
+
+const RETENTION_MS: &str = "retention.ms";
+const RETENTION_BYTES: &str = "retention.bytes";
+const TAKES_DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
+const TOPIC_KEYS: [&str; 6] =
+    [REMOTE_STORAGE, RETENTION_MS, RETENTION_BYTES, CLEANUP_POLICY, QUEUE_GROUPS, SCHEDULE_TARGET];
+/// With these settings, a share group finishes records without delivering them.
+const GROUP_KEYS: [&str; 2] = [SHARE_FILTER, "drave.share.ttl.ms"];
+/// Kafka lists no synonym for this default.
+const DEFAULT_RETENTION_MS: &str = "604800000";
+/// Lowering the retention has to work while a broker hangs.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The settings by which a topic deletes records.
+#[derive(Debug)]
+struct DeletionRules {
+    max_age_ms: Option<u64>,
+    max_bytes: Option<u64>,
+    is_compacted: bool,
+    is_tiered: bool,
+    queue_groups: BTreeSet<String>,
+    /// Empty unless the topic is a schedule.
+    target: String,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum LossCause {
+    Age(u64),
+    Size(u64),
+    Compaction,
+    Queue(String),
+    Schedule(String),
+    Skipped(String),
+    /// A schedule becomes an ordinary topic.
+    Unscheduled,
+    /// A queue becomes an ordinary topic.
+    Unqueued,
+    Untiered,
+}
+
+/// A line for each topic and cause.
+pub async fn losses(
+    cluster: &mut ClusterClient,
+    changes: SettingChanges<'_>,
+) -> Result<Vec<String>, ClientError> {
+    if !TOPIC_KEYS.iter().any(|key| changes.sets(key).is_some() || changes.resets(key))
+        && !changes.skips_records()
+    {
+        return Ok(vec![]);
+    }
+    let described = match affected_topics(cluster, changes).await {
+        // The permission to change a node or a group does not include its topics.
+        Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
+            return Ok(vec![format!("cannot check whether this change deletes records: {error}")]);
+        }
+        described => described?,
+    };
+    let deadline = Instant::now() + COUNT_TIMEOUT;
+    let mut lines = vec![];
+    for (topic, configs) in described {
+        for cause in changes.causes(&configs) {
+            let records = match timeout_at(deadline, cause.records(cluster, &topic)).await {
+                Ok(Ok(0)) => continue,
+                Ok(Ok(count)) => format!("up to {count}"),
+                _ => "an unknown number of".to_owned(),
+            };
+            lines.push(format!("topic {topic} will lose {records} records: {cause}"));
+        }
+    }
+    Ok(lines)
+}
+
+async fn affected_topics(
+    cluster: &mut ClusterClient,
+    changes: SettingChanges<'_>,
+) -> Result<Vec<(String, Vec<DescribedConfig>)>, ClientError> {
+    if changes.owner == ConfigOwner::Topic {
+        return match cluster.configs(ConfigOwner::Topic, &[changes.name.to_owned()]).await {
+            // The topic is too new for this broker, or the change itself will fail.
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(vec![]),
+            described => described,
+        };
+    }
+    let topics = cluster.all_topics().await?;
+    let names: Vec<String> =
+        topics.into_iter().filter(|topic| !topic.is_internal).map(|topic| topic.name).collect();
+    cluster.configs(ConfigOwner::Topic, &names).await
+}
+
+impl SettingChanges<'_> {
+    fn causes(&self, configs: &[DescribedConfig]) -> Vec<LossCause> {
+        let find = |key: &str| configs.iter().find(|config| config.name == key);
+        let before = DeletionRules::of(&|key| find(key)?.value.clone());
+        if self.skips_records() && before.queue_groups.contains(self.name) {
+            return vec![LossCause::Skipped(self.name.to_owned())];
+        }
+        let mut after = DeletionRules::of(&|key| self.new_value(find(key)?));
+        let takes_dead_letters =
+            find(TAKES_DEAD_LETTERS).is_some_and(|config| config.value.as_deref() == Some("true"));
+        let keeps_pending = !after.target.is_empty() || !after.queue_groups.is_empty();
+        // These topics never inherit compaction, and brokers reject it as their own setting.
+        after.is_compacted &= !(takes_dead_letters || keeps_pending);
+        after.stricter_than(&before)
+    }
+
+    fn skips_records(&self) -> bool {
+        let enables = |(key, value): &(String, String)| {
+            GROUP_KEYS.contains(&key.as_str()) && !["", "-1"].contains(&value.trim())
+        };
+        self.owner == ConfigOwner::Group && self.values.iter().any(enables)
+    }
+
+    /// Whether a key of this resource stands for a key of topics.
+    fn stands_for(&self, key: &str, topic_key: &str) -> bool {
+        match self.owner {
+            ConfigOwner::Topic => key == topic_key,
+            ConfigOwner::Node => key.strip_prefix("log.") == Some(topic_key),
+            ConfigOwner::Group | ConfigOwner::ClientMetrics => false,
+        }
+    }
+
+    fn sets(&self, topic_key: &str) -> Option<&String> {
+        self.values.iter().find(|(key, _)| self.stands_for(key, topic_key)).map(|(_, value)| value)
+    }
+
+    fn resets(&self, topic_key: &str) -> bool {
+        self.reset.iter().any(|key| self.stands_for(key, topic_key))
+    }
+
+    /// The effective value of a topic's setting after the change.
+    fn new_value(&self, config: &DescribedConfig) -> Option<String> {
+        if self.owner != ConfigOwner::Topic && config.source.is_own(ConfigOwner::Topic, false) {
+            return config.value.clone();
+        }
+        if !self.resets(&config.name) {
+            return self.sets(&config.name).or(config.value.as_ref()).cloned();
+        }
+        let mut candidates = config.candidates.iter();
+        let inherited = candidates
+            .find(|(source, _, value)| value.is_some() && !source.is_own(self.owner, self.name.is_empty()));
+        let Some((_, key, Some(value))) = inherited else {
+            return (config.name == RETENTION_MS).then(|| DEFAULT_RETENTION_MS.to_owned());
+        };
+        let unit_ms = match key.as_str() {
+            "log.retention.hours" => 3_600_000,
+            "log.retention.minutes" => 60_000,
+            _ => return Some(value.clone()),
+        };
+        Some(value.parse::<i64>().ok()?.saturating_mul(unit_ms).to_string())
+    }
+}
+
+impl DeletionRules {
+    fn of(value: &dyn Fn(&str) -> Option<String>) -> DeletionRules {
+        let text = |key| value(key).unwrap_or_default().trim().to_owned();
+        let (policy, target, groups) = (text(CLEANUP_POLICY), text(SCHEDULE_TARGET), text(QUEUE_GROUPS));
+        // Retention spares the pending records of a schedule or a queue.
+        let has_retention = policy.contains("delete") && target.is_empty() && groups.is_empty();
+        let limit = |key| text(key).parse().ok().filter(|_| has_retention);
+        let groups = groups.split(',').map(str::trim).filter(|group| !group.is_empty());
+        DeletionRules {
+            max_age_ms: limit(RETENTION_MS),
+            max_bytes: limit(RETENTION_BYTES),
+            is_compacted: policy.contains("compact"),
+            is_tiered: text(REMOTE_STORAGE).eq_ignore_ascii_case("true"),
+            queue_groups: groups.map(str::to_owned).collect(),
+            target,
+        }
+    }
+
+    fn stricter_than(self, before: &DeletionRules) -> Vec<LossCause> {
+        // Even pending records that are within the limits now will expire undelivered.
+        let deletes = self.max_age_ms.is_some() || self.max_bytes.is_some() || self.is_compacted;
+        if deletes && !before.target.is_empty() {
+            return vec![LossCause::Unscheduled];
+        }
+        if deletes && !before.queue_groups.is_empty() {
+            return vec![LossCause::Unqueued];
+        }
+        let lowered = |new: Option<u64>, old: Option<u64>| new.filter(|new| old.is_none_or(|old| *new < old));
+        let awaits_fewer_groups = !self.queue_groups.is_empty()
+            && (before.queue_groups.is_empty() || !before.queue_groups.is_subset(&self.queue_groups));
+        let causes = [
+            lowered(self.max_age_ms, before.max_age_ms).map(LossCause::Age),
+            lowered(self.max_bytes, before.max_bytes).map(LossCause::Size),
+            (self.is_compacted && !before.is_compacted).then_some(LossCause::Compaction),
+            (before.is_tiered && !self.is_tiered).then_some(LossCause::Untiered),
+            awaits_fewer_groups.then(|| LossCause::Queue(Vec::from_iter(self.queue_groups).join(", "))),
+            (!self.target.is_empty() && self.target != before.target)
+                .then_some(LossCause::Schedule(self.target)),
+        ];
+        causes.into_iter().flatten().collect()
+    }
+}
+
+impl LossCause {
+    /// An upper bound for the number of stored records that are affected.
+    async fn records(&self, cluster: &mut ClusterClient, topic: &str) -> Result<i64, ClientError> {
+        let mut partitions = vec![];
+        for topic in cluster.topics(&[topic.to_owned()]).await? {
+            partitions.extend(topic.leaders()?);
+        }
+        if let LossCause::Size(limit) = self
+            // The sizes omit remote records. Brokers without tiered storage may reject this question.
+            && !matches!(records_before(cluster, &partitions, OffsetAt::LocalStart).await, Ok(1..))
+            && let Ok(sizes) = ReplicaSizes::read(cluster).await
+        {
+            partitions.retain(|(place, _)| sizes.largest(place) as u64 > *limit);
+        }
+        let end = match self {
+            LossCause::Age(ms) => OffsetAt::Time(Clock::wall().unix_ms().saturating_sub_unsigned(*ms)),
+            _ => OffsetAt::End,
+        };
+        records_before(cluster, &partitions, end).await
+    }
+}
+
+impl fmt::Display for LossCause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            LossCause::Age(ms) => write!(f, "retention deletes records older than {}", duration_text(*ms)),
+            LossCause::Size(limit) => write!(f, "retention shrinks each partition to {}", bytes(*limit)),
+            LossCause::Compaction => write!(f, "compaction keeps only the latest record of each key"),
+            LossCause::Queue(groups) => write!(f, "the queue deletes records already processed by {groups}"),
+            LossCause::Schedule(target) => write!(
+                f,
+                "the schedule delivers them to {target} and deletes them, immediately if they have no due \
+                 time"
+            ),
+            LossCause::Unscheduled => write!(
+                f,
+                "without a target, pending records are not delivered and the cleanup policy deletes them; \
+                 list them with drave topic waiting, or keep them with drave.schedule.paused=true instead"
+            ),
+            LossCause::Unqueued => {
+                write!(f, "without queue groups, the cleanup policy also deletes unprocessed records")
+            }
+            LossCause::Untiered => write!(f, "records that are only in the object store are deleted"),
+            LossCause::Skipped(group) => write!(f, "the queue deletes records that group {group} skips"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rules(settings: &str) -> DeletionRules {
+        let settings = format!("{settings} cleanup.policy=delete retention.ms=100 retention.bytes=-1");
+        DeletionRules::of(&|key| {
+            settings.split(' ').find_map(|pair| Some(pair.strip_prefix(key)?[1..].to_owned()))
+        })
+    }
+
+    #[test]
+    fn only_stricter_settings_lose_records() {
+        for (before, after, cause) in [
+            ("", "retention.ms=99", Some(LossCause::Age(99))),
+            ("", "retention.ms=101", None),
+            ("remote.storage.enable=true", "", Some(LossCause::Untiered)),
+            ("", "retention.ms=-1", None),
+            ("retention.ms=-1", "", Some(LossCause::Age(100))),
+            ("", "retention.bytes=5", Some(LossCause::Size(5))),
+            ("", "cleanup.policy=compact retention.ms=1", Some(LossCause::Compaction)),
+            ("cleanup.policy=compact", "", Some(LossCause::Age(100))),
+            ("", "drave.queue.groups=a", Some(LossCause::Queue("a".into()))),
+            ("drave.queue.groups=a", "drave.queue.groups=a,b", None),
+            ("drave.queue.groups=a,b", "drave.queue.groups=b", Some(LossCause::Queue("b".into()))),
+            ("", "drave.schedule.target=t", Some(LossCause::Schedule("t".into()))),
+            ("drave.schedule.target=t", "", Some(LossCause::Unscheduled)),
+            ("drave.schedule.target=t", "retention.ms=-1", None),
+            ("drave.queue.groups=a", "", Some(LossCause::Unqueued)),
+        ] {
+            assert_eq!(
+                rules(after).stricter_than(&rules(before)),
+                Vec::from_iter(cause),
+                "{before} to {after}"
+            );
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! The settings of a topic, as far as the user may see them.
+
+use client::{ClientError, ClusterClient, ConfigOwner};
+use common::types::ErrorCode;
+use std::collections::BTreeMap;
+
+pub const QUEUE_GROUPS: &str = "drave.queue.groups";
+
+pub struct DescribedSettings(pub BTreeMap<String, String>);
+
+impl DescribedSettings {
+    /// `None` if the user may not see them.
+    pub async fn of(
+        cluster: &mut ClusterClient,
+        topic: &str,
+    ) -> Result<Option<DescribedSettings>, ClientError> {
+        let names = [topic.to_owned()];
+        let described =
+            cluster.retry_for_new_topic(async |client| client.configs(ConfigOwner::Topic, &names).await);
+        Ok(if_permitted(described.await)?.map(|described| {
+            let configs = described.into_iter().flat_map(|(_, configs)| configs);
+            DescribedSettings(configs.filter_map(|config| Some((config.name, config.value?))).collect())
+        }))
+    }
+
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(|value| value.trim())
+    }
+
+    pub fn max_message_bytes(&self) -> Option<i32> {
+        self.get("max.message.bytes")?.parse().ok()
+    }
+}
+
+pub fn if_permitted<T>(outcome: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
+    match outcome {
+        Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => Ok(None),
+        outcome => outcome.map(Some),
+    }
+}

@@ -1,0 +1,253 @@
+//! The form in which records are printed: `%t %p %o %k %v\n`, as with rpk and kcat.
+
+use super::java_type::JavaType;
+use super::output::object;
+use bytes::Bytes;
+use client::ConsumedRecord;
+use serde_json::{Value, json};
+use std::io::{self, Write};
+
+/// The parts of a line.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Part {
+    Text(String),
+    Topic,
+    Partition,
+    Offset,
+    Timestamp,
+    Key,
+    Value,
+    Headers,
+    /// How often a share group has delivered the record. The text stands for no share group.
+    Deliveries(&'static str),
+    /// As Kafka's tool prints them.
+    JavaTimestamp,
+    JavaKey(JavaFormat),
+    JavaValue(JavaFormat),
+    JavaHeaders {
+        separator: String,
+        value: JavaFormat,
+    },
+}
+
+/// The form of a key or value that Kafka's tool prints.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JavaFormat {
+    pub kind: JavaType,
+    /// Stands for an absent value.
+    pub null: String,
+}
+
+impl JavaFormat {
+    fn text(&self, value: Option<&[u8]>) -> io::Result<Vec<u8>> {
+        let Some(value) = value else { return Ok(self.null.clone().into_bytes()) };
+        let wrong = || {
+            let why =
+                format!("cannot deserialize a key or value of {} bytes as {:?}", value.len(), self.kind);
+            io::Error::new(io::ErrorKind::InvalidData, why)
+        };
+        self.kind.text(value).ok_or_else(wrong)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RecordFormat {
+    Json,
+    Parts(Vec<Part>),
+}
+
+impl RecordFormat {
+    /// Only the value, on a line of its own.
+    pub fn value() -> RecordFormat {
+        RecordFormat::Parts(vec![Part::Value, Part::Text("\n".into())])
+    }
+
+    /// The error is a message.
+    pub fn parse(text: &str) -> Result<RecordFormat, String> {
+        let mut parts = vec![];
+        let mut chars = text.chars();
+        let mut literal = String::new();
+        while let Some(c) = chars.next() {
+            let part = match (c, c == '%' || c == '\\') {
+                (_, false) => Err(c),
+                ('%', _) => match chars.next() {
+                    Some('t') => Ok(Part::Topic),
+                    Some('p') => Ok(Part::Partition),
+                    Some('o') => Ok(Part::Offset),
+                    Some('T' | 'd') => Ok(Part::Timestamp),
+                    Some('k') => Ok(Part::Key),
+                    Some('v' | 's') => Ok(Part::Value),
+                    Some('h') => Ok(Part::Headers),
+                    Some('c') => Ok(Part::Deliveries("-")),
+                    Some('%') => Err('%'),
+                    _ => return Err("after %, expected t, p, o, T, k, v, h, c or %".into()),
+                },
+                _ => match chars.next() {
+                    Some('n') => Err('\n'),
+                    Some('t') => Err('\t'),
+                    Some('\\') => Err('\\'),
+                    _ => return Err("after \\, expected n, t or \\".into()),
+                },
+            };
+            match part {
+                Err(c) => literal.push(c),
+                Ok(part) => parts.extend([Part::Text(std::mem::take(&mut literal)), part]),
+            }
+        }
+        parts.push(Part::Text(literal));
+        parts.retain(|part| *part != Part::Text(String::new()));
+        Ok(RecordFormat::Parts(parts))
+    }
+
+    /// Appends a record. For a terminal, control characters in the record are escaped, but not those of the format.
+    pub fn write(&self, record: &ConsumedRecord, is_terminal: bool, out: &mut Vec<u8>) -> io::Result<()> {
+        let parts = match self {
+            RecordFormat::Json if is_terminal => {
+                return writeln!(out, "{}", escaped(json_of(record).as_bytes()));
+            }
+            RecordFormat::Json => return writeln!(out, "{}", json_of(record)),
+            RecordFormat::Parts(parts) => parts,
+        };
+        for part in parts {
+            let start = out.len();
+            part.write(record, out)?;
+            if is_terminal && !matches!(part, Part::Text(_)) {
+                let raw = out.split_off(start);
+                out.extend(escaped(&raw).as_bytes());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Escapes invalid UTF-8, and control characters other than tabs and line feeds. Valid JSON stays valid.
+fn escaped(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        for c in chunk.valid().chars() {
+            if c.is_control() && !matches!(c, '\n' | '\t') {
+                text += &format!("\\u{:04x}", u32::from(c));
+            } else {
+                text.push(c);
+            }
+        }
+        text.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
+    text
+}
+
+impl Part {
+    fn write(&self, record: &ConsumedRecord, out: &mut Vec<u8>) -> io::Result<()> {
+        let bytes = |bytes: &Option<Bytes>| bytes.clone().unwrap_or_default();
+        match self {
+            Part::Text(text) => out.write_all(text.as_bytes()),
+            Part::Topic => out.write_all(record.topic.as_bytes()),
+            Part::Partition => write!(out, "{}", record.partition),
+            Part::Offset => write!(out, "{}", record.offset),
+            Part::Timestamp => write!(out, "{}", record.timestamp),
+            Part::JavaTimestamp => write!(out, "{:?}:{}", record.timestamp_type, record.timestamp),
+            Part::Key => out.write_all(&bytes(&record.key)),
+            Part::Value => out.write_all(&bytes(&record.value)),
+            Part::Headers => out.write_all(&headers(record)),
+            Part::Deliveries(absent) => match record.deliveries {
+                Some(count) => write!(out, "{count}"),
+                None => out.write_all(absent.as_bytes()),
+            },
+            Part::JavaKey(format) => out.write_all(&format.text(record.key.as_deref())?),
+            Part::JavaValue(format) => out.write_all(&format.text(record.value.as_deref())?),
+            Part::JavaHeaders { .. } if record.headers.is_empty() => out.write_all(b"NO_HEADERS"),
+            Part::JavaHeaders { separator, value: format } => {
+                let header = |(name, value): &(String, Option<Bytes>)| {
+                    Ok([name.as_bytes(), b":", &format.text(value.as_deref())?].concat())
+                };
+                let headers = record.headers.iter().map(header).collect::<io::Result<Vec<_>>>()?;
+                out.write_all(&headers.join(separator.as_bytes()))
+            }
+        }
+    }
+}
+
+fn headers(record: &ConsumedRecord) -> Vec<u8> {
+    let header = |(name, value): &(String, Option<Bytes>)| {
+        [name.as_bytes(), b"=", value.as_deref().unwrap_or_default()].concat()
+    };
+    record.headers.iter().map(header).collect::<Vec<_>>().join(&b',')
+}
+
+fn json_of(record: &ConsumedRecord) -> String {
+    let headers = record.headers.iter();
+    let headers = headers.map(|(name, value)| json!({ "key": name, "value": json_value(value.as_deref()) }));
+    let mut names = vec!["topic", "partition", "offset", "timestamp", "key", "value", "headers"];
+    let mut values = vec![
+        record.topic.as_str().into(),
+        record.partition.into(),
+        record.offset.into(),
+        record.timestamp.into(),
+        json_value(record.key.as_deref()),
+        json_value(record.value.as_deref()),
+        headers.collect(),
+    ];
+    if let Some(deliveries) = record.deliveries {
+        names.push("deliveries");
+        values.push(deliveries.into());
+    }
+    object(&names, &values)
+}
+
+/// Other bytes than text are shown in hexadecimal.
+fn json_value(bytes: Option<&[u8]>) -> Value {
+    let Some(bytes) = bytes else { return Value::Null };
+    match std::str::from_utf8(bytes) {
+        Ok(text) => text.into(),
+        Err(_) => {
+            let hex = bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+            json!({ "hex": hex })
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use storage::batch::TimestampType;
+
+    #[test]
+    fn records_cannot_control_a_terminal() {
+        assert_eq!(escaped(b"\x1b[2J\r\xc2\x9b\x9b\x7f"), r"\u001b[2J\u000d\u009b\x9b\u007f");
+        assert_eq!(escaped("größer\t\n".as_bytes()), "größer\t\n");
+    }
+
+    #[test]
+    fn records_have_the_form_that_the_user_wants() {
+        let record = ConsumedRecord {
+            topic: "orders".into(),
+            partition: 1,
+            offset: i64::MAX,
+            timestamp: 5,
+            timestamp_type: TimestampType::CreateTime,
+            key: None,
+            value: Some(Bytes::from_static(b"\xff")),
+            headers: vec![("a".into(), Some(Bytes::from_static(b"b")))],
+            deliveries: None,
+            is_transactional: false,
+        };
+        let written_of = |record: &ConsumedRecord, format: RecordFormat| {
+            let mut out = vec![];
+            format.write(record, false, &mut out).unwrap();
+            String::from_utf8_lossy(&out).into_owned()
+        };
+        let written = |format| written_of(&record, format);
+        assert_eq!(
+            written(RecordFormat::parse("%t-%p\\t%o%% %h\\n").unwrap()),
+            "orders-1\t9223372036854775807% a=b\n"
+        );
+        let json = r#"{"topic":"orders","partition":1,"offset":9223372036854775807,"timestamp":5,"key":null,"value":{"hex":"ff"},"headers":[{"key":"a","value":"b"}]}"#;
+        assert_eq!(written(RecordFormat::Json), format!("{json}\n"));
+        let shared = ConsumedRecord { deliveries: Some(2), ..record.clone() };
+        let json = json.replace("}]}", "}],\"deliveries\":2}");
+        assert_eq!(written_of(&shared, RecordFormat::Json), format!("{json}\n"));
+        let deliveries = || RecordFormat::parse("%c").unwrap();
+        assert_eq!((written(deliveries()), written_of(&shared, deliveries())), ("-".into(), "2".into()));
+        assert!(RecordFormat::parse("%x").is_err() && RecordFormat::parse("a\\").is_err());
+    }
+}
