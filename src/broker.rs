@@ -89,12 +89,12 @@ impl Broker {
         let client_quotas = components.client_quotas.clone();
         let settings = ConnectionSettings { client_quotas, ..components::server_settings(&config) };
         let server = Server::within(settings, components.descriptors.clone());
-        let listeners = components::bind(&config, &components.protections)?;
+        let listeners = components::bind(&config, &components.security)?;
         let advertised = components::advertised(&config, &listeners)?;
         let metadata = MetadataRuntime::start(&components, metadata_locks, loaded.cluster_id).await?;
         full_disks::watch(&components.reserving, config.log_maintenance.min_free_bytes, components.clock);
         hanging_disks::watch(&components.reserving, &metadata, components.clock);
-        trust_stores::watch(&components.protections, &config.security, components.clock);
+        trust_stores::watch(&components.security, &config.security, components.clock);
         let handles = metadata.handles();
         let controller =
             Arc::new(components.controller_context(handles.metadata.clone(), handles.service.admin.clone()));
@@ -111,7 +111,7 @@ impl Broker {
         }
         let join_cluster = async {
             metadata.join(&components).await?;
-            seam::spawn(components.protections.clone().follow(config.clone(), metadata.metadata()));
+            seam::spawn(components.security.clone().follow(config.clone(), metadata.metadata()));
             if config.roles.broker {
                 RegisteredBroker::start(&components, &metadata, advertised.clone(), clock).await.map(Some)
             } else {

@@ -18,10 +18,10 @@ pub(super) async fn serve(cx: Context<Node>, tag: i32, field: &[u8]) -> Result<B
     }
     // The same permissions as for listing and altering reassignments.
     cx.authorize(Operation::Describe, Resource::Cluster)?;
-    if let Some(order) = from_json(field)? {
+    if let Some(request) = from_json(field)? {
         cx.authorize(Operation::Alter, Resource::Cluster)?;
-        node.metadata.submit(SteerBalancer(order)).await?;
-        tracing::info!(?order, principal = %cx.peer.principal(), "the balancer has received an order");
+        node.metadata.submit(SteerBalancer(request)).await?;
+        tracing::info!(?request, principal = %cx.peer.principal(), "the balancer has received a request");
     }
     Ok(to_json(balancer::report(&node.services)))
 }

@@ -4,7 +4,7 @@ use crate::api::authorizer::Resource;
 use crate::api::fetch::session::{FetchSessionCache, TopicKey};
 use crate::api::telemetry::TelemetryQueue;
 use crate::services::Services;
-use crate::services::access::protections::Protections;
+use crate::services::access::node_security::NodeSecurity;
 use crate::services::topics::metadata_wait::MetadataWait;
 use crate::services::transactions::producer_ids::ProducerIdBlock;
 use common::metrics::RequestTimer;
@@ -40,7 +40,8 @@ pub struct ControllerContext {
     pub metadata: Metadata,
     pub quorum: QuorumAdmin,
     pub quotas: Arc<ClientQuotas>,
-    pub protections: Protections,
+    /// Prefer [`ControllerContext::security`].
+    pub protections: NodeSecurity,
     /// `None` if there are no delegation tokens.
     pub token_key: Option<Arc<DelegationTokenKey>>,
     pub descriptors: Arc<DescriptorBudget>,
@@ -138,7 +139,7 @@ impl ControllerContext {
         metadata: Metadata,
         quorum: QuorumAdmin,
         quotas: Arc<ClientQuotas>,
-        protections: Protections,
+        security: NodeSecurity,
     ) -> ControllerContext {
         let secret = config.security.delegation_tokens.secret.as_ref();
         let token_key = secret.map(|secret| Arc::new(DelegationTokenKey::new(secret)));
@@ -148,12 +149,16 @@ impl ControllerContext {
             metadata,
             quorum,
             quotas,
-            protections,
+            protections: security,
             token_key,
             descriptors,
             problems,
             reports,
         }
+    }
+
+    pub fn security(&self) -> &NodeSecurity {
+        &self.protections
     }
 
     /// The name of the listener on which controllers are reached.

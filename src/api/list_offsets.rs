@@ -40,10 +40,10 @@ impl Api for ListOffsetsRequest {
         let limit = u64::try_from(self.timeout_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
         let deadline = Instant::now() + limit.unwrap_or(Duration::MAX).min(MAX_DOWNLOAD_WAIT);
         let mut downloads = cx.node.services.tiering.downloads();
-        let mut question = (self, cx, vec![]);
+        let mut input = (self, cx, vec![]);
         loop {
             let read =
-                seam::read_file_data(question, |(request, cx, known)| topic_responses(request, cx, known));
+                seam::read_file_data(input, |(request, cx, known)| topic_responses(request, cx, known));
             let Some(((request, cx, _), topics)) = read.await else {
                 return Ok(ApiReply::Close("failed to read the logs"));
             };
@@ -52,7 +52,7 @@ impl Api for ListOffsetsRequest {
                 Some(downloads) if !is_complete && Instant::now() < deadline => downloads.progress().await,
                 _ => return Ok(ApiReply::Now(ListOffsetsResponse::default().with_topics(topics))),
             }
-            question = (request, cx, topics);
+            input = (request, cx, topics);
         }
     }
 }
@@ -185,8 +185,8 @@ fn records_in_flight(cx: &Context, topic: &TopicLookup<'_>, partition: i32, grou
         return None;
     }
     let at = TopicPartition { topic: topic.ok()?.id, partition };
-    let figures = cx.node.services.share_leader.figures_of(group, at)?;
-    Some(tagged::encode_numbers([figures.in_flight]))
+    let stats = cx.node.services.share_leader.stats_of(group, at)?;
+    Some(tagged::encode_numbers([stats.in_flight]))
 }
 
 fn error_in(version: i16, code: ErrorCode) -> ErrorCode {

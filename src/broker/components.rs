@@ -4,7 +4,7 @@ use super::error::BrokerError;
 use super::stamping_disk::StampingDisk;
 use crate::api::fetch::session::FetchSessionCache;
 use crate::api::{BrokerContext, ControllerContext};
-use crate::services::access::protections::Protections;
+use crate::services::access::node_security::NodeSecurity;
 use crate::services::tiering::Tiering;
 use crate::services::topics::metadata_wait::{MetadataWait, UNKNOWN_TOPIC_INTERVAL};
 use crate::services::{LocalBroker, Services};
@@ -55,7 +55,7 @@ pub struct BrokerComponents {
     pub boot_id: String,
     /// Open connections to other nodes.
     pub dialers: Dialers,
-    pub protections: Protections,
+    pub security: NodeSecurity,
     pub client_quotas: Arc<ClientQuotas>,
     pub descriptors: Arc<DescriptorBudget>,
     failures: watch::Receiver<usize>,
@@ -86,11 +86,11 @@ impl BrokerComponents {
         let dirs =
             LogDirs::open(&disk, &config.log_dirs, config.node_id.0, &mut kafka_uuid::fresh, on_failure)?;
         let dialers = Dialers::new(&config.security)?;
-        let protections = Protections::new(&config, dialers.clone())?;
+        let security = NodeSecurity::new(&config, dialers.clone())?;
         report_own_certificates(&config.security);
         Ok(BrokerComponents {
             dialers,
-            protections,
+            security,
             client_quotas: Arc::default(),
             descriptors: Arc::new(descriptors),
             clock,
@@ -146,7 +146,7 @@ fn raise_descriptor_limit() -> usize {
 pub type Advertised = Vec<image::BrokerEndpoint>;
 
 /// Binds the listeners for clients. None accepts connections yet.
-pub fn bind(config: &BrokerConfig, protections: &Protections) -> Result<Vec<BoundListener>, BindError> {
+pub fn bind(config: &BrokerConfig, security: &NodeSecurity) -> Result<Vec<BoundListener>, BindError> {
     let for_clients =
         config.listeners.iter().filter(|listener| !config.controller_listener_names.contains(&listener.name));
     let backlog = config.sockets.listen_backlog;
@@ -154,7 +154,7 @@ pub fn bind(config: &BrokerConfig, protections: &Protections) -> Result<Vec<Boun
         .map(|listener| {
             let address = &listener.address;
             let bound = BoundListener::bind(&listener.name, &address.host, address.port, backlog)?;
-            Ok(bound.protected_by(protections.of(&listener.name)))
+            Ok(bound.secured_by(security.of(&listener.name)))
         })
         .collect()
 }
@@ -281,8 +281,8 @@ impl BrokerComponents {
 
     /// The context of the request handlers that need no broker.
     pub fn controller_context(&self, metadata: Metadata, quorum: QuorumAdmin) -> ControllerContext {
-        let (quotas, protections) = (self.client_quotas.clone(), self.protections.clone());
-        let context = ControllerContext::new(self.config.clone(), metadata, quorum, quotas, protections);
+        let (quotas, security) = (self.client_quotas.clone(), self.security.clone());
+        let context = ControllerContext::new(self.config.clone(), metadata, quorum, quotas, security);
         ControllerContext { descriptors: self.descriptors.clone(), ..context }
     }
 

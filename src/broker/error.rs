@@ -1,6 +1,6 @@
 //! Why a node does not start, or stops: one line for the operator.
 
-use crate::services::access::protections::ProtectionError;
+use crate::services::access::node_security::ListenerSecurityError;
 use common::types::{BrokerId, ErrorCode};
 use config::InvalidSetting;
 use net::BindError;
@@ -22,7 +22,7 @@ pub enum BrokerError {
     #[error(transparent)]
     Bind(#[from] BindError),
     #[error(transparent)]
-    Protection(#[from] ProtectionError),
+    Protection(#[from] ListenerSecurityError),
     #[error(transparent)]
     RemoteStore(#[from] TierError),
     #[error("connections to other nodes: {0}")]

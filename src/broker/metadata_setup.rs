@@ -3,7 +3,7 @@
 use super::components::{self, BrokerComponents};
 use super::error::MetadataRuntimeError;
 use super::metadata_dir;
-use crate::services::access::protections::Protections;
+use crate::services::access::node_security::NodeSecurity;
 use common::types::Uuid;
 use config::{BrokerConfig, HostPort};
 use metadata::ControllerEnv;
@@ -47,7 +47,7 @@ pub struct MetadataSetup {
     pub auto_join: bool,
     pub late: LateBrokers,
     pub dialers: Dialers,
-    pub protections: Protections,
+    pub security: NodeSecurity,
 }
 
 impl MetadataSetup {
@@ -103,7 +103,7 @@ impl MetadataSetup {
             auto_join: config.roles.controller && config.controllers.auto_join,
             late: components.contact.late.clone(),
             dialers: components.dialers.clone(),
-            protections: components.protections.clone(),
+            security: components.security.clone(),
         })
     }
 }
@@ -173,8 +173,8 @@ fn address_for_peers(config: &BrokerConfig) -> HostPort {
     HostPort { host, port: at.port }
 }
 
-/// A partition in the log directories that belongs to a cluster. With the empty image of a new cluster it would be put
-/// aside as a stray.
+/// A partition in the log directories that belongs to a cluster. With the empty image of a new cluster it would
+/// become a stray.
 fn existing_partition(dirs: &LogDirs) -> io::Result<Option<PathBuf>> {
     if dirs.cluster_id().is_none() {
         return Ok(None);

@@ -3,7 +3,7 @@
 use super::error::MetadataRuntimeError;
 use super::metadata_setup::MetadataSetup;
 use crate::api::{self, ControllerContext, Node};
-use crate::services::access::protections::Protections;
+use crate::services::access::node_security::NodeSecurity;
 use common::seam;
 use config::HostPort;
 use futures_util::future::BoxFuture;
@@ -88,10 +88,10 @@ async fn start(setup: MetadataSetup, server: &Server) -> Result<MetadataHandles,
         rebalance_interval,
         late,
         dialers,
-        protections,
+        security,
         ..
     } = setup;
-    let listeners = bind(&listeners, backlog, &protections)?;
+    let listeners = bind(&listeners, backlog, &security)?;
     let (machine, images) = MetadataMachine::new();
     let member = settings.node_id;
     let clock = controller.clock;
@@ -106,7 +106,7 @@ async fn start(setup: MetadataSetup, server: &Server) -> Result<MetadataHandles,
     let admin = QuorumAdmin::new(quorum.clone(), QuorumClient::new(member, dialers), clock, features);
     // Brokers enforce the quotas of clients.
     let quotas = Arc::default();
-    let context = ControllerContext::new(config, metadata.clone(), admin.clone(), quotas, protections);
+    let context = ControllerContext::new(config, metadata.clone(), admin.clone(), quotas, security);
     let context = Arc::new(context);
     let service = PeerService {
         me: bootstrap.me.clone(),
@@ -149,10 +149,10 @@ async fn start(setup: MetadataSetup, server: &Server) -> Result<MetadataHandles,
 fn bind(
     listeners: &[(String, HostPort)],
     backlog: i32,
-    protections: &Protections,
+    security: &NodeSecurity,
 ) -> Result<Vec<BoundListener>, BindError> {
     let bind = |(name, at): &(String, HostPort)| {
-        Ok(BoundListener::bind(name, &at.host, at.port, backlog)?.protected_by(protections.of(name)))
+        Ok(BoundListener::bind(name, &at.host, at.port, backlog)?.secured_by(security.of(name)))
     };
     listeners.iter().map(bind).collect()
 }

@@ -12,13 +12,13 @@ impl SessionCookie {
     /// Cookies belong to a host, whatever the port, and several nodes may run on one machine. With a path prefix, other
     /// applications on the host do not receive the cookie.
     pub fn new(host: &Uri, path_prefix: &str, is_encrypted: bool) -> SessionCookie {
-        let (protection, secure) = match (is_encrypted, path_prefix) {
+        let (name_prefix, secure) = match (is_encrypted, path_prefix) {
             (false, _) => ("", ""),
             (true, "") => ("__Host-", "; Secure"),
             (true, _) => ("__Secure-", "; Secure"),
         };
         SessionCookie {
-            name: format!("{protection}drave-{}", host.port_u16().unwrap_or_default()),
+            name: format!("{name_prefix}drave-{}", host.port_u16().unwrap_or_default()),
             attributes: format!("Path={path_prefix}/; HttpOnly{secure}; SameSite=Strict"),
         }
     }

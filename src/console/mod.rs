@@ -65,7 +65,7 @@ const MAX_LOGIN_BYTES: usize = 4 << 10;
 const MAX_BODY_BYTES: usize = 1 << 20;
 
 /// Sent with every response. Nothing is loaded from elsewhere, and no text of a user becomes a part of the page.
-const PROTECTION: [(&str, &str); 4] = [
+const SECURITY_HEADERS: [(&str, &str); 4] = [
     (
         "content-security-policy",
         "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; \
@@ -166,7 +166,7 @@ impl Console {
             with_type("application/json", error.status(), text)
         });
         let headers = response.headers_mut();
-        for (name, value) in PROTECTION {
+        for (name, value) in SECURITY_HEADERS {
             headers.insert(HeaderName::from_static(name), HeaderValue::from_static(value));
         }
         response

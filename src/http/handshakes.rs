@@ -13,7 +13,7 @@ pub type HttpsSelector = fn(&Node) -> Option<(Arc<ServerTls>, &str)>;
 /// Asks for a certificate only if the login needs one, because browsers prompt for it.
 pub fn tls_for_browsers(node: &Node) -> Option<(Arc<ServerTls>, &str)> {
     let listener = certified_listener(&node.config)?;
-    Some((node.protections.of(listener).tls()?, listener))
+    Some((node.security().of(listener).tls()?, listener))
 }
 
 /// Beside passwords and tokens, also admits the clients of the first listener with mutual TLS and without SASL.
@@ -27,7 +27,7 @@ pub fn tls_for_programs(node: &Node) -> Option<(Arc<ServerTls>, &str)> {
         .find(|&(name, it)| for_clients.contains(&name) && it.mechanisms.is_empty() && is_mutual(name));
     match mutual {
         Some((name, _)) if usual.as_ref().is_none_or(|(_, name)| !is_mutual(name)) => {
-            let tls = node.protections.of(name).tls()?;
+            let tls = node.security().of(name).tls()?;
             Some((tls.shared_with(usual.as_ref().map_or(&tls, |(usual, _)| usual))?.into(), name))
         }
         _ => usual,

@@ -293,8 +293,7 @@ pub(super) fn by_certificate(
 /// The visitor as a new client of `listener`.
 pub(super) fn connect(node: &Arc<BrokerContext>, visitor: &Visitor, listener: &str) -> Context<Node> {
     let client = ClientInfo::new(NEXT_ID.fetch_sub(1, Ordering::Relaxed), visitor.remote, listener.into());
-    let client =
-        client.identified_by(node.protections.of(listener).sasl(), visitor.certificate_for(listener));
+    let client = client.identified_by(node.security().of(listener).sasl(), visitor.certificate_for(listener));
     context(Node::Broker(node.clone()), &Arc::new(client), ApiKey::SaslAuthenticate)
 }
 

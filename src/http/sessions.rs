@@ -44,7 +44,7 @@ impl PasswordState {
     pub fn of(node: &ControllerContext, listener: &str, name: &str) -> PasswordState {
         let image = node.metadata.image();
         let scram = image.users.of(name).into_iter().flat_map(|all| all.values().cloned()).collect();
-        PasswordState { name: name.to_owned(), scram, plain: node.protections.of(listener).sasl() }
+        PasswordState { name: name.to_owned(), scram, plain: node.security().of(listener).sasl() }
     }
 }
 

@@ -62,8 +62,11 @@ impl ClusterClient {
     }
 
     /// Asks the broker that runs the balancer.
-    pub async fn balancer(&mut self, order: Option<BalancerRequest>) -> Result<BalancerReport, ClientError> {
-        self.ask_lowest_broker(tagged::BALANCER, serde_json::to_vec(&order).unwrap_or_default()).await
+    pub async fn balancer(
+        &mut self,
+        request: Option<BalancerRequest>,
+    ) -> Result<BalancerReport, ClientError> {
+        self.ask_lowest_broker(tagged::BALANCER, serde_json::to_vec(&request).unwrap_or_default()).await
     }
 
     /// The parts of the report that every broker knows. Empty without the permission, and for Kafka.

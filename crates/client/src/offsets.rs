@@ -116,8 +116,8 @@ impl ClusterClient {
 
     /// Whether the partition belongs to a schedule topic. Every producer and consumer of the topic may ask this.
     pub async fn is_schedule(&mut self, partition: &(NamedPartition, i32)) -> Result<bool, ClientError> {
-        let question = |_: &NamedPartition| BTreeMap::from([(tagged::IS_SCHEDULE, Bytes::new())]);
-        let found = self.list_offsets(std::slice::from_ref(partition), OffsetAt::Start, question).await?;
+        let fields = |_: &NamedPartition| BTreeMap::from([(tagged::IS_SCHEDULE, Bytes::new())]);
+        let found = self.list_offsets(std::slice::from_ref(partition), OffsetAt::Start, fields).await?;
         Ok(found
             .iter()
             .any(|(_, partition)| partition.unknown_tagged_fields.contains_key(&tagged::IS_SCHEDULE)))

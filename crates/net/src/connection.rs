@@ -85,8 +85,8 @@ async fn open(
     shared: &Arc<ConnectionContext>,
 ) -> Result<(Connection, FrameReader, Stream), CloseReason> {
     let AcceptedClient { socket, remote, listener, slot, class, .. } = accepted;
-    let tls = listener.protection.tls();
-    let sasl = listener.protection.sasl();
+    let tls = listener.security.tls();
+    let sasl = listener.security.sasl();
     let pending_login = (tls.is_some() || sasl.is_some()).then(|| shared.logins.add(&slot));
     let (stream, certificate) = match &tls {
         None => (Stream::Plain(socket), None),

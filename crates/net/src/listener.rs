@@ -9,7 +9,7 @@ use thiserror::Error;
 use common::seam::net::{TcpListener, listen};
 use common::types::look_up;
 use std::fmt;
-use transport::tls::ListenerProtection;
+use transport::tls::ServerSecurity;
 use transport::wire::ClientInfo;
 
 /// A listener that is bound but does not accept connections yet.
@@ -24,7 +24,7 @@ pub struct BoundListener {
 #[derive(Clone, Debug)]
 pub(super) struct ListenerTerms {
     pub name: Arc<str>,
-    pub protection: Arc<ListenerProtection>,
+    pub security: Arc<ServerSecurity>,
     /// `None` if no client of this listener may act as a node.
     pub nodes: Option<NodeCheck>,
 }
@@ -75,14 +75,20 @@ impl BoundListener {
             io::ErrorKind::AddrInUse => BindError::Busy { name: name.clone(), address },
             _ => BindError::Failed { name: name.clone(), address, source },
         })?;
-        let terms = ListenerTerms { name, protection: Arc::default(), nodes: None };
+        let terms = ListenerTerms { name, security: Arc::default(), nodes: None };
         Ok(BoundListener { socket, is_kept_open: false, terms })
     }
 
-    /// Protects the listener with TLS, SASL or both.
+    /// Secures the listener with TLS, SASL or both.
     #[must_use]
-    pub fn protected_by(self, protection: Arc<ListenerProtection>) -> BoundListener {
-        BoundListener { terms: ListenerTerms { protection, ..self.terms }, ..self }
+    pub fn secured_by(self, security: Arc<ServerSecurity>) -> BoundListener {
+        BoundListener { terms: ListenerTerms { security, ..self.terms }, ..self }
+    }
+
+    #[deprecated = "use `secured_by`"]
+    #[must_use]
+    pub fn protected_by(self, security: Arc<ServerSecurity>) -> BoundListener {
+        self.secured_by(security)
     }
 
     /// Accepts private requests of other nodes too. From other clients, and on other listeners, such a request closes

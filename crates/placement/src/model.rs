@@ -147,7 +147,7 @@ impl NodeCondition {
 }
 
 impl PartitionModel {
-    /// Adds the figures of one replica. Former leaders still report a part of the recent traffic.
+    /// Adds the statistics of one replica. Former leaders still report a part of the recent traffic.
     pub fn add_replica(&mut self, bytes: u64, [produced, consumed]: [u64; 2]) {
         self.bytes = self.bytes.max(bytes);
         self.produce_rate = self.produce_rate.saturating_add(produced);

@@ -60,7 +60,7 @@ pub trait ScheduleHost: Send + Sync {
     /// Reports records that are delivered at once, because their headers have no valid time.
     fn note_malformed(&self, offsets: &[Offset]);
 
-    fn report(&self, figures: ScheduleStats);
+    fn report(&self, stats: ScheduleStats);
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

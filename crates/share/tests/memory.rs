@@ -83,7 +83,7 @@ fn most_bytes(members: &[&str], records_at_once: i32, order: impl Fn(i64) -> Off
     let write = partition.next_write(time(RECORDS as u64)).expect("a write").number;
     most = most.max(ALLOCATOR.bytes() - before);
     partition.write_committed(write, time(RECORDS as u64));
-    assert_eq!(partition.figures().delivery_complete_count, RECORDS / 2 - 1);
+    assert_eq!(partition.stats().delivery_complete_count, RECORDS / 2 - 1);
     most.max(ALLOCATOR.bytes() - before)
 }
 

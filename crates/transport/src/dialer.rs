@@ -21,17 +21,17 @@ const MAX_LOGIN_RESPONSE: usize = 64 << 10;
 /// end.
 const USED_LIFETIME: f64 = 0.85;
 
-/// Opens connections to the listeners of one name. Clones share the protection, which can change.
+/// Opens connections to the listeners of one name. Clones share the TLS and SASL state, which can change.
 #[derive(Clone, Debug, Default)]
 pub struct Dialer {
     listener: Arc<str>,
     /// Empty for PLAINTEXT.
-    protection: Arc<ArcSwapOption<Protection>>,
+    security: Arc<ArcSwapOption<ClientSecurity>>,
     wrong_addresses: Arc<WrongAddresses>,
 }
 
 #[derive(Debug)]
-struct Protection {
+struct ClientSecurity {
     tls: Option<ClientTls>,
     login: Option<ClientExchange>,
 }
@@ -67,12 +67,12 @@ impl Dialers {
         })
     }
 
-    /// Takes over the protection of `new` for later connections.
+    /// Takes over the TLS and SASL state of `new` for later connections.
     pub fn replace(&self, new: &Dialers) {
         for (present, new) in
             [(&self.to_brokers, &new.to_brokers), (&self.to_controllers, &new.to_controllers)]
         {
-            present.protection.store(new.protection.load_full());
+            present.security.store(new.security.load_full());
         }
     }
 }
@@ -83,17 +83,17 @@ impl Dialer {
     }
 
     fn with_current_trust(&self, settings: &PeerSecurity) -> Result<Dialer, TlsError> {
-        let tls = self.protection.load_full().and_then(|present| present.tls.clone());
+        let tls = self.security.load_full().and_then(|present| present.tls.clone());
         let tls = tls.zip(settings.tls.as_ref()).map(|(tls, settings)| tls.with_current_trust(settings));
         Ok(Dialer::with_tls(settings, tls.transpose()?))
     }
 
     fn with_tls(settings: &PeerSecurity, tls: Option<ClientTls>) -> Dialer {
         let login = settings.login.clone().map(ClientExchange::new);
-        let is_protected = tls.is_some() || login.is_some();
-        let protection = is_protected.then(|| Protection { tls, login });
-        let protection = Arc::new(ArcSwapOption::from_pointee(protection));
-        Dialer { listener: settings.listener.as_str().into(), protection, wrong_addresses: Arc::default() }
+        let is_secured = tls.is_some() || login.is_some();
+        let security = is_secured.then(|| ClientSecurity { tls, login });
+        let security = Arc::new(ArcSwapOption::from_pointee(security));
+        Dialer { listener: settings.listener.as_str().into(), security, wrong_addresses: Arc::default() }
     }
 
     /// Shared by all clones.
@@ -109,8 +109,8 @@ impl Dialer {
     /// Connects to the node at `address`, and logs in.
     pub async fn dial(&self, address: &HostPort) -> io::Result<Dialed> {
         let socket = connect(address).await?;
-        let protection = self.protection.load_full();
-        let Some(Protection { tls, login }) = protection.as_deref() else {
+        let security = self.security.load_full();
+        let Some(ClientSecurity { tls, login }) = security.as_deref() else {
             return Ok(Dialed { stream: Stream::Plain(socket), expires: None });
         };
         let mut stream = match tls {
@@ -178,7 +178,7 @@ async fn call(stream: &mut Stream, request: &[u8]) -> io::Result<bytes::Bytes> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tls::ListenerProtection;
+    use crate::tls::ServerSecurity;
     use config::Secret;
     use config::security::{
         ClientAuth, ListenerSecurity, PrincipalRules, StoreSettings, StoreSource, TlsSettings, TlsVersion,
@@ -216,7 +216,7 @@ mod tests {
     async fn later_connections_have_the_new_certificate() {
         let [node, old, new] = ["node", "old", "new"].map(identity);
         let server = ListenerSecurity { tls: Some(tls(&node, &[&old, &new])), mechanisms: vec![] };
-        let server = ListenerProtection::new(&server).unwrap().tls().unwrap();
+        let server = ServerSecurity::new(&server).unwrap().tls().unwrap();
         let listener = net::listen((Ipv4Addr::LOCALHOST, 0).into(), 8).unwrap();
         let address = HostPort { host: "127.0.0.1".into(), port: listener.local_addr().unwrap().port() };
         let dialers = |own: &(Secret, String)| {

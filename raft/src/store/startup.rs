@@ -29,7 +29,7 @@ use crate::types::{LogId, Vote};
 /// The file that keeps a member out of elections until it has fetched its log again.
 pub const REPAIR_GUARD: &str = "repair.guard";
 /// The suffix of the files that the last repair has replaced.
-const SET_ASIDE: &str = ".damaged";
+const DAMAGED_SUFFIX: &str = ".damaged";
 
 /// Opens or creates the log and the snapshots. Blocks on the disk.
 pub(crate) fn open(disk: Arc<dyn Disk>, settings: &QuorumSettings) -> io::Result<(Store, Snapshots)> {
@@ -118,13 +118,13 @@ fn reset(disk: &Arc<dyn Disk>, settings: &QuorumSettings, found: &Finding) -> io
     // Not committed: this member may have been the leader.
     let vote = last.map_or(Vote::new(0, node_id), |id| Vote::new(id.term, id.voted_for));
     if !is_repeated {
-        for entry in disk.list(dir)?.iter().filter(|entry| entry.name.ends_with(SET_ASIDE)) {
+        for entry in disk.list(dir)?.iter().filter(|entry| entry.name.ends_with(DAMAGED_SUFFIX)) {
             disk.remove(&dir.join(&entry.name))?;
         }
     }
     replace_file(&**disk, &dir.join(REPAIR_GUARD), format!("{damage}\n").as_bytes())?;
     let mark_file = MarkFile::create(&**disk, dir, Mark { vote: Some(vote), ..mark })?;
-    set_aside(&**disk, dir)?;
+    rename_damaged_files(&**disk, dir)?;
     let head = Head { node_id, ..Head::default() };
     let layout = Layout { head, frames: mark.frame, ..Layout::default() };
     Wal::new(disk.clone(), settings, layout, None, mark_file).write(&[WalRecord::Vote(vote)])
@@ -164,10 +164,10 @@ fn intact_votes(disk: &dyn Disk, settings: &QuorumSettings) -> io::Result<Vec<Vo
     Ok(votes)
 }
 
-fn set_aside(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+fn rename_damaged_files(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     for entry in disk.list(dir)? {
         if entry.name.ends_with(".wal") || entry.name.ends_with(snapshot::SUFFIX) {
-            disk.rename(&dir.join(&entry.name), &dir.join(format!("{}{SET_ASIDE}", entry.name)))?;
+            disk.rename(&dir.join(&entry.name), &dir.join(format!("{}{DAMAGED_SUFFIX}", entry.name)))?;
         }
     }
     disk.sync_dir(dir)

@@ -157,7 +157,7 @@ fn authorize_dead_letters<'a>(
     cx.authorize(Operation::Write, Resource::Topic(topic)).map(drop).map_err(denied)
 }
 
-/// The dynamic values of this broker after the request, if it changes the protection of a listener. Refuses values with
+/// The dynamic values of this broker after the request, if it changes the security of a listener. Refuses values with
 /// which the listener could not work: key stores are checked here, because the controller cannot read them.
 fn own_listeners(
     cx: &Context<Node>,
@@ -191,7 +191,7 @@ fn own_listeners(
 
 /// Applies the values to the listeners of this broker. Returns the reason if one refuses them.
 fn reload(cx: &Context<Node>, own: &Overrides, validate_only: bool) -> Option<String> {
-    let reloaded = cx.node.protections.reload(&cx.node.config, own, &cx.node.metadata.image(), validate_only);
+    let reloaded = cx.node.security().reload(&cx.node.config, own, &cx.node.metadata.image(), validate_only);
     reloaded.err().map(|refusal| refusal.to_string())
 }
 

@@ -19,7 +19,7 @@ pub(super) const METRICS: &[Metric] = &[
     gauge(
         MetricName::Plain("drave_schedule_records_waiting"),
         "Pending records awaiting delivery.",
-        |at, out| each(at, |schedule, labels| out.gauge(labels, schedule.figures.waiting)),
+        |at, out| each(at, |schedule, labels| out.gauge(labels, schedule.stats.waiting)),
     )
     .by(PARTITION),
     gauge(
@@ -27,7 +27,7 @@ pub(super) const METRICS: &[Metric] = &[
         "How long the next record is overdue, or 0 if it is not due yet.",
         |at, out| {
             let late = |due: i64| at.now_ms.saturating_sub(due).max(0) as f64 / 1e3;
-            each(at, |schedule, labels| out.gauge(labels, schedule.figures.next_due.map_or(0.0, late)));
+            each(at, |schedule, labels| out.gauge(labels, schedule.stats.next_due.map_or(0.0, late)));
         },
     )
     .by(PARTITION),
@@ -36,7 +36,7 @@ pub(super) const METRICS: &[Metric] = &[
         "Records delivered to the target topic.",
         |at, out| {
             each(at, |schedule, labels| {
-                out.counter(labels, Counted { total: schedule.figures.delivered, per_second: 0.0 });
+                out.counter(labels, Counted { total: schedule.stats.delivered, per_second: 0.0 });
             });
         },
     )
@@ -50,7 +50,7 @@ pub(super) const METRICS: &[Metric] = &[
     gauge(
         MetricName::Plain("drave_schedule_records_set_aside"),
         "Records rejected by the target topic and not yet resent or discarded.",
-        |at, out| each(at, |schedule, labels| out.gauge(labels, schedule.figures.set_aside)),
+        |at, out| each(at, |schedule, labels| out.gauge(labels, schedule.stats.set_aside)),
     )
     .by(PARTITION),
     gauge(

@@ -25,7 +25,7 @@ pub(super) const METRICS: &[Metric] = &[
     gauge(
         MetricName::Plain("drave_sharegroup_records_in_flight"),
         "In-flight records, from the first unacknowledged record to the last delivered record.",
-        |at, out| each(at, |shared, labels| out.gauge(labels, shared.figures.in_flight)),
+        |at, out| each(at, |shared, labels| out.gauge(labels, shared.stats.in_flight)),
     )
     .by(PARTITION),
     gauge(
@@ -38,34 +38,32 @@ pub(super) const METRICS: &[Metric] = &[
     )
     .by(PARTITION),
     counter(MetricName::Plain("drave_sharegroup_redelivered_total"), "Record redeliveries.", |at, out| {
-        count_each(at, out, |shared| shared.figures.redelivered)
+        count_each(at, out, |shared| shared.stats.redelivered)
     })
     .by(PARTITION),
     counter(
         MetricName::Plain("drave_sharegroup_dead_letters_total"),
         "Records written to the group's dead-letter topic (DLQ).",
-        |at, out| count_each(at, out, |shared| shared.figures.dead_letters),
+        |at, out| count_each(at, out, |shared| shared.stats.dead_letters),
     )
     .by(PARTITION),
     gauge(
         MetricName::Plain("drave_sharegroup_stopped"),
         "1 while delivery from the partition is stopped because the group's dead letters cannot be written.",
-        |at, out| {
-            each(at, |shared, labels| out.gauge(labels, u8::from(shared.figures.waits_for_dead_letters)))
-        },
+        |at, out| each(at, |shared, labels| out.gauge(labels, u8::from(shared.stats.waits_for_dead_letters))),
     )
     .by(PARTITION),
     gauge(
         MetricName::Plain("drave_sharegroup_breaker_open"),
         "1 while the circuit breaker is open: nearly all deliveries failed, so the group receives one \
          record at a time from the partition.",
-        |at, out| each(at, |shared, labels| out.gauge(labels, u8::from(shared.figures.is_breaker_open))),
+        |at, out| each(at, |shared, labels| out.gauge(labels, u8::from(shared.stats.is_breaker_open))),
     )
     .by(PARTITION),
     gauge(
         MetricName::Plain("drave_sharegroup_stuck_members"),
         "Members paused because they acquire records from the partition without acknowledging any.",
-        |at, out| each(at, |shared, labels| out.gauge(labels, shared.figures.stuck_members as i64)),
+        |at, out| each(at, |shared, labels| out.gauge(labels, shared.stats.stuck_members as i64)),
     )
     .by(PARTITION),
 ];

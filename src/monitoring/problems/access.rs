@@ -62,7 +62,7 @@ pub(super) fn anonymous_registry(node: &BrokerContext) -> Vec<Problem> {
 }
 
 pub(super) fn rejected_trust_store(node: &ControllerContext) -> Vec<Problem> {
-    Vec::from_iter(node.protections.has_rejected_trust_store().then(|| {
+    Vec::from_iter(node.security().has_rejected_trust_store().then(|| {
         Problem::new(
             format!("node {} cannot apply a changed trust store", node.config.node_id),
             "it keeps trusting the previous certificates",

@@ -71,7 +71,7 @@ pub(super) fn contradictory_settings(node: &ControllerContext) -> Vec<Problem> {
 /// Includes the listeners between nodes, which `drave status` does not connect to.
 pub(super) fn certificates(node: &ControllerContext) -> Vec<Problem> {
     let expiring = |listener: &String| {
-        let left = node.protections.of(listener).tls()?.valid_until()?.since(Clock::wall());
+        let left = node.security().of(listener).tls()?.valid_until()?.since(Clock::wall());
         let (state, consequence) = if left.is_zero() {
             ("has expired".to_owned(), "new connections to this listener fail")
         } else if left < CERTIFICATE_NOTICE {
@@ -95,7 +95,7 @@ pub(super) fn certificates(node: &ControllerContext) -> Vec<Problem> {
 /// Only a warning while earlier keys are still in use. The cause is left to the log, because it contains the URL.
 pub(super) fn token_keys(node: &ControllerContext) -> Vec<Problem> {
     let failed = |listener: &String| {
-        let keys = node.protections.of(listener).token_keys().filter(|keys| keys.last_read_failed())?;
+        let keys = node.security().of(listener).token_keys().filter(|keys| keys.last_read_failed())?;
         let id = node.config.node_id;
         let summary =
             format!("node {id} cannot load the OAUTHBEARER public keys (JWKS) of listener {listener}");
@@ -112,7 +112,7 @@ pub(super) fn token_keys(node: &ControllerContext) -> Vec<Problem> {
 
 /// The reason can contain setting values, which need the DescribeConfigs permission.
 pub(super) fn rejected_listener_settings(node: &ControllerContext) -> Vec<Problem> {
-    Vec::from_iter(node.protections.has_rejected_settings().then(|| {
+    Vec::from_iter(node.security().has_rejected_settings().then(|| {
         Problem::new(
             format!("node {} cannot apply a listener's dynamic settings", node.config.node_id),
             "its listeners keep their previous certificates and users",

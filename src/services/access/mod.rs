@@ -2,5 +2,5 @@
 
 pub mod acls;
 pub(super) mod copy_permission;
-pub mod protections;
+pub mod node_security;
 pub mod trust_stores;

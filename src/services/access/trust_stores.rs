@@ -1,6 +1,6 @@
 //! Notices changed trust store files, so that running nodes accept one that restarts with a certificate of a new CA.
 
-use super::protections::Protections;
+use super::node_security::NodeSecurity;
 use common::seam::{self, Clock};
 use config::SecurityConfig;
 use config::security::{ClientAuth, StoreSource};
@@ -40,16 +40,16 @@ impl TrustStoreFiles {
 }
 
 /// Starts a task that runs as long as the node, if the node uses TLS.
-pub fn watch(protections: &Protections, security: &SecurityConfig, clock: Clock) {
-    if security.listeners.values().any(|it| it.tls.is_some()) || !security.trust_stores().is_empty() {
-        seam::spawn(keep_fresh(protections.clone(), clock));
+pub fn watch(security: &NodeSecurity, config: &SecurityConfig, clock: Clock) {
+    if config.listeners.values().any(|it| it.tls.is_some()) || !config.trust_stores().is_empty() {
+        seam::spawn(keep_fresh(security.clone(), clock));
     }
 }
 
-async fn keep_fresh(protections: Protections, clock: Clock) {
+async fn keep_fresh(security: NodeSecurity, clock: Clock) {
     loop {
         sleep_until(clock.next_tick(INTERVAL)).await;
-        let protections = protections.clone();
-        let _ = seam::blocking(move || protections.refresh_trust_stores()).await;
+        let security = security.clone();
+        let _ = seam::blocking(move || security.refresh_trust_stores()).await;
     }
 }

@@ -197,9 +197,9 @@ impl ActivityReport {
         }
         for observed in services.scheduler.observe() {
             let schedule = ScheduleActivity {
-                pending: observed.figures.waiting,
-                set_aside: observed.figures.set_aside,
-                next_due: observed.figures.next_due,
+                pending: observed.stats.waiting,
+                set_aside: observed.stats.set_aside,
+                next_due: observed.stats.next_due,
                 is_paused: observed.is_paused,
                 is_stopped: observed.is_stopped,
             };
@@ -248,9 +248,8 @@ impl ActivityReport {
         let partitions = services.shared_partitions.borrow().clone();
         for partition in partitions.iter().filter(|partition| scope.has_topic(&partition.topic)) {
             let counts = self.deliveries.entry(partition.group.clone()).or_default();
-            counts.in_flight += partition.figures.locked;
-            counts.is_blocked |=
-                partition.figures.waits_for_dead_letters || partition.figures.is_breaker_open;
+            counts.in_flight += partition.stats.locked;
+            counts.is_blocked |= partition.stats.waits_for_dead_letters || partition.stats.is_breaker_open;
         }
         for ((group, topic), series) in &services.activity.lock().failures.0 {
             if scope.has_topic(topic) {

@@ -117,7 +117,7 @@ pub async fn run(services: Arc<Services>, dirs: Arc<LogDirs>) {
     }
 }
 
-/// Never presents a verdict from before the latest order or change of nodes.
+/// Never presents a verdict from before the latest request or change of nodes.
 pub fn report(services: &Services) -> BalancerReport {
     let image = services.broker.metadata.image();
     let premises = PlanPremises::of(&image, &configs::effective(&services.broker.config, &image).balancer);

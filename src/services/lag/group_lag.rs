@@ -3,7 +3,7 @@
 //! Every few seconds the coordinator asks the leaders for the ends of all partitions for which its groups have
 //! committed offsets, and for the time of the first unread records.
 
-use super::partition_ends::{PartitionEnds, Question, find_ends};
+use super::partition_ends::{EndsRequest, PartitionEnds, find_ends};
 use crate::services::Services;
 use common::types::Offset;
 use coordinator::group::command::{GroupSummary, SummarizedOffset};
@@ -47,7 +47,7 @@ pub async fn run(services: Arc<Services>) {
         // While a shard is loading, the last known lag stands.
         if let Ok(mut groups) = services.groups.summaries().await {
             remove_deleted(&mut groups, &services.broker.metadata.image());
-            ends = find_ends(&services, question(&groups), &ends).await;
+            ends = find_ends(&services, ends_request(&groups), &ends).await;
             let mut lags: Vec<GroupLag> = groups.into_iter().map(|group| lag_of(group, &ends)).collect();
             lags.sort_by(|a, b| a.group.cmp(&b.group));
             services.group_lags.send_replace(lags.into());
@@ -63,12 +63,12 @@ fn remove_deleted(groups: &mut [GroupSummary], image: &MetadataImage) {
 }
 
 /// Asks for the times of the first unread records.
-fn question(groups: &[GroupSummary]) -> Question {
-    let mut question = Question::new();
+fn ends_request(groups: &[GroupSummary]) -> EndsRequest {
+    let mut request = EndsRequest::new();
     for SummarizedOffset { topic, partition, offset } in groups.iter().flat_map(|group| &group.offsets) {
-        question.entry((topic.clone(), *partition)).or_default().insert(*offset);
+        request.entry((topic.clone(), *partition)).or_default().insert(*offset);
     }
-    question
+    request
 }
 
 fn lag_of(group: GroupSummary, ends: &PartitionEnds) -> GroupLag {

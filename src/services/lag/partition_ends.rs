@@ -28,7 +28,7 @@ const VERSION: i16 = 7;
 pub const LATEST: i64 = -1;
 
 /// The offsets whose times are wanted, by partition.
-pub type Question = BTreeMap<NamedPartition, BTreeSet<Offset>>;
+pub type EndsRequest = BTreeMap<NamedPartition, BTreeSet<Offset>>;
 
 /// The high watermark of a partition, and the times of records by offset.
 #[derive(Clone, Debug, Default)]
@@ -43,24 +43,24 @@ pub type PartitionEnds = BTreeMap<NamedPartition, PartitionEnd>;
 /// Asks all leaders at once. `previous` has times that are known already.
 pub async fn find_ends(
     services: &Arc<Services>,
-    question: Question,
+    request: EndsRequest,
     previous: &PartitionEnds,
 ) -> PartitionEnds {
     let image = services.broker.metadata.image();
-    let mut questions: BTreeMap<BrokerId, Question> = BTreeMap::new();
-    for (key, offsets) in question {
+    let mut requests: BTreeMap<BrokerId, EndsRequest> = BTreeMap::new();
+    for (key, offsets) in request {
         let Some(leader) = leader_of(&image, &key) else { continue };
-        questions.entry(leader).or_default().insert(key, offsets);
+        requests.entry(leader).or_default().insert(key, offsets);
     }
-    let asked = questions.into_iter().map(async |(leader, wanted)| {
+    let asked = requests.into_iter().map(async |(leader, wanted)| {
         let is_unknown = |key: &NamedPartition, offset: &Offset| {
             previous.get(key).is_none_or(|known| !known.times.contains_key(offset))
         };
         let unknown = |(key, offsets): (&NamedPartition, &BTreeSet<Offset>)| {
             (key.clone(), offsets.iter().copied().filter(|offset| is_unknown(key, offset)).collect())
         };
-        let question: Question = wanted.iter().map(unknown).collect();
-        let mut answer = ask_leader(services, leader, question).await.unwrap_or_default();
+        let request: EndsRequest = wanted.iter().map(unknown).collect();
+        let mut answer = ask_leader(services, leader, request).await.unwrap_or_default();
         for (key, found) in &mut answer {
             let (Some(known), Some(wanted)) = (previous.get(key), wanted.get(key)) else { continue };
             let still_wanted = known.times.iter().filter(|(offset, _)| wanted.contains(offset));
@@ -72,10 +72,10 @@ pub async fn find_ends(
 }
 
 /// The ends of partitions that this broker leads.
-async fn read_ends(services: &Arc<Services>, question: Question) -> PartitionEnds {
-    let read = seam::read_file_data((services.clone(), question), |(services, question)| {
+async fn read_ends(services: &Arc<Services>, request: EndsRequest) -> PartitionEnds {
+    let read = seam::read_file_data((services.clone(), request), |(services, request)| {
         let image = services.broker.metadata.image();
-        let ends = question.iter().filter_map(|(key, offsets)| {
+        let ends = request.iter().filter_map(|(key, offsets)| {
             let end = read_end(services, &image, key, offsets)?;
             Some((key.clone(), end))
         });
@@ -100,19 +100,24 @@ fn read_end(
 }
 
 /// `None` if the leader does not respond, or is replaced.
-async fn ask_leader(services: &Arc<Services>, leader: BrokerId, question: Question) -> Option<PartitionEnds> {
-    match services.leaders.route(|image| leader_of_any(image, leader, question.keys()))? {
-        LeaderRoute::Local => Some(read_ends(services, question).await),
+async fn ask_leader(
+    services: &Arc<Services>,
+    leader: BrokerId,
+    request: EndsRequest,
+) -> Option<PartitionEnds> {
+    match services.leaders.route(|image| leader_of_any(image, leader, request.keys()))? {
+        LeaderRoute::Local => Some(read_ends(services, request).await),
         LeaderRoute::Remote(leader) => {
-            let response = leader_calls::send(&leader, &request(&question), VERSION, RESPONSE_TIMEOUT).await;
-            Some(ends_in(response.ok()?, &question))
+            let response =
+                leader_calls::send(&leader, &list_offsets(&request), VERSION, RESPONSE_TIMEOUT).await;
+            Some(ends_in(response.ok()?, &request))
         }
     }
 }
 
-fn request(question: &Question) -> ListOffsetsRequest {
+fn list_offsets(request: &EndsRequest) -> ListOffsetsRequest {
     let mut topics: Vec<ListOffsetsTopic> = vec![];
-    for ((topic, partition), offsets) in question {
+    for ((topic, partition), offsets) in request {
         if topics.last().is_none_or(|last| *last.name.0 != **topic) {
             let name = TopicName(StrBytes::from_string(topic.clone()));
             topics.push(ListOffsetsTopic::default().with_name(name));
@@ -125,13 +130,13 @@ fn request(question: &Question) -> ListOffsetsRequest {
     ListOffsetsRequest::default().with_replica_id(WireBrokerId(-1)).with_topics(topics)
 }
 
-fn ends_in(response: ListOffsetsResponse, question: &Question) -> PartitionEnds {
+fn ends_in(response: ListOffsetsResponse, request: &EndsRequest) -> PartitionEnds {
     let mut ends = PartitionEnds::default();
     for topic in response.topics {
         for partition in topic.partitions.iter().filter(|partition| partition.error_code == 0) {
             let key = (topic.name.to_string(), partition.partition_index);
             let times = partition.unknown_tagged_fields.get(&RECORD_TIMES).cloned().unwrap_or_default();
-            let offsets = question.get(&key).into_iter().flatten().copied();
+            let offsets = request.get(&key).into_iter().flatten().copied();
             let times = offsets.zip(decode_numbers(&times)).filter(|(_, time)| *time >= 0).collect();
             ends.insert(key, PartitionEnd { end: partition.offset, times });
         }

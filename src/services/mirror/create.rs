@@ -49,7 +49,7 @@ impl Mirror {
             copied_acls,
         };
         let old = self.definition().ok().filter(|_| is_failback).map(|old| Box::new((*old).clone()));
-        let _order = self.services.mirrors.order.lock().await;
+        let _switchover = self.services.mirrors.switchover.lock().await;
         self.edit_all(vec![MirrorEdit::Define { old, new: Some(Box::new(new)) }]).await?;
         if let Err(error) = self.fail_back(&rejoined, &renewed, confirmed).await {
             self.edit_all(self.cancellations()).await?;

@@ -11,18 +11,18 @@ mod cursor;
 mod failback;
 mod fetcher;
 mod groups;
-mod orders;
 mod problems;
 mod promote;
 mod report;
+mod requests;
 mod router;
 mod status;
 mod supervisor;
 mod topics;
 
-pub use orders::serve;
 pub use problems::problems;
 pub use report::{ObservedMirror, local_positions, observe};
+pub use requests::serve;
 
 use super::Services;
 use super::access::acls::{RecentDenials, log_refusal, refusal};
@@ -56,7 +56,7 @@ pub struct Mirrors {
     /// Held while offsets are compared and written, so that an older pass cannot undo that of a promotion.
     written: tokio::sync::Mutex<groups::GroupPositions>,
     /// Held during a promotion or a failback.
-    order: tokio::sync::Mutex<()>,
+    switchover: tokio::sync::Mutex<()>,
     denials: Mutex<RecentDenials>,
 }
 

@@ -22,7 +22,7 @@ pub fn problems(services: &Services) -> Vec<Problem> {
         return found;
     }
     let (now, is_busy) =
-        (services.broker.clock.now().wall.unix_ms(), services.mirrors.order.try_lock().is_err());
+        (services.broker.clock.now().wall.unix_ms(), services.mirrors.switchover.try_lock().is_err());
     for topic in image.topics.iter().filter(|topic| topic.is_read_only()) {
         let Some(link) = &topic.mirror else { continue };
         found.extend(stranded(&image, &topic.name, link).filter(|_| !is_busy));

@@ -32,20 +32,20 @@ struct Baseline {
 impl Mirror {
     pub(super) async fn promote(
         &self,
-        order: MirrorPromotion,
+        request: MirrorPromotion,
         report: &mut MirrorReport,
     ) -> MirrorResult<()> {
-        let names = NamePatterns { include: order.topics.clone(), exclude: vec![] }.compile()?;
+        let names = NamePatterns { include: request.topics.clone(), exclude: vec![] }.compile()?;
         let (mut findings, mut baseline) = (SyncFindings::default(), None);
-        if !order.is_failover {
+        if !request.is_failover {
             baseline = Some(self.baseline(&names, &mut findings).await?);
             sleep(QUIET_TIME).await;
         }
-        report.topics = self.select(&order.topics, &names).await?;
+        report.topics = self.select(&request.topics, &names).await?;
         if let Some(baseline) = &mut baseline {
             let written = self.services.mirrors.written.lock().await.clone();
             let groups = self.check_groups(baseline, &mut findings).await?;
-            if !order.is_confirmed {
+            if !request.is_confirmed {
                 // The plan names the groups whose offsets do not follow.
                 self.sync_groups(&groups, &baseline.topics, &written, MirrorState::Following, &mut findings)
                     .await?;
@@ -54,12 +54,12 @@ impl Mirror {
             self.check_starts(baseline, &report.topics, &mut findings).await?;
             self.check_schedules(&names, &mut findings);
         }
-        if order.is_confirmed && findings.errors().is_empty() {
-            let _order = self.services.mirrors.order.lock().await;
+        if request.is_confirmed && findings.errors().is_empty() {
+            let _switchover = self.services.mirrors.switchover.lock().await;
             let outcome = self.switch(baseline, &mut report.topics, &mut findings).await;
             self.edit_all(self.cancellations()).await?;
             outcome?;
-            if order.topics.is_empty() && findings.errors().is_empty() {
+            if request.topics.is_empty() && findings.errors().is_empty() {
                 self.end().await?;
             }
         }

@@ -37,7 +37,7 @@ pub struct ObservedSchedule {
     pub target: String,
     /// The partition counts of the schedule and its target, if both exist.
     pub partition_counts: Option<(i32, i32)>,
-    pub figures: ScheduleStats,
+    pub stats: ScheduleStats,
     /// Several attempts in a row have failed.
     pub is_stopped: bool,
     pub is_paused: bool,
@@ -66,7 +66,7 @@ pub struct LedSchedule {
 
 #[derive(Default)]
 struct Status {
-    figures: ScheduleStats,
+    stats: ScheduleStats,
     /// The time of the first failure since the last success.
     failing_since: Option<Mono>,
     /// The reason of the last failure, once the failures have lasted for [`STOPPED_AFTER`].
@@ -136,10 +136,10 @@ impl LedSchedule {
 
     pub fn observe(&self) -> ObservedSchedule {
         let status = self.status.lock();
-        let (figures, stopped_by) = (status.figures, status.stopped_by.clone());
+        let (stats, stopped_by) = (status.stats, status.stopped_by.clone());
         drop(status);
         let image = self.context.producer.broker.metadata.image();
-        let foreseen = self.check_target(&image, &self.target).err().filter(|_| figures.waiting > 0);
+        let foreseen = self.check_target(&image, &self.target).err().filter(|_| stats.waiting > 0);
         let remedy =
             || format!("check the replicas and the limits of {} and {}", self.replica.topic(), self.target);
         let partition_count = |name: &str| image.topics.by_name(name).map(|topic| topic.partition_count());
@@ -148,7 +148,7 @@ impl LedSchedule {
             partition: self.replica.id().partition,
             target: self.target.clone(),
             partition_counts: partition_count(self.replica.topic()).zip(partition_count(&self.target)),
-            figures,
+            stats,
             is_stopped: stopped_by.is_some(),
             is_paused: self.mode() == ScheduleMode::Paused,
             is_full: self.replica.is_full_schedule(),
@@ -252,8 +252,8 @@ impl ScheduleHost for LedSchedule {
         yield_now().await;
         let mut downloads = self.replica.downloads();
         loop {
-            let question = self.replica.clone();
-            let read = seam::read_file_data(question, move |log| read(log, from, below, max_bytes)).await;
+            let input = self.replica.clone();
+            let read = seam::read_file_data(input, move |log| read(log, from, below, max_bytes)).await;
             match (read.map_or(Err(ErrorCode::KafkaStorageError), |(_, found)| found), &mut downloads) {
                 (Err(ErrorCode::OffsetMovedToTieredStorage), Some(downloads)) => downloads.progress().await,
                 (found, _) => return found,
@@ -346,9 +346,9 @@ impl ScheduleHost for LedSchedule {
         );
     }
 
-    fn report(&self, figures: ScheduleStats) {
-        self.replica.note_pending(figures.waiting + figures.uncommitted, figures.applied);
-        self.status.lock().figures = figures;
+    fn report(&self, stats: ScheduleStats) {
+        self.replica.note_pending(stats.waiting + stats.uncommitted, stats.applied);
+        self.status.lock().stats = stats;
     }
 }
 

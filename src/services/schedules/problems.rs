@@ -5,7 +5,7 @@ use common::problems::Problem;
 
 impl ObservedSchedule {
     pub fn problems(&self) -> Vec<Problem> {
-        let ObservedSchedule { topic, partition, target, figures, .. } = self;
+        let ObservedSchedule { topic, partition, target, stats, .. } = self;
         let mut problems = vec![];
         if self.is_paused {
             let remedy = format!("drave topic set {topic} --reset drave.schedule.paused");
@@ -19,9 +19,9 @@ impl ObservedSchedule {
                 Problem::new(problem, "due records are not delivered", &obstacle.remedy).topic(target);
             problems.push(if self.is_stopped { problem } else { problem.warning() });
         }
-        if figures.set_aside > 0 {
+        if stats.set_aside > 0 {
             problems.push(Problem::new(
-                format!("schedule {topic}-{partition} has set aside {} of its records", figures.set_aside),
+                format!("schedule {topic}-{partition} has set aside {} of its records", stats.set_aside),
                 "the target topic rejected these records",
                 format!("drave topic set-aside {topic} shows why; then add --resend or --discard"),
             ));

@@ -2,7 +2,7 @@
 
 use crate::services::Services;
 use crate::services::lag::group_lag::{GroupLag, PartitionLag};
-use crate::services::lag::partition_ends::{PartitionEnds, Question, find_ends};
+use crate::services::lag::partition_ends::{EndsRequest, PartitionEnds, find_ends};
 use common::types::{ErrorCode, Offset, SharePartitionKey, ShareStateSummary, TopicPartition};
 use coordinator::group::command::{ListGroups, ListedGroup};
 use coordinator::group::share::states::ShareGroupStates;
@@ -65,8 +65,8 @@ pub async fn ends(services: &Arc<Services>, summaries: &Summaries) -> BTreeMap<T
     };
     let started = summaries.iter().filter(|(_, summary)| is_started(summary));
     let names: BTreeMap<_, _> = started.filter_map(|(at, _)| Some((name(at)?, *at))).collect();
-    let question: Question = names.keys().map(|name| (name.clone(), BTreeSet::new())).collect();
-    let found = find_ends(services, question, &PartitionEnds::new()).await;
+    let request: EndsRequest = names.keys().map(|name| (name.clone(), BTreeSet::new())).collect();
+    let found = find_ends(services, request, &PartitionEnds::new()).await;
     found.into_iter().filter_map(|(name, found)| Some((*names.get(&name)?, found.end))).collect()
 }
 
@@ -95,8 +95,8 @@ async fn partition_lags(services: &Arc<Services>, group: &str) -> Option<Vec<Par
         summaries.into_iter().filter_map(|(at, found)| Some((name(at)?, found.ok()))).collect();
     let starts =
         named.iter().filter_map(|(name, found)| Some((name.clone(), [found.as_ref()?.start_offset?].into())));
-    let question: Question = starts.collect();
-    let ends = find_ends(services, question, &PartitionEnds::new()).await;
+    let request: EndsRequest = starts.collect();
+    let ends = find_ends(services, request, &PartitionEnds::new()).await;
     let lags = named.into_iter().map(|(name, summary)| {
         let found = ends.get(&name);
         let end = found.map(|found| found.end);

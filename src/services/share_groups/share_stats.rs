@@ -20,7 +20,7 @@ pub struct SharedPartition {
     pub group: String,
     pub topic: Arc<str>,
     pub partition: i32,
-    pub figures: ShareStats,
+    pub stats: ShareStats,
     /// The time of the oldest unacknowledged record in milliseconds since the epoch. `None` if there is none, or if it
     /// is unknown.
     pub unacknowledged_since: Option<i64>,
@@ -40,15 +40,15 @@ pub async fn run(services: Arc<Services>) {
 }
 
 fn shared_partitions(services: &Arc<Services>) -> Vec<SharedPartition> {
-    let read = |(key, figures)| shared_partition(services, key, figures);
-    services.share_leader.figures().into_iter().filter_map(read).collect()
+    let read = |(key, stats)| shared_partition(services, key, stats);
+    services.share_leader.stats().into_iter().filter_map(read).collect()
 }
 
 /// `None` if this broker has lost the partition.
 fn shared_partition(
     services: &Services,
     key: SharePartitionKey,
-    figures: ShareStats,
+    stats: ShareStats,
 ) -> Option<SharedPartition> {
     let replica = services.broker.replicas.get(key.partition).ok()?;
     let time = |offset| replica.timestamp_at(offset).ok().flatten();
@@ -56,8 +56,8 @@ fn shared_partition(
         group: key.group,
         topic: replica.topic().clone(),
         partition: key.partition.partition,
-        figures,
-        unacknowledged_since: figures.oldest_unacknowledged.and_then(time),
+        stats,
+        unacknowledged_since: stats.oldest_unacknowledged.and_then(time),
     })
 }
 

@@ -157,7 +157,7 @@ fn records_that_cannot_be_copied_are_named_and_do_not_stop_the_others() {
 }
 
 #[test]
-fn partitions_that_kafka_has_set_aside_are_imported() {
+fn partitions_that_kafka_has_marked_as_stray_are_imported() {
     let (old, expected) = stopped_node();
     let new = Broker::start(&[]);
     let data = old.data();

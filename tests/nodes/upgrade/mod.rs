@@ -1,5 +1,6 @@
 //! Upgrades from earlier releases, and downgrades.
 
 mod feature_levels;
+mod released_paths;
 mod releases_page;
 mod rolling;

@@ -8,7 +8,7 @@ use storage::disk::{Disk, Open};
 
 const BACKUP: &str = "/backup";
 /// Keeps the metadata log while the data beside it is replaced.
-const ASIDE: &str = "/aside";
+const SAVED_DIR: &str = "/aside";
 
 /// Restored part of the disks.
 #[derive(Clone, Copy, Debug)]
@@ -36,7 +36,7 @@ impl Part {
 pub fn restore(disk: &FaultDisk, part: Part) {
     let keeps_metadata = matches!(part, Part::Data);
     if keeps_metadata {
-        disk.rename(Path::new(METADATA_DIR), Path::new(ASIDE)).expect("a metadata log");
+        disk.rename(Path::new(METADATA_DIR), Path::new(SAVED_DIR)).expect("a metadata log");
     }
     for path in part.paths() {
         disk.remove(Path::new(path)).expect("a log directory");
@@ -45,7 +45,7 @@ pub fn restore(disk: &FaultDisk, part: Part) {
     if keeps_metadata {
         // The backup has a metadata log too.
         let _ = disk.remove(Path::new(METADATA_DIR));
-        disk.rename(Path::new(ASIDE), Path::new(METADATA_DIR)).expect("a metadata log");
+        disk.rename(Path::new(SAVED_DIR), Path::new(METADATA_DIR)).expect("a metadata log");
     }
     sync(disk);
 }

@@ -24,7 +24,7 @@ pub fn run(seed: u64) -> Outcome {
     let world = &mut cluster.world;
     let (_phase, old) = client(seed, world);
     let new = start_standby(seed, world, &old, world.setup.clone());
-    order(world, &new, &format!("mirror create m --from-bootstrap {}", bootstrap(&old)));
+    run_command(world, &new, &format!("mirror create m --from-bootstrap {}", bootstrap(&old)));
     let (end, mut nemesis) = (world.now() + DURATION, Nemesis::new(world));
     while world.now() < end {
         nemesis.step(world);
@@ -59,30 +59,31 @@ pub fn fail_over_and_back(world: &mut World, old: &Client, new: &Client) {
     await_standby(world);
     let copied = compare(world);
     assert!(copied > 0, "the mirror has copied nothing");
-    order(world, new, "mirror failover m");
+    run_command(world, new, "mirror failover m");
     for replica in replicas(standby(world)).into_iter().filter(|it| it.published_offsets().leads) {
         let is_stable =
             |_: &mut World| replica.published_offsets().last_stable == replica.published_offsets().log_end;
         assert!(world.run_until(TIMEOUT, is_stable), "a transaction stays open in {}", replica.name());
     }
-    (0..4).for_each(|nth| order(world, new, &format!("produce {} --partition {}", TOPICS[0].0, nth % 2)));
+    (0..4)
+        .for_each(|nth| run_command(world, new, &format!("produce {} --partition {}", TOPICS[0].0, nth % 2)));
     separate(world, old, new, false);
     fail_back(world, old, new);
     assert!(compare(world) > copied, "the standby's records have not returned");
-    order(world, old, &format!("produce {}", TOPICS[0].0));
+    run_command(world, old, &format!("produce {}", TOPICS[0].0));
 }
 
 fn fail_back(world: &mut World, old: &Client, new: &Client) {
     let absent = world.rng.below(world.places.len());
     world.kill(absent);
-    order(world, old, &format!("mirror create back --failback --from-bootstrap {}", bootstrap(new)));
+    run_command(world, old, &format!("mirror create back --failback --from-bootstrap {}", bootstrap(new)));
     world.start(absent);
     wait_until_healthy(world);
     crash(world);
     if world.setup.reminders.is_some() {
-        order(world, new, &format!("topic set {} drave.schedule.paused=true", reminders::SCHEDULE));
+        run_command(world, new, &format!("topic set {} drave.schedule.paused=true", reminders::SCHEDULE));
     }
-    order(world, old, "mirror promote back");
+    run_command(world, old, "mirror promote back");
     wait_until_healthy(world);
     let ends = |world: &World| {
         Vec::from_iter(replicas(world).iter().map(|it| (it.name(), it.published_offsets().high_watermark)))
@@ -121,7 +122,7 @@ pub fn separate(world: &World, old: &Client, new: &Client, is_cut: bool) {
 }
 
 /// Repeats a command until it succeeds, as an operator would.
-fn order(world: &mut World, client: &Client, line: &str) {
+fn run_command(world: &mut World, client: &Client, line: &str) {
     let deadline = world.now() + TIMEOUT;
     world.note(line);
     while let Err(error) = world.complete(command::run(client, line)) {

@@ -17,7 +17,7 @@ const MAX_START_DELAY: usize = 3_000;
 /// Duration of each observation, ms.
 const OBSERVATION: u64 = 12_000;
 /// Keeps the lost metadata until it is restored.
-const ASIDE: &str = "/aside";
+const SAVED_DIR: &str = "/aside";
 /// Log message of a node that forms a cluster, and of every node that knows why no decision is made.
 const BEGINS: &str = "forming a new cluster";
 const WHY: &str = "2 of 3 voters have lost their metadata";
@@ -81,7 +81,7 @@ fn lose(world: &mut World, roles: &Roles, latest: usize) {
     let id = world.places[wiped].hardware.id;
     assert!(world.votes.lose(id.into()), "the operator has not described the quorum yet");
     [DIR, OTHER_DIR].iter().for_each(|dir| world.wipe(wiped, dir));
-    rename(world, restored, METADATA_DIR, ASIDE);
+    rename(world, restored, METADATA_DIR, SAVED_DIR);
     for at in [wiped, restored] {
         let late = world.rng.below(latest) as u64;
         world.run_until(late, |_| false);
@@ -94,7 +94,7 @@ fn restore(world: &mut World, roles: &Roles) {
     world.note(&format!("the metadata of place {} is restored", roles.restored));
     world.kill(roles.restored);
     world.wipe(roles.restored, METADATA_DIR);
-    rename(world, roles.restored, ASIDE, METADATA_DIR);
+    rename(world, roles.restored, SAVED_DIR, METADATA_DIR);
     world.start(roles.restored);
 }
 

@@ -14,6 +14,7 @@ pub enum MirrorRequest {
     Show(Option<String>),
     Change {
         name: String,
+        /// The field's name is part of the JSON format.
         order: Box<MirrorChangeRequest>,
     },
 }
@@ -57,7 +58,7 @@ pub struct MirrorReport {
     pub topics: Vec<MirroredTopic>,
     pub plan: Vec<PlannedCopy>,
     pub notes: Vec<String>,
-    /// The reasons why an order has failed.
+    /// The reasons why a request has failed.
     pub errors: Vec<String>,
 }
 

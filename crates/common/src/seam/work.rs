@@ -100,20 +100,20 @@ pub async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + '
     }
 }
 
-/// Runs `answer` on this thread if all files that it reads are in the page cache, otherwise on a separate thread, so
-/// that this one never waits for a disk. Returns `question` with the result. `None` after a panic or during shutdown.
-pub async fn read_file_data<Q: Send + 'static, A: Send + 'static>(
-    question: Q,
-    answer: impl Fn(&Q) -> A + Send + 'static,
-) -> Option<(Q, A)> {
-    if let Some(answered) = without_blocking(|| answer(&question)) {
-        return Some((question, answered));
+/// Runs `read` on this thread if all files that it reads are in the page cache, otherwise on a separate thread, so
+/// that this one never waits for a disk. Returns `input` with the result. `None` after a panic or during shutdown.
+pub async fn read_file_data<I: Send + 'static, O: Send + 'static>(
+    input: I,
+    read: impl Fn(&I) -> O + Send + 'static,
+) -> Option<(I, O)> {
+    if let Some(output) = without_blocking(|| read(&input)) {
+        return Some((input, output));
     }
-    let answered = blocking(move || {
-        let answered = catch_panic(|| answer(&question))?;
-        Some((question, answered))
+    let output = blocking(move || {
+        let output = catch_panic(|| read(&input))?;
+        Some((input, output))
     });
-    answered.await.ok().flatten()
+    output.await.ok().flatten()
 }
 
 /// Whether callers may use several threads.

@@ -47,10 +47,10 @@ fn run(world: &mut World, words: &Words<'_>) -> Vec<String> {
         "resume" => world.state.lock().mode = ScheduleMode::Delivering,
         "expire-producers" => world.state.lock().producers.clear(),
         "delete-before" => world.state.lock().log_start = number(),
-        "aside" => return vec![format!("{} set aside", world.state.lock().figures.set_aside)],
+        "aside" => return vec![format!("{} set aside", world.state.lock().stats.set_aside)],
         "delete-target" => world.state.lock().target += 1,
         "log" => return vec![format!("begins with {}", world.state.lock().log_start)],
-        "show" => return vec![format!("{} wait", world.state.lock().figures.waiting)],
+        "show" => return vec![format!("{} wait", world.state.lock().stats.waiting)],
         kind => panic!("no step {kind}"),
     }
     world.run();

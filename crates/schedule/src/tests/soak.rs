@@ -129,7 +129,7 @@ impl Facts {
                 None => assert_eq!(arrived.len(), 1, "{sent:?} is lost"),
             }
         }
-        assert_eq!(world.state.lock().figures.set_aside, self.invalid);
+        assert_eq!(world.state.lock().stats.set_aside, self.invalid);
         assert!(arrivals.is_empty(), "nobody has sent {arrivals:?}");
     }
 }

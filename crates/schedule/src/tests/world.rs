@@ -75,7 +75,7 @@ pub struct State {
     /// The target is removed from the settings while the next batch is under way.
     pub ends_at_send: bool,
     has_failed: bool,
-    pub figures: ScheduleStats,
+    pub stats: ScheduleStats,
 }
 
 type Leader = Pin<Box<dyn Future<Output = ()>>>;
@@ -118,7 +118,7 @@ impl World {
             late_cancellation: None,
             ends_at_send: false,
             has_failed: false,
-            figures: ScheduleStats::default(),
+            stats: ScheduleStats::default(),
         };
         let state = Arc::new(Mutex::new(state));
         World { leader: lead(&state), state }
@@ -355,7 +355,7 @@ impl ScheduleHost for Host {
 
     fn note_malformed(&self, _: &[Offset]) {}
 
-    fn report(&self, figures: ScheduleStats) {
-        self.0.lock().figures = figures;
+    fn report(&self, stats: ScheduleStats) {
+        self.0.lock().stats = stats;
     }
 }

@@ -243,10 +243,15 @@ impl ShareLeader {
     }
 
     /// The share partitions that are loaded.
-    pub fn figures(&self) -> BTreeMap<SharePartitionKey, ShareStats> {
+    pub fn stats(&self) -> BTreeMap<SharePartitionKey, ShareStats> {
         let groups = self.groups.lock();
         let led = groups.by_name.values().flat_map(|group| group.partitions.values());
-        led.filter_map(|led| Some((led.key().clone(), led.figures()?))).collect()
+        led.filter_map(|led| Some((led.key().clone(), led.stats()?))).collect()
+    }
+
+    #[deprecated = "use `stats`"]
+    pub fn figures(&self) -> BTreeMap<SharePartitionKey, ShareStats> {
+        self.stats()
     }
 
     /// The failures since the last call. A partition can occur several times.
@@ -284,10 +289,15 @@ impl ShareLeader {
             || self.session_memory.available_permits() < 2 * SESSION_BYTES
     }
 
-    /// The figures of one share partition. `None` if it is not loaded.
-    pub fn figures_of(&self, group: &str, at: TopicPartition) -> Option<ShareStats> {
+    /// The statistics of one share partition. `None` if it is not loaded.
+    pub fn stats_of(&self, group: &str, at: TopicPartition) -> Option<ShareStats> {
         let groups = self.groups.lock();
-        groups.by_name.get(group)?.partitions.get(&at)?.figures()
+        groups.by_name.get(group)?.partitions.get(&at)?.stats()
+    }
+
+    #[deprecated = "use `stats_of`"]
+    pub fn figures_of(&self, group: &str, at: TopicPartition) -> Option<ShareStats> {
+        self.stats_of(group, at)
     }
 
     /// The role of this broker in a partition has changed, or its leader epoch.

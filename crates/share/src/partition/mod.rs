@@ -51,7 +51,7 @@ pub struct SharePartition {
     redelivered: u64,
 }
 
-/// Figures for metrics and tools. Counters begin when the partition is loaded.
+/// Statistics for metrics and tools. Counters begin when the partition is loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShareStats {
     /// Every record below it is finished.
@@ -269,7 +269,7 @@ impl SharePartition {
         }
     }
 
-    pub fn figures(&self) -> ShareStats {
+    pub fn stats(&self) -> ShareStats {
         let (start_offset, end) = (self.ranges.start(), self.ranges.end());
         ShareStats {
             start_offset,
@@ -283,6 +283,11 @@ impl SharePartition {
             is_breaker_open: self.breaker.is_open(),
             stuck_members: self.stuck_members().count(),
         }
+    }
+
+    #[deprecated = "use `stats`"]
+    pub fn figures(&self) -> ShareStats {
+        self.stats()
     }
 
     fn delivers(&self) -> bool {

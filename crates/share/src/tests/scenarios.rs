@@ -221,19 +221,19 @@ impl Runner {
     }
 
     fn show(&self) -> Vec<String> {
-        let figures = self.partition.figures();
+        let stats = self.partition.stats();
         let mut said = vec![format!(
             "start {}, {} in flight, {} locked, {} finished, {} redelivered, {} dead letters{}{}",
-            figures.start_offset,
-            figures.in_flight,
-            figures.locked,
-            figures.delivery_complete_count,
-            figures.redelivered,
-            figures.dead_letters,
-            if figures.waits_for_dead_letters { ", waits for dead letters" } else { "" },
-            if figures.is_breaker_open { ", the breaker is open" } else { "" }
+            stats.start_offset,
+            stats.in_flight,
+            stats.locked,
+            stats.delivery_complete_count,
+            stats.redelivered,
+            stats.dead_letters,
+            if stats.waits_for_dead_letters { ", waits for dead letters" } else { "" },
+            if stats.is_breaker_open { ", the breaker is open" } else { "" }
         )];
-        let mut from = figures.start_offset;
+        let mut from = stats.start_offset;
         while from < self.partition.ranges.end() {
             let found = self.partition.ranges.get(from);
             said.push(format!("{} {}", name(found.offsets), self.describe(found.delivery)));

@@ -410,19 +410,19 @@ impl World {
         let next = self.partition.next_read(self.now, self.log_end);
         assert_eq!(next, self.twin.next_read(self.now, self.log_end));
         assert_eq!(next.map(|read| read.first), self.model.next_read(self.log_end));
-        let figures = self.partition.figures();
-        assert_eq!(figures.start_offset, self.model.start);
-        assert_eq!(figures.delivery_complete_count, self.model.finished());
-        assert_eq!(figures.is_breaker_open, self.model.breaker.is_open());
-        assert!(figures.start_offset >= self.facts.start, "the start offset falls");
-        self.facts.start = figures.start_offset;
-        assert_eq!(figures, self.twin.figures());
+        let stats = self.partition.stats();
+        assert_eq!(stats.start_offset, self.model.start);
+        assert_eq!(stats.delivery_complete_count, self.model.finished());
+        assert_eq!(stats.is_breaker_open, self.model.breaker.is_open());
+        assert!(stats.start_offset >= self.facts.start, "the start offset falls");
+        self.facts.start = stats.start_offset;
+        assert_eq!(stats, self.twin.stats());
         assert_eq!(ranges(&self.partition), ranges(&self.twin));
         if self.write.is_none() && !self.partition.ranges.summary().has_change {
             let loaded = Model::load(&self.saved.read(), self.limits);
             assert_eq!(
-                self.model.without_locks(figures.start_offset),
-                loaded.without_locks(figures.start_offset)
+                self.model.without_locks(stats.start_offset),
+                loaded.without_locks(stats.start_offset)
             );
         }
     }
@@ -430,7 +430,7 @@ impl World {
     /// One member accepts everything that it gets.
     fn finish(&mut self) {
         for _ in 0..1000 {
-            if self.partition.figures().start_offset >= self.log_end {
+            if self.partition.stats().start_offset >= self.log_end {
                 break;
             }
             self.run(&Op::Commit);
@@ -440,7 +440,7 @@ impl World {
             self.run(&Op::Answer { member: 0, types: vec![1] });
             self.run(&Op::Wait { ms: LOCK_MS });
         }
-        assert_eq!(self.partition.figures().start_offset, self.log_end, "not all records end");
+        assert_eq!(self.partition.stats().start_offset, self.log_end, "not all records end");
         let Facts { answered, gone, deliveries, .. } = &self.facts;
         for offset in (0..self.log_end).filter(|offset| !answered.contains(offset) && !gone.contains(offset))
         {

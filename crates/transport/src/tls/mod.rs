@@ -14,7 +14,7 @@ mod key_source;
 mod key_store;
 mod pem;
 mod private_key;
-mod protection;
+mod server_security;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -26,7 +26,10 @@ pub use authority::report_own_certificates;
 pub use certificate::distinguished_name;
 pub use handshake_config::{ClientTls, ServerTls, TlsError};
 pub use key_store::{export_key, export_trusted};
-pub use protection::{InvalidProtection, ListenerProtection, ReloadError};
+pub use server_security::{InvalidSecurity, ReloadError, ServerSecurity};
 pub use stream::{Output, OwnedInput, OwnedOutput, Stream, StreamInput};
 pub use tls_stream::{HandshakeError, is_alert};
 pub use unverified::{HEALTH_CHECK, unverified_tls};
+
+// Released names.
+pub use server_security::{InvalidSecurity as InvalidProtection, ServerSecurity as ListenerProtection};

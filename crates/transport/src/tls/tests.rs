@@ -4,7 +4,7 @@ mod authorities;
 mod provider;
 
 use super::handshake_config::{ClientTls, ServerTls, TlsError};
-use super::protection::{ListenerProtection, ReloadError};
+use super::server_security::{ReloadError, ServerSecurity};
 use super::tls_stream::HandshakeError;
 use super::{OwnedInput, OwnedOutput, Stream, certificate::distinguished_name};
 use base64::Engine;
@@ -196,10 +196,10 @@ fn a_new_certificate_keeps_its_names_unless_they_may_change() {
         tls: Some(settings(authority.key_store(name, hosts, 4000), None)),
         mechanisms: vec![],
     };
-    let protection = ListenerProtection::new(&listener("node", &["a", "b"])).unwrap();
+    let security = ServerSecurity::new(&listener("node", &["a", "b"])).unwrap();
     let reload = |settings, (distinguished_name, fewer_alternative_names)| {
         let allowed = NameChanges { distinguished_name, fewer_alternative_names };
-        protection.read_again(&settings, allowed).map(|new| protection.replace(&new))
+        security.read_again(&settings, allowed).map(|new| security.replace(&new))
     };
     reload(listener("node", &["a", "b", "c"]), (false, false)).unwrap();
     let refused = reload(listener("node", &["a", "c"]), (true, false));

@@ -65,7 +65,7 @@ pub const ACTIVITY: i32 = 10_004;
 pub const BACKUP: i32 = 10_005;
 /// Likewise, for a broker that needs another one to take part in a backup or a restore.
 pub const BACKUP_STEP: i32 = 10_006;
-/// Likewise, with an order for the balancer or `null`. The response has the balancer's report.
+/// Likewise, with a request for the balancer or `null`. The response has the balancer's report.
 pub const BALANCER: i32 = 10_007;
 /// Likewise, for the balancer to ask a broker for its disk space, and the size and traffic of its replicas.
 pub const BROKER_LOAD: i32 = 10_008;

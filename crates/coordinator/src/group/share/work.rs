@@ -29,7 +29,7 @@ pub struct ShareWorkQueue {
     due: Deadlines<String>,
     /// By group.
     under_way: HashMap<String, WorkUnderWay>,
-    /// The question of the task for more work.
+    /// The request of the task for more work.
     task: Option<Ticket<Vec<ShareStateWork>>>,
     /// In the order of their timeouts. At most one for each group.
     waiting: VecDeque<WaitingAdmin>,
@@ -139,7 +139,7 @@ impl ShareWorkQueue {
 }
 
 impl GroupMachine {
-    /// Asks for work for the share coordinators. There is one such question at a time. It is answered once the log has
+    /// Asks for work for the share coordinators. There is one such request at a time. It is answered once the log has
     /// the changes that led to the work. Work without an outcome is offered again after
     /// `group.share.initialize.retry.interval.ms`.
     pub fn await_share_work(&mut self, ticket: Ticket<Vec<ShareStateWork>>, now: Now) -> GroupOutput {

@@ -282,7 +282,7 @@ fn steer_balancer(words: &Words<'_>) -> SteerBalancer {
     SteerBalancer(match words.0[0] {
         "cancel" => BalancerRequest::Cancel,
         "resume" => BalancerRequest::Resume,
-        _ => BalancerRequest::Drain(words.number("drain").expect("an order")),
+        _ => BalancerRequest::Drain(words.number("drain").expect("a request")),
     })
 }
 

@@ -80,8 +80,8 @@ impl LedPartition {
         loop {
             let own = self.inner.lock().settings.auto_offset_reset;
             let reset = if self.log.is_queue_of(self.group()) { AutoOffsetReset::Earliest } else { own };
-            let (question, downloads) = ((self.log.clone(), self.clock.now().wall), self.log.downloads());
-            let read = seam::read_file_data(question, move |(log, now)| log.first_offset(reset, *now)).await;
+            let (input, downloads) = ((self.log.clone(), self.clock.now().wall), self.log.downloads());
+            let read = seam::read_file_data(input, move |(log, now)| log.first_offset(reset, *now)).await;
             match read.map_or(Err(ErrorCode::KafkaStorageError), |(_, found)| found) {
                 Err(ErrorCode::OffsetNotAvailable) => {
                     let published = self.log.published().clone();

@@ -164,8 +164,13 @@ impl LedPartition {
     }
 
     /// `None` until the state is loaded, and after the end.
+    pub fn stats(&self) -> Option<ShareStats> {
+        self.inner.lock().state.as_ref().map(SharePartition::stats)
+    }
+
+    #[deprecated = "use `stats`"]
     pub fn figures(&self) -> Option<ShareStats> {
-        self.inner.lock().state.as_ref().map(SharePartition::figures)
+        self.stats()
     }
 
     /// The failures since the last call.
@@ -179,14 +184,14 @@ impl LedPartition {
     pub fn problems(&self) -> Vec<ShareProblem> {
         let inner = self.inner.lock();
         let Some(state) = &inner.state else { return vec![] };
-        let figures = state.figures();
-        let unwritten = inner.write_failure.clone().filter(|_| figures.waits_for_dead_letters);
-        let needs_copies = figures.start_offset < self.log.published().current().log_start;
+        let stats = state.stats();
+        let unwritten = inner.write_failure.clone().filter(|_| stats.waits_for_dead_letters);
+        let needs_copies = stats.start_offset < self.log.published().current().log_start;
         let problems = [
             unwritten.map(ShareProblem::UnwrittenDeadLetters),
             inner.read_failure.clone().filter(|_| needs_copies).map(ShareProblem::UnreadableDeadLetters),
             (inner.lost_copies > 0).then_some(ShareProblem::DeletedDeadLetters(inner.lost_copies)),
-            figures.is_breaker_open.then_some(ShareProblem::OpenBreaker),
+            stats.is_breaker_open.then_some(ShareProblem::OpenBreaker),
         ];
         let stuck = state.stuck_members().map(|member| ShareProblem::StuckMember(member.to_owned()));
         problems.into_iter().flatten().chain(stuck).collect()
@@ -329,8 +334,8 @@ impl LedPartition {
 
 impl Inner {
     fn failures(&self) -> FailureCounts {
-        let figures = self.state.as_ref().map(SharePartition::figures);
-        let loaded = figures.map_or([0; 2], |figures| [figures.redelivered, figures.dead_letters]);
+        let stats = self.state.as_ref().map(SharePartition::stats);
+        let loaded = stats.map_or([0; 2], |stats| [stats.redelivered, stats.dead_letters]);
         [0, 1].map(|kind| self.unloaded_failures[kind] + loaded[kind])
     }
 

@@ -104,8 +104,8 @@ impl LedPartition {
         if let Some(copies) = &reading.copies {
             return Box::pin(self.fetch_copies(session, room, copies, &reading.checks)).await;
         }
-        let (question, downloads) = ((self.log.clone(), reading.wanted), self.log.downloads());
-        let read = seam::read_file_data(question, |(log, wanted)| log.read(wanted)).await;
+        let (input, downloads) = ((self.log.clone(), reading.wanted), self.log.downloads());
+        let read = seam::read_file_data(input, |(log, wanted)| log.read(wanted)).await;
         match read.map_or(Err(ErrorCode::KafkaStorageError), |(_, found)| found) {
             Ok(found) => {
                 let withheld = reading.checks.clone().withheld(&found).await;

@@ -160,8 +160,8 @@ impl Runner {
         written.iter().for_each(|DeadLetters { offsets, delivery_count, reason }| {
             self.say(format!("{} #{delivery_count} {reason:?}", show(*offsets)));
         });
-        let figures = self.leader.figures();
-        let stopped = figures.values().filter(|figures| figures.waits_for_dead_letters).count();
+        let stats = self.leader.stats();
+        let stopped = stats.values().filter(|stats| stats.waits_for_dead_letters).count();
         if stopped > 0 {
             self.say(format!("{stopped} stopped"));
         }

@@ -2,7 +2,7 @@
 
 use super::{Authority, settings};
 use crate::sasl::{Login, LoginStep, TokenError};
-use crate::tls::ListenerProtection;
+use crate::tls::ServerSecurity;
 use crate::tls::handshake_config::ServerTls;
 use common::seam::net::{TcpListener, listen};
 use common::types::Wall;
@@ -61,8 +61,8 @@ fn listener(authority: &Authority, port: u16) -> ListenerSecurity {
 }
 
 /// Whether the listener knows the key that the token names.
-fn knows_key(protection: &ListenerProtection) -> bool {
-    let login = Login::new(protection.sasl().unwrap());
+fn knows_key(security: &ServerSecurity) -> bool {
+    let login = Login::new(security.sasl().unwrap());
     login.begin("OAUTHBEARER", false);
     let message = format!("n,,\u{1}auth=Bearer {TOKEN}\u{1}\u{1}");
     match login.continue_with(message.as_bytes(), Wall::from_unix_ms(0), |_| None) {
@@ -79,19 +79,19 @@ async fn the_keys_of_a_provider_stay_while_it_is_down() {
     let settings_of_node = listener(&authority, socket.local_addr().unwrap().port());
     let tls = settings(authority.key_store("provider", &["localhost"], 4000), None);
     let provider = tokio::spawn(serve(socket, ServerTls::new(&tls).unwrap()));
-    let protection = ListenerProtection::new(&settings_of_node).unwrap();
-    while !knows_key(&protection) {
+    let security = ServerSecurity::new(&settings_of_node).unwrap();
+    while !knows_key(&security) {
         tokio::task::yield_now().await;
     }
     provider.abort();
     assert!(provider.await.unwrap_err().is_cancelled());
     let reload = |settings: &ListenerSecurity| {
-        protection.replace(&protection.read_again(settings, NameChanges::default()).unwrap());
+        security.replace(&security.read_again(settings, NameChanges::default()).unwrap());
     };
     reload(&settings_of_node);
-    assert!(knows_key(&protection));
+    assert!(knows_key(&security));
     let mut other = settings_of_node;
     other.mechanisms[0].tokens.as_mut().unwrap().signed.as_mut().unwrap().issuer = "other".into();
     reload(&other);
-    assert!(!knows_key(&protection), "the keys belong to another provider");
+    assert!(!knows_key(&security), "the keys belong to another provider");
 }

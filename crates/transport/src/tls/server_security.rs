@@ -1,4 +1,4 @@
-//! The protection of a listener. It can change while clients are connected, for later connections.
+//! The TLS and SASL state of a listener. It can change while clients are connected, for later connections.
 
 use super::handshake_config::{IdentityChange, ServerTls, TlsError};
 use super::key_source::{self, KeySourceError};
@@ -8,7 +8,7 @@ use config::security::{ListenerSecurity, MechanismSettings, NameChanges, SignedT
 use std::sync::Arc;
 
 #[derive(Debug, Default)]
-pub struct ListenerProtection {
+pub struct ServerSecurity {
     tls: ArcSwapOption<ServerTls>,
     sasl: ArcSwapOption<SaslServer>,
     keys: ArcSwapOption<ProviderKeys>,
@@ -23,7 +23,7 @@ struct ProviderKeys {
 
 /// Settings of a listener that cannot be honoured.
 #[derive(Debug, thiserror::Error)]
-pub enum InvalidProtection {
+pub enum InvalidSecurity {
     #[error(transparent)]
     Tls(#[from] TlsError),
     #[error("cannot load the OAUTHBEARER public keys (JWKS): {0}")]
@@ -34,7 +34,7 @@ pub enum InvalidProtection {
 #[derive(Debug, thiserror::Error)]
 pub enum ReloadError {
     #[error(transparent)]
-    Invalid(#[from] InvalidProtection),
+    Invalid(#[from] InvalidSecurity),
     #[error(transparent)]
     Identity(#[from] IdentityChange),
 }
@@ -53,24 +53,24 @@ impl ProviderKeys {
     }
 }
 
-impl ListenerProtection {
+impl ServerSecurity {
     /// Must run inside a tokio runtime if OAUTHBEARER is enabled.
-    pub fn new(settings: &ListenerSecurity) -> Result<ListenerProtection, InvalidProtection> {
-        ListenerProtection::after(settings, None)
+    pub fn new(settings: &ListenerSecurity) -> Result<ServerSecurity, InvalidSecurity> {
+        ServerSecurity::after(settings, None)
     }
 
     /// `present`: the keys that the listener has now.
     fn after(
         settings: &ListenerSecurity,
         present: Option<&ProviderKeys>,
-    ) -> Result<ListenerProtection, InvalidProtection> {
+    ) -> Result<ServerSecurity, InvalidSecurity> {
         let tls = settings.tls.as_ref().map(ServerTls::new).transpose()?;
         let has_sasl = !settings.mechanisms.is_empty();
         let signed = |enabled: &MechanismSettings| enabled.tokens.as_ref()?.signed.clone();
         let signed = settings.mechanisms.iter().find_map(signed);
         let provider = signed.map(|signed| ProviderKeys::open(signed, present)).transpose()?;
         let keys = provider.as_ref().map_or_else(Arc::default, |provider| provider.keys.clone());
-        Ok(ListenerProtection {
+        Ok(ServerSecurity {
             tls: ArcSwapOption::from_pointee(tls),
             sasl: ArcSwapOption::from_pointee(has_sasl.then(|| SaslServer::new(settings, keys))),
             keys: ArcSwapOption::from_pointee(provider),
@@ -90,28 +90,28 @@ impl ListenerProtection {
         self.keys.load_full().map(|provider| provider.keys.clone())
     }
 
-    /// Reads key stores again. The result takes effect with [`ListenerProtection::replace`].
+    /// Reads key stores again. The result takes effect with [`ServerSecurity::replace`].
     pub fn read_again(
         &self,
         settings: &ListenerSecurity,
         allowed: NameChanges,
-    ) -> Result<ListenerProtection, ReloadError> {
-        let new = ListenerProtection::after(settings, self.keys.load().as_deref())?;
+    ) -> Result<ServerSecurity, ReloadError> {
+        let new = ServerSecurity::after(settings, self.keys.load().as_deref())?;
         if let (Some(old), Some(new)) = (self.tls(), new.tls()) {
             old.compare(&new, allowed)?;
         }
         Ok(new)
     }
 
-    /// Reads only the trust store again. The result takes effect with [`ListenerProtection::replace`].
-    pub fn with_current_trust(&self, settings: &ListenerSecurity) -> Result<ListenerProtection, TlsError> {
+    /// Reads only the trust store again. The result takes effect with [`ServerSecurity::replace`].
+    pub fn with_current_trust(&self, settings: &ListenerSecurity) -> Result<ServerSecurity, TlsError> {
         let tls =
             self.tls().zip(settings.tls.as_ref()).map(|(tls, settings)| tls.with_current_trust(settings));
-        Ok(ListenerProtection { tls: ArcSwapOption::from_pointee(tls.transpose()?), ..Default::default() })
+        Ok(ServerSecurity { tls: ArcSwapOption::from_pointee(tls.transpose()?), ..Default::default() })
     }
 
     /// Takes over `new` for later connections. A listener neither gains nor loses TLS or SASL.
-    pub fn replace(&self, new: &ListenerProtection) {
+    pub fn replace(&self, new: &ServerSecurity) {
         if let (Some(_), Some(tls)) = (self.tls(), new.tls()) {
             self.tls.store(Some(tls));
         }

@@ -34,9 +34,10 @@ pub async fn serve(services: &Arc<Services>, request: MirrorRequest, user: Confi
                 .notes
                 .extend(late_records(&image, &name, &findings).into_iter().map(|problem| problem.summary));
         }
-        MirrorRequest::Change { name, order } => {
-            tracing::info!(mirror = ?name, ?order, principal = ?user.principal, "a mirror has received an order");
-            let outcome = Mirror { services: services.clone(), name }.change(*order, user, &mut report).await;
+        MirrorRequest::Change { name, order: request } => {
+            tracing::info!(mirror = ?name, ?request, principal = ?user.principal, "a mirror has received a request");
+            let outcome =
+                Mirror { services: services.clone(), name }.change(*request, user, &mut report).await;
             report.errors.extend(outcome.err().map(|error| error.to_string()));
         }
     }
@@ -46,7 +47,7 @@ pub async fn serve(services: &Arc<Services>, request: MirrorRequest, user: Confi
 impl Mirror {
     async fn change(
         &self,
-        order: MirrorChangeRequest,
+        request: MirrorChangeRequest,
         user: ConfigRequester,
         report: &mut MirrorReport,
     ) -> MirrorResult<()> {
@@ -55,13 +56,13 @@ impl Mirror {
                 "mirrors require drave.version 6: once all nodes run this release, run drave feature upgrade";
             return Err(why.to_owned().into());
         }
-        match order {
+        match request {
             MirrorChangeRequest::Create(creation) => self.create(creation, user, report).await,
             MirrorChangeRequest::Promote(promotion) => self.promote(promotion, report).await,
             MirrorChangeRequest::Set { source, options } => self.set(source, options, user).await,
             MirrorChangeRequest::Pause => self.check_running()?.redefine(|it| it.is_paused = true).await,
             MirrorChangeRequest::Resume => {
-                let _order = self.services.mirrors.order.lock().await;
+                let _switchover = self.services.mirrors.switchover.lock().await;
                 self.edit_all(self.cancellations()).await?;
                 self.check_running()?.redefine(|it| it.is_paused = false).await
             }

@@ -1,5 +1,4 @@
-//! The TLS and SASL protection of this node's listeners and of its connections to other nodes, and its changes at run
-//! time.
+//! The TLS and SASL state of this node's listeners and of its connections to other nodes. It can change at run time.
 
 use super::trust_stores::TrustStoreFiles;
 use config::security::ListenerSecurity;
@@ -11,13 +10,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use storage::sync::Mutex;
 use transport::dialer::Dialers;
-use transport::tls::{InvalidProtection, ListenerProtection, ReloadError, TlsError, report_own_certificates};
+use transport::tls::{InvalidSecurity, ReloadError, ServerSecurity, TlsError, report_own_certificates};
 
-/// Clones share the protections.
+/// Clones share their state.
 #[derive(Clone, Debug, Default)]
-pub struct Protections {
+pub struct NodeSecurity {
     /// By name. Listeners with PLAINTEXT are absent.
-    listeners: Arc<BTreeMap<String, Arc<ListenerProtection>>>,
+    listeners: Arc<BTreeMap<String, Arc<ServerSecurity>>>,
     dialers: Dialers,
     has_rejected_settings: Arc<AtomicBool>,
     /// Locked during each change, so that one cannot undo another.
@@ -26,12 +25,12 @@ pub struct Protections {
     trust_store_error: Arc<Mutex<Option<String>>>,
 }
 
-/// A listener that cannot be protected as configured.
+/// A listener that cannot be secured as configured.
 #[derive(Debug, thiserror::Error)]
 #[error("listener {listener}: {reason}")]
-pub struct ProtectionError {
+pub struct ListenerSecurityError {
     listener: String,
-    reason: InvalidProtection,
+    reason: InvalidSecurity,
 }
 
 /// A change that a running listener refuses.
@@ -60,20 +59,20 @@ fn is_same(new: &SharedValues, present: &SharedValues) -> bool {
     }
 }
 
-impl Protections {
+impl NodeSecurity {
     /// `dialers` open the connections to other nodes.
-    pub fn new(config: &BrokerConfig, dialers: Dialers) -> Result<Protections, ProtectionError> {
+    pub fn new(config: &BrokerConfig, dialers: Dialers) -> Result<NodeSecurity, ListenerSecurityError> {
         let trust_stores = Arc::new(Mutex::new(TrustStoreFiles::read(&config.security)));
-        let protect = |(name, settings): (&String, &ListenerSecurity)| {
-            let failed = |reason| ProtectionError { listener: name.clone(), reason };
-            Ok((name.clone(), Arc::new(ListenerProtection::new(settings).map_err(failed)?)))
+        let secure = |(name, settings): (&String, &ListenerSecurity)| {
+            let failed = |reason| ListenerSecurityError { listener: name.clone(), reason };
+            Ok((name.clone(), Arc::new(ServerSecurity::new(settings).map_err(failed)?)))
         };
-        let listeners = config.security.listeners.iter().map(protect).collect::<Result<_, _>>()?;
-        Ok(Protections { listeners: Arc::new(listeners), dialers, trust_stores, ..Protections::default() })
+        let listeners = config.security.listeners.iter().map(secure).collect::<Result<_, _>>()?;
+        Ok(NodeSecurity { listeners: Arc::new(listeners), dialers, trust_stores, ..NodeSecurity::default() })
     }
 
-    /// The protection of a listener. That of a listener with PLAINTEXT is empty.
-    pub fn of(&self, listener: &str) -> Arc<ListenerProtection> {
+    /// The security of a listener. That of a listener with PLAINTEXT is empty.
+    pub fn of(&self, listener: &str) -> Arc<ServerSecurity> {
         self.listeners.get(listener).cloned().unwrap_or_default()
     }
 
@@ -188,9 +187,8 @@ mod tests {
 
     #[test]
     fn each_new_reason_to_reject_a_trust_store_is_logged_once() {
-        let protections = Protections::default();
-        let is_logged =
-            |error: Option<&str>| protections.new_trust_store_error(error.map(Into::into)).is_some();
+        let security = NodeSecurity::default();
+        let is_logged = |error: Option<&str>| security.new_trust_store_error(error.map(Into::into)).is_some();
         let errors = [Some("empty"), Some("empty"), Some("wrong CA"), None, Some("wrong CA")];
         assert_eq!(errors.map(is_logged), [true, false, true, false, true]);
     }
@@ -210,15 +208,15 @@ mod tests {
         ]);
         let layers = Layers { fixed, ..Layers::default() };
         let config = BrokerConfig::new(layers, HostEnvironment::default()).unwrap();
-        let protections = Protections::new(&config, Dialers::new(&config.security).unwrap()).unwrap();
-        let first = || protections.of("FIRST").tls().unwrap();
+        let security = NodeSecurity::new(&config, Dialers::new(&config.security).unwrap()).unwrap();
+        let first = || security.of("FIRST").tls().unwrap();
         let present = first();
         let reload = |of_second: &str| {
             let own = settings(&[
                 ("listener.name.first.ssl.keystore.location", &key),
                 ("listener.name.second.ssl.keystore.location", of_second),
             ]);
-            protections.reload(&config, &own, &MetadataImage::default(), false)
+            security.reload(&config, &own, &MetadataImage::default(), false)
         };
         assert!(
             reload("/absent.pem")

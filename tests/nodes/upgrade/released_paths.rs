@@ -1,0 +1,30 @@
+//! Compiles only while public items that have moved or were renamed are reachable under their released paths.
+
+#![allow(unused_imports, deprecated)]
+
+use cli::{
+    Acl, BatchTransaction, ClientError, ClusterClient, ClusterTopic, CommandError, ConfigOwner,
+    ConsoleClient, ConsoleCommand, DescribedConfig, GroupRecordDecoder, HostAnswer, HostBroker, KafkaTool,
+    MetadataLogCheck, MirroredSettings, OffsetAt, PartitionPlace, ProgressSample, RecordDecoder,
+    RecordFilter, SourceBatches, SourceFetch, SourceGroup, SourceTopic, ToolFailed, complete, kafka_tool,
+    registry_client, searchable, unknown_word,
+};
+use common::config::security::ListenerSecurity;
+use common::config::{BrokerConfig, TopicConfig};
+use common::mirror::MirrorOrder;
+use common::types::{BrokerId, UTF8_MARK, UTF16_MARKS, decode_text, utf16, whole_match, without_quotes};
+use coordinator::transaction::record::NamedPartition;
+use drave::api::is_internal;
+use drave::broker::BrokerError::Protection;
+use placement::report::BalancerOrder;
+use schedule::ScheduleFigures;
+use share::ShareFigures;
+use transport::tls::{InvalidProtection, ListenerProtection};
+
+const _: fn(&drave::api::ControllerContext) = |node| {
+    let _ = &node.protections;
+    let _ = net::BoundListener::protected_by;
+    let _ = share::SharePartition::figures;
+    let _ = share::leader::LedPartition::figures;
+    let _ = (share::leader::ShareLeader::figures, share::leader::ShareLeader::figures_of);
+};
