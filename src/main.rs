@@ -2,6 +2,7 @@
 
 #![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 
+mod log_filter;
 mod logging;
 mod signals;
 mod systemd;
@@ -20,7 +21,6 @@ use std::panic::PanicHookInfo;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use tracing::Level;
-use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -118,10 +118,8 @@ fn serve(args: &Args) -> ExitCode {
 }
 
 fn start_log() {
-    // `raft` logs the failures of openraft itself.
-    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info,openraft=off"));
     tracing_subscriber::fmt()
-        .with_env_filter(filter)
+        .with_env_filter(log_filter::from_env())
         .with_writer(|| logging::Events)
         .with_ansi(has_colours())
         .fmt_fields(logging::EscapedFields)

@@ -1,0 +1,96 @@
+//! Selects log lines by `RUST_LOG`. Filters name modules, so those that name a released path also apply to its new one.
+
+use tracing_subscriber::EnvFilter;
+
+/// `raft` logs the failures of openraft itself.
+const DEFAULT: &str = "info,openraft=off";
+
+/// Modules that log in a release, and the modules that write those lines now. A submodule needs no row.
+const MOVED: &[(&str, &str)] = &[
+    ("drave::services::auto_create", "drave::services::topics::auto_create"),
+    ("drave::services::markers", "drave::services::transactions::markers"),
+    ("drave::services::metadata_wait", "drave::services::topics::metadata_wait"),
+    ("drave::services::mirror::orders", "drave::services::mirror::requests"),
+    ("drave::services::protections", "drave::services::access::node_security"),
+    ("drave::services::share_state", "drave::services::share_groups::share_state"),
+    ("drave::services::share_work", "drave::services::share_groups::share_work"),
+];
+
+pub fn from_env() -> EnvFilter {
+    let filter = std::env::var(EnvFilter::DEFAULT_ENV).ok();
+    let filter = filter.and_then(|filter| EnvFilter::try_new(translate(&filter, MOVED)).ok());
+    filter.unwrap_or_else(|| EnvFilter::new(DEFAULT))
+}
+
+/// Repeats each directive, `target[span{field=value}]=level`, for the modules that have moved out of its target.
+///
+/// A target is any prefix of a path. The longest one that matches wins, and of equal ones the last. The copies are
+/// therefore sorted by the length of their original target, and precede the directives that the user has written.
+fn translate(filter: &str, moved: &[(&str, &str)]) -> String {
+    let mut directives: Vec<_> = filter.split(',').map(split_target).collect();
+    directives.sort_by_key(|(target, _)| target.len());
+    let mut copies = String::new();
+    for (target, rest) in directives {
+        for (_, new) in moved.iter().filter(|(old, new)| old.starts_with(target) && !new.starts_with(target))
+        {
+            copies.extend([*new, rest, ","]);
+        }
+    }
+    copies + filter
+}
+
+fn split_target(directive: &str) -> (&str, &str) {
+    directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::path::Path;
+
+    const EXAMPLE: &[(&str, &str)] = &[("a::old", "a::new")];
+
+    #[test]
+    fn directives_that_no_move_affects_are_unchanged() {
+        for filter in ["", DEFAULT, "a=debug,", "a::new=off", "a::older=off", "[span{id=1}]=trace"] {
+            assert_eq!(translate(filter, EXAMPLE), filter);
+        }
+    }
+
+    #[test]
+    fn a_copy_keeps_the_span_the_fields_and_the_level() {
+        for rest in ["", "=debug", "[span]", "[{id}]=off", "[span{path=a::old}]=trace"] {
+            for target in ["a::old", "a::o"] {
+                let filter = format!("warn,{target}{rest}");
+                assert_eq!(translate(&filter, EXAMPLE), format!("a::new{rest},{filter}"));
+            }
+        }
+    }
+
+    #[test]
+    fn the_most_specific_directive_wins() {
+        for filter in [
+            "a::old=debug,a::o=off",
+            "a::o=off,a::old=debug",
+            "a::old=off,a::old=debug",
+            "a::new=debug,a::old=off",
+        ] {
+            let parsed = EnvFilter::try_new(translate(filter, EXAMPLE)).unwrap().to_string().to_lowercase();
+            assert!(parsed.contains("a::new=debug") && !parsed.contains("a::new=off"), "{filter}: {parsed}");
+        }
+    }
+
+    #[test]
+    fn the_new_modules_exist() {
+        for (_, new) in MOVED {
+            let (package, module) = new.split_once("::").unwrap();
+            let package =
+                package.strip_prefix("drave_").map_or(String::new(), |name| format!("crates/{name}"));
+            let path = Path::new(env!("CARGO_MANIFEST_DIR"))
+                .join(package)
+                .join("src")
+                .join(module.replace("::", "/"));
+            assert!(path.is_dir() || path.with_extension("rs").is_file(), "{new}");
+        }
+    }
+}
