@@ -1,6 +1,7 @@
 //! The list of topics.
 
 use crate::api::Context;
+use crate::http::query_parameter;
 use config::{CLEANUP_POLICY, Overrides, is_queue, schedule_target};
 use metadata::MetadataImage;
 use metadata::change::Operation;
@@ -92,15 +93,13 @@ fn min_insync(image: &MetadataImage, topic: &TopicImage) -> usize {
 }
 
 /// One page of the topics that the user may see. The query can have `from`, the name of the first topic, and `find`, a
-/// part of the names. Topic names have no characters that URLs escape.
+/// part of the names.
 pub fn list(cx: &Context, query: &str) -> impl Serialize {
-    let parameter = |name: &str| {
-        let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
-        pairs.find(|(key, _)| *key == name).map_or("", |(_, value)| value)
-    };
+    let parameter = |name: &str| query_parameter(query, name).unwrap_or_default();
+    let from = parameter("from");
     let part = parameter("find").to_lowercase();
     let image = cx.image();
-    let visible = cx.topics(&image, parameter("from"), Operation::Describe);
+    let visible = cx.topics(&image, &from, Operation::Describe);
     let mut found = visible.filter(|topic| topic.name.to_lowercase().contains(&part));
     let topics = found.by_ref().take(PAGE).map(|topic| TopicRow::new(&image, topic)).collect();
     TopicPage { topics, next: found.next().map(|topic| topic.name.clone()) }

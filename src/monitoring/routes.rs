@@ -2,7 +2,7 @@
 
 use super::Monitoring;
 use super::names::NamingRules;
-use crate::http::{HttpResponse, HttpRoutes, plain_text, with_type};
+use crate::http::{HttpResponse, HttpRoutes, plain_text, query_parameter, with_type};
 use hyper::StatusCode;
 use std::future::ready;
 
@@ -27,8 +27,8 @@ impl Monitoring {
 
 /// Ignores unknown parameters, as scrapers add their own.
 fn metrics(monitoring: &Monitoring, query: &str) -> HttpResponse {
-    let wanted = query.split('&').find_map(|parameter| parameter.strip_prefix("names="));
-    match wanted.map_or(Some(NamingRules::default()), NamingRules::parse) {
+    let wanted = query_parameter(query, "names");
+    match wanted.as_deref().map_or(Some(NamingRules::default()), NamingRules::parse) {
         Some(names) => with_type(METRICS, StatusCode::OK, monitoring.metrics(names)),
         None => {
             plain_text(StatusCode::BAD_REQUEST, "invalid names parameter: use strimzi, confluent or jmx\n")

@@ -199,15 +199,10 @@ impl Content {
     /// Takes at most `left` bytes, and subtracts them.
     fn new(bytes: &[u8], left: &mut usize) -> Content {
         let text = str::from_utf8(bytes).ok().map(|text| text[..text.floor_char_boundary(*left)].to_owned());
-        let hex = text.is_none().then(|| hex(&bytes[..bytes.len().min(*left)]));
+        let hex = text.is_none().then(|| hex::encode(&bytes[..bytes.len().min(*left)]));
         *left = left.saturating_sub(bytes.len());
         Content { text, hex, avro: None, undecoded: None, bytes: bytes.len() }
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    let digit = |value: u8| char::from(b"0123456789abcdef"[usize::from(value)]);
-    bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
 }
 
 #[cfg(test)]

@@ -2,17 +2,17 @@
 //! parser.
 #![no_main]
 
-use common::config::security::{
+use common::types::Wall;
+use config::security::{
     ClientAuth, KeyLocation, ListenerSecurity, Mechanism, MechanismSettings, PrincipalRules, SignedTokens,
     StoreSettings, StoreSource, TlsSettings, TlsVersion, TokenSettings,
 };
-use common::config::{BrokerConfig, HostEnvironment, Layers, Secret};
-use transport::sasl::{Login, SaslServer, ScramAccount, ScramLogin, TokenKeys};
-use transport::tls::{ClientTls, distinguished_name};
-use common::types::Wall;
+use config::{BrokerConfig, HostEnvironment, Layers, Secret};
 use libfuzzer_sys::fuzz_target;
 use std::sync::Arc;
 use std::time::Duration;
+use transport::sasl::{Login, SaslServer, ScramAccount, ScramLogin, TokenKeys};
+use transport::tls::{ClientTls, distinguished_name};
 
 /// Tokens may be unsigned, so that their claims are read.
 fn token_settings() -> TokenSettings {
@@ -68,7 +68,8 @@ fn read_keys(text: &[u8]) {
     let login = Login::new(Arc::new(SaslServer::new(&listener, keys)));
     login.begin(mechanism.name(), false);
     // An ES256 token with the claims {}.
-    let token = [b"n,,\x01auth=Bearer eyJhbGciOiJFUzI1NiJ9.e30.".as_slice(), &[b'A'; 86], b"\x01\x01"].concat();
+    let token =
+        [b"n,,\x01auth=Bearer eyJhbGciOiJFUzI1NiJ9.e30.".as_slice(), &[b'A'; 86], b"\x01\x01"].concat();
     login.continue_with(&token, Wall::from_unix_ms(0), |_| None);
 }
 

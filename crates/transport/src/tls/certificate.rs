@@ -41,7 +41,7 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
     match (name, text(value)) {
         (Some((_, name)), Some(text)) => format!("{name}={}", escaped(&text)),
         (name, _) => {
-            let hex: String = der(value).iter().map(|byte| format!("{byte:02x}")).collect();
+            let hex = hex::encode(der(value));
             format!("{}=#{hex}", name.map_or(oid.as_str(), |(_, name)| name))
         }
     }

@@ -46,8 +46,7 @@ fn encryption(text: &str) -> Option<(PemEncryption, &str)> {
     let (cipher, rest) = text.split_once(',')?;
     let digits = if cipher.starts_with("DES") { 16 } else { 32 };
     let (iv, body) = rest.split_at_checked(digits)?;
-    let byte = |at: usize| u8::from_str_radix(iv.get(at..at + 2)?, 16).ok();
-    let iv = (0..digits).step_by(2).map(byte).collect::<Option<Vec<u8>>>()?;
+    let iv = hex::decode(iv).ok()?;
     Some((PemEncryption { cipher: cipher.to_owned(), iv }, body))
 }
 
