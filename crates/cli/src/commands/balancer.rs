@@ -44,7 +44,7 @@ impl BalancerArgs {
     }
 
     pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
-        let (order, question) = match self.action {
+        let (request, question) = match self.action {
             BalancerAction::Status => return Ok(screen.show(status(cluster.balancer(None).await?))?),
             BalancerAction::Plan => {
                 return Ok(screen.show(forecast_table(&cluster.balancer(None).await?.nodes))?);
@@ -63,14 +63,14 @@ impl BalancerArgs {
             }
         };
         screen.announce(question)?;
-        let report = cluster.balancer(Some(order)).await?;
-        if order == BalancerRequest::Cancel && report.running > 0 {
+        let report = cluster.balancer(Some(request)).await?;
+        if request == BalancerRequest::Cancel && report.running > 0 {
             let count = report.running;
             return screen.incomplete(format!(
                 "the balancer is paused, but {count} moves of offline partitions remain"
             ));
         }
-        if order != BalancerRequest::Resume && report.phase == BalancerPhase::Disabled {
+        if request != BalancerRequest::Resume && report.phase == BalancerPhase::Disabled {
             screen.warn(
                 "the pause also holds once the balancer is enabled, until drave balancer resume".into(),
             )?;

@@ -117,7 +117,7 @@ impl MirrorArgs {
                 .await;
         }
         let present = command.options().await?;
-        let (order, question) = match self.action {
+        let (request, question) = match self.action {
             Promote(args) => return command.promote(args, false).await,
             Failover(args) => return command.promote(args, true).await,
             Set { source, options, .. } => (
@@ -133,7 +133,7 @@ impl MirrorArgs {
             _ => return command.show().await,
         };
         command.screen.announce(question)?;
-        check_errors(&command.send(order).await?)
+        check_errors(&command.send(request).await?)
     }
 }
 
@@ -149,10 +149,10 @@ impl MirrorCommand<'_> {
         options.or(has_topics.then(MirrorOptions::default)).ok_or_else(missing)
     }
 
-    async fn send(&mut self, order: MirrorChangeRequest) -> Result<MirrorReport, CommandError> {
+    async fn send(&mut self, request: MirrorChangeRequest) -> Result<MirrorReport, CommandError> {
         Ok(self
             .cluster
-            .mirror(&MirrorRequest::Change { name: self.name.clone(), order: Box::new(order) })
+            .mirror(&MirrorRequest::Change { name: self.name.clone(), order: Box::new(request) })
             .await?)
     }
 
@@ -200,7 +200,7 @@ impl MirrorCommand<'_> {
         PromotionArgs { topic: topics, yes, .. }: PromotionArgs,
         is_failover: bool,
     ) -> Result<(), CommandError> {
-        let order = |is_confirmed| {
+        let request = |is_confirmed| {
             MirrorChangeRequest::Promote(MirrorPromotion {
                 topics: topics.clone(),
                 is_failover,
@@ -210,7 +210,7 @@ impl MirrorCommand<'_> {
         let is_confirmed =
             if matches!(self.screen, Screen::Page(_)) { self.screen.is_confirmed() } else { yes };
         if !is_confirmed {
-            let plan = self.send(order(false)).await?;
+            let plan = self.send(request(false)).await?;
             check_errors(&plan)?;
             self.show_promotion(&plan, is_failover)?;
             let risk = if is_failover {
@@ -227,7 +227,7 @@ impl MirrorCommand<'_> {
             "the topics may be writable already: see drave mirror show {}",
             self.name
         ));
-        let mut report = self.send(order(true)).await?;
+        let mut report = self.send(request(true)).await?;
         report.topics.retain(|topic| topic.link.state.is_writable());
         if !report.topics.is_empty() || report.errors.is_empty() {
             self.show_promotion(&report, is_failover)?;

@@ -217,7 +217,7 @@ impl LossCause {
             partitions.extend(topic.leaders()?);
         }
         if let LossCause::Size(limit) = self
-            // The sizes omit remote records. Brokers without tiered storage may reject this question.
+            // The sizes omit remote records. Brokers without tiered storage may reject this request.
             && !matches!(records_before(cluster, &partitions, OffsetAt::LocalStart).await, Ok(1..))
             && let Ok(sizes) = ReplicaSizes::read(cluster).await
         {
