@@ -36,7 +36,7 @@ pub(super) const KEYS: &[Key] = &[
     ),
     int("broker.session.timeout.ms").default("350").doc(
         "How long a broker can go without a heartbeat before the controller fences it. The default is \
-             raised to at least four heartbeat intervals.",
+             raised to at least four heartbeat intervals if broker.heartbeat.interval.ms is set.",
     ),
     list("log.dir").default("drave-data").doc(
         "The log directory used if log.dirs is not set. A relative path is resolved against the working \
