@@ -5,6 +5,7 @@ use clap::ValueEnum;
 use serde_json::{Value, json};
 use std::io::{self, IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
+use unicode_width::UnicodeWidthStr;
 
 static STDOUT_CLOSED: AtomicBool = AtomicBool::new(false);
 
@@ -132,16 +133,20 @@ impl Table {
                     cells.map(|(column, value)| with_unit(column, value)).collect()
                 });
                 let lines: Vec<Vec<String>> = [header].into_iter().chain(rows).collect();
-                let width =
-                    |column: usize| lines.iter().map(|line| line[column].chars().count()).max().unwrap_or(0);
+                let width = |column: usize| lines.iter().map(|line| line[column].width()).max().unwrap_or(0);
                 let widths: Vec<usize> = (0..self.columns.len()).map(width).collect();
                 lines.iter().try_for_each(|line| {
-                    let cells = line.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
+                    let cells = line.iter().zip(&widths).map(|(cell, width)| padded(cell, *width));
                     writeln!(out, "{}", cells.collect::<Vec<_>>().join("  ").trim_end())
                 })
             }
         }
     }
+}
+
+/// Fills `width` columns of a terminal. `format!` would count characters, and a Chinese one takes two columns.
+fn padded(text: &str, width: usize) -> String {
+    text.to_owned() + &" ".repeat(width.saturating_sub(text.width()))
 }
 
 /// Puts the next output at the top of a terminal.
@@ -228,6 +233,14 @@ mod tests {
         ] {
             assert_eq!(written(&table, format), expected);
         }
+    }
+
+    #[test]
+    fn wide_and_combining_characters_are_aligned() {
+        let mut table = Table::new(&["group", "lag"]);
+        table.push(["订单处理".into(), 1.into()]);
+        table.push(["cafe\u{301}".into(), 2.into()]);
+        assert_eq!(table.to_text().unwrap(), "GROUP     LAG\n订单处理  1\ncafe\u{301}      2\n");
     }
 
     #[test]

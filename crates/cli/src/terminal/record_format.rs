@@ -199,10 +199,7 @@ fn json_value(bytes: Option<&[u8]>) -> Value {
     let Some(bytes) = bytes else { return Value::Null };
     match std::str::from_utf8(bytes) {
         Ok(text) => text.into(),
-        Err(_) => {
-            let hex = bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-            json!({ "hex": hex })
-        }
+        Err(_) => json!({ "hex": hex::encode(bytes) }),
     }
 }
 

@@ -70,16 +70,11 @@ fn bytes(content: Value) -> Result<Option<Vec<u8>>, String> {
         Value::Null => return Ok(None),
         Value::String(text) => Some(text.into_bytes()),
         Value::Object(fields) if fields.len() == 1 => {
-            fields.get("hex").and_then(Value::as_str).and_then(from_hex)
+            fields.get("hex").and_then(Value::as_str).and_then(|digits| hex::decode(digits).ok())
         }
         _ => None,
     };
     decoded.map(Some).ok_or_else(|| r#"a key or value must be a string, null or {"hex":"00ff"}"#.into())
-}
-
-fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: &u8| char::from(*byte).to_digit(16);
-    text.as_bytes().chunks(2).map(|pair| Some((digit(&pair[0])? << 4 | digit(pair.get(1)?)?) as u8)).collect()
 }
 
 #[cfg(test)]
