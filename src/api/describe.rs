@@ -115,6 +115,9 @@ async fn report(cx: &Context<Node>, name: &Bytes) -> Option<Bytes> {
     if name == tagged::PROBLEMS {
         return Some(problems::report(cx).into());
     }
+    if name == tagged::DAMAGE {
+        return Some(problems::damage_report(cx).into());
+    }
     let reports = cx.node.reports.clone();
     let name = String::from_utf8_lossy(name).into_owned();
     seam::run_blocking(move || reports.get()?(&name).map(Bytes::from)).await

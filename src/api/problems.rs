@@ -2,30 +2,45 @@
 
 use super::authorizer::Resource;
 use super::context::{Context, Node};
-use common::problems::{Problem, Severity};
+use common::problems::{Problem, ProblemSubject, Severity};
 use metadata::change::Operation;
-use transport::wire::tagged;
-
-/// The most problems that a report lists. One more line counts the others.
-const MAX_PROBLEMS: usize = 100;
+use serde_json::json;
+use transport::wire::tagged::{self, MAX_PROBLEMS};
 
 fn resources(problem: &Problem) -> impl Iterator<Item = Resource<'_>> {
     let topics = problem.topics.iter().map(|name| Resource::Topic(name));
     topics.chain(problem.groups.iter().map(|name| Resource::Group(name)))
 }
 
-fn line(Problem { severity, summary, consequence, remedy, kind, .. }: &Problem) -> String {
+fn line(Problem { severity, summary, consequence, remedy, kind, subject, .. }: &Problem) -> String {
     let severity = if *severity == Severity::Warning { tagged::WARNING } else { "problem" };
-    format!("{severity}\t{summary}\t{consequence}\t{remedy}\t{kind}\n")
+    format!("{severity}\t{summary}\t{consequence}\t{remedy}\t{kind}\t{}\n", json!(subject))
 }
 
-/// The report of the problems that the client may see.
 pub(super) fn report(cx: &Context<Node>) -> String {
+    lines(visible(cx))
+}
+
+pub(super) fn damage_report(cx: &Context<Node>) -> String {
+    damaged_partitions(&visible(cx))
+}
+
+/// The problems that the client may see.
+fn visible(cx: &Context<Node>) -> Vec<Problem> {
     let image = cx.node.metadata.image();
     let mut problems = cx.node.problems.check();
     problems
         .retain(|problem| resources(problem).all(|resource| cx.may(&image, Operation::Describe, resource)));
-    lines(problems)
+    problems
+}
+
+/// Has no limit, because commands take an unlisted replica for intact.
+fn damaged_partitions(problems: &[Problem]) -> String {
+    let damaged = problems.iter().filter_map(|problem| match &problem.subject {
+        Some(ProblemSubject::DamagedRecords { topic, partition }) => Some((topic, partition)),
+        _ => None,
+    });
+    json!(Vec::from_iter(damaged)).to_string()
 }
 
 fn lines(mut problems: Vec<Problem>) -> String {
@@ -46,11 +61,22 @@ mod tests {
     use super::*;
 
     #[test]
+    fn all_damage_is_reported_whatever_its_sentence() {
+        let damaged =
+            (0..150).map(|partition| ProblemSubject::DamagedRecords { topic: "t".into(), partition });
+        let subjects = damaged.chain([ProblemSubject::SuspectReplica { topic: "u".into(), partition: 0 }]);
+        let problems =
+            Vec::from_iter(subjects.map(|subject| Problem::new("reworded", "", "").about(subject)));
+        let expected = Vec::from_iter((0..150).map(|partition| ("t", partition)));
+        assert_eq!(damaged_partitions(&problems), json!(expected).to_string());
+    }
+
+    #[test]
     fn warnings_do_not_displace_problems() {
         let warnings = (0..150).map(|number| Problem::new(number.to_string(), "", "").warning());
         let report = lines(warnings.chain([Problem::new("full", "", "")]).collect());
         let lines: Vec<&str> = report.lines().collect();
-        assert_eq!((lines.len(), lines[0]), (MAX_PROBLEMS + 1, "problem\tfull\t\t\t"));
+        assert_eq!((lines.len(), lines[0]), (MAX_PROBLEMS + 1, "problem\tfull\t\t\t\tnull"));
         assert!(lines[MAX_PROBLEMS].starts_with("warning\ta node reports more problems: 51\t"));
     }
 }

@@ -1,6 +1,5 @@
 """The pre-stop hook, with scripted results of its commands. It needs only bash."""
 
-import re
 import tempfile
 from pathlib import Path
 
@@ -12,15 +11,9 @@ sleep() { :; }
 timeout() {
   [[ $* == *--in-sync* ]] || return 0
   echo >>checks
-  (($(wc -l <checks) > REFUSALS)) || { echo "error: $PROBLEM" >&2; return "$STATUS"; }
+  (($(wc -l <checks) > REFUSALS)) || { echo "$PROBLEM" >&2; return "$STATUS"; }
 }
 """
-
-
-def problem(words: str, node: int) -> str:
-    """The message of `drave ready` with these words, so that the test fails if the hook no longer recognises it."""
-    (message,) = re.findall(rf'format!\("(.*{words}.*)"\)', (ROOT / "crates/cli/src/operations/health.rs").read_text())
-    return str(message).format(node=node, other="node 3")
 
 
 def waits(pod: int, refusal: str, status: int = 1, refusals: int = 8) -> bool:
@@ -35,10 +28,12 @@ def waits(pod: int, refusal: str, status: int = 1, refusals: int = 8) -> bool:
 
 
 def check() -> None:
-    for refusal in (problem("is still a voter", 1), problem("controller .* is not responding", 1)):
+    # The second refusal of each pair is that of an earlier image.
+    for refusal in ("voter\t1\treworded\ndrave: reworded", "drave: controller 1 is not responding"):
         assert [pod for pod in range(4) if waits(pod, refusal)] == [0, 2], refusal
-    stale = problem("advertises belongs to", 1)
-    assert waits(0, stale) and not waits(3, stale)
+    for stale in ("address\t0\treworded", "drave: the address that node 1 advertises belongs to node 3"):
+        assert waits(0, stale) and not waits(3, stale)
+    assert not waits(0, "other\t-\tcontroller 1 is only mentioned")
     assert not waits(0, "node 3 is not serving clients")
     assert waits(0, "", status=124, refusals=4), "a timeout does not show that the voters are settled"
     assert not waits(0, "", status=124, refusals=5)

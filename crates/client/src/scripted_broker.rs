@@ -19,7 +19,7 @@ const VERSIONS: [(ApiKey, i16); 3] =
     [(ApiKey::Metadata, 9), (ApiKey::ListOffsets, 6), (ApiKey::DescribeLogDirs, 4)];
 
 /// The response to a request other than ApiVersions and Metadata. `None` if the broker hangs.
-type Script = fn(&ScriptedRequest) -> Option<Bytes>;
+pub type Script = fn(&ScriptedRequest) -> Option<Bytes>;
 
 pub struct ScriptedRequest {
     /// The number of requests that the script has received before.
@@ -29,12 +29,19 @@ pub struct ScriptedRequest {
 
 #[derive(Debug)]
 struct ScriptedBroker {
+    apis: Vec<(ApiKey, i16)>,
     script: Script,
     received: AtomicUsize,
 }
 
 pub async fn client_of(script: Script) -> ClusterClient {
-    ClusterClient::within(Arc::new(ScriptedBroker { script, received: AtomicUsize::new(0) })).await.unwrap()
+    client_with_apis(&[], script).await
+}
+
+/// The broker also serves these APIs, up to these versions.
+pub async fn client_with_apis(more: &[(ApiKey, i16)], script: Script) -> ClusterClient {
+    let broker = ScriptedBroker { apis: [&VERSIONS, more].concat(), script, received: AtomicUsize::new(0) };
+    ClusterClient::within(Arc::new(broker)).await.unwrap()
 }
 
 impl ScriptedRequest {
@@ -59,7 +66,7 @@ impl HostBroker for ScriptedBroker {
         let header = RequestHeader::decode(&mut frame, api.request_header_version(version)).unwrap();
         let request = ScriptedRequest { number: self.received.load(Ordering::Relaxed), header };
         let response = match api {
-            ApiKey::ApiVersions => request.respond(&api_versions()),
+            ApiKey::ApiVersions => request.respond(&api_versions(&self.apis)),
             ApiKey::Metadata => request.respond(&metadata()),
             _ => {
                 self.received.fetch_add(1, Ordering::Relaxed);
@@ -77,9 +84,9 @@ impl HostBroker for ScriptedBroker {
     }
 }
 
-fn api_versions() -> ApiVersionsResponse {
+fn api_versions(apis: &[(ApiKey, i16)]) -> ApiVersionsResponse {
     let range = |(api, max)| ApiVersion::default().with_api_key(api as i16).with_max_version(max);
-    ApiVersionsResponse::default().with_api_keys(VERSIONS.map(range).into())
+    ApiVersionsResponse::default().with_api_keys(apis.iter().copied().map(range).collect())
 }
 
 fn metadata() -> MetadataResponse {

@@ -5,6 +5,7 @@
 
 use crate::types::BrokerId;
 use config::HostPort;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use storage::sync::Mutex;
@@ -38,6 +39,22 @@ impl Severity {
     }
 }
 
+/// The part of a problem that programs act on. Its sentences are only for people.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ProblemSubject {
+    /// The replica on the reporting node has records that cannot be read.
+    DamagedRecords { topic: String, partition: i32 },
+    /// It has other damage, or was repaired recently.
+    SuspectReplica { topic: String, partition: i32 },
+    /// The certificate expires soon, or has expired.
+    Certificate { node: i32 },
+    /// The voter is silent, or is being replaced.
+    Voter { node: i32 },
+    /// The advertised address leads to another node.
+    Address { node: i32 },
+}
+
 /// A state that an administrator should change. Warnings sort last.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Problem {
@@ -50,6 +67,7 @@ pub struct Problem {
     pub kind: &'static str,
     pub topics: Vec<String>,
     pub groups: Vec<String>,
+    pub subject: Option<ProblemSubject>,
     key: String,
 }
 
@@ -75,6 +93,10 @@ impl Problem {
         self
     }
 
+    pub fn about(self, subject: ProblemSubject) -> Problem {
+        Problem { subject: Some(subject), ..self }
+    }
+
     /// A warning is shown, but does not make `drave status` fail.
     pub fn warning(self) -> Problem {
         Problem { severity: Severity::Warning, ..self }
@@ -87,7 +109,7 @@ impl Problem {
 
     /// The parts that stay the same while the problem lasts.
     fn identity(&self) -> Problem {
-        Problem { summary: String::new(), remedy: String::new(), ..self.clone() }
+        Problem { summary: String::new(), remedy: String::new(), subject: None, ..self.clone() }
     }
 }
 

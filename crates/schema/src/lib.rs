@@ -21,8 +21,12 @@ pub use source::{SchemaImports, SchemaReference, SchemaSource, SchemaType, Subje
 
 /// A schema or a value is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct SchemaError(String);
+#[error("{}{text}", if *.has_path { "field " } else { "" })]
+pub struct SchemaError {
+    text: Box<str>,
+    /// The text begins with the path of a field.
+    has_path: bool,
+}
 
 type SchemaResult<T> = Result<T, SchemaError>;
 
@@ -31,7 +35,7 @@ const MAX_VALUE_DEPTH: usize = 200;
 const TOO_DEEP: &str = "the value is nested too deeply";
 
 fn invalid(why: impl ToString) -> SchemaError {
-    SchemaError(abridged(why.to_string()))
+    SchemaError { text: abridged(why.to_string()).into(), has_path: false }
 }
 
 /// Messages quote their input, which can be huge.
@@ -42,9 +46,7 @@ fn abridged(mut text: String) -> String {
 
 impl SchemaError {
     fn in_field(self, name: &str) -> SchemaError {
-        match self.0.strip_prefix("field ") {
-            Some(inner) => invalid(format!("field {name}.{inner}")),
-            None => invalid(format!("field {name}: {self}")),
-        }
+        let separator = if self.has_path { "." } else { ": " };
+        SchemaError { has_path: true, ..invalid(format!("{name}{separator}{}", self.text)) }
     }
 }

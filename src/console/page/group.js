@@ -147,7 +147,10 @@ export async function group(view, name, chosen) {
       ),
       section(
         "Partitions",
-        show([], { headings: /^(rebalance|rates)/, empty: "No committed offsets for topics that you may describe." }),
+        show([], {
+          headings: ({ facts }) => facts.activity ?? [],
+          empty: "No committed offsets for topics that you may describe.",
+        }),
       ),
     );
   const listsLetters = found.kind === "share" && may.group("DescribeConfigs") && [...own, ...letters].every(mayRead);

@@ -10,13 +10,14 @@ import { TOPIC_COLUMNS, isInternal } from "./topics.js";
 
 const STATUS_INTERVAL = 10_000;
 
-/** The rows of `drave status`. */
-export function problemList(rows) {
-  const item = ([problem, consequence, remedy]) => {
-    const className = problem.startsWith("warning") ? "notice" : "notice bad";
+/** The table of `drave status`, or the problems that `isWanted` selects. */
+export function problemList({ rows, facts }, isWanted = () => true) {
+  const problems = rows.map((row, at) => ({ row, ...facts.problems[at] })).filter(isWanted);
+  const item = ({ row: [problem, consequence, remedy], isWarning }) => {
+    const className = isWarning ? "notice" : "notice bad";
     return element("li", { className }, element("strong", {}, problem), note(consequence), note(...withCode(remedy)));
   };
-  return rows.length > 0 && element("ul", { className: "problems" }, ...rows.map(item));
+  return problems.length > 0 && element("ul", { className: "problems" }, ...problems.map(item));
 }
 
 function status(verdict) {
@@ -24,9 +25,10 @@ function status(verdict) {
   const part = element("div", {}, list);
   const update = async () => {
     const results = await Promise.all([run(["status"]), run(["partition", "moving"])]).finally(() => replace(verdict));
-    const [{ rows }, moves] = results.map(({ tables }) => tables[0]);
+    const [found, moves] = results.map(({ tables }) => tables[0]);
+    const { rows } = found;
     replace(verdict, rows.length === 0 ? badge("✓ No problems", "good") : badge(plural(rows.length, "problem"), "bad"));
-    replace(list, problemList(rows), moves.rows.length > 0 && section("Ongoing reassignments", resultTable(moves)));
+    replace(list, problemList(found), moves.rows.length > 0 && section("Ongoing reassignments", resultTable(moves)));
   };
   keepCurrent(part, update, STATUS_INTERVAL);
   return part;

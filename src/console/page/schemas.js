@@ -67,7 +67,7 @@ export async function subject(view, name) {
     const [table] = (await run(words("list"))).tables;
     if (shown !== JSON.stringify(table)) {
       shown = JSON.stringify(table);
-      const current = /compatibility (\w+)/.exec(table.heading)?.[1].toLowerCase().replace("_", "-");
+      const current = table.facts.compatibility?.toLowerCase().replace("_", "-");
       for (const option of level.control.options) option.defaultSelected = option.value === current;
       const numbers = table.rows.map(([version]) => version);
       replace(content, note(...table.heading), resultTable(table), viewer(name, numbers));

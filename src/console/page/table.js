@@ -152,7 +152,7 @@ export function resultTable(result, { buttons, without = [], ...options } = {}) 
 }
 
 /** The output of a command, kept current. `headings` selects the lines to show above its table. */
-export function commandTable(words, { headings = /./, interval, ...options } = {}) {
+export function commandTable(words, { headings = ({ heading }) => heading, interval, ...options } = {}) {
   const [facts, place] = [element("div"), element("div", {}, loading())];
   const part = element("div", {}, facts, place);
   let shape = null;
@@ -161,7 +161,7 @@ export function commandTable(words, { headings = /./, interval, ...options } = {
       lines,
       tables: [result],
     } = await run(words);
-    replace(facts, ...result.heading.filter((line) => headings.test(line)).map((line) => note(line)));
+    replace(facts, ...headings(result).map((line) => note(line)));
     // The values decide which columns are numbers.
     const rows = named(result);
     const kinds = result.columns.map((name) => resultColumn(name, rows).kind).join();

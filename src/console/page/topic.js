@@ -63,10 +63,10 @@ async function partitions(view, topic, may) {
   );
   if (may.cluster("Describe")) {
     await attempt(damage, async () => {
-      const { rows } = (await run(["status"])).tables[0];
+      const [found] = (await run(["status"])).tables;
       replace(
         damage,
-        problemList(rows.filter(([problem]) => problem.match(/damaged replica of (\S+)-\d+[ :]/)?.[1] === topic)),
+        problemList(found, ({ damagedTopic }) => damagedTopic === topic),
       );
     });
   }

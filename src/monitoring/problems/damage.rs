@@ -1,7 +1,7 @@
 //! Damaged replicas on this broker, and their repairs.
 
 use crate::api::BrokerContext;
-use common::problems::{Problem, coordinator_loss, id_list};
+use common::problems::{Problem, ProblemSubject, coordinator_loss, id_list};
 use common::types::{BrokerId, Offset, Wall};
 use replication::partition::repair::{DamagedReplica, LastRepair, RepairState};
 use std::ops::Range;
@@ -16,13 +16,19 @@ pub(super) fn damaged_replicas(node: &BrokerContext) -> Vec<Problem> {
     node.replicas.repairs().damaged().iter().map(|replica| damaged_replica(node.id, replica)).collect()
 }
 
-/// The console and `drave partition move` recognise this problem by the beginning of its summary.
+/// The console and the commands of 0.4.0 recognise this problem by the beginning of its summary.
 fn damaged_replica(node: BrokerId, replica: &DamagedReplica) -> Problem {
     let name = format!("{}-{}", replica.topic, replica.id.partition);
     let offsets = at_offsets(&replica.ranges);
     let summary = format!("node {node} has a damaged replica of {name}{offsets}: {}", replica.cause);
     let (consequence, remedy) = consequence_and_remedy(node, replica);
-    Problem::new(summary, consequence, remedy).topic(&replica.topic).key(name)
+    let (topic, partition) = (replica.topic.to_string(), replica.id.partition);
+    let subject = if replica.ranges.is_empty() {
+        ProblemSubject::SuspectReplica { topic, partition }
+    } else {
+        ProblemSubject::DamagedRecords { topic, partition }
+    };
+    Problem::new(summary, consequence, remedy).about(subject).topic(&replica.topic).key(name)
 }
 
 fn at_offsets(ranges: &[Range<Offset>]) -> String {
@@ -94,7 +100,8 @@ fn repair_warning(node: BrokerId, repair: &LastRepair, now: Wall) -> Option<Prob
                  {node}`"
             ),
         );
-        problem.warning().topic(topic)
+        let subject = ProblemSubject::SuspectReplica { topic: topic.to_string(), partition: *partition };
+        problem.about(subject).warning().topic(topic)
     })
 }
 
@@ -113,6 +120,13 @@ mod tests {
             state,
         };
         damaged_replica(BrokerId(1), &replica)
+    }
+
+    #[test]
+    fn only_damage_with_offsets_concerns_records() {
+        let records = Some(ProblemSubject::DamagedRecords { topic: "orders".into(), partition: 3 });
+        assert_eq!(problem(1, RepairState::Repairing).subject, records);
+        assert_ne!(problem(0, RepairState::Repairing).subject, records);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Problems of this node's disks, listeners and coordinators.
 
 use crate::api::{BrokerContext, ControllerContext};
-use common::problems::{CERTIFICATE_NOTICE, MAX_DISK_SILENCE, Problem};
+use common::problems::{CERTIFICATE_NOTICE, MAX_DISK_SILENCE, Problem, ProblemSubject};
 use common::seam::Clock;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use metadata::image::ConfigResource;
@@ -87,7 +87,7 @@ pub(super) fn certificates(node: &ControllerContext) -> Vec<Problem> {
             consequence,
             format!("replace the keystore; then set {key} on the node again, or restart the node"),
         );
-        Some(problem.key(listener))
+        Some(problem.about(ProblemSubject::Certificate { node: id.0 }).key(listener))
     };
     node.config.security.listeners.keys().filter_map(expiring).collect()
 }

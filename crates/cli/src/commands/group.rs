@@ -17,7 +17,7 @@ use clap::{Args, Subcommand};
 use clap_complete::engine::ArgValueCompleter;
 use client::{ClusterClient, DescribedShareGroup, GroupConsumer, ItemOutcomes, NamedPartition, OffsetAt};
 use dead_letters::{ShownLetters, dead_letters};
-use progress::{name_idle_members, state_text, summary};
+use progress::{add_summary, name_idle_members, state_text};
 use redrive::{discard, redrive};
 use seek::{NewGroupType, plan_seek, seek};
 use std::collections::BTreeMap;
@@ -213,7 +213,7 @@ async fn show_consumers(
 ) -> Result<Table, CommandError> {
     let (group, rows) = lag(cluster, group).await?;
     let mut table = Table::new(&["topic", "partition", "offset", "end", "lag", "client", "host"]);
-    summary(cluster, &group, &rows).await?.into_iter().for_each(|line| table.add_heading(line));
+    add_summary(cluster, &group, &rows, &mut table).await?;
     name_idle_members(screen, &mut table, &group.members)?;
     for row in rows {
         let owner = row.owner.as_ref();

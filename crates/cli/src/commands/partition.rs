@@ -81,7 +81,7 @@ impl PartitionArgs {
                 check_distinct(&to)?;
                 check_nodes(cluster, &to).await?;
                 let planned = PartitionMove { place: (topic, partition), replicas: to };
-                check_intact(cluster, &planned).await?;
+                check_intact(cluster, screen, &planned).await?;
                 if screen.wants_plan() {
                     plan_move(cluster, screen, &planned).await?;
                 }

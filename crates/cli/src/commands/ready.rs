@@ -1,12 +1,14 @@
 //! `drave ready`
 
-use crate::operations::health::{first_wrong_address, lost_quorum, missing_replicas};
+use crate::operations::health::{StatusRow, first_wrong_address, lost_quorum, missing_replicas};
 use crate::operations::target::{ClusterArgs, SILENT_TIME};
 use crate::terminal::duration::parse_duration;
 use crate::terminal::error::CommandError;
+use crate::terminal::output::Table;
 use crate::terminal::progress::Progress;
 use clap::Args;
 use client::ClusterClient;
+use common::problems::ProblemSubject;
 use config::ClientConfig;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -36,23 +38,27 @@ impl ReadyArgs {
         let begun = Instant::now();
         let mut progress = None;
         loop {
-            match self.check(&config).await {
-                Err(reason) if begun.elapsed() < self.wait => {
-                    if begun.elapsed() > SILENT_TIME {
-                        let progress = progress.get_or_insert_with(Progress::without_hint);
-                        progress.show_line(&format!("waiting: {reason}"))?;
-                    }
+            let (reason, subject) = match self.first_problem(&config).await {
+                Ok(None) => return Ok(progress.map_or(Ok(()), Progress::end)?),
+                Ok(Some(row)) => (CommandError::Refused(row.problem), row.subject),
+                Err(error) => (error, None),
+            };
+            if begun.elapsed() >= self.wait {
+                progress.map_or(Ok(()), Progress::end)?;
+                if self.cluster.output.is_some() {
+                    table(&reason, subject).print(self.cluster.output)?;
                 }
-                outcome => {
-                    progress.map_or(Ok(()), Progress::end)?;
-                    return outcome;
-                }
+                return Err(reason);
+            }
+            if begun.elapsed() > SILENT_TIME {
+                let progress = progress.get_or_insert_with(Progress::without_hint);
+                progress.show_line(&format!("waiting: {reason}"))?;
             }
             sleep(if self.in_sync { SYNC_INTERVAL } else { INTERVAL }).await;
         }
     }
 
-    async fn check(&self, config: &ClientConfig) -> Result<(), CommandError> {
+    async fn first_problem(&self, config: &ClientConfig) -> Result<Option<StatusRow>, CommandError> {
         let mut cluster = ClusterClient::connect(config).await?;
         let serving = cluster.brokers.len();
         if serving < self.nodes {
@@ -65,16 +71,41 @@ impl ReadyArgs {
         if (self.nodes > 1 || self.in_sync)
             && let Some(wrong) = first_wrong_address(&mut cluster).await
         {
-            return Err(CommandError::Refused(wrong.problem));
+            return Ok(Some(wrong));
         }
-        let missing = if self.in_sync {
+        Ok(if self.in_sync {
             missing_replicas(&mut cluster).await?.into_iter().next()
         } else {
             lost_quorum(&cluster.quorum().await)
-        };
-        match missing {
-            Some(missing) => Err(CommandError::Refused(missing.problem)),
-            None => Ok(()),
+        })
+    }
+}
+
+/// The reason for scripts, such as the pre-stop hook of the Helm chart.
+fn table(reason: &CommandError, subject: Option<ProblemSubject>) -> Table {
+    let (cause, node) = match subject {
+        Some(ProblemSubject::Voter { node }) => ("voter", Some(node)),
+        Some(ProblemSubject::Address { node }) => ("address", Some(node)),
+        _ => ("other", None),
+    };
+    let mut table = Table::new(&["cause", "node", "problem"]);
+    table.push([cause.into(), node.into(), reason.to_string().into()]);
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn scripts_get_the_cause_and_its_node() {
+        for (subject, row) in [
+            (Some(ProblemSubject::Voter { node: 1 }), json!(["voter", "1", "why"])),
+            (Some(ProblemSubject::Address { node: 2 }), json!(["address", "2", "why"])),
+            (None, json!(["other", null, "why"])),
+        ] {
+            assert_eq!(table(&CommandError::Refused("why".into()), subject).into_json()["rows"][0], row);
         }
     }
 }

@@ -56,12 +56,13 @@ impl ToolOptions for DeleteOptions {
         for OffsetEntry { topic, partition, offset } in file.partitions {
             let place = (topic.clone(), partition);
             let outcome = cluster.delete_records(&BTreeMap::from([(place.clone(), offset)])).await;
-            let outcome = match outcome.map(|starts| starts.get(&place).copied()) {
+            let start = outcome.map(|starts| starts.get(&place).copied());
+            failed += usize::from(!matches!(start, Ok(Some(_))));
+            let outcome = match start {
                 Ok(Some(start)) => format!("low_watermark: {start}"),
                 Ok(None) => "error: the topic has no such partition".into(),
                 Err(error) => format!("error: {error}"),
             };
-            failed += usize::from(outcome.starts_with("error"));
             results += &format!("partition: {topic}-{partition}\t{outcome}\n");
         }
         write!(out, "Records delete operation completed:\n{results}")?;

@@ -1,12 +1,18 @@
 //! Finds the problems of a cluster, from its metadata and from the reports of its nodes.
 
+mod damage;
+mod row;
+
+pub use damage::NodeDamage;
+pub use row::{StatusRow, table};
+
 use crate::terminal::duration::duration_text;
-use crate::terminal::output::{Table, bytes};
+use crate::terminal::output::bytes;
 use client::{
     ClientError, ClusterBroker, ClusterClient, ClusterPartition, ClusterTopic, ConfigOwner, DescribedConfig,
     DescribedLogDir, DescribedQuorum, Destination, QuorumMember,
 };
-use common::problems::{self, CERTIFICATE_NOTICE, MAX_DISK_SILENCE, MAX_VOTER_SILENCE, Problem};
+use common::problems::{self, CERTIFICATE_NOTICE, MAX_DISK_SILENCE, MAX_VOTER_SILENCE, ProblemSubject};
 use common::seam::Clock;
 use common::types::{BrokerId, ErrorCode, Wall};
 use std::collections::BTreeSet;
@@ -25,37 +31,6 @@ const MAX_RESPONSE_TIME: Duration = Duration::from_secs(5);
 const MAX_CLOCK_DIFFERENCE_MS: u64 = 1_000;
 /// The features whose levels follow the release. Those of others are a choice.
 const RELEASE_FEATURES: &[&str] = &["drave.version", "metadata.version"];
-/// Marks a row that does not make the command fail.
-const WARNING_LABEL: &str = "warning: ";
-
-/// A state of the cluster that somebody should change.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StatusRow {
-    pub problem: String,
-    consequence: String,
-    remedy: String,
-}
-
-impl From<Problem> for StatusRow {
-    fn from(Problem { summary, consequence, remedy, .. }: Problem) -> StatusRow {
-        StatusRow { problem: summary, consequence, remedy }
-    }
-}
-
-impl StatusRow {
-    /// Reads a line of a broker's report, unless this command finds its kind itself. Later releases may add fields.
-    fn parse(line: &str) -> Option<StatusRow> {
-        let mut fields = line.split('\t');
-        let label = if fields.next()? == tagged::WARNING { WARNING_LABEL } else { "" };
-        let problem = format!("{label}{}", fields.next()?);
-        let row = StatusRow { problem, consequence: fields.next()?.into(), remedy: fields.next()?.into() };
-        (!matches!(fields.next(), Some(problems::AVAILABILITY | problems::DISK))).then_some(row)
-    }
-
-    pub fn is_warning(&self) -> bool {
-        self.problem.starts_with(WARNING_LABEL)
-    }
-}
 
 /// The result of the requests to one node.
 struct NodeReport {
@@ -83,8 +58,8 @@ pub async fn survey(cluster: &mut ClusterClient) -> Result<(Vec<StatusRow>, Vec<
     // The requests above have connected to all of them.
     let now = Clock::wall();
     for (node, end) in cluster.certificate_ends() {
-        let subject = format!("the certificate of node {node} ");
-        if !problems.iter().any(|reported| reported.problem.starts_with(&subject)) {
+        let subject = Some(ProblemSubject::Certificate { node });
+        if !problems.iter().any(|reported| reported.subject == subject) {
             problems.extend(old_certificate(node, end, now));
         }
     }
@@ -104,6 +79,8 @@ async fn wrong_address(cluster: &mut ClusterClient, node: i32) -> Result<Option<
         problem: format!("the address that node {node} advertises belongs to {other}"),
         consequence: format!("requests for node {node} reach the wrong node"),
         remedy: format!("correct advertised.listeners on node {node}, and restart the node"),
+        subject: Some(ProblemSubject::Address { node }),
+        ..StatusRow::default()
     }))
 }
 
@@ -124,9 +101,7 @@ pub async fn first_wrong_address(cluster: &mut ClusterClient) -> Option<StatusRo
 fn merged(mut problems: Vec<StatusRow>) -> Vec<StatusRow> {
     problems.sort_by_key(StatusRow::is_warning);
     let mut seen = BTreeSet::new();
-    problems.retain(|found| {
-        seen.insert((found.problem.trim_start_matches(WARNING_LABEL).to_owned(), found.consequence.clone()))
-    });
+    problems.retain(|found| seen.insert((found.problem.clone(), found.consequence.clone())));
     problems
 }
 
@@ -150,16 +125,25 @@ async fn ask_node(cluster: &mut ClusterClient, node: i32) -> Result<NodeReport, 
     }
     let dirs = cluster.log_dirs(node).await?;
     let mut problems: Vec<StatusRow> = dirs.iter().filter_map(|dir| disk_problem(node, dir)).collect();
-    match cluster.report(node, tagged::PROBLEMS).await {
-        // Apache Kafka before 2.8 has no DescribeCluster.
-        Err(ClientError::Unsupported { .. }) => {}
-        report => problems.extend(report?.unwrap_or_default().lines().filter_map(StatusRow::parse)),
-    }
+    let report = report_if_any(cluster, node, tagged::PROBLEMS).await?.unwrap_or_default();
+    problems.extend(report.lines().filter_map(StatusRow::parse));
     Ok(NodeReport {
         problems,
         clock_ahead_ms: cluster.clock_ahead(node).await?,
         tiers: tier_summary(node, &dirs),
     })
+}
+
+async fn report_if_any(
+    cluster: &mut ClusterClient,
+    node: i32,
+    name: &'static str,
+) -> Result<Option<String>, ClientError> {
+    match cluster.report(node, name).await {
+        // Apache Kafka before 2.8 has no DescribeCluster.
+        Err(ClientError::Unsupported { .. }) => Ok(None),
+        report => report,
+    }
 }
 
 /// Missing nodes, and replicas that are not in sync. While there are some, no other node should stop.
@@ -177,14 +161,6 @@ pub async fn missing_replicas(cluster: &mut ClusterClient) -> Result<Vec<StatusR
     problems.extend(offline_partitions(&serving, &topics));
     problems.extend(partitions_out_of_sync(cluster, &topics).await?);
     Ok(problems)
-}
-
-pub fn table(problems: &[StatusRow]) -> Table {
-    let mut table = Table::new(&["problem", "consequence", "remedy"]);
-    for StatusRow { problem, consequence, remedy } in problems {
-        table.push([problem.as_str().into(), consequence.as_str().into(), remedy.as_str().into()]);
-    }
-    table
 }
 
 /// `is_spare`: the other nodes can take over its replicas.
@@ -209,6 +185,7 @@ fn unchecked_node(node: i32, error: &ClientError) -> StatusRow {
         problem: format!("node {node} cannot be checked: {error}"),
         consequence: "the node's health is unknown, and other clients may fail in the same way".into(),
         remedy: "check its log, and compare certificates and security settings across the nodes".into(),
+        ..StatusRow::default()
     }
 }
 
@@ -218,6 +195,7 @@ fn silent_node(node: i32) -> StatusRow {
         problem: format!("node {node} is not responding"),
         consequence: "requests to the partitions it leads are stalled".into(),
         remedy: "check the node's log; stopping the node moves leadership to other nodes".into(),
+        ..StatusRow::default()
     }
 }
 
@@ -277,14 +255,18 @@ async fn missing_controllers(
         problem: format!("controller {node} is not responding"),
         consequence: consequence.into(),
         remedy: "start the controller".into(),
+        subject: Some(ProblemSubject::Voter { node }),
+        ..StatusRow::default()
     };
-    // The pre-stop hook of the Helm chart recognises both problems by their first two words.
+    // The pre-stop hook of earlier Helm charts recognises both problems by their first two words.
     let replaced = replaced.into_iter().map(|node| StatusRow {
         problem: format!("controller {node} has a new metadata directory, but its lost one is still a voter"),
         consequence: consequence.into(),
         remedy: "with controller.quorum.auto.join.enable, wait; otherwise run add-controller and \
                  remove-controller of kafka-metadata-quorum.sh"
             .into(),
+        subject: Some(ProblemSubject::Voter { node }),
+        ..StatusRow::default()
     });
     Ok(lost.into_iter().chain(missing.into_iter().map(problem)).chain(replaced).collect())
 }
@@ -304,6 +286,7 @@ fn offline_partitions(serving: &BTreeSet<i32>, topics: &[ClusterTopic]) -> Optio
         problem,
         consequence: "clients cannot produce to or consume from these partitions".into(),
         remedy,
+        ..StatusRow::default()
     })
 }
 
@@ -343,7 +326,7 @@ async fn partitions_out_of_sync(
 fn out_of_sync(partitions: &[(&str, &ClusterPartition)], consequence: &'static str) -> Option<StatusRow> {
     let problem = format!("under-replicated partitions: {}", names(partitions)?);
     let remedy = "start any stopped nodes, or wait for their replicas to catch up".into();
-    Some(StatusRow { problem, consequence: consequence.into(), remedy })
+    Some(StatusRow { problem, consequence: consequence.into(), remedy, ..StatusRow::default() })
 }
 
 fn min_insync(configs: &[DescribedConfig]) -> usize {
@@ -358,6 +341,7 @@ fn disk_problem(node: i32, dir: &DescribedLogDir) -> Option<StatusRow> {
             problem: format!("{place} is offline: {error}"),
             consequence: "its partitions are under-replicated".into(),
             remedy: "repair the disk and restart the node".into(),
+            ..StatusRow::default()
         });
     }
     if Duration::from_millis(dir.unresponsive_ms) >= MAX_DISK_SILENCE {
@@ -365,6 +349,7 @@ fn disk_problem(node: i32, dir: &DescribedLogDir) -> Option<StatusRow> {
             problem: format!("{place} has not responded for {}", duration_text(dir.unresponsive_ms)),
             consequence: "requests to the leader replicas on this disk are stalled".into(),
             remedy: "stop the node to move leadership to other nodes, then repair the disk".into(),
+            ..StatusRow::default()
         });
     }
     let volume = dir.volume?;
@@ -375,7 +360,12 @@ fn disk_problem(node: i32, dir: &DescribedLogDir) -> Option<StatusRow> {
         _ => return None,
     };
     let problem = format!("low disk space: {} free in {place}", bytes(volume.free));
-    Some(StatusRow { problem, consequence: consequence.into(), remedy: format!("drave disk --node {node}") })
+    Some(StatusRow {
+        problem,
+        consequence: consequence.into(),
+        remedy: format!("drave disk --node {node}"),
+        ..StatusRow::default()
+    })
 }
 
 /// Each clock has its distance from the one here, in milliseconds.
@@ -386,6 +376,7 @@ fn different_clocks(clocks: &[(i64, i32)]) -> Option<StatusRow> {
         problem: format!("clock skew: node {fast} is {} ahead of node {slow}", duration_text(apart)),
         consequence: "timestamps are inaccurate, and records are deleted too early or too late".into(),
         remedy: "synchronise the clocks, for example with chrony".into(),
+        ..StatusRow::default()
     })
 }
 
@@ -398,6 +389,8 @@ fn old_certificate(node: i32, end: Wall, now: Wall) -> Option<StatusRow> {
         ),
         consequence: "TLS connections from clients and other nodes will fail after expiry".into(),
         remedy: "replace the node's keystore; no restart is needed".into(),
+        subject: Some(ProblemSubject::Certificate { node }),
+        ..StatusRow::default()
     })
 }
 
@@ -410,6 +403,7 @@ async fn low_levels(cluster: &mut ClusterClient) -> Result<Option<StatusRow>, Cl
         problem: "the finalized feature levels are lower than this release supports".into(),
         consequence: "some features are disabled".into(),
         remedy: "run drave feature upgrade once all nodes are on the new release".into(),
+        ..StatusRow::default()
     }))
 }
 

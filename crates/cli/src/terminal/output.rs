@@ -2,7 +2,7 @@
 
 use super::duration::duration_text;
 use clap::ValueEnum;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use std::io::{self, IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use unicode_width::UnicodeWidthStr;
@@ -77,17 +77,23 @@ pub enum OutputFormat {
 pub struct Table {
     /// Lines above the columns, which only people see.
     heading: Vec<String>,
+    /// Values for the pages of the console, so that they need not read them from sentences.
+    facts: Map<String, Value>,
     columns: &'static [&'static str],
     rows: Vec<Vec<Value>>,
 }
 
 impl Table {
     pub fn new(columns: &'static [&'static str]) -> Table {
-        Table { heading: vec![], columns, rows: vec![] }
+        Table { heading: vec![], facts: Map::new(), columns, rows: vec![] }
     }
 
     pub fn add_heading(&mut self, line: String) {
         self.heading.push(line);
+    }
+
+    pub fn add_fact(&mut self, name: &str, value: Value) {
+        self.facts.insert(name.to_owned(), value);
     }
 
     pub fn push<const N: usize>(&mut self, row: [Value; N]) {
@@ -107,7 +113,7 @@ impl Table {
     pub fn into_json(self) -> Value {
         let rows: Vec<Vec<Value>> =
             self.rows.into_iter().map(|row| row.into_iter().map(exact).collect()).collect();
-        json!({ "heading": self.heading, "columns": self.columns, "rows": rows })
+        json!({ "heading": self.heading, "facts": self.facts, "columns": self.columns, "rows": rows })
     }
 
     /// The table for people.

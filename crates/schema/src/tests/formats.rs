@@ -13,7 +13,8 @@ fn an_avro_record_becomes_json_with_exact_numbers() {
     let largest = [0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01];
     let value = [&largest[..], &[2, 4], b"\"a", &[2, 3, 4, 1, 2, 0, 2, 2], b"x", &[1, 0, 0]].concat();
     let json = r#"{"id":9223372036854775807,"note":"\"a","state":"PAID","sizes":[-1,1],"tags":{"x":true},"next":null}"#;
-    let decode = |value: &[u8]| parse(Avro, AVRO_ORDER).decode(None, value).unwrap_or_else(|error| error.0);
+    let decode =
+        |value: &[u8]| parse(Avro, AVRO_ORDER).decode(None, value).unwrap_or_else(|error| error.to_string());
     assert_eq!(decode(&value), json);
     assert_eq!(decode(&encode(Avro, AVRO_ORDER, None, json).unwrap()), json);
     assert_eq!(decode(&value[..value.len() - 1]), "field next: a number is malformed or missing");
@@ -67,7 +68,7 @@ fn a_value_that_does_not_fit_is_refused_with_its_field() {
         (Json, JSON_ORDER, r#"{"id":0}"#, "/id"),
     ] {
         let error = encode(kind, schema, None, json).unwrap_err();
-        assert!(error.0.contains(expected), "{json}: {error}");
+        assert!(error.to_string().contains(expected), "{json}: {error}");
     }
 }
 

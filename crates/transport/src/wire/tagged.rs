@@ -52,9 +52,13 @@ pub const METRICS: &str = "metrics";
 /// A report of the newest log lines.
 pub const LOG: &str = "log";
 /// A report of the problems that the client may see. Each line has `problem` or [`WARNING`], the problem, its
-/// consequence, its remedy and its kind, with tabs between them.
+/// consequence, its remedy, its kind and, since 0.5.0, its subject in JSON, with tabs between them.
 pub const PROBLEMS: &str = "problems";
 pub const WARNING: &str = "warning";
+/// The most problems that this report lists. One more line counts the others, and has their worst severity.
+pub const MAX_PROBLEMS: usize = 100;
+/// A report of all replicas with damaged records that the client may see, since 0.5.0: `[["orders",3]]`.
+pub const DAMAGE: &str = "damage";
 /// A third field of DescribeCluster, empty in a request. In the response it has the id of the responding node.
 pub const NODE_ID: i32 = 10_002;
 /// A fourth field there, with a message of [`super::integrity`]. The response has only this field, or an error.

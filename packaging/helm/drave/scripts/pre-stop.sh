@@ -18,7 +18,14 @@ missing_voter() {
 # first problem, so a stale address, which a new pod can have, may hide such a voter.
 unsettled_voter() {
   ((id < 3)) || return 0
-  if [[ $1 =~ the\ address\ that\ .* ]] || { [[ $1 =~ controller\ ([0-9]+)\ .* ]] && ((BASH_REMATCH[1] != id)); }; then
+  local row=$'(voter|address|other)\t([0-9-]+)\t([^\n]*)'
+  if [[ $1 =~ $row ]]; then
+    case ${BASH_REMATCH[1]}:${BASH_REMATCH[2]} in
+      "voter:$id" | other:*) ;;
+      *) echo "${BASH_REMATCH[3]}" ;;
+    esac
+  # An image before 0.5.0 prints nothing but the sentence.
+  elif [[ $1 =~ the\ address\ that\ .* ]] || { [[ $1 =~ controller\ ([0-9]+)\ .* ]] && ((BASH_REMATCH[1] != id)); }; then
     echo "${BASH_REMATCH[0]}"
   fi
 }
@@ -32,7 +39,7 @@ missing_replicas() {
 reasons_to_wait() {
   local refusal status reasons
   # Unlike missing_replicas, this check ignores the new replicas of a reassignment.
-  refusal=$(timeout 15 drave ready --in-sync "${connection[@]}" 2>&1) && return
+  refusal=$(timeout 15 drave ready --in-sync --output tabs "${connection[@]}" 2>&1) && return
   status=$?
   timeout 15 drave ready "${connection[@]}" || return
   reasons=$(unsettled_voter "$refusal" && missing_voter && missing_replicas) || return

@@ -28,11 +28,12 @@ struct GroupProgress {
 }
 
 /// Describes the group in a line for each fact.
-pub async fn summary(
+pub async fn add_summary(
     cluster: &mut ClusterClient,
     group: &ConsumerGroup,
     rows: &[GroupLagRow],
-) -> Result<Vec<String>, ClientError> {
+    table: &mut Table,
+) -> Result<(), ClientError> {
     let now = Clock::wall();
     let leaders: Vec<_> = rows.iter().filter_map(|row| Some((row.place.clone(), row.leader?))).collect();
     let begun = unless_damaged(cluster.offsets(&leaders, OffsetAt::Time(now.minus(WINDOW).unix_ms())).await)?;
@@ -52,7 +53,10 @@ pub async fn summary(
         .map_or("rates: unknown, because records cannot be read; see drave status".into(), |_| {
             progress.rate_text()
         });
-    Ok([state, lag_line(&progress, rows), rates].into_iter().chain(rebalances).collect())
+    let activity: Vec<String> = [rates].into_iter().chain(rebalances).collect();
+    table.add_fact("activity", activity.clone().into());
+    [state, lag_line(&progress, rows)].into_iter().chain(activity).for_each(|line| table.add_heading(line));
+    Ok(())
 }
 
 /// A group that is stuck at damaged records must still be shown.

@@ -21,7 +21,7 @@ pub async fn subjects(registry: &mut RegistryClient<'_>) -> Result<Table, Comman
         registry.get("/schemas?latestOnly=true".into()).await.unwrap_or_default();
     let mut latest = BTreeMap::from_iter(latest.into_iter().filter_map(|it| Some((it.subject.clone()?, it))));
     let mut table = Table::new(&["subject", "version", "id", "format"]);
-    table.add_heading(format!("Defaults: {}", settings(registry, None).await?));
+    add_settings(registry, None, "Defaults: ", &mut table).await?;
     for name in names {
         let found = match latest.remove(&name) {
             None => if_found(registry.find(&SchemaName::Version(name.clone(), None)).await)?,
@@ -53,13 +53,18 @@ pub async fn versions(registry: &mut RegistryClient<'_>, subject: &str) -> Resul
     }
     let target = registry.alias_target(subject).await?;
     let alias = target.as_ref().map_or(String::new(), |name| format!("alias of {}, ", visible(name)));
-    let settings = settings(registry, target.as_deref().or(Some(subject))).await?;
-    table.add_heading(format!("Settings: {alias}{settings}"));
+    add_settings(registry, target.as_deref().or(Some(subject)), &format!("Settings: {alias}"), &mut table)
+        .await?;
     Ok(table)
 }
 
 /// Omits what the user may not read.
-async fn settings(registry: &mut RegistryClient<'_>, subject: Option<&str>) -> Result<String, CommandError> {
+async fn add_settings(
+    registry: &mut RegistryClient<'_>,
+    subject: Option<&str>,
+    label: &str,
+    table: &mut Table,
+) -> Result<(), CommandError> {
     let mut shown = vec![];
     for kind in ["config", "mode"] {
         let found: Value = match registry.get(setting_of(kind, subject) + "?defaultToGlobal=true").await {
@@ -68,9 +73,13 @@ async fn settings(registry: &mut RegistryClient<'_>, subject: Option<&str>) -> R
         };
         let names =
             [("compatibilityLevel", "compatibility"), ("compatibilityPolicy", "policy"), ("mode", "mode")];
-        shown.extend(names.iter().filter_map(|(key, name)| Some(format!("{name} {}", found[key].as_str()?))));
+        for (name, value) in names.iter().filter_map(|(key, name)| Some((name, found[key].as_str()?))) {
+            shown.push(format!("{name} {value}"));
+            table.add_fact(name, value.into());
+        }
     }
-    Ok(shown.join(", "))
+    table.add_heading(format!("{label}{}", shown.join(", ")));
+    Ok(())
 }
 
 fn format_of(schema: &SubjectVersion) -> &str {

@@ -21,8 +21,9 @@ async fn a_node_that_hangs_after_a_response_is_named_in_time() {
 fn reports_of_brokers_are_merged() {
     let reports = "warning\ta\tb\tc\nproblem\td\te\tf\tnewer field\nwarning\ta\tb\tc\nproblem\tg\th\ti\tdisk\nincomplete\n";
     let found = merged(reports.lines().filter_map(StatusRow::parse).collect());
+    assert_eq!(table(&found).into_json()["rows"][1][0], "warning: a");
     let found: Vec<_> = found.iter().map(|found| (&*found.problem, found.is_warning())).collect();
-    assert_eq!(found, [("d", false), ("warning: a", true)]);
+    assert_eq!(found, [("d", false), ("a", true)]);
 }
 
 #[test]

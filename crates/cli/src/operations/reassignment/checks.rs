@@ -1,12 +1,14 @@
 //! Checks before and after a move of partitions.
 
-use crate::operations::health;
+use crate::operations::health::NodeDamage;
 use crate::operations::replicas::{ReplicaAssignments, assignments, present_replicas};
 use crate::operations::topic_settings::DescribedSettings;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::node_list;
+use crate::terminal::screen::Screen;
 use client::{ClientError, ClusterClient, PartitionMove};
 use common::types::ErrorCode;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -37,7 +39,11 @@ pub async fn losses(
 }
 
 /// Refuses to reduce a partition to replicas that are all known to be damaged. A new replica verifies its records.
-pub async fn check_intact(cluster: &mut ClusterClient, planned: &PartitionMove) -> Result<(), CommandError> {
+pub async fn check_intact(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    planned: &PartitionMove,
+) -> Result<(), CommandError> {
     let PartitionMove { place, replicas } = planned;
     let present = match present_replicas(cluster, place).await {
         // A move needs no permission for the topic.
@@ -49,26 +55,54 @@ pub async fn check_intact(cluster: &mut ClusterClient, planned: &PartitionMove) 
     if replicas.len() >= present.len() {
         return Ok(());
     }
-    check_undamaged(cluster, std::slice::from_ref(planned)).await
+    check_undamaged(cluster, screen, std::slice::from_ref(planned)).await
 }
 
+/// Refuses a move after which every replica is damaged, or may be missing from an incomplete report of damage.
 pub async fn check_undamaged(
     cluster: &mut ClusterClient,
+    screen: &mut Screen,
     moves: &[PartitionMove],
 ) -> Result<(), CommandError> {
-    let problems = health::problems(cluster).await?;
-    for PartitionMove { place: (topic, index), replicas } in moves {
-        let is_damaged = |node: &i32| {
-            let subject = format!("node {node} has a damaged replica of {topic}-{index} at offsets");
-            problems.iter().any(|row| row.problem.starts_with(&subject))
-        };
-        if replicas.iter().all(is_damaged) {
+    let mut damage = BTreeMap::new();
+    for node in BTreeSet::from_iter(moves.iter().flat_map(|planned| &planned.replicas)) {
+        damage.insert(node, damage_if_known(cluster, screen, *node).await?);
+    }
+    for PartitionMove { place: place @ (topic, index), replicas } in moves {
+        let reports: Option<Vec<_>> = replicas.iter().map(|node| damage[node].as_ref()).collect();
+        let Some(mut reports) = reports else { continue };
+        reports.retain(|report| !report.partitions.contains(place));
+        if reports.is_empty() {
             return Err(CommandError::Refused(format!(
                 "all remaining replicas of {topic}-{index} would be damaged ones: repair them first, see drave status"
             )));
         }
+        if reports.iter().all(|report| !report.is_complete) {
+            return Err(CommandError::Refused(format!(
+                "the remaining replicas of {topic}-{index} may be damaged, because their nodes have more problems \
+                 than they can report: resolve those first, see drave status, or upgrade the nodes"
+            )));
+        }
     }
     Ok(())
+}
+
+/// Only warns if the node cannot be asked: a reassignment needs no connection to it.
+async fn damage_if_known(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    node: i32,
+) -> Result<Option<NodeDamage>, CommandError> {
+    let why = if cluster.brokers.contains_key(&node) {
+        match NodeDamage::of(cluster, node).await {
+            Err(error) if error.is_outage() => error.to_string(),
+            damage => return Ok(Some(damage?)),
+        }
+    } else {
+        "it is not serving clients".to_owned()
+    };
+    screen.warn(format!("warning: node {node} cannot be checked for damaged replicas: {why}"))?;
+    Ok(None)
 }
 
 pub async fn min_insync(cluster: &mut ClusterClient, topic: &str) -> Result<usize, ClientError> {
@@ -133,9 +167,55 @@ fn shortfall(present: &ReplicaAssignments, moves: &[PartitionMove], drained: &[i
 #[cfg(test)]
 mod tests {
     use super::*;
+    use bytes::Bytes;
+    use client::ClusterBroker;
+    use client::scripted_broker::{Script, ScriptedRequest, client_with_apis};
+    use config::HostPort;
+    use kafka_protocol::messages::{ApiKey, DescribeClusterResponse};
+    use transport::wire::tagged;
 
     fn to(replicas: &[i32]) -> PartitionMove {
         PartitionMove { place: ("t".into(), 0), replicas: replicas.to_vec() }
+    }
+
+    /// The refusal of a reduction to node 1, or the number of its warnings.
+    async fn objection(script: Script) -> Result<usize, String> {
+        let mut cluster = client_with_apis(&[(ApiKey::DescribeCluster, 1)], script).await;
+        let address = HostPort { host: "scripted".into(), port: 0 };
+        cluster.brokers.insert(1, ClusterBroker { id: 1, address, rack: None });
+        let mut screen = Screen::Page(Default::default());
+        check_undamaged(&mut cluster, &mut screen, &[to(&[1])]).await.map_err(|error| error.to_string())?;
+        let Screen::Page(page) = screen else { unreachable!() };
+        Ok(page.lines.len())
+    }
+
+    /// Only the request with this number gets a report: 0 asks for the damage, and 1 for the problems.
+    fn report(request: &ScriptedRequest, number: usize, text: &str) -> Option<Bytes> {
+        let mut response = DescribeClusterResponse::default();
+        if request.number == number {
+            response.unknown_tagged_fields.insert(tagged::REPORT, text.to_owned().into());
+        }
+        request.respond(&response)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_partition_is_not_reduced_to_damaged_replicas() {
+        let last_of_many: Script = |it| report(it, 0, &format!(r#"[{}["t",0]]"#, r#"["a",0],"#.repeat(150)));
+        assert!(objection(last_of_many).await.unwrap_err().contains("would be damaged"));
+        assert_eq!(objection(|it| report(it, 0, r#"[["t",1]]"#)).await, Ok(0));
+        assert!(objection(|it| report(it, 0, "unreadable")).await.is_err());
+        assert_eq!(objection(|_| None).await, Ok(1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_damage_of_an_older_node_is_found_among_its_problems() {
+        const LINE: &str = "problem\tnode 1 has a damaged replica of t-0 at offsets 0 to 4: x\t\t\tdamage\n";
+        assert!(objection(|it| report(it, 1, LINE)).await.unwrap_err().contains("would be damaged"));
+        let truncated = objection(|it| report(it, 1, &"problem\tx\t\t\t\n".repeat(101))).await;
+        assert!(truncated.unwrap_err().contains("may be damaged"));
+        assert_eq!(objection(|it| report(it, 1, &"problem\tx\t\t\t\n".repeat(100))).await, Ok(0));
+        assert_eq!(objection(|it| report(it, 1, &"warning\tx\t\t\t\n".repeat(101))).await, Ok(0));
+        assert_eq!(objection(|it| it.respond(&DescribeClusterResponse::default())).await, Ok(0), "Kafka");
     }
 
     #[test]

@@ -253,7 +253,7 @@ pub async fn set_replication_factor(
     }
     survey.show(screen, &plan, false)?;
     if is_reduced {
-        check_undamaged(cluster, &moves).await?;
+        check_undamaged(cluster, screen, &moves).await?;
         screen.confirm("Delete these replicas?", yes)?;
     } else {
         let pause =

@@ -388,7 +388,7 @@ impl Replica {
             }
             AppendError::Log(error) => self.storage_error(inner, error),
         };
-        AppendRejected { code, message: Some(error.to_string()), records: vec![] }
+        AppendRejected { code, message: Some(error.to_string()), records: vec![], needs_schemas: false }
     }
 }
 

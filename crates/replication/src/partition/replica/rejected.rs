@@ -12,12 +12,14 @@ pub struct AppendRejected {
     pub message: Option<String>,
     /// The invalid records: index in the batch, and reason.
     pub records: Vec<(i32, String)>,
+    /// The append may succeed once the accepted schema ids are updated.
+    pub needs_schemas: bool,
 }
 
 impl From<ErrorCode> for AppendRejected {
     fn from(code: ErrorCode) -> AppendRejected {
         let message = (code == ErrorCode::PolicyViolation).then(|| READ_ONLY.to_owned());
-        AppendRejected { code, message, records: vec![] }
+        AppendRejected { code, message, records: vec![], needs_schemas: false }
     }
 }
 
@@ -49,7 +51,7 @@ impl From<InvalidRecords> for AppendRejected {
             InvalidRecords::NoKeys { at } => record_errors(at, "it has no key"),
             _ => vec![],
         };
-        AppendRejected { code, message: Some(message), records }
+        AppendRejected { code, message: Some(message), records, needs_schemas: false }
     }
 }
 

@@ -52,7 +52,7 @@ impl From<TimingError> for AppendRejected {
         match error {
             TimingError::Records(faults) if !faults.iter().all(is_too_large) => {
                 let records = faults.into_iter().map(|(index, fault)| (index, fault.to_string())).collect();
-                AppendRejected { code: ErrorCode::InvalidRecord, message, records }
+                AppendRejected { code: ErrorCode::InvalidRecord, message, records, needs_schemas: false }
             }
             _ => AppendRejected { message, ..ErrorCode::MessageTooLarge.into() },
         }

@@ -40,7 +40,7 @@ impl Default for SchemaValidation {
 
 impl AppendRejected {
     pub fn needs_schemas(&self) -> bool {
-        self.message.as_deref() == Some(UNVERIFIED)
+        self.needs_schemas
     }
 }
 
@@ -89,6 +89,7 @@ impl Replica {
             // Producers retry after this error.
             return Err(AppendRejected {
                 message: Some(UNVERIFIED.into()),
+                needs_schemas: true,
                 ..ErrorCode::NotEnoughReplicas.into()
             });
         }
@@ -111,6 +112,11 @@ impl Replica {
                 ),
             )
         }));
-        AppendRejected { code: ErrorCode::InvalidRecord, message: Some(records[0].1.clone()), records }
+        AppendRejected {
+            code: ErrorCode::InvalidRecord,
+            message: Some(records[0].1.clone()),
+            records,
+            needs_schemas: false,
+        }
     }
 }

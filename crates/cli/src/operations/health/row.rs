@@ -1,0 +1,109 @@
+//! A problem as a node reports it, and as commands show it.
+
+use crate::terminal::output::Table;
+use common::problems::{self, Problem, ProblemSubject, Severity};
+use serde_json::json;
+use transport::wire::tagged;
+
+/// A state of the cluster that somebody should change.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StatusRow {
+    pub severity: Severity,
+    pub problem: String,
+    pub consequence: String,
+    pub remedy: String,
+    pub subject: Option<ProblemSubject>,
+}
+
+impl From<Problem> for StatusRow {
+    fn from(Problem { severity, summary, consequence, remedy, subject, .. }: Problem) -> StatusRow {
+        StatusRow { severity, problem: summary, consequence, remedy, subject }
+    }
+}
+
+impl StatusRow {
+    /// Reads a line of a broker's report, unless the commands find its kind themselves. Later releases may add fields
+    /// and subjects.
+    pub(super) fn parse(line: &str) -> Option<StatusRow> {
+        let mut fields = line.split('\t');
+        let severity = if fields.next()? == tagged::WARNING { Severity::Warning } else { Severity::Error };
+        let [problem, consequence, remedy] =
+            [fields.next()?, fields.next()?, fields.next()?].map(String::from);
+        if matches!(fields.next(), Some(problems::AVAILABILITY | problems::DISK)) {
+            return None;
+        }
+        let subject = match fields.next() {
+            Some(json) => serde_json::from_str(json).ok(),
+            None => subject_in_sentence(&problem),
+        };
+        Some(StatusRow { severity, problem, consequence, remedy, subject })
+    }
+
+    /// A warning does not make a command fail.
+    pub fn is_warning(&self) -> bool {
+        self.severity == Severity::Warning
+    }
+
+    fn damaged_topic(&self) -> Option<&str> {
+        match self.subject.as_ref()? {
+            ProblemSubject::DamagedRecords { topic, .. } | ProblemSubject::SuspectReplica { topic, .. } => {
+                Some(topic)
+            }
+            _ => None,
+        }
+    }
+}
+
+/// Nodes before 0.5.0 send nothing but the sentence.
+fn subject_in_sentence(sentence: &str) -> Option<ProblemSubject> {
+    match Vec::from_iter(sentence.split(' ')).as_slice() {
+        ["the", "certificate", "of", "node", node, ..] => {
+            Some(ProblemSubject::Certificate { node: node.parse().ok()? })
+        }
+        ["node", _, "has" | "repaired", "a", "damaged", "replica", "of", name, rest @ ..] => {
+            let (topic, partition) = name.trim_end_matches(':').rsplit_once('-')?;
+            let (topic, partition) = (topic.to_owned(), partition.parse().ok()?);
+            Some(match rest {
+                ["at", "offsets", ..] => ProblemSubject::DamagedRecords { topic, partition },
+                _ => ProblemSubject::SuspectReplica { topic, partition },
+            })
+        }
+        _ => None,
+    }
+}
+
+pub fn table(problems: &[StatusRow]) -> Table {
+    let mut table = Table::new(&["problem", "consequence", "remedy"]);
+    for row @ StatusRow { problem, consequence, remedy, .. } in problems {
+        let label = if row.is_warning() { "warning: " } else { "" };
+        table.push([format!("{label}{problem}").into(), consequence.as_str().into(), remedy.as_str().into()]);
+    }
+    let facts =
+        |row: &StatusRow| json!({ "isWarning": row.is_warning(), "damagedTopic": row.damaged_topic() });
+    table.add_fact("problems", problems.iter().map(facts).collect());
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_line_without_a_subject_is_understood_by_its_sentence() {
+        let records = Some(ProblemSubject::DamagedRecords { topic: "a-b".into(), partition: 3 });
+        let suspect = Some(ProblemSubject::SuspectReplica { topic: "a-b".into(), partition: 3 });
+        let released = "node 1 has a damaged replica of a-b-3 at offsets 0 to 4: bad CRC";
+        for (sentence, field, expected) in [
+            ("reworded", "\t{\"damaged_records\":{\"topic\":\"a-b\",\"partition\":3}}", &records),
+            (released, "\tnull", &None),
+            (released, "\t{\"later\":{}}", &None),
+            (released, "", &records),
+            ("node 1 has a damaged replica of a-b-3: bad index", "", &suspect),
+            ("node 1 repaired a damaged replica of a-b-3 in the last 24 hours", "", &suspect),
+            ("the certificate of node 2 has expired", "", &Some(ProblemSubject::Certificate { node: 2 })),
+        ] {
+            let line = format!("problem\t{sentence}\t\t\tkind{field}");
+            assert_eq!(&StatusRow::parse(&line).unwrap().subject, expected, "{line}");
+        }
+    }
+}
