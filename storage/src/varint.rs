@@ -33,13 +33,17 @@ pub fn zigzag<E: From<VarintError>>(bits: u32, next_byte: impl FnMut() -> Result
 }
 
 #[inline]
-pub fn put_zigzag(out: &mut Vec<u8>, value: i64) {
-    let mut raw = (value << 1 ^ value >> 63) as u64;
-    while raw >= 0x80 {
-        out.push(raw as u8 | 0x80);
-        raw >>= 7;
+pub fn put_unsigned(mut value: u64, mut put_byte: impl FnMut(u8)) {
+    while value >= 0x80 {
+        put_byte(value as u8 | 0x80);
+        value >>= 7;
     }
-    out.push(raw as u8);
+    put_byte(value as u8);
+}
+
+#[inline]
+pub fn put_zigzag(out: &mut Vec<u8>, value: i64) {
+    put_unsigned((value << 1 ^ value >> 63) as u64, |byte| out.push(byte));
 }
 
 /// A source that removes bytes from the front of `input`.

@@ -147,12 +147,8 @@ impl SchemaWrite for BytesMut {
         self.put_slice(bytes);
     }
 
-    fn varint(&mut self, mut value: u32) {
-        while value >= 0x80 {
-            self.put_u8(value as u8 | 0x80);
-            value >>= 7;
-        }
-        self.put_u8(value as u8);
+    fn varint(&mut self, value: u32) {
+        varint::put_unsigned(value.into(), |byte| self.put_u8(byte));
     }
 
     fn compact_string(&mut self, text: &str) {

@@ -18,7 +18,7 @@ use super::DirsError;
 use crate::batch::{BatchBuilder, batches, records};
 use crate::compress::Compression;
 use crate::disk::{Disk, Open, replace_file};
-use crate::varint::{bytes_of, unsigned};
+use crate::varint::{bytes_of, put_unsigned, unsigned};
 
 /// The metadata log of an Apache Kafka node.
 pub(super) const METADATA_LOG: &str = "__cluster_metadata-0";
@@ -219,12 +219,7 @@ fn with_no_tags(mut record: Vec<u8>) -> Vec<u8> {
 
 /// Appends bytes after their length plus one, as an unsigned varint.
 fn put_bytes(record: &mut Vec<u8>, bytes: &[u8]) {
-    let mut len = bytes.len() + 1;
-    while len >= 0x80 {
-        record.push(len as u8 | 0x80);
-        len >>= 7;
-    }
-    record.push(len as u8);
+    put_unsigned(bytes.len() as u64 + 1, |byte| record.push(byte));
     record.extend_from_slice(bytes);
 }
 
