@@ -15,7 +15,6 @@ mod register;
 mod routes;
 mod settings;
 mod state;
-mod unescape;
 
 pub use error::{RegistryCode, RegistryError};
 pub use records::{ParsedSchemaRecord, SchemaRecord};

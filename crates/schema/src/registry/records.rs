@@ -1,7 +1,6 @@
 //! The records of `_schemas`, as Confluent's registry writes them.
 
-use super::unescape::parse_record;
-use crate::SchemaSource;
+use crate::{SchemaSource, SubjectVersion};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -83,7 +82,7 @@ impl ParsedSchemaRecord {
 }
 
 fn parse_version(value: &[u8]) -> Option<RecordValue> {
-    let record = parse_record(value)?;
+    let record: SubjectVersion = serde_json::from_slice(value).ok()?;
     let (id, guid, is_deleted) = (record.id?, record.guid, record.deleted == Some(true));
     let schema = record.into_source().ok().map(|source| (guid.unwrap_or_else(|| source.guid()), source));
     Some(RecordValue::Version { id, is_deleted, schema })
