@@ -9,6 +9,7 @@
 //! and leader epoch can be assigned without a new CRC.
 
 mod build;
+mod cursor;
 mod header;
 mod outline;
 mod prepared;
@@ -16,6 +17,9 @@ mod record;
 mod stream;
 
 pub use build::{BatchBuilder, BuildError, EndTxn, Outcome, ProducerFields};
+pub use cursor::{
+    BatchCursor, CursorEntry, CursorError, MAX_DECOMPRESSED_BYTES, StoredBatch, UnreadableBatch,
+};
 pub use header::{Attributes, BatchError, BatchHeader, TimestampType, next_sequence};
 pub use outline::RecordOutlines;
 pub(crate) use outline::retain_records;

@@ -26,3 +26,5 @@ pub mod testing;
 pub mod time;
 pub mod validate;
 pub mod varint;
+
+pub use batch::BatchCursor;

@@ -14,8 +14,8 @@ use bytes::Bytes;
 use thiserror::Error;
 
 use crate::batch::{
-    BatchBuilder, BatchError, BatchHeader, BuildError, NO_TIMESTAMP, PREFIX_LEN, Prepared, RawBatch,
-    RecordError, TimestampType, records,
+    BatchBuilder, BatchError, BatchHeader, BuildError, MAX_DECOMPRESSED_BYTES, NO_TIMESTAMP, PREFIX_LEN,
+    Prepared, RawBatch, RecordError, TimestampType, records,
 };
 use crate::compress::{Codec, CompressError, Compression, Compressor};
 use crate::time::Wall;
@@ -55,9 +55,6 @@ impl Default for ValidationRules {
     }
 }
 
-/// The default limit for decompressed records. Far above any useful size. Records are streamed, so the limit does not
-/// bound memory.
-const MAX_DECOMPRESSED_BYTES: usize = 256 << 20;
 /// Limit for the decompressed records of a batch that is rebuilt or inspected in memory.
 const MAX_REBUILT_BYTES: usize = 32 << 20;
 

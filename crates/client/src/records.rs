@@ -24,7 +24,7 @@ const PRODUCE: i16 = 12;
 const FETCH_BYTES: i32 = 50 << 20;
 pub(super) const PARTITION_BYTES: i32 = 1 << 20;
 /// Decompressed bytes of one batch.
-pub(super) const MAX_BATCH_BYTES: usize = 256 << 20;
+pub(super) const MAX_BATCH_BYTES: usize = storage::batch::MAX_DECOMPRESSED_BYTES;
 const PRODUCE_TIMEOUT_MS: i32 = 30_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

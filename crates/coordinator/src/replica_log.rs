@@ -7,14 +7,13 @@ use common::types::{ErrorCode, LeaderEpoch, Now, Offset};
 use futures_util::future::{BoxFuture, FutureExt};
 use replication::partition::changes::AwaitedOffset;
 use replication::partition::replica::Replica;
+use std::fmt::Display;
 use std::sync::Arc;
-use storage::batch::{BatchBuilder, EndTxn, Outcome, ProducerFields, RawBatch, batches, records};
+use storage::batch::{BatchBuilder, BatchCursor, CursorEntry, Outcome, ProducerFields, UnreadableBatch};
 use storage::compress::Compression;
 
 /// Bytes per read while loading.
 const LOAD_READ_BYTES: u64 = 1 << 20;
-/// Limit for the decompressed records of one batch.
-const DECOMPRESSED_BATCH_MAX_BYTES: usize = 256 << 20;
 
 /// Appends to a replica, reads it, and waits for its high watermark.
 pub struct ReplicaLog(pub Arc<Replica>);
@@ -83,39 +82,43 @@ impl ReplicaLog {
     ) -> Result<Offset, ErrorCode> {
         let Some(slice) = self.0.read_as_coordinator(from, end, LOAD_READ_BYTES)? else { return Ok(end) };
         let bytes = Bytes::from(slice.read().map_err(|_| ErrorCode::KafkaStorageError)?);
-        let mut next = from;
-        for batch in batches(&bytes) {
-            let batch = batch.map_err(|_| ErrorCode::CorruptMessage)?;
-            replay_batch(&batch, replay).map_err(|error| {
-                tracing::error!(partition = %self.0.name(), %error, "cannot read the records of a coordinator partition");
-                ErrorCode::CorruptMessage
-            })?;
-            next = batch.header.next_offset();
+        if bytes.is_empty() {
+            return Err(self.corrupt(&format_args!("the read from offset {from} is empty")));
         }
-        // Without progress, loading would never end.
-        if next > from { Ok(next) } else { Err(ErrorCode::CorruptMessage) }
+        let mut cursor = BatchCursor::new(&bytes, from);
+        for entry in &mut cursor {
+            let entry = entry.map_err(|error| self.corrupt(&error))?;
+            // Without this batch, the coordinator would serve outdated offsets or transactions.
+            replay_entry(entry, replay).map_err(|error| self.corrupt(&error))?;
+        }
+        Ok(cursor.position())
+    }
+
+    fn corrupt(&self, error: &dyn Display) -> ErrorCode {
+        tracing::error!(partition = %self.0.name(), %error, "cannot read the records of a coordinator partition");
+        ErrorCode::CorruptMessage
     }
 }
 
-fn replay_batch(
-    batch: &RawBatch,
-    replay: &mut dyn FnMut(Offset, Replayed),
-) -> Result<(), storage::batch::RecordError> {
-    let producer_id = if batch.header.attributes.is_transactional() { batch.header.producer_id } else { -1 };
-    let is_control = batch.header.attributes.is_control();
-    for record in &records(batch, DECOMPRESSED_BATCH_MAX_BYTES)? {
-        let record = record?;
-        if is_control {
-            if let Some(EndTxn { outcome, .. }) = EndTxn::parse(&record) {
-                let committed = outcome == Outcome::Commit;
-                replay(record.offset, Replayed::Marker { producer_id, committed });
-            }
-        } else if let Some(key) = record.key {
+fn replay_entry(entry: CursorEntry, replay: &mut dyn FnMut(Offset, Replayed)) -> Result<(), UnreadableBatch> {
+    let header = entry.header();
+    let producer_id = if header.attributes.is_transactional() { header.producer_id } else { -1 };
+    match entry {
+        // The machine holds the records of a transaction until its marker.
+        CursorEntry::Records(batch) | CursorEntry::Aborted(batch) => batch.visit(|record| {
+            let Some(key) = record.key.map(Bytes::copy_from_slice) else { return };
             let value = record.value.map(Bytes::copy_from_slice);
-            let key = Bytes::copy_from_slice(key);
-            let replayed = Replayed::Record { producer_id, record: CoordinatorRecord { key, value } };
-            replay(record.offset, replayed);
+            replay(record.offset, Replayed::Record { producer_id, record: CoordinatorRecord { key, value } });
+        }),
+        CursorEntry::Marker(header, outcome) => {
+            replay(
+                header.base_offset,
+                Replayed::Marker { producer_id, committed: outcome == Outcome::Commit },
+            );
+            Ok(())
         }
+        // Coordinators keep no state in control records.
+        CursorEntry::Control(_) => Ok(()),
+        CursorEntry::Unreadable(batch) => Err(batch),
     }
-    Ok(())
 }

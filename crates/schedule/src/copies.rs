@@ -2,10 +2,11 @@
 
 use super::pending::PendingRecord;
 use super::record::{DueRecord, KeyHash};
-use super::state::MAX_BATCH_BYTES;
 use common::timing::TargetRules;
 use common::types::Wall;
-use storage::batch::{BatchBuilder, BuildError, HEADER_LEN, Prepared, ProducerFields};
+use storage::batch::{
+    BatchBuilder, BuildError, HEADER_LEN, MAX_DECOMPRESSED_BYTES, Prepared, ProducerFields,
+};
 use storage::compress::Compression;
 
 /// The size of a batch with more than one record.
@@ -107,7 +108,7 @@ impl RecordCopies {
     pub fn restamped(&self, produced: &Prepared, now: Wall) -> Option<Prepared> {
         let header = produced.header;
         let mut batch = self.empty.clone().producer(producer(header.producer_id, header.base_sequence));
-        for record in &produced.clone().records(MAX_BATCH_BYTES).ok()? {
+        for record in &produced.clone().records(MAX_DECOMPRESSED_BYTES).ok()? {
             let record = record.ok()?;
             batch.push(now.unix_ms(), record.key, record.value, &record.headers.collect::<Vec<_>>());
         }

@@ -9,7 +9,7 @@ use super::record::DueRecord;
 use super::state::Schedule;
 use common::types::{ErrorCode, Mono, Offset, TopicPartition, millis};
 use std::time::Duration;
-use storage::batch::{Prepared, next_sequence};
+use storage::batch::{BatchCursor, CursorEntry, Prepared, UnreadableBatch, next_sequence};
 
 /// The most records of a batch for the target, whatever the topic's setting is.
 const MAX_RECORDS: usize = 5_000;
@@ -219,22 +219,18 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
         if self.schedule.applied() >= end {
             return Ok(false);
         }
-        let batches = self.host.read(self.schedule.applied(), end, READ_BYTES).await?;
-        for batch in &batches {
-            self.has_changed |= !batch.header.attributes.is_control();
-            match self.schedule.apply(batch) {
+        let entries = read_entries(self.host, self.schedule.applied(), end, READ_BYTES).await?;
+        let has_entries = !entries.is_empty();
+        for entry in entries {
+            self.has_changed |= !entry.header().attributes.is_control();
+            match self.schedule.replay(entry) {
                 Ok(malformed) if malformed.is_empty() => {}
                 Ok(malformed) => self.host.note_malformed(&malformed),
-                Err(error) => {
-                    let offset = batch.header.base_offset;
-                    tracing::error!(
-                        offset, %error,
-                        "a batch in a schedule topic is unreadable and cannot be delivered"
-                    );
-                }
+                // No retry could decode it, and it must not hold up all other records.
+                Err(batch) => log_unreadable(self.host, &batch),
             }
         }
-        Ok(!batches.is_empty())
+        Ok(has_entries)
     }
 
     /// Sends the first due records, as many as fit into a batch, or sets them aside.
@@ -403,9 +399,9 @@ async fn last_progress<H: ScheduleHost>(host: &H) -> Result<Option<ScheduleProgr
         let mut next = from;
         let mut last = None;
         while next < end {
-            let batches = host.read(next, end, READ_BYTES).await?;
-            let Some(read) = batches.last().map(|batch| batch.header.next_offset()) else { break };
-            last = batches.iter().rev().find_map(ScheduleProgress::of).or(last);
+            let entries = read_entries(host, next, end, READ_BYTES).await?;
+            let Some(read) = entries.last().map(|entry| entry.header().next_offset()) else { break };
+            last = ScheduleProgress::last_in(&entries, |batch| log_unreadable(host, batch)).or(last);
             next = read;
         }
         if last.is_some() {
@@ -414,4 +410,24 @@ async fn last_progress<H: ScheduleHost>(host: &H) -> Result<Option<ScheduleProgr
         (end, span) = (from, span * 8);
     }
     Ok(None)
+}
+
+pub(super) async fn read_entries(
+    host: &impl ScheduleHost,
+    from: Offset,
+    below: Offset,
+    max_bytes: u64,
+) -> Result<Vec<CursorEntry>, ErrorCode> {
+    let cursor = BatchCursor::over(host.read(from, below, max_bytes).await?, from);
+    cursor.collect::<Result<_, _>>().map_err(|error| {
+        tracing::error!(partition = %host.partition_name(), %error, "cannot read a schedule topic: run drave check");
+        ErrorCode::CorruptMessage
+    })
+}
+
+pub(super) fn log_unreadable(host: &impl ScheduleHost, batch: &UnreadableBatch) {
+    tracing::error!(
+        partition = %host.partition_name(), offset = batch.header.base_offset, error = %batch.error,
+        "a batch in a schedule topic is unreadable and cannot be delivered"
+    );
 }

@@ -20,6 +20,11 @@ pub trait ScheduleHost: Send + Sync {
         self.now().wall
     }
 
+    /// `topic-partition`, for log messages.
+    fn partition_name(&self) -> String {
+        String::new()
+    }
+
     fn mode(&self) -> ScheduleMode;
 
     fn read_ahead_budget(&self) -> &ReadAheadBudget;

@@ -1,9 +1,9 @@
 //! The progress of the deliveries, as control records in the log of the schedule topic.
 
-use super::state::{Delivered, MAX_BATCH_BYTES};
+use super::state::Delivered;
 use common::types::{Offset, TopicPartition, Wall};
 use serde::{Deserialize, Serialize};
-use storage::batch::{BatchBuilder, BuildError, Prepared, RawBatch, Record, records};
+use storage::batch::{BatchBuilder, BuildError, CursorEntry, Prepared, RawBatch, Record, UnreadableBatch};
 use storage::compress::Compression;
 
 /// Version 0 and type 17490 of a control record, each an i16. Kafka's types are small numbers. Consumers skip the types
@@ -46,13 +46,30 @@ impl ScheduleProgress {
         batch.finish()
     }
 
-    /// The progress in a batch, if it has one.
+    /// The progress in a single batch, if it has one and is readable.
     pub fn of(batch: &RawBatch) -> Option<ScheduleProgress> {
-        if !batch.header.attributes.is_control() {
-            return None;
+        ScheduleProgress::in_entry(&CursorEntry::of(batch.clone())).ok()?
+    }
+
+    /// The last readable progress. An earlier one can repeat deliveries, but loses none.
+    pub fn last_in(entries: &[CursorEntry], report: impl Fn(&UnreadableBatch)) -> Option<ScheduleProgress> {
+        entries.iter().rev().find_map(|entry| ScheduleProgress::in_entry(entry).inspect_err(&report).ok()?)
+    }
+
+    fn in_entry(entry: &CursorEntry) -> Result<Option<ScheduleProgress>, UnreadableBatch> {
+        match entry {
+            CursorEntry::Control(batch) => {
+                let mut progress = None;
+                batch.visit_while(|first| {
+                    progress = ScheduleProgress::parse(first);
+                    false
+                })?;
+                Ok(progress)
+            }
+            // Producers cannot write progress.
+            CursorEntry::Records(_) | CursorEntry::Aborted(_) | CursorEntry::Marker(..) => Ok(None),
+            CursorEntry::Unreadable(batch) => Err(batch.clone()),
         }
-        let records = records(batch, MAX_BATCH_BYTES).ok()?;
-        ScheduleProgress::parse(&records.iter().next()?.ok()?)
     }
 
     /// The progress in a control record, if it has one.

@@ -6,13 +6,14 @@
 
 use super::content::RecordContent;
 use super::copies::{LoadedRecord, MAX_COPY_BYTES};
+use super::deliveries::{log_unreadable, read_entries};
 use super::host::ScheduleHost;
 use super::pending::PendingRecord;
 use super::record::DueRecord;
-use super::state::{MAX_BATCH_BYTES, Schedule};
+use super::state::Schedule;
 use common::types::{ErrorCode, Offset};
 use std::collections::HashMap;
-use storage::batch::records;
+use storage::batch::{CursorEntry, Record};
 use storage::sync::Mutex;
 
 /// Bytes per read. The wanted records may be far from each other.
@@ -186,31 +187,42 @@ pub(super) async fn load<H: ScheduleHost>(
     let mut pass = Pass { records: vec![None; wanted.len()], read_bytes: 0 };
     let (mut rest, mut bytes) = (&by_offset[..], 0);
     while let Some(&(from, _)) = rest.iter().find(|(_, rank)| *rank < pass.records.len()) {
-        for batch in host.read(from, end, READ_BYTES).await? {
-            let mut in_batch = take_below(&mut rest, batch.header.next_offset());
-            pass.read_bytes += batch.bytes.len();
+        for entry in read_entries(host, from, end, READ_BYTES).await? {
+            let header = *entry.header();
+            let mut in_batch = take_below(&mut rest, header.next_offset());
+            pass.read_bytes += header.size();
             if in_batch.is_empty() {
                 continue;
             }
-            let Ok(records) = records(&batch, MAX_BATCH_BYTES) else { continue };
-            // In the unit of the window, because the work of parsing grows with the number of records too.
-            pass.read_bytes += records.data().len().saturating_sub(batch.bytes.len());
-            pass.read_bytes += ENTRY_BYTES * batch.header.count.max(0) as usize;
-            for record in records.iter().map_while(Result::ok) {
+            let keep_wanted = |record: &Record<'_>| {
                 if let Some(&(offset, rank)) = take_below(&mut in_batch, record.offset + 1).last()
                     && offset == record.offset
                     && let Some(slot) = pass.records.get_mut(rank)
-                    && let Some(content) = RecordContent::of(&batch.header, &record)
+                    && let Some(content) = RecordContent::of(&header, record)
                 {
-                    *slot = Some(Box::new(PendingRecord::of(&batch.header, &content)));
+                    *slot = Some(Box::new(PendingRecord::of(&header, &content)));
                     bytes += memory(slot.as_deref());
                 }
                 while bytes > max_bytes && pass.records.len() > 1 {
                     bytes -= pass.records.pop().flatten().map_or(0, |last| memory(Some(&last)));
                 }
-                if in_batch.is_empty() {
-                    break;
+                !in_batch.is_empty()
+            };
+            let visited = match entry {
+                // Control batches hold the copies of old and rejected records.
+                CursorEntry::Records(batch) | CursorEntry::Control(batch) => batch.visit_while(keep_wanted),
+                // Only committed records wait.
+                CursorEntry::Aborted(_) | CursorEntry::Marker(..) => continue,
+                CursorEntry::Unreadable(batch) => Err(batch),
+            };
+            match visited {
+                // In the unit of the window, because the work of parsing grows with the number of records too.
+                Ok(size) => {
+                    pass.read_bytes +=
+                        size.saturating_sub(header.size()) + ENTRY_BYTES * header.count.max(0) as usize
                 }
+                // Its records count as missing, as they would for the next leader.
+                Err(batch) => log_unreadable(host, &batch),
             }
         }
         // The log may lack this record.

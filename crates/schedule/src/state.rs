@@ -8,10 +8,9 @@ use common::types::Offset;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use storage::batch::{EndTxn, Outcome, RawBatch, Record, RecordError, records};
-
-/// Limit for the decompressed records of one batch.
-pub(super) const MAX_BATCH_BYTES: usize = 256 << 20;
+use storage::batch::{
+    BatchHeader, CursorEntry, Outcome, RawBatch, Record, RecordError, StoredBatch, UnreadableBatch,
+};
 
 /// The place at which a record counts: its own, or that of the marker that commits its transaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -75,26 +74,35 @@ impl Schedule {
         }
     }
 
-    /// Applies the next batch of the log. Returns the records with a malformed time.
+    /// [`Schedule::replay`] for a single batch.
     pub fn apply(&mut self, batch: &RawBatch) -> Result<Vec<Offset>, RecordError> {
-        let header = &batch.header;
-        let start = std::mem::replace(&mut self.applied, header.next_offset());
-        let (mut malformed, mut copies) = (vec![], vec![]);
-        for record in &records(batch, MAX_BATCH_BYTES)? {
-            let record = record?;
-            let Some(content) = RecordContent::of(header, &record) else {
-                self.apply_control(header.producer_id, &record);
-                continue;
-            };
-            // The first batch can begin with records that do not wait.
-            if record.offset < start {
-                continue;
+        self.replay(CursorEntry::of(batch.clone())).map_err(|unreadable| unreadable.error)
+    }
+
+    /// Applies the next batch of the log, as far as it is readable. Returns the records with a malformed time.
+    pub fn replay(&mut self, entry: CursorEntry) -> Result<Vec<Offset>, UnreadableBatch> {
+        let start = std::mem::replace(&mut self.applied, entry.header().next_offset());
+        match entry {
+            // The records of a transaction are held until its marker.
+            CursorEntry::Records(batch) | CursorEntry::Aborted(batch) => {
+                return self.apply_records(&batch, start);
             }
-            let scheduled = ScheduledRecord::of(record.offset, &content);
-            if header.attributes.is_control() {
-                copies.push(scheduled);
-                continue;
+            CursorEntry::Marker(header, outcome) => {
+                let records = self.transactions.remove(&header.producer_id).unwrap_or_default();
+                if outcome == Outcome::Commit {
+                    records.iter().for_each(|record| self.admit(record, header.base_offset));
+                }
             }
+            CursorEntry::Control(batch) => self.apply_control(&batch, start)?,
+            CursorEntry::Unreadable(batch) => return Err(batch),
+        }
+        Ok(vec![])
+    }
+
+    fn apply_records(&mut self, batch: &StoredBatch, start: Offset) -> Result<Vec<Offset>, UnreadableBatch> {
+        let (header, mut malformed) = (batch.header(), vec![]);
+        batch.visit(|record| {
+            let Some(scheduled) = scheduled_from(start, header, record) else { return };
             if scheduled.is_malformed {
                 malformed.push(record.offset);
             }
@@ -103,24 +111,24 @@ impl Schedule {
             } else {
                 self.admit(&scheduled, record.offset);
             }
-        }
-        if !copies.is_empty() {
-            self.copies = copies;
-        }
+        })?;
         Ok(malformed)
     }
 
-    /// Applies progress, or the marker of a transaction.
-    fn apply_control(&mut self, producer_id: i64, marker: &Record<'_>) {
-        if let Some(progress) = ScheduleProgress::parse(marker) {
-            let copies = std::mem::take(&mut self.copies);
-            copies.iter().filter(|_| progress.has_copies).for_each(|copy| self.admit(copy, marker.offset));
+    /// Applies progress or copies.
+    fn apply_control(&mut self, batch: &StoredBatch, start: Offset) -> Result<(), UnreadableBatch> {
+        let mut copies = vec![];
+        batch.visit(|record| match ScheduleProgress::parse(record) {
+            Some(progress) => {
+                let held = std::mem::take(&mut self.copies);
+                held.iter().filter(|_| progress.has_copies).for_each(|copy| self.admit(copy, record.offset));
+            }
+            None => copies.extend(scheduled_from(start, batch.header(), record)),
+        })?;
+        if !copies.is_empty() {
+            self.copies = copies;
         }
-        let Some(EndTxn { outcome, .. }) = EndTxn::parse(marker) else { return };
-        let records = self.transactions.remove(&producer_id).unwrap_or_default();
-        if outcome == Outcome::Commit {
-            records.iter().for_each(|record| self.admit(record, marker.offset));
-        }
+        Ok(())
     }
 
     fn admit(&mut self, record: &ScheduledRecord, position: Offset) {
@@ -330,4 +338,10 @@ impl Schedule {
     fn has_held_cancellation(&self) -> bool {
         self.transactions.values().flatten().any(|record| record.is_cancellation)
     }
+}
+
+/// `None` before `start`: the first batch can begin with records that do not wait.
+fn scheduled_from(start: Offset, header: &BatchHeader, record: &Record<'_>) -> Option<ScheduledRecord> {
+    let content = RecordContent::of(header, record)?;
+    (record.offset >= start).then(|| ScheduledRecord::of(record.offset, &content))
 }

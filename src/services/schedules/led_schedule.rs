@@ -234,6 +234,10 @@ impl ScheduleHost for LedSchedule {
         *self.mode.lock()
     }
 
+    fn partition_name(&self) -> String {
+        self.replica.name().to_string()
+    }
+
     fn read_ahead_budget(&self) -> &ReadAheadBudget {
         &self.context.read_ahead
     }

@@ -1,14 +1,36 @@
-//! Fuzzes the validation of produced records, with raw bytes and with a valid magic and CRC.
+//! Fuzzes the validation and the replay of batches, with raw bytes and with a valid magic and CRC.
 #![no_main]
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use storage::batch::batches;
+use storage::batch::{BatchCursor, CursorEntry, batches};
 use storage::compress::Codec;
 use storage::time::Wall;
 use storage::validate::{ValidationRules, validate};
 
+/// Returns whether all records are readable.
+fn replay(bytes: &Bytes) -> bool {
+    let (mut cursor, mut position, mut is_readable) = (BatchCursor::new(bytes, 0), 0, true);
+    while let Some(entry) = cursor.next() {
+        let Ok(entry) = entry else {
+            assert!(cursor.next().is_none(), "the cursor continued after an error");
+            return false;
+        };
+        assert!(cursor.position() > position, "the cursor made no progress");
+        position = cursor.position();
+        is_readable &= match entry {
+            CursorEntry::Records(batch) | CursorEntry::Aborted(batch) | CursorEntry::Control(batch) => {
+                batch.visit(|_| ()).is_ok() && batch.visit_outlines(|_| ()).is_ok()
+            }
+            CursorEntry::Marker(..) => true,
+            CursorEntry::Unreadable(_) => false,
+        };
+    }
+    is_readable
+}
+
 fn check(bytes: &Bytes) {
+    replay(bytes);
     for batch in batches(bytes).flatten() {
         let _ = batch.check_crc();
     }
@@ -17,6 +39,7 @@ fn check(bytes: &Bytes) {
     for rules in [plain, strict] {
         if let Ok(prepared) = validate(bytes, &rules, Wall::from_unix_ms(0)) {
             let again = prepared.to_bytes();
+            assert!(replay(&again), "an accepted batch is unreadable");
             assert!(validate(&again, &rules, Wall::from_unix_ms(0)).is_ok(), "an accepted batch was refused");
         }
     }

@@ -2,6 +2,7 @@
 
 mod common;
 mod compressed;
+mod cursor;
 mod frames;
 mod records;
 mod validate;

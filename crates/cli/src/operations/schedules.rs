@@ -9,10 +9,8 @@ use config::SCHEDULE_TARGET;
 use schedule::{DueRecord, PendingRecord, RecordContent, Schedule, ScheduleProgress};
 use std::collections::BTreeMap;
 use std::slice;
-use storage::batch::{RawBatch, records};
+use storage::batch::{BatchCursor, CursorEntry, UnreadableBatch};
 
-/// Decompressed bytes of one batch.
-const MAX_BATCH_BYTES: usize = 256 << 20;
 /// The last offsets of an ordinary topic that are searched for the progress of a schedule.
 const TAIL: i64 = 100;
 
@@ -56,7 +54,12 @@ pub async fn may_have_records(
     let mut is_found = false;
     while !is_found && let Some(read) = if_permitted(log.read(cluster).await)? {
         let Some(batches) = read else { return Ok(false) };
-        batches.iter().for_each(|batch| visit(batch, |_, _| is_found = true));
+        for batch in batches {
+            // An unreadable batch may have records too.
+            if visit(batch, |_, _| is_found = true).is_err() {
+                return Ok(true);
+            }
+        }
     }
     Ok(true)
 }
@@ -110,8 +113,11 @@ impl PendingRecords {
         let mut schedule = Schedule::new(&progress, log.next);
         let mut needed = Log { next: schedule.applied(), ..log.clone() };
         while let Some(batches) = needed.read(cluster).await? {
-            // Nobody can read the other records of a malformed batch, either.
-            batches.iter().for_each(|batch| _ = schedule.apply(batch));
+            for batch in batches {
+                if let Err(batch) = schedule.replay(batch) {
+                    log.warn_of(&batch);
+                }
+            }
         }
         Ok(PendingRecords {
             log,
@@ -130,11 +136,13 @@ impl PendingRecords {
         self.log.next = *first;
         let mut found = vec![];
         for batch in self.log.read(cluster).await?.unwrap_or_default() {
-            visit(&batch, |offset, content| {
+            let header = *batch.header();
+            visit(batch, |offset, content| {
                 if let Some(due) = self.unread.remove(&offset) {
-                    found.push((DueRecord { due, offset }, PendingRecord::of(&batch.header, content)));
+                    found.push((DueRecord { due, offset }, PendingRecord::of(&header, content)));
                 }
-            });
+            })
+            .unwrap_or_else(|batch| self.log.warn_of(&batch));
         }
         Ok(Some(found))
     }
@@ -149,15 +157,25 @@ impl Log {
     }
 
     /// The next batches. `None` at the end.
-    async fn read(&mut self, cluster: &mut ClusterClient) -> Result<Option<Vec<RawBatch>>, ClientError> {
+    async fn read(&mut self, cluster: &mut ClusterClient) -> Result<Option<Vec<CursorEntry>>, ClientError> {
         if self.next >= self.end {
             return Ok(None);
         }
-        let mut batches = cluster.fetch_batches(self.leader, &self.place, self.next).await?;
+        let fetched = cluster.fetch_batches(self.leader, &self.place, self.next).await?;
+        let mut cursor = BatchCursor::over(fetched, self.next);
+        let mut batches = cursor.by_ref().collect::<Result<Vec<_>, _>>().map_err(|error| {
+            let address = format!("partition {}-{}", self.place.0, self.place.1);
+            ClientError::Malformed { address, api: "Fetch".into(), why: error.to_string() }
+        })?;
         // A response can be empty before the end, for example under a quota.
-        self.next = batches.last().map_or(self.next, |last| last.header.next_offset());
-        batches.retain(|batch| batch.header.base_offset < self.end);
+        self.next = cursor.position();
+        batches.retain(|batch| batch.header().base_offset < self.end);
         Ok(Some(batches))
+    }
+
+    /// The leader skips such a batch too, and the other records must remain accessible.
+    fn warn_of(&self, batch: &UnreadableBatch) {
+        warn(&format!("skipping records of {}-{}: {batch}", self.place.0, self.place.1));
     }
 
     async fn last_progress(
@@ -166,7 +184,7 @@ impl Log {
     ) -> Result<Option<ScheduleProgress>, ClientError> {
         let mut last = None;
         while let Some(batches) = self.read(cluster).await? {
-            last = batches.iter().rev().find_map(ScheduleProgress::of).or(last);
+            last = ScheduleProgress::last_in(&batches, |batch| self.warn_of(batch)).or(last);
         }
         Ok(last)
     }
@@ -174,13 +192,16 @@ impl Log {
     /// Whether the topic was a schedule. The whole log is read only if it begins with scheduled records.
     async fn has_progress(mut self, cluster: &mut ClusterClient) -> Result<bool, ClientError> {
         let mut has_due_times = false;
-        for batch in self.read(cluster).await?.unwrap_or_default() {
-            if ScheduleProgress::of(&batch).is_some() {
-                return Ok(true);
-            }
-            visit(&batch, |_, content| {
+        let batches = self.read(cluster).await?.unwrap_or_default();
+        if ScheduleProgress::last_in(&batches, |batch| self.warn_of(batch)).is_some() {
+            return Ok(true);
+        }
+        for batch in batches {
+            let visited = visit(batch, |_, content| {
                 has_due_times |= content.headers.iter().any(|(name, _)| is_due_header(name))
             });
+            // An unreadable batch may have some.
+            has_due_times |= visited.is_err();
         }
         if !has_due_times {
             self.next = self.next.max(self.end - TAIL);
@@ -190,11 +211,15 @@ impl Log {
 }
 
 /// Calls `each` with the offset and content of the records in a batch, including copies.
-fn visit(batch: &RawBatch, mut each: impl FnMut(i64, &RecordContent<'_>)) {
-    let Ok(records) = records(batch, MAX_BATCH_BYTES) else { return };
-    for record in records.iter().map_while(Result::ok) {
-        if let Some(content) = RecordContent::of(&batch.header, &record) {
-            each(record.offset, &content);
-        }
+fn visit(entry: CursorEntry, mut each: impl FnMut(i64, &RecordContent<'_>)) -> Result<(), UnreadableBatch> {
+    match entry {
+        CursorEntry::Records(batch) | CursorEntry::Control(batch) => batch.visit(|record| {
+            if let Some(content) = RecordContent::of(batch.header(), record) {
+                each(record.offset, &content);
+            }
+        }),
+        // Only committed records wait.
+        CursorEntry::Aborted(_) | CursorEntry::Marker(..) => Ok(()),
+        CursorEntry::Unreadable(batch) => Err(batch),
     }
 }

@@ -8,7 +8,7 @@ use common::types::Offset;
 use config::ShareFilter;
 use std::ops::Range;
 use std::sync::Arc;
-use storage::batch::{RawBatch, RecordError, RecordOutlines, batches};
+use storage::batch::{BatchCursor, CursorEntry, UnreadableBatch};
 use storage::log::BatchRead;
 
 /// Ranges in ascending order.
@@ -18,6 +18,8 @@ pub struct WithheldRecords {
     pub expired: Vec<OffsetRange>,
     /// The filter excludes them, or the log has no record for a worker there.
     pub unwanted: Vec<OffsetRange>,
+    /// For the log: why some records could not be checked.
+    pub warning: Option<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -37,8 +39,10 @@ impl RecordChecks {
         let read = read.clone();
         // Decompression can take long.
         seam::run_blocking(move || {
-            let bytes = read.slice.as_ref().and_then(|slice| slice.read().ok()).unwrap_or_default();
-            let mut withheld = self.check_records(&bytes.into());
+            let mut withheld = match read.slice.as_ref().map(|slice| slice.read()).transpose() {
+                Ok(bytes) => self.check_records(&bytes.unwrap_or_default().into()),
+                Err(error) => WithheldRecords { warning: Some(error.to_string()), ..Default::default() },
+            };
             withheld.expired.extend(self.expiry.expired_batches(&read));
             withheld.expired.sort_by_key(|range| range.last);
             withheld
@@ -49,31 +53,38 @@ impl RecordChecks {
     /// Records that cannot be read are not withheld: the member gets them, and can report the error.
     pub fn check_records(&self, bytes: &Bytes) -> WithheldRecords {
         let mut withheld = WithheldRecords::default();
-        for batch in batches(bytes).map_while(Result::ok) {
-            if let Ok(WithheldRecords { expired, unwanted }) = self.check_batch(&batch) {
-                withheld.expired.extend(expired);
-                withheld.unwanted.extend(unwanted);
+        for entry in BatchCursor::new(bytes, 0) {
+            match entry.map(|entry| self.check_batch(entry)) {
+                Ok(Ok(WithheldRecords { expired, unwanted, .. })) => {
+                    withheld.expired.extend(expired);
+                    withheld.unwanted.extend(unwanted);
+                }
+                Ok(Err(batch)) => withheld.warning = Some(batch.to_string()),
+                Err(error) => withheld.warning = Some(error.to_string()),
             }
         }
         withheld
     }
 
     /// A range ends with its batch, so that all ranges stay in the order of the batches.
-    fn check_batch(&self, batch: &RawBatch) -> Result<WithheldRecords, RecordError> {
-        let (header, mut withheld) = (&batch.header, WithheldRecords::default());
+    fn check_batch(&self, entry: CursorEntry) -> Result<WithheldRecords, UnreadableBatch> {
+        let (header, mut withheld) = (*entry.header(), WithheldRecords::default());
         let mut next = header.base_offset;
-        if !header.attributes.is_control() {
-            let mut records = RecordOutlines::new(batch)?;
-            while let Some(record) = records.next_record()? {
+        match entry {
+            // The group's isolation level decides on aborted records when they are acquired.
+            CursorEntry::Records(batch) | CursorEntry::Aborted(batch) => batch.visit_outlines(|record| {
                 // Compaction has removed the records before it.
                 add(&mut withheld.unwanted, next..record.offset);
                 next = record.offset + 1;
                 if self.filter.as_ref().is_some_and(|filter| !filter.accepts(record.key, record.headers)) {
                     add(&mut withheld.unwanted, record.offset..next);
-                } else if self.expiry.has_record_expired(&record) {
+                } else if self.expiry.has_record_expired(record) {
                     add(&mut withheld.expired, record.offset..next);
                 }
-            }
+            })?,
+            // No worker sees them.
+            CursorEntry::Marker(..) | CursorEntry::Control(_) => {}
+            CursorEntry::Unreadable(batch) => return Err(batch),
         }
         add(&mut withheld.unwanted, next..header.next_offset());
         Ok(withheld)

@@ -8,14 +8,12 @@ use common::types::{
 use replication::partition::replica::{BatchSelection, Isolation};
 use share::leader::GivenUpRecords;
 use share::{DeadLetterReason, DeadLetters, OffsetRange};
-use storage::batch::{BatchBuilder, HEADER_LEN, Header, RawBatch, Record, batches, records};
+use storage::batch::{BatchBuilder, BatchCursor, CursorEntry, HEADER_LEN, Header, Record};
 use storage::compress::{Codec, Compression};
 use storage::kafka_uuid;
 
 /// Bytes per read of the log.
 const READ_BYTES: usize = 1 << 20;
-/// Limit for the decompressed records of one batch of the log.
-pub const DECOMPRESSED_BATCH_MAX_BYTES: usize = 256 << 20;
 /// The bytes of a batch that has no room for another dead letter. A single one may have more.
 const BATCH_BYTES: usize = 1 << 20;
 /// Every topic accepts a batch that decompresses to this size, even one that inspects its records.
@@ -104,10 +102,13 @@ impl LetterBatch {
         let GivenUpRecords { log, epoch, letters, .. } = given_up;
         if let Some(copies) = &given_up.copies {
             (self.copies_records, self.contents.are_restored) = (true, true);
-            let without_room =
-                restored.iter().find_map(|batch| self.add(&RawBatch::first(batch).ok()?, letters));
+            for batch in restored {
+                if let Some(without_room) = self.add_all(&mut BatchCursor::new(batch, 0), letters)? {
+                    return Ok(below(letters, without_room));
+                }
+            }
             let end = copies.offsets[restored.len().saturating_sub(1)].0 + 1;
-            return Ok(below(letters, without_room.unwrap_or(end)));
+            return Ok(below(letters, end));
         }
         // Retention may have deleted the first ones.
         let mut next = log.published().current().log_start;
@@ -120,13 +121,11 @@ impl LetterBatch {
                 let found = log.read(&wanted)?.slice;
                 let Some(slice) = found.filter(|slice| slice.len > 0) else { break };
                 let bytes = Bytes::from(slice.read().map_err(|_| ErrorCode::KafkaStorageError)?);
-                for batch in batches(&bytes) {
-                    let batch = batch.map_err(|_| ErrorCode::CorruptMessage)?;
-                    if let Some(without_room) = self.add(&batch, letters) {
-                        return Ok(below(letters, without_room));
-                    }
-                    next = batch.header.next_offset();
+                let mut cursor = BatchCursor::new(&bytes, next);
+                if let Some(without_room) = self.add_all(&mut cursor, letters)? {
+                    return Ok(below(letters, without_room));
                 }
+                next = cursor.position();
             }
         }
         Ok(letters.clone())
@@ -141,40 +140,50 @@ impl LetterBatch {
         Ok(Some((batch.to_bytes(), self.contents)))
     }
 
-    /// Adds dead letters for the records of a batch that are among `letters`. Returns the first offset without room.
-    fn add(&mut self, batch: &RawBatch, letters: &[DeadLetters]) -> Option<Offset> {
-        let header = &batch.header;
-        if header.attributes.is_control() {
-            return None;
-        }
-        let decoded = records(batch, DECOMPRESSED_BATCH_MAX_BYTES).ok();
-        // A batch can have millions of other records.
-        let is_other = |record: &Record<'_>| find(letters, record.offset).is_none();
-        let all = decoded.as_ref().and_then(|records| {
-            records
-                .iter()
-                .filter(|record| !record.as_ref().is_ok_and(is_other))
-                .collect::<Result<Vec<_>, _>>()
-                .ok()
-        });
-        let originals: Vec<Original<'_>> = match &all {
-            Some(all) => all.iter().map(|record| (record.offset, Some(record))).collect(),
-            // Consumers cannot read such a batch either.
-            None => {
-                let offsets = OffsetRange { first: header.base_offset, last: header.last_offset() };
-                let wanted = letters.iter().filter_map(|letters| letters.offsets.overlap(offsets));
-                let offsets = wanted.flat_map(|wanted| wanted.first..=wanted.last);
-                offsets.map(|offset| (offset, None)).collect()
+    /// Adds dead letters for the records that are among `letters`. Returns the first offset without room.
+    fn add_all(
+        &mut self,
+        cursor: &mut BatchCursor,
+        letters: &[DeadLetters],
+    ) -> Result<Option<Offset>, ErrorCode> {
+        for entry in cursor {
+            if let Some(without_room) = self.add(entry.map_err(|_| ErrorCode::CorruptMessage)?, letters) {
+                return Ok(Some(without_room));
             }
+        }
+        Ok(None)
+    }
+
+    fn add(&mut self, entry: CursorEntry, letters: &[DeadLetters]) -> Option<Offset> {
+        let header = *entry.header();
+        let codec = header.attributes.codec().unwrap_or_default();
+        let (mut next, mut without_room) = (header.base_offset, None);
+        let visited = match entry {
+            // A group that reads uncommitted records can give up on aborted ones.
+            CursorEntry::Records(batch) | CursorEntry::Aborted(batch) => batch.visit_while(|record| {
+                next = record.offset + 1;
+                if let Some(letters) = find(letters, record.offset)
+                    && !self.push(letters, (record.offset, Some(record)), codec)
+                {
+                    without_room = Some(record.offset);
+                }
+                without_room.is_none()
+            }),
+            // No worker has seen them.
+            CursorEntry::Marker(..) | CursorEntry::Control(_) => return None,
+            CursorEntry::Unreadable(batch) => Err(batch),
         };
-        for original in originals {
-            if let Some(letters) = find(letters, original.0)
-                && !self.push(letters, original, header.attributes.codec().unwrap_or_default())
-            {
-                return Some(original.0);
-            }
-        }
-        None
+        let Err(error) = visited else { return without_room };
+        // Consumers cannot read these records either, and the group must be able to get past them.
+        tracing::warn!(
+            group = %self.key.group, topic = %self.topic, partition = self.key.partition.partition, %error,
+            "dead letters for unreadable records have no content"
+        );
+        let unread = OffsetRange { first: next, last: header.last_offset() };
+        letters.iter().find_map(|letters| {
+            let OffsetRange { first, last } = letters.offsets.overlap(unread)?;
+            (first..=last).find(|offset| !self.push(letters, (*offset, None), codec))
+        })
     }
 
     /// Returns false if the batch has no room for the dead letter.
@@ -261,6 +270,7 @@ mod tests {
     use super::super::copy::restore;
     use super::*;
     use common::types::Uuid;
+    use storage::batch::{RawBatch, records};
 
     const ROOM: usize = 1 << 20;
 
@@ -273,6 +283,10 @@ mod tests {
         let mut batch = batch.finish().unwrap();
         batch.assign(10, LeaderEpoch(1));
         RawBatch::first(&batch.to_bytes()).unwrap()
+    }
+
+    fn entry(batch: &RawBatch) -> CursorEntry {
+        CursorEntry::of(batch.clone())
     }
 
     fn given_up(first: Offset, last: Offset, reason: DeadLetterReason) -> DeadLetters {
@@ -311,13 +325,22 @@ mod tests {
         let letters =
             [given_up(10, 10, DeadLetterReason::Rejected), given_up(12, 14, DeadLetterReason::DeliveryLimit)];
         let mut batch = empty(false, ROOM);
-        assert_eq!(batch.add(&original(&[b"a", b"b", b"c", b"d"]), &letters), None);
+        assert_eq!(batch.add(entry(&original(&[b"a", b"b", b"c", b"d"])), &letters), None);
         let [rejected, undelivered] = letters.map(|letters| message(letters.reason));
         let expected = [(10, rejected), (12, undelivered), (13, undelivered)].map(|(offset, message)| {
             let source = format!("topic=jobs partition=3 offset={offset} group=workers");
             format!("{source} delivery.count=5 message={message} topic.id=AAAAAAAAAAAAAAAAAAAAAA timestamp=1 | -=-")
         });
         assert_eq!(show(batch), expected);
+    }
+
+    #[test]
+    fn an_unreadable_record_gets_a_dead_letter_without_content() {
+        let mut damaged = original(&[b"a", b"b"]);
+        damaged.bytes.truncate(damaged.bytes.len() - 1);
+        let mut batch = empty(true, ROOM);
+        assert_eq!(batch.add(entry(&damaged), &[given_up(10, 12, DeadLetterReason::Rejected)]), None);
+        assert_eq!(batch.contents.letters, [(10, true), (11, false)]);
     }
 
     #[test]
@@ -329,11 +352,11 @@ mod tests {
             show(batch).iter().map(|shown| shown.rsplit(' ').next().unwrap().to_owned()).collect()
         };
         let mut first = empty(true, 1_000);
-        assert_eq!(first.add(&original, &letters), Some(11));
+        assert_eq!(first.add(entry(&original), &letters), Some(11));
         assert_eq!(content(first), ["key=a"]);
         assert_eq!(below(&letters, 11), [given_up(10, 10, DeadLetterReason::Rejected)]);
         let mut second = empty(true, 1_500);
-        assert_eq!(second.add(&original, &[given_up(11, 12, DeadLetterReason::Rejected)]), None);
+        assert_eq!(second.add(entry(&original), &[given_up(11, 12, DeadLetterReason::Rejected)]), None);
         let at = second.key.partition;
         let epoch = LeaderEpoch(4);
         let sources = [(11, RedriveSource::Retained), (12, RedriveSource::Copy { at, shift: 89, epoch })];
@@ -351,7 +374,7 @@ mod tests {
             [(true, 1_000, true), (false, 1_000, false), (true, 99, false)]
         {
             let mut batch = LetterBatch { keeps_codec, ..empty(true, max_bytes) };
-            assert_eq!(batch.add(&original, &[given_up(0, 1, DeadLetterReason::Rejected)]), Some(1));
+            assert_eq!(batch.add(entry(&original), &[given_up(0, 1, DeadLetterReason::Rejected)]), Some(1));
             assert_eq!(batch.contents.letters, [(0, is_copied)]);
             assert_eq!(show(batch)[0].ends_with(&"b".repeat(9_000)), is_copied);
         }
@@ -361,7 +384,7 @@ mod tests {
     fn a_record_is_restored_unchanged_and_only_from_its_own_dead_letter() {
         let original = original(&[b"a", b"b"]);
         let mut batch = empty(true, ROOM);
-        batch.add(&original, &[given_up(10, 11, DeadLetterReason::Rejected)]);
+        batch.add(entry(&original), &[given_up(10, 11, DeadLetterReason::Rejected)]);
         let key = batch.key.clone();
         let letters = batch.finish().unwrap().unwrap().0;
         let restored = restore(&key, &letters, LeaderEpoch(0), &[(11, 1), (12, 2)]).unwrap();
@@ -385,7 +408,7 @@ mod tests {
     fn a_forgery_at_the_offset_of_a_truncated_dead_letter_is_not_restored() {
         let restored = [4, 5].map(|written_in| {
             let mut batch = empty(true, ROOM);
-            batch.add(&original(&[b"a"]), &[given_up(10, 10, DeadLetterReason::Rejected)]);
+            batch.add(entry(&original(&[b"a"])), &[given_up(10, 10, DeadLetterReason::Rejected)]);
             let mut letters = batch.records.finish().unwrap();
             letters.assign(100, LeaderEpoch(written_in));
             restore(&batch.key, &letters.to_bytes(), LeaderEpoch(4), &[(10, 100)]).unwrap().len()

@@ -3,11 +3,10 @@
 //! The headers of the record follow those of the dead letter. Names that have a meaning in the dead-letter topic get a
 //! prefix, so that a producer cannot set them.
 
-use super::batch::DECOMPRESSED_BATCH_MAX_BYTES;
 use bytes::Bytes;
 use common::types::{LeaderEpoch, Offset, SharePartitionKey};
 use std::collections::BTreeMap;
-use storage::batch::{BatchBuilder, Record, batches, records};
+use storage::batch::{BatchBuilder, BatchCursor, CursorEntry, Record};
 use storage::compress::Compression;
 use storage::kafka_uuid;
 
@@ -39,21 +38,27 @@ pub fn restore(
     let originals: BTreeMap<_, _> = wanted.iter().map(|(offset, letter)| (*letter, *offset)).collect();
     let (mut restored, mut bytes) = (BTreeMap::new(), 0);
     let first = wanted.first()?.1;
-    for batch in batches(letters) {
-        let batch = batch.ok()?;
-        let is_full = bytes >= RESTORED_BYTES && batch.header.base_offset > first;
-        if is_full || batch.header.partition_leader_epoch > epoch {
+    for entry in BatchCursor::new(letters, 0) {
+        let entry = entry.ok()?;
+        let is_full = bytes >= RESTORED_BYTES && entry.header().base_offset > first;
+        if is_full || entry.header().partition_leader_epoch > epoch {
             break;
         }
-        for letter in &records(&batch, DECOMPRESSED_BATCH_MAX_BYTES).ok()? {
-            let letter = letter.ok()?;
+        let keep_wanted = |letter: &Record<'_>| {
             if (bytes < RESTORED_BYTES || letter.offset == first)
                 && let Some(offset) = originals.get(&letter.offset)
-                && let Some(record) = original(key, *offset, &letter)
+                && let Some(record) = original(key, *offset, letter)
             {
                 bytes += record.len();
                 restored.insert(*offset, record);
             }
+        };
+        match entry {
+            CursorEntry::Records(batch) => batch.visit(keep_wanted).ok()?,
+            // The broker writes dead letters as ordinary records, outside of transactions.
+            CursorEntry::Aborted(_) | CursorEntry::Marker(..) | CursorEntry::Control(_) => {}
+            // A missing dead letter counts as deleted, so the read must fail instead.
+            CursorEntry::Unreadable(_) => return None,
         }
     }
     Some(wanted.iter().map_while(|(offset, _)| restored.remove(offset)).collect())

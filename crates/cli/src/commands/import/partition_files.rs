@@ -16,7 +16,7 @@ use thiserror::Error;
 
 const READ_BYTES: usize = 1 << 20;
 /// Bytes of one batch, also when it is decompressed.
-const MAX_BATCH_BYTES: usize = 256 << 20;
+const MAX_BATCH_BYTES: usize = storage::batch::MAX_DECOMPRESSED_BYTES;
 
 /// The segments of a partition, and its transactions.
 #[derive(Debug)]

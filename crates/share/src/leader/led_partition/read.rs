@@ -109,6 +109,12 @@ impl LedPartition {
         match read.map_or(Err(ErrorCode::KafkaStorageError), |(_, found)| found) {
             Ok(found) => {
                 let withheld = reading.checks.clone().withheld(&found).await;
+                if let Some(error) = &withheld.warning {
+                    tracing::warn!(
+                        group = %self.key.group, partition = %self.log.name(), %error,
+                        "delivering unreadable records without applying the filter or their time to live"
+                    );
+                }
                 reading.acquire(session, room, found, withheld)
             }
             Err(ErrorCode::OffsetMovedToTieredStorage) => {

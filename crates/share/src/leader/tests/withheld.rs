@@ -10,7 +10,7 @@ use std::io::IoSlice;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::batch::{BatchBuilder, Header, RawBatch, records};
+use storage::batch::{BatchBuilder, HEADER_LEN, Header, RawBatch, records};
 use storage::compress::{Codec, Compression};
 use storage::disk::fault::FaultDisk;
 use storage::disk::{Disk, File, FileSlice, Open};
@@ -78,10 +78,13 @@ async fn a_group_gets_only_the_records_that_it_wants() {
     let unwanted = vec![range(0, 1), range(4, 4)];
     let withheld =
         RecordChecks { is_probe: false, expiry: EXPIRY, filter: filter.clone() }.withheld(&found).await;
-    assert_eq!(withheld, WithheldRecords { expired: vec![range(3, 3)], unwanted: unwanted.clone() });
+    assert_eq!(
+        withheld,
+        WithheldRecords { expired: vec![range(3, 3)], unwanted: unwanted.clone(), warning: None }
+    );
     let expiry = RecordExpiry { reads_headers: false, ..EXPIRY };
     let withheld = RecordChecks { is_probe: false, expiry, filter }.withheld(&found).await;
-    assert_eq!(withheld, WithheldRecords { expired: vec![], unwanted });
+    assert_eq!(withheld, WithheldRecords { expired: vec![], unwanted, warning: None });
 }
 
 #[tokio::test]
@@ -123,5 +126,18 @@ fn filters_and_expiry_apply_to_batches_of_any_size() {
     batch.push(1_000, None, None, &[]);
     let checks = RecordChecks { expiry: EXPIRY, filter: filter("header.type!=sms"), is_probe: false };
     let withheld = checks.check_records(&batch.finish().unwrap().to_bytes());
-    assert_eq!(withheld, WithheldRecords { expired: vec![range(1, 1)], unwanted: vec![range(0, 0)] });
+    assert_eq!(
+        withheld,
+        WithheldRecords { expired: vec![range(1, 1)], unwanted: vec![range(0, 0)], warning: None }
+    );
+}
+
+#[test]
+fn an_unreadable_batch_is_delivered_with_a_warning() {
+    let mut bytes = read_batches(&[&[&[]], &[&[]]]).slice.unwrap().read().unwrap();
+    bytes[HEADER_LEN] ^= 0xff;
+    let checks = RecordChecks { expiry: EXPIRY, filter: filter("header.type=sms"), is_probe: false };
+    let withheld = checks.check_records(&bytes.into());
+    assert_eq!(withheld.unwanted, [range(1, 1)]);
+    assert!(withheld.warning.is_some());
 }
