@@ -6,10 +6,12 @@ use bytes::Bytes;
 use common::seam;
 use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid};
 use peer::LeaderRoute;
-use replication::partition::replica::Replica;
+use replication::partition::replica::{BatchSelection, Isolation, Replica};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
+use storage::batch::batches;
+use storage::disk::FileSlice;
 use tokio::time::timeout;
 use transport::wire::tagged;
 
@@ -31,15 +33,49 @@ pub struct SchemaLogPosition {
 pub struct SchemaLogChunk {
     /// At offset 0 if the log no longer contains what the reader has seen.
     pub from: SchemaLogPosition,
+    /// The last stable offset, if a transaction is open.
     pub high_watermark: Offset,
     /// Records above the high watermark may have been acknowledged.
     pub is_in_doubt: bool,
+    #[serde(default)]
+    pub has_open_transaction: bool,
+    /// The base offsets of the aborted batches. `None` from release 0.4.0, which also serves open transactions.
+    pub aborted: Option<Vec<Offset>>,
     /// Empty if there is none below the high watermark.
     #[serde(skip)]
     pub batches: Bytes,
 }
 
 impl SchemaLogChunk {
+    /// A chunk without batches. An open transaction hides all later records too: compaction keeps the last record of a
+    /// key, so they must be applied in the order of their offsets.
+    fn stable(
+        from: SchemaLogPosition,
+        last_stable: Offset,
+        high_watermark: Offset,
+        log_end: Offset,
+    ) -> SchemaLogChunk {
+        let end = last_stable.min(high_watermark);
+        SchemaLogChunk {
+            from,
+            high_watermark: end,
+            is_in_doubt: end < log_end,
+            has_open_transaction: end < high_watermark,
+            aborted: Some(vec![]),
+            batches: Bytes::new(),
+        }
+    }
+
+    /// The reason why a reader at the high watermark may still lack acknowledged changes.
+    pub(super) fn doubt(&self) -> Option<ErrorCode> {
+        let cause = if self.has_open_transaction {
+            ErrorCode::ConcurrentTransactions
+        } else {
+            ErrorCode::NotEnoughReplicas
+        };
+        self.is_in_doubt.then_some(cause)
+    }
+
     pub fn encode(&self) -> Bytes {
         [to_json(self), self.batches.clone()].join(&b'\n').into()
     }
@@ -78,10 +114,16 @@ impl SchemaRegistry {
             Ok(Ok(())) => before.log_end,
             _ => high_watermark,
         };
-        let batches =
-            if start < high_watermark { read(&replica, start, high_watermark).await? } else { Bytes::new() };
+        let last_stable = replica.published_offsets().last_stable;
+        let mut chunk = SchemaLogChunk::stable(from, last_stable, high_watermark, before.log_end);
+        let end = chunk.high_watermark;
+        if start < end {
+            let found = seam::read_file_data(replica.clone(), move |log| read(log, epoch, start, end)).await;
+            let (batches, aborted) = found.map_or(Err(ErrorCode::KafkaStorageError), |(_, found)| found)?;
+            (chunk.batches, chunk.aborted) = (batches, Some(aborted));
+        }
         replica.check_leader(epoch).map_err(|_| ErrorCode::NotLeaderOrFollower)?;
-        Ok(SchemaLogChunk { from, high_watermark, is_in_doubt: high_watermark < before.log_end, batches })
+        Ok(chunk)
     }
 
     pub(super) fn replica(&self, topic: Uuid) -> Result<Arc<Replica>, ErrorCode> {
@@ -92,12 +134,55 @@ impl SchemaRegistry {
     }
 }
 
-async fn read(replica: &Arc<Replica>, from: Offset, below: Offset) -> Result<Bytes, ErrorCode> {
-    let read = move |log: &Arc<Replica>| match log.read_as_coordinator(from, below, CHUNK_BYTES)? {
+/// Returns batches, and the base offsets of the aborted ones.
+fn read(
+    log: &Replica,
+    epoch: LeaderEpoch,
+    first: Offset,
+    end: Offset,
+) -> Result<(Bytes, Vec<Offset>), ErrorCode> {
+    let load = |slice: Option<FileSlice>| match slice {
         Some(slice) => slice.read().map(Bytes::from).map_err(|_| ErrorCode::KafkaStorageError),
         None => Ok(Bytes::new()),
     };
-    seam::read_file_data(replica.clone(), read)
-        .await
-        .map_or(Err(ErrorCode::KafkaStorageError), |(_, found)| found)
+    let bytes = load(log.read_as_coordinator(first, end, CHUNK_BYTES)?)?;
+    if !has_transactions(&bytes) {
+        return Ok((bytes, vec![]));
+    }
+    // This read costs more, and the registry itself writes no transactions.
+    let isolation = Isolation::ReadCommitted;
+    let found =
+        log.read_batches(&BatchSelection { epoch, first, last: end - 1, max_bytes: bytes.len(), isolation })?;
+    let aborted = found.batches.iter().filter(|batch| batch.is_aborted).map(|batch| batch.first);
+    Ok((load(found.slice)?, aborted.collect()))
+}
+
+pub(super) fn has_transactions(bytes: &Bytes) -> bool {
+    batches(bytes).flatten().any(|batch| batch.header.attributes.is_transactional())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_open_transaction_ends_the_chunk_and_leaves_the_reader_in_doubt() {
+        for (last_stable, high_watermark, expected) in [
+            (9, 9, (9, None)),
+            (12, 9, (9, None)),
+            (4, 9, (4, Some(ErrorCode::ConcurrentTransactions))),
+            (7, 7, (7, Some(ErrorCode::NotEnoughReplicas))),
+        ] {
+            let sent = SchemaLogChunk::stable(SchemaLogPosition::default(), last_stable, high_watermark, 9);
+            let chunk = SchemaLogChunk::decode(&sent.encode()).unwrap();
+            assert_eq!((chunk.high_watermark, chunk.doubt()), expected);
+        }
+    }
+
+    #[test]
+    fn a_chunk_of_release_0_4_is_readable() {
+        let head = serde_json::json!({"from": SchemaLogPosition::default(), "high_watermark": 3, "is_in_doubt": false});
+        let chunk = SchemaLogChunk::decode(&format!("{head}\n").into()).unwrap();
+        assert_eq!((chunk.doubt(), chunk.aborted), (None, None));
+    }
 }

@@ -4,6 +4,7 @@
 //!   request ─► catch up with the leader ─► decide ─► records? ─► leader: catch up, decide again, append, commit
 //! ```
 //! A known id needs no catching up. Without a leader, a broker still serves what it knows, but never says "not found".
+//! The same holds while a producer has an open transaction in the topic.
 
 mod log;
 mod parse;
@@ -209,6 +210,10 @@ fn unavailable(cause: ErrorCode) -> RegistryError {
         ErrorCode::LeaderNotAvailable | ErrorCode::NotLeaderOrFollower => RegistryCode::NoLeader,
         ErrorCode::RequestTimedOut => RegistryCode::Timeout,
         ErrorCode::BrokerNotAvailable => RegistryCode::Forwarding,
+        ErrorCode::ConcurrentTransactions => {
+            return RegistryCode::Store
+                .because(format!("Topic {SCHEMAS_TOPIC} has an open transaction: retry once it has ended"));
+        }
         _ => RegistryCode::Store,
     };
     code.because(format!("Topic {SCHEMAS_TOPIC} is unavailable ({cause}): retry, or see drave status"))

@@ -28,6 +28,8 @@ pub struct RegistryStatus {
     pub(super) read_at: Option<Mono>,
     /// The position of the totals.
     pub(super) position: Option<SchemaLogPosition>,
+    /// The start of the last unreadable chunk, which is logged only once.
+    pub(super) unreadable: Option<SchemaLogPosition>,
     outage: Option<(ErrorCode, Mono)>,
 }
 
@@ -58,15 +60,7 @@ impl SchemaRegistry {
             found.extend(missing_subject(replica));
         }
         if let Some((code, _)) = status.outage.filter(|(_, since)| now.since(*since) >= FAILOVER_TIME) {
-            let summary = format!("the schema registry cannot read topic {SCHEMAS_TOPIC}: {code}");
-            found.push(
-                Problem::new(
-                    summary,
-                    "only known schemas are served and accepted",
-                    "start the nodes that host the topic",
-                )
-                .topic(SCHEMAS_TOPIC),
-            );
+            found.push(outage(code));
         }
         if !self.is_enabled() {
             return found;
@@ -110,6 +104,20 @@ impl SchemaRegistry {
         found.extend(missing_protection(&image));
         found
     }
+}
+
+fn outage(cause: ErrorCode) -> Problem {
+    let (summary, remedy) = match cause {
+        ErrorCode::ConcurrentTransactions => (
+            format!("the schema registry waits for an open transaction in topic {SCHEMAS_TOPIC}"),
+            "have its producer commit or abort it, or wait for its timeout",
+        ),
+        _ => (
+            format!("the schema registry cannot read topic {SCHEMAS_TOPIC}: {cause}"),
+            "start the nodes that host the topic",
+        ),
+    };
+    Problem::new(summary, "only known schemas are served and accepted", remedy).topic(SCHEMAS_TOPIC)
 }
 
 pub(super) fn topic_problem(broker: &LocalBroker, image: &MetadataImage) -> Option<Problem> {

@@ -1,7 +1,7 @@
 //! Keeps this broker's state up to date with the log.
 
-use super::log::{SchemaLogChunk, SchemaLogPosition};
-use super::parse::{ParsedBatches, parse_chunk};
+use super::log::{SchemaLogChunk, SchemaLogPosition, has_transactions};
+use super::parse::{ChunkError, ParsedBatches, parse_chunk};
 use super::{MAX_DECISIONS, SchemaRegistry};
 use crate::services::topics::metadata_wait;
 use common::seam;
@@ -11,6 +11,7 @@ use metadata::features::has_format_4;
 use schema::registry::{RegistryState, SCHEMAS_TOPIC};
 use std::sync::Arc;
 use std::time::Duration;
+use storage::BatchCursor;
 use tokio::time::{sleep, timeout};
 
 /// Bounds how long a deleted schema is still served by id, and accepted from producers.
@@ -26,6 +27,8 @@ pub(super) struct ReplayedLog {
     pub position: SchemaLogPosition,
     /// The replay has reached a high watermark.
     pub is_loaded: bool,
+    /// A leader of release 0.4.0 has served transactional records. The log is read again once a later release leads.
+    may_have_aborted: bool,
 }
 
 struct ParsedChunk {
@@ -33,7 +36,10 @@ struct ParsedChunk {
     end: SchemaLogPosition,
     /// It reaches the high watermark.
     is_last: bool,
-    is_in_doubt: bool,
+    doubt: Option<ErrorCode>,
+    /// The leader tells which batches are aborted.
+    has_outcomes: bool,
+    may_have_aborted: bool,
     parts: Vec<ParsedBatches>,
 }
 
@@ -50,6 +56,11 @@ impl SchemaRegistry {
                     .unwrap_or(Err(ErrorCode::RequestTimedOut))
                     .err();
                 self.status.lock().note(failure, self.broker.clock.mono());
+                if failure.is_none()
+                    && let Err(code) = self.retire_aborted_ids().await
+                {
+                    tracing::warn!(%code, "cannot retire the schema ids of aborted records yet; retrying");
+                }
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -83,9 +94,14 @@ impl SchemaRegistry {
 
     async fn replay(&self) -> Result<(), ErrorCode> {
         let (_only, begun) = (self.replaying.lock().await, self.broker.clock.mono());
-        let ReplayedLog { position: known, is_loaded, .. } = *self.replayed.read().await;
+        let ReplayedLog { position: known, is_loaded, may_have_aborted, .. } = *self.replayed.read().await;
         let is_recent = self.status.lock().read_at.is_some_and(|time| begun.since(time) < MAX_INTERRUPTION);
         let mut chunk = self.chunk_at(if is_recent { known } else { SchemaLogPosition::default() }).await?;
+        if may_have_aborted && chunk.has_outcomes {
+            chunk = self.chunk_at(SchemaLogPosition::default()).await?;
+            // The state can differ at the same position.
+            self.status.lock().position = None;
+        }
         let is_unchanged = is_loaded && chunk.start == known && chunk.end == known;
         while !chunk.is_last {
             // Only one thread can apply records, so the others parse the next chunk meanwhile.
@@ -96,26 +112,29 @@ impl SchemaRegistry {
             };
             chunk = join(applied, next).await.1?;
         }
-        let is_in_doubt = chunk.is_in_doubt;
+        let doubt = chunk.doubt;
         if !is_unchanged {
             self.apply(chunk).await;
         }
         self.status.lock().read_at = Some(begun);
         self.publish(&*self.replayed.read().await);
-        if is_in_doubt { Err(ErrorCode::NotEnoughReplicas) } else { Ok(()) }
+        doubt.map_or(Ok(()), Err)
     }
 
     /// Reads from the start of the log if `position` belongs to another topic.
     async fn chunk_at(&self, position: SchemaLogPosition) -> Result<ParsedChunk, ErrorCode> {
-        let SchemaLogChunk { from: start, high_watermark, is_in_doubt, batches } = match self.topic_id() {
+        let chunk = match self.topic_id() {
             Some(topic) if topic == position.topic => self.fetch(position).await?,
             Some(topic) => self.fetch(SchemaLogPosition { topic, ..SchemaLogPosition::default() }).await?,
             None => SchemaLogChunk::default(),
         };
-        let parts = parse_chunk(&batches).await.ok_or(ErrorCode::CorruptMessage)?;
-        let offset = parts.last().map_or(start.offset.max(high_watermark), |last| last.end);
-        let end = SchemaLogPosition { offset, ..start };
-        Ok(ParsedChunk { start, end, is_last: offset >= high_watermark, is_in_doubt, parts })
+        let start = chunk.from;
+        ParsedChunk::of(chunk).await.map_err(|error| {
+            if self.status.lock().unreadable.replace(start) != Some(start) {
+                tracing::error!(%error, "the schema registry cannot read topic {SCHEMAS_TOPIC}: run drave check");
+            }
+            ErrorCode::CorruptMessage
+        })
     }
 
     async fn apply(&self, chunk: ParsedChunk) {
@@ -135,13 +154,55 @@ impl SchemaRegistry {
     }
 }
 
+impl ParsedChunk {
+    async fn of(chunk: SchemaLogChunk) -> Result<ParsedChunk, ChunkError> {
+        let (doubt, has_outcomes) = (chunk.doubt(), chunk.aborted.is_some());
+        let SchemaLogChunk { from: start, high_watermark, aborted, batches, .. } = chunk;
+        let may_have_aborted = !has_outcomes && has_transactions(&batches);
+        let cursor = BatchCursor::new(&batches, start.offset).with_aborted(aborted.unwrap_or_default());
+        let parts = parse_chunk(cursor).await?;
+        let offset = parts.last().map_or(start.offset.max(high_watermark), |last| last.end);
+        let (end, is_last) = (SchemaLogPosition { offset, ..start }, offset >= high_watermark);
+        Ok(ParsedChunk { start, end, is_last, doubt, has_outcomes, may_have_aborted, parts })
+    }
+}
+
 impl ReplayedLog {
     fn apply(&mut self, chunk: ParsedChunk) {
         if chunk.start.offset == 0 {
             *self = ReplayedLog::default();
         }
-        chunk.parts.into_iter().flat_map(|part| part.records).for_each(|record| self.state.apply(record));
+        for ParsedBatches { records, aborted, .. } in chunk.parts {
+            records.into_iter().for_each(|record| self.state.apply(record));
+            aborted.into_iter().for_each(|record| self.state.apply_aborted(record));
+        }
+        self.may_have_aborted |= chunk.may_have_aborted;
         self.position = chunk.end;
         self.is_loaded |= chunk.is_last;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use storage::batch::{BatchBuilder, ProducerFields};
+    use storage::compress::Compression;
+
+    #[tokio::test]
+    async fn an_aborted_schema_is_not_applied_but_uses_up_its_id() {
+        let producer = ProducerFields { id: 7, epoch: 0, base_sequence: 0 };
+        let mut batch = BatchBuilder::new(Compression::NONE).producer(producer).transactional();
+        let key = br#"{"keytype":"SCHEMA","subject":"a","version":1,"magic":1}"#;
+        batch.push(0, Some(key), Some(br#"{"id":5,"schema":"\"int\""}"#), &[]);
+        let batches = batch.finish().unwrap().to_bytes();
+        let mut log = ReplayedLog::default();
+        for (aborted, expected) in
+            [(None, (1, 0, true)), (Some(vec![0]), (0, 1, false)), (Some(vec![]), (1, 0, false))]
+        {
+            let chunk = SchemaLogChunk { aborted, batches: batches.clone(), ..Default::default() };
+            log.apply(ParsedChunk::of(chunk).await.unwrap());
+            let retirements = log.state.aborted_retirements().count();
+            assert_eq!((log.state.totals().schemas, retirements, log.may_have_aborted), expected);
+        }
     }
 }

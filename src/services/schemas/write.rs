@@ -1,5 +1,6 @@
 //! Changes. The leader decides one at a time on its whole log, and appends in the epoch in which it has read that log.
 
+use super::log::SchemaLogPosition;
 use super::problems::topic_problem;
 use super::replay::RETRY_INTERVAL;
 use super::{Decision, SchemaRegistry, UserRequest, leader, unavailable};
@@ -19,6 +20,8 @@ use transport::wire::tagged;
 
 /// For an election, and again for the commit.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// In one batch.
+const MAX_RETIREMENTS: usize = 1000;
 
 impl SchemaRegistry {
     pub(super) async fn change(
@@ -81,6 +84,40 @@ impl SchemaRegistry {
         if let Some(refusal) = self.refusal(&log, &records) {
             return Ok(refusal.into());
         }
+        self.commit(&log, records, position).await?;
+        let (request, user) = request;
+        tracing::info!(principal = ?user.principal, "schema registry: {} {:?}", request.method, request.target);
+        Ok(response)
+    }
+
+    /// Does not wait for the next change, because compaction removes aborted records.
+    pub(super) async fn retire_aborted_ids(&self) -> Result<(), ErrorCode> {
+        let replayed = self.replayed.read().await;
+        let records = Vec::from_iter(replayed.state.aborted_retirements().take(MAX_RETIREMENTS));
+        let (count, position) = (records.len(), replayed.position);
+        drop(replayed);
+        if count == 0 || !self.status().is_some_and(|status| status.is_leader) {
+            return Ok(());
+        }
+        let _only = self.writing.lock().await;
+        let log = ReplicaLog(self.replica(position.topic)?);
+        if self.refusal(&log, &records).is_none() {
+            self.commit(&log, records, position).await?;
+            tracing::warn!(
+                count,
+                "retired the ids of schemas that only aborted transactions wrote to {SCHEMAS_TOPIC}"
+            );
+        }
+        Ok(())
+    }
+
+    /// Appends records that were decided on the log up to `position`.
+    async fn commit(
+        &self,
+        log: &ReplicaLog,
+        records: Vec<SchemaRecord>,
+        position: SchemaLogPosition,
+    ) -> Result<(), ErrorCode> {
         // Another registry has produced meanwhile.
         if log.0.published_offsets().log_end != position.offset {
             return Err(ErrorCode::NotLeaderOrFollower);
@@ -94,10 +131,7 @@ impl SchemaRegistry {
             .await
             .ok()
             .and_then(Result::ok)
-            .ok_or(ErrorCode::RequestTimedOut)?;
-        let (request, user) = request;
-        tracing::info!(principal = ?user.principal, "schema registry: {} {:?}", request.method, request.target);
-        Ok(response)
+            .ok_or(ErrorCode::RequestTimedOut)
     }
 
     fn refusal(&self, log: &ReplicaLog, records: &[SchemaRecord]) -> Option<RegistryError> {

@@ -195,7 +195,12 @@ impl RegistryCall<'_> {
         }
         let fits = |source: &SchemaSource| match self.state.schemas.get(&id) {
             Some(known) => known.source == *source,
-            None => self.state.retired.get(&id).is_none_or(|guid| *guid == source.guid()),
+            None => self
+                .state
+                .retired
+                .get(&id)
+                .or(self.state.aborted.get(&id))
+                .is_none_or(|guid| *guid == source.guid()),
         };
         let given = (schema.form == TextForm::Canonical && !is_descriptor(&schema.given.text))
             .then_some(schema.given);

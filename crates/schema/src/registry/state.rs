@@ -22,6 +22,8 @@ pub struct RegistryState {
     pub(super) retired: BTreeMap<i32, Uuid>,
     /// Another registry has deleted them, so they have no record of their retirement yet.
     pub(super) unrecorded: BTreeSet<i32>,
+    /// The ids that only aborted records have, and that have no record of their retirement yet.
+    pub(super) aborted: BTreeMap<i32, Uuid>,
     pub(super) max_id: i32,
     /// Compaction compares bytes, so a tombstone must repeat each form in which another registry wrote the key.
     foreign_keys: BTreeMap<RecordKey, BTreeSet<Vec<u8>>>,
@@ -71,6 +73,23 @@ impl RegistryState {
         }
     }
 
+    /// A record of an aborted transaction only uses up its id. Registries that read uncommitted records, such as that
+    /// of release 0.4.0, may have given the id to producers.
+    pub fn apply_aborted(&mut self, record: ParsedSchemaRecord) {
+        if let RecordValue::Version { id, schema: Some((guid, _)), .. } = record.value
+            && !self.schemas.contains_key(&id)
+            && !self.retired.contains_key(&id)
+        {
+            self.max_id = self.max_id.max(id);
+            self.aborted.entry(id).or_insert(guid);
+        }
+    }
+
+    /// The records that keep such ids in use after compaction has removed the aborted records, the highest id first.
+    pub fn aborted_retirements(&self) -> impl Iterator<Item = SchemaRecord> {
+        self.aborted.iter().rev().map(|(&id, &guid)| RetiredId { id, guid }.record())
+    }
+
     fn try_apply(&mut self, key: RecordKey, value: RecordValue) -> Option<()> {
         use RecordValue::{Invalid, Other, Tombstone, Version};
         match (&*key.keytype, key.subject.as_deref(), value) {
@@ -78,6 +97,8 @@ impl RegistryState {
             (_, subject, Version { id, is_deleted, schema }) => {
                 self.max_id = self.max_id.max(id);
                 self.add_version(subject?, StoredVersion { number: key.version?, id, is_deleted }, schema?)?;
+                // Its retirement would remove the committed schema.
+                self.aborted.remove(&id);
             }
             (SCHEMA, subject, Tombstone) => self.remove_version(subject?, key.version?),
             (CONFIG | MODE | DELETE_SUBJECT, _, Other(value)) => {
@@ -94,6 +115,7 @@ impl RegistryState {
                     self.remove_version(&subject, number);
                 }
                 self.unrecorded.remove(&id);
+                self.aborted.remove(&id);
                 self.max_id = self.max_id.max(id);
             }
             _ => {}

@@ -77,6 +77,27 @@ impl Registry {
 }
 
 #[test]
+fn an_aborted_id_is_retired_unless_a_committed_record_has_it() {
+    let version = |id: i32, kind: &str| SchemaRecord {
+        key: json!({"keytype": "SCHEMA", "subject": "a", "version": id}).to_string().into(),
+        value: Some(json!({"id": id, "schema": format!("\"{kind}\"")}).to_string().into()),
+    };
+    let mut registry = Registry::default();
+    for SchemaRecord { key, value } in [version(1, "int"), version(2, "float")] {
+        registry.state.apply_aborted(ParsedSchemaRecord::new(0, &key, value.as_deref()));
+    }
+    registry.append(version(1, "long"));
+    Vec::from_iter(registry.state.aborted_retirements()).into_iter().for_each(|it| registry.append(it));
+    assert_eq!(registry.state.aborted_retirements().count(), 0);
+    registry.play(
+        r#"GET /schemas/ids/2 => 40403
+        compact
+        GET /schemas/ids/1 => long
+        POST /subjects/b/versions string => {"id":3}"#,
+    );
+}
+
+#[test]
 fn a_deleted_id_is_never_reassigned() {
     let mut registry = Registry::default();
     registry.play(
