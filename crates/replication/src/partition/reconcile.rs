@@ -14,7 +14,7 @@
 //!
 //! A directory is deleted only if the image records that its topic was deleted, or that a reassignment released this
 //! very directory. Any other directory without a place in the image is renamed to `-stray` and kept. That of a deleted
-//! topic returns if the topic is restored (`set_aside`), unless it is gone (`missing`).
+//! topic returns if the topic is restored (`stray`), unless it is gone (`missing`).
 
 mod assignment;
 mod balancer;
@@ -30,7 +30,7 @@ mod moves;
 mod process_crash;
 mod removal;
 mod role_change;
-mod set_aside;
+mod stray;
 mod topic_ids;
 
 use confirm::ConfirmationState;

@@ -49,7 +49,7 @@ impl Reconciler {
     }
 
     /// No checksum covers the leader epoch of a batch, and a damaged one would win the election. After a power failure,
-    /// such a last batch is set aside like a torn write. Only restored logs can be ahead of the metadata.
+    /// such a last batch is truncated like a torn write. Only restored logs can be ahead of the metadata.
     pub(super) fn check_last_epochs(&self, image: &MetadataImage, now: Now) {
         for (at, election) in &self.elections {
             if let Some(partition) = image.topics.partition(*at)

@@ -46,7 +46,7 @@ impl Reconciler {
         let topic = self.topic_with_log_in(image, dir, name)?;
         let marked = self.inventory.checkpointed(dir, name).marked;
         let offsets = marked.log_start..marked.high_watermark.max(marked.recovery_point);
-        // The log of a restored topic returns (`set_aside`), or its replica becomes blank (`missing`).
+        // The log of a restored topic returns (`stray`), or its replica becomes blank (`missing`).
         if offsets.is_empty() || topic.restored_in(name.partition).is_some() {
             return None;
         }

@@ -5,7 +5,7 @@
 //! ```
 //! Nothing is created before that decision, so the log is still missing after a restart.
 
-use super::set_aside::waiting_dir;
+use super::stray::stray_dir;
 use super::{LogToOpen, Reconciler};
 use crate::partition::table::{OfflinePartition, PartitionSlot};
 use common::types::{BrokerEpoch, BrokerId, TopicPartition};
@@ -85,7 +85,7 @@ impl Reconciler {
         if read_topic_id(disk, &log.path())?.is_some() {
             return Ok(false);
         }
-        Ok(!has_log(disk, &waiting_dir(&log.dir, &log.name(), log.topic.id))?)
+        Ok(!has_log(disk, &stray_dir(&log.dir, &log.name(), log.topic.id))?)
     }
 
     pub(super) fn missing_logs(&self, image: &MetadataImage) -> Vec<MissingLog> {

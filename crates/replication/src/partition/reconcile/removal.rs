@@ -1,8 +1,8 @@
 //! Removal of partition directories that the image does not place here: deleted if the metadata log says so, else kept
-//! as `-stray`. Those of deleted topics that can be restored may return (`set_aside`).
+//! as `-stray`. Those of deleted topics that can be restored may return (`stray`).
 
 use super::moves::{InterruptedMoves, placed_dir};
-use super::set_aside::{is_expired, waiting_dir};
+use super::stray::{is_expired, stray_dir};
 use super::{BATCH_SIZE, PendingDeletion, Reconciler, Role, RoleChange};
 use crate::partition::replica::Replica;
 use crate::partition::table::{OfflinePartition, PartitionSlot};
@@ -29,7 +29,7 @@ pub(super) enum Removal {
     /// The metadata log says that the topic or this replica was deleted.
     Deletion,
     /// The topic was deleted, and can be restored.
-    SetAside,
+    RestorableStray,
     /// The topic cannot be restored any more. Its directory waits under another name.
     Expiry,
     /// The directory has no place in the image.
@@ -96,7 +96,7 @@ impl Reconciler {
     pub(super) fn remove_batch(&mut self, now: Now) {
         let removals = &mut self.disk_work.removals;
         let batch: Vec<RemovedPartition> = removals.drain(..removals.len().min(BATCH_SIZE)).collect();
-        self.close_set_aside(&batch);
+        self.close_restorable(&batch);
         let mut renamed = vec![];
         for RemovedPartition { topic, slot, removal } in batch {
             renamed.extend(match slot {
@@ -105,7 +105,7 @@ impl Reconciler {
                     self.rename_open(&replica, removal)
                 }
                 PartitionSlot::Offline(offline) => {
-                    // The rows of a directory that was set aside belong to another topic, if there are any.
+                    // The rows of a stray directory belong to another topic, if there are any.
                     if removal != Removal::Expiry {
                         self.mark_rows_stale(offline.dir, offline.name.clone());
                     }
@@ -137,12 +137,12 @@ impl Reconciler {
             return None;
         };
         let path = match removal {
-            Removal::Expiry => waiting_dir(&dir, &offline.name, topic),
+            Removal::Expiry => stray_dir(&dir, &offline.name, topic),
             _ => dir.path().join(offline.name.to_string()),
         };
         match read_topic_id(&*self.parts.env.disk, &path) {
             Ok(Some(id)) if id == topic => {
-                if removal == Removal::SetAside {
+                if removal == Removal::RestorableStray {
                     self.keep_offsets(&dir, &path, offline.checkpointed);
                 }
                 self.rename_dir(&dir, &path, &offline.name, Some(id), removal)
@@ -190,7 +190,7 @@ impl Reconciler {
                     let removal = at.map(|at| self.removal_from(found.dir.id(), at, &image.topics));
                     let removal =
                         if is_copy { Removal::Deletion } else { removal.unwrap_or(Removal::Unknown) };
-                    if removal == Removal::SetAside {
+                    if removal == Removal::RestorableStray {
                         let checkpointed = self.inventory.checkpointed(&found.dir, &found.name);
                         self.keep_offsets(&found.dir, &found.path, checkpointed.marked);
                     }
@@ -263,11 +263,11 @@ impl Reconciler {
     fn finish_rename(&self, target: RenamedDir, now: Now) {
         match target.fate {
             Fate::Deleted { delay } => self.schedule_deletion(&target.dir, target.path, now.mono.plus(delay)),
-            Fate::SetAside => {
+            Fate::RestorableStray => {
                 let path = target.path.display();
                 tracing::info!(%path, "directory of a deleted partition is kept in case its topic is restored")
             }
-            Fate::Kept => {
+            Fate::UnknownStray => {
                 let path = target.path.display();
                 tracing::warn!(%path, "partition is not assigned to this broker; its directory is kept as stray")
             }
@@ -291,8 +291,8 @@ enum Fate {
     Deleted {
         delay: Duration,
     },
-    SetAside,
-    Kept,
+    RestorableStray,
+    UnknownStray,
 }
 
 impl Fate {
@@ -301,8 +301,8 @@ impl Fate {
             Removal::Deletion => Fate::Deleted { delay },
             // Nobody has read these files for a long time.
             Removal::Expiry => Fate::Deleted { delay: Duration::ZERO },
-            Removal::SetAside => Fate::SetAside,
-            Removal::Unknown => Fate::Kept,
+            Removal::RestorableStray => Fate::RestorableStray,
+            Removal::Unknown => Fate::UnknownStray,
         }
     }
 }
@@ -310,7 +310,7 @@ impl Fate {
 impl RenamedDir {
     fn new(dir: &Arc<DirHandle>, name: &PartitionName, topic: Option<Uuid>, fate: Fate) -> RenamedDir {
         let path = match (fate, topic) {
-            (Fate::SetAside, Some(topic)) => waiting_dir(dir, name, topic),
+            (Fate::RestorableStray, Some(topic)) => stray_dir(dir, name, topic),
             (Fate::Deleted { .. }, _) => dir.path().join(name.suffixed(DirKind::Delete, Uuid::new_v4())),
             _ => dir.path().join(name.suffixed(DirKind::Stray, Uuid::new_v4())),
         };

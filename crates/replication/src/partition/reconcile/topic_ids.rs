@@ -4,7 +4,7 @@
 
 use super::Reconciler;
 use super::disk_inventory::FoundPartition;
-use super::set_aside::waiting_dir;
+use super::stray::stray_dir;
 use common::types::Uuid;
 use metadata::MetadataImage;
 use metadata::image::TopicImage;
@@ -47,7 +47,7 @@ impl Reconciler {
             found.is_unidentified = is_damaged;
             closest_topic_id(disk, &found.path, &candidates)
         } else {
-            candidates.into_iter().find(|id| found.path == waiting_dir(&found.dir, &found.name, *id))
+            candidates.into_iter().find(|id| found.path == stray_dir(&found.dir, &found.name, *id))
         };
         if let Some(id) = id {
             self.rewrite_id(found, id);

@@ -113,7 +113,7 @@ fn leaderless() -> Arc<MetadataImage> {
 }
 
 #[test]
-fn a_damaged_epoch_in_the_last_batch_is_set_aside_before_an_election() {
+fn a_damaged_epoch_in_the_last_batch_is_truncated_before_an_election() {
     let disk = Arc::new(FaultDisk::new(1));
     drop(follower(&disk));
     let file = disk.open(format!("/data/orders-0/{:020}.log", 0).as_ref(), Open::Write).unwrap();

@@ -46,7 +46,7 @@ impl Reconciler {
         let Some(partition) = deleted.or_else(|| topics.partition(at)) else { return Removal::Unknown };
         let placed = partition.replica_on(self.parts.me).map(|replica| replica.directory);
         if deleted.is_some() && placed == Some(dir) {
-            return Removal::SetAside;
+            return Removal::RestorableStray;
         }
         // While the new directory is offline, this may be the last copy of the log.
         let is_needed = placed.is_some_and(|placed| self.may_hold_data_offline(placed));
@@ -75,8 +75,8 @@ impl Reconciler {
     }
 
     /// Syncs and closes the logs of a batch that may return, so that a later power failure costs no records.
-    pub(super) fn close_set_aside(&self, batch: &[RemovedPartition]) {
-        let logs = batch.iter().filter(|removed| removed.removal == Removal::SetAside);
+    pub(super) fn close_restorable(&self, batch: &[RemovedPartition]) {
+        let logs = batch.iter().filter(|removed| removed.removal == Removal::RestorableStray);
         let logs: Vec<&Arc<Replica>> = logs.filter_map(|removed| removed.open_log()).collect();
         parallel::map(&logs, SYNCING_THREADS, |replica| {
             if let Err(error) = replica.close() {
@@ -125,7 +125,7 @@ impl Reconciler {
     fn returning(&self, log: &LogToOpen) -> Option<ReturningLog> {
         log.topic.restored_in(log.partition.index)?;
         let disk = &*self.parts.env.disk;
-        let from = waiting_dir(&log.dir, &log.name(), log.topic.id);
+        let from = stray_dir(&log.dir, &log.name(), log.topic.id);
         let is_taken = || !matches!(read_topic_id(disk, &log.path()), Ok(None));
         if self.has_stale_rows(log) || !disk.has_dir(&from) || disk.has_dir(&log.path()) && is_taken() {
             return None;
@@ -143,7 +143,7 @@ impl Reconciler {
 
     /// Adds the rows of the checkpoints first. Without a log, the next start ignores them.
     fn return_to(&self, dir: &DirHandle, returning: &[ReturningLog]) -> io::Result<()> {
-        // A log that was set aside at startup has not been recovered, and may end below its high watermark.
+        // A log that became stray at startup has not been recovered, and may end below its high watermark.
         unmark_recovered(dir)?;
         let logs: Vec<&OfflinePartition> = returning.iter().map(|log| &log.offline).collect();
         self.with_free_descriptors(|| checkpoint::add_rows(&self.parts.table, dir, &logs))?;
@@ -164,13 +164,13 @@ impl Reconciler {
 }
 
 /// The directory in which a log waits for the restore of its topic.
-pub(super) fn waiting_dir(dir: &DirHandle, name: &PartitionName, topic: Uuid) -> PathBuf {
+pub(super) fn stray_dir(dir: &DirHandle, name: &PartitionName, topic: Uuid) -> PathBuf {
     dir.path().join(name.suffixed(DirKind::Stray, topic))
 }
 
 /// Whether the directory has waited for the restore of the topic `id`, which was deleted for good.
 pub(super) fn is_expired(found: &FoundPartition, id: Uuid, topics: &TopicsImage) -> bool {
-    topics.is_deleted(id) && found.path == waiting_dir(&found.dir, &found.name, id)
+    topics.is_deleted(id) && found.path == stray_dir(&found.dir, &found.name, id)
 }
 
 fn kept_offsets(disk: &dyn Disk, partition_dir: &Path) -> CheckpointValues {
