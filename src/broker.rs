@@ -81,6 +81,7 @@ impl Broker {
         let components = BrokerComponents::open(config.clone(), guard.clock())?;
         for dir in components.dirs.all().iter().filter(|dir| dir.is_online()) {
             components.table.data_losses().load(&*components.env.disk, dir);
+            components.table.start_reasons().load(&*components.env.disk, dir);
         }
         let metadata_locks = metadata_dir::lock(&components).await?;
         metadata_dir::verify_member_id(&components)?;

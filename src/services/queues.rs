@@ -12,6 +12,7 @@ use common::seam;
 use common::types::{LeaderEpoch, Offset, QueueProgress, SharePartitionKey};
 use config::is_queue;
 use futures_util::future::join_all;
+use replication::partition::deletion::DeletionReason;
 use replication::partition::replica::{BatchSelection, Isolation, QueueBacklog, Replica};
 use std::sync::Arc;
 use std::time::Duration;
@@ -136,7 +137,7 @@ async fn delete_finished_in(services: &Services, replica: Arc<Replica>) -> Optio
     let finished = finished.min(offsets.high_watermark).max(offsets.log_start);
     let deletable = retained.as_ref().map_or(finished, |(first, _)| finished.min(*first));
     if deletable > offsets.log_start
-        && let Err(code) = replica.delete_records(deletable)
+        && let Err(code) = replica.delete_before(DeletionReason::QueueConsumed, epoch, deletable)
     {
         tracing::debug!(partition = %replica.name(), %code, "finished records cannot be deleted yet");
     }

@@ -11,6 +11,7 @@ mod epochs;
 mod meta;
 mod offsets;
 mod partition;
+mod start_reasons;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -27,6 +28,7 @@ pub use epochs::{read_epochs, write_epochs};
 pub use meta::{CleanShutdown, MetaProperties};
 pub use offsets::{OffsetFile, Offsets};
 pub use partition::{TOPIC_ID_FILE, closest_topic_id, read_topic_id, write_topic_id, write_topic_ids};
+pub use start_reasons::{StartReasonRows, read_start_reasons, write_start_reasons};
 
 /// Size limit for reading a file, in bytes: a hundred times what 4,000 partitions need.
 const FILE_MAX_BYTES: u64 = 64 << 20;

@@ -1,5 +1,6 @@
 //! The objects with a cluster's backups, and the encryption of the credentials in them.
 
+use crate::deletion::ObjectDeletion;
 use crate::encoding::{decode, encode};
 use crate::error::TierError;
 use crate::store::{RemoteStore, with_retries};
@@ -11,7 +12,7 @@ use config::RemoteStorageSettings;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-const BACKUPS: &str = "backups";
+pub(crate) const BACKUPS: &str = "backups";
 /// The earlier ones are a fallback for a corrupt object.
 const KEPT_BACKUPS: usize = 3;
 /// The key is not stretched, so it must not be a password that people choose.
@@ -59,7 +60,7 @@ impl RemoteStore {
             return response.and(Err(TierError::Corrupt(self.path(&name)?)));
         }
         for number in earlier.into_iter().rev().skip(KEPT_BACKUPS - 1) {
-            self.delete(&backup_name(number)).await?;
+            self.delete(ObjectDeletion::OldBackup, &backup_name(number)).await?;
         }
         Ok(())
     }

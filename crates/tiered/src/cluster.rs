@@ -1,34 +1,35 @@
-//! The objects that concern the whole cluster: its announcement, its brokers, and deleted topics.
+//! The objects that concern the whole cluster: its announcement and its brokers.
 
+use crate::deletion::ObjectDeletion;
 use crate::encoding::encode;
 use crate::error::TierError;
 use crate::store::{RemoteStore, random, with_retries};
 use bytes::Bytes;
 use common::seam::bucket::{BucketError, PutCondition};
 use common::types::{BrokerId, TopicPartition, Uuid};
-use futures_util::future::{join, try_join_all};
+use futures_util::future::join;
 use std::sync::atomic::Ordering;
 use storage::kafka_uuid;
 
 const CLUSTERS: &str = "clusters";
 const NODES: &str = "nodes";
-const DELETED: &str = "deleted";
-const PARALLEL_DELETES: usize = 8;
+pub(crate) const CHECKS: &str = "checks";
+pub(crate) const TOPICS: &str = "topics";
 
 pub(crate) fn partition_prefix(id: TopicPartition) -> String {
     format!("{}/{}", topic_prefix(id.topic), id.partition)
 }
 
-fn topic_prefix(topic: Uuid) -> String {
-    format!("topics/{}", kafka_uuid::encode(topic))
+pub(crate) fn topic_prefix(topic: Uuid) -> String {
+    format!("{TOPICS}/{}", kafka_uuid::encode(topic))
 }
 
 impl RemoteStore {
     /// Tests conditional writes, and announces the cluster.
     pub async fn register(&self, me: BrokerId) -> Result<(), TierError> {
-        let name = format!("checks/{me}-{:016x}", random());
+        let name = format!("{CHECKS}/{me}-{:016x}", random());
         let tested = self.test_conditions(&name).await;
-        tested.and(with_retries(|| self.delete(&name)).await)?;
+        tested.and(with_retries(|| self.delete(ObjectDeletion::StoreCheck, &name)).await)?;
         let root = self.root()?;
         self.call(
             0,
@@ -106,28 +107,6 @@ impl RemoteStore {
 
     pub fn check_writable(&self) -> Result<(), TierError> {
         self.is_writable.load(Ordering::Relaxed).then_some(()).ok_or(TierError::Unchecked)
-    }
-
-    /// Only topics with this mark are deleted. One that is merely unknown may be missing from restored metadata.
-    pub async fn mark_deleted(&self, topic: Uuid) -> Result<(), TierError> {
-        let id = kafka_uuid::encode(topic);
-        self.put(&format!("{DELETED}/{id}"), Bytes::from(id), PutCondition::Always).await
-    }
-
-    /// Deletes the objects of the marked topics. A mark remains until a later call finds none, in case of late uploads.
-    pub async fn delete_marked_topics(&self, is_kept: impl Fn(Uuid) -> bool) -> Result<(), TierError> {
-        for mark in self.list(DELETED).await? {
-            let topic = mark.rsplit('/').next().and_then(kafka_uuid::decode);
-            let Some(topic) = topic.filter(|topic| !is_kept(*topic)) else { continue };
-            let names = self.list(&topic_prefix(topic)).await?;
-            for some in names.chunks(PARALLEL_DELETES) {
-                try_join_all(some.iter().map(|name| self.delete(name))).await?;
-            }
-            if names.is_empty() {
-                self.delete(&mark).await?;
-            }
-        }
-        Ok(())
     }
 }
 

@@ -46,6 +46,8 @@ pub enum TierError {
     Diverged(Offset),
     #[error("the local log is unavailable: {0}")]
     Local(String),
+    #[error("refused to delete the object {0}: this is a bug, please report it")]
+    NotDeletable(String),
 }
 
 impl TierError {

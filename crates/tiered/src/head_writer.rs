@@ -1,20 +1,17 @@
-//! The leader's changes of a head, and the deletion of the objects that it no longer names.
+//! The leader's changes of a head, and the search for the objects that it no longer names.
 
+use crate::deletion::UnusedObjects;
 use crate::error::TierError;
 use crate::head::{PartitionHead, RemoteSegment};
 use crate::object::ObjectId;
 use crate::remote_log::RemoteLog;
-use common::metrics::TopicCount;
 use common::seam::bucket::{ObjectVersion, PutCondition};
 use common::types::{LeaderEpoch, Offset};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use storage::log::{LogReader, LogView};
 use tokio::time::Instant;
-
-/// Deletions must not delay uploads for long.
-const MAX_DELETES_PER_PASS: usize = 200;
 
 /// The right to change a head. A failed write consumes it, because the outcome is unknown.
 pub struct HeadWriter {
@@ -24,10 +21,6 @@ pub struct HeadWriter {
     /// The objects that neither the head nor [`UnusedObjects`] names. `None` if only a listing can find them.
     dropped: Option<Vec<ObjectId>>,
 }
-
-/// The objects that no head can name again, with the time at which they were found.
-#[derive(Default)]
-pub struct UnusedObjects(BTreeMap<String, Instant>);
 
 impl HeadWriter {
     /// Fences all earlier writers. `local` is the log of the leader in `epoch`.
@@ -159,8 +152,8 @@ impl HeadWriter {
     /// Deletes dropped segments and the remains of failed uploads. Must not run during an upload.
     ///
     /// Later heads add only objects of later epochs, so this is safe even if the leader has been deposed.
-    pub async fn sweep(&mut self, UnusedObjects(unused): &mut UnusedObjects) -> Result<(), TierError> {
-        let (store, counters) = (&self.log.store, &self.log.counters);
+    pub async fn sweep(&mut self, objects: &mut UnusedObjects) -> Result<(), TierError> {
+        let (store, unused) = (&self.log.store, &mut objects.0);
         if let Some(dropped) = &mut self.dropped {
             unused.extend(dropped.drain(..).map(|id| (self.log.object_name(id), Instant::now())));
         } else {
@@ -172,13 +165,6 @@ impl HeadWriter {
             *unused = found.map(|name| (name.clone(), since(&name))).collect();
             self.dropped = Some(vec![]);
         }
-        let due = unused.iter().filter(|(_, since)| since.elapsed() >= store.settings.delete_delay);
-        let due: Vec<String> = due.take(MAX_DELETES_PER_PASS).map(|(name, _)| name.clone()).collect();
-        for name in due {
-            counters.add(TopicCount::RemoteDeleteRequests, 1);
-            store.delete(&name).await.inspect_err(|_| counters.add(TopicCount::RemoteDeleteErrors, 1))?;
-            unused.remove(&name);
-        }
-        Ok(())
+        objects.delete_due(&self.log).await
     }
 }

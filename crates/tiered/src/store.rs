@@ -168,10 +168,6 @@ impl RemoteStore {
         let names = self.call(LISTING_BYTES, self.bucket.list(&self.path(prefix)?)).await?;
         Ok(names.iter().filter_map(|name| Some(name.split_once('/')?.1.to_owned())).collect())
     }
-
-    pub(crate) async fn delete(&self, name: &str) -> Result<(), TierError> {
-        if_found(self.call(0, self.bucket.delete(&self.path(name)?)).await).map(drop)
-    }
 }
 
 pub(crate) fn random() -> u64 {
@@ -179,7 +175,7 @@ pub(crate) fn random() -> u64 {
     high ^ low
 }
 
-fn if_found<T>(result: Result<T, TierError>) -> Result<Option<T>, TierError> {
+pub(crate) fn if_found<T>(result: Result<T, TierError>) -> Result<Option<T>, TierError> {
     match result {
         Err(TierError::Bucket(BucketError::NotFound(_))) => Ok(None),
         result => result.map(Some),

@@ -1,9 +1,11 @@
 //! Logs and log directories. Every replica reports its own log.
 
-use super::{Kind, Metric, gauge, row};
+use super::{Kind, Metric, counter, gauge, row};
 use crate::monitoring::names::MetricName;
 use crate::monitoring::observation::Observation;
-use crate::monitoring::page::Samples;
+use crate::monitoring::page::{Counted, Samples};
+use replication::partition::deletion::DeletionReason;
+use std::collections::BTreeMap;
 use storage::disk::MeasuredSpace;
 
 const fn log(name: &'static str) -> MetricName {
@@ -19,6 +21,12 @@ fn each_space(at: &Observation, out: &mut Samples<'_>, value: fn(&MeasuredSpace)
         if let Some(space) = dir.space().measured() {
             out.gauge(&[&dir.path().display().to_string()], value(&space));
         }
+    }
+}
+
+pub(super) fn by_reason(out: &mut Samples<'_>, counts: BTreeMap<&str, u64>) {
+    for (reason, total) in counts {
+        out.counter(&[reason], Counted { total, per_second: 0.0 });
     }
 }
 
@@ -89,4 +97,10 @@ pub(super) const METRICS: &[Metric] = &[
         "Log flush (fsync) latency.",
         |at, out| out.durations(&[], &at.counters.measured(|state| Some(&state.log_flushes))),
     ),
+    counter(
+        MetricName::Plain("drave_log_deletions_total"),
+        "Deletions from the logs of this broker. Each operation on a replica counts once, whatever its size.",
+        |_, out| by_reason(out, DeletionReason::counts()),
+    )
+    .by(&["reason"]),
 ];

@@ -1,5 +1,6 @@
 //! Tiered storage. Sizes are reported by the leaders of the partitions.
 
+use super::logs::by_reason;
 use super::topics::{TOPIC, each, traffic};
 use super::{Metric, counter, gauge};
 use crate::monitoring::names::MetricName;
@@ -7,6 +8,7 @@ use crate::monitoring::observation::Observation;
 use crate::monitoring::page::Samples;
 use common::metrics::TopicCount;
 use replication::partition::replica::TierUsage;
+use tiered::ObjectDeletion;
 
 fn usage(at: &Observation, out: &mut Samples<'_>, value: fn(&TierUsage) -> u64) {
     out.gauge(&[], at.tiered_topics.values().map(value).sum::<u64>());
@@ -71,4 +73,10 @@ pub(super) const METRICS: &[Metric] = &[
             }
         },
     ),
+    counter(
+        MetricName::Plain("drave_object_deletions_total"),
+        "Objects that this broker has deleted from the object store.",
+        |_, out| by_reason(out, ObjectDeletion::counts()),
+    )
+    .by(&["reason"]),
 ];

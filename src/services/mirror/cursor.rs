@@ -12,6 +12,7 @@ use common::mirror::{MirrorEvent, PartitionMirror};
 use common::types::{ErrorCode, LeaderEpoch, Now, Offset, PartitionTurn, Wall, millis};
 use config::TopicConfig;
 use metadata::controller::MirrorEdit;
+use replication::partition::deletion::DeletionReason;
 use replication::partition::replica::{FetchedAt, Replica};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -270,7 +271,7 @@ impl MirrorCursor {
             self.uncommitted.push_back((self.position.offset, batches.iter().map(Prepared::size).sum()));
         }
         if *log_start > self.replica().published_offsets().log_start && self.retained_gap().is_none() {
-            self.replica().follow_log_start(*log_start)?;
+            self.replica().delete_before(DeletionReason::MirrorSource, self.position.epoch, *log_start)?;
         }
         Ok(())
     }

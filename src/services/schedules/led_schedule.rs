@@ -9,6 +9,7 @@ use common::seam;
 use common::types::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicPartition, Wall};
 use metadata::MetadataImage;
 use metadata::features::has_format_4;
+use replication::partition::deletion::DeletionReason;
 use replication::partition::replica::{Replica, target_rules};
 use schedule::{
     ReadAheadBudget, ScheduleHost, ScheduleMode, ScheduleStats, ScheduleTarget, TargetError, deliver,
@@ -279,7 +280,7 @@ impl ScheduleHost for LedSchedule {
     }
 
     fn delete_before(&self, offset: Offset) {
-        if let Err(code) = self.replica.delete_records(offset) {
+        if let Err(code) = self.replica.delete_before(DeletionReason::ScheduleDelivered, self.epoch, offset) {
             tracing::debug!(partition = %self.replica.name(), %code, "delivered records cannot be deleted yet");
         }
     }

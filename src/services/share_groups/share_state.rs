@@ -16,6 +16,7 @@ use futures_util::future::{BoxFuture, FutureExt};
 use metadata::controller::SHARE_STATE_TOPIC;
 use metadata::features;
 use peer::{ShareStateHandler, ShareStateRequest, ShareStateResponse, ShareStateResult};
+use replication::partition::deletion::DeletionReason;
 use replication::partition::replica::{BatchSelection, Isolation, Replica};
 use std::ops::Deref;
 use std::sync::Arc;
@@ -196,12 +197,12 @@ pub async fn prune_share_state(services: Arc<Services>) {
 }
 
 async fn prune(services: &Services, replica: &Replica) -> Result<(), ErrorCode> {
-    let partition = replica.id().partition;
+    let (partition, epoch) = (replica.id().partition, replica.published_offsets().leader_epoch);
     for key in keys_of_deleted_topics(services, partition).await? {
         services.share_coordinator.delete(key).await?;
     }
     let needed_from = services.share_coordinator.needed_from(partition).await?;
-    replica.delete_records(needed_from).map(|_| ())
+    replica.delete_before(DeletionReason::ShareStatePruned, epoch, needed_from).map(|_| ())
 }
 
 /// The share partitions with state whose topics do not exist any more.

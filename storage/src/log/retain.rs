@@ -45,6 +45,7 @@ impl LogView {
 impl LogWriter {
     /// Removes segments from the front whose records are all durable and below the high watermark, and raises the log
     /// start offset. If that covers all segments, a new one is started first. Also expires idle producers.
+    #[expect(clippy::disallowed_methods, reason = "the ban applies to the callers of this method")]
     pub fn retain(&mut self, now: Now, high_watermark: Offset) -> Result<Retained, LogError> {
         self.retain_uploaded(now, high_watermark, 0)
     }

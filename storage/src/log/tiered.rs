@@ -70,6 +70,7 @@ impl LogWriter {
 
     /// Removes all segments durably, and continues after the remote records. A crash leaves that state, a part of the
     /// old log, or an empty one.
+    #[expect(clippy::disallowed_methods, reason = "the ban applies to the callers of this method")]
     pub fn restart_after_remote(&mut self, start: &RemoteStart, now: Now) -> Result<(), LogError> {
         let offset = start.producers.end();
         self.truncate_fully_and_start_at(start.log_start_offset.max(self.log_start_offset).min(offset), now)?;
@@ -93,6 +94,7 @@ impl LogWriter {
 
     /// Lets the empty log of a topic that was restored from a backup continue after its remote records. Returns the
     /// offset up to which that proves the log committed.
+    #[expect(clippy::disallowed_methods, reason = "the ban applies to the callers of this method")]
     pub fn skip_restored(&mut self, restored: &Range<Offset>, now: Now) -> Result<Offset, LogError> {
         if self.config.is_tiered
             && self.log_start_offset == self.log_end_offset

@@ -41,6 +41,7 @@ struct CutPoint {
 impl LogWriter {
     /// Removes `offset` and everything above it, durably. Only whole batches are removed or kept. Returns the new log
     /// end offset. A tiered log cannot end among its remote records, and restarts at its log start offset instead.
+    #[expect(clippy::disallowed_methods, reason = "the ban applies to the callers of this method")]
     pub fn truncate_to(&mut self, offset: Offset, now: Now) -> Result<Offset, LogError> {
         self.check_alive()?;
         if offset < self.local_log_start_offset() {

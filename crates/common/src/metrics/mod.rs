@@ -3,6 +3,7 @@
 mod connections;
 mod histogram;
 mod log_throttle;
+mod reasons;
 mod recent_traffic;
 mod requests;
 mod topics;

@@ -2,6 +2,7 @@
 
 use super::changes::BackgroundTask;
 use super::checkpoint;
+use super::deletion::directories::remove_marked;
 use super::parallel::{self, SYNCING_THREADS};
 use super::reconcile::PendingDeletion;
 use super::replica::{LogFault, Replica};
@@ -227,6 +228,7 @@ impl DirMaintenance {
         files.retain(|file| self.outdated.contains(file.name()));
         if !files.is_empty() && self.write(&files) {
             self.outdated.retain(|name| files.iter().all(|file| file.name() != *name));
+            self.table.start_reasons().store(&self.dir, &self.replicas());
         }
     }
 
@@ -266,7 +268,7 @@ impl DirMaintenance {
         let is_low = self.dir.space().is_low();
         let is_due = |deletion: &mut PendingDeletion| is_low || deletion.due <= now.mono;
         for deletion in self.deletions.extract_if(.., is_due) {
-            if let Err(error) = deletion.dir.run(|disk| disk.remove(&deletion.path)) {
+            if let Err(error) = deletion.dir.run(|disk| remove_marked(disk, &deletion.path)) {
                 tracing::warn!(path = %deletion.path.display(), %error, "directory of a deleted partition could not be removed");
             }
         }
@@ -356,6 +358,7 @@ pub(super) fn close(table: &PartitionTable, dir: &DirHandle, broker_epoch: Broke
         return;
     }
     let written = checkpoint::write(table, dir, checkpoint::ALL);
+    table.start_reasons().store(dir, &replicas);
     let marked =
         if is_clean { written.and_then(|()| dir.mark_clean_shutdown(broker_epoch.0)) } else { written };
     if let Err(error) = marked {

@@ -5,6 +5,7 @@
 //!                       (only writer)           ├─ state    pure: role, high watermark, ISR
 //!                                               └─ changes  publishes offsets, notifies readers
 //! ```
+//! - `deletion`: every deletion from a log, with its reason and its guards
 //! - `truncation`: drops records that a follower's leader does not have
 //! - `truncated`: expires the copies of committed records that were truncated
 //! - `log_maintenance`: once a second, syncs, retention, checkpoints and deletions
@@ -34,6 +35,8 @@ pub mod tiering;
 pub mod topic_replicas;
 pub mod truncated;
 pub mod truncation;
+
+pub use replica::deletion;
 
 #[cfg(test)]
 pub(crate) mod tests;

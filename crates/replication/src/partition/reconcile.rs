@@ -39,6 +39,7 @@ pub use role_change::{Role, RoleChange, step_down_offline};
 
 use super::changes::{BackgroundTask, DirtyMarker};
 use super::checkpoint;
+use super::deletion::skip_restored;
 use super::parallel;
 use super::replica::{CheckpointValues, Replica, ReplicaSettings};
 use super::state::RoleTransition;
@@ -424,19 +425,14 @@ impl Reconciler {
         }
         let restored =
             wanted.topic.origin.as_ref().and_then(|origin| origin.offsets_of(wanted.partition.index));
-        let committed = restored.map_or(Ok(0), |offsets| log.skip_restored(offsets, now))?;
+        let committed = restored.map_or(Ok(0), |offsets| skip_restored(&mut log, offsets, now))?;
         let topic = self.parts.table.traffic().of(&wanted.topic.name);
         let dir = wanted.dir.clone();
         let marker = DirtyMarker::new(wanted.id(), self.parts.table.dirty().clone());
-        Ok(Replica::new(
-            marker,
-            topic,
-            self.parts.me,
-            dir,
-            log,
-            settings,
-            marked.high_watermark.max(committed),
-        ))
+        let high_watermark = marked.high_watermark.max(committed);
+        let replica = Replica::new(marker, topic, self.parts.me, dir, log, settings, high_watermark);
+        self.parts.table.start_reasons().recall(&replica, restored.map(|offsets| offsets.start));
+        Ok(replica)
     }
 
     /// Whether the directory has the id of the topic. A directory with the id of another topic is an error.

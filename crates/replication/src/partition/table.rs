@@ -3,6 +3,7 @@
 use super::changes::{BackgroundTask, DirtyByTask};
 use super::checkpoint::CachedCheckpoints;
 use super::data_loss::DataLosses;
+use super::deletion::StartReasons;
 use super::moves::Moves;
 use super::recopies::RecopyRequests;
 use super::repair::ReplicaRepairs;
@@ -82,6 +83,7 @@ impl Slots {
 #[derive(Debug)]
 pub struct PartitionTable {
     data_losses: DataLosses,
+    start_reasons: StartReasons,
     truncated: TruncatedRecords,
     pub(super) recopies: RecopyRequests,
     slots: ArcSwap<Slots>,
@@ -112,6 +114,7 @@ impl Default for PartitionTable {
             roles_assigned: watch::Sender::new(0),
             checkpoints: Mutex::default(),
             data_losses: DataLosses::default(),
+            start_reasons: StartReasons::default(),
             truncated: TruncatedRecords::default(),
             recopies: RecopyRequests::default(),
             throttles: Throttles::default(),
@@ -169,6 +172,10 @@ impl PartitionTable {
 
     pub fn data_losses(&self) -> &DataLosses {
         &self.data_losses
+    }
+
+    pub fn start_reasons(&self) -> &StartReasons {
+        &self.start_reasons
     }
 
     pub fn truncated(&self) -> &TruncatedRecords {

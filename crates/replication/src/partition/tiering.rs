@@ -8,6 +8,7 @@
 
 use super::checkpoint;
 use super::data_loss::DataLoss;
+use super::deletion::DeletionReason;
 use super::replica::{FetchedAt, Replica, ReplicaTier, Truncation};
 use super::table::PartitionTable;
 use super::truncation::truncate;
@@ -139,8 +140,9 @@ impl TieringTask {
         let (replica, log_start) = (self.replica.clone(), writer.head().log_start);
         let local = self.led_log(epoch)?;
         if local.log_start_offset < log_start {
-            // Reads below it wait for this, which in turn needs the high watermark.
-            seam::run_blocking(move || replica.advance_log_start(epoch, log_start)).await;
+            // Reads below it wait for this, which in turn needs the high watermark. The next step retries.
+            let adopt = move || _ = replica.delete_before(DeletionReason::RemoteStart, epoch, log_start);
+            seam::run_blocking(adopt).await;
         } else if local.log_start_offset > log_start {
             writer = writer.update(None, &local).await?;
         }

@@ -1,5 +1,6 @@
 //! The copies that truncations leave: lists them for `drave status`, and deletes them.
 
+use super::deletion::directories::{empty_truncated, remove_truncated};
 use super::table::PartitionTable;
 use common::seam::{self, Clock};
 use common::types::{Uuid, Wall};
@@ -63,11 +64,11 @@ fn sweep(
 ) -> io::Result<Vec<TruncatedRange>> {
     let mut ranges = TruncatedRange::list(disk, dir.path())?;
     for range in ranges.extract_if(.., |range| is_due(range, image, now)) {
-        disk.remove(&range.path)?;
+        remove_truncated(disk, &range)?;
     }
     if is_scarce(dir.space()) {
         for range in ranges.iter_mut().filter(|range| range.state != CopyState::Missing) {
-            range.delete_batches(disk)?;
+            empty_truncated(disk, range)?;
             tracing::warn!(copy = %range.path.display(), "the disk is nearly full: deleted a copy of truncated records");
         }
     }

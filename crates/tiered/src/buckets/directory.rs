@@ -158,6 +158,7 @@ impl MultipartUpload for FileUpload {
         self.rename_if(PutCondition::Always).await
     }
 
+    #[expect(clippy::disallowed_methods, reason = "the temporary file is not an object yet")]
     async fn abort(&mut self) -> BucketResult<()> {
         self.bucket.delete(&self.temporary).await
     }

@@ -68,6 +68,7 @@ const UNCHANGED: &[&str] = &[
     "drave_scrub_bytes_total",
     "drave_scrub_last_pass_timestamp_seconds",
     // Need an object store: see `metrics::tiering`.
+    "drave_object_deletions_total",
     "drave_backup_last_complete_timestamp_seconds",
     "kafka_server_brokertopicmetrics_remotecopyrequests_total",
     "kafka_server_brokertopicmetrics_remotecopyerrors_total",
@@ -304,6 +305,7 @@ fn metrics_show_what_happens_in_a_cluster() {
         (format!("kafka_cluster_partition_insyncreplicascount{of_partition}"), 3.0),
         (format!("kafka_topic_partition_current_offset{of_partition}"), 3.0),
         (format!("kafka_topic_partition_oldest_offset{of_partition}"), 1.0),
+        ("drave_log_deletions_total{reason=\"delete_records\"}".into(), 1.0),
         // From each replica.
         (format!("kafka_log_log_logendoffset{of_partition}"), 9.0),
         (format!("kafka_consumergroup_current_offset{of_group}"), 1.0),

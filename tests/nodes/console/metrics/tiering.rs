@@ -47,5 +47,6 @@ fn metrics_show_uploads_an_outage_downloads_and_deletions() {
     monitored.until("drave_backup_last_complete_timestamp_seconds", |time| time > 0.0);
     user.drave("topic empty t --yes").ok();
     await_positive(&["fetchrequests_total", "fetchbytes_total", "deleterequests_total"]);
+    monitored.until(r#"drave_object_deletions_total{reason="unused_segment"}"#, |count| count > 0.0);
     monitored.until(&series("logsizebytes"), |value| value == 0.0);
 }

@@ -2,6 +2,8 @@
 
 use super::{Move, Moves};
 use crate::partition::checkpoint;
+use crate::partition::deletion::DeletionReason;
+use crate::partition::deletion::directories::remove_marked;
 use crate::partition::replica::Replica;
 use crate::partition::table::PartitionTable;
 use common::types::Uuid;
@@ -66,7 +68,7 @@ impl Move {
         let Some(path) = renamed? else { return Ok(()) };
         // The checkpoint rows of the copy must not apply to a later log of the same name.
         checkpoint::write(table, &self.to, checkpoint::ALL)?;
-        env.disk.remove(&path)
+        remove_marked(&*env.disk, &path)
     }
 
     /// Renames the directory of the copy, if there is one, to `-delete`. Returns the new path.
@@ -76,6 +78,7 @@ impl Move {
         let path = self.to.path().join(self.dir_name(DirKind::Delete));
         copy.rename(&path)?;
         self.to.run(|disk| disk.sync_dir(self.to.path()))?;
+        DeletionReason::MoveAbandoned.count();
         Ok(Some(path))
     }
 
@@ -84,7 +87,7 @@ impl Move {
         let found = self.to.partitions().unwrap_or_default();
         let name = self.name();
         for marker in found.into_iter().filter(|dir| dir.kind == DirKind::Future && dir.partition == name) {
-            if let Err(error) = self.to.run(|disk| disk.remove(&marker.path)) {
+            if let Err(error) = self.to.run(|disk| remove_marked(disk, &marker.path)) {
                 tracing::warn!(path = %marker.path.display(), %error, "directory left by a move could not be removed");
             }
         }

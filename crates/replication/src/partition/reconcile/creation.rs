@@ -8,6 +8,7 @@
 //! power failure, the record would belong to any later topic of that name.
 
 use super::{LogToOpen, Reconciler};
+use crate::partition::deletion::directories::undo_creation;
 use std::io;
 use std::path::Path;
 use storage::checkpoint::write_topic_ids;
@@ -51,6 +52,6 @@ impl Reconciler {
             missing.iter().try_for_each(|log| disk.create_dir(&log.path()))?;
             write_topic_ids(disk, log_dir, missing.iter().map(|log| (log.path(), log.topic.id)))
         });
-        created.inspect_err(|_| missing.iter().for_each(|log| _ = disk.remove(&log.path())))
+        created.inspect_err(|_| missing.iter().for_each(|log| _ = undo_creation(disk, &log.path())))
     }
 }

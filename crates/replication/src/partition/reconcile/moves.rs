@@ -1,8 +1,10 @@
 //! Replicas that switch to another log directory: the image places them there, and the copy there is complete.
 
 use super::disk_inventory::FoundPartition;
-use super::removal::{Removal, RemovedPartition};
+use super::removal::RemovedPartition;
 use super::{Reconciler, Role, RoleChange};
+use crate::partition::deletion::DeletionReason;
+use crate::partition::deletion::directories::Removal;
 use crate::partition::replica::CheckpointValues;
 use crate::partition::table::{OfflinePartition, PartitionSlot};
 use common::types::{BrokerId, Now, TopicPartition, Uuid};
@@ -37,7 +39,8 @@ impl Reconciler {
         let stale_rows = self.disk_work.stale_rows.get_mut(&running.to.id());
         stale_rows.into_iter().for_each(|names| _ = names.remove(&name));
         let slot = PartitionSlot::Offline(OfflinePartition { dir, name, checkpointed, is_retryable: false });
-        let removal = Removal::deletion_if(placed.is_released(self.parts.me, dir));
+        let removal =
+            Removal::deletion_if(placed.is_released(self.parts.me, dir), DeletionReason::ReplicaMoved);
         self.disk_work.removals.push_back(RemovedPartition { topic: replica.id().topic, slot, removal });
         if placed.leader.is_some_and(|leader| leader != self.parts.me) {
             // Each log directory has its own fetchers.

@@ -4,6 +4,8 @@
 use super::moves::{InterruptedMoves, placed_dir};
 use super::stray::{is_expired, stray_dir};
 use super::{BATCH_SIZE, PendingDeletion, Reconciler, Role, RoleChange};
+use crate::partition::deletion::DeletionReason;
+use crate::partition::deletion::directories::Removal;
 use crate::partition::replica::Replica;
 use crate::partition::table::{OfflinePartition, PartitionSlot};
 use common::types::{Mono, Now, TopicPartition, Uuid};
@@ -21,25 +23,6 @@ pub(super) struct RemovedPartition {
     pub topic: Uuid,
     pub slot: PartitionSlot,
     pub removal: Removal,
-}
-
-/// The reason to remove a partition directory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Removal {
-    /// The metadata log says that the topic or this replica was deleted.
-    Deletion,
-    /// The topic was deleted, and can be restored.
-    RestorableStray,
-    /// The topic cannot be restored any more. Its directory waits under another name.
-    Expiry,
-    /// The directory has no place in the image.
-    Unknown,
-}
-
-impl Removal {
-    pub fn deletion_if(is_deletable: bool) -> Removal {
-        if is_deletable { Removal::Deletion } else { Removal::Unknown }
-    }
 }
 
 impl RemovedPartition {
@@ -182,14 +165,17 @@ impl Reconciler {
                     self.schedule_deletion(&found.dir, found.path.clone(), due);
                 }
                 DirKind::Current if found.is_unidentified => {
-                    let removal = Removal::deletion_if(is_copy);
+                    let removal = Removal::deletion_if(is_copy, DeletionReason::MoveAbandoned);
                     renamed.extend(self.rename_dir(&found.dir, &found.path, &found.name, None, removal));
                 }
                 DirKind::Current if placed != Some(found.dir.id()) => {
                     let at = id.map(|topic| TopicPartition { topic, partition: found.name.partition });
                     let removal = at.map(|at| self.removal_from(found.dir.id(), at, &image.topics));
-                    let removal =
-                        if is_copy { Removal::Deletion } else { removal.unwrap_or(Removal::Unknown) };
+                    let removal = if is_copy {
+                        Removal::Deletion(DeletionReason::MoveAbandoned)
+                    } else {
+                        removal.unwrap_or(Removal::Unknown)
+                    };
                     if removal == Removal::RestorableStray {
                         let checkpointed = self.inventory.checkpointed(&found.dir, &found.name);
                         self.keep_offsets(&found.dir, &found.path, checkpointed.marked);
@@ -202,7 +188,7 @@ impl Reconciler {
                     if is_copy {
                         self.parts.table.moves().wish(found.name.clone(), &found.dir);
                     }
-                    let removal = Removal::Deletion;
+                    let removal = Removal::Deletion(DeletionReason::MoveAbandoned);
                     renamed.extend(self.rename_dir(&found.dir, &found.path, &found.name, id, removal));
                 }
                 DirKind::Stray if id.is_some_and(|id| is_expired(&found, id, &image.topics)) => {
@@ -262,7 +248,10 @@ impl Reconciler {
 
     fn finish_rename(&self, target: RenamedDir, now: Now) {
         match target.fate {
-            Fate::Deleted { delay } => self.schedule_deletion(&target.dir, target.path, now.mono.plus(delay)),
+            Fate::Deleted { reason, delay } => {
+                reason.count();
+                self.schedule_deletion(&target.dir, target.path, now.mono.plus(delay));
+            }
             Fate::RestorableStray => {
                 let path = target.path.display();
                 tracing::info!(%path, "directory of a deleted partition is kept in case its topic is restored")
@@ -289,6 +278,7 @@ struct RenamedDir {
 enum Fate {
     /// `delay` is the topic's `file.delete.delay.ms`.
     Deleted {
+        reason: DeletionReason,
         delay: Duration,
     },
     RestorableStray,
@@ -298,9 +288,9 @@ enum Fate {
 impl Fate {
     fn of(removal: Removal, delay: Duration) -> Fate {
         match removal {
-            Removal::Deletion => Fate::Deleted { delay },
+            Removal::Deletion(reason) => Fate::Deleted { reason, delay },
             // Nobody has read these files for a long time.
-            Removal::Expiry => Fate::Deleted { delay: Duration::ZERO },
+            Removal::Expiry => Fate::Deleted { reason: DeletionReason::TopicDeleted, delay: Duration::ZERO },
             Removal::RestorableStray => Fate::RestorableStray,
             Removal::Unknown => Fate::UnknownStray,
         }

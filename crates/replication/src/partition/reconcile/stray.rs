@@ -10,9 +10,10 @@
 use super::disk_inventory::FoundPartition;
 use super::missing::has_log;
 use super::process_crash::unmark_recovered;
-use super::removal::{Removal, RemovedPartition};
+use super::removal::RemovedPartition;
 use super::{LogToOpen, Reconciler};
 use crate::partition::checkpoint;
+use crate::partition::deletion::directories::Removal;
 use crate::partition::parallel::{self, SYNCING_THREADS};
 use crate::partition::replica::{CheckpointValues, Replica};
 use crate::partition::table::{OfflinePartition, PartitionSlot};
@@ -38,19 +39,7 @@ struct ReturningLog {
 impl Reconciler {
     /// The reason to remove a partition from the log directory `dir`, where the image does not place it.
     pub(super) fn removal_from(&self, dir: Uuid, at: TopicPartition, topics: &TopicsImage) -> Removal {
-        if topics.is_deleted(at.topic) {
-            return Removal::Deletion;
-        }
-        let deleted = topics.restorable_by_id(at.topic);
-        let deleted = deleted.and_then(|deleted| deleted.topic.partition(at.partition));
-        let Some(partition) = deleted.or_else(|| topics.partition(at)) else { return Removal::Unknown };
-        let placed = partition.replica_on(self.parts.me).map(|replica| replica.directory);
-        if deleted.is_some() && placed == Some(dir) {
-            return Removal::RestorableStray;
-        }
-        // While the new directory is offline, this may be the last copy of the log.
-        let is_needed = placed.is_some_and(|placed| self.may_hold_data_offline(placed));
-        Removal::deletion_if(partition.is_released(self.parts.me, dir) && !is_needed)
+        Removal::of(at, self.parts.me, dir, topics, &|placed| self.may_hold_data_offline(placed))
     }
 
     /// Queues the directories of topics that could be restored in the image `last`, and are deleted for good now.

@@ -3,6 +3,7 @@
 use super::RepairState;
 use super::merge::Merge;
 use super::source::{PeerLog, Peers};
+use crate::partition::deletion::DeletionReason;
 use crate::partition::replica::Replica;
 use crate::partition::table::PartitionTable;
 use crate::partition::{checkpoint, truncation};
@@ -177,6 +178,7 @@ impl Attempt {
         self.rewrite(self.segment_of(offsets.start)?, None, std::slice::from_ref(offsets)).await?;
         if !lost.is_empty() {
             tracing::warn!(partition = %self.replica.name(), offsets = inclusive(&lost), "skipped lost records");
+            DeletionReason::AcceptedLoss.count();
             self.table.repairs().state.lock().totals.lost_offsets += (lost.end - lost.start) as u64;
         }
         self.inspect().await.map(|()| None)
@@ -231,8 +233,7 @@ impl Attempt {
         if !(damaged.offsets.start..start).contains(&offsets.log_start) {
             return Ok(());
         }
-        self.blocking(move |replica| replica.change_for_repair(&mut |log| log.advance_log_start(start)))
-            .await?;
+        self.blocking(move |replica| replica.adopt_peer_start(start)).await?;
         Err(RepairError::Changed)
     }
 
@@ -334,7 +335,7 @@ fn write(
         .check_space_for_copy(range.batches.iter().flatten().map(|batch| batch.bytes.len() as u64).sum())?;
     match range.batches {
         Some(batches) => batches.iter().try_for_each(|batch| output.push(batch)),
-        None if is_lost => output.skip_lost(at..range.end, &replica.open_transactions()),
+        None if is_lost => replica.omit_lost(output, at..range.end),
         None => output.keep_damaged(at..range.end),
     }
 }

@@ -1,11 +1,12 @@
 //! Compaction of this replica's log. Each replica compacts its own: the last records are the same everywhere, the gaps
 //! are not.
 
+use super::deletion::{DeletionReason, LogDeletion};
 use super::{FollowerRead, Inner, Replica};
 use crate::partition::changes::BackgroundTask;
 use common::types::{ErrorCode, Now, Wall};
 use std::sync::atomic::Ordering;
-use storage::log::{Compactable, Compacted, CompactionLimits, CompactionRules, LogError, ReadError};
+use storage::log::{Compactable, CompactionLimits, CompactionRules, ReadError};
 
 impl Replica {
     /// The segments to compact, if enough of the log is dirty. May read index files.
@@ -15,12 +16,9 @@ impl Replica {
         if !settings.log.compact || settings.tier.is_some() {
             return Ok(None);
         }
-        let first_dirty = {
-            let inner = self.inner.lock();
-            if inner.shadow.is_some() || inner.is_retired || inner.log.has_failed() {
-                return Ok(None);
-            }
-            inner.log.compacted_end()
+        let first_dirty = match self.lock_for(LogDeletion::in_any_epoch(DeletionReason::Compaction)) {
+            Ok(inner) => inner.log.compacted_end(),
+            Err(_) => return Ok(None),
         };
         let config = &settings.compaction;
         let last_stable = self.published_offsets().last_stable;
@@ -72,24 +70,5 @@ impl Replica {
 
     pub(in crate::partition) fn may_be_emptied(&self) -> bool {
         self.inner.lock().state.may_be_emptied()
-    }
-
-    /// Replaces the segments by their compacted form. Returns `false` if the log has changed since. Blocks, but not
-    /// under the partition's lock.
-    pub(in crate::partition) fn install_compacted(&self, compacted: Compacted) -> Result<bool, LogError> {
-        let purged_end = compacted.purged_end();
-        let raised = self.inner.lock().log.raise_purged_end(purged_end);
-        let installed = raised.inspect_err(|_| compacted.discard()).and_then(|()| {
-            compacted.install(&|work| {
-                let mut inner = self.inner.lock();
-                inner.state.purged_below(purged_end);
-                work(&mut inner.log);
-            })
-        });
-        if let Err(error) = &installed {
-            let mut inner = self.inner.lock();
-            self.storage_error(&mut inner, error);
-        }
-        installed
     }
 }

@@ -1,5 +1,6 @@
 //! The replica's side of checks and repairs (`partition::repair`), as their target and as their source.
 
+use super::deletion::{DeletionReason, LogDeletion};
 use super::{FetchedAt, Replica};
 use bytes::Bytes;
 use common::types::{ErrorCode, Offset};
@@ -86,10 +87,9 @@ impl Replica {
         &self,
         change: &mut dyn FnMut(&mut LogWriter) -> Result<(), LogError>,
     ) -> Result<(), LogError> {
-        let mut inner = self.inner.lock();
-        if inner.state.has_resigned() || inner.shadow.is_some() {
+        let Ok(mut inner) = self.lock_for(LogDeletion::in_any_epoch(DeletionReason::AcceptedLoss)) else {
             return Err(io::Error::other("the replica is being moved or closed").into());
-        }
+        };
         // The source of a repair may have compacted less.
         inner.inherited_compaction = None;
         let changed = change(&mut inner.log);
@@ -119,25 +119,6 @@ impl Replica {
             return Err(io::Error::other("the disk is too full for a new copy of the segment"));
         }
         Ok(())
-    }
-
-    /// Returns `false` if the log has replaced the segment meanwhile. Blocks.
-    pub(in crate::partition) fn install_rewrite(
-        &self,
-        rewrite: &mut SegmentRewrite,
-    ) -> Result<bool, LogError> {
-        rewrite.finish()?;
-        if self.compacted_end().is_some() {
-            // The source of the repair may have removed tombstones that this log had.
-            let mut inner = self.inner.lock();
-            let end = inner.state.high_watermark();
-            inner.log.raise_purged_end(end)?;
-            inner.state.purged_below(end);
-        }
-        let mut is_installed = false;
-        self.change_for_repair(&mut |log| log.install_rewrite(rewrite).map(|done| is_installed = done))?;
-        self.sync_once().inspect_err(|error| self.sync_failed(error))?;
-        Ok(is_installed)
     }
 
     /// Reads the beginning of `wanted` for another replica, in any role. Blocks.

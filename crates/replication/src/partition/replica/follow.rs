@@ -1,17 +1,15 @@
-//! Replicates a leader's log as a follower: appends its records, and truncates records that it does not have.
+//! Replicates a leader's log as a follower: appends its records, and adopts its offsets.
 //!
 //! A response is applied only in the leader epoch of its request, and only if the log still ends at the fetch offset. A
 //! delayed response could otherwise truncate acknowledged records, or leave a gap.
 
 use super::{Inner, Replica};
-use crate::partition::changes::BackgroundTask;
 use bytes::Bytes;
 use common::metrics::TopicCount;
 use common::types::{ErrorCode, LeaderEpoch, Now, Offset};
 use metadata::change::LogEnd;
 use std::ops::Range;
 use std::sync::Arc;
-use storage::log::{CopyKind, RemoteStart};
 use transport::wire::compacted_copy::{CompactedRecords, PartialCopy};
 
 /// The leader's offsets in a fetch response.
@@ -42,25 +40,6 @@ pub struct FetchPosition {
 pub struct FetchedAt {
     pub epoch: LeaderEpoch,
     pub offset: Offset,
-}
-
-/// The records that a truncation removes.
-#[derive(Clone, Copy, Debug)]
-pub(in crate::partition) enum Truncation<'a> {
-    /// Records above `end`, where the leader's `epoch` ends, or above the end of that epoch in this log.
-    ByEpoch { epoch: LeaderEpoch, end: Offset },
-    /// All records: the leader's log starts at this offset, above the end of this one.
-    RestartAt(Offset),
-    /// All records: the leader has removed tombstones or transaction markers that this log lacks.
-    Recopy,
-    /// The open transactions of a partial copy, from this offset on: the leader may have removed their markers.
-    OpenTransactions(Offset),
-    /// All local records: the log continues after those in the object store.
-    SkipRemote(&'a RemoteStart),
-    /// The damaged offsets from this one to the log end.
-    LostTail(Offset),
-    /// The records from this offset on, which the mirror's new source lacks.
-    Failback(Offset),
 }
 
 impl Replica {
@@ -166,7 +145,7 @@ impl Replica {
                 return Err(self.rejection(&mut inner, error).code);
             }
         }
-        self.apply_leader_offsets(&mut inner, leader)?;
+        self.apply_leader_offsets(&mut inner, fetched_at.epoch, leader)?;
         // With `flush.messages=1` the fetcher syncs many logs at once before its next request.
         if !self.settings.load().requires_sync {
             self.flush_if_due(&inner);
@@ -174,15 +153,16 @@ impl Replica {
         Ok(inner.log.log_end_offset())
     }
 
-    fn apply_leader_offsets(&self, inner: &mut Inner, leader: LeaderOffsets) -> Result<(), ErrorCode> {
+    fn apply_leader_offsets(
+        &self,
+        inner: &mut Inner,
+        epoch: LeaderEpoch,
+        leader: LeaderOffsets,
+    ) -> Result<(), ErrorCode> {
         let moved = inner.state.apply_leader_high_watermark(leader.high_watermark);
         self.publish(inner, moved);
-        // A log start above the high watermark belongs to records that this log does not have yet.
-        let log_start = leader.log_start.min(inner.state.high_watermark());
-        if log_start > inner.log.log_start_offset() {
-            let advanced = inner.log.advance_log_start(log_start);
-            advanced.map_err(|error| self.storage_error(inner, &error))?;
-            self.log_changed(inner);
+        if leader.log_start > inner.log.log_start_offset() {
+            self.adopt_leader_start(inner, epoch, leader.log_start)?;
         }
         Ok(())
     }
@@ -213,129 +193,12 @@ impl Replica {
         // The mover gets the same error, and handles it.
         self.complete_copy().map(drop).map_err(|_| ErrorCode::KafkaStorageError)
     }
-
-    /// Keeps a copy of the batches that `cut` removes, if some may be committed. Blocks, but not under the lock.
-    pub(in crate::partition) fn keep_committed(
-        &self,
-        fetched_at: FetchedAt,
-        cut: Truncation,
-        now: Now,
-    ) -> Result<(), ErrorCode> {
-        self.check_dir()?;
-        let mut inner = self.inner.lock();
-        inner.check_truncation(fetched_at, cut)?;
-        let to = inner.truncation_offset(cut);
-        // These records are deleted on all replicas, or are in the object store.
-        let is_obsolete = matches!(cut, Truncation::RestartAt(_) | Truncation::SkipRemote(_));
-        let is_committed = to < inner.state.high_watermark();
-        if is_obsolete || !(is_committed || to < inner.recovered_end) {
-            return Ok(());
-        }
-        let tail = inner.log.tail_from(to).map_err(|error| self.storage_error(&mut inner, &error))?;
-        drop(inner);
-        let kind = if is_committed { CopyKind::Reported } else { CopyKind::Precaution };
-        let kept = tail.keep(self.id.topic, self.id.partition, now.wall, kind);
-        kept.map_err(|error| self.storage_error(&mut self.inner.lock(), &error.into()))
-    }
-
-    /// Lowers the recovery point below the records that `cut` removes. Returns false if it removes none.
-    pub(in crate::partition) fn prepare_truncation(
-        &self,
-        fetched_at: FetchedAt,
-        cut: Truncation,
-    ) -> Result<bool, ErrorCode> {
-        self.check_dir()?;
-        let mut inner = self.inner.lock();
-        inner.check_truncation(fetched_at, cut)?;
-        let to = inner.truncation_offset(cut);
-        if to == inner.log.log_end_offset() {
-            return Ok(false);
-        }
-        inner.max_recovery_point = match cut {
-            Truncation::RestartAt(_) | Truncation::Recopy | Truncation::SkipRemote(_) => 0,
-            _ => inner
-                .log
-                .recovery_point_for_truncation(to)
-                .map_err(|error| self.storage_error(&mut inner, &error))?,
-        };
-        Ok(true)
-    }
-
-    /// Truncates the log. Returns its end. Blocks.
-    pub(in crate::partition) fn truncate(
-        &self,
-        fetched_at: FetchedAt,
-        cut: Truncation,
-        now: Now,
-    ) -> Result<Offset, ErrorCode> {
-        let mut inner = self.inner.lock();
-        // Restored after an error: the log may then end anywhere.
-        let max_recovery_point = std::mem::replace(&mut inner.max_recovery_point, Offset::MAX);
-        self.marker.mark_dirty(BackgroundTask::LogMaintenance);
-        inner.check_truncation(fetched_at, cut)?;
-        let to = inner.truncation_offset(cut);
-        let done = match cut {
-            Truncation::ByEpoch { .. }
-            | Truncation::LostTail(_)
-            | Truncation::OpenTransactions(_)
-            | Truncation::Failback(_) => inner.log.truncate_to(to, now).map(drop),
-            Truncation::SkipRemote(start) => inner.log.restart_after_remote(start, now),
-            Truncation::RestartAt(_) | Truncation::Recopy => inner.log.truncate_fully_and_start_at(to, now),
-        };
-        inner.checkpointed_log_start = inner.checkpointed_log_start.min(inner.log.log_start_offset());
-        inner.recovered_end = inner.recovered_end.min(inner.log.log_end_offset());
-        if inner.partial_copy().is_some_and(|copy| copy.has_open_transaction) {
-            // Overlapping transactions could lead back to the log start, one truncation at a time.
-            inner.inherited_compaction = None;
-        }
-        self.log_changed(&mut inner);
-        if let Err(error) = done {
-            inner.max_recovery_point = max_recovery_point;
-            return Err(self.storage_error(&mut inner, &error));
-        }
-        Ok(inner.log.log_end_offset())
-    }
 }
 
 impl Inner {
-    fn check_position(&self, fetched_at: FetchedAt) -> Result<(), ErrorCode> {
+    pub(super) fn check_position(&self, fetched_at: FetchedAt) -> Result<(), ErrorCode> {
         self.state.check_follower(fetched_at.epoch)?;
         let is_there = self.log.log_end_offset() == fetched_at.offset;
         if is_there { Ok(()) } else { Err(ErrorCode::OffsetOutOfRange) }
-    }
-
-    fn check_truncation(&self, fetched_at: FetchedAt, cut: Truncation) -> Result<(), ErrorCode> {
-        // A failback and an election have no leader to follow.
-        let is_leaderless = match cut {
-            Truncation::Failback(_) => true,
-            Truncation::LostTail(_) => self.state.assignment().leader.is_none(),
-            _ => false,
-        };
-        if !is_leaderless || self.state.assignment().leader_epoch != fetched_at.epoch {
-            self.check_position(fetched_at)?;
-        }
-        self.check_no_shadow()
-    }
-
-    /// The offset at which `cut` truncates the log. A batch that contains it is removed whole.
-    ///
-    /// ```text
-    ///   leader    │ epoch 3 │ epoch 5 ─ ─          asked for epoch 4, returns epoch 3 and its end
-    ///   follower  │ epoch 3      │ epoch 4 │       keeps epoch 3 up to the lower of both ends
-    /// ```
-    fn truncation_offset(&self, cut: Truncation) -> Offset {
-        let log_end = self.log.log_end_offset();
-        match cut {
-            Truncation::ByEpoch { epoch, end } => {
-                let own = self.log.view().end_offset_for_epoch(epoch).map_or(log_end, |(_, own)| own);
-                own.min(end).min(log_end)
-            }
-            Truncation::Recopy => self.log.log_start_offset(),
-            Truncation::SkipRemote(start) => start.producers.end(),
-            Truncation::RestartAt(offset)
-            | Truncation::LostTail(offset)
-            | Truncation::OpenTransactions(offset)
-            | Truncation::Failback(offset) => offset,
-        }
     }
 }

@@ -1,15 +1,14 @@
-//! Maintains a partition's log: syncs, retention, checkpoints, and its removal.
+//! Maintains a partition's log: syncs, checkpoints, and its removal.
 
 use super::{Inner, Replica, UnsyncedTail};
 use crate::partition::changes::BackgroundTask;
 use common::metrics::LOG_FLUSHES;
 use common::types::{Mono, Now, Offset, Wall, millis};
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::disk::{DiskErrorKind, classify_error};
-use storage::log::{LogError, Retained, Unsynced};
+use storage::log::{LogError, Unsynced};
 use storage::producers::ProducerState;
 use tokio::time::Instant;
 
@@ -125,42 +124,6 @@ impl Replica {
     /// The timestamp of the newest record. `None` without records, or if they cannot be read.
     pub fn newest(&self) -> Option<Wall> {
         self.inner.lock().log.newest_timestamp().ok().flatten().map(Wall::from_unix_ms)
-    }
-
-    /// Applies retention: removes old segments from the log. [`Replica::delete_old_files`] deletes their files later.
-    /// Blocks.
-    pub fn retain(&self, now: Now) -> Result<Retained, LogError> {
-        self.reader.view().verify_expired(&self.settings.load().log, now.wall);
-        let mut inner = self.inner.lock();
-        // The copy has all segments until it replaces the log.
-        if inner.shadow.is_some() || self.retention_awaits_compaction() {
-            return Ok(Retained { log_start_offset: inner.log.log_start_offset(), ..Retained::default() });
-        }
-        let high_watermark = inner.state.high_watermark();
-        let uploaded_end = self.verified_end().min(inner.offsets().last_stable);
-        let retained = inner.log.retain_uploaded(now, high_watermark, uploaded_end);
-        if let Some(tier) = self.tier.get().filter(|_| self.is_tiered()) {
-            *tier.due_end.lock() = inner.log.removal_due_end(now).unwrap_or(0);
-        }
-        match &retained {
-            Ok(retained) if retained.segments == 0 => {}
-            Ok(_) => self.log_changed(&mut inner),
-            Err(error) => {
-                self.storage_error(&mut inner, error);
-                self.log_changed(&mut inner);
-            }
-        }
-        retained
-    }
-
-    /// Deletes the files of segments that were removed at least `file.delete.delay.ms` ago. Blocks, but not under the
-    /// partition's lock.
-    pub fn delete_old_files(&self, now: Now) -> io::Result<()> {
-        let old = self.inner.lock().log.take_old_files(now);
-        old.unlink().inspect_err(|error| {
-            self.dir.load().handle_error(error);
-            self.inner.lock().log.return_old_files(old);
-        })
     }
 
     /// The values for the checkpoints of the log directory.

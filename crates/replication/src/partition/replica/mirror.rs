@@ -48,18 +48,6 @@ impl Replica {
         Ok(())
     }
 
-    /// Lets a log that never contained a record start at the source's log start offset. Blocks.
-    pub fn start_mirror_at(&self, epoch: LeaderEpoch, start: Offset, now: Now) -> Result<(), ErrorCode> {
-        let mut inner = self.inner.lock();
-        inner.check_mirror_position(FetchedAt { epoch, offset: 0 })?;
-        inner.check_no_shadow()?;
-        let restarted = inner.log.truncate_fully_and_start_at(start, now);
-        restarted.map_err(|error| self.storage_error(&mut inner, &error))?;
-        inner.log.begin_epoch(epoch);
-        self.log_changed(&mut inner);
-        Ok(())
-    }
-
     /// Advances the log to `end`, across records that the source has deleted. The markers of open transactions may be
     /// among them, so these transactions are aborted: a later marker of the same producer must not commit them.
     pub fn skip_lost(self: &Arc<Self>, position: FetchedAt, end: Offset, now: Now) -> Result<(), ErrorCode> {
@@ -79,18 +67,6 @@ impl Replica {
         batches.truncate((end - position.offset) as usize);
         batches.iter_mut().rev().zip(1..).for_each(|(batch, nth)| batch.header.base_offset = end - nth);
         self.append_mirrored(position, &batches, now)
-    }
-
-    /// Raises the log start offset to that of the source, as far as the records are committed here.
-    pub fn follow_log_start(&self, start: Offset) -> Result<(), ErrorCode> {
-        let mut inner = self.inner.lock();
-        inner.mirror_position()?;
-        let start = start.min(inner.state.high_watermark());
-        if start > inner.log.log_start_offset() {
-            inner.log.advance_log_start(start).map_err(|error| self.storage_error(&mut inner, &error))?;
-            self.log_changed(&mut inner);
-        }
-        Ok(())
     }
 
     /// The header of the batch that ends at `end`, if it is on this disk. Blocks.
@@ -140,7 +116,7 @@ impl Inner {
         self.state.assignment().mirror.as_ref()?.1.promotion
     }
 
-    fn mirror_position(&self) -> Result<FetchedAt, ErrorCode> {
+    pub(super) fn mirror_position(&self) -> Result<FetchedAt, ErrorCode> {
         if !self.state.leads() || self.mirror_state() != Some(MirrorState::Following) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
@@ -148,7 +124,7 @@ impl Inner {
         Ok(FetchedAt { epoch: self.state.assignment().leader_epoch, offset: self.log.log_end_offset() })
     }
 
-    fn check_mirror_position(&self, expected: FetchedAt) -> Result<(), ErrorCode> {
+    pub(super) fn check_mirror_position(&self, expected: FetchedAt) -> Result<(), ErrorCode> {
         if self.mirror_position()? == expected { Ok(()) } else { Err(ErrorCode::FencedLeaderEpoch) }
     }
 

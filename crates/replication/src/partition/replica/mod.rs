@@ -9,6 +9,7 @@ mod append;
 mod batches;
 mod compaction;
 mod damage;
+pub mod deletion;
 mod faults;
 mod follow;
 mod isr;
@@ -35,8 +36,8 @@ mod unsent;
 
 pub use append::{Acks, AppendOutcome, LeaderAppend};
 pub use batches::BatchSelection;
+pub(super) use deletion::Truncation;
 pub use faults::LogFault;
-pub(super) use follow::Truncation;
 pub use follow::{FetchPosition, FetchedAt, LeaderOffsets};
 pub use maintenance::CheckpointValues;
 pub use overtaking::RefusedBatches;
@@ -88,6 +89,8 @@ pub struct Replica {
     /// In a schedule topic: the number of offsets, from 0 on, that are known to have no pending record.
     settled_records: AtomicI64,
     faults: storage::sync::Mutex<Vec<(LogFault, String)>>,
+    /// The log start offset that the last deletion has set. Readers must not wait for the lock.
+    start_reason: storage::sync::Mutex<Option<(Offset, deletion::DeletionReason)>>,
     /// See `damage`.
     has_blocked_client: AtomicBool,
     had_lost_tail: bool,
@@ -194,6 +197,7 @@ impl Replica {
             sync_turn: Arc::default(),
             refused: OnceLock::new(),
             backlog: Default::default(),
+            start_reason: Default::default(),
             faults: Default::default(),
             has_blocked_client: AtomicBool::new(false),
             had_lost_tail: inner.has_unclaimed_tail,
@@ -295,7 +299,7 @@ impl Replica {
         let mut inner = self.inner.lock();
         let min_insync = settings.min_insync.max(inner.state.min_insync());
         inner.state.set_min_insync(min_insync);
-        inner.log.set_config(settings.log.clone());
+        self.configure_log(&mut inner.log, settings.log.clone());
         self.settings.store(settings);
         self.mark_if_compacted();
         self.log_changed(&mut inner);

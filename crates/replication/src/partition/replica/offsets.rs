@@ -5,9 +5,6 @@ use super::read::Isolation;
 use common::types::{ErrorCode, LeaderEpoch, Offset};
 use storage::log::TimestampedOffset;
 
-/// DeleteRecords: up to the high watermark.
-const HIGH_WATERMARK: Offset = -1;
-
 impl Replica {
     /// The first offset that a consumer can read.
     pub fn earliest(&self) -> TimestampedOffset {
@@ -70,27 +67,6 @@ impl Replica {
     /// The largest leader epoch up to `epoch`, and its end offset.
     pub fn epoch_end(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         self.reader.view().end_offset_for_epoch(epoch)
-    }
-
-    /// Raises the log start to `before`. Returns the new log start.
-    pub fn delete_records(&self, before: Offset) -> Result<Offset, ErrorCode> {
-        self.check_dir()?;
-        if !self.settings.load().may_delete || self.is_read_only() {
-            return Err(ErrorCode::PolicyViolation);
-        }
-        let mut inner = self.inner.lock();
-        inner.state.check_leader(LeaderEpoch::NONE)?;
-        // With too few replicas in sync, another replica may be elected that still has the records.
-        inner.state.check_in_sync()?;
-        let high_watermark = inner.state.high_watermark();
-        let before = if before == HIGH_WATERMARK { high_watermark } else { before };
-        if before < 0 || before > high_watermark {
-            return Err(ErrorCode::OffsetOutOfRange);
-        }
-        let advanced = inner.log.advance_log_start(before);
-        advanced.map_err(|error| self.storage_error(&mut inner, &error))?;
-        self.log_changed(&mut inner);
-        Ok(inner.log.log_start_offset())
     }
 
     fn check_watermark_known(&self, high_watermark: Offset) -> Result<(), ErrorCode> {

@@ -1,5 +1,6 @@
 //! The replica's side of tiered storage: the state that it shares with `partition::tiering`, and total retention.
 
+use super::deletion::DeletionReason;
 use super::{FetchedAt, Replica};
 use crate::partition::changes::BackgroundTask;
 use common::types::{ErrorCode, LeaderEpoch, Offset, Wall};
@@ -163,20 +164,18 @@ impl Replica {
         let remote = remote.as_ref().filter(|remote| remote.end == remote.head.end());
         let remote = remote.map_or(&[][..], |remote| remote.head.within(offsets.log_start..remote.end));
         let segments = remote.iter().map(RemoteSegment::extent).chain(self.reader.view().extents());
-        let start = retained_start(&without_overlaps(offsets.log_start, segments), &settings, now);
-        self.advance_log_start(offsets.leader_epoch, start);
-    }
-
-    /// Raises the log start offset, at most to the high watermark, if this replica still leads in `epoch`.
-    pub(in crate::partition) fn advance_log_start(&self, epoch: LeaderEpoch, start: Offset) {
-        let mut inner = self.inner.lock();
-        let start = start.min(inner.state.high_watermark());
-        if inner.state.check_leader(epoch).is_ok() && start > inner.log.log_start_offset() {
-            if let Err(error) = inner.log.advance_log_start(start) {
-                self.storage_error(&mut inner, &error);
-            }
-            self.log_changed(&mut inner);
-        }
+        let segments = without_overlaps(offsets.log_start, segments);
+        let start_with =
+            |limits: &TierSettings| retained_start(&segments, limits, now).min(offsets.high_watermark);
+        let start = start_with(&settings);
+        let is_by_size = start == start_with(&TierSettings { retention_ms: None, ..settings });
+        let reason = if is_by_size {
+            DeletionReason::TieredRetentionSize
+        } else {
+            DeletionReason::TieredRetentionTime
+        };
+        // The next leader applies retention itself, and the replica has reported any storage error.
+        let _ = self.delete_before(reason, offsets.leader_epoch, start);
     }
 
     pub(in crate::partition) fn is_log_start_checkpointed(&self) -> bool {

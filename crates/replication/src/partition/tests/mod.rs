@@ -2,6 +2,7 @@
 
 mod compaction;
 mod creation;
+mod deletion;
 mod driver;
 mod fetch;
 mod full_disk;

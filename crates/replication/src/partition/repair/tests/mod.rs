@@ -175,7 +175,7 @@ async fn replicas_that_are_all_damaged_repair_each_other() {
 async fn the_batch_that_contains_the_log_start_offset_is_repaired() {
     let all = Replicas::with("delete", &format!("a=1 b=1 c,d=1 {}", unique(0..8)));
     for node in &all.0 {
-        node.replica().change_for_repair(&mut |log| log.advance_log_start(3)).unwrap();
+        node.replica().adopt_peer_start(3).unwrap();
     }
     (1..3).for_each(|offset| all.0[0].flip(offset));
     assert_eq!((all.repair().await, all.0[0].consume(3)), (vec![], all.0[1].consume(3)));

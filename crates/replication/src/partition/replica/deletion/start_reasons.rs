@@ -1,0 +1,84 @@
+//! The reason why each log starts where it does.
+//!
+//! A reason applies to one offset. If the log start offset changes without it, as after a crash or under an earlier
+//! release, the reason is unknown. So no deletion has to wait until its reason is on disk.
+
+use super::DeletionReason;
+use crate::partition::replica::Replica;
+use common::types::{Offset, Uuid};
+use std::collections::HashMap;
+use std::sync::Arc;
+use storage::checkpoint::{StartReasonRows, read_start_reasons, write_start_reasons};
+use storage::dirs::DirHandle;
+use storage::disk::Disk;
+use storage::log::LogWriter;
+use storage::sync::Mutex;
+
+impl Replica {
+    /// The reason why the log starts at `start`, if it is known.
+    pub fn start_reason(&self, start: Offset) -> Option<DeletionReason> {
+        self.start_reason.lock().filter(|(offset, _)| *offset == start && start > 0).map(|(_, reason)| reason)
+    }
+
+    /// Counts a deletion, and notes its reason if it has moved the log start offset.
+    pub(super) fn record_deletion(&self, reason: DeletionReason, old_start: Offset, log: &LogWriter) {
+        reason.count();
+        if log.log_start_offset() != old_start {
+            *self.start_reason.lock() = Some((log.log_start_offset(), reason));
+        }
+    }
+}
+
+/// The stored reasons, by the id of the log directory. Each has its own lock, so that one that hangs blocks no other.
+#[derive(Debug, Default)]
+pub struct StartReasons(Mutex<HashMap<Uuid, Arc<Mutex<StartReasonRows>>>>);
+
+impl StartReasons {
+    /// Call this before the logs are opened. Blocks.
+    pub fn load(&self, disk: &dyn Disk, dir: &DirHandle) {
+        match read_start_reasons(disk, dir.path()) {
+            Ok(rows) => *self.of(dir).lock() = rows,
+            Err(error) => {
+                tracing::warn!(%error, "reasons for log start offsets could not be read; they are shown as unknown");
+            }
+        }
+    }
+
+    /// Gives a newly opened replica its reason. `restored` is its first offset in the backup, if it comes from one.
+    pub(in crate::partition) fn recall(&self, replica: &Replica, restored: Option<Offset>) {
+        let (id, start) = (replica.id(), replica.published_offsets().log_start);
+        if start == 0 {
+            return;
+        }
+        let row = self.of(&replica.dir()).lock().get(&(id.topic, id.partition)).cloned();
+        let name = row.filter(|(offset, _)| *offset == start).map(|(_, name)| name);
+        let stored =
+            DeletionReason::ALL.iter().copied().find(|reason| Some(reason.name()) == name.as_deref());
+        let reason = stored.or((restored == Some(start)).then_some(DeletionReason::BackupRestore));
+        *replica.start_reason.lock() = reason.map(|reason| (start, reason));
+    }
+
+    /// Writes the reasons of `replicas`, which are all those in `dir`, if any has changed. Blocks.
+    pub(in crate::partition) fn store(&self, dir: &DirHandle, replicas: &[Arc<Replica>]) {
+        let row = |replica: &Arc<Replica>| {
+            let (id, (start, reason)) = (replica.id(), (*replica.start_reason.lock())?);
+            Some(((id.topic, id.partition), (start, reason.name().to_owned())))
+        };
+        let stored = self.of(dir);
+        let mut stored = stored.lock();
+        let rows: StartReasonRows = replicas.iter().filter_map(row).collect();
+        if rows == *stored {
+            return;
+        }
+        match dir.run(|disk| write_start_reasons(disk, dir.path(), &rows)) {
+            Ok(()) => *stored = rows,
+            Err(error) => {
+                tracing::warn!(%error, "reasons for log start offsets could not be written; a restart may forget them");
+            }
+        }
+    }
+
+    fn of(&self, dir: &DirHandle) -> Arc<Mutex<StartReasonRows>> {
+        self.0.lock().entry(dir.id()).or_default().clone()
+    }
+}

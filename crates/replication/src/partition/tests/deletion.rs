@@ -1,0 +1,78 @@
+//! The guards of deletions, and the reasons for log start offsets.
+
+use super::*;
+use crate::partition::deletion::DeletionReason::{self, *};
+use crate::partition::deletion::directories::remove_marked;
+
+fn leader(disk: &Arc<FaultDisk>, epoch: i32, settings: &[Change]) -> (BrokerProcess, Arc<Replica>) {
+    let mut life = BrokerProcess::begin(disk);
+    life.table.start_reasons().load(&**disk, &life.dirs.all()[0]);
+    life.reconciler.reconcile(image(1, &[&created(TOPIC, epoch), settings].concat()), NOW);
+    let replica = life.replica(TOPIC);
+    (life, replica)
+}
+
+fn append_four(replica: &Arc<Replica>) {
+    (0..4).for_each(|_| _ = append(replica, "a").unwrap());
+    replica.sync().unwrap();
+}
+
+fn start(replica: &Replica) -> (Offset, Option<DeletionReason>) {
+    let start = replica.published_offsets().log_start;
+    (start, replica.start_reason(start))
+}
+
+#[test]
+fn a_deletion_needs_the_epoch_role_and_offset_of_its_reason() {
+    let (_life, replica) = leader(&Arc::new(FaultDisk::new(1)), 1, &[]);
+    append_four(&replica);
+    for reason in DeletionReason::ALL {
+        assert!(replica.delete_before(*reason, LeaderEpoch(0), 2).is_err(), "{reason:?}");
+    }
+    for (reason, offset, error) in [
+        (QueueConsumed, -1, ErrorCode::OffsetOutOfRange),
+        (ScheduleDelivered, 5, ErrorCode::OffsetOutOfRange),
+        (MirrorSource, 2, ErrorCode::NotLeaderOrFollower),
+        (LeaderStart, 2, ErrorCode::FencedLeaderEpoch),
+        (Compaction, 2, ErrorCode::InvalidRequest),
+    ] {
+        assert_eq!(replica.delete_before(reason, LeaderEpoch(1), offset), Err(error), "{reason:?}");
+    }
+    assert_eq!(start(&replica), (0, None));
+    assert_eq!(replica.delete_before(QueueConsumed, LeaderEpoch(1), 2), Ok(2));
+    assert_eq!(replica.delete_records(2), Ok(2));
+    assert_eq!(start(&replica), (2, Some(QueueConsumed)));
+    assert!(DeletionReason::counts()["queue_consumed"] > 0);
+}
+
+#[test]
+fn retention_is_the_reason_only_if_it_raises_the_log_start() {
+    let three_batches = (3 * record("a").len()).to_string();
+    let settings = [set("internal.segment.bytes", "100"), set("retention.bytes", &three_batches)];
+    let (_life, replica) = leader(&Arc::new(FaultDisk::new(1)), 0, &settings);
+    append_four(&replica);
+    let retain = |now| (replica.retain(now).unwrap().segments, start(&replica));
+    assert_eq!(retain(NOW), (1, (1, Some(RetentionSize))));
+    replica.delete_records(2).unwrap();
+    assert_eq!(retain(NOW), (1, (2, Some(DeleteRecords))));
+    assert_eq!(retain(NOW.plus(Duration::from_hours(365 * 24))), (2, (4, Some(RetentionTime))));
+}
+
+#[test]
+fn a_stored_reason_applies_only_to_its_offset() {
+    let disk = Arc::new(FaultDisk::new(1));
+    close(&half_deleted(&disk));
+    let (life, replica) = leader(&disk, 1, &[]);
+    assert_eq!(start(&replica), (4, Some(DeleteRecords)));
+    replica.delete_before(QueueConsumed, LeaderEpoch(1), 5).unwrap();
+    checkpoint::write_starts(&life.table, &[replica]);
+    drop(life);
+    assert_eq!(start(&leader(&disk, 2, &[]).1), (5, None));
+}
+
+#[test]
+fn the_directory_of_a_current_log_is_not_removed() {
+    let disk = Arc::new(FaultDisk::new(1));
+    let path = leader(&disk, 0, &[]).1.path();
+    assert!(remove_marked(&*disk, &path).is_err() && disk.has_dir(&path));
+}
