@@ -66,6 +66,19 @@ fn functions_and_files_are_short() {
     report(wrong);
 }
 
+/// Clippy cannot ban `Disk::remove` in one package only. `process_crash` removes a marker file.
+#[test]
+fn replication_removes_directories_in_one_module() {
+    let mut wrong = vec![];
+    for source in product() {
+        let is_exempt = source.path.contains("/deletion/") || source.path.ends_with("/process_crash.rs");
+        if source.path.contains("replication/") && source.text.contains("disk.remove(") && !is_exempt {
+            wrong.push(format!("{} removes files: use partition::deletion", source.path));
+        }
+    }
+    report(wrong);
+}
+
 #[test]
 fn banned_text_is_absent() {
     let mut wrong = vec![];

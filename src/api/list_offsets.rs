@@ -8,7 +8,7 @@ use crate::services::lag::partition_ends::LATEST;
 use crate::services::schedules::target_of;
 use bytes::Bytes;
 use common::seam;
-use common::types::{ErrorCode, LeaderEpoch, TopicPartition};
+use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use metadata::change::Operation;
 use replication::partition::replica::Isolation;
 use std::collections::{HashMap, HashSet};
@@ -138,6 +138,10 @@ fn partition_response(
             {
                 response.unknown_tagged_fields.insert(tagged::IS_SCHEDULE, Bytes::new());
             }
+            if requested.unknown_tagged_fields.contains_key(&tagged::START_REASON) {
+                let reason = start_reason(cx, topic, index, offset.offset);
+                response.unknown_tagged_fields.extend(reason.map(|reason| (tagged::START_REASON, reason)));
+            }
             if cx.version() >= EPOCH_SINCE {
                 response.with_leader_epoch(offset.leader_epoch.0)
             } else {
@@ -168,6 +172,10 @@ fn offset(
         t if t < 0 => Err(ErrorCode::UnsupportedVersion),
         t => replica.at_time(t, isolation),
     }
+}
+
+fn start_reason(cx: &Context, topic: &TopicLookup<'_>, partition: i32, start: Offset) -> Option<Bytes> {
+    Some(cx.replica(topic.ok()?, partition).ok()?.start_reason(start)?.name().into())
 }
 
 fn record_times(cx: &Context, topic: &TopicLookup<'_>, partition: i32, offsets: &Bytes) -> Bytes {

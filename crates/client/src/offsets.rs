@@ -80,6 +80,21 @@ impl ClusterClient {
         Ok(existing.map(|(place, partition)| (place, partition.offset)).collect())
     }
 
+    /// Like [`ClusterClient::existing_offsets`]. A log start offset comes with its reason, if the leader knows it.
+    pub async fn offsets_with_reasons(
+        &mut self,
+        partitions: &[(NamedPartition, i32)],
+        at: OffsetAt,
+    ) -> Result<BTreeMap<NamedPartition, (i64, Option<String>)>, ClientError> {
+        let fields = |_: &NamedPartition| BTreeMap::from([(tagged::START_REASON, Bytes::new())]);
+        let found = self.list_offsets(partitions, at, fields).await?;
+        let with_reason = |(place, partition): (NamedPartition, ListOffsetsPartitionResponse)| {
+            let reason = partition.unknown_tagged_fields.get(&tagged::START_REASON);
+            (place, (partition.offset, reason.map(|name| String::from_utf8_lossy(name).into_owned())))
+        };
+        Ok(found.into_iter().filter(|(_, partition)| partition.offset != NONE).map(with_reason).collect())
+    }
+
     /// The times of the records at these offsets in milliseconds since the epoch. Brokers of Kafka do not tell them.
     pub async fn record_times(
         &mut self,

@@ -135,6 +135,7 @@ const EFFECTS: &[(&str, &str)] = &[
     ("config show topic copied", "compact,delete"),
     ("topic show copied", "\t1\t1\n"),
     ("topic show old", "\t1\t1\n"),
+    ("topic show old -o json", r#""start_reason":"delete_records""#),
     ("topic list", "with.period"),
     ("acl list", "User:bo"),
 ];

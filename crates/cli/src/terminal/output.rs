@@ -81,11 +81,35 @@ pub struct Table {
     facts: Map<String, Value>,
     columns: &'static [&'static str],
     rows: Vec<Vec<Value>>,
+    has_remark: bool,
 }
 
 impl Table {
     pub fn new(columns: &'static [&'static str]) -> Table {
-        Table { heading: vec![], facts: Map::new(), columns, rows: vec![] }
+        Table { heading: vec![], facts: Map::new(), columns, rows: vec![], has_remark: false }
+    }
+
+    /// The last column is a remark. People see it if any row has one. Tabs omit it, because scripts rely on their last
+    /// field.
+    pub fn with_remark(columns: &'static [&'static str]) -> Table {
+        Table { has_remark: true, ..Table::new(columns) }
+    }
+
+    /// The table without its remarks, if `format` omits them.
+    fn without_remark(&self, format: OutputFormat) -> Option<Table> {
+        let (_, columns) = self.columns.split_last().filter(|_| self.has_remark)?;
+        let is_omitted = match format {
+            OutputFormat::Table => self.rows.iter().all(|row| row[columns.len()].is_null()),
+            OutputFormat::Tabs => true,
+            OutputFormat::Json => false,
+        };
+        let rows = self.rows.iter().map(|row| row[..columns.len()].to_vec());
+        is_omitted.then(|| Table {
+            heading: self.heading.clone(),
+            facts: self.facts.clone(),
+            rows: rows.collect(),
+            ..Table::new(columns)
+        })
     }
 
     pub fn add_heading(&mut self, line: String) {
@@ -111,6 +135,9 @@ impl Table {
 
     /// The table for the console. Numbers are texts, because browsers would round them.
     pub fn into_json(self) -> Value {
+        if let Some(table) = self.without_remark(OutputFormat::Table) {
+            return table.into_json();
+        }
         let rows: Vec<Vec<Value>> =
             self.rows.into_iter().map(|row| row.into_iter().map(exact).collect()).collect();
         json!({ "heading": self.heading, "facts": self.facts, "columns": self.columns, "rows": rows })
@@ -124,6 +151,9 @@ impl Table {
     }
 
     fn write(&self, format: OutputFormat, out: &mut impl Write) -> io::Result<()> {
+        if let Some(table) = self.without_remark(format) {
+            return table.write(format, out);
+        }
         let rows = || self.rows.iter().map(|row| row.iter().map(text).collect::<Vec<_>>());
         match format {
             OutputFormat::Tabs => rows().try_for_each(|row| writeln!(out, "{}", row.join("\t"))),
@@ -261,6 +291,17 @@ mod tests {
         let mut out = vec![];
         table.write(format, &mut out).unwrap();
         String::from_utf8(out).unwrap()
+    }
+
+    #[test]
+    fn a_remark_changes_neither_tabs_nor_a_table_without_one() {
+        let mut table = Table::with_remark(&["n", "why"]);
+        table.push([1.into(), Value::Null]);
+        assert_eq!(written(&table, OutputFormat::Table), "N\n1\n");
+        assert_eq!(written(&table, OutputFormat::Json), "{\"n\":1,\"why\":null}\n");
+        table.push([2.into(), "old".into()]);
+        assert_eq!(written(&table, OutputFormat::Table), "N  WHY\n1  -\n2  old\n");
+        assert_eq!(written(&table, OutputFormat::Tabs), "1\n2\n");
     }
 
     #[test]

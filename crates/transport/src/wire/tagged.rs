@@ -10,6 +10,8 @@ pub const RECORD_TIMES: i32 = 10_000;
 pub const IN_FLIGHT: i32 = 10_001;
 /// A third field there, without a value. The response repeats it if the topic is a schedule topic.
 pub const IS_SCHEDULE: i32 = 10_002;
+/// A fourth field there, empty in a request. The response names the reason why the log starts at its offset, if known.
+pub const START_REASON: i32 = 10_003;
 /// A field of a log directory in the response to DescribeLogDirs: the bytes that records of clients leave free.
 pub const MIN_FREE_BYTES: i32 = 10_000;
 

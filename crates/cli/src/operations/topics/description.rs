@@ -15,18 +15,29 @@ pub async fn show(
     let with_leader: Vec<_> = topics.iter().flat_map(ClusterTopic::known_leaders).collect();
     let starts = readable_offsets(cluster, &with_leader, OffsetAt::Start).await?;
     let ends = readable_offsets(cluster, &with_leader, OffsetAt::End).await?;
-    let mut table = Table::new(&["topic", "partition", "leader", "replicas", "in_sync", "start", "end"]);
+    let mut table = Table::with_remark(&[
+        "topic",
+        "partition",
+        "leader",
+        "replicas",
+        "in_sync",
+        "start",
+        "end",
+        "start_reason",
+    ]);
     for topic in &topics {
         for partition in &topic.partitions {
             let place = (topic.name.clone(), partition.index);
+            let (start, reason) = starts.get(&place).cloned().unzip();
             table.push([
                 topic.name.as_str().into(),
                 partition.index.into(),
                 partition.leader.into(),
                 partition.replicas.clone().into(),
                 partition.isr.clone().into(),
-                starts.get(&place).copied().into(),
-                ends.get(&place).copied().into(),
+                start.into(),
+                ends.get(&place).map(|(end, _)| *end).into(),
+                reason.flatten().into(),
             ]);
         }
     }
@@ -46,15 +57,15 @@ async fn readable_offsets(
     cluster: &mut ClusterClient,
     partitions: &[(NamedPartition, i32)],
     at: OffsetAt,
-) -> Result<BTreeMap<NamedPartition, i64>, ClientError> {
+) -> Result<BTreeMap<NamedPartition, (i64, Option<String>)>, ClientError> {
     let is_storage_error = |error: &ClientError| error.code() == Some(ErrorCode::KafkaStorageError);
-    let all = cluster.offsets(partitions, at).await;
+    let all = cluster.offsets_with_reasons(partitions, at).await;
     if !all.as_ref().is_err_and(is_storage_error) {
         return all;
     }
     let mut offsets = BTreeMap::new();
     for partition in partitions {
-        match cluster.offsets(slice::from_ref(partition), at).await {
+        match cluster.offsets_with_reasons(slice::from_ref(partition), at).await {
             Err(error) if is_storage_error(&error) => {}
             found => offsets.extend(found?),
         }
