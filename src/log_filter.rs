@@ -14,6 +14,7 @@ const MOVED: &[(&str, &str)] = &[
     ("drave::services::protections", "drave::services::access::node_security"),
     ("drave::services::share_state", "drave::services::share_groups::share_state"),
     ("drave::services::share_work", "drave::services::share_groups::share_work"),
+    ("drave_replication::partition::reconcile::set_aside", "drave_replication::partition::reconcile::stray"),
 ];
 
 pub fn from_env() -> EnvFilter {
