@@ -192,6 +192,8 @@ WEIGHTS = {
     "Kafka tools": 2,
     "Python clients": 1,
     "S3 servers": 2,
+    # `cargo install` from a clone compiles on all cores.
+    "git": 4,
 }
 
 _installing = threading.Lock()
