@@ -85,7 +85,7 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 24] = [
+pub const SCENARIOS: [Scenario; 25] = [
     ("trouble", trouble::run),
     ("swarm", swarm::run),
     ("combined", combined::run),
@@ -108,6 +108,7 @@ pub const SCENARIOS: [Scenario; 24] = [
     ("mirroring", mirroring::run),
     ("slow_links", slow_links::run),
     ("timing", timing::run),
+    ("controllers", timing::run_controllers),
     ("silent_broker", silent_broker::run),
     ("sustained_load", sustained_load::run),
 ];

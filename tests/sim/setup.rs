@@ -26,6 +26,8 @@ pub const DELIVERY_LIMIT: i16 = 5;
 /// A setting with which followers use Fetch instead of replication streams.
 pub const WITHOUT_STREAMS: (&str, &str) =
     ("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector");
+/// A setting for a cluster of three nodes without the broker role.
+pub const ONLY_CONTROLLERS: (&str, &str) = ("process.roles", "controller");
 pub const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 
 #[derive(Clone, Debug)]
@@ -111,8 +113,10 @@ impl Setup {
             .map(|id| format!("{id}@{}", address(id, CONTROLLER_PORT)))
             .collect();
         let client = format!("PLAINTEXT://{}", address(id, PORT));
+        let controller = format!("CONTROLLER://{}", address(id, CONTROLLER_PORT));
         let (roles, listeners) = match id - self.first {
-            0..3 => ("broker,controller", format!("{client},CONTROLLER://{}", address(id, CONTROLLER_PORT))),
+            0..3 if self.overrides.contains(&ONLY_CONTROLLERS) => ("controller", controller),
+            0..3 => ("broker,controller", format!("{client},{controller}")),
             _ => ("broker", client),
         };
         let protocol = if self.is_secured { "SASL_PLAINTEXT" } else { "PLAINTEXT" };

@@ -10,6 +10,7 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::Encodable;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
+use std::time::Duration;
 use storage::batch::BatchBuilder;
 use storage::compress::{Codec, Compression};
 use transport::messages::apis::request_header_version;
@@ -20,6 +21,8 @@ const MIB: usize = 1 << 20;
 const BUDGET: usize = 32 * MIB;
 /// Maximum resident memory: the budget, its reserve, one frame over each, and a new process.
 const MAX_MEMORY: usize = 160 * MIB;
+/// The CPU time that the broker may spend on others while the well-behaved client waits.
+const MAX_DELAY: Duration = Duration::from_secs(30);
 
 /// A broker, and a well-behaved client that must always be served.
 struct Setup {
@@ -46,9 +49,12 @@ impl Setup {
     /// Checks that the well-behaved client is served, at the expected offset.
     #[track_caller]
     fn check_served(&mut self, after: &str) {
+        let before = self.broker.cpu_time();
         let offset = self.bystander.produce(TOPIC, 0, batch()).unwrap_or_else(|e| panic!("{after}: {e}"));
         assert_eq!(offset, self.produced, "{after}");
         self.produced += 1;
+        let delay = self.broker.cpu_time() - before;
+        assert!(delay < MAX_DELAY, "{after}: the response took {delay:?} of CPU time");
     }
 
     #[track_caller]
@@ -97,6 +103,7 @@ fn malformed_frames_close_only_their_own_connection() {
         assert!(closed(&mut socket), "{name} is not closed");
         setup.check_served(name);
     }
+    assert!(!setup.broker.log().contains("timed out receiving a frame"), "the broker waited for more bytes");
     setup.check_memory();
 }
 

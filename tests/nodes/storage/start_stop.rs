@@ -10,11 +10,14 @@ use rustix::process::{Pid, Signal, kill_process};
 use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 const TOPIC: &str = "load";
 const PARTITIONS: i32 = 20;
 /// Acknowledged records of each producer between two kills.
 const MIN_PROGRESS: u64 = 300;
+/// CPU time of a debug build from its start to the first acknowledgement. The scenario `timing` limits its waits.
+const MAX_RECOVERY: Duration = Duration::from_secs(15);
 
 fn drave(folder: &Path, args: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_drave"));
@@ -267,6 +270,8 @@ fn producers_are_served_again_after_a_kill() {
             broker.kill9();
             broker.restart();
             load.wait_for_more(1);
+            let used = broker.cpu_time();
+            assert!(used < MAX_RECOVERY, "the recovery took {used:?} of CPU time");
         }
     });
 }

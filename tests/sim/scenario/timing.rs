@@ -7,7 +7,7 @@ use crate::client::wire::{Wire, text};
 use crate::client::{Client, PORT, admin, command, holder};
 use crate::lines;
 use crate::net::{Machine, address};
-use crate::setup::Setup;
+use crate::setup::{ONLY_CONTROLLERS, Setup};
 use crate::world::World;
 use bytes::Bytes;
 use common::seam::Clock;
@@ -51,6 +51,17 @@ pub fn run(seed: u64) -> Outcome {
         wait_until_healthy(&mut world);
         check(&mut world, &client);
     }
+    Outcome { counts: world.history.counts(), trace: world.trace.sum(), simulated_ms: world.now() }
+}
+
+/// A node without the broker role stops without the delays of a broker, and must still hand over first.
+pub fn run_controllers(seed: u64) -> Outcome {
+    let mut world =
+        World::new(seed, |_| Setup { overrides: vec![ONLY_CONTROLLERS], ..Setup::plain(3, false) });
+    (0..world.places.len()).for_each(|at| world.start(at));
+    within(&mut world, 10_000, "all controllers serve", |world| world.views().len() == CONTROLLERS.len());
+    pass(&mut world, 2_000);
+    check_handover(&mut world);
     Outcome { counts: world.history.counts(), trace: world.trace.sum(), simulated_ms: world.now() }
 }
 
@@ -182,6 +193,12 @@ fn a_delivery_does_not_wait_for_a_frozen_leader_that_has_a_successor(world: &mut
 }
 
 fn the_active_controller_hands_over_before_it_stops(world: &mut World, _: &Client) {
+    let stopped = check_handover(world);
+    world.start(stopped);
+}
+
+/// Stops the active controller, and returns its place.
+fn check_handover(world: &mut World) -> usize {
     let term = |world: &World| Some(world.view(world.controller()?)?.metadata.status().borrow().term);
     let (stopped, before) = (world.controller().unwrap(), term(world).unwrap());
     lines::forget();
@@ -189,7 +206,7 @@ fn the_active_controller_hands_over_before_it_stops(world: &mut World, _: &Clien
     assert_eq!(term(world), Some(before + 1));
     let mut logged = CONTROLLERS.into_iter().flat_map(lines::of);
     assert_eq!(logged.find(|line| line.contains("the active controller has failed")), None);
-    world.start(stopped);
+    stopped
 }
 
 /// The nodes have run for longer than the timeout, which must not count as the age of a transaction.
@@ -232,7 +249,6 @@ fn pass(world: &mut World, ms: u64) {
     world.run_until(ms, |_| false);
 }
 
-#[track_caller]
 fn a_topic_is_created_soon_over_slow_links(world: &mut World, client: &Client) {
     let delay = |world: &World, ms| {
         for from in world.setup.machines() {
@@ -246,6 +262,7 @@ fn a_topic_is_created_soon_over_slow_links(world: &mut World, client: &Client) {
     delay(world, 0);
 }
 
+#[track_caller]
 fn within(world: &mut World, ms: u64, what: &str, is_done: impl Fn(&World) -> bool) {
     assert!(world.run_until(ms, |world| is_done(world)), "not within {ms} ms: {what}\n{}", world.state());
 }

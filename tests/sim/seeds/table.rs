@@ -50,6 +50,7 @@ seeds! {
     }
     quorum {
         wiped_voters: seed_0, seed_1, seed_2, seed_3;
+        controllers: seed_0, seed_1;
         lost_vote: seed_0, seed_1;
         in_doubt: seed_0, seed_1;
         silent_broker: seed_0, seed_1, seed_2;
