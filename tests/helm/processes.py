@@ -1,5 +1,6 @@
 """Commands, servers and waiting."""
 
+import os
 import random
 import socket
 import subprocess
@@ -10,7 +11,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 # Long enough for a busy machine.
-TIMEOUT = 180
+TIMEOUT = round(300 * float(os.environ.get("DRAVE_TEST_TIMEOUT_SCALE", "1")))
 
 
 class CommandFailed(Exception):

@@ -50,7 +50,8 @@ import org.apache.kafka.common.resource.ResourceType;
  */
 public final class UseCluster implements AutoCloseable {
     private static final int RECORDS = 100;
-    private static final Duration TIMEOUT = Duration.ofSeconds(60);
+    private static final double SCALE = Double.parseDouble(System.getenv().getOrDefault("DRAVE_TEST_TIMEOUT_SCALE", "1"));
+    private static final Duration TIMEOUT = Duration.ofSeconds(Math.round(120 * SCALE));
 
     private final String servers;
     private final String topic;

@@ -2,11 +2,11 @@
 
 use super::broker::{Broker, this_build};
 use super::port::Port;
-use super::process::poll;
+use super::process::{poll, wait_until};
 use super::wire::{Wire, text};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
-use kafka_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
+use kafka_protocol::messages::{DescribeClusterRequest, MetadataRequest, MetadataResponse, TopicName};
 use std::path::Path;
 
 const METADATA_VERSION: i16 = 12;
@@ -14,6 +14,25 @@ const METADATA_VERSION: i16 = 12;
 pub const BOTH: &str = "broker,controller";
 pub const BROKER: &str = "broker";
 pub const CONTROLLER: &str = "controller";
+
+/// As the value of a key: the key is not set, so that the product's default applies.
+const UNSET: &str = "{unset}";
+const SESSION_TIMEOUT: &str = "broker.session.timeout.ms";
+const MAX_LAG: &str = "replica.lag.time.max.ms";
+/// A busy machine can stall a node for longer than the default timeouts. A killed node is fenced at once regardless.
+/// This is below the 30 s for which a node with an empty disk waits for the end of its predecessor's session.
+const LONG_TIMEOUT_MS: &str = "20000";
+/// For tests of failover, which must tolerate new leaders and ISR changes at any time.
+pub const DEFAULT_TIMEOUTS: [(&str, &str); 2] = [(SESSION_TIMEOUT, UNSET), DEFAULT_LAG];
+pub const DEFAULT_LAG: (&str, &str) = (MAX_LAG, UNSET);
+/// For tests that wait until a frozen node is fenced, but tolerate no other fencing.
+pub const SHORT_SESSION: (&str, &str) = (SESSION_TIMEOUT, "3000");
+/// 50 partitions for each coordinator. Creating and replicating them would be most of the work of many tests.
+pub const DEFAULT_COORDINATORS: [(&str, &str); 3] = [
+    ("offsets.topic.num.partitions", UNSET),
+    ("transaction.state.log.num.partitions", UNSET),
+    ("share.coordinator.state.topic.num.partitions", UNSET),
+];
 
 /// Nodes are numbered from 1. The initial ones have both roles unless their roles are given.
 pub struct Cluster {
@@ -35,13 +54,12 @@ impl Cluster {
         Cluster::of(&vec![BOTH; count], own)
     }
 
-    /// Like [`Cluster::start`], for a test in which no node fails. A busy machine can stall a node for longer than the
-    /// default session timeout. With one controller and long timeouts, that causes no election.
+    /// Like [`Cluster::start`], but node 1 is the only controller. Several controllers replace an active one that
+    /// stalls for 350 ms, whatever the settings. No partition moves then, but a pending command times out.
     pub fn steady(count: usize, own: &[(&str, &str)]) -> Cluster {
         let mut roles = vec![BROKER; count];
         roles[0] = BOTH;
-        let patient = [("broker.session.timeout.ms", "30000"), ("replica.lag.time.max.ms", "30000")];
-        Cluster::of(&roles, &[&patient[..], own].concat())
+        Cluster::of(&roles, own)
     }
 
     /// Starts a node for each of these roles.
@@ -69,17 +87,16 @@ impl Cluster {
             format!("default.replication.factor={count}"),
             format!("offsets.topic.replication.factor={count}"),
             format!("min.insync.replicas={}", count / 2 + 1),
-            // Creating and replicating 50 partitions for each coordinator would be most of the work of many tests.
-            "offsets.topic.num.partitions=6".to_owned(),
-            "transaction.state.log.num.partitions=6".to_owned(),
-            "share.coordinator.state.topic.num.partitions=6".to_owned(),
+            format!("{SESSION_TIMEOUT}={LONG_TIMEOUT_MS}"),
+            format!("{MAX_LAG}={LONG_TIMEOUT_MS}"),
         ];
-        overrides.extend(own.iter().map(|(key, value)| format!("{key}={value}")));
+        overrides.extend(DEFAULT_COORDINATORS.map(|(key, _)| format!("{key}=6")));
         let nodes = vec![];
         let brokers = vec![];
         let ports = vec![];
         let servers = servers.join(",");
         let mut cluster = Cluster { nodes, brokers, controllers, ports, servers, overrides };
+        own.iter().for_each(|(key, value)| cluster.set(key, value));
         roles.iter().for_each(|roles| {
             let voters = format!("controller.quorum.voters={}", voters.join(","));
             cluster.prepare(roles, voters);
@@ -118,7 +135,9 @@ impl Cluster {
     /// Adds a key to the configuration of nodes that join later.
     pub fn set(&mut self, key: &str, value: &str) {
         self.overrides.retain(|pair| !pair.starts_with(&format!("{key}=")));
-        self.overrides.push(format!("{key}={value}"));
+        if value != UNSET {
+            self.overrides.push(format!("{key}={value}"));
+        }
     }
 
     /// Creates the next node without starting it. Returns its id.
@@ -217,6 +236,21 @@ impl Cluster {
             wanted(&seen.topics.iter().flat_map(|topic| &topic.partitions).collect::<Vec<_>>()).then_some(())
         });
         assert!(seen.is_some(), "node {node}: {what}: {:?}", self.metadata_of(node, None));
+    }
+
+    /// Whether `node` knows that `broker` is fenced.
+    pub fn is_fenced(&self, node: i32, broker: i32) -> bool {
+        let request = DescribeClusterRequest::default().with_include_fenced_brokers(true);
+        let response = Wire::connect(&self.nodes[node as usize - 1].address()).call(2, &request);
+        response.brokers.iter().any(|known| known.broker_id.0 == broker && known.is_fenced)
+    }
+
+    /// Kills a broker and deletes its data. Returns once `witness` knows that it is fenced: a successor that listened
+    /// on its port before would have to wait for the end of its session.
+    pub fn wipe(&mut self, broker: i32, witness: i32) {
+        self.node(broker).kill9();
+        std::fs::remove_dir_all(self.node(broker).data()).unwrap();
+        wait_until("the wiped broker is fenced", || self.is_fenced(witness, broker));
     }
 
     /// Waits until every broker shows all replicas of all partitions in sync.

@@ -1,11 +1,13 @@
 //! A client that sends requests of any API and version.
 
-use super::process::hang_limit;
+use super::process::{hang_limit, poll};
 use bytes::{Buf, Bytes, BytesMut};
 use common::seam::Clock;
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
@@ -110,10 +112,31 @@ impl Wire {
             .with_name(TopicName(text(name)))
             .with_num_partitions(partitions)
             .with_replication_factor(-1);
-        let request = CreateTopicsRequest::default().with_topics(vec![wanted]).with_timeout_ms(30_000);
-        let answer = self.call(7, &request);
-        assert_eq!(answer.topics[0].error_code, 0, "{:?}", answer.topics[0].error_message);
-        answer.topics[0].topic_id
+        self.create(wanted)
+    }
+
+    /// Returns the id of the new topic. Repeats the request if the controller changes meanwhile, as clients do.
+    pub fn create(&mut self, topic: CreatableTopic) -> uuid::Uuid {
+        let name = MetadataRequestTopic::default().with_name(Some(topic.name.clone()));
+        let find =
+            MetadataRequest::default().with_topics(Some(vec![name])).with_allow_auto_topic_creation(false);
+        let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
+        let mut may_exist = false;
+        let id = poll(|| {
+            let result = self.call(7, &request).topics.remove(0);
+            match ResponseError::try_from_code(result.error_code) {
+                None => Some(result.topic_id),
+                Some(ResponseError::RequestTimedOut | ResponseError::NotController) => {
+                    may_exist = true;
+                    None
+                }
+                Some(ResponseError::TopicAlreadyExists) if may_exist => {
+                    Some(self.call(12, &find).topics[0].topic_id).filter(|id| !id.is_nil())
+                }
+                Some(_) => panic!("{result:?}"),
+            }
+        });
+        id.expect("a controller creates the topic")
     }
 
     /// Produces with acks=all; returns the acknowledged offset.

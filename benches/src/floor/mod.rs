@@ -65,7 +65,7 @@ mod tests {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(30), waited).await.expect("the condition holds in time");
+        tokio::time::timeout(Duration::from_mins(5), waited).await.expect("the condition holds in time");
     }
 
     #[tokio::test]

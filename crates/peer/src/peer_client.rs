@@ -388,10 +388,10 @@ fn close(pending: &Mutex<PendingRequests>) {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+    use common::testing::hang_limit;
     use tokio::net::{TcpListener, TcpStream};
 
-    const TIMEOUT: Duration = Duration::from_secs(10);
-    /// The time that tests wait for a silent peer. A busy machine needs some of it to connect.
+    /// The time that tests wait for a silent peer.
     pub const SHORT: Duration = Duration::from_millis(500);
 
     async fn listen() -> (TcpListener, PeerClient) {
@@ -436,7 +436,8 @@ pub(super) mod tests {
             respond(&mut stream, second.0, &second.1).await;
             respond(&mut stream, first.0, &first.1).await;
         });
-        let (one, two) = tokio::join!(client.call(1, 0, b"one", TIMEOUT), client.call(1, 0, b"two", TIMEOUT));
+        let (one, two) =
+            tokio::join!(client.call(1, 0, b"one", hang_limit()), client.call(1, 0, b"two", hang_limit()));
         assert_eq!((&*one.unwrap(), &*two.unwrap()), (&b"one"[..], &b"two"[..]));
         server.await.unwrap();
     }
@@ -452,9 +453,9 @@ pub(super) mod tests {
             let (id, body) = request(&mut stream).await;
             respond(&mut stream, id, &body).await;
         });
-        let lost = client.call(1, 0, b"lost", TIMEOUT).await.unwrap_err();
+        let lost = client.call(1, 0, b"lost", hang_limit()).await.unwrap_err();
         assert!(!lost.unsent, "it may have had an effect");
-        assert_eq!(&*client.call(1, 0, b"again", TIMEOUT).await.unwrap(), b"again");
+        assert_eq!(&*client.call(1, 0, b"again", hang_limit()).await.unwrap(), b"again");
         server.await.unwrap();
     }
 
@@ -468,15 +469,16 @@ pub(super) mod tests {
     #[tokio::test]
     async fn a_peer_that_refuses_or_is_silent_is_unreachable() {
         let (listener, client) = listen().await;
+        client.connection_or_open().await.unwrap();
         let silent = client.call(1, 0, b"", SHORT).await.unwrap_err();
         assert!(!silent.unsent, "{silent}");
         drop(listener);
         let port = client.address.port;
         let refused = PeerClient::new(HostPort { host: "127.0.0.1".into(), port }, Dialer::default());
-        assert!(refused.call(1, 0, b"", TIMEOUT).await.unwrap_err().unsent);
-        assert!(!refused.dial(TIMEOUT).await);
+        assert!(refused.call(1, 0, b"", hang_limit()).await.unwrap_err().unsent);
+        assert!(!refused.dial(hang_limit()).await);
         let nowhere = PeerClient::new(HostPort { host: "no such name".into(), port }, Dialer::default());
-        assert!(nowhere.call(1, 0, b"", TIMEOUT).await.unwrap_err().unsent);
+        assert!(nowhere.call(1, 0, b"", hang_limit()).await.unwrap_err().unsent);
     }
 
     #[tokio::test]
@@ -485,7 +487,7 @@ pub(super) mod tests {
         let (is_alive, _kept) = tokio::join!(client.dial(SHORT), listener.accept());
         assert!(is_alive);
         let (is_alive, ()) =
-            tokio::join!(client.dial(TIMEOUT), async { drop(listener.accept().await.unwrap()) });
+            tokio::join!(client.dial(hang_limit()), async { drop(listener.accept().await.unwrap()) });
         assert!(is_alive, "it has too many connections");
         drop(listener.accept().await.unwrap());
         // The kernel has accepted the connection before the listener closes, as when a process dies.
@@ -493,7 +495,7 @@ pub(super) mod tests {
             drop(listener.accept().await.unwrap());
             drop(listener);
         };
-        let (is_alive, ()) = tokio::join!(client.dial(TIMEOUT), dies);
+        let (is_alive, ()) = tokio::join!(client.dial(hang_limit()), dies);
         assert!(!is_alive);
     }
 
@@ -504,7 +506,7 @@ pub(super) mod tests {
         if std::env::var_os(CHILD).is_some() {
             let (_listener, client) = listen().await;
             let _all: Vec<_> = std::iter::from_fn(|| std::fs::File::open("/dev/null").ok()).collect();
-            return assert!(client.dial(TIMEOUT).await);
+            return assert!(client.dial(hang_limit()).await);
         }
         let child = std::process::Command::new("sh")
             .args(["-c", "ulimit -n 64; exec \"$0\" a_lack_of_descriptors_is_no_evidence"])
@@ -524,7 +526,7 @@ pub(super) mod tests {
             stream.write_all(&i32::MAX.to_be_bytes()).await.unwrap();
             stream
         });
-        assert!(client.call(1, 0, b"", TIMEOUT).await.is_err());
+        assert!(client.call(1, 0, b"", hang_limit()).await.is_err());
         server.await.unwrap();
     }
 }

@@ -224,7 +224,8 @@ mod tests {
                 }
                 key
             };
-            let call = self.transport.send(&to, Bytes::from_static(b"message"), Duration::from_secs(10));
+            let call =
+                self.transport.send(&to, Bytes::from_static(b"message"), common::testing::hang_limit());
             let (response, key) = tokio::join!(call, member);
             assert_eq!(response.ok(), (!matches!(reaction, Reaction::Close)).then_some(ANSWER));
             key

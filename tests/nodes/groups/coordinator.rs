@@ -123,8 +123,8 @@ impl Member {
         let request = JoinGroupRequest::default()
             .with_group_id(group())
             .with_member_id(text(id))
-            .with_session_timeout_ms(30_000)
-            .with_rebalance_timeout_ms(30_000)
+            .with_session_timeout_ms(300_000)
+            .with_rebalance_timeout_ms(300_000)
             .with_protocol_type(text("consumer"))
             .with_protocols(vec![protocol]);
         // This version accepts new members without a member id.

@@ -4,7 +4,7 @@ use crate::fixtures::share::{TOPIC, leader};
 use crate::fixtures::transaction_requests::Producer;
 use crate::fixtures::user::User;
 use crate::support::broker::Broker;
-use crate::support::cluster::Cluster;
+use crate::support::cluster::{Cluster, SHORT_SESSION};
 use crate::support::process::wait_until;
 use crate::support::wire::Wire;
 
@@ -246,13 +246,15 @@ fn batches_have_a_limited_number_of_records() {
 
 #[test]
 fn a_delivery_reaches_the_successor_of_a_frozen_leader() {
-    let mut cluster = Cluster::start(3, &[]);
+    let mut cluster = Cluster::start(3, &[SHORT_SESSION]);
     let user = User::of(&cluster.node(1).address());
     user.drave(&format!("topic create {TOPIC} --replicas 3")).ok();
     user.drave(&format!("topic create later -p 3 --replicas 1 --config drave.schedule.target={TOPIC}")).ok();
     cluster.until_whole();
     let frozen = leader(&cluster, 1, 0);
-    let partitions = cluster.metadata(1, "later").topics.remove(0).partitions;
+    let partitions = cluster.until(1, "later", "the topic", |seen| {
+        Some(seen.topics.first()?.partitions.clone()).filter(|partitions| !partitions.is_empty())
+    });
     let healthy = partitions.iter().find(|partition| partition.leader_id.0 != frozen).unwrap();
     let user = User::of(&cluster.node(healthy.leader_id.0).address());
     let schedule =

@@ -13,7 +13,8 @@ const NOT_LEADER_OR_FOLLOWER: i16 = 6;
 fn other_brokers_name_the_leader() {
     let mut cluster = Cluster::steady(2, &[]);
     let topic = Wire::connect(&cluster.node(1).address()).create_topic(TOPIC, 1);
-    let leads = leader(&cluster, 1, 0);
+    // Node 2 is the last to learn of the topic.
+    let leads = leader(&cluster, 2, 0);
     let response = Member::connect(&cluster.node(3 - leads).address(), "lost", topic).request(1);
     let partition = &response.responses[0].partitions[0];
     assert_eq!((partition.error_code, partition.current_leader.leader_id), (NOT_LEADER_OR_FOLLOWER, leads));
@@ -38,8 +39,8 @@ fn every_record_is_delivered_until_it_is_acknowledged() {
     // Two members share the partition.
     let mut first = Member::connect(&address, "first", topic);
     let mut second = Member::connect(&address, "second", topic);
-    assert_eq!(first.fetch(10), Vec::from_iter(0..10));
-    assert_eq!(second.fetch(10), Vec::from_iter(10..20));
+    assert_eq!(first.receive(10), Vec::from_iter(0..10));
+    assert_eq!(second.receive(10), Vec::from_iter(10..20));
     first.accept(&[0, 3, 4, 9]);
     second.accept(&[12, 13]);
 
@@ -47,7 +48,7 @@ fn every_record_is_delivered_until_it_is_acknowledged() {
     drop(first);
     let mut returned = vec![];
     while returned.len() < 6 {
-        returned.extend(second.fetch(6 - returned.len() as i32));
+        returned.extend(second.receive(6 - returned.len() as i32));
     }
     assert_eq!(returned, [1, 2, 5, 6, 7, 8]);
     second.accept(&[5, 10]);

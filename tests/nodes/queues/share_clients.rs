@@ -2,7 +2,7 @@
 
 use crate::fixtures::share::{GROUP, TOPIC, leader, share_coordinator};
 use crate::fixtures::user::drave;
-use crate::support::cluster::Cluster;
+use crate::support::cluster::{Cluster, DEFAULT_COORDINATORS};
 use crate::support::java::java_program;
 use crate::support::process::{Running, wait_until};
 use crate::support::python::client_command;
@@ -31,7 +31,7 @@ struct Queue {
 
 impl Queue {
     fn new() -> Queue {
-        let mut cluster = Cluster::start(3, &[]);
+        let mut cluster = Cluster::start(3, &DEFAULT_COORDINATORS);
         let topic = Wire::connect(&cluster.node(1).address()).create_topic(TOPIC, 1);
         drave(&cluster.bootstrap(), &format!("config set group {GROUP} {SETTINGS}")).ok();
         let output = tempfile::tempdir().unwrap();

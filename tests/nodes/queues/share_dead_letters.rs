@@ -12,11 +12,6 @@ use crate::support::wire::{Wire, batch};
 
 const DEAD_LETTERS: &str = "dlq.jobs";
 
-/// Waits for the next record.
-fn next(member: &mut Member) -> Vec<i64> {
-    poll(|| Some(member.fetch(1)).filter(|records| !records.is_empty())).unwrap_or_default()
-}
-
 #[test]
 fn a_group_gets_no_records_until_its_dead_letter_is_written() {
     let ports = [Port::reserve(), Port::reserve()];
@@ -39,7 +34,7 @@ fn a_group_gets_no_records_until_its_dead_letter_is_written() {
     begin_at_start(&address);
 
     let mut member = Member::connect(&address, "member", topic);
-    assert_eq!(next(&mut member), [0]);
+    assert_eq!(member.receive(1), [0]);
     member.acknowledge(REJECT, &[0]);
     let port = ports[leads as usize - 1].number();
     let has_metric = |line: &str| get(port, "/metrics").is_some_and(|(_, page)| page.contains(line));
@@ -57,7 +52,7 @@ fn a_group_gets_no_records_until_its_dead_letter_is_written() {
     // The other node leads the topic.
     let enabled = ("errors.deadletterqueue.group.enable", "true");
     place(&address, DEAD_LETTERS, &[3 - leads, leads], &[enabled]);
-    assert_eq!(next(&mut member), [1]);
+    assert_eq!(member.receive(1), [1]);
     wait_until("the metric counts the dead letter", || {
         has_metric(&format!("drave_sharegroup_dead_letters_total{partition} 1"))
     });
@@ -77,7 +72,7 @@ fn a_group_gets_no_records_until_its_dead_letter_is_written() {
 
     // The group gets the record again, and a second time only if it is a dead letter again.
     assert_eq!(user.drave(&format!("group redrive {GROUP}")).ok(), format!("{TOPIC}\t0\t1\t0\n"));
-    assert_eq!(next(&mut member), [0]);
+    assert_eq!(member.receive(1), [0]);
     assert_eq!(user.drave(&format!("group redrive {GROUP}")).ok(), "");
 }
 
@@ -96,11 +91,11 @@ fn a_member_that_acknowledges_nothing_is_reported_and_gives_up_no_record() {
     user.run("drave", &["produce", TOPIC], "job\n").ok();
     begin_at_start(&broker.address());
     let mut stuck = Member::connect(&broker.address(), "stuck", topic);
-    (0..3).for_each(|_| assert_eq!(next(&mut stuck), [0]));
+    (0..3).for_each(|_| assert_eq!(stuck.receive(1), [0]));
     assert!(user.drave("status").out.contains("member stuck acquires records but acknowledges none"));
     let line = format!(
         "drave_sharegroup_stuck_members{{sharegroup=\"{GROUP}\",topic=\"{TOPIC}\",partition=\"0\"}} 1"
     );
     wait_until(&line, || get(http.number(), "/metrics").is_some_and(|(_, page)| page.contains(&line)));
-    assert_eq!(next(&mut Member::connect(&broker.address(), "healthy", topic)), [0]);
+    assert_eq!(Member::connect(&broker.address(), "healthy", topic).receive(1), [0]);
 }

@@ -3,8 +3,6 @@
 
 use crate::support::cluster::{BOTH, Cluster};
 use crate::support::process::wait_until;
-use crate::support::wire::Wire;
-use kafka_protocol::messages::{BrokerId, DescribeClusterRequest};
 use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
@@ -12,7 +10,6 @@ use std::time::Duration;
 const SESSION_TIMEOUT_MS: &str = "3600000";
 /// A local connection attempt that takes this long gets no answer.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
-const DESCRIBE_FENCED: i16 = 2;
 
 /// A listener with a full backlog: the kernel drops further connection requests.
 struct FullListener {
@@ -34,12 +31,6 @@ impl FullListener {
     }
 }
 
-fn is_fenced(cluster: &mut Cluster, node: i32) -> bool {
-    let request = DescribeClusterRequest::default().with_include_fenced_brokers(true);
-    let answer = Wire::connect(&cluster.node(1).address()).call(DESCRIBE_FENCED, &request);
-    answer.brokers.iter().any(|broker| broker.broker_id == BrokerId(node) && broker.is_fenced)
-}
-
 #[test]
 fn a_dead_broker_is_fenced_at_once_however_a_connection_fails() {
     let mut cluster = Cluster::start(1, &[("broker.session.timeout.ms", SESSION_TIMEOUT_MS)]);
@@ -58,8 +49,8 @@ fn a_dead_broker_is_fenced_at_once_however_a_connection_fails() {
             cluster.set("advertised.listeners", &format!("PLAINTEXT://{address}"));
         }
         let node = cluster.join(BOTH);
-        wait_until("the running broker is not fenced", || !is_fenced(&mut cluster, node));
+        wait_until("the running broker is not fenced", || !cluster.is_fenced(1, node));
         cluster.node(node).kill9();
-        wait_until(&format!("{way}: the dead broker is fenced"), || is_fenced(&mut cluster, node));
+        wait_until(&format!("{way}: the dead broker is fenced"), || cluster.is_fenced(1, node));
     }
 }

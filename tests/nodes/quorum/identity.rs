@@ -78,8 +78,7 @@ fn a_replaced_voter_is_ready_once_it_votes_although_a_partition_is_lost() {
     user.drave("topic create scratch -p 1 -r 1").ok();
     user.drave("partition move scratch 0 --to 3 --yes").ok();
     let lost = until(&mut cluster, 1, "its vote", |quorum| directory(&quorum.voters, 3));
-    cluster.node(3).kill9();
-    fs::remove_dir_all(cluster.node(3).data()).unwrap();
+    cluster.wipe(3, 1);
     cluster.node(3).set("drave.http.listeners", &format!("127.0.0.1:{}", port.number()));
     cluster.node(3).restart();
     let is_ready = || get(port.number(), "/health/ready").is_some_and(|(status, _)| status.contains("200"));

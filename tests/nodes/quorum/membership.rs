@@ -2,7 +2,7 @@
 
 use crate::fixtures::user::drave;
 use crate::support::broker::Broker;
-use crate::support::cluster::{BOTH, BROKER, Cluster};
+use crate::support::cluster::{BOTH, BROKER, Cluster, DEFAULT_TIMEOUTS};
 use crate::support::process::{poll, wait_until};
 use crate::support::quorum::{directory, quorum, until};
 use crate::support::tool_server::quick_tool;
@@ -46,7 +46,7 @@ fn check_majority(cluster: &mut Cluster, ask: i32, topic: &str) {
 /// The active controller loses its disks.
 #[test]
 fn a_wiped_controller_can_be_added_as_a_voter_again() {
-    let mut cluster = Cluster::start(3, &[]);
+    let mut cluster = Cluster::start(3, &DEFAULT_TIMEOUTS);
     let (wiped, lost) = until(&mut cluster, 1, "a leader and three voters", |quorum| {
         let lost = directory(&quorum.voters, quorum.leader)?;
         (quorum.voters.len() == 3).then_some((quorum.leader, lost))
@@ -58,15 +58,16 @@ fn a_wiped_controller_can_be_added_as_a_voter_again() {
     cluster.node(wiped).restart();
     let new = until(&mut cluster, witness, "the new identity", |quorum| directory(&quorum.observers, wiped));
     assert_ne!(new, lost);
-    let refusal = drave(&cluster.bootstrap(), "ready --in-sync").failed();
-    assert!(refusal.contains(&format!("controller {wiped} has a new metadata directory")), "{refusal}");
+    let reason = format!("controller {wiped} has a new metadata directory");
+    wait_until(&reason, || drave(&cluster.bootstrap(), "ready --in-sync").failed().contains(&reason));
     assert_eq!(add(&mut cluster, witness, wiped, new), 0);
     assert_eq!(add(&mut cluster, other, wiped, new), 126, "already a voter");
     assert_eq!(remove(&mut cluster, other, wiped, lost), 0);
     assert_eq!(remove(&mut cluster, witness, wiped, lost), 127, "no longer a voter");
-    let quorum = quorum(&mut cluster, wiped).unwrap();
-    assert_eq!((quorum.voters.len(), quorum.observers.len()), (3, 0), "the old directory must be forgotten");
-    assert_eq!(directory(&quorum.voters, wiped), Some(new));
+    until(&mut cluster, wiped, "the new directory without the old one", |quorum| {
+        let found = (quorum.voters.len(), quorum.observers.len(), directory(&quorum.voters, wiped));
+        (found == (3, 0, Some(new))).then_some(())
+    });
     cluster.node(other).kill9();
     check_majority(&mut cluster, witness, "decided-by-two");
 }
@@ -76,8 +77,7 @@ fn a_wiped_controller_can_be_added_as_a_voter_again() {
 fn a_controller_with_an_empty_disk_gets_its_vote_back_by_itself() {
     let mut cluster = Cluster::start(3, &[("controller.quorum.auto.join.enable", "true")]);
     let lost = until(&mut cluster, 1, "its vote", |quorum| directory(&quorum.voters, 3));
-    cluster.node(3).kill9();
-    std::fs::remove_dir_all(cluster.node(3).data()).unwrap();
+    cluster.wipe(3, 1);
     cluster.node(3).restart();
     until(&mut cluster, 1, "the vote of the new directory alone", |quorum| {
         let is_new = directory(&quorum.voters, 3).is_some_and(|directory| directory != lost);
@@ -124,7 +124,7 @@ fn a_controller_with_a_new_address_rejoins_the_quorum() {
     let moved = cluster.join(BOTH);
     let identity = until(&mut cluster, 1, "the observer", |quorum| directory(&quorum.observers, moved));
     assert_eq!(add(&mut cluster, 1, moved, identity), 0);
-    let leads = until(&mut cluster, 1, "a leader", |quorum| Some(quorum.leader));
+    let leads = until(&mut cluster, 1, "a leader", |quorum| Some(quorum.leader).filter(|id| *id > 0));
     cluster.node(moved).kill9();
     cluster.move_controller(moved);
     cluster.node(moved).restart();

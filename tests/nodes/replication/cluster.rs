@@ -1,6 +1,6 @@
 //! Three nodes in processes of their own: acknowledged records survive the failure of any of them.
 
-use crate::support::cluster::Cluster;
+use crate::support::cluster::{Cluster, DEFAULT_LAG, DEFAULT_TIMEOUTS};
 use crate::support::process::{poll, wait_until};
 use crate::support::small_disk::SmallDisk;
 use crate::support::survivors::Survivors;
@@ -118,7 +118,7 @@ fn check_leader_hint(cluster: &mut Cluster, asked: i32, leads: i32, epoch: i32) 
 
 #[test]
 fn acknowledged_records_survive_their_leader_and_the_controller() {
-    let mut cluster = Cluster::start(3, &[]);
+    let mut cluster = Cluster::start(3, &DEFAULT_TIMEOUTS);
     let mut wire = Wire::connect(&cluster.node(1).address());
     wire.create_topic(TOPIC, 1);
     wire.create_topic("beside", 12);
@@ -197,8 +197,7 @@ fn a_node_that_lost_its_disks_replicates_its_partitions_again() {
     for _ in 0..10 {
         next = produce_acknowledged(&mut cluster, witness, 0, next);
     }
-    cluster.node(wiped).kill9();
-    std::fs::remove_dir_all(cluster.node(wiped).data()).unwrap();
+    cluster.wipe(wiped, witness);
     leader(&cluster, witness, wiped);
     cluster.node(wiped).restart();
     await_full_isr(&cluster, witness);
@@ -215,7 +214,7 @@ fn a_node_that_lost_its_disks_replicates_its_partitions_again() {
 #[test]
 #[ignore = "needs Kafka tools, Python clients"]
 fn clients_lose_duplicate_and_reorder_nothing_while_nodes_fail() {
-    let mut cluster = Cluster::start(3, &[]);
+    let mut cluster = Cluster::start(3, &DEFAULT_TIMEOUTS);
     Wire::connect(&cluster.node(1).address()).create_topic(TOPIC, 1);
     let survivors = Survivors::start(&cluster.bootstrap());
     for (name, fault) in FAULTS {
@@ -310,7 +309,7 @@ fn clients_lose_duplicate_and_reorder_nothing_while_disks_are_full() {
         Ok(disks) => disks,
         Err(error) => return skipped(format!("cannot mount small disks: {error}")),
     };
-    let mut cluster = Cluster::start(3, &[("log.dirs", &disks.dirs())]);
+    let mut cluster = Cluster::start(3, &[("log.dirs", &disks.dirs()), DEFAULT_LAG]);
     Wire::connect(&cluster.node(1).address()).create_topic(TOPIC, 1);
     let full = leader(&cluster, 1, 0);
     let survivors = Survivors::start(&cluster.bootstrap());

@@ -27,8 +27,9 @@ fn copy(from: &Path, to: &Path) {
         let to = to.join(entry.file_name());
         if entry.file_type().unwrap().is_dir() {
             copy(&entry.path(), &to)
-        } else {
-            _ = fs::copy(entry.path(), to).unwrap()
+        } else if let Err(error) = fs::copy(entry.path(), to) {
+            // A running node renames its temporary files.
+            assert_eq!(error.kind(), std::io::ErrorKind::NotFound, "{error}");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Three nodes, one of them with a disk that does not respond although the process runs.
 
 use crate::fixtures::user::User;
-use crate::support::cluster::{BOTH, Cluster};
+use crate::support::cluster::{BOTH, Cluster, DEFAULT_LAG};
 use crate::support::process::{poll, wait_until};
 use crate::support::small_disk::SmallDisk;
 use crate::support::wire::{PRODUCE_BY_NAME, Wire, batch, producing};
@@ -48,7 +48,7 @@ fn a_hanging_disk_loses_no_record_and_is_named() {
         Ok(disk) => disk,
         Err(error) => return skipped(format!("cannot mount a disk that can hang: {error}")),
     };
-    let mut cluster = Cluster::prepared(&[BOTH; 3], &[]);
+    let mut cluster = Cluster::prepared(&[BOTH; 3], &[DEFAULT_LAG]);
     let node = cluster.node(HANGING);
     let metadata = node.scratch().join("metadata").display().to_string();
     node.set("metadata.log.dir", &metadata);
@@ -84,7 +84,7 @@ fn a_hanging_disk_takes_only_its_log_directory_offline() {
         Ok(disk) => disk,
         Err(error) => return skipped(format!("cannot mount a disk that can hang: {error}")),
     };
-    let mut cluster = Cluster::prepared(&[BOTH; 3], &[]);
+    let mut cluster = Cluster::prepared(&[BOTH; 3], &[DEFAULT_LAG]);
     let node = cluster.node(HANGING);
     let (address, healthy_dir, hanging_dir) = (node.address(), node.data(), folder.path().join("disk/data"));
     node.set("log.dirs", &format!("{},{}", healthy_dir.display(), hanging_dir.display()));

@@ -3,7 +3,7 @@
 use crate::fixtures::object_store::{await_problem, cluster_dir, settings};
 use crate::fixtures::user::{User, documented, follow, shell};
 use crate::support::broker::Broker;
-use crate::support::cluster::Cluster;
+use crate::support::cluster::{Cluster, SHORT_SESSION};
 use crate::support::process::wait_until;
 use crate::support::s3::S3Server;
 
@@ -126,7 +126,8 @@ fn seaweedfs_keeps_all_records_while_leaders_and_the_store_fail() {
 
 fn survive_failures(program: &str) {
     let mut server = S3Server::start(program);
-    let mut cluster = Cluster::start(3, &settings(S3Server::URL, &server.options()));
+    let mut cluster =
+        Cluster::start(3, &[&settings(S3Server::URL, &server.options())[..], &[SHORT_SESSION]].concat());
     let (user, mut all) = (User::of(&cluster.bootstrap()), vec![]);
     let mut produce = |user: &User, count: usize| {
         let first = all.len();

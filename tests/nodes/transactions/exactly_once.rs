@@ -1,6 +1,6 @@
 //! A copier of messages with transactions is killed and continued, while brokers fail. Nothing is lost or doubled.
 
-use crate::support::cluster::Cluster;
+use crate::support::cluster::{Cluster, DEFAULT_COORDINATORS};
 use crate::support::kafka::{tool, tool_command};
 use crate::support::process::{Running, poll, wait_until};
 use crate::support::wire::{Wire, bytes_of, timestamp};
@@ -47,7 +47,7 @@ fn read(cluster: &Cluster) -> Vec<String> {
 #[test]
 #[ignore = "slow, needs Kafka applications, Kafka tools"]
 fn a_copier_copies_every_message_once() {
-    let mut cluster = Cluster::start(3, &[]);
+    let mut cluster = Cluster::start(3, &DEFAULT_COORDINATORS);
     for topic in ["input", "output"] {
         Wire::connect(&cluster.node(1).address()).create_topic(topic, 1);
     }

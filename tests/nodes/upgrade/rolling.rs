@@ -4,7 +4,7 @@ use crate::fixtures::admin::{coordinator, set_password};
 use crate::fixtures::releases::{has_queues, has_users, releases, serves};
 use crate::groups::streams_groups::{self, Story};
 use crate::support::broker::this_build;
-use crate::support::cluster::{BOTH, Cluster};
+use crate::support::cluster::{BOTH, Cluster, DEFAULT_COORDINATORS, DEFAULT_TIMEOUTS};
 use crate::support::process::{run, wait_until};
 use crate::support::survivors::Survivors;
 use crate::support::wire::{Wire, batch, text};
@@ -53,7 +53,8 @@ const QUEUE: [&str; 4] = [
 #[ignore = "slow, needs Kafka tools, Python clients, earlier releases"]
 fn rolling_upgrades_and_downgrades_lose_no_record() {
     for released in releases().into_iter().filter(|released| !has_users(released)) {
-        let mut cluster = Cluster::running(&released, &[BOTH; 3], &[NO_NEW_TOPICS]);
+        let settings = [&[NO_NEW_TOPICS][..], &DEFAULT_TIMEOUTS, &DEFAULT_COORDINATORS].concat();
+        let mut cluster = Cluster::running(&released, &[BOTH; 3], &settings);
         let clients = Survivors::start(&cluster.bootstrap());
         for (step, program) in steps(&released) {
             clients.endure(step, || roll(&mut cluster, program));

@@ -141,7 +141,7 @@ async fn a_stop_waits_for_parked_responses_and_closes_idle_connections() {
     assert!(in_time(idle.call(2, b"n")).await.is_some());
     until(|| service.parked.load(Ordering::SeqCst) == 1).await;
     let stopping = async {
-        in_time(server.stop(Duration::from_secs(10))).await;
+        in_time(server.stop(2 * hang_limit())).await;
         assert_eq!(server.connections(), 0);
     };
     let watching = async {

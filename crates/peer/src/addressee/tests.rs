@@ -7,13 +7,12 @@ use crate::peer_client::{PeerClient, addressed_frame};
 use crate::quorum_client::{unwrap_request, wrap_response};
 use crate::{FetchConnection, HEARTBEAT, QuorumClient};
 use bytes::Bytes;
+use common::testing::hang_limit;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use transport::dialer::Dialers;
 use transport::wire::{RequestHeader, ResponseChunk};
-
-const TIMEOUT: Duration = Duration::from_secs(10);
 
 fn node(id: i32, cluster: &str) -> NodeIdentity {
     NodeIdentity::new(BrokerId(id), Some(cluster))
@@ -64,7 +63,7 @@ async fn the_quorum_client_reconnects_and_may_repeat_the_request() {
     let (client, address) =
         (QuorumClient::new(1, Dialers::default()), format!("2@{}", stale_address().await));
     client.set_cluster("a");
-    let call = || client.call(&address, HEARTBEAT, Bytes::new(), TIMEOUT);
+    let call = || client.call(&address, HEARTBEAT, Bytes::new(), hang_limit());
     assert_heals(async || call().await.inspect_err(|error| assert!(error.unsent))).await;
 }
 
@@ -84,7 +83,7 @@ async fn a_wrong_address_is_a_warning_then_a_problem_and_expires() {
 #[tokio::test]
 async fn a_fetcher_reconnects() {
     let mut connection = FetchConnection::new(stale_address().await, Dialer::default()).meant_for(node_2());
-    assert_heals(async || connection.call(1, 15, b"", TIMEOUT, &|| ()).await).await;
+    assert_heals(async || connection.call(1, 15, b"", hang_limit(), &|| ()).await).await;
 }
 
 #[tokio::test]
@@ -101,7 +100,7 @@ async fn the_console_uses_only_the_right_node() {
 #[tokio::test]
 async fn another_node_is_no_sign_of_life() {
     let client = PeerClient::new(stale_address().await, Dialer::default()).meant_for(node_2());
-    assert!(!client.dial(TIMEOUT).await);
+    assert!(!client.dial(hang_limit()).await);
     assert!(client.dial(crate::peer_client::tests::SHORT).await);
 }
 
@@ -109,7 +108,7 @@ async fn another_node_is_no_sign_of_life() {
 async fn any_node_may_answer_for_a_bootstrap_server() {
     let (client, address) =
         (QuorumClient::new(1, Dialers::default()), format!("-1@{}", stale_address().await));
-    assert!(client.call(&address, HEARTBEAT, Bytes::new(), TIMEOUT).await.is_ok());
+    assert!(client.call(&address, HEARTBEAT, Bytes::new(), hang_limit()).await.is_ok());
 }
 
 #[tokio::test]
@@ -127,8 +126,8 @@ async fn the_wrong_member_of_an_earlier_release_loses_its_connection() {
         }
     });
     let client = QuorumClient::new(1, Dialers::default());
-    assert!(client.ask_member(7, &address, b"", TIMEOUT).await.is_err());
-    assert!(client.ask_member(7, &address, b"", TIMEOUT).await.is_ok());
+    assert!(client.ask_member(7, &address, b"", hang_limit()).await.is_err());
+    assert!(client.ask_member(7, &address, b"", hang_limit()).await.is_ok());
 }
 
 /// Nodes of different releases exchange these bytes.

@@ -3,13 +3,12 @@
 use super::*;
 use crate::peer_client::tests::{SHORT, request, respond};
 use common::seam::spawn_dedicated;
+use common::testing::hang_limit;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
-use tokio::time::timeout;
 use transport::wire::frame_input::{MAX_KEPT_BUFFER, MIN_BUFFER};
 
-const TIMEOUT: Duration = Duration::from_secs(10);
 const IGNORED: OnProgress<'_> = &|| ();
 
 async fn listen() -> (TcpListener, FetchConnection) {
@@ -37,7 +36,7 @@ async fn responses_of_any_size_follow_each_other() {
     let mut kept = vec![];
     for size in sizes {
         let body: Vec<u8> = (0..size).map(|at| (at / 3 + size) as u8).collect();
-        kept.push((connection.call(1, 0, &body, TIMEOUT, IGNORED).await.unwrap(), body));
+        kept.push((connection.call(1, 0, &body, hang_limit(), IGNORED).await.unwrap(), body));
         assert!(kept.iter().all(|(response, body)| response == body), "a response of {size} bytes");
         // Some responses are dropped at once, others are kept.
         kept.truncate(size % 3);
@@ -48,24 +47,28 @@ async fn responses_of_any_size_follow_each_other() {
 #[tokio::test]
 async fn a_cancelled_request_leaves_no_response_for_the_next() {
     let (listener, mut connection) = listen().await;
+    let (arrived, has_arrived) = oneshot::channel();
     let server = tokio::spawn(async move {
         let mut left = accept(&listener).await;
         let (id, _) = request(&mut left).await;
+        arrived.send(()).unwrap();
         let mut stream = accept(&listener).await;
         let (next_id, body) = request(&mut stream).await;
         respond(&mut left, id, b"too late").await;
         respond(&mut stream, next_id, &body).await;
     });
-    let cancelled = timeout(SHORT, connection.call(1, 0, b"given up", TIMEOUT, IGNORED)).await;
-    assert!(cancelled.is_err());
-    assert_eq!(&*connection.call(1, 0, b"next", TIMEOUT, IGNORED).await.unwrap(), b"next");
+    tokio::select! {
+        _ = connection.call(1, 0, b"given up", hang_limit(), IGNORED) => panic!("the call has ended"),
+        _ = has_arrived => {}
+    }
+    assert_eq!(&*connection.call(1, 0, b"next", hang_limit(), IGNORED).await.unwrap(), b"next");
     server.await.unwrap();
 }
 
 #[tokio::test]
 async fn requests_of_a_stream_get_their_responses_in_order() {
     let (listener, mut connection) = listen().await;
-    assert!(connection.send(1, 0, &[b"too early"], TIMEOUT).await.is_err(), "no call has opened it");
+    assert!(connection.send(1, 0, &[b"too early"], hang_limit()).await.is_err(), "no call has opened it");
     let server = tokio::spawn(async move {
         let mut stream = accept(&listener).await;
         let (id, body) = request(&mut stream).await;
@@ -76,10 +79,10 @@ async fn requests_of_a_stream_get_their_responses_in_order() {
         }
         stream
     });
-    connection.call(1, 0, b"begin", TIMEOUT, IGNORED).await.unwrap();
-    connection.send(1, 0, &[b"first", b"second"], TIMEOUT).await.unwrap();
-    assert_eq!(&*connection.receive(TIMEOUT, IGNORED).await.unwrap(), b"first");
-    assert_eq!(&*connection.receive(TIMEOUT, IGNORED).await.unwrap(), b"second");
+    connection.call(1, 0, b"begin", hang_limit(), IGNORED).await.unwrap();
+    connection.send(1, 0, &[b"first", b"second"], hang_limit()).await.unwrap();
+    assert_eq!(&*connection.receive(hang_limit(), IGNORED).await.unwrap(), b"first");
+    assert_eq!(&*connection.receive(hang_limit(), IGNORED).await.unwrap(), b"second");
     server.await.unwrap();
 }
 
@@ -92,10 +95,10 @@ async fn a_stream_does_not_outlast_the_login() {
         respond(&mut stream, id, &body).await;
         stream
     });
-    connection.call(1, 0, b"begin", TIMEOUT, IGNORED).await.unwrap();
+    connection.call(1, 0, b"begin", hang_limit(), IGNORED).await.unwrap();
     let _stream = server.await.unwrap();
     connection.idle.as_mut().unwrap().expires = Some(Instant::now());
-    assert!(connection.send(1, 0, &[b"too late"], TIMEOUT).await.unwrap_err().unsent);
+    assert!(connection.send(1, 0, &[b"too late"], hang_limit()).await.unwrap_err().unsent);
     assert!(connection.idle.is_none());
 }
 
@@ -109,12 +112,12 @@ async fn a_closed_connection_is_opened_again() {
         respond(&mut stream, id, &body).await;
         drop(listener);
     });
-    let lost = connection.call(1, 0, b"lost", TIMEOUT, IGNORED).await.unwrap_err();
+    let lost = connection.call(1, 0, b"lost", hang_limit(), IGNORED).await.unwrap_err();
     assert!(!lost.unsent, "it may have had an effect");
-    assert_eq!(&*connection.call(1, 0, b"again", TIMEOUT, IGNORED).await.unwrap(), b"again");
+    assert_eq!(&*connection.call(1, 0, b"again", hang_limit(), IGNORED).await.unwrap(), b"again");
     server.await.unwrap();
-    assert!(connection.call(1, 0, b"closed", TIMEOUT, IGNORED).await.is_err());
-    assert!(connection.call(1, 0, b"refused", TIMEOUT, IGNORED).await.unwrap_err().unsent);
+    assert!(connection.call(1, 0, b"closed", hang_limit(), IGNORED).await.is_err());
+    assert!(connection.call(1, 0, b"refused", hang_limit(), IGNORED).await.unwrap_err().unsent);
 }
 
 #[tokio::test]
@@ -128,7 +131,7 @@ async fn a_malformed_response_closes_the_connection() {
             stream.write_all(response).await.unwrap();
             stream
         });
-        assert!(connection.call(1, 0, b"", TIMEOUT, IGNORED).await.is_err(), "{response:?}");
+        assert!(connection.call(1, 0, b"", hang_limit(), IGNORED).await.is_err(), "{response:?}");
         assert!(connection.idle.is_none());
         server.await.unwrap();
     }
@@ -137,6 +140,7 @@ async fn a_malformed_response_closes_the_connection() {
 /// A pause of half the timeout follows each byte.
 #[tokio::test(start_paused = true)]
 async fn a_response_may_take_longer_than_the_idle_timeout() {
+    const TIMEOUT: Duration = Duration::from_secs(10);
     const PIECES: u8 = 10;
     let (listener, mut connection) = listen().await;
     let server = tokio::spawn(async move {
@@ -173,7 +177,7 @@ async fn with_blocking_reads<F: Future<Output = ()> + Send + 'static>(
 ) {
     let (end, ended) = oneshot::channel();
     spawn_dedicated("test", async move {
-        connection.call(1, 0, b"begin", TIMEOUT, IGNORED).await.unwrap();
+        connection.call(1, 0, b"begin", hang_limit(), IGNORED).await.unwrap();
         assert_ne!(wait_of(&connection), ResponseWait::AlwaysInEventLoop);
         expect_response_soon(&mut connection);
         client(connection).await;
@@ -204,7 +208,7 @@ async fn echo(listener: TcpListener, requests: usize) -> TcpStream {
 async fn reads_on_a_shared_thread_never_block() {
     let (listener, mut connection) = listen().await;
     tokio::spawn(echo(listener, 1));
-    connection.call(1, 0, b"begin", TIMEOUT, IGNORED).await.unwrap();
+    connection.call(1, 0, b"begin", hang_limit(), IGNORED).await.unwrap();
     assert_eq!(wait_of(&connection), ResponseWait::AlwaysInEventLoop);
 }
 
@@ -218,7 +222,10 @@ async fn blocking_reads_receive_responses_of_any_size() {
         for size in SIZES {
             let body: Vec<u8> = (0..size).map(|at| (at / 3 + size) as u8).collect();
             expect_response_soon(&mut connection);
-            assert!(connection.call(1, 0, &body, TIMEOUT, IGNORED).await.unwrap() == body, "{size} bytes");
+            assert!(
+                connection.call(1, 0, &body, hang_limit(), IGNORED).await.unwrap() == body,
+                "{size} bytes"
+            );
         }
     })
     .await;
@@ -240,7 +247,7 @@ async fn a_blocking_read_notices_a_closed_connection() {
     let (listener, connection) = listen().await;
     tokio::spawn(async move { request(&mut echo(listener, 1).await).await });
     with_blocking_reads(connection, async |mut connection| {
-        let error = connection.call(1, 0, b"", TIMEOUT, IGNORED).await.unwrap_err();
+        let error = connection.call(1, 0, b"", hang_limit(), IGNORED).await.unwrap_err();
         assert_eq!(error.reason, "unexpected end of file");
     })
     .await;
@@ -257,13 +264,13 @@ async fn after_a_long_wait_the_next_read_does_not_block() {
         respond(&mut stream, id, &body).await;
     });
     with_blocking_reads(connection, async |mut connection| {
-        connection.send(1, 0, &[b"late"], TIMEOUT).await.unwrap();
+        connection.send(1, 0, &[b"late"], hang_limit()).await.unwrap();
         // This runs only once the read has given up.
         let release = async {
             tokio::time::sleep(MAX_BLOCKING).await;
             late.send(()).unwrap();
         };
-        let (response, ()) = tokio::join!(biased; connection.receive(TIMEOUT, IGNORED), release);
+        let (response, ()) = tokio::join!(biased; connection.receive(hang_limit(), IGNORED), release);
         assert_eq!(&*response.unwrap(), b"late");
         assert_eq!(wait_of(&connection), ResponseWait::InEventLoop);
     })

@@ -3,7 +3,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
-const LIMITS: HttpLimits = HttpLimits { timeout: Duration::from_secs(60), max_response_bytes: 4 };
+const LIMITS: HttpLimits = HttpLimits { timeout: Duration::from_mins(5), max_response_bytes: 4 };
 const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
 
 /// A server that sends one list of responses on each connection, and closes it then. Returns its URL and the requests.

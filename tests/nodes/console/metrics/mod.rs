@@ -8,7 +8,7 @@ mod story;
 mod tiering;
 
 use crate::fixtures::http::{get, get_within};
-use crate::support::cluster::{BOTH, Cluster};
+use crate::support::cluster::{BOTH, Cluster, SHORT_SESSION};
 use crate::support::port::Port;
 use crate::support::process::{Running, poll, require, run, wait_until};
 use crate::support::wire::{Wire, batch, text};
@@ -46,6 +46,7 @@ impl Monitored {
             ("log.flush.interval.messages", "1"),
             ("min.insync.replicas", "3"),
             ("group.initial.rebalance.delay.ms", "0"),
+            SHORT_SESSION,
         ];
         let mut cluster = Cluster::prepared(&[BOTH; 3], &own);
         for (id, port) in (1..).zip(&ports) {

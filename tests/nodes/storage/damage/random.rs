@@ -5,7 +5,7 @@ use super::ledger::{Client, Ledger};
 use super::{NODES, REPAIRED};
 use crate::fixtures::user::User;
 use crate::support::broker::Broker;
-use crate::support::cluster::Cluster;
+use crate::support::cluster::{Cluster, DEFAULT_LAG};
 use crate::support::process::wait_until;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -32,7 +32,7 @@ const PACE: Duration = Duration::from_millis(10);
 #[ignore = "slow"]
 fn consumers_see_no_wrong_or_missing_record_despite_200_corruptions() {
     const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
-    let mut cluster = Cluster::start(3, &[]);
+    let mut cluster = Cluster::start(3, &[DEFAULT_LAG]);
     if rustix::fs::statfs(cluster.node(1).data()).unwrap().f_type == TMPFS_MAGIC {
         return skipped("this file system cannot bypass the page cache");
     }

@@ -118,5 +118,5 @@ async fn leadership_moves_away_from_a_broker_that_cannot_open_its_log() {
     };
     let mut images = metadata.watch();
     let led = images.wait_for(|image| leader(image) == Some(BrokerId(2)));
-    tokio::time::timeout(Duration::from_secs(60), led).await.expect("another leads").unwrap();
+    tokio::time::timeout(common::testing::hang_limit(), led).await.expect("another leads").unwrap();
 }

@@ -109,7 +109,7 @@ async fn producers_do_not_wait_for_the_deletion_of_old_segments() {
     let unlinking = tokio::task::spawn_blocking(move || maintenance.delete_old_files(NOW));
     until(|| !has("00000000000000000000.log.deleted")).await;
     let appending = tokio::task::spawn_blocking(move || append(&replica, "new"));
-    let appended = tokio::time::timeout(Duration::from_secs(60), appending).await;
+    let appended = tokio::time::timeout(common::testing::hang_limit(), appending).await;
     drop(hang);
     assert_eq!(appended.expect("the append waits for the deletion").unwrap(), Ok(4));
     unlinking.await.unwrap().unwrap();

@@ -721,7 +721,10 @@ async fn unsynced_records_of_a_killed_process_are_synced_after_the_restart() {
     let mut life = BrokerProcess::begin(&disk);
     life.reconciler.reconcile(image(2, &flush(1)), NOW);
     let shown = life.replica(TOPIC).published().clone().wait_for_commit(1, LeaderEpoch(1));
-    tokio::time::timeout(Duration::from_secs(60), shown).await.expect("the records are not synced").unwrap();
+    tokio::time::timeout(common::testing::hang_limit(), shown)
+        .await
+        .expect("the records are not synced")
+        .unwrap();
 }
 
 #[test]

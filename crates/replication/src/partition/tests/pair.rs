@@ -99,7 +99,7 @@ async fn pending_records_are_synced_after_a_change_to_flush_messages_1() {
     life.reconciler.reconcile(synced.image(1), NOW);
     let wanted = ReadPosition { offset: 1, ..first_read().wanted };
     replica.read_as_follower(FollowerRead { wanted, ..first_read() }, NOW.mono).found.unwrap();
-    let committed = tokio::time::timeout(Duration::from_secs(60), pending).await;
+    let committed = tokio::time::timeout(common::testing::hang_limit(), pending).await;
     assert_eq!(committed, Ok(Ok(())), "the record is not synced");
 }
 
