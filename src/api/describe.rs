@@ -4,14 +4,13 @@ use super::authorizer::Resource;
 use super::clients::busiest;
 use super::context::{Context, ControllerContext, Node};
 use super::fetch::session::TopicKey;
-use super::metadata::{
-    broker_ids, cluster_operations, controller, is_internal, leader_of, offline_replicas, topic_name,
-};
+use super::metadata::{broker_ids, cluster_operations, controller, leader_of, offline_replicas, topic_name};
 use super::{Api, ApiReply, Handled, activity, integrity, problems};
 use super::{backup, balancer, mirrors};
 use bytes::Bytes;
 use common::seam;
 use common::types::ErrorCode;
+use config::is_coordinator_topic;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::describe_topic_partitions_response::*;
 use kafka_protocol::messages::*;
@@ -268,7 +267,7 @@ impl Page {
         }
         let response = DescribeTopicPartitionsResponseTopic::default()
             .with_name(Some(topic_name(name)))
-            .with_is_internal(is_internal(name));
+            .with_is_internal(is_coordinator_topic(name));
         let found = cx.topic(image, &TopicKey::Name(topic_name(name)), Operation::Describe);
         if let Err(code @ ErrorCode::TopicAuthorizationFailed) = found {
             self.topics.push(response.with_error_code(code.code()).with_is_internal(false));

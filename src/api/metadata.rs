@@ -7,13 +7,14 @@ use super::fetch::session::TopicKey;
 use super::request_merge::first_of_each;
 use super::{Api, ApiReply, Handled};
 use common::types::{BrokerId, ErrorCode};
+use config::is_coordinator_topic;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::*;
 use kafka_protocol::messages::{self, MetadataRequest, MetadataResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use metadata::MetadataImage;
 use metadata::change::Operation;
-use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, topic_name_error};
+use metadata::controller::topic_name_error;
 use metadata::image::{BrokerRegistration, PartitionImage, ReplicaPlacement, TopicImage};
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -170,7 +171,7 @@ fn requested_topic(
 }
 
 fn refused_topic(requested: &MetadataRequestTopic, code: ErrorCode) -> MetadataResponseTopic {
-    let is_named_internal = requested.name.as_ref().is_some_and(|name| is_internal(name));
+    let is_named_internal = requested.name.as_ref().is_some_and(|name| is_coordinator_topic(name));
     MetadataResponseTopic::default()
         .with_error_code(code.code())
         .with_name(requested.name.clone())
@@ -203,7 +204,7 @@ fn topic_response(image: &MetadataImage, topic: &TopicImage, lost: &[BrokerId]) 
     MetadataResponseTopic::default()
         .with_name(Some(topic_name(&topic.name)))
         .with_topic_id(topic.id)
-        .with_is_internal(is_internal(&topic.name))
+        .with_is_internal(is_coordinator_topic(&topic.name))
         .with_partitions(topic.partitions().map(partition).collect())
 }
 
@@ -256,11 +257,6 @@ pub(super) fn requested_brokers(ids: &[messages::BrokerId]) -> Vec<BrokerId> {
 
 pub(super) fn topic_name(name: &str) -> TopicName {
     TopicName(StrBytes::from_string(name.to_owned()))
-}
-
-/// Whether the name is that of a topic in which coordinators keep their state.
-pub fn is_internal(name: &str) -> bool {
-    [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC].contains(&name)
 }
 
 /// The broker to return as the controller: the active controller, or any broker while it is unknown.

@@ -52,7 +52,7 @@ mod transactions;
 mod versions;
 mod voters;
 
-pub use self::metadata::is_internal;
+pub use config::is_coordinator_topic as is_internal;
 pub use context::{BrokerContext, Context, ControllerContext, Node, ServingNode};
 pub use fetch::{serve_progress, serve_stream};
 pub use reply::{ApiReply, Handled};

@@ -11,12 +11,12 @@ use super::authorizer::Resource;
 use super::context::{Context, TopicLookup};
 use super::fetch::session::TopicKey;
 use super::local_topic::LocalTopic;
-use super::metadata::is_internal;
 use super::transactions::{Verification, verify};
 use super::{Api, ApiReply, Handled, metadata_lag};
 use crate::services::schemas::needs_schemas;
 use common::seam;
 use common::types::{ErrorCode, Now, ProducerIdAndEpoch, Uuid, millis};
+use config::is_coordinator_topic;
 use futures_util::future::BoxFuture;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName, TransactionalId};
@@ -256,7 +256,7 @@ fn writable<'a>(cx: &Context, image: &'a MetadataImage, key: &TopicKey) -> Topic
         TopicKey::Id(id) if is_broker(cx) => image.topics.by_id(*id).ok_or(ErrorCode::UnknownTopicId)?,
         key => cx.topic(image, key, Operation::Write)?,
     };
-    if is_internal(&topic.name) && cx.header.client_id.as_deref() != Some("__admin_client") {
+    if is_coordinator_topic(&topic.name) && cx.header.client_id.as_deref() != Some("__admin_client") {
         Err(ErrorCode::InvalidTopicException)
     } else {
         Ok(topic)

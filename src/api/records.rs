@@ -2,11 +2,11 @@
 
 use super::authorizer::Resource;
 use super::context::{Context, TopicLookup};
-use super::metadata::is_internal;
 use super::topics::by_name;
 use super::{Api, ApiReply, Handled};
 use common::seam;
 use common::types::{ErrorCode, Offset, Uuid, millis};
+use config::is_coordinator_topic;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::delete_records_response::*;
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, TopicName};
@@ -122,7 +122,7 @@ fn find_replica(
 fn delete_topic(cx: &Context, topic: &DeleteRecordsTopic) -> DeleteRecordsTopicResult {
     let image = cx.image();
     let found = match cx.topic(&image, &by_name(&topic.name), Operation::Delete) {
-        Ok(found) if is_internal(&found.name) => Err(ErrorCode::InvalidTopicException),
+        Ok(found) if is_coordinator_topic(&found.name) => Err(ErrorCode::InvalidTopicException),
         Ok(found) if image.configs.is_protected(&found.name) => Err(ErrorCode::PolicyViolation),
         found => found,
     };

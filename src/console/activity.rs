@@ -3,8 +3,8 @@
 use super::error::ConsoleError;
 use super::topics::{TopicRow, kinds};
 use super::user_connection::UserConnection;
+use crate::api::Context;
 use crate::api::authorizer::Resource;
-use crate::api::{Context, is_internal};
 use crate::services::activity::report::{
     ActivityPart, ActivityQuery, ActivityReport, DeliveryCounts, GroupActivity, HistoryPoint, TopicActivity,
 };
@@ -12,7 +12,7 @@ use crate::services::topics::configs::effective;
 use cli::ConsoleClient;
 use client::ClientError;
 use common::types::BrokerId;
-use config::{Overrides, TopicConfig, schedule_target};
+use config::{Overrides, TopicConfig, is_coordinator_topic, schedule_target};
 use futures_util::future::join_all;
 use hyper::body::Bytes;
 use metadata::change::Operation;
@@ -138,7 +138,11 @@ fn topics(cx: &Context, query: &ActivityQuery, mut all: ActivityReport) -> Vec<A
             id: topic.id.to_string(),
             row: TopicRow::new(&image, topic),
             activity: all.topics.remove(&topic.name).unwrap_or_default(),
-            kinds: if is_internal(&topic.name) { vec!["internal"] } else { kinds(own, compacts_by_default) },
+            kinds: if is_coordinator_topic(&topic.name) {
+                vec!["internal"]
+            } else {
+                kinds(own, compacts_by_default)
+            },
             target: target.map(str::to_owned),
         }
     };

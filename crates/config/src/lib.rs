@@ -28,7 +28,6 @@ mod network;
 mod offset_reset;
 mod pattern;
 mod priorities;
-mod protection;
 mod read;
 mod rules;
 pub mod security;
@@ -37,6 +36,8 @@ mod share_filter;
 mod sources;
 mod text;
 mod topic;
+mod topic_names;
+mod unenforced;
 mod validate;
 
 pub use args::{AFTER_HELP, Args};
@@ -69,6 +70,9 @@ pub use text::{UTF8_MARK, UTF16_MARKS, decode_text, utf16};
 pub use topic::{
     CLEANUP_POLICY, CleanupPolicy, CompressionType, MessageTimestampType, REMOTE_STORAGE, SCHEDULE_TARGET,
     ThrottledReplicas, is_queue, is_tiered, is_uploaded, may_have_remote_segments, schedule_target,
+};
+pub use topic_names::{
+    OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, has_internal_name, is_coordinator_topic,
 };
 pub use validate::{ListChange, change_list, validate, validate_all, validate_dynamic};
 

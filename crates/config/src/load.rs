@@ -15,7 +15,7 @@ use super::sources::{
     PROVIDERS, Providers, Setting, add_image_defaults, cluster_id, from_command_line, from_environment,
     from_file, jaas_file,
 };
-use super::{Args, host, keys, protection};
+use super::{Args, host, keys, unenforced};
 
 /// Maximum size of the properties file, in bytes.
 const MAX_FILE_LEN: u64 = 16 << 20;
@@ -142,8 +142,8 @@ fn resolve(
 }
 
 fn is_known(key: &str) -> bool {
-    protection::listener_key(key).is_some()
-        || protection::is_outside_table(key)
+    unenforced::listener_key(key).is_some()
+        || unenforced::is_outside_table(key)
         || keys::find(Scope::Broker, key).is_some()
 }
 
@@ -196,7 +196,7 @@ fn warnings(settings: &BTreeMap<String, Setting>) -> Vec<String> {
     let without_effect: Vec<_> = settings.keys().filter(|name| has_no_effect(name)).cloned().collect();
     let is_unknown = |s: &&Setting| {
         let is_in_table = keys::find(Scope::Broker, &s.key).is_some();
-        !is_in_table && !keys::is_prefixed(&s.key) && !protection::is_outside_table(&s.key)
+        !is_in_table && !keys::is_prefixed(&s.key) && !unenforced::is_outside_table(&s.key)
     };
     let unknown = settings.values().filter(is_unknown);
     let unknown = unknown.map(|s| format!("unknown setting, ignored: {} ({})", s.key, s.origin));
@@ -206,7 +206,7 @@ fn warnings(settings: &BTreeMap<String, Setting>) -> Vec<String> {
 }
 
 fn has_no_effect(name: &str) -> bool {
-    let base = protection::listener_key(name).map_or(name, |(_, base)| keys::without_mechanism(base));
+    let base = unenforced::listener_key(name).map_or(name, |(_, base)| keys::without_mechanism(base));
     let known = keys::find(Scope::Broker, base);
     known.map_or(keys::is_prefixed(name), |key| !key.has_effect()) && !name.starts_with(PROVIDERS)
 }

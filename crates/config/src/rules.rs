@@ -7,7 +7,7 @@ use super::listeners::conflict;
 use super::read::ConfigReader;
 use super::settings::ControllerSettings;
 use super::validate::GROUP_BOUNDS;
-use super::{keys, protection};
+use super::{keys, unenforced};
 
 /// Pairs in which the first value must not exceed the second.
 const ORDERED: &[(&str, &str)] = &[
@@ -50,7 +50,7 @@ pub(super) fn check(read: &ConfigReader<'_>) -> Result<(), InvalidSetting> {
 fn check_static(read: &ConfigReader<'_>) -> Result<(), InvalidSetting> {
     zookeeper(read)?;
     cordoned(read)?;
-    protection::check_fixed(&read.layers.fixed, &read.listener_names())?;
+    unenforced::check_fixed(&read.layers.fixed, &read.listener_names())?;
     groups(read)?;
     cleaner(read)
 }

@@ -4,7 +4,7 @@ use super::check::{InvalidSetting, Value, check, split_list};
 use super::describe::effective;
 use super::key::{Scope, UpdateMode, ValueType};
 use super::layers::Overrides;
-use super::{BrokerConfig, keys, protection};
+use super::{BrokerConfig, keys, unenforced};
 use crate::whole_match;
 use std::collections::HashSet;
 
@@ -61,13 +61,13 @@ pub fn validate(scope: Scope, name: &str, value: &str) -> Result<(), InvalidSett
     match keys::find(scope, name) {
         Some(key) if scope == Scope::Broker => {
             check(key, value)?;
-            protection::check_value(name, value)
+            unenforced::check_value(name, value)
         }
         Some(key) => check(key, value).map(|_| ()),
         None if scope == Scope::Broker => {
-            let base = protection::listener_key(name).and_then(|(_, base)| keys::find(scope, base));
+            let base = unenforced::listener_key(name).and_then(|(_, base)| keys::find(scope, base));
             base.map_or(Ok(()), |key| check(key, value).map(|_| ()))?;
-            protection::check_value(name, value)
+            unenforced::check_value(name, value)
         }
         None => Err(InvalidSetting::Unknown { scope, name: name.into() }),
     }
@@ -75,10 +75,10 @@ pub fn validate(scope: Scope, name: &str, value: &str) -> Result<(), InvalidSett
 
 /// Checks whether `name` can change at run time, for one broker or as the default of all.
 pub fn validate_dynamic(name: &str, per_broker: bool) -> Result<(), InvalidSetting> {
-    if protection::is_outside_table(name) {
+    if unenforced::is_outside_table(name) {
         return Err(InvalidSetting::ReadOnly { name: name.into() });
     }
-    if let Some((_, base)) = protection::listener_key(name) {
+    if let Some((_, base)) = unenforced::listener_key(name) {
         return if per_broker || CLUSTER_WIDE_LISTENER_KEYS.contains(&base) {
             Ok(())
         } else {

@@ -6,11 +6,11 @@ use super::{TOPIC_ID_SINCE, TopicOutcome, first_header};
 use crate::api::ApiReply;
 use crate::api::context::{Context, Envelope};
 use crate::api::fetch::session::TopicKey;
-use crate::api::metadata::is_internal;
 use crate::api::reply::parked_frame;
 use crate::services::schemas::needs_schemas;
 use bytes::Bytes;
 use common::types::{TopicPartition, Wall, millis};
+use config::is_coordinator_topic;
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;
@@ -126,7 +126,7 @@ fn led_replica(cx: &Context, request: &SingleProduce) -> Option<Arc<Replica>> {
     };
     let topic = cx.permitted_topic(&image, &key, Operation::Write)?;
     let assigned = topic.partition(request.partition)?;
-    if is_internal(&topic.name) || assigned.leader != Some(cx.node.id) {
+    if is_coordinator_topic(&topic.name) || assigned.leader != Some(cx.node.id) {
         return None;
     }
     let at = TopicPartition { topic: topic.id, partition: request.partition };

@@ -3,11 +3,10 @@
 use super::abridged;
 use crate::services::topics::configs;
 use common::types::{LeaderEpoch, LoadedShareState, SharePartitionKey, Uuid};
-use config::{Overrides, is_sensitive, is_tiered, is_uploaded};
+use config::{Overrides, has_internal_name, is_sensitive, is_tiered, is_uploaded};
 use coordinator::group::backup::SavedOffset;
 use metadata::MetadataImage;
 use metadata::change::{AclBinding, ClientQuota, ScramUser};
-use metadata::controller::is_internal;
 use metadata::image::{ConfigResource, ResourceKind, TopicImage};
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -77,7 +76,7 @@ impl ClusterBackup {
     /// The partitions are as in the `previous` backup.
     pub fn add_metadata(&mut self, image: &MetadataImage, store: &RemoteStore, previous: &ClusterBackup) {
         self.cluster_id = image.cluster_id.clone().unwrap_or_default();
-        for topic in image.topics.iter().filter(|topic| !is_internal(&topic.name)) {
+        for topic in image.topics.iter().filter(|topic| !has_internal_name(&topic.name)) {
             self.topics.insert(topic.id, TopicBackup::of(topic, image, previous.topics.get(&topic.id)));
         }
         let mut credentials =

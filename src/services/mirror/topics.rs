@@ -6,7 +6,7 @@ use client::{ClusterClient, ConfigOwner, MirroredSettings, NamedPartition, Offse
 use common::mirror::{MirrorState, NameMatcher};
 use common::seam::Clock;
 use common::types::{ErrorCode, Offset};
-use config::{Overrides, TopicConfig, is_queue};
+use config::{Overrides, TopicConfig, has_internal_name, is_queue};
 use metadata::change::{AclResourceType, Operation};
 use metadata::controller::MirrorEdit;
 use schema::registry::SCHEMAS_TOPIC;
@@ -51,7 +51,7 @@ impl Mirror {
             && !names.excludes(name)
             && self.image().topics.by_name(name).is_none();
         !topic.is_internal
-            && !name.starts_with("__")
+            && !has_internal_name(name)
             && topic.error.is_none()
             && (names.matches(name) || fills_registry)
     }

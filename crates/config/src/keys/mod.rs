@@ -9,9 +9,9 @@ mod group;
 mod log;
 mod node;
 mod noted;
-mod protective;
 mod security;
 mod topic;
+mod unenforced;
 
 use std::collections::HashMap;
 use std::sync::OnceLock;
@@ -20,6 +20,8 @@ use super::key::{Key, Scope};
 use super::security::Mechanism;
 use super::settings::{BROKER_KEYS, TOPIC_KEYS};
 
+pub use self::is_unenforced as is_protective;
+
 /// Prefixes of further settings of Kafka.
 const NOTED_PREFIXES: &[&str] = &["listener.name.", "rlmm.config.", "rsm.config.", "config.providers."];
 
@@ -27,7 +29,7 @@ const NOTED_PREFIXES: &[&str] = &["listener.name.", "rlmm.config.", "rsm.config.
 pub fn of(scope: Scope) -> impl Iterator<Item = &'static Key> {
     let parts: &[&[&[Key]]] = match scope {
         Scope::Broker => {
-            &[&[node::KEYS], BROKER_KEYS, &[security::KEYS, log::KEYS, protective::KEYS, noted::KEYS]]
+            &[&[node::KEYS], BROKER_KEYS, &[security::KEYS, log::KEYS, unenforced::KEYS, noted::KEYS]]
         }
         Scope::Topic => &[TOPIC_KEYS, &[topic::KEYS]],
         Scope::Group => &[&[group::KEYS]],
@@ -55,8 +57,8 @@ pub fn without_mechanism(name: &str) -> &str {
 }
 
 /// Whether `key` is a security setting without effect.
-pub fn is_protective(key: &Key) -> bool {
-    protective::KEYS.iter().any(|other| other.name == key.name)
+pub fn is_unenforced(key: &Key) -> bool {
+    unenforced::KEYS.iter().any(|other| other.name == key.name)
 }
 
 /// Whether `name` begins with one of [`NOTED_PREFIXES`].

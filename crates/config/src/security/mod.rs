@@ -1,4 +1,4 @@
-//! Security settings: the protection of each listener, the credentials of this node, and the authorizer.
+//! Security settings: TLS and SASL of each listener, the credentials of this node, and the authorizer.
 //!
 //! `listener.name.<listener>.<key>` takes precedence over `<key>` (`listener_reader`).
 
@@ -80,7 +80,7 @@ pub struct LoginLimits {
     pub max_request_bytes: i32,
 }
 
-/// The protection of a listener.
+/// The TLS and SASL settings of a listener.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ListenerSecurity {
     /// `None` without TLS.
@@ -89,7 +89,7 @@ pub struct ListenerSecurity {
     pub mechanisms: Vec<MechanismSettings>,
 }
 
-/// The protection of connections that this node opens.
+/// The TLS and SASL settings of connections that this node opens.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct PeerSecurity {
     /// The name of the listener, in upper case.

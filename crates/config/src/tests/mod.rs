@@ -2,9 +2,9 @@
 
 mod load;
 mod page;
-mod protection;
 mod resolve;
 mod table;
 mod typed;
+mod unenforced;
 mod validate;
 mod verdicts;

@@ -23,14 +23,14 @@ fn keys_without_effect() -> String {
     names(
         &mut page,
         "Broker settings that prevent startup",
-        keys::of(Scope::Broker).filter(|key| keys::is_protective(key)),
+        keys::of(Scope::Broker).filter(|key| keys::is_unenforced(key)),
     );
     for (title, scope) in [
         ("Broker settings with no effect", Scope::Broker),
         ("Topic settings with no effect", Scope::Topic),
         ("Group settings with no effect", Scope::Group),
     ] {
-        names(&mut page, title, keys::of(scope).filter(|key| !key.has_effect() && !keys::is_protective(key)));
+        names(&mut page, title, keys::of(scope).filter(|key| !key.has_effect() && !keys::is_unenforced(key)));
     }
     page
 }

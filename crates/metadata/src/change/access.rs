@@ -23,7 +23,7 @@ macro_rules! numbered {
 }
 
 numbered! {
-    /// The type of resource that an ACL protects.
+    /// The type of resource to which an ACL applies.
     AclResourceType {
         2 Topic,
         3 Group,

@@ -4,7 +4,7 @@ use super::draft::{Draft, distinct};
 use super::leadership::settle_topics;
 use super::names::topic_name_error;
 use super::{
-    ApiError, Command, Decision, Inputs, ItemResult, Policy, dead_letters, internal_topics, isr_policy,
+    ApiError, Command, Decision, Inputs, ItemResult, Policy, coordinator_topics, dead_letters, isr_policy,
     queues, schedules, setting_levels, tiering,
 };
 use crate::change::{Change, ConfigRemoved, ConfigSet};
@@ -269,7 +269,7 @@ fn check_values(
             queues::check_default_cleanup(image, &policy.config, present, values)?;
             tiering::check(&resource.name, image, &policy.config, present, values)?;
             dead_letters::check_topic(&resource.name, image, present, values)?;
-            internal_topics::check_configs(&resource.name, present, values)
+            coordinator_topics::check_configs(&resource.name, present, values)
         }
         ResourceKind::Group => {
             config::validate_all(Scope::Group, values, &policy.config).map_err(invalid_config)?;

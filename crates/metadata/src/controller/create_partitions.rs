@@ -4,7 +4,7 @@ use super::create_topics::{PlacementContext, check_partition_limit};
 use super::draft::distinct;
 use super::placement::AssignedReplicas;
 use super::replicas::check_brokers;
-use super::{ApiError, Command, Decision, Inputs, ItemResult, internal_topics};
+use super::{ApiError, Command, Decision, Inputs, ItemResult, coordinator_topics};
 use crate::image::{MetadataImage, TopicImage};
 use common::types::{BrokerId, ErrorCode};
 use serde::{Deserialize, Serialize};
@@ -70,7 +70,7 @@ pub(super) fn grow(request: &NewPartitions, context: &mut PlacementContext) -> I
         );
         return Err(ApiError::new(ErrorCode::InvalidPartitions, message));
     }
-    internal_topics::check_growth(&topic.name)?;
+    coordinator_topics::check_growth(&topic.name)?;
     check_partition_limit((request.count - present) as usize, context.partitions_left)?;
     let assignments = assignments(request, topic, context)?;
     let changes = context.add_partitions(topic.id, present, &assignments)?;

@@ -6,7 +6,7 @@ use super::names::{collision, is_reserved, topic_name_error};
 use super::placement::{AssignedReplicas, Placer};
 use super::replicas::{Directories, check_brokers, new_partition};
 use super::{
-    ApiError, Command, Decision, Inputs, ItemResult, dead_letters, internal_topics, queues, schedules,
+    ApiError, Command, Decision, Inputs, ItemResult, coordinator_topics, dead_letters, queues, schedules,
     setting_levels, tiering,
 };
 use crate::change::{Change, ConfigSet, PartitionChanged, TopicCreated};
@@ -53,7 +53,7 @@ impl NewTopic {
     pub fn overrides(&self) -> Overrides {
         let given = self.configs.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?)));
         let mut overrides = given.collect();
-        internal_topics::complete(&self.name, &mut overrides);
+        coordinator_topics::complete(&self.name, &mut overrides);
         overrides
     }
 }
@@ -190,7 +190,7 @@ fn check_configs(topic: &NewTopic, image: &MetadataImage, inputs: &Inputs<'_>) -
     }
     let mut configs = topic.overrides();
     tiering::add_default(&topic.name, image, &inputs.policy.config, &mut configs);
-    internal_topics::check_configs(&topic.name, &Overrides::new(), &configs)?;
+    coordinator_topics::check_configs(&topic.name, &Overrides::new(), &configs)?;
     setting_levels::check(image, &Overrides::new(), &configs)?;
     check_lengths(&configs)?;
     let checked = config::validate_all(Scope::Topic, &configs, &inputs.policy.config);

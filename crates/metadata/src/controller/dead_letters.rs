@@ -1,11 +1,11 @@
 //! The settings of groups and topics for dead letters (KIP-1191).
 
-use super::names::{is_internal, topic_name_error};
+use super::names::topic_name_error;
 use super::{ApiError, ItemResult};
 use crate::image::{ConfigResource, MetadataImage};
 use crate::principals::copy_target;
 use common::types::ErrorCode;
-use config::{BrokerConfig, CLEANUP_POLICY, GroupDeadLetters, Overrides, schedule_target};
+use config::{BrokerConfig, CLEANUP_POLICY, GroupDeadLetters, Overrides, has_internal_name, schedule_target};
 
 /// Refuses a topic that could never be written. Nothing would be delivered to the group after its first dead letter.
 pub(super) fn check_group(
@@ -22,7 +22,7 @@ pub(super) fn check_group(
     if let Some(fault) = topic_name_error(&topic) {
         return refuse(fault);
     }
-    if is_internal(&topic) {
+    if has_internal_name(&topic) {
         return refuse(format!("Topic '{topic}' is internal and cannot be a dead-letter topic."));
     }
     if let Some(fault) =

@@ -11,6 +11,7 @@ mod balancer;
 mod brokers;
 mod client_quotas;
 mod configs;
+mod coordinator_topics;
 mod create_partitions;
 mod create_topics;
 mod dead_letters;
@@ -19,7 +20,6 @@ mod delete_topics;
 mod draft;
 mod elect_leaders;
 mod failed_logs;
-mod internal_topics;
 mod isr_policy;
 mod leadership;
 mod log_election;
@@ -55,6 +55,7 @@ pub use brokers::{
     UnfenceBroker, UnregisterBroker,
 };
 pub use client_quotas::{AlterClientQuotas, QuotaChange};
+pub use config::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, has_internal_name as is_internal};
 pub use configs::{
     AlterConfigs, ConfigOperation, KeyChange, ReplaceConfigs, ResourceChanges, ResourceValues,
 };
@@ -65,12 +66,11 @@ pub use delegation_tokens::{CreateDelegationToken, SetTokenExpiry};
 pub use delete_topics::{ConfirmDeletions, DeleteTopics, DeletedTopic, TopicRef};
 pub use elect_leaders::{ElectLeaders, RebalanceLeaders};
 pub use failed_logs::{FailedLog, LogsFailed};
-pub use internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 pub use log_election::{ElectionWait, EndElectionWaits, wants_log_ends};
 pub use mirrors::{EditMirror, MirrorEdit};
 pub use missed_commits::RecordMissedCommit;
 pub use missing_logs::{LogsMissing, MissingLog};
-pub use names::{is_internal, is_reserved, topic_name_error};
+pub use names::{is_reserved, topic_name_error};
 pub use object_store::{CreateFromBackup, RenewStoreToken};
 pub use producer_ids::{AllocateProducerIds, ProducerIds};
 pub use reassignments::{AlterReassignments, Reassignment};

@@ -24,11 +24,6 @@ pub fn is_reserved(name: &str, image: &MetadataImage) -> bool {
     }
 }
 
-/// Whether internal topics have names like this one.
-pub fn is_internal(name: &str) -> bool {
-    name.starts_with("__")
-}
-
 /// The reason why the name is invalid. `None` if it is valid.
 pub fn topic_name_error(name: &str) -> Option<String> {
     let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');

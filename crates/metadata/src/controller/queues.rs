@@ -1,12 +1,12 @@
 //! The settings of queues: topics that keep each record until some groups have finished it.
 
-use super::names::is_internal;
 use super::{ApiError, ItemResult};
 use crate::features::has_format_4;
 use crate::image::{MetadataImage, ResourceKind};
 use common::types::ErrorCode;
 use config::{
-    BrokerConfig, CLEANUP_POLICY, CleanupPolicy, Overrides, TopicConfig, is_queue, schedule_target,
+    BrokerConfig, CLEANUP_POLICY, CleanupPolicy, Overrides, TopicConfig, has_internal_name, is_queue,
+    schedule_target,
 };
 
 /// Refuses settings with which a topic would take no records, or delete them too early or never.
@@ -27,7 +27,7 @@ pub(super) fn check(topic: &str, config: &BrokerConfig, requested: &Overrides) -
     if settings.queue_groups.iter().any(String::is_empty) {
         return refuse("drave.queue.groups contains an empty group name.");
     }
-    if is_internal(topic) {
+    if has_internal_name(topic) {
         return refuse("Internal topics cannot be queues.");
     }
     if settings.schedule_target.is_some() {

@@ -1,10 +1,10 @@
 //! The targets of schedule topics.
 
-use super::names::{is_internal, topic_name_error};
+use super::names::topic_name_error;
 use super::{ApiError, ItemResult};
 use crate::image::{ConfigResource, MetadataImage, ResourceKind};
 use common::types::ErrorCode;
-use config::{BrokerConfig, Overrides, TopicConfig, schedule_target};
+use config::{BrokerConfig, Overrides, TopicConfig, has_internal_name, schedule_target};
 use std::sync::Arc;
 
 /// Refuses a target that could never get a record, and chains, in which records could go round for ever. The target may
@@ -20,7 +20,7 @@ pub(super) fn check(
     if let Some(fault) = topic_name_error(target) {
         return refuse(fault);
     }
-    if [topic, target].iter().any(|name| is_internal(name)) {
+    if [topic, target].iter().any(|name| has_internal_name(name)) {
         return refuse("An internal topic cannot be a schedule topic or a schedule target.".to_owned());
     }
     if TopicConfig::resolve(config, requested).cleanup.compact {

@@ -1,11 +1,12 @@
 //! The settings of tiered topics (KIP-405, KIP-950).
 
-use super::names::is_internal;
 use super::{ApiError, ItemResult};
 use crate::features::has_format_4;
 use crate::image::{ConfigResource, MetadataImage};
 use common::types::ErrorCode;
-use config::{BrokerConfig, Overrides, REMOTE_STORAGE, TieringConfig, TopicConfig, is_tiered};
+use config::{
+    BrokerConfig, Overrides, REMOTE_STORAGE, TieringConfig, TopicConfig, has_internal_name, is_tiered,
+};
 
 /// Applies `drave.remote.storage.new.topics.enable` to a new topic.
 pub(super) fn add_default(
@@ -45,7 +46,7 @@ fn check_enabling(topic: &str, image: &MetadataImage, config: &BrokerConfig) -> 
         "remote.storage.enable requires an object store: set drave.remote.storage.url on all nodes."
     } else if !has_format_4(image) {
         "Tiered storage requires drave.version 6: once all nodes run this release, run `drave feature upgrade`."
-    } else if is_internal(topic) {
+    } else if has_internal_name(topic) {
         "Internal topics cannot use tiered storage."
     } else {
         return Ok(());

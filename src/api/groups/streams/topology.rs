@@ -2,8 +2,8 @@
 
 use super::Refused;
 use crate::api::groups::{name_of, string};
-use crate::api::metadata::is_internal;
 use common::types::ErrorCode;
+use config::is_coordinator_topic;
 use coordinator::group::streams::topology::{self as model, StreamsTopology};
 use metadata::controller::topic_name_error;
 use std::collections::BTreeSet;
@@ -70,7 +70,8 @@ pub(super) fn command(topology: &Topology) -> Result<StreamsTopology, Refused> {
 fn problem(subtopology: &Subtopology) -> Option<String> {
     let Subtopology { source_topics, repartition_source_topics, state_changelog_topics, .. } = subtopology;
     let name_problem = |name: &TopicName| {
-        topic_name_error(name).or_else(|| is_internal(name).then(|| format!("{} is internal", name.as_str())))
+        topic_name_error(name)
+            .or_else(|| is_coordinator_topic(name).then(|| format!("{} is internal", name.as_str())))
     };
     let exist = |indexes: &[i16], len: usize| {
         indexes.iter().all(|index| usize::try_from(*index).is_ok_and(|index| index < len))

@@ -15,9 +15,9 @@ use super::jobs::{Job, await_store};
 use super::{BackupContext, abridged};
 use crate::services::topics::metadata_wait::catch_up;
 use common::types::Uuid;
-use config::{REMOTE_STORAGE, schedule_target};
+use config::{REMOTE_STORAGE, has_internal_name, schedule_target};
 use metadata::Metadata;
-use metadata::controller::{Command, is_internal};
+use metadata::controller::Command;
 use metadata::image::TopicImage;
 use schema::registry::SCHEMAS_TOPIC;
 use std::sync::Arc;
@@ -143,7 +143,8 @@ impl Restore<'_> {
         let is_restored = |topic: &TopicImage| {
             topic.origin.as_ref().is_some_and(|origin| backup.topics.contains_key(&origin.source))
         };
-        let others = image.topics.iter().filter(|topic| !is_internal(&topic.name) && !is_restored(topic));
+        let others =
+            image.topics.iter().filter(|topic| !has_internal_name(&topic.name) && !is_restored(topic));
         let others: Vec<_> = others.map(|topic| topic.name.clone()).collect();
         if !others.is_empty() {
             return refuse(format!(

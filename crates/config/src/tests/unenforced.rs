@@ -5,7 +5,7 @@ use crate::{
 };
 
 /// All security settings without effect. Other keys without effect are accepted.
-const PROTECTIVE: &[&str] = &[
+const UNENFORCED: &[&str] = &[
     "alter.config.policy.class.name",
     "client.quota.callback.class",
     "create.topic.policy.class.name",
@@ -46,7 +46,7 @@ fn security_settings_without_effect_are_refused() {
     for key in keys::of(Scope::Broker).filter(|key| !key.has_effect()) {
         let value = other_value(key);
         let is_refused = |outcome: Result<(), String>| outcome == Err(refusal(key.name));
-        let expected = PROTECTIVE.contains(&key.name);
+        let expected = UNENFORCED.contains(&key.name);
         assert_eq!(is_refused(start(&[(key.name, &value)]).map(|_| ())), expected, "{}", key.name);
         let changed = validate(Scope::Broker, key.name, &value).map_err(|why| why.to_string());
         assert_eq!(is_refused(changed), expected, "{} at run time", key.name);

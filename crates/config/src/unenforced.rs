@@ -9,7 +9,7 @@ use super::security::JAAS_FILE;
 /// Settings of Kafka's authorizer. They are not in the table of keys, and can only be changed by a restart.
 const AUTHORIZER_KEYS: &[&str] = &["super.users", "allow.everyone.if.no.acl.found"];
 
-/// Keys that protect a single listener when prefixed with its name. Some of them have an effect without the prefix.
+/// Keys that restrict a single listener when prefixed with its name. Some of them have an effect without the prefix.
 const LISTENER_KEYS: &[&str] =
     &["max.connection.creation.rate", "max.connections", "principal.builder.class"];
 
@@ -25,11 +25,11 @@ pub(super) fn is_outside_table(name: &str) -> bool {
     AUTHORIZER_KEYS.contains(&name) || name == JAAS_FILE
 }
 
-/// Refuses a value that would protect something in Kafka.
+/// Refuses a value that Kafka would enforce.
 pub(super) fn check_value(name: &str, value: &str) -> Result<(), InvalidSetting> {
     let is_refused = match listener_key(name) {
         Some((_, base)) => LISTENER_KEYS.contains(&base) && differs_from_default(base, value),
-        None => is_protective(name) && differs_from_default(name, value),
+        None => is_unenforced(name) && differs_from_default(name, value),
     };
     if is_refused { Err(InvalidSetting::Unsupported { name: name.into() }) } else { Ok(()) }
 }
@@ -41,8 +41,8 @@ pub(super) fn check_fixed(fixed: &Overrides, listeners: &[String]) -> Result<(),
     fixed.iter().filter(|(name, _)| is_relevant(name)).try_for_each(|(name, value)| check_value(name, value))
 }
 
-fn is_protective(name: &str) -> bool {
-    broker_key(name).is_some_and(keys::is_protective)
+fn is_unenforced(name: &str) -> bool {
+    broker_key(name).is_some_and(keys::is_unenforced)
 }
 
 /// An empty value counts as unset.

@@ -1,16 +1,8 @@
-//! Restrictions that protect the topics in which coordinators keep their state.
+//! The requirements of the topics in which coordinators keep their state.
 
 use super::{ApiError, ItemResult};
 use common::types::ErrorCode;
-use config::Overrides;
-
-/// Stores consumer groups and their committed offsets. By default, pattern subscriptions of clients exclude internal
-/// topics.
-pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
-/// Stores the state of transactional ids.
-pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
-/// Stores the progress of share groups (KIP-932).
-pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
+use config::{OFFSETS_TOPIC, Overrides, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 
 /// Topic settings with the only values that keep the state.
 type NeededSettings = &'static [(&'static str, &'static str)];
@@ -22,35 +14,34 @@ const COMPACTED: NeededSettings = &[("cleanup.policy", "compact")];
 const COMPLETE: NeededSettings =
     &[("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")];
 
-/// The protection of an internal topic.
-struct Protection {
+struct Requirements {
     /// The loss if records of the topic were deleted or not found.
     loss: &'static str,
     settings: NeededSettings,
 }
 
 /// `None` for other topics.
-fn protection(topic: &str) -> Option<Protection> {
+fn requirements(topic: &str) -> Option<Requirements> {
     let (loss, settings) = match topic {
         OFFSETS_TOPIC => ("consumer groups would lose their offsets", COMPACTED),
         TRANSACTIONS_TOPIC => ("transactional ids would lose their state", COMPACTED),
         SHARE_STATE_TOPIC => ("share groups would lose their progress", COMPLETE),
         _ => return None,
     };
-    Some(Protection { loss, settings })
+    Some(Requirements { loss, settings })
 }
 
 /// The partition of a group or transactional id is its hash modulo the partition count. With another count, its state
 /// would not be found.
 pub(super) fn check_growth(topic: &str) -> ItemResult<()> {
-    let Some(Protection { loss, .. }) = protection(topic) else { return Ok(()) };
+    let Some(Requirements { loss, .. }) = requirements(topic) else { return Ok(()) };
     let message = format!("The partition count of '{topic}' cannot change: {loss}.");
     Err(ApiError::new(ErrorCode::InvalidPartitions, message))
 }
 
 /// Adds the needed settings of a new topic.
 pub(super) fn complete(topic: &str, configs: &mut Overrides) {
-    let settings = protection(topic).map_or(&[][..], |protection| protection.settings);
+    let settings = requirements(topic).map_or(&[][..], |requirements| requirements.settings);
     for (key, needed) in settings {
         configs.entry((*key).into()).or_insert_with(|| (*needed).into());
     }
@@ -58,7 +49,7 @@ pub(super) fn complete(topic: &str, configs: &mut Overrides) {
 
 /// Refuses settings that would delete the state of coordinators. A topic may keep the settings that it has.
 pub(super) fn check_configs(topic: &str, present: &Overrides, requested: &Overrides) -> ItemResult<()> {
-    let Some(Protection { loss, settings }) = protection(topic) else { return Ok(()) };
+    let Some(Requirements { loss, settings }) = requirements(topic) else { return Ok(()) };
     let is_unsafe = |(key, needed): &&(&str, &str)| {
         let value = requested.get(*key);
         // Without a value of its own, the topic has the default for all topics, which can be any.
