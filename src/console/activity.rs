@@ -128,8 +128,9 @@ async fn ask(cx: &Context, node: BrokerId, query: &Bytes) -> Result<ActivityRepo
 
 fn topics(cx: &Context, query: &ActivityQuery, mut all: ActivityReport) -> Vec<ActiveTopic> {
     let (image, none) = (cx.image(), Overrides::new());
-    let compacts_by_default =
-        TopicConfig::resolve(&effective(&cx.node.config, &image), &none).cleanup.compact;
+    let broker = effective(&cx.node.config, &image);
+    // Many topics have the same settings, which are slow to resolve.
+    let mut known_kinds = BTreeMap::new();
     let row = |topic: &Arc<TopicImage>| {
         let own = image.configs.of(&ConfigResource::topic(&topic.name)).map_or(&none, |own| own);
         let target =
@@ -141,7 +142,7 @@ fn topics(cx: &Context, query: &ActivityQuery, mut all: ActivityReport) -> Vec<A
             kinds: if is_coordinator_topic(&topic.name) {
                 vec!["internal"]
             } else {
-                kinds(own, compacts_by_default)
+                known_kinds.entry(own).or_insert_with(|| kinds(&TopicConfig::resolve(&broker, own))).clone()
             },
             target: target.map(str::to_owned),
         }

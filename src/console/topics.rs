@@ -2,7 +2,7 @@
 
 use crate::api::Context;
 use crate::http::query_parameter;
-use config::{CLEANUP_POLICY, Overrides, is_queue, schedule_target};
+use config::{TopicConfig, TopicFeature, TopicPolicy};
 use metadata::MetadataImage;
 use metadata::change::Operation;
 use metadata::image::{ConfigResource, PartitionImage, TopicImage};
@@ -67,19 +67,14 @@ impl TopicRow {
     }
 }
 
-/// The features that a topic with its own values `own` uses.
-pub fn kinds(own: &Overrides, compacts_by_default: bool) -> Vec<&'static str> {
-    let (is_queue, is_schedule) = (is_queue(own), schedule_target(own).is_some());
-    let inherits_compaction = compacts_by_default && !is_queue && !is_schedule;
-    let takes_dead_letters = own.get("errors.deadletterqueue.group.enable");
+/// The features that the pages show for a topic.
+pub fn kinds(topic: &TopicConfig) -> Vec<&'static str> {
+    let policy = TopicPolicy::of(topic);
     let kinds = [
-        (
-            "compacted",
-            own.get(CLEANUP_POLICY).map_or(inherits_compaction, |policy| policy.contains("compact")),
-        ),
-        ("queue", is_queue),
-        ("schedule", is_schedule),
-        ("dead letters", takes_dead_letters.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))),
+        ("compacted", policy.has(TopicFeature::Compaction)),
+        ("queue", policy.has(TopicFeature::Queue)),
+        ("schedule", policy.has(TopicFeature::Schedule)),
+        ("dead letters", topic.takes_dead_letters),
     ];
     kinds.into_iter().filter_map(|(kind, applies)| applies.then_some(kind)).collect()
 }

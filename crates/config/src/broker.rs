@@ -148,8 +148,13 @@ impl BrokerConfig {
 
     /// The same configuration with other dynamic values: `default` for all brokers, `own` for this one.
     pub fn with_dynamic(&self, default: &Overrides, own: &Overrides) -> Result<BrokerConfig, InvalidSetting> {
-        let layers = Layers { fixed: self.layers.fixed.clone(), default: default.clone(), own: own.clone() };
+        let layers = self.layers_with(default, own);
         BrokerConfig::new(layers, self.host_environment.clone())
+    }
+
+    /// The static values of this node, below these dynamic ones.
+    pub fn layers_with(&self, default: &Overrides, own: &Overrides) -> Layers {
+        Layers { fixed: self.layers.fixed.clone(), default: default.clone(), own: own.clone() }
     }
 
     /// The security settings with these dynamic values, and the allowed changes of certificates.
@@ -158,7 +163,7 @@ impl BrokerConfig {
         default: &Overrides,
         own: &Overrides,
     ) -> Result<(SecurityConfig, NameChanges), InvalidSetting> {
-        let layers = Layers { fixed: self.layers.fixed.clone(), default: default.clone(), own: own.clone() };
+        let layers = self.layers_with(default, own);
         let read = ConfigReader::of(&layers);
         let allowed = NameChanges {
             distinguished_name: read.flag("ssl.allow.dn.changes"),

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use super::check::{Value, check};
 use super::key::{Key, Scope, UpdateMode, ValueType};
 use super::layers::{Candidate, Layers, Overrides};
-use super::topic::{CLEANUP_POLICY, inherited_cleanup};
+use super::topic::CLEANUP_POLICY;
+use super::topic_policy::inherited_cleanup;
 use super::{BrokerConfig, keys};
 
 /// The source of a value, with its number in DescribeConfigs.

@@ -4,7 +4,7 @@
 //! sources (file, environment, --override) ─┐
 //!                                          ▼
 //! keys (the table) ─► check one value ─► Layers: dynamic broker > dynamic default > static > default
-//!                                          ├─► BrokerConfig, TopicConfig (typed)
+//!                                          ├─► BrokerConfig, TopicConfig (typed) ─► TopicPolicy
 //!                                          └─► describe (as text, with source)
 //! ```
 
@@ -37,6 +37,7 @@ mod sources;
 mod text;
 mod topic;
 mod topic_names;
+mod topic_policy;
 mod unenforced;
 mod validate;
 
@@ -68,11 +69,16 @@ pub use settings::{
 pub use share_filter::ShareFilter;
 pub use text::{UTF8_MARK, UTF16_MARKS, decode_text, utf16};
 pub use topic::{
-    CLEANUP_POLICY, CleanupPolicy, CompressionType, MessageTimestampType, REMOTE_STORAGE, SCHEDULE_TARGET,
-    ThrottledReplicas, is_queue, is_tiered, is_uploaded, may_have_remote_segments, schedule_target,
+    CLEANUP_POLICY, CleanupPolicy, CompressionType, MessageTimestampType, QUEUE_GROUPS, REMOTE_STORAGE,
+    SCHEDULE_TARGET, ThrottledReplicas, is_queue, is_schedule_paused, is_tiered, is_uploaded,
+    may_have_remote_segments, schedule_target,
 };
 pub use topic_names::{
     OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, has_internal_name, is_coordinator_topic,
+};
+pub use topic_policy::{
+    Compatibility, FeaturePair, LimitConflict, RetentionLimits, TopicFeature, TopicPolicy,
+    inherits_compaction,
 };
 pub use validate::{ListChange, change_list, validate, validate_all, validate_dynamic};
 

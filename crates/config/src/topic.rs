@@ -1,8 +1,8 @@
 //! The effective configuration of a topic, and the types of its settings.
 
 use super::BrokerConfig;
-use super::check::{InvalidSetting, Value};
-use super::layers::Overrides;
+use super::check::InvalidSetting;
+use super::layers::{Layers, Overrides};
 use super::read::ConfigReader;
 use super::settings::{SettingType, TopicConfig};
 use crate::BrokerId;
@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 /// The key with the target of a schedule topic.
 pub const SCHEDULE_TARGET: &str = "drave.schedule.target";
+pub const QUEUE_GROUPS: &str = "drave.queue.groups";
 pub const REMOTE_STORAGE: &str = "remote.storage.enable";
 pub const CLEANUP_POLICY: &str = "cleanup.policy";
 
@@ -18,9 +19,14 @@ pub fn schedule_target(own: &Overrides) -> Option<&str> {
     own.get(SCHEDULE_TARGET).map(|target| target.trim()).filter(|target| !target.is_empty())
 }
 
+/// Whether a schedule topic with its own values `own` withholds due records.
+pub fn is_schedule_paused(own: &Overrides) -> bool {
+    is_true(own, "drave.schedule.paused")
+}
+
 /// Whether a topic with its own values `own` keeps records until some groups have finished them.
 pub fn is_queue(own: &Overrides) -> bool {
-    own.get("drave.queue.groups").is_some_and(|groups| !groups.trim().is_empty())
+    own.get(QUEUE_GROUPS).is_some_and(|groups| !groups.trim().is_empty())
 }
 
 /// Whether a topic with its own values `own` uses tiered storage.
@@ -38,28 +44,19 @@ pub fn may_have_remote_segments(own: &Overrides) -> bool {
     is_tiered(own) || is_true(own, "remote.log.delete.on.disable")
 }
 
-fn is_true(own: &Overrides, key: &str) -> bool {
+pub(super) fn is_true(own: &Overrides, key: &str) -> bool {
     own.get(key).is_some_and(|flag| flag.trim().eq_ignore_ascii_case("true"))
-}
-
-/// The cleanup policy that a topic with its own values `own` inherits from the broker's `default`. The default can
-/// change at any time and on any broker, so it must never make compaction remove records that are still needed.
-pub(super) fn inherited_cleanup(own: &Overrides, default: Value) -> Value {
-    let takes_dead_letters = is_true(own, "errors.deadletterqueue.group.enable");
-    match default {
-        _ if is_queue(own) || schedule_target(own).is_some() => Value::List(vec!["delete".into()]),
-        // Adding `delete` would expire records that the default has kept so far.
-        Value::List(policies) if takes_dead_letters => {
-            Value::List(policies.into_iter().filter(|policy| policy != "compact").collect())
-        }
-        default => default,
-    }
 }
 
 impl TopicConfig {
     /// The settings of a topic with its own values `overrides`, on a broker with the configuration `broker`.
     pub fn resolve(broker: &BrokerConfig, overrides: &Overrides) -> TopicConfig {
-        let read = ConfigReader { layers: &broker.layers, topic: Some(overrides) };
+        TopicConfig::inherit(&broker.layers, overrides)
+    }
+
+    /// Like [`TopicConfig::resolve`], for broker settings that need not form a valid configuration of this node.
+    pub fn inherit(layers: &Layers, overrides: &Overrides) -> TopicConfig {
+        let read = ConfigReader { layers, topic: Some(overrides) };
         TopicConfig::read(&read).unwrap_or_else(|why| unreachable!("values of topics were checked: {why}"))
     }
 }

@@ -10,7 +10,7 @@ use crate::services::topics::configs;
 use client::{SourceBatches, SourceFetch};
 use common::mirror::{MirrorEvent, PartitionMirror};
 use common::types::{ErrorCode, LeaderEpoch, Now, Offset, PartitionTurn, Wall, millis};
-use config::TopicConfig;
+use config::{TopicConfig, TopicPolicy};
 use metadata::controller::MirrorEdit;
 use replication::partition::deletion::DeletionReason;
 use replication::partition::replica::{FetchedAt, Replica};
@@ -218,9 +218,7 @@ impl MirrorCursor {
 
     /// Such topics delete records within seconds, once nobody needs them.
     fn deletes_finished_records(&self) -> bool {
-        let TopicConfig { queue_groups, schedule_target, .. } = self.settings();
-        !queue_groups.is_empty()
-            || schedule_target.is_some()
+        TopicPolicy::of(&self.settings()).deletes_finished_records()
             || self.replica().topic().ends_with("-repartition")
     }
 

@@ -272,7 +272,7 @@ impl Mirror {
         let topics =
             image.topics.mirrored_by(&self.name).into_iter().filter(|(topic, _)| topic.is_read_only());
         let topics = BTreeMap::from_iter(
-            topics.map(|(topic, link)| (&topic.name, link.settings.get("drave.queue.groups"))),
+            topics.map(|(topic, link)| (&topic.name, link.settings.get(config::QUEUE_GROUPS))),
         );
         let mut names =
             BTreeSet::from_iter(topics.values().flatten().flat_map(|list| list.split(',')).map(str::trim));

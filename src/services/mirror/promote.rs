@@ -13,7 +13,7 @@ use super::{Mirror, MirrorResult, item_error};
 use client::{ClusterClient, NamedPartition, OffsetAt, SourceGroup};
 use common::mirror::*;
 use common::types::{Offset, TopicPartition, whole_match};
-use config::schedule_target;
+use config::{is_schedule_paused, schedule_target};
 use metadata::controller::{MirrorEdit, OFFSETS_TOPIC};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -163,10 +163,7 @@ impl Mirror {
         for (topic, link) in
             self.image().topics.mirrored_by(&self.name).into_iter().filter(|(it, _)| it.is_read_only())
         {
-            let is_paused = link
-                .settings
-                .get("drave.schedule.paused")
-                .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
+            let is_paused = is_schedule_paused(&link.settings);
             match schedule_target(&link.settings) {
                 Some(target) if !is_paused && (promoted.matches(target) || promoted.matches(&topic.name)) => {
                     findings.topic_failed(

@@ -6,7 +6,7 @@ use client::{ClusterClient, ConfigOwner, MirroredSettings, NamedPartition, Offse
 use common::mirror::{MirrorState, NameMatcher};
 use common::seam::Clock;
 use common::types::{ErrorCode, Offset};
-use config::{Overrides, TopicConfig, has_internal_name, is_queue};
+use config::{Overrides, TopicConfig, TopicPolicy, has_internal_name};
 use metadata::change::{AclResourceType, Operation};
 use metadata::controller::MirrorEdit;
 use schema::registry::SCHEMAS_TOPIC;
@@ -72,15 +72,13 @@ impl Mirror {
         );
         for (name, own) in read_settings(source, &topics, findings).await? {
             let settings = TopicConfig::resolve(&self.services.broker.config, &own);
-            let has_retention =
-                settings.cleanup.delete && !is_queue(&own) && settings.schedule_target.is_none();
-            if has_retention && settings.retention_bytes >= 0 {
+            let retention = TopicPolicy::of(&settings).retention;
+            if retention.bytes.is_some() {
                 findings
                     .note("the source has older records, presumably beyond retention.bytes".into(), &name);
                 local.retain(|place, _| place.0 != name);
-            } else if has_retention && settings.retention_ms >= 0 {
-                let oldest =
-                    OffsetAt::Time(oldest_retained(self.services.broker.clock, settings.retention_ms));
+            } else if let Some(retention_ms) = retention.ms {
+                let oldest = OffsetAt::Time(oldest_retained(self.services.broker.clock, retention_ms));
                 let retained =
                     source.source_offsets(&[(name.clone(), topics[&name].clone())].into(), oldest).await?;
                 local.retain(|place, own| retained.get(place).is_none_or(|first| (0..*own).contains(first)));
@@ -148,8 +146,8 @@ impl Mirror {
 }
 
 /// The timestamp from which retention must keep records. Never negative: in ListOffsets, such values are no times.
-fn oldest_retained(clock: Clock, retention_ms: i64) -> i64 {
-    (clock.for_expiry(clock.now()).wall.unix_ms() - retention_ms).max(0)
+fn oldest_retained(clock: Clock, retention_ms: u64) -> i64 {
+    clock.for_expiry(clock.now()).wall.unix_ms().saturating_sub_unsigned(retention_ms).max(0)
 }
 
 #[cfg(test)]
@@ -161,6 +159,6 @@ mod tests {
     async fn a_clock_that_is_ahead_excuses_no_missing_records() {
         let clock = guard_at_start().clock();
         assert_eq!(oldest_retained(clock, 1000), START.wall.unix_ms() - 1000);
-        assert_eq!(oldest_retained(clock, i64::MAX), 0);
+        assert_eq!(oldest_retained(clock, u64::MAX), 0);
     }
 }

@@ -4,6 +4,7 @@ mod load;
 mod page;
 mod resolve;
 mod table;
+mod topic_policy;
 mod typed;
 mod unenforced;
 mod validate;

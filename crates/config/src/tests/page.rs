@@ -94,12 +94,12 @@ fn value(key: &Key) -> String {
 
 #[test]
 fn the_configuration_pages_are_up_to_date() {
-    check_page("configuration.md", &tables());
-    check_page("keys-without-effect.md", &keys_without_effect());
+    check_page("reference/configuration.md", &tables());
+    check_page("reference/keys-without-effect.md", &keys_without_effect());
 }
 
-fn check_page(name: &str, lists: &str) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference").join(name);
+pub(super) fn check_page(name: &str, lists: &str) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(name);
     let page = std::fs::read_to_string(&path).unwrap();
     let (intro, rest) = page.split_once(BEGIN).unwrap();
     let (mark, _) = rest.split_once('\n').unwrap();
@@ -108,5 +108,5 @@ fn check_page(name: &str, lists: &str) {
         std::fs::write(&path, &expected_page).unwrap();
     }
     let page = std::fs::read_to_string(&path).unwrap();
-    assert!(page == expected_page, "docs/reference/{name} is outdated; DRAVE_BLESS=1 regenerates it");
+    assert!(page == expected_page, "docs/{name} is outdated; DRAVE_BLESS=1 regenerates it");
 }

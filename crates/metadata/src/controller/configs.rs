@@ -3,9 +3,9 @@
 use super::draft::{Draft, distinct};
 use super::leadership::settle_topics;
 use super::names::topic_name_error;
+use super::topic_check::{Before, check_defaults, check_topic};
 use super::{
-    ApiError, Command, Decision, Inputs, ItemResult, Policy, coordinator_topics, dead_letters, isr_policy,
-    queues, schedules, setting_levels, tiering,
+    ApiError, Command, Decision, Inputs, ItemResult, Policy, dead_letters, isr_policy, setting_levels,
 };
 use crate::change::{Change, ConfigRemoved, ConfigSet};
 use crate::image::{ConfigResource, MetadataImage, ResourceKind};
@@ -213,12 +213,12 @@ fn check_resource(resource: &ConfigResource, image: &MetadataImage, config: &Bro
         _ if name.is_empty() => {
             Err(invalid_request("A resource name is required: only brokers have a default resource."))
         }
-        ResourceKind::Topic => check_topic(name, image),
+        ResourceKind::Topic => check_topic_exists(name, image),
         ResourceKind::Group | ResourceKind::ClientMetrics => Ok(()),
     }
 }
 
-fn check_topic(name: &str, image: &MetadataImage) -> ItemResult<()> {
+fn check_topic_exists(name: &str, image: &MetadataImage) -> ItemResult<()> {
     if let Some(reason) = topic_name_error(name) {
         return Err(ApiError::new(ErrorCode::InvalidTopicException, reason));
     }
@@ -258,18 +258,11 @@ fn check_values(
         ResourceKind::Broker => {
             check_broker(resource, present, values, image, policy).map_err(invalid_value)?;
             check_balancer(resource, image, present, values)?;
-            check_min_insync(resource, present, values)
+            check_min_insync(resource, present, values)?;
+            check_defaults(resource, values, image, &policy.config)
         }
         ResourceKind::Topic => {
-            config::validate_all(Scope::Topic, values, &policy.config).map_err(invalid_config)?;
-            setting_levels::check(image, present, values)?;
-            check_protection(&resource.name, image, present, values)?;
-            schedules::check(&resource.name, image, &policy.config, values)?;
-            queues::check(&resource.name, &policy.config, values)?;
-            queues::check_default_cleanup(image, &policy.config, present, values)?;
-            tiering::check(&resource.name, image, &policy.config, present, values)?;
-            dead_letters::check_topic(&resource.name, image, present, values)?;
-            coordinator_topics::check_configs(&resource.name, present, values)
+            check_topic(&resource.name, Before::Present(present), values, image, &policy.config)
         }
         ResourceKind::Group => {
             config::validate_all(Scope::Group, values, &policy.config).map_err(invalid_config)?;
@@ -298,24 +291,6 @@ fn check_balancer(
         ))),
         _ => setting_levels::check(image, present, &balancing),
     }
-}
-
-/// A new schedule empties its topic: all records without a due time move to the target at once.
-fn check_protection(
-    topic: &str,
-    image: &MetadataImage,
-    present: &Overrides,
-    values: &Overrides,
-) -> ItemResult<()> {
-    let becomes_schedule =
-        config::schedule_target(present).is_none() && config::schedule_target(values).is_some();
-    if becomes_schedule && image.configs.is_protected(topic) {
-        let message = format!(
-            "Topic '{topic}' is protected, and a schedule target would empty it: set drave.deletion.protection=false first."
-        );
-        return Err(ApiError::new(ErrorCode::PolicyViolation, message));
-    }
-    Ok(())
 }
 
 /// A stored filter is not checked again, so that it does not block other changes of its group.
@@ -430,7 +405,7 @@ fn settle_if_needed(
 }
 
 /// The dynamic values of `resource`.
-fn values_of(image: &MetadataImage, resource: &ConfigResource) -> Overrides {
+pub(super) fn values_of(image: &MetadataImage, resource: &ConfigResource) -> Overrides {
     image.configs.of(resource).map(|values| Overrides::clone(values)).unwrap_or_default()
 }
 

@@ -5,15 +5,13 @@ use super::draft::{Draft, distinct};
 use super::names::{collision, is_reserved, topic_name_error};
 use super::placement::{AssignedReplicas, Placer};
 use super::replicas::{Directories, check_brokers, new_partition};
-use super::{
-    ApiError, Command, Decision, Inputs, ItemResult, coordinator_topics, dead_letters, queues, schedules,
-    setting_levels, tiering,
-};
+use super::topic_check::{Before, check_topic};
+use super::{ApiError, Command, Decision, Inputs, ItemResult, coordinator_topics, tiering};
 use crate::change::{Change, ConfigSet, PartitionChanged, TopicCreated};
 use crate::image::{ConfigResource, MetadataImage};
 use crate::principals::{ConfigRequester, with_principals};
 use common::types::{BrokerId, ErrorCode, Uuid};
-use config::{Overrides, Scope};
+use config::Overrides;
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
@@ -184,22 +182,13 @@ pub(super) fn check_name(name: &str, image: &MetadataImage) -> ItemResult<()> {
 }
 
 fn check_configs(topic: &NewTopic, image: &MetadataImage, inputs: &Inputs<'_>) -> ItemResult<Overrides> {
-    let refuse = |message| ApiError::new(ErrorCode::InvalidConfig, message);
     if let Some((key, _)) = topic.configs.iter().find(|(_, value)| value.is_none()) {
-        return Err(refuse(format!("Topic config '{key}' has no value.")));
+        return Err(ApiError::new(ErrorCode::InvalidConfig, format!("Topic config '{key}' has no value.")));
     }
     let mut configs = topic.overrides();
     tiering::add_default(&topic.name, image, &inputs.policy.config, &mut configs);
-    coordinator_topics::check_configs(&topic.name, &Overrides::new(), &configs)?;
-    setting_levels::check(image, &Overrides::new(), &configs)?;
     check_lengths(&configs)?;
-    let checked = config::validate_all(Scope::Topic, &configs, &inputs.policy.config);
-    checked.map_err(|invalid| refuse(invalid.to_string()))?;
-    schedules::check(&topic.name, image, &inputs.policy.config, &configs)?;
-    queues::check(&topic.name, &inputs.policy.config, &configs)?;
-    queues::check_default_cleanup(image, &inputs.policy.config, &Overrides::new(), &configs)?;
-    tiering::check(&topic.name, image, &inputs.policy.config, &Overrides::new(), &configs)?;
-    dead_letters::check_topic(&topic.name, image, &Overrides::new(), &configs)?;
+    check_topic(&topic.name, Before::Absent, &configs, image, &inputs.policy.config)?;
     Ok(configs)
 }
 

@@ -5,6 +5,7 @@ use super::create_partitions::grow;
 use super::create_topics::PlacementContext;
 use super::draft::Draft;
 use super::leadership::changed;
+use super::topic_check::check_role;
 use super::{
     ApiError, Command, CreateTopics, Decision, Inputs, ItemResult, NewPartitions, NewTopic, ReplaceConfigs,
     ResourceValues,
@@ -15,7 +16,7 @@ use crate::image::{ConfigResource, MetadataImage, PartitionImage, TopicImage};
 use crate::principals::without_principals;
 use common::mirror::{MirrorEnd, MirrorEvent, MirrorState, PartitionMirror, TopicMirror};
 use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid};
-use config::Overrides;
+use config::{Overrides, TopicFeature};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -139,6 +140,7 @@ impl MirrorEditor<'_> {
             MirrorEdit::BeginFailback { topic, source_topic, settings } => {
                 let found = self.image.topics.by_id(*topic).ok_or(ErrorCode::UnknownTopicId)?;
                 require(!found.is_read_only() || self.topic(*topic, &[Rejoining]).is_ok())?;
+                check_role(&found.name, TopicFeature::Mirror, self.image)?;
                 Ok(transition(
                     found,
                     Some(TopicMirror { state: Rejoining, ..self.link(*source_topic, settings, inputs) }),
@@ -226,6 +228,7 @@ impl MirrorEditor<'_> {
         let (mut changes, mut answers) = create.decide(self.image, inputs)?;
         inputs.seed = inputs.seed.wrapping_add(partitions as u64);
         let topic = answers.remove(0).1?.id;
+        check_role(name, TopicFeature::Mirror, self.image)?;
         changes.push(Change::TopicMirrorSet(TopicMirrorSet { topic, link: Some(link) }));
         Ok(changes)
     }

@@ -32,17 +32,16 @@ mod placement;
 mod producer_ids;
 #[cfg(test)]
 mod properties;
-mod queues;
 mod reassignments;
 mod releases;
 mod replicas;
 mod restore_topics;
 #[cfg(any(test, feature = "testing"))]
 pub mod scenarios;
-mod schedules;
 mod scram_users;
 mod setting_levels;
 mod tiering;
+mod topic_check;
 mod update_features;
 
 pub use acls::{AclFilter, AclPatternFilter, CLUSTER_NAME, CreateAcls, DeleteAcls};

@@ -1,6 +1,6 @@
 //! The tokens of brokers in the object store, and the creation of topics whose records are there already.
 
-use super::{Command, CreateTopics, Decision, Inputs, ItemResult, NewTopic};
+use super::{ApiError, Command, CreateTopics, Decision, Inputs, ItemResult, NewTopic};
 use crate::change::{Change, StoreToken, TopicOrigin};
 use crate::features::has_format_4;
 use crate::image::MetadataImage;
@@ -69,8 +69,19 @@ impl Command for CreateFromBackup {
         if !changes.is_empty() {
             changes.push(Change::TopicOriginSet(origin));
         }
-        Ok((changes, answers.into_iter().try_for_each(|(_, outcome)| outcome.map(drop))))
+        Ok((changes, answers.into_iter().try_for_each(|(_, outcome)| outcome.map(drop).map_err(with_remedy))))
     }
+}
+
+fn with_remedy(mut error: ApiError) -> ApiError {
+    if error.code == ErrorCode::InvalidConfig {
+        error.message = format!(
+            "{}. To get the records back, restore this topic with --topic, and change its settings with --config \
+             or its name with --as.",
+            error.message.trim_end_matches('.')
+        );
+    }
+    error
 }
 
 #[cfg(test)]

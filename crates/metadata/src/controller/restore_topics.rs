@@ -8,7 +8,8 @@ use super::draft::Draft;
 use super::isr_policy::{DefaultIsrPolicy, IsrPolicy};
 use super::leadership::{changed, settle};
 use super::replicas::Directories;
-use super::{ApiError, Command, Decision, Inputs, ItemResult, backup_recovery, schedules};
+use super::topic_check::{Before, check_topic};
+use super::{ApiError, Command, Decision, Inputs, ItemResult, backup_recovery};
 use crate::change::{Change, TopicRestored};
 use crate::image::{MetadataImage, PartitionImage, RestorableTopic};
 use common::types::{BrokerId, ErrorCode, Uuid, Wall};
@@ -54,7 +55,7 @@ fn restore(requested: &TopicToRestore, draft: &mut Draft, inputs: &Inputs<'_>) -
         delete_newer(&topic.name, &mut restoring, inputs)?;
     }
     check_free(&topic.name, restoring.image())?;
-    schedules::check(&topic.name, restoring.image(), &inputs.policy.config, &deleted.configs)?;
+    check_topic(&topic.name, Before::Deleted, &deleted.configs, restoring.image(), &inputs.policy.config)?;
     let leader_epochs = topic.partitions().map(|partition| partition.leader_epoch.next()).collect();
     restoring.add(vec![Change::TopicRestored(TopicRestored { id: topic.id, leader_epochs })]);
     let partitions = restored_partitions(&deleted, restoring.image(), inputs);

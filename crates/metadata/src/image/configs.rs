@@ -2,7 +2,8 @@
 
 use crate::change::{ConfigRemoved, ConfigResource, ConfigSet, ResourceKind};
 use config::{
-    GroupDeadLetters, ShareGroupDefaults, ShareGroupSettings, StreamsGroupDefaults, StreamsGroupSettings,
+    GroupDeadLetters, QUEUE_GROUPS, ShareGroupDefaults, ShareGroupSettings, StreamsGroupDefaults,
+    StreamsGroupSettings,
 };
 use rpds::RedBlackTreeMapSync;
 use std::collections::BTreeMap;
@@ -43,7 +44,7 @@ impl ConfigsImage {
 
     /// Whether `drave.queue.groups` of the topic names the group.
     pub fn is_queue_of(&self, topic: &str, group: &str) -> bool {
-        let groups = self.get(&ConfigResource::topic(topic), "drave.queue.groups");
+        let groups = self.get(&ConfigResource::topic(topic), QUEUE_GROUPS);
         !group.is_empty() && groups.is_some_and(|groups| groups.split(',').any(|named| named.trim() == group))
     }
 

@@ -6,7 +6,7 @@ use crate::services::backup::error::BackupResult;
 use crate::services::topics::configs;
 use common::seam::Clock;
 use common::types::{TopicPartition, Uuid};
-use config::{Overrides, TopicConfig, is_queue, is_tiered, schedule_target};
+use config::{Overrides, TopicConfig, TopicPolicy, is_tiered, schedule_target};
 use futures_util::future::try_join_all;
 use metadata::change::TopicOrigin;
 use metadata::controller::{CreateFromBackup, NewTopic};
@@ -194,16 +194,10 @@ impl Restore<'_> {
         let saved =
             self.backup.configs.iter().find(|(resource, _)| *resource == all && self.options.topic.is_none());
         defaults.extend(saved.into_iter().flat_map(|(_, values)| values.clone()));
-        let topic = TopicConfig::resolve(
-            fixed.with_dynamic(&defaults, &Overrides::new()).as_ref().unwrap_or(fixed),
-            own,
-        );
-        let expires = topic.cleanup.delete
-            && topic.retention_ms >= 0
-            && !is_queue(own)
-            && schedule_target(own).is_none();
-        let limit = Clock::wall().unix_ms().saturating_sub(topic.retention_ms);
-        if expires && plans.iter().filter_map(PartitionRestore::times).any(|(first, _)| first < limit) {
+        let topic = TopicConfig::inherit(&fixed.layers_with(&defaults, &Overrides::new()), own);
+        let Some(retention_ms) = TopicPolicy::of(&topic).retention.ms else { return };
+        let limit = Clock::wall().unix_ms().saturating_sub_unsigned(retention_ms);
+        if plans.iter().filter_map(PartitionRestore::times).any(|(first, _)| first < limit) {
             self.job.warn(format!("topic {name} contains records that retention deletes at once, unless you use --config retention.ms=-1"));
         }
     }

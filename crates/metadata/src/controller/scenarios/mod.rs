@@ -15,6 +15,7 @@ use common::types::{Now, Uuid};
 use config::{BrokerConfig, HostEnvironment, Layers};
 
 /// The cluster of one scenario file.
+#[derive(Clone)]
 pub struct World {
     pub image: MetadataImage,
     policy: Policy,

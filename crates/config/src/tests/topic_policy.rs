@@ -1,0 +1,103 @@
+//! The retention that applies, and the tables of `docs/concepts/topic-features.md`.
+
+use super::page::check_page;
+use crate::TopicFeature::*;
+use crate::{Compatibility, FeaturePair, TopicFeature, TopicPolicy};
+
+fn policy(settings: &str) -> TopicPolicy {
+    let pairs = settings.split_whitespace().filter_map(|pair| pair.split_once('='));
+    TopicPolicy::of_values(&pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
+}
+
+#[test]
+fn the_features_decide_which_retention_applies() {
+    for (settings, total, local) in [
+        ("", Some(100), Some(100)),
+        ("local.retention.ms=5", Some(100), Some(100)),
+        ("retention.ms=-1", None, None),
+        ("cleanup.policy=compact", None, None),
+        ("cleanup.policy=compact,delete", Some(100), Some(100)),
+        ("drave.queue.groups=a", None, None),
+        ("drave.schedule.target=t", None, None),
+        ("remote.storage.enable=true", Some(100), Some(100)),
+        ("remote.storage.enable=true local.retention.ms=5", Some(100), Some(5)),
+        ("remote.storage.enable=true local.retention.ms=500", Some(100), Some(100)),
+        ("remote.storage.enable=true drave.queue.groups=a", None, None),
+        ("remote.storage.enable=true drave.queue.groups=a local.retention.ms=5", None, Some(5)),
+        ("remote.storage.enable=true cleanup.policy=compact segment.ms=700", None, Some(700)),
+        ("remote.storage.enable=true cleanup.policy=compact max.compaction.lag.ms=9", None, Some(9)),
+    ] {
+        let policy = policy(&format!("cleanup.policy=delete retention.ms=100 {settings}"));
+        assert_eq!((policy.retention.ms, policy.local_retention.ms), (total, local), "{settings}");
+    }
+}
+
+#[test]
+fn unknown_values_set_no_limit() {
+    for settings in
+        ["", "retention.ms=5", "cleanup.policy=delete", "cleanup.policy=delete retention.ms=-60000"]
+    {
+        assert_eq!(policy(settings), TopicPolicy::default(), "{settings}");
+    }
+}
+
+#[test]
+fn each_pair_has_one_row() {
+    for pair in FeaturePair::all() {
+        assert!(pair.features.iter().all(|feature| TopicFeature::ALL.contains(feature)));
+        assert_eq!(FeaturePair::find(pair.features[1], pair.features[0]), Some(pair));
+    }
+}
+
+/// The name of a feature in the manual, and the condition under which a topic has it.
+fn describe(feature: TopicFeature) -> [&'static str; 2] {
+    match feature {
+        Compaction => ["compaction", "`cleanup.policy` contains `compact`"],
+        Queue => ["queue", "`drave.queue.groups` is set"],
+        Schedule => ["schedule", "`drave.schedule.target` is set"],
+        ScheduleTarget => ["schedule target", "a schedule delivers to it"],
+        DeadLetters => ["dead letters", "a group names it in `errors.deadletterqueue.topic.name`"],
+        Tiering => ["tiering", "`remote.storage.enable=true`"],
+        SuspendedUploads => ["suspended uploads", "it is tiered, and `remote.log.copy.disable=true`"],
+        DeletionProtection => ["deletion protection", "`drave.deletion.protection=true`"],
+        SchemaValidation => [
+            "schema validation",
+            "`confluent.key.schema.validation` or `confluent.value.schema.validation` is true",
+        ],
+        Mirror => ["mirror", "it follows another cluster and has not been promoted"],
+        InternalName => ["internal name", "its name begins with `__`"],
+    }
+}
+
+fn verdict(a: TopicFeature, b: TopicFeature) -> &'static str {
+    match FeaturePair::find(a, b).map(|pair| pair.compatibility) {
+        None if a == b => "-",
+        None => "yes",
+        Some(Compatibility::Refused) => "**no**",
+        Some(Compatibility::Ordered | Compatibility::Limited) => "limited",
+    }
+}
+
+fn section(title: &str, header: &[&str], rows: impl IntoIterator<Item = Vec<&'static str>>) -> String {
+    let line = |cells: &[&str]| format!("| {} |\n", cells.join(" | "));
+    let rows: String = rows.into_iter().map(|row| line(&row)).collect();
+    format!("\n## {title}\n\n{}|{}\n{rows}", line(header), "---|".repeat(header.len()))
+}
+
+#[test]
+fn the_topic_features_page_is_up_to_date() {
+    let all = TopicFeature::ALL;
+    let name = |feature| describe(feature)[0];
+    let row = |first: &'static str, rest: &[&'static str]| [&[first][..], rest].concat();
+    let matrix = all.map(|a| row(name(a), &all.map(|b| verdict(a, b))));
+    let reasons = FeaturePair::all().map(|pair| {
+        let [a, b] = pair.features;
+        vec![name(a), name(b), verdict(a, b), pair.reason]
+    });
+    let sections = [
+        section("Features", &["feature", "a topic has it if"], all.map(|feature| describe(feature).to_vec())),
+        section("Matrix", &row("feature", &all.map(name)), matrix),
+        section("Reasons and limits", &["feature", "with", "combines", "explanation"], reasons),
+    ];
+    check_page("concepts/topic-features.md", &sections.concat());
+}
