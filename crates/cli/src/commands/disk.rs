@@ -6,10 +6,9 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::{Table, bytes};
 use crate::terminal::screen::Screen;
 use clap::Args;
-use client::{
-    ClientError, ClusterClient, ClusterTopic, ConfigOwner, DescribedConfig, DescribedLogDir, OffsetAt,
-};
+use client::{ClientError, ClusterClient, ClusterTopic, ConfigOwner, DescribedLogDir, OffsetAt};
 use common::seam::Clock;
+use config::TopicPolicy;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -78,8 +77,9 @@ impl DiskArgs {
         for (name, configs) in cluster.configs(ConfigOwner::Topic, &names).await? {
             let (size, age) = (sizes.get(&name).copied(), ages.get(&name).copied());
             let [uploaded, waiting] = [0, 1].map(|nth| remote.get(&name).map(|sums| sums[nth]).into());
+            let settings = configs.into_iter().map(|config| (config.name, config.value));
             let [name, size, age, retention] =
-                [name.into(), size.into(), age.into(), retention(&configs).into()];
+                [name.into(), size.into(), age.into(), retention(settings).into()];
             if remote.is_empty() {
                 table.push([name, size, age, retention]);
             } else {
@@ -133,9 +133,30 @@ async fn oldest_records(
     Ok(ages)
 }
 
-/// The time after which the records of a topic are deleted. `None` if they are kept.
-fn retention(configs: &[DescribedConfig]) -> Option<u64> {
-    let value = |name| configs.iter().find(|config| config.name == name)?.value.as_deref();
-    let is_deleted = value("cleanup.policy")?.contains("delete");
-    value("retention.ms")?.parse().ok().filter(|_| is_deleted)
+/// The age at which records are deleted, in all tiers. `None` if age deletes none.
+fn retention(settings: impl Iterator<Item = (String, Option<String>)>) -> Option<u64> {
+    TopicPolicy::of_values(&settings.filter_map(|(key, value)| Some((key, value?))).collect()).retention.ms
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_retention_time_is_shown_only_where_it_applies() {
+        for (setting, expected) in [
+            (("drave.queue.groups", ""), Some(100)),
+            (("drave.queue.groups", "workers"), None),
+            (("drave.schedule.target", "jobs"), None),
+            (("cleanup.policy", "compact"), None),
+            (("cleanup.policy", "compact,delete"), Some(100)),
+            (("remote.storage.enable", "true"), Some(100)),
+            (("retention.ms", "-1"), None),
+        ] {
+            let all =
+                [("cleanup.policy", "delete"), ("retention.ms", "100"), ("local.retention.ms", "5"), setting];
+            let described = all.into_iter().map(|(key, value)| (key.to_owned(), Some(value.to_owned())));
+            assert_eq!(retention(described), expected, "{setting:?}");
+        }
+    }
 }

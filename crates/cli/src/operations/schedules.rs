@@ -5,7 +5,7 @@ use crate::terminal::output::warn;
 use client::{ClientError, ClusterClient, NamedPartition, OffsetAt};
 use common::timing::is_due_header;
 use common::types::ErrorCode;
-use config::SCHEDULE_TARGET;
+use config::{TopicFeature, TopicPolicy, is_schedule_paused, schedule_target};
 use schedule::{DueRecord, PendingRecord, RecordContent, Schedule, ScheduleProgress};
 use std::collections::BTreeMap;
 use std::slice;
@@ -71,16 +71,14 @@ pub async fn schedule_role(
 ) -> Result<ScheduleRole, ClientError> {
     let Some(first @ ((topic, _), _)) = partitions.first() else { return Ok(ScheduleRole::None) };
     if let Some(settings) = DescribedSettings::of(cluster, topic).await? {
-        if let Some(target) = settings.get(SCHEDULE_TARGET).filter(|target| !target.is_empty()) {
-            let is_paused =
-                settings.get("drave.schedule.paused").is_some_and(|flag| flag.eq_ignore_ascii_case("true"));
-            return Ok(if is_paused {
+        if let Some(target) = schedule_target(&settings.0) {
+            return Ok(if is_schedule_paused(&settings.0) {
                 ScheduleRole::Paused
             } else {
                 ScheduleRole::Delivering { target: Some(target.into()) }
             });
         }
-        if settings.get("cleanup.policy").is_some_and(|policy| policy.contains("compact")) {
+        if TopicPolicy::of_values(&settings.0).has(TopicFeature::Compaction) {
             return Ok(ScheduleRole::None);
         }
     } else if cluster.is_schedule(first).await? {

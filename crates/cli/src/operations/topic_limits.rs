@@ -1,8 +1,9 @@
 //! The settings with which a topic would delete or reject copied or imported records.
 
-use super::topic_settings::{DescribedSettings, QUEUE_GROUPS};
+use super::topic_settings::DescribedSettings;
 use client::{ClientError, ClusterClient};
 use common::seam::Clock;
+use config::{TopicFeature, TopicPolicy};
 use std::collections::BTreeMap;
 use storage::batch::{BatchBuilder, BuildError, HEADER_LEN, Prepared};
 use storage::compress::{Codec, Compression};
@@ -13,7 +14,10 @@ pub const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 
 /// The effective settings of a topic. Empty if the user may not describe them.
 #[derive(Clone, Debug, Default)]
-pub struct TopicLimits(pub BTreeMap<String, String>);
+pub struct TopicLimits {
+    pub values: BTreeMap<String, String>,
+    pub policy: TopicPolicy,
+}
 
 /// The properties of records that are subject to limits.
 #[derive(Clone, Copy, Debug, Default)]
@@ -36,10 +40,14 @@ impl RecordExtent {
 }
 
 impl TopicLimits {
+    pub fn new(values: BTreeMap<String, String>) -> TopicLimits {
+        TopicLimits { policy: TopicPolicy::of_values(&values), values }
+    }
+
     pub async fn of(cluster: &mut ClusterClient, topic: &str) -> Result<TopicLimits, ClientError> {
         Ok(DescribedSettings::of(cluster, topic)
             .await?
-            .map(|settings| TopicLimits(settings.0))
+            .map(|settings| TopicLimits::new(settings.0))
             .unwrap_or_default())
     }
 
@@ -49,26 +57,22 @@ impl TopicLimits {
     }
 
     pub fn has(&self, key: &str, word: &str) -> bool {
-        self.0.get(key).is_some_and(|value| value.contains(word))
+        self.values.get(key).is_some_and(|value| value.contains(word))
     }
 
-    /// Queues and schedules keep records until they are delivered.
-    pub fn is_exempt_from_retention(&self) -> bool {
-        [QUEUE_GROUPS, "drave.schedule.target"]
-            .iter()
-            .any(|key| self.0.get(*key).is_some_and(|value| !value.is_empty()))
+    pub fn is_compacted(&self) -> bool {
+        self.policy.has(TopicFeature::Compaction)
     }
 
     /// The value of a limit, if it is in effect.
     pub fn limit(&self, key: &str) -> Option<i64> {
-        let applies = match key {
-            "retention.ms" | "retention.bytes" => {
-                self.has("cleanup.policy", "delete") && !self.is_exempt_from_retention()
-            }
-            BEFORE_MAX | AFTER_MAX => !self.has(TIMESTAMP_TYPE, "LogAppendTime"),
-            _ => true,
+        let limit = match key {
+            "retention.ms" => self.policy.retention.ms?,
+            "retention.bytes" => self.policy.retention.bytes?,
+            BEFORE_MAX | AFTER_MAX if self.has(TIMESTAMP_TYPE, "LogAppendTime") => return None,
+            _ => self.values.get(key)?.trim().parse().ok()?,
         };
-        self.0.get(key)?.trim().parse().ok().filter(|limit| applies && (0..i64::MAX).contains(limit))
+        i64::try_from(limit).ok().filter(|limit| *limit < i64::MAX)
     }
 
     pub fn max_batch_bytes(&self) -> Option<usize> {

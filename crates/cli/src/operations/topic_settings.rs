@@ -4,8 +4,6 @@ use client::{ClientError, ClusterClient, ConfigOwner};
 use common::types::ErrorCode;
 use std::collections::BTreeMap;
 
-pub const QUEUE_GROUPS: &str = "drave.queue.groups";
-
 pub struct DescribedSettings(pub BTreeMap<String, String>);
 
 impl DescribedSettings {

@@ -7,12 +7,12 @@
 use super::dead_letters::{DeadLetter, DeadLetterReader, topic_id, topic_of};
 use crate::operations::groups::inactive_group;
 use crate::operations::partitions::{PartitionChoice, RecordPlace, leaders};
-use crate::operations::topic_settings::QUEUE_GROUPS;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{Table, stderr};
 use crate::terminal::screen::Screen;
 use client::{ClusterClient, ConfigOwner, Destination, NamedPartition, OffsetAt, RedriveOutcome};
 use common::types::{ErrorCode, GivenUpIndex, GivenUpRange, Uuid};
+use config::QUEUE_GROUPS;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::time::Duration;

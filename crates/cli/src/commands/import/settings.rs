@@ -46,5 +46,5 @@ pub fn needed(
         extent.add_time(earliest.max(0));
         extent.add_time(latest);
     }
-    TopicLimits(settings.clone()).needed(&extent)
+    TopicLimits::new(settings.clone()).needed(&extent)
 }

@@ -8,7 +8,7 @@ use client::{ClientError, ClusterClient, ConfigOwner, MirroredSettings, OwnerFil
 use common::mirror::{MirrorSource, TopicSettingRule};
 use common::types::ErrorCode;
 use config::security::Mechanism;
-use config::{Scope, UpdateMode, ValueType, keys, validate};
+use config::{Scope, UpdateMode, ValueType, has_internal_name, keys, validate};
 use std::collections::BTreeSet;
 
 /// Settings that identify a node, which a new cluster has anyway.
@@ -116,7 +116,7 @@ impl Findings {
     async fn topics(&mut self, cluster: &mut ClusterClient) -> Result<(), ClientError> {
         let mut topics = cluster.source_topics(None).await?;
         topics.retain(|name, topic| {
-            if !topic.is_internal && name.starts_with("__") {
+            if !topic.is_internal && has_internal_name(name) {
                 self.add(
                     Verdict::NotMirrored,
                     format!("topic {name}"),
@@ -129,7 +129,7 @@ impl Findings {
                     "grant this user the Read permission",
                 );
             }
-            !name.starts_with("__")
+            !has_internal_name(name)
         });
         for (name, configs) in
             cluster.each_config(ConfigOwner::Topic, &Vec::from_iter(topics.into_keys())).await?

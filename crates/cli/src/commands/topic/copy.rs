@@ -12,7 +12,6 @@ use crate::operations::search::SearchArgs;
 use crate::operations::target::ClusterArgs;
 use crate::operations::topic_identity::TopicIdentity;
 use crate::operations::topic_limits::{RecordExtent, TopicLimits, set_command};
-use crate::operations::topic_settings::QUEUE_GROUPS;
 use crate::terminal::arguments::codec;
 use crate::terminal::error::CommandError;
 use crate::terminal::interruption::Interruption;
@@ -23,6 +22,7 @@ use clap::Args;
 use clap_complete::engine::ArgValueCompleter;
 use client::{ClientError, ClusterClient, ClusterTopic, ConsumedRecord, NamedPartition, partition_of};
 use common::timing::max_encoded_size;
+use config::QUEUE_GROUPS;
 use settings::{SourceSettings, TargetCheck};
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -150,7 +150,7 @@ impl CopyArgs {
 
     /// The group also commits the records that the filter skips, and a queue deletes committed records.
     fn confirm_skipped_jobs(&self, source: &TopicLimits) -> Result<(), CommandError> {
-        let (Some(group), Some(groups)) = (&self.group, source.0.get(QUEUE_GROUPS)) else {
+        let (Some(group), Some(groups)) = (&self.group, source.values.get(QUEUE_GROUPS)) else {
             return Ok(());
         };
         if self.search.filter.is_empty() || !groups.split(',').any(|name| name.trim() == group.as_str()) {
@@ -173,7 +173,7 @@ impl CopyArgs {
         stop: &mut Interruption,
     ) -> Result<(), CommandError> {
         writer.limits.warn_of_append_time(&self.to);
-        if writer.limits.0.is_empty() {
+        if writer.limits.values.is_empty() {
             warn(&format!("no permission to describe the settings of {}: check its retention", self.to));
         }
         let Some(mut check) = TargetCheck::new(source, writer).filter(|_| !self.force) else { return Ok(()) };

@@ -4,7 +4,7 @@ use crate::operations::topic_limits::TopicLimits;
 use crate::terminal::record_lines::InputRecord;
 use common::seam::Clock;
 use common::timing::stored_due;
-use config::SCHEDULE_TARGET;
+use config::TopicFeature;
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hasher};
 
@@ -20,9 +20,9 @@ pub enum ImportWarning {
 
 impl ImportWarning {
     pub fn of(target: &TopicLimits) -> ImportWarning {
-        if target.0.get(SCHEDULE_TARGET).is_some_and(|name| !name.is_empty()) {
+        if target.policy.has(TopicFeature::Schedule) {
             ImportWarning::Overdue
-        } else if target.has("cleanup.policy", "compact") {
+        } else if target.is_compacted() {
             ImportWarning::RepeatedKey(BTreeSet::new())
         } else {
             ImportWarning::None
@@ -77,9 +77,10 @@ mod tests {
         for (key, value, expected) in [
             ("cleanup.policy", "delete", [false, false, false]),
             ("cleanup.policy", "compact", [false, true, false]),
-            (SCHEDULE_TARGET, "jobs", [true, false, false]),
+            (config::SCHEDULE_TARGET, "jobs", [true, false, false]),
         ] {
-            let mut warning = ImportWarning::of(&TopicLimits([(key.to_owned(), value.to_owned())].into()));
+            let mut warning =
+                ImportWarning::of(&TopicLimits::new([(key.to_owned(), value.to_owned())].into()));
             assert_eq!(expected.map(|_| warning.check(&record).is_some()), expected, "{value}");
         }
     }

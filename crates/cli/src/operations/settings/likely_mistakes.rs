@@ -1,10 +1,10 @@
 //! Warnings about settings that are valid, but probably not what the user meant.
 
 use super::SettingChanges;
-use crate::operations::topic_settings::QUEUE_GROUPS;
 use crate::terminal::screen::Screen;
 use crate::terminal::suggestion::suggestion;
 use client::{ClusterClient, ConfigOwner};
+use config::QUEUE_GROUPS;
 use std::io;
 use std::time::Duration;
 use tokio::time::timeout;

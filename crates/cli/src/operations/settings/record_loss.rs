@@ -2,14 +2,16 @@
 
 use super::SettingChanges;
 use crate::operations::replicas::ReplicaSizes;
-use crate::operations::topic_settings::QUEUE_GROUPS;
 use crate::operations::topics::records_before;
 use crate::terminal::duration::duration_text;
 use crate::terminal::output::bytes;
 use client::{ClientError, ClusterClient, ConfigOwner, DescribedConfig, OffsetAt};
 use common::seam::Clock;
 use common::types::ErrorCode;
-use config::{CLEANUP_POLICY, REMOTE_STORAGE, SCHEDULE_TARGET, SHARE_FILTER};
+use config::{
+    CLEANUP_POLICY, Overrides, QUEUE_GROUPS, REMOTE_STORAGE, SCHEDULE_TARGET, SHARE_FILTER, TopicFeature,
+    TopicPolicy, inherits_compaction, schedule_target,
+};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
@@ -33,6 +35,8 @@ struct DeletionRules {
     max_age_ms: Option<u64>,
     max_bytes: Option<u64>,
     is_compacted: bool,
+    allows_compaction: bool,
+    inherits_compaction: bool,
     is_tiered: bool,
     queue_groups: BTreeSet<String>,
     /// Empty unless the topic is a schedule.
@@ -111,11 +115,8 @@ impl SettingChanges<'_> {
             return vec![LossCause::Skipped(self.name.to_owned())];
         }
         let mut after = DeletionRules::of(&|key| self.new_value(find(key)?));
-        let takes_dead_letters =
-            find(TAKES_DEAD_LETTERS).is_some_and(|config| config.value.as_deref() == Some("true"));
-        let keeps_pending = !after.target.is_empty() || !after.queue_groups.is_empty();
-        // These topics never inherit compaction, and brokers reject it as their own setting.
-        after.is_compacted &= !(takes_dead_letters || keeps_pending);
+        let is_own = self.owner == ConfigOwner::Topic && self.sets(CLEANUP_POLICY).is_some();
+        after.is_compacted &= if is_own { after.allows_compaction } else { after.inherits_compaction };
         after.stricter_than(&before)
     }
 
@@ -168,19 +169,19 @@ impl SettingChanges<'_> {
 
 impl DeletionRules {
     fn of(value: &dyn Fn(&str) -> Option<String>) -> DeletionRules {
-        let text = |key| value(key).unwrap_or_default().trim().to_owned();
-        let (policy, target, groups) = (text(CLEANUP_POLICY), text(SCHEDULE_TARGET), text(QUEUE_GROUPS));
-        // Retention spares the pending records of a schedule or a queue.
-        let has_retention = policy.contains("delete") && target.is_empty() && groups.is_empty();
-        let limit = |key| text(key).parse().ok().filter(|_| has_retention);
-        let groups = groups.split(',').map(str::trim).filter(|group| !group.is_empty());
+        let keys = TOPIC_KEYS.into_iter().chain([TAKES_DEAD_LETTERS]);
+        let values: Overrides = keys.filter_map(|key| Some((key.to_owned(), value(key)?))).collect();
+        let policy = TopicPolicy::of_values(&values);
+        let groups = values.get(QUEUE_GROUPS).into_iter().flat_map(|list| list.split(',')).map(str::trim);
         DeletionRules {
-            max_age_ms: limit(RETENTION_MS),
-            max_bytes: limit(RETENTION_BYTES),
-            is_compacted: policy.contains("compact"),
-            is_tiered: text(REMOTE_STORAGE).eq_ignore_ascii_case("true"),
-            queue_groups: groups.map(str::to_owned).collect(),
-            target,
+            max_age_ms: policy.retention.ms,
+            max_bytes: policy.retention.bytes,
+            is_compacted: policy.has(TopicFeature::Compaction),
+            allows_compaction: policy.allows(TopicFeature::Compaction),
+            inherits_compaction: inherits_compaction(&values),
+            is_tiered: policy.has(TopicFeature::Tiering),
+            queue_groups: groups.filter(|group| !group.is_empty()).map(str::to_owned).collect(),
+            target: schedule_target(&values).unwrap_or_default().to_owned(),
         }
     }
 

@@ -57,8 +57,8 @@ use super::changes::{BackgroundTask, DirtyMarker, PartitionOffsets, PublishedOff
 use super::state::{Assignment, LogOffsets, RoleTransition, State};
 use common::metrics::{RecentTraffic, TopicCounters};
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicPartition};
+use config::is_coordinator_topic;
 use lock::ReplicaLock;
-use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 pub use queue::QueueBacklog;
 use shadow::Shadow;
 use std::sync::{Arc, OnceLock};
@@ -367,9 +367,10 @@ impl Replica {
     /// of coordinators may use half of the reserve: their followers have to remain in the ISR.
     pub(in crate::partition) fn has_space(&self) -> bool {
         let dir = self.dir.load();
-        match &**self.topic() {
-            OFFSETS_TOPIC | TRANSACTIONS_TOPIC | SHARE_STATE_TOPIC => !dir.space().is_reserve_low(),
-            _ => !dir.space().is_full(),
+        if is_coordinator_topic(self.topic()) {
+            !dir.space().is_reserve_low()
+        } else {
+            !dir.space().is_full()
         }
     }
 

@@ -5,16 +5,13 @@ use super::tier::TierSettings;
 use common::timing::{TargetRules, TimingRules};
 use config::{
     CompactionConfig, CompressionConfig, CompressionType, MessageTimestampType, ThrottledReplicas,
-    TieringConfig, TopicConfig,
+    TopicConfig, TopicFeature, TopicPolicy,
 };
 use std::time::Duration;
 use storage::compress;
 use storage::log::LogConfig;
 use storage::validate::ValidationRules;
 use tiered::CompactionPolicy;
-
-/// The segments of a queue with `drave.queue.max.bytes`.
-const SEGMENTS_OF_QUEUE: i64 = 8;
 
 /// Shared by all partitions of a topic.
 #[derive(Clone, Debug, PartialEq)]
@@ -52,10 +49,11 @@ pub struct ReplicaSettings {
 impl ReplicaSettings {
     /// `producer_id_expiration` is a key of the broker, not of the topic.
     pub fn of(topic: &TopicConfig, producer_id_expiration: Duration) -> ReplicaSettings {
-        let (is_schedule, has_ttl) = (topic.schedule_target.is_some(), topic.has_record_ttl);
+        let policy = TopicPolicy::of(topic);
+        let (is_schedule, has_ttl) = (policy.has(TopicFeature::Schedule), topic.has_record_ttl);
         let timing = TimingRules { is_schedule, has_ttl, may_rewrite: false, target: None };
         ReplicaSettings {
-            log: log_config(topic, producer_id_expiration),
+            log: log_config(topic, &policy, producer_id_expiration),
             rules: rules(topic),
             requires_sync: topic.flush_messages == 1,
             flush_messages: topic.flush_messages,
@@ -71,11 +69,11 @@ impl ReplicaSettings {
             queue: QueueSettings::of(topic),
             tier: topic.tiering.is_enabled.then(|| TierSettings {
                 uploads: !topic.tiering.is_copy_disabled,
-                retention_ms: total_limit(topic, topic.retention_ms).filter(|_| topic.cleanup.delete),
-                retention_bytes: total_limit(topic, topic.retention_bytes).filter(|_| topic.cleanup.delete),
+                retention_ms: policy.retention.ms,
+                retention_bytes: policy.retention.bytes,
                 compaction: topic.cleanup.compact.then(|| CompactionPolicy {
                     limits: topic.compaction.clone(),
-                    segment_bytes: segment_bytes(topic).max(0) as u64,
+                    segment_bytes: topic.effective_segment_bytes().max(0) as u64,
                     period_ms: topic.cleanup.delete.then_some(topic.segment_ms.unsigned_abs()),
                 }),
             }),
@@ -92,55 +90,20 @@ impl ReplicaSettings {
     }
 }
 
-/// Only whole segments are deleted. A full queue with a single segment would have no room until it is empty.
-fn segment_bytes(topic: &TopicConfig) -> i32 {
-    let wanted = topic.internal_segment_bytes.unwrap_or(topic.segment_bytes);
-    if topic.queue_max_bytes < 0 {
-        return wanted;
-    }
-    let most = (topic.queue_max_bytes / SEGMENTS_OF_QUEUE).max(topic.max_message_bytes.into());
-    i32::try_from(most).map_or(wanted, |most| most.min(wanted))
-}
-
-fn total_limit(topic: &TopicConfig, value: i64) -> Option<u64> {
-    // The leader of a schedule topic deletes records that are delivered, and that of a queue those that are finished.
-    // Replicas do not know which.
-    let has_retention = topic.schedule_target.is_none() && topic.queue_groups.is_empty();
-    u64::try_from(value).ok().filter(|_| has_retention)
-}
-
-/// The limits of time and size, beside those of total retention. The local part of a tiered log is not compacted, so by
-/// default a compacted topic keeps about one uploaded segment.
-fn local_retention(topic: &TopicConfig) -> (Option<u64>, Option<u64>) {
-    let mut limits = [topic.tiering.local_retention_ms, topic.tiering.local_retention_bytes];
-    if topic.cleanup.compact && limits == [TieringConfig::LIKE_TOTAL; 2] {
-        limits = [topic.segment_ms, segment_bytes(topic).into()];
-    }
-    // The special values are negative.
-    let [ms, bytes] = limits.map(|limit| u64::try_from(limit).ok());
-    let max_lag = topic.cleanup.compact.then_some(topic.compaction.max_lag_ms.unsigned_abs());
-    (ms.into_iter().chain(max_lag).min(), bytes)
-}
-
-fn log_config(topic: &TopicConfig, producer_id_expiration: Duration) -> LogConfig {
+fn log_config(topic: &TopicConfig, policy: &TopicPolicy, producer_id_expiration: Duration) -> LogConfig {
     let tiering = &topic.tiering;
-    let (local_ms, local_bytes) = local_retention(topic);
-    let limit = |total: i64, local: Option<u64>| {
-        let total = total_limit(topic, total).filter(|_| topic.cleanup.delete || !tiering.is_enabled);
-        total.into_iter().chain(local.filter(|_| tiering.is_enabled)).min()
-    };
     let positive = |value: i64| value.max(0) as u64;
     // Records must leave the active segment before they reach the maximum lag (KIP-354).
     let max_segment_ms = if topic.cleanup.compact { topic.compaction.max_lag_ms } else { i64::MAX };
     LogConfig {
-        segment_bytes: segment_bytes(topic).max(0) as u32,
+        segment_bytes: topic.effective_segment_bytes().max(0) as u32,
         segment_ms: positive(topic.segment_ms.min(max_segment_ms)),
         segment_jitter_ms: positive(topic.segment_jitter_ms),
         index_interval_bytes: topic.index_interval_bytes.max(0) as u32,
         segment_index_bytes: topic.segment_index_bytes.max(0) as u32,
         resume_interval_bytes: LogConfig::RESUME_INTERVAL_BYTES,
-        retention_ms: limit(topic.retention_ms, local_ms),
-        retention_bytes: limit(topic.retention_bytes, local_bytes),
+        retention_ms: policy.local_retention.ms,
+        retention_bytes: policy.local_retention.bytes,
         is_tiered: tiering.is_enabled,
         delete: topic.cleanup.delete || tiering.is_enabled,
         compact: topic.cleanup.compact,

@@ -29,7 +29,9 @@ impl SourceSettings {
     }
 
     pub fn limits(&self) -> TopicLimits {
-        TopicLimits(self.0.iter().filter_map(|each| Some((each.name.clone(), each.value.clone()?))).collect())
+        TopicLimits::new(
+            self.0.iter().filter_map(|each| Some((each.name.clone(), each.value.clone()?))).collect(),
+        )
     }
 
     /// The settings of the topic itself, without the throttles of a reassignment.
@@ -49,16 +51,16 @@ impl SourceSettings {
             settings.extend(
                 TopicSettingRule::ESSENTIAL
                     .iter()
-                    .filter_map(|key| Some((*key, limits.0.get(*key)?.clone()))),
+                    .filter_map(|key| Some((*key, limits.values.get(*key)?.clone()))),
             );
         }
-        if self.0.is_empty() || limits.is_exempt_from_retention() {
+        if self.0.is_empty() || limits.policy.deletes_finished_records() {
             settings.extend([("retention.ms", "-1".into()), ("retention.bytes", "-1".into())]);
         }
         if limits.has(TIMESTAMP_TYPE, "LogAppendTime") {
             settings.insert(TIMESTAMP_TYPE, "CreateTime".into());
         }
-        if limits.0.get(BEFORE_MAX).is_some_and(|limit| *limit != i64::MAX.to_string()) {
+        if limits.values.get(BEFORE_MAX).is_some_and(|limit| *limit != i64::MAX.to_string()) {
             settings.insert(BEFORE_MAX, i64::MAX.to_string());
         }
         settings
@@ -144,11 +146,11 @@ impl TargetCheck<'_> {
             let source = source.limit(key).filter(|_| is_comparable);
             target.limit(key).is_some_and(|limit| source.is_none_or(|source| limit < source))
         });
-        if target.has("cleanup.policy", "compact") && !source.has("cleanup.policy", "compact") {
+        if target.is_compacted() && !source.is_compacted() {
             stricter.push("cleanup.policy");
         }
         // Even a compacted source can have records without a key, from before it became compacted.
-        (!stricter.is_empty() || target.has("cleanup.policy", "compact")).then(|| TargetCheck {
+        (!stricter.is_empty() || target.is_compacted()).then(|| TargetCheck {
             writer,
             stricter,
             extent: RecordExtent::default(),
@@ -194,7 +196,7 @@ impl RecordSink for TargetCheck<'_> {
                 let size = batch.map_err(ClientError::unwritable)?.to_bytes().len();
                 self.extent.largest_batch = self.extent.largest_batch.max(size);
             }
-            self.conflicts_with_compaction |= record.key.is_none() && limits.has("cleanup.policy", "compact");
+            self.conflicts_with_compaction |= record.key.is_none() && limits.is_compacted();
             if !self.conflicts_with_compaction && self.stricter.contains(&"cleanup.policy") {
                 self.conflicts_with_compaction =
                     record.value.is_none() || !record.key.as_ref().is_some_and(|key| self.is_new_key(key));
