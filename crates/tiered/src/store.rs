@@ -23,7 +23,7 @@ const BASE_TIMEOUT: Duration = Duration::from_secs(15);
 const MIN_BYTES_PER_SECOND: usize = 128 << 10;
 /// The timeout of a listing allows for this size.
 const LISTING_BYTES: usize = 64 << 20;
-/// The share of the upload half that is set aside for scans.
+/// The share of the upload half that is reserved for scans.
 const SCAN_DIVISOR: usize = 6;
 const MAX_PARALLEL_REQUESTS: usize = 64;
 /// MinIO, for one, resets the connection after a failed condition.

@@ -153,7 +153,7 @@ fn deletion(topic: &TopicImage, image: &MetadataImage) -> Vec<Change> {
 
 /// Lets the brokers delete the directories of the topic.
 pub(super) fn final_deletion(topic: &TopicImage, image: &MetadataImage) -> Change {
-    // An unregistered broker would never confirm. If it returns, it sets unknown directories aside.
+    // An unregistered broker would never confirm. If it returns, it keeps unknown directories as strays.
     let holders: BTreeSet<BrokerId> = topic
         .partitions()
         .flat_map(|partition| partition.holders())
