@@ -155,7 +155,7 @@ impl Disk for IsolatingDisk {
             })
         })?;
         // The second wait reports any error.
-        if threads.wait(&asked).is_ok() {
+        if threads.wait_for_signal(&asked).is_ok() {
             let _ = report.send(change());
         }
         threads.wait(&synced)?

@@ -42,6 +42,12 @@ struct Assignment {
     queue: Sender<Assignment>,
 }
 
+/// A call that has begun. The result bypasses the channel, whose code would be compiled again for each type.
+pub struct PendingCall<T> {
+    ended: Receiver<()>,
+    result: Arc<Mutex<Option<T>>>,
+}
+
 impl DiskThreads {
     pub fn start(dir: PathBuf, tick: Duration) -> io::Result<Arc<DiskThreads>> {
         let (starter, wanted) = channel::<Receiver<Assignment>>();
@@ -88,15 +94,18 @@ impl DiskThreads {
     pub fn begin<T: Send + 'static>(
         self: &Arc<Self>,
         call: impl FnOnce() -> T + Send + 'static,
-    ) -> io::Result<Receiver<T>> {
-        let (respond, response) = sync_channel(1);
+    ) -> io::Result<PendingCall<T>> {
+        let (end, ended) = sync_channel(1);
+        let result = Arc::new(Mutex::new(None));
+        let pending = PendingCall { ended, result: result.clone() };
         self.assign(Box::new(move |set_idle: &dyn Fn()| {
-            let result = call();
+            let value = call();
+            *result.lock() = Some(value);
             set_idle();
             // The caller may have given up.
-            let _ = respond.send(result);
+            let _ = end.send(());
         }))?;
-        Ok(response)
+        Ok(pending)
     }
 
     fn assign(self: &Arc<Self>, job: Job) -> io::Result<()> {
@@ -112,16 +121,26 @@ impl DiskThreads {
         Ok(())
     }
 
-    pub fn wait<T>(&self, response: &Receiver<T>) -> io::Result<T> {
-        self.receive(response, MAX_SILENT_TICKS)
+    pub fn wait<T>(&self, call: &PendingCall<T>) -> io::Result<T> {
+        self.finish(call, MAX_SILENT_TICKS)
     }
 
     /// The same for a call that can take minutes on a healthy disk.
-    pub fn wait_long<T>(&self, response: &Receiver<T>) -> io::Result<T> {
-        self.receive(response, MAX_CALL_TICKS)
+    pub fn wait_long<T>(&self, call: &PendingCall<T>) -> io::Result<T> {
+        self.finish(call, MAX_CALL_TICKS)
     }
 
-    fn receive<T>(&self, response: &Receiver<T>, max_silent_ticks: u32) -> io::Result<T> {
+    /// Waits for a signal from a call that is still running.
+    pub fn wait_for_signal(&self, signal: &Receiver<()>) -> io::Result<()> {
+        self.receive(signal, MAX_SILENT_TICKS)
+    }
+
+    fn finish<T>(&self, call: &PendingCall<T>, max_silent_ticks: u32) -> io::Result<T> {
+        self.receive(&call.ended, max_silent_ticks)?;
+        Ok(call.result.lock().take().expect("a call ends once, after it has stored its result"))
+    }
+
+    fn receive(&self, response: &Receiver<()>, max_silent_ticks: u32) -> io::Result<()> {
         let mut received = response.recv_timeout(SHORT_WAIT);
         if received.is_err() {
             let mut has_ended = || {
