@@ -22,6 +22,7 @@ use crate::machine::{LogPosition, StateMachine};
 use crate::network::{Addresses, PeerNetwork};
 use crate::receiver::{Incoming, handle, leads};
 use crate::round_trips::RoundTrips;
+use crate::runtime::spawn;
 use crate::scrubber::WalScrubber;
 use crate::settings::QuorumSettings;
 use crate::snapshot::Snapshots;
@@ -156,22 +157,22 @@ impl Quorum {
             let known = raft.with_raft_state(|state| state.membership_state.effective().membership().clone());
             let known = known.await.map_err(fatal)?;
             candidates.start(known.voter_ids().filter(|id| *id != settings.node_id), settings.is_restored);
-            tokio::spawn(elect_after_start(raft.clone(), network.clone(), known, settings.clone()));
+            spawn(elect_after_start(raft.clone(), network.clone(), known, settings.clone()));
         }
         let (status_sender, status) =
             watch::channel(QuorumStatus { node_id: settings.node_id, ..QuorumStatus::default() });
         let (heartbeats, probes) = (incoming.heartbeats.clone(), incoming.leader_probes.clone());
-        tokio::spawn(network.clone().measure_round_trips(status.clone(), heartbeats, probes));
+        spawn(network.clone().measure_round_trips(status.clone(), heartbeats, probes));
         let timers = Timers {
             raft: raft.clone(),
             incoming: incoming.clone(),
             network: network.clone(),
             settings: settings.clone(),
         };
-        tokio::spawn(timers.run());
+        spawn(timers.run());
         let executor = settings.executor.clone();
         let scrubber = Arc::new(WalScrubber::new(raft.clone(), store.clone(), snapshots, executor));
-        tokio::spawn(scrubber.clone().run(network.failed_read.clone(), status.clone()));
+        spawn(scrubber.clone().run(network.failed_read.clone(), status.clone()));
         let caught_up = CaughtUp::default();
         let supervisor = Supervisor::new(
             raft.clone(),
@@ -182,7 +183,7 @@ impl Quorum {
             addresses.clone(),
             network.forced_elections.clone(),
         );
-        tokio::spawn(supervisor.run());
+        spawn(supervisor.run());
         let change = Arc::default();
         Ok(Quorum { raft, store, incoming, scrubber, network, addresses, caught_up, change, status })
     }

@@ -17,6 +17,7 @@ use crate::heartbeats::LeaderHeartbeats;
 use crate::message::{Request, Response, SnapshotChunk, is_implausible};
 use crate::network::is_leader_query;
 use crate::reachability::LeaderProbes;
+use crate::runtime::spawn;
 use crate::settings::QuorumSettings;
 use crate::snapshot::Data;
 use crate::store::Store;
@@ -124,7 +125,7 @@ async fn receive_entries(
     if incoming.store.is_repairing() && is_accepted && incoming.candidates.has_all_committed(term, last) {
         // In a task of its own, because the leader may give up this request before the disk responds.
         let (raft, store) = (raft.clone(), incoming.store.clone());
-        tokio::spawn(async move {
+        spawn(async move {
             match store.finish_repair().await {
                 Ok(()) => raft.runtime_config().elect(true),
                 Err(error) => tracing::warn!(%error, "failed to finish the repair of the metadata log"),

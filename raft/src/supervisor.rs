@@ -11,6 +11,7 @@ use tokio::time::sleep;
 use crate::applier::{Applier, at};
 use crate::elections::ForcedElections;
 use crate::network::Addresses;
+use crate::runtime::spawn;
 use crate::settings::QuorumSettings;
 use crate::status::{QuorumState, QuorumStatus};
 use crate::store::Store;
@@ -122,7 +123,7 @@ impl Supervisor {
                 },
                 () = self.forced_elections.split_vote() => {
                     let delay = self.settings.heartbeat / 2;
-                    tokio::spawn(self.forced_elections.clone().retry(self.raft.clone(), delay));
+                    spawn(self.forced_elections.clone().retry(self.raft.clone(), delay));
                 }
             }
         }
@@ -212,7 +213,7 @@ impl Supervisor {
         let pause = self.settings.heartbeat;
         // Repeated, because a leader cannot write without responses from a majority during its lease. If this leader
         // fails too, the next one completes the change.
-        tokio::spawn(async move {
+        spawn(async move {
             while is_incomplete(&raft.metrics().borrow_watched().clone()) {
                 let second_step = ChangeMembers::AddVoterIds(BTreeSet::new());
                 if let Err(RaftError::Fatal(_)) = raft.change_membership(second_step, true).await {

@@ -19,6 +19,7 @@ use crate::applier::Applier;
 use crate::keep_alive::KeepAlive;
 use crate::network::PeerNetwork;
 use crate::receiver::Incoming;
+use crate::runtime::spawn;
 use crate::settings::QuorumSettings;
 use crate::types::{Membership, Types};
 
@@ -70,7 +71,7 @@ impl Timers {
                 if let Some(keep_alive) =
                     KeepAlive::instead_of_heartbeat(&self.raft, &self.network, &self.settings)
                 {
-                    tokio::spawn(keep_alive.send(self.network.clone(), self.settings.heartbeat));
+                    spawn(keep_alive.send(self.network.clone(), self.settings.heartbeat));
                 } else if self.raft.trigger().heartbeat().await.is_err() {
                     return;
                 }

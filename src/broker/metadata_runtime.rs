@@ -88,7 +88,7 @@ impl MetadataRuntime {
 
     /// Runs a task on the metadata thread.
     pub fn spawn<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
-        self.handles.runtime.spawn(task)
+        self.handles.runtime.spawn(task.boxed())
     }
 
     pub fn is_sole_voter(&self) -> bool {

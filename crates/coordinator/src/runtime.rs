@@ -3,7 +3,7 @@
 use super::log::ShardLog;
 use super::machine::{CoordinatorMachine, StepOutput, Ticket};
 use super::shard::{MachineFactory, PendingReply, Shard};
-use common::seam::Clock;
+use common::seam::{self, Clock};
 use common::types::{ErrorCode, LeaderEpoch, Mono, Now};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -58,7 +58,7 @@ impl<M: CoordinatorMachine> CoordinatorRuntime<M> {
             }
             shard
         };
-        tokio::spawn(shard.run(self.load_finished.clone()));
+        seam::spawn(shard.run(self.load_finished.clone()));
     }
 
     /// Drops the shard of `partition`, which this broker no longer leads as of `epoch`. Pending requests fail.

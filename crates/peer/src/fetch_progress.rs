@@ -8,6 +8,7 @@ use super::broker_connector::BrokerConnector;
 use super::message::{decode, encode};
 use super::service::reply;
 use bytes::Bytes;
+use common::seam;
 use common::types::{BrokerEpoch, BrokerId, TopicPartition, Uuid};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -48,7 +49,7 @@ impl FetchProgress {
             return;
         };
         let body = encode(self);
-        tokio::spawn(async move {
+        seam::spawn(async move {
             if let Err(error) = client.call(FETCH_PROGRESS, VERSION, &body, REPORT_TIMEOUT).await {
                 tracing::debug!(%error, "a progress report to a leader failed");
             }

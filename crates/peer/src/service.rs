@@ -286,7 +286,7 @@ fn run_concurrently<W>(work: W) -> impl Future<Output = Option<Bytes>> + use<W>
 where
     W: Future<Output = Option<Bytes>> + Send + 'static,
 {
-    tokio::spawn(work).map(|body| body.ok().flatten())
+    tokio::spawn(work.boxed()).map(|body| body.ok().flatten())
 }
 
 /// A frame with a flexible header (v1).

@@ -8,6 +8,7 @@ use tokio::sync::mpsc as tasks;
 
 use super::record::WalRecord;
 use super::wal::Wal;
+use crate::runtime::spawn;
 use crate::settings::{DiskExecutor, DiskPace};
 use crate::types::LogId;
 
@@ -62,7 +63,7 @@ impl WalWriter {
             }
             DiskExecutor::Paced(pace) => {
                 let (jobs, queue) = tasks::unbounded_channel();
-                tokio::spawn(journal.run_paced(queue, pace.clone()));
+                spawn(journal.run_paced(queue, pace.clone()));
                 Ok(WalWriter::Task(jobs))
             }
         }
