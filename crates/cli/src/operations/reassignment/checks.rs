@@ -95,8 +95,12 @@ async fn damage_if_known(
 ) -> Result<Option<NodeDamage>, CommandError> {
     let why = if cluster.brokers.contains_key(&node) {
         match NodeDamage::of(cluster, node).await {
-            Err(error) if error.is_outage() => error.to_string(),
-            damage => return Ok(Some(damage?)),
+            Ok(damage) => return Ok(Some(damage)),
+            Err(error @ ClientError::Malformed { .. }) => return Err(error.into()),
+            Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
+                return Err(error.into());
+            }
+            Err(error) => error.to_string(),
         }
     } else {
         "it is not serving clients".to_owned()
