@@ -3,7 +3,7 @@
 use super::error::ConsoleError;
 use cli::ConsoleClient;
 use client::{ConfigOwner, DescribedConfig};
-use config::{Scope, UpdateMode, Validator, ValueType, keys};
+use config::{Scope, TopicPolicy, UpdateMode, Validator, ValueType, keys};
 use serde::{Deserialize, Serialize};
 
 #[derive(Deserialize)]
@@ -39,6 +39,10 @@ pub async fn read(
         SettingsQuery::Group(name) => (ConfigOwner::Group, Scope::Group, name),
         SettingsQuery::Node(name) => (ConfigOwner::Node, Scope::Broker, name),
     };
+    let configs: Vec<DescribedConfig> =
+        cluster.configs(owner, &[name]).await?.into_iter().flat_map(|(_, configs)| configs).collect();
+    let values = configs.iter().filter_map(|config| Some((config.name.clone(), config.value.clone()?)));
+    let policy = TopicPolicy::of_values(&values.collect());
     let row = |config: DescribedConfig| {
         let (key, is_own) = (keys::find(scope, &config.name), config.source.is_own(owner, false));
         let default = if config.source.is_default() {
@@ -52,7 +56,7 @@ pub async fn read(
             is_own,
             is_secret: config.is_sensitive,
             is_read_only: scope == Scope::Broker && key.is_some_and(|key| key.mode == UpdateMode::ReadOnly),
-            description: key.map(|key| key.doc),
+            description: policy.why_ignored(&config.name).or(key.map(|key| key.doc)),
             choices: match key.map(|key| (key.kind, key.rule)) {
                 Some((ValueType::Bool, _)) => &["true", "false"],
                 Some((ValueType::Text, Validator::OneOf(words))) => words,
@@ -62,5 +66,5 @@ pub async fn read(
             value: config.value,
         }
     };
-    Ok(cluster.configs(owner, &[name]).await?.into_iter().flat_map(|(_, configs)| configs).map(row).collect())
+    Ok(configs.into_iter().map(row).collect())
 }

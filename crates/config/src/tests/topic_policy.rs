@@ -33,6 +33,13 @@ fn the_features_decide_which_retention_applies() {
 }
 
 #[test]
+fn a_queue_explains_that_it_ignores_retention() {
+    assert!(policy("drave.queue.groups=a").why_ignored("retention.ms").is_some());
+    assert_eq!(policy("drave.queue.groups=a").why_ignored("local.retention.ms"), None);
+    assert_eq!(policy("cleanup.policy=delete").why_ignored("retention.ms"), None);
+}
+
+#[test]
 fn unknown_values_set_no_limit() {
     for settings in
         ["", "retention.ms=5", "cleanup.policy=delete", "cleanup.policy=delete retention.ms=-60000"]

@@ -33,6 +33,14 @@ impl TopicPolicy {
         self.has(TopicFeature::Queue) || self.has(TopicFeature::Schedule)
     }
 
+    /// A remark for people, if this topic ignores the setting `key`.
+    pub fn why_ignored(&self, key: &str) -> Option<&'static str> {
+        let is_ignored = self.deletes_finished_records() && matches!(key, "retention.ms" | "retention.bytes");
+        is_ignored.then_some(
+            "Not in effect, because this topic keeps records until they are finished or delivered.",
+        )
+    }
+
     pub(super) fn with_retention(mut self, topic: &TopicConfig) -> TopicPolicy {
         if topic.cleanup.delete && !self.deletes_finished_records() {
             self.retention = RetentionLimits::new(topic.retention_ms, topic.retention_bytes);
