@@ -19,6 +19,7 @@ fn a_promoted_cluster_continues_where_the_source_has_stopped() {
     new.refused(&format!("mirror create m --from-bootstrap {}", old.address), "--yes");
     new.follow(&old);
     new.await_copy(&old, "orders");
+    new.await_text("topic show orders -o json", "mirror_source");
     assert!(new.run("drave", &["produce", "orders"], "a\n").failed().contains("read-only mirror"));
     for command in ["topic empty orders --yes", "topic set orders --partitions 5", "mirror delete m"] {
         new.refused(command, "read-only");

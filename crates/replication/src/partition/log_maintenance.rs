@@ -228,7 +228,7 @@ impl DirMaintenance {
         files.retain(|file| self.outdated.contains(file.name()));
         if !files.is_empty() && self.write(&files) {
             self.outdated.retain(|name| files.iter().all(|file| file.name() != *name));
-            self.table.start_reasons().store(&self.dir, &self.replicas());
+            self.table.start_reasons().store(&self.table, &self.dir, &self.replicas());
         }
     }
 
@@ -358,7 +358,7 @@ pub(super) fn close(table: &PartitionTable, dir: &DirHandle, broker_epoch: Broke
         return;
     }
     let written = checkpoint::write(table, dir, checkpoint::ALL);
-    table.start_reasons().store(dir, &replicas);
+    table.start_reasons().store(table, dir, &replicas);
     let marked =
         if is_clean { written.and_then(|()| dir.mark_clean_shutdown(broker_epoch.0)) } else { written };
     if let Err(error) = marked {

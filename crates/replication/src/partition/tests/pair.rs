@@ -2,6 +2,7 @@
 
 use super::trio::DecidedPartition;
 use super::*;
+use crate::partition::deletion::DeletionReason;
 use crate::partition::replica::{FetchedAt, FollowerRead, FollowerReadResult, LeaderOffsets};
 use crate::partition::truncation;
 use metadata::change::BrokerFencingChanged;
@@ -69,6 +70,7 @@ fn a_follower_reports_its_log_start_only_when_durable() {
     let replica = life.replica(TOPIC);
     assert_eq!(log_start_after_fetch(&replica, 0), (0, true));
     assert_eq!(log_start_after_fetch(&replica, 2), (0, false));
+    assert_eq!(replica.start_reason(2), Some(DeletionReason::LeaderStart));
     replica.sync().unwrap();
     checkpoint::write_starts(&life.table, std::slice::from_ref(&replica));
     let position = replica.position(LeaderEpoch(0)).unwrap();
@@ -169,6 +171,7 @@ fn records_appended_after_truncating_below_the_log_start_survive_a_crash() {
     checkpoint::write_starts(&life.table, std::slice::from_ref(&replica));
     let asked = FetchedAt { epoch: LeaderEpoch(0), offset: 2 };
     assert_eq!(truncation::truncate_by_epoch(&life.table, &replica, asked, LeaderEpoch(0), 1, NOW), Ok(1));
+    assert_eq!(replica.start_reason(1), None);
     append(1, 1, 1);
     append(2, 2, 2);
     let position = replica.position(LeaderEpoch(0)).unwrap();
@@ -185,6 +188,7 @@ fn followers_below_the_leaders_first_epoch_restart_at_its_log_start() {
     let replica = life.replica(TOPIC);
     truncation::restart_at(&life.table, &replica, FetchedAt { epoch: LeaderEpoch(0), offset: 0 }, 95, NOW)
         .unwrap();
+    assert_eq!(replica.start_reason(95), Some(DeletionReason::BehindLeader));
     life.reconciler.reconcile(led_by(1, 4, &[]), NOW);
     replica.append(LeaderAppend { records: record("a"), acks: Acks::Leader }, NOW).unwrap();
     let diverging = |offset, last_epoch| {

@@ -7,6 +7,7 @@ mod reattach;
 use super::fetch::{Follower, act, ask, values};
 use super::trio::DecidedPartition;
 use super::*;
+use crate::partition::deletion::DeletionReason;
 use crate::partition::replica::{BatchSelection, ReadRecords, TransactionMarker};
 use crate::partition::tiering::TieringTask;
 use common::seam::bucket::Bucket;
@@ -312,6 +313,7 @@ async fn retention_raises_the_log_start_an_hour_before_it_deletes_objects() {
     leader.learn(1, 0, "retention.bytes=200");
     leader.tier().await.unwrap();
     assert_eq!((head(&bucket).log_start, segments(&bucket).len()), (2, 3));
+    assert_eq!(leader.replica.start_reason(2), Some(DeletionReason::TieredRetentionSize));
     sleep(HOUR).await;
     leader.tier().await.unwrap();
     assert_eq!(segments(&bucket).len(), 2);
@@ -319,6 +321,7 @@ async fn retention_raises_the_log_start_an_hour_before_it_deletes_objects() {
     follower.learn(2, 1, "");
     follower.tier().await.unwrap();
     assert_eq!(follower.consume().await.unwrap(), "cdef", "the head tells a new leader of the deletion");
+    assert_eq!(follower.replica.start_reason(2), Some(DeletionReason::RemoteStart));
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,6 +5,7 @@
 
 use super::DeletionReason;
 use crate::partition::replica::Replica;
+use crate::partition::table::PartitionTable;
 use common::types::{Offset, Uuid};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,11 +21,13 @@ impl Replica {
         self.start_reason.lock().filter(|(offset, _)| *offset == start && start > 0).map(|(_, reason)| reason)
     }
 
-    /// Counts a deletion, and notes its reason if it has moved the log start offset.
+    /// Counts a deletion, and notes its reason if it has raised the log start offset.
     pub(super) fn record_deletion(&self, reason: DeletionReason, old_start: Offset, log: &LogWriter) {
         reason.count();
-        if log.log_start_offset() != old_start {
-            *self.start_reason.lock() = Some((log.log_start_offset(), reason));
+        let start = log.log_start_offset();
+        if start != old_start {
+            // A truncation that lowers the start has not deleted the records before it.
+            *self.start_reason.lock() = (start > old_start).then_some((start, reason));
         }
     }
 }
@@ -59,14 +62,26 @@ impl StartReasons {
     }
 
     /// Writes the reasons of `replicas`, which are all those in `dir`, if any has changed. Blocks.
-    pub(in crate::partition) fn store(&self, dir: &DirHandle, replicas: &[Arc<Replica>]) {
+    pub(in crate::partition) fn store(
+        &self,
+        table: &PartitionTable,
+        dir: &DirHandle,
+        replicas: &[Arc<Replica>],
+    ) {
         let row = |replica: &Arc<Replica>| {
             let (id, (start, reason)) = (replica.id(), (*replica.start_reason.lock())?);
             Some(((id.topic, id.partition), (start, reason.name().to_owned())))
         };
         let stored = self.of(dir);
         let mut stored = stored.lock();
-        let rows: StartReasonRows = replicas.iter().filter_map(row).collect();
+        let mut rows: StartReasonRows = replicas.iter().filter_map(row).collect();
+        // An offline log needs its row when it is opened again.
+        for (at, _) in table.offline() {
+            let key = (at.topic, at.partition);
+            if let Some(kept) = stored.get(&key) {
+                rows.entry(key).or_insert_with(|| kept.clone());
+            }
+        }
         if rows == *stored {
             return;
         }
