@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::runtime::spawn;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -83,7 +82,7 @@ mod tests {
         let heartbeats = LeaderHeartbeats::new(ms(100));
         let since = Instant::now();
         let leader = heartbeats.clone();
-        spawn(async move {
+        tokio::spawn(async move {
             for time in times {
                 sleep_until(since + ms(*time)).await;
                 leader.note();
