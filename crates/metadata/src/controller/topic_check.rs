@@ -14,6 +14,7 @@ use config::{
 };
 use std::collections::BTreeSet;
 
+const DEFAULT_CLEANUP: &str = "log.cleanup.policy";
 static NO_VALUES: Overrides = Overrides::new();
 
 /// The state of a topic before a command.
@@ -107,18 +108,34 @@ struct TopicChange<'a> {
 
 impl TopicChange<'_> {
     fn check_settings(&self) -> ItemResult<()> {
-        let TopicChange { topic, image, config, .. } = *self;
-        let defaults = config.layers_with(&values_of(image, &ConfigResource::all_brokers()), &NO_VALUES);
-        let [old, new] = [self.present, self.after].map(|own| TopicConfig::inherit(&defaults, own));
-        let accepted =
-            if self.is_restore { TopicPolicy::of_values(self.after) } else { TopicPolicy::of(&old) };
-        if let Some(pair) = TopicPolicy::of(&new).named(topic).new_conflict(&accepted.named(topic)) {
-            return Err(self.advise(self.refusal(pair, None), "remove compact from log.cleanup.policy"));
+        let TopicChange { image, config, .. } = *self;
+        let all = values_of(image, &ConfigResource::all_brokers());
+        let on_broker = |values: &Overrides| {
+            let defaults = config.layers_with(&all, values);
+            [self.present, self.after].map(|own| TopicConfig::inherit(&defaults, own))
+        };
+        let [old, new] = on_broker(&NO_VALUES);
+        self.check_pairs(&old, &new)?;
+        // Compaction is the only feature that a topic can inherit from a broker.
+        for values in image.configs.brokers().filter(|values| values.contains_key(DEFAULT_CLEANUP)) {
+            let [old, new] = on_broker(values);
+            self.check_pairs(&old, &new)?;
         }
         tiering::check_switch(&old, &new, image, config)
             .map_err(|error| self.advise(error, "configure the object store"))?;
         let conflict = LimitConflict::find_new(&old, &new).filter(|_| !self.is_restore);
         conflict.map_or(Ok(()), |conflict| Err(invalid(conflict)))
+    }
+
+    fn check_pairs(&self, old: &TopicConfig, new: &TopicConfig) -> ItemResult<()> {
+        let accepted =
+            if self.is_restore { TopicPolicy::of_values(self.after) } else { TopicPolicy::of(old) };
+        match TopicPolicy::of(new).named(self.topic).new_conflict(&accepted.named(self.topic)) {
+            Some(pair) => {
+                Err(self.advise(self.refusal(pair, None), "remove compact from log.cleanup.policy"))
+            }
+            None => Ok(()),
+        }
     }
 
     fn check_target(&self) -> ItemResult<()> {
@@ -161,8 +178,7 @@ impl TopicChange<'_> {
         if has_format_4(self.image) || inherits(self.present) || !inherits(self.after) {
             return Ok(());
         }
-        let brokers = self.image.configs.iter().filter(|(resource, _)| resource.kind == ResourceKind::Broker);
-        let mut defaults = brokers.filter_map(|(_, values)| values.get("log.cleanup.policy"));
+        let mut defaults = self.image.configs.brokers().filter_map(|values| values.get(DEFAULT_CLEANUP));
         if !defaults.any(|policy| policy.contains("compact"))
             && !TopicConfig::resolve(self.config, &NO_VALUES).cleanup.compact
         {

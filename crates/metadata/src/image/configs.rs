@@ -74,6 +74,14 @@ impl ConfigsImage {
         groups.map(|(resource, values)| (resource.name.as_str(), &**values))
     }
 
+    /// The dynamic values of all brokers together, and of each broker that has its own.
+    pub fn brokers(&self) -> impl Iterator<Item = &BTreeMap<String, String>> {
+        let following = self.0.range(ConfigResource::all_brokers()..);
+        following
+            .take_while(|(resource, _)| resource.kind == ResourceKind::Broker)
+            .map(|(_, values)| &**values)
+    }
+
     pub(super) fn set(&mut self, change: &ConfigSet) {
         let key = change.key.clone();
         let value = change.value.clone();

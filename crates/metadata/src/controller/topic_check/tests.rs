@@ -299,6 +299,15 @@ fn a_default_is_refused_only_if_a_topic_would_inherit_a_conflict() {
 }
 
 #[test]
+fn a_new_topic_inherits_no_conflict_from_a_single_broker() {
+    let mut cluster = Cluster::new();
+    cluster.set(ConfigResource::broker(config::BrokerId(1)), values(COMPACT_BY_DEFAULT)).unwrap();
+    let suspended = "remote.storage.enable=true remote.log.copy.disable=true";
+    assert!(cluster.create(cluster.topic, values(suspended)).is_err());
+    cluster.create(cluster.topic, values(&format!("{suspended} cleanup.policy=delete"))).unwrap();
+}
+
+#[test]
 fn a_lower_default_retention_blocks_nothing() {
     let mut cluster = Cluster::new();
     cluster.create(cluster.topic, values("remote.storage.enable=true local.retention.ms=5000")).unwrap();
