@@ -100,6 +100,7 @@ impl SchemaRegistry {
                     .warning(),
             );
         }
+        found.extend(exhausted_ids(status.totals.max_id));
         found.extend(topic_problem(&self.broker, &image));
         found.extend(missing_protection(&image));
         found
@@ -118,6 +119,12 @@ fn outage(cause: ErrorCode) -> Problem {
         ),
     };
     Problem::new(summary, "only known schemas are served and accepted", remedy).topic(SCHEMAS_TOPIC)
+}
+
+fn exhausted_ids(max_id: i32) -> Option<Problem> {
+    let summary = "the schema registry has used its highest id";
+    let remedy = "register further schemas in import mode, with ids that were never used";
+    (max_id == i32::MAX).then(|| Problem::new(summary, NO_REGISTRATIONS, remedy))
 }
 
 pub(super) fn topic_problem(broker: &LocalBroker, image: &MetadataImage) -> Option<Problem> {

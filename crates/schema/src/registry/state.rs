@@ -53,6 +53,8 @@ pub struct RegistryTotals {
     pub first_skipped_offset: Option<i64>,
     /// The global mode refuses ordinary registrations.
     pub is_closed: bool,
+    /// The highest id that was ever used. New schemas take the next one.
+    pub max_id: i32,
 }
 
 impl RegistryState {
@@ -200,6 +202,7 @@ impl RegistryState {
             schemas: self.schemas.len(),
             skipped: self.skipped.len(),
             first_skipped_offset: self.skipped.values().min().copied(),
+            max_id: self.max_id,
             is_closed: self
                 .settings(MODE, None)
                 .and_then(|it| it.get("mode"))
