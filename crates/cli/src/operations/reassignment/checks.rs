@@ -105,7 +105,10 @@ async fn damage_if_known(
     } else {
         "it is not serving clients".to_owned()
     };
-    screen.warn(format!("warning: node {node} cannot be checked for damaged replicas: {why}"))?;
+    screen.warn(format!(
+        "warning: node {node} cannot be checked for damaged replicas, so the move may delete the only intact \
+         copy: {why}"
+    ))?;
     Ok(None)
 }
 
