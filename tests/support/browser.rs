@@ -5,8 +5,10 @@ use super::process::{Running, hang_limit, poll, require};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Error, Read, Result, Write};
 use std::net::TcpStream;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use storage::disk::fault::Errno;
+use storage::disk::sandbox::{Call, refuse};
 use tempfile::TempDir;
 
 const PROGRAM: &str = "/usr/bin/chromium";
@@ -26,14 +28,24 @@ pub struct Browser {
     files: TempDir,
 }
 
+/// Chromium aborts its requests when any network interface changes, as when a container starts. Without netlink
+/// sockets it does not notice that.
+fn start_driver(port: u16, log: &Path) -> Running {
+    let start = || {
+        // Without seccomp filters, the tests still work on a machine whose interfaces do not change.
+        let _ = refuse(&[(Call::NETLINK_SOCKET, Errno::AFNOSUPPORT)]);
+        Running::start(Command::new("chromedriver").arg(format!("--port={port}")), log)
+    };
+    // The filter applies to this thread and the processes that it starts.
+    std::thread::scope(|scope| scope.spawn(start).join().unwrap())
+}
+
 impl Browser {
     pub fn start() -> Browser {
         require(&[PROGRAM, "chromedriver"]);
         let port = Port::reserve();
         let files = tempfile::tempdir().unwrap();
-        let mut driver = Command::new("chromedriver");
-        driver.arg(format!("--port={}", port.number()));
-        let driver = Running::start(&mut driver, &files.path().join("driver.log"));
+        let driver = start_driver(port.number(), &files.path().join("driver.log"));
         let mut browser = Browser { port, session: String::new(), _driver: driver, files };
         let profile = format!("--user-data-dir={}", browser.files.path().join("profile").display());
         let options = json!({

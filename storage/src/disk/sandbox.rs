@@ -29,6 +29,7 @@ impl Call {
     /// Locks of an open file description.
     pub const LOCK_DESCRIPTION: Call = Call::all(libc::SYS_fcntl).with_argument(1, libc::F_OFD_SETLK);
     pub const MINCORE: Call = Call::all(libc::SYS_mincore);
+    pub const NETLINK_SOCKET: Call = Call::all(libc::SYS_socket).with_argument(0, libc::AF_NETLINK);
     pub const NON_BLOCKING_READ: Call = Call::PREADV2.with_argument(5, libc::RWF_NOWAIT);
     pub const PREADV2: Call = Call::all(libc::SYS_preadv2);
     pub const PWRITEV: Call = Call::all(libc::SYS_pwritev);
