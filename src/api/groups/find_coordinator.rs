@@ -1,7 +1,7 @@
 //! FindCoordinator: the broker that coordinates a group, a transactional id or a share partition.
 
 use crate::api::authorizer::Resource;
-use crate::api::context::Context;
+use crate::api::context::{BrokerContext, Context};
 use crate::api::metadata::leaders_elected;
 use crate::api::request_merge::first_of_each;
 use crate::api::{Api, ApiReply, Handled, auto_create};
@@ -145,10 +145,15 @@ pub(super) async fn loaded(cx: &Context, group: &str) {
             // If this fails, so does the request.
             let _ = catch_up(&cx.node.metadata).await;
         }
-        if cx.image().topics.coordinator_of(OFFSETS_TOPIC, group) == Some(cx.node.id) {
-            cx.node.services.groups.wait_until_loaded(group, LOAD_TIMEOUT).await;
-        }
+        loaded_if_elected(&cx.node, group).await;
     };
     // After the timeout the request gets the error of a coordinator that is still loading.
     let _ = timeout(LOAD_TIMEOUT, loaded).await;
+}
+
+/// Like [`loaded`], without asking the controller. FindCoordinator names this broker before it has taken its role.
+pub(super) async fn loaded_if_elected(node: &BrokerContext, group: &str) {
+    if node.metadata.image().topics.coordinator_of(OFFSETS_TOPIC, group) == Some(node.id) {
+        node.services.groups.wait_until_loaded(group, LOAD_TIMEOUT).await;
+    }
 }

@@ -1,6 +1,7 @@
 //! OffsetCommit, OffsetFetch and OffsetDelete.
 
 use super::displaced_offsets::with_displaced;
+use super::find_coordinator::loaded_if_elected;
 use super::history::{read_history, with_history};
 use super::leadership::read_as_coordinator;
 use super::offset_topic_ids::RequestedIds;
@@ -309,6 +310,7 @@ fn no_offset(partition: i32, error: Option<ErrorCode>) -> FetchedOffset {
 }
 
 async fn fetch_one(node: Arc<BrokerContext>, fetch: FetchOffsets) -> (FetchOffsets, FetchOffsetsReply) {
+    loaded_if_elected(&node, &fetch.group).await;
     let reply = read_as_coordinator(&node, &fetch.group, node.services.groups.fetch(fetch.clone())).await;
     let reply = without_recreated(reply, || node.metadata.image(), catch_up(&node.metadata)).await;
     let reply = with_displaced(&node, &fetch, reply).await;
