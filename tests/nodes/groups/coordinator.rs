@@ -1,8 +1,9 @@
 //! A group coordinator fails: its members stay in their generation, and the committed offsets survive.
 
 use crate::fixtures::admin::coordinator;
+use crate::support::broker::Broker;
 use crate::support::cluster::Cluster;
-use crate::support::process::poll;
+use crate::support::process::{poll, wait_until};
 use crate::support::wire::{Wire, text};
 use bytes::Bytes;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -13,7 +14,7 @@ use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, Of
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Longer than any acknowledgement takes, shorter than the failure detector's timeout.
 const READ_TIMEOUT: Duration = Duration::from_millis(500);
@@ -23,6 +24,19 @@ const GROUP: &str = "readers";
 const COORDINATOR_ERRORS: [i16; 3] = [14, 15, 16];
 const REBALANCE_IN_PROGRESS: i16 = 27;
 const COMMIT_VERSION: i16 = 8;
+
+/// librdkafka's `committed()` does not retry NOT_COORDINATOR.
+#[test]
+fn the_first_offset_fetch_waits_for_its_coordinator() {
+    const LOAD_TIMEOUT: Duration = Duration::from_secs(1);
+    let broker = Broker::start(&[]);
+    let mut wire = Wire::connect(&broker.address());
+    let find = FindCoordinatorRequest::default().with_key(text(GROUP));
+    wait_until("the group has a coordinator", || wire.call(3, &find).error_code == 0);
+    let sent = Instant::now();
+    let code = wire.call(7, &OffsetFetchRequest::default().with_group_id(group())).error_code;
+    assert!(code == 0 || sent.elapsed() >= LOAD_TIMEOUT, "error {code} without waiting");
+}
 
 #[test]
 fn members_and_committed_offsets_survive_their_coordinator() {
