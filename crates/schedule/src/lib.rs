@@ -38,6 +38,7 @@ mod record;
 mod state;
 #[cfg(test)]
 mod tests;
+mod window;
 
 pub use content::RecordContent;
 pub use deliveries::deliver;

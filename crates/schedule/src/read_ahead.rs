@@ -11,8 +11,8 @@ use super::host::ScheduleHost;
 use super::pending::PendingRecord;
 use super::record::DueRecord;
 use super::state::Schedule;
+use super::window::{ENTRY_BYTES, RecordWindow, WindowEntry, memory};
 use common::types::{ErrorCode, Offset};
-use std::collections::HashMap;
 use storage::batch::{CursorEntry, Record};
 use storage::sync::Mutex;
 
@@ -24,18 +24,13 @@ const READ_AMPLIFICATION: usize = 2;
 const MIN_WINDOW_BYTES: usize = MAX_COPY_BYTES;
 /// Records that are due later than this are not read ahead.
 const HORIZON_MS: i64 = 600_000;
-/// The approximate memory of a loaded record beside its content.
-const ENTRY_BYTES: usize = 200;
 
 /// The bytes that the partitions of a broker may still use for their windows.
 pub struct ReadAheadBudget(Mutex<usize>);
 
 pub(super) struct ReadAhead<'a, H: ScheduleHost> {
     host: &'a H,
-    /// `None` for a record that the log lacks.
-    loaded: HashMap<Offset, Option<Box<PendingRecord>>>,
-    /// The memory of `loaded`.
-    bytes: usize,
+    loaded: RecordWindow,
     /// The bytes that are taken from the budget.
     reserved: usize,
     /// The wanted size of the next window.
@@ -51,7 +46,7 @@ pub(super) struct ReadAhead<'a, H: ScheduleHost> {
 /// The outcome of [`load`].
 pub(super) struct Pass {
     /// The contents of the first wanted records.
-    records: Vec<Option<Box<PendingRecord>>>,
+    records: Vec<WindowEntry>,
     read_bytes: usize,
 }
 
@@ -65,8 +60,7 @@ impl<'a, H: ScheduleHost> ReadAhead<'a, H> {
     pub fn new(host: &'a H) -> ReadAhead<'a, H> {
         ReadAhead {
             host,
-            loaded: HashMap::new(),
-            bytes: 0,
+            loaded: RecordWindow::default(),
             reserved: 0,
             window_bytes: MIN_WINDOW_BYTES,
             record_bytes: ENTRY_BYTES,
@@ -82,13 +76,12 @@ impl<'a, H: ScheduleHost> ReadAhead<'a, H> {
         schedule: &Schedule,
         now_ms: i64,
     ) -> Result<(), ErrorCode> {
-        let ready = self.ready(due);
-        let ready_bytes: usize = ready.iter().map(|(_, record)| memory(*record)).sum();
-        if ready.len() == due.len() || ready_bytes >= MAX_COPY_BYTES {
+        let (ready, ready_bytes) = self.loaded.measure_ready(due);
+        if ready == due.len() || ready_bytes >= MAX_COPY_BYTES {
             return Ok(());
         }
-        let is_used_up = self.records_left <= ready.len() || self.misses_left == 0;
-        if is_used_up || self.bytes > self.reserved + 2 * MIN_WINDOW_BYTES {
+        let is_used_up = self.records_left <= ready || self.misses_left == 0;
+        if is_used_up || self.loaded.bytes() > self.reserved + 2 * MIN_WINDOW_BYTES {
             return self.next_window(schedule, now_ms).await;
         }
         let read_bytes = self.add(due, schedule.applied(), MAX_COPY_BYTES).await?;
@@ -98,13 +91,11 @@ impl<'a, H: ScheduleHost> ReadAhead<'a, H> {
 
     /// The due records up to the first one that is not loaded.
     pub fn ready(&self, due: &[DueRecord]) -> Vec<LoadedRecord<'_>> {
-        due.iter().map_while(|at| Some((*at, self.loaded.get(&at.offset)?.as_deref()))).collect()
+        self.loaded.ready(due)
     }
 
     pub fn remove(&mut self, done: &[DueRecord]) {
-        for record in done.iter().filter_map(|at| self.loaded.remove(&at.offset)) {
-            self.bytes -= memory(record.as_deref());
-        }
+        self.loaded.remove(done);
         self.records_left = self.records_left.saturating_sub(done.len());
     }
 
@@ -121,37 +112,23 @@ impl<'a, H: ScheduleHost> ReadAhead<'a, H> {
         let upcoming = schedule.upcoming(now_ms.saturating_add(HORIZON_MS));
         let window: Vec<_> = upcoming.take(1 + max_bytes / self.record_bytes).collect();
         // This also drops the records that were cancelled.
-        let mut previous = std::mem::take(&mut self.loaded);
-        self.bytes = 0;
-        for (offset, record) in window.iter().filter_map(|at| previous.remove_entry(&at.offset)) {
-            if self.bytes < max_bytes {
-                self.insert(offset, record);
-            }
-        }
-        drop(previous);
-        let room = max_bytes.saturating_sub(self.bytes).max(MAX_COPY_BYTES);
+        self.loaded.keep(&window, max_bytes);
+        let room = max_bytes.saturating_sub(self.loaded.bytes()).max(MAX_COPY_BYTES);
         let read_bytes = self.add(&window, schedule.applied(), room).await?;
-        self.reserve(self.bytes);
+        self.reserve(self.loaded.bytes());
         self.window_bytes = (read_bytes / READ_AMPLIFICATION).max(self.window_bytes / 2);
-        (self.records_left, self.misses_left) = (self.loaded.len(), read_bytes.max(self.bytes));
+        (self.records_left, self.misses_left) = (self.loaded.count(), read_bytes.max(self.loaded.bytes()));
         Ok(())
     }
 
     /// Loads the first missing ones of these records. Returns the bytes that were read.
     async fn add(&mut self, wanted: &[DueRecord], end: Offset, max_bytes: usize) -> Result<usize, ErrorCode> {
-        let missing: Vec<_> =
-            wanted.iter().copied().filter(|at| !self.loaded.contains_key(&at.offset)).collect();
+        let missing = self.loaded.missing(wanted);
         let Pass { records, read_bytes } = load(self.host, &missing, end, max_bytes).await?;
-        let (before, count) = (self.bytes, records.len());
-        self.loaded.reserve(count);
-        missing.iter().zip(records).for_each(|(at, record)| self.insert(at.offset, record));
-        self.record_bytes = (self.bytes - before).checked_div(count).unwrap_or(self.record_bytes);
+        let (before, count) = (self.loaded.bytes(), records.len());
+        self.loaded.fill(&missing, records);
+        self.record_bytes = (self.loaded.bytes() - before).checked_div(count).unwrap_or(self.record_bytes);
         Ok(read_bytes)
-    }
-
-    fn insert(&mut self, offset: Offset, record: Option<Box<PendingRecord>>) {
-        self.bytes += memory(record.as_deref());
-        self.loaded.insert(offset, record);
     }
 
     /// Adjusts the reservation to a window of this size, as far as the budget allows.
@@ -237,8 +214,4 @@ fn take_below<'a>(sorted: &mut &'a [(Offset, usize)], end: Offset) -> &'a [(Offs
     let (below, rest) = sorted.split_at(count);
     *sorted = rest;
     below
-}
-
-fn memory(record: Option<&PendingRecord>) -> usize {
-    ENTRY_BYTES + record.map_or(0, PendingRecord::size)
 }
