@@ -245,8 +245,7 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
                 return self.host.back_off(&reason).await;
             }
         };
-        let due: Vec<_> =
-            self.schedule.upcoming(now_ms).take(self.max_records.min(target.max_records)).collect();
+        let due = self.schedule.first_due(now_ms, self.max_records.min(target.max_records));
         self.read_ahead.prepare(&due, &self.schedule, now_ms).await?;
         let batch = RecordCopies::for_target(
             &self.read_ahead.ready(&due),

@@ -13,7 +13,7 @@ use super::record::DueRecord;
 use super::state::Schedule;
 use super::window::{ENTRY_BYTES, RecordWindow, WindowEntry, memory};
 use common::types::{ErrorCode, Offset};
-use storage::batch::{CursorEntry, Record};
+use storage::batch::{CursorEntry, Record, UnreadableBatch};
 use storage::sync::Mutex;
 
 /// Bytes per read. The wanted records may be far from each other.
@@ -47,6 +47,9 @@ pub(super) struct ReadAhead<'a, H: ScheduleHost> {
 pub(super) struct Pass {
     /// The contents of the first wanted records.
     records: Vec<WindowEntry>,
+    /// The memory of `records`, and its limit.
+    bytes: usize,
+    max_bytes: usize,
     read_bytes: usize,
 }
 
@@ -109,8 +112,7 @@ impl<'a, H: ScheduleHost> ReadAhead<'a, H> {
     async fn next_window(&mut self, schedule: &Schedule, now_ms: i64) -> Result<(), ErrorCode> {
         self.reserve(self.window_bytes);
         let max_bytes = MIN_WINDOW_BYTES + self.reserved;
-        let upcoming = schedule.upcoming(now_ms.saturating_add(HORIZON_MS));
-        let window: Vec<_> = upcoming.take(1 + max_bytes / self.record_bytes).collect();
+        let window = schedule.first_due(now_ms.saturating_add(HORIZON_MS), 1 + max_bytes / self.record_bytes);
         // This also drops the records that were cancelled.
         self.loaded.keep(&window, max_bytes);
         let room = max_bytes.saturating_sub(self.loaded.bytes()).max(MAX_COPY_BYTES);
@@ -124,7 +126,7 @@ impl<'a, H: ScheduleHost> ReadAhead<'a, H> {
     /// Loads the first missing ones of these records. Returns the bytes that were read.
     async fn add(&mut self, wanted: &[DueRecord], end: Offset, max_bytes: usize) -> Result<usize, ErrorCode> {
         let missing = self.loaded.missing(wanted);
-        let Pass { records, read_bytes } = load(self.host, &missing, end, max_bytes).await?;
+        let Pass { records, read_bytes, .. } = load(self.host, &missing, end, max_bytes).await?;
         let (before, count) = (self.loaded.bytes(), records.len());
         self.loaded.fill(&missing, records);
         self.record_bytes = (self.loaded.bytes() - before).checked_div(count).unwrap_or(self.record_bytes);
@@ -147,6 +149,43 @@ impl<H: ScheduleHost> Drop for ReadAhead<'_, H> {
 }
 
 impl Pass {
+    fn new(wanted: usize, max_bytes: usize) -> Pass {
+        Pass { records: vec![None; wanted], bytes: 0, max_bytes, read_bytes: 0 }
+    }
+
+    /// Keeps the wanted records of a batch, and drops those of the highest ranks if they do not fit.
+    fn visit(&mut self, entry: CursorEntry, mut wanted: &[(Offset, usize)]) -> Result<(), UnreadableBatch> {
+        let header = *entry.header();
+        self.read_bytes += header.size();
+        if wanted.is_empty() {
+            return Ok(());
+        }
+        let keep_wanted = |record: &Record<'_>| {
+            if let Some(&(offset, rank)) = take_below(&mut wanted, record.offset + 1).last()
+                && offset == record.offset
+                && let Some(slot) = self.records.get_mut(rank)
+                && let Some(content) = RecordContent::of(&header, record)
+            {
+                *slot = Some(Box::new(PendingRecord::of(&header, &content)));
+                self.bytes += memory(slot.as_deref());
+            }
+            while self.bytes > self.max_bytes && self.records.len() > 1 {
+                self.bytes -= self.records.pop().flatten().map_or(0, |last| memory(Some(&last)));
+            }
+            !wanted.is_empty()
+        };
+        let size = match entry {
+            // Control batches hold the copies of old and rejected records.
+            CursorEntry::Records(batch) | CursorEntry::Control(batch) => batch.visit_while(keep_wanted)?,
+            // Only committed records wait.
+            CursorEntry::Aborted(_) | CursorEntry::Marker(..) => return Ok(()),
+            CursorEntry::Unreadable(batch) => return Err(batch),
+        };
+        // In the unit of the window, because the work of parsing grows with the number of records too.
+        self.read_bytes += size.saturating_sub(header.size()) + ENTRY_BYTES * header.count.max(0) as usize;
+        Ok(())
+    }
+
     pub fn loaded(&self, wanted: &[DueRecord]) -> Vec<LoadedRecord<'_>> {
         wanted.iter().copied().zip(self.records.iter().map(Option::as_deref)).collect()
     }
@@ -159,53 +198,27 @@ pub(super) async fn load<H: ScheduleHost>(
     end: Offset,
     max_bytes: usize,
 ) -> Result<Pass, ErrorCode> {
-    let mut by_offset: Vec<(Offset, usize)> = wanted.iter().map(|at| at.offset).zip(0..).collect();
-    by_offset.sort_unstable();
-    let mut pass = Pass { records: vec![None; wanted.len()], read_bytes: 0 };
-    let (mut rest, mut bytes) = (&by_offset[..], 0);
+    let by_offset = by_offset(wanted);
+    let (mut rest, mut pass) = (&by_offset[..], Pass::new(wanted.len(), max_bytes));
     while let Some(&(from, _)) = rest.iter().find(|(_, rank)| *rank < pass.records.len()) {
         for entry in read_entries(host, from, end, READ_BYTES).await? {
-            let header = *entry.header();
-            let mut in_batch = take_below(&mut rest, header.next_offset());
-            pass.read_bytes += header.size();
-            if in_batch.is_empty() {
-                continue;
-            }
-            let keep_wanted = |record: &Record<'_>| {
-                if let Some(&(offset, rank)) = take_below(&mut in_batch, record.offset + 1).last()
-                    && offset == record.offset
-                    && let Some(slot) = pass.records.get_mut(rank)
-                    && let Some(content) = RecordContent::of(&header, record)
-                {
-                    *slot = Some(Box::new(PendingRecord::of(&header, &content)));
-                    bytes += memory(slot.as_deref());
-                }
-                while bytes > max_bytes && pass.records.len() > 1 {
-                    bytes -= pass.records.pop().flatten().map_or(0, |last| memory(Some(&last)));
-                }
-                !in_batch.is_empty()
-            };
-            let visited = match entry {
-                // Control batches hold the copies of old and rejected records.
-                CursorEntry::Records(batch) | CursorEntry::Control(batch) => batch.visit_while(keep_wanted),
-                // Only committed records wait.
-                CursorEntry::Aborted(_) | CursorEntry::Marker(..) => continue,
-                CursorEntry::Unreadable(batch) => Err(batch),
-            };
-            match visited {
-                // In the unit of the window, because the work of parsing grows with the number of records too.
-                Ok(size) => {
-                    pass.read_bytes +=
-                        size.saturating_sub(header.size()) + ENTRY_BYTES * header.count.max(0) as usize
-                }
+            let in_batch = take_below(&mut rest, entry.header().next_offset());
+            if let Err(batch) = pass.visit(entry, in_batch) {
                 // Its records count as missing, as they would for the next leader.
-                Err(batch) => log_unreadable(host, &batch),
+                log_unreadable(host, &batch);
             }
         }
         // The log may lack this record.
         take_below(&mut rest, from + 1);
     }
     Ok(pass)
+}
+
+/// The offsets in ascending order, each with its rank among the wanted records.
+fn by_offset(wanted: &[DueRecord]) -> Vec<(Offset, usize)> {
+    let mut sorted: Vec<(Offset, usize)> = wanted.iter().map(|at| at.offset).zip(0..).collect();
+    sorted.sort_unstable();
+    sorted
 }
 
 /// Splits off the leading entries with an offset below `end`.

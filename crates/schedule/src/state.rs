@@ -201,6 +201,11 @@ impl Schedule {
         self.late.values().chain(due).copied()
     }
 
+    /// At most `count` of the [upcoming](Self::upcoming) records.
+    pub(super) fn first_due(&self, until_ms: i64, count: usize) -> Vec<DueRecord> {
+        self.upcoming(until_ms).take(count).collect()
+    }
+
     /// The clock was set back, perhaps by a change of leader. Records that were admitted since the last delivery wait
     /// until they are due by this clock.
     fn set_back(&mut self, now_ms: i64) {
