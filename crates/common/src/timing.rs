@@ -9,7 +9,7 @@ mod rules;
 mod tests;
 mod text;
 
-pub use rules::{RecordFault, TargetRules, TimingError, TimingRules, max_encoded_size};
+pub use rules::{RecordFault, TargetRules, TimingError, TimingRules, max_encoded_size, max_header_size};
 
 use std::str::FromStr;
 use std::time::Duration;

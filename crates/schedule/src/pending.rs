@@ -2,8 +2,8 @@
 
 use super::content::RecordContent;
 use super::record::DueRecord;
-use common::timing::{DELIVER_AT, is_due_header, max_encoded_size};
-use storage::batch::{BatchHeader, Header};
+use common::timing::{DELIVER_AT, is_due_header, max_encoded_size, max_header_size};
+use storage::batch::{BatchHeader, Header, Record};
 use storage::compress::Codec;
 
 /// The due time of a record that is set aside.
@@ -42,16 +42,36 @@ pub struct SetAsideRecord {
 
 impl PendingRecord {
     pub fn of(batch: &BatchHeader, content: &RecordContent<'_>) -> PendingRecord {
-        let headers = content.headers.iter().filter(|(name, _)| !is_due_header(name));
-        let removed = content.headers.iter().copied().filter(|(name, _)| is_due_header(name));
-        PendingRecord {
-            timestamp: content.timestamp,
-            removed_bytes: max_encoded_size(None, None, removed),
-            codec: batch.attributes.codec().unwrap_or_default(),
-            key: content.key.map(<[u8]>::to_vec),
-            value: content.value.map(<[u8]>::to_vec),
-            headers: headers.map(|(name, value)| (name.to_vec(), value.map(<[u8]>::to_vec))).collect(),
+        let headers = content.headers.iter().copied();
+        PendingRecord::new(batch, content.timestamp, content.key, content.value, headers)
+    }
+
+    /// `None` for a control record that is no copy.
+    pub(super) fn in_batch(batch: &BatchHeader, record: &Record<'_>) -> Option<PendingRecord> {
+        if batch.attributes.is_control() {
+            return Some(PendingRecord::of(batch, &RecordContent::of(batch, record)?));
         }
+        Some(PendingRecord::new(batch, record.timestamp, record.key, record.value, record.headers))
+    }
+
+    fn new<'a>(
+        batch: &BatchHeader,
+        timestamp: i64,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        stored_headers: impl Iterator<Item = Header<'a>>,
+    ) -> PendingRecord {
+        let (mut headers, mut removed_bytes) = (vec![], max_encoded_size(None, None, std::iter::empty()));
+        for (name, value) in stored_headers {
+            if is_due_header(name) {
+                removed_bytes += max_header_size((name, value));
+            } else {
+                headers.push((name.to_vec(), value.map(<[u8]>::to_vec)));
+            }
+        }
+        let (key, value) = (key.map(<[u8]>::to_vec), value.map(<[u8]>::to_vec));
+        let codec = batch.attributes.codec().unwrap_or_default();
+        PendingRecord { timestamp, codec, key, value, headers, removed_bytes }
     }
 
     pub fn headers(&self) -> impl Iterator<Item = Header<'_>> + Clone {

@@ -4,7 +4,6 @@
 //! therefore loads a window of the next records. The window grows with the bytes that the last pass had to read, so a
 //! backlog takes a few passes whatever its order, and one in sorted order needs hardly any memory.
 
-use super::content::RecordContent;
 use super::copies::{LoadedRecord, MAX_COPY_BYTES};
 use super::deliveries::{log_unreadable, read_entries};
 use super::host::ScheduleHost;
@@ -164,9 +163,9 @@ impl Pass {
             if let Some(&(offset, rank)) = take_below(&mut wanted, record.offset + 1).last()
                 && offset == record.offset
                 && let Some(slot) = self.records.get_mut(rank)
-                && let Some(content) = RecordContent::of(&header, record)
+                && let Some(pending) = PendingRecord::in_batch(&header, record)
             {
-                *slot = Some(Box::new(PendingRecord::of(&header, &content)));
+                *slot = Some(Box::new(pending));
                 self.bytes += memory(slot.as_deref());
             }
             while self.bytes > self.max_bytes && self.records.len() > 1 {

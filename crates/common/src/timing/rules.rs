@@ -197,8 +197,13 @@ pub fn max_encoded_size<'a>(
     headers: impl Iterator<Item = Header<'a>>,
 ) -> usize {
     let len = |part: Option<&[u8]>| part.map_or(0, <[u8]>::len);
-    let headers: usize = headers.map(|(name, value)| OVERHEAD + name.len() + len(value)).sum();
-    OVERHEAD + len(key) + len(value) + headers
+    OVERHEAD + len(key) + len(value) + headers.map(max_header_size).sum::<usize>()
+}
+
+/// A header's part of [`max_encoded_size`].
+#[inline]
+pub fn max_header_size((name, value): Header<'_>) -> usize {
+    OVERHEAD + name.len() + value.map_or(0, <[u8]>::len)
 }
 
 /// Parses the last header with one of `names`. `None` if the record has that meaning when it is stored unchanged.
