@@ -275,9 +275,8 @@ impl Schedule {
     /// Removes delivered records. `keys` are those of them with a key.
     pub fn delivered(&mut self, after: Delivered, keys: &[(KeyHash, DueRecord)]) {
         self.late = self.late.split_off(&after.admitted);
-        while self.waiting.first().is_some_and(|first| *first <= after.due) {
-            self.waiting.pop_first();
-        }
+        self.waiting = self.waiting.split_off(&after.due);
+        self.waiting.remove(&after.due);
         keys.iter().for_each(|key| _ = self.keys.remove(key));
         self.delivered = after;
         self.ahead.retain(|ahead| ahead.due > after.due);
