@@ -25,6 +25,7 @@ pub const TTL: &[u8] = b"drave.ttl.ms";
 /// The headers that set the due time, in their order of precedence in a stored record.
 const DUE_HEADERS: &[&[u8]] = &[DELIVER_AT, DELAY];
 
+#[inline]
 pub fn is_due_header(name: &[u8]) -> bool {
     DUE_HEADERS.contains(&name)
 }

@@ -142,6 +142,7 @@ impl<'a> Source for Slice<'a> {
         Ok(*first)
     }
 
+    #[inline]
     fn take(&mut self, len: usize) -> Result<&'a [u8], RecordError> {
         let (taken, rest) = self.0.split_at_checked(len).ok_or(RecordError::Short)?;
         self.0 = rest;
@@ -257,6 +258,7 @@ pub struct Iter<'a> {
 impl<'a> Iterator for Iter<'a> {
     type Item = Result<Record<'a>, RecordError>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         let left = self.left.take()?;
         let item = match left {
@@ -271,6 +273,7 @@ impl<'a> Iterator for Iter<'a> {
 }
 
 impl<'a> Iter<'a> {
+    #[inline]
     fn record(&mut self) -> Result<Record<'a>, RecordError> {
         let mut source = Slice(self.rest);
         let len = count(&mut source)?;
