@@ -99,6 +99,11 @@ impl RecordCopies {
         self.count
     }
 
+    /// The bytes of the records, uncompressed.
+    pub fn size(&self) -> usize {
+        self.batch.len()
+    }
+
     /// The batch of a producer.
     pub fn produced(&self, producer_id: i64, sequence: i32) -> Result<Prepared, BuildError> {
         self.batch.clone().producer(producer(producer_id, sequence)).finish()

@@ -5,18 +5,17 @@ use super::host::{ScheduleHost, ScheduleMode, ScheduleStats, TargetError};
 use super::pending::{PendingRecord, SetAsideRecord};
 use super::progress::{PendingBatch, ScheduleProgress};
 use super::read_ahead::{ReadAhead, load};
+use super::reads::{READ_BYTES, last_progress, log_unreadable, read_entries};
 use super::record::DueRecord;
 use super::state::Schedule;
 use common::types::{ErrorCode, Mono, Offset, TopicPartition, millis};
 use std::time::Duration;
-use storage::batch::{BatchCursor, CursorEntry, Prepared, UnreadableBatch, next_sequence};
+use storage::batch::{Prepared, next_sequence};
 
 /// The most records of a batch for the target, whatever the topic's setting is.
 const MAX_RECORDS: usize = 5_000;
-/// Bytes per read of new records.
-const READ_BYTES: u64 = 1 << 20;
-/// The first offsets from the end in which the last progress is looked for.
-const FIRST_SPAN: Offset = 1_000;
+/// The most batches between two reads of the log, which let other tasks run. Large ones count several times.
+const BATCHES_PER_READ: usize = 10;
 /// The longest wait while records are waiting. The wall clock may be set meanwhile.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 /// Between two deletions of records that are not needed any more.
@@ -62,6 +61,9 @@ struct Deliveries<'a, H: ScheduleHost> {
     /// The last progress in the log names a batch that the target may have. It must remain the last one.
     is_in_doubt: bool,
     delivered: u64,
+    /// The last step delivered a batch, and has not applied its progress record.
+    has_just_delivered: bool,
+    batches_since_read: usize,
 }
 
 /// Delivers the records of a partition until [`ScheduleMode::Ending`], or until this broker no longer leads it. All
@@ -96,6 +98,8 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
             is_outdated: false,
             is_in_doubt: false,
             delivered: 0,
+            has_just_delivered: false,
+            batches_since_read: 0,
         };
         if let Some(pending) = progress.pending {
             deliveries.apply_until(progress.applied).await?;
@@ -117,6 +121,7 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
         // Before the log is read: it then has every cancellation that was confirmed by this time.
         let now = self.host.now();
         let end = self.host.committed_end()?;
+        self.skip_own_progress(end);
         while self.apply_next(end).await? {
             if self.host.mode() == ScheduleMode::Ending {
                 return Ok(());
@@ -151,6 +156,14 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
         }
         let wait = until_due.map_or(CLEANUP_INTERVAL, |ms| millis(ms).min(MAX_WAIT));
         self.host.wait(self.schedule.applied(), wait).await
+    }
+
+    /// If only one record is new after a delivery, it is the progress of that delivery, and need not be read.
+    fn skip_own_progress(&mut self, end: Offset) {
+        let is_own = std::mem::take(&mut self.has_just_delivered) && end == self.schedule.applied() + 1;
+        if is_own && self.batches_since_read < BATCHES_PER_READ {
+            self.schedule.skip_progress();
+        }
     }
 
     /// Deletes the records before the first one that waits.
@@ -220,6 +233,7 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
             return Ok(false);
         }
         let entries = read_entries(self.host, self.schedule.applied(), end, READ_BYTES).await?;
+        self.batches_since_read = 0;
         let has_entries = !entries.is_empty();
         for entry in entries {
             self.has_changed |= !entry.header().attributes.is_control();
@@ -263,6 +277,8 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
         self.save(ScheduleProgress { pending: Some(pending), ..self.progress() }).await?;
         match self.send(&batch, &pending).await? {
             Sent::Delivered => {
+                self.has_just_delivered = true;
+                self.batches_since_read += 1 + batch.size() / (MAX_COPY_BYTES / BATCHES_PER_READ);
                 self.read_ahead.remove(covered);
                 self.max_records = (self.max_records * 2).min(MAX_RECORDS);
             }
@@ -387,46 +403,4 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
             || self.host.log_start() > self.needed_from
             || self.host.mode() != ScheduleMode::Delivering)
     }
-}
-
-/// The last progress in the log. `None` if nothing was delivered yet, or nothing since the last deletion.
-async fn last_progress<H: ScheduleHost>(host: &H) -> Result<Option<ScheduleProgress>, ErrorCode> {
-    let start = host.log_start();
-    let (mut end, mut span) = (host.committed_end()?, FIRST_SPAN);
-    while end > start {
-        let from = start.max(end - span);
-        let mut next = from;
-        let mut last = None;
-        while next < end {
-            let entries = read_entries(host, next, end, READ_BYTES).await?;
-            let Some(read) = entries.last().map(|entry| entry.header().next_offset()) else { break };
-            last = ScheduleProgress::last_in(&entries, |batch| log_unreadable(host, batch)).or(last);
-            next = read;
-        }
-        if last.is_some() {
-            return Ok(last);
-        }
-        (end, span) = (from, span * 8);
-    }
-    Ok(None)
-}
-
-pub(super) async fn read_entries(
-    host: &impl ScheduleHost,
-    from: Offset,
-    below: Offset,
-    max_bytes: u64,
-) -> Result<Vec<CursorEntry>, ErrorCode> {
-    let cursor = BatchCursor::over(host.read(from, below, max_bytes).await?, from);
-    cursor.collect::<Result<_, _>>().map_err(|error| {
-        tracing::error!(partition = %host.partition_name(), %error, "cannot read a schedule topic: run drave check");
-        ErrorCode::CorruptMessage
-    })
-}
-
-pub(super) fn log_unreadable(host: &impl ScheduleHost, batch: &UnreadableBatch) {
-    tracing::error!(
-        partition = %host.partition_name(), offset = batch.header.base_offset, error = %batch.error,
-        "a batch in a schedule topic is unreadable and cannot be delivered"
-    );
 }

@@ -34,6 +34,7 @@ mod host;
 mod pending;
 mod progress;
 mod read_ahead;
+mod reads;
 mod record;
 mod state;
 #[cfg(test)]

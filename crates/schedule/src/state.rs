@@ -131,6 +131,12 @@ impl Schedule {
         Ok(())
     }
 
+    /// Applies the next record of the log, which must be a progress without copies.
+    pub(super) fn skip_progress(&mut self) {
+        self.applied += 1;
+        self.copies = vec![];
+    }
+
     fn admit(&mut self, record: &ScheduledRecord, position: Offset) {
         if record.is_cancellation {
             return self.cancel(record);
