@@ -125,8 +125,9 @@ impl SegmentRead<'_> {
     /// The size limit for a read from byte `at`. A share consumer allows many megabytes and takes a few records, and a
     /// check of the page cache takes time for each page.
     fn useful_bytes(&self, at: u64) -> Result<u64, ScanError> {
-        let Wanted { last, max_bytes, verify, .. } = self.wanted;
-        let Some(last) = last.filter(|_| verify == Verify::UnlessTrusted) else { return Ok(max_bytes) };
+        let Wanted { last, max_bytes, .. } = self.wanted;
+        let is_near_end = self.view.len_of(self.nth) <= at + LOOKUP_BYTES;
+        let Some(last) = last.filter(|_| !is_near_end) else { return Ok(max_bytes) };
         Ok(self.segment.position_after(last)?.map_or(max_bytes, |end| max_bytes.min(end.saturating_sub(at))))
     }
 

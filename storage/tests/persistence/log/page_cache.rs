@@ -76,3 +76,19 @@ fn an_append_to_an_evicted_page_does_not_hide_damage() {
     cache(&disk, last);
     assert!(is_refused(&log, 0));
 }
+
+#[test]
+fn a_read_of_a_few_new_batches_verifies_those_that_were_evicted() {
+    let disk = FaultDisk::new(1);
+    create_dir_durably(&disk, "/logs".as_ref()).unwrap();
+    let env = env_on(Arc::new(disk.clone()));
+    let mut log = LogWriter::open(env, "/logs/t-0".into(), LogConfig::default(), CLEAN, at(0)).unwrap();
+    for _ in 0..2 * DAMAGED {
+        append(&mut log, batch(1, 10_000, 0), 0);
+    }
+    disk.cache_reads();
+    damage(&disk, DAMAGED as usize * batch(1, 10_000, 0).size() + 9_000);
+    let read = |first: Offset| log.reader().read_batches(first, first + 2, Offset::MAX, 50 << 20);
+    assert_eq!(Vec::from_iter(read(10).unwrap().batches.iter().map(|batch| batch.first)), [10, 11, 12]);
+    assert!(matches!(read(DAMAGED), Err(ReadError::Damaged(_))));
+}
