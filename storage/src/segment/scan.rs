@@ -58,6 +58,8 @@ pub(crate) struct Scan<'a> {
     buf: Vec<u8>,
     /// Position of `buf` in the file.
     buf_at: u64,
+    /// The size of the next read.
+    read_bytes: usize,
 }
 
 impl Segment {
@@ -69,7 +71,7 @@ impl Segment {
 impl Scan<'_> {
     /// For bytes that have just been found in the page cache, or that are not trusted. Others need [`Segment::scan`].
     pub fn new(file: Arc<dyn File>, at: u64, end: u64) -> Self {
-        Scan { file, segment: None, at, end, buf: Vec::new(), buf_at: at }
+        Scan { file, segment: None, at, end, buf: Vec::new(), buf_at: at, read_bytes: HEADER_READ_BYTES }
     }
 
     fn step(&mut self) -> Result<ScannedBatch, ScanError> {
@@ -82,6 +84,8 @@ impl Scan<'_> {
         }
         let found = ScannedBatch { at, header };
         self.at = found.end();
+        // Among large batches, a longer read would find no second header.
+        self.read_bytes = if header.size() >= HEADER_READ_BYTES { HEADER_LEN } else { HEADER_READ_BYTES };
         Ok(found)
     }
 
@@ -89,7 +93,7 @@ impl Scan<'_> {
     fn peek(&mut self) -> io::Result<&[u8]> {
         let want = (self.end - self.at).min(HEADER_LEN as u64);
         if self.at < self.buf_at || self.at + want > self.buf_at + self.buf.len() as u64 {
-            self.buf.resize((self.end - self.at).min(HEADER_READ_BYTES as u64) as usize, 0);
+            self.buf.resize((self.end - self.at).min(self.read_bytes as u64) as usize, 0);
             if let Some(segment) = self.segment {
                 segment.check_cached(&*self.file, self.at..self.at + self.buf.len() as u64);
             }
