@@ -4,16 +4,13 @@ use crate::api::{BrokerContext, ControllerContext};
 use common::problems::{self, Problem, id_list};
 use common::types::BrokerId;
 use config::HostPort;
+use metadata::MetadataImage;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use peer::MemberAddress;
 use std::collections::BTreeSet;
 
-/// Only the active controller reports these. Partitions are counted: one node can affect thousands.
-pub(super) fn availability(node: &ControllerContext) -> Vec<Problem> {
-    if !node.metadata.status().borrow().is_leader() {
-        return vec![];
-    }
-    let image = node.metadata.image();
+/// Partitions are counted: one node can affect thousands.
+pub(super) fn availability(image: &MetadataImage) -> Vec<Problem> {
     let fenced = image.brokers.iter().filter(|broker| broker.fenced);
     let mut found: Vec<_> = fenced.map(|broker| problems::missing_node(broker.id)).collect();
     let (mut offline, mut under_replicated) = (0, 0);
@@ -40,8 +37,7 @@ pub(super) fn availability(node: &ControllerContext) -> Vec<Problem> {
 }
 
 /// Topics with partitions that cannot elect a leader after a restore from backups.
-pub(super) fn waiting_restores(node: &ControllerContext) -> Vec<Problem> {
-    let image = node.metadata.image();
+pub(super) fn waiting_restores(image: &MetadataImage) -> Vec<Problem> {
     let problems = image.topics.iter().filter_map(|topic| {
         let mut missing = BTreeSet::new();
         for partition in topic.partitions().filter(|partition| partition.is_recovering()) {

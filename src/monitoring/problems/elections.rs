@@ -1,16 +1,16 @@
 //! Elections that wait for absent replicas, and the records that replicas have truncated.
 
-use crate::api::{BrokerContext, ControllerContext};
+use crate::api::BrokerContext;
 use common::problems::{Problem, id_list, shell_word};
 use common::types::{BrokerId, Uuid};
+use metadata::MetadataImage;
 use metadata::image::PartitionImage;
 use replication::partition::truncated::RETENTION;
 use std::collections::BTreeSet;
 use storage::log::{CopyState, TruncatedRange};
 
 /// Topics with offline partitions that an unclean election would bring back.
-pub(super) fn waiting(node: &ControllerContext) -> Vec<Problem> {
-    let image = node.metadata.image();
+pub(super) fn waiting(image: &MetadataImage) -> Vec<Problem> {
     let problems = image.topics.iter().filter_map(|topic| {
         let mut awaited = BTreeSet::new();
         for partition in

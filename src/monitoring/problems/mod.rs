@@ -6,6 +6,7 @@ mod cluster;
 mod damage;
 mod elections;
 mod node;
+mod per_image;
 mod replicas;
 mod stalls;
 mod tiering;
@@ -14,12 +15,17 @@ use crate::api::{BrokerContext, ControllerContext, Node};
 use crate::services::share_groups::share_stats;
 use crate::services::{balancer, mirror};
 use common::problems::{self, Problem};
+use metadata::MetadataImage;
+use per_image::PerImage;
 use stalls::Stalls;
 
 type Check<Context> = (&'static str, fn(&Context) -> Vec<Problem>);
 
+/// These visit every partition, so they run only after a change of the metadata.
+const IMAGE_CHECKS: &[Check<MetadataImage>] =
+    &[("election", elections::waiting), ("restore", cluster::waiting_restores)];
+
 const NODE_CHECKS: &[Check<ControllerContext>] = &[
-    (problems::AVAILABILITY, cluster::availability),
     ("address", cluster::duplicate_addresses),
     ("address", |node| node.quorum.address_problems(node.config.node_id)),
     ("certificate", access::rejected_trust_store),
@@ -27,11 +33,9 @@ const NODE_CHECKS: &[Check<ControllerContext>] = &[
     ("clock", clock::untrusted),
     ("connections", node::connection_limit),
     ("damage", |node| node.quorum.file_problems()),
-    ("election", elections::waiting),
     ("jwks", node::token_keys),
     ("quorum", cluster::no_controller),
     ("quorum", cluster::ignored_voters),
-    ("restore", cluster::waiting_restores),
     ("setting", node::contradictory_settings),
     ("setting", node::rejected_listener_settings),
 ];
@@ -71,6 +75,20 @@ pub(super) fn register(node: &Node) {
         let node = node.clone();
         registry.register(kind, Box::new(move || check(&node)));
     }
+    for &(kind, check) in IMAGE_CHECKS {
+        let (node, mut found) = (node.clone(), PerImage::<Problem>::default());
+        registry.register(kind, Box::new(move || found.get(&node.metadata.image(), check).to_vec()));
+    }
+    let (metadata, mut found) = (node.metadata.clone(), PerImage::<Problem>::default());
+    let availability = move || {
+        let is_active_controller = metadata.status().borrow().is_leader();
+        if is_active_controller {
+            found.get(&metadata.image(), cluster::availability).to_vec()
+        } else {
+            vec![]
+        }
+    };
+    registry.register(problems::AVAILABILITY, Box::new(availability));
     let Node::Broker(broker) = node else { return };
     for &(kind, check) in BROKER_CHECKS {
         let broker = broker.clone();

@@ -1,5 +1,6 @@
 //! Problems that show only over time: an offset that should advance, and does not.
 
+use super::per_image::PerImage;
 use crate::api::BrokerContext;
 use common::problems::Problem;
 use common::types::{Mono, Offset, TopicPartition};
@@ -14,9 +15,13 @@ type StallCheck = fn(&BrokerContext, &mut Stalls) -> Vec<Problem>;
 pub(super) const CHECKS: &[(&str, StallCheck)] =
     &[("transaction", hanging_transactions), ("follower", stalled_followers)];
 
-/// The watched offset of each partition, and the time from which it counts as stalled.
 #[derive(Default)]
-pub(super) struct Stalls(BTreeMap<TopicPartition, (Offset, Mono)>);
+pub(super) struct Stalls {
+    /// The watched offset of each partition, and the time from which it counts as stalled.
+    offsets: BTreeMap<TopicPartition, (Offset, Mono)>,
+    /// The partitions to watch, if the metadata determines them.
+    candidates: PerImage<TopicPartition>,
+}
 
 impl Stalls {
     /// Returns the offsets that every call has had for `limit`.
@@ -26,11 +31,11 @@ impl Stalls {
         now: Mono,
         limit: Duration,
     ) -> Vec<(TopicPartition, Offset)> {
-        let previous = std::mem::take(&mut self.0);
+        let previous = std::mem::take(&mut self.offsets);
         offsets.retain(|&(partition, offset)| {
             let unchanged = previous.get(&partition).filter(|(known, _)| *known == offset);
             let deadline = unchanged.map_or(now.plus(limit), |(_, deadline)| *deadline);
-            self.0.insert(partition, (offset, deadline));
+            self.offsets.insert(partition, (offset, deadline));
             now >= deadline
         });
         offsets
@@ -68,11 +73,15 @@ fn hanging_transactions(node: &BrokerContext, stalls: &mut Stalls) -> Vec<Proble
 /// Includes the new replicas of a reassignment.
 fn stalled_followers(node: &BrokerContext, stalls: &mut Stalls) -> Vec<Problem> {
     let image = node.metadata.image();
-    let behind = image.topics.hosted_by(node.id).filter_map(|(topic, partition)| {
-        let is_behind = partition.leader.is_some() && !partition.isr.contains(&node.id);
-        let id = is_behind.then_some(TopicPartition { topic: topic.id, partition: partition.index })?;
-        Some((id, node.replicas.get(id).ok()?.published_offsets().log_end))
+    let out_of_sync = stalls.candidates.get(&image, |image| {
+        let behind = image.topics.hosted_by(node.id).filter_map(|(topic, partition)| {
+            let is_behind = partition.leader.is_some() && !partition.isr.contains(&node.id);
+            is_behind.then_some(TopicPartition { topic: topic.id, partition: partition.index })
+        });
+        behind.collect()
     });
+    let log_end = |id: &TopicPartition| Some((*id, node.replicas.get(*id).ok()?.published_offsets().log_end));
+    let behind: Vec<_> = out_of_sync.iter().filter_map(log_end).collect();
     let problem = |(TopicPartition { topic, partition }, offset)| {
         let topic = &image.topics.by_id(topic)?.name;
         let problem = Problem::new(
@@ -82,7 +91,7 @@ fn stalled_followers(node: &BrokerContext, stalls: &mut Stalls) -> Vec<Problem> 
         );
         Some(problem.topic(topic))
     };
-    stalls.update(behind.collect(), node.clock.mono(), GRACE).into_iter().filter_map(problem).collect()
+    stalls.update(behind, node.clock.mono(), GRACE).into_iter().filter_map(problem).collect()
 }
 
 #[cfg(test)]
