@@ -44,7 +44,8 @@ pub(super) fn data_loss(node: &BrokerContext) -> Vec<Problem> {
 
 pub(super) fn too_few_replicas(node: &BrokerContext) -> Vec<Problem> {
     let image = node.metadata.image();
-    let minimums = node.replicas.all().into_iter().map(|replica| (replica.id().topic, replica.min_insync()));
+    let minimums =
+        node.replicas.one_per_topic().into_iter().map(|replica| (replica.id().topic, replica.min_insync()));
     let minimums: BTreeMap<_, _> = minimums.filter(|(_, minimum)| *minimum > 1).collect();
     let check = |(id, minimum)| below_minimum(&image, image.topics.by_id(id)?, minimum);
     minimums.into_iter().filter_map(check).collect()
@@ -129,8 +130,7 @@ pub(super) fn offline_replicas(node: &BrokerContext) -> Vec<Problem> {
 
 pub(super) fn log_faults(node: &BrokerContext) -> Vec<Problem> {
     let mut found = vec![];
-    let replicas = node.replicas.all();
-    for replica in &replicas {
+    for replica in node.replicas.with_possible_problems() {
         for (fault, error) in replica.faults() {
             let (action, consequence) = match fault {
                 LogFault::Compaction => ("compact", "the log keeps growing, and deleted keys remain"),
@@ -141,7 +141,9 @@ pub(super) fn log_faults(node: &BrokerContext) -> Vec<Problem> {
             found.push(Problem::new(summary, consequence, remedy).topic(replica.topic()));
         }
     }
-    if !node.config.cleaner.enabled && replicas.iter().any(|replica| replica.is_compacted()) {
+    if !node.config.cleaner.enabled
+        && node.replicas.one_per_topic().iter().any(|replica| replica.is_compacted())
+    {
         let problem = Problem::new(
             format!("the log cleaner on node {} is disabled", node.id),
             "compacted topics on this node grow without limit",

@@ -44,7 +44,7 @@ impl Stalls {
 
 /// Transactions that their coordinator should have aborted (KIP-664).
 fn hanging_transactions(node: &BrokerContext, stalls: &mut Stalls) -> Vec<Problem> {
-    let open = node.replicas.all().into_iter().filter_map(|replica| {
+    let open = node.replicas.with_possible_problems().into_iter().filter_map(|replica| {
         let offsets = replica.published_offsets();
         (offsets.leads && offsets.last_stable < offsets.high_watermark)
             .then(|| (replica.id(), offsets.last_stable))

@@ -60,7 +60,7 @@ pub async fn run(services: Arc<Services>) {
 
 async fn check(services: &Services) -> Result<(), ErrorCode> {
     let mut open = vec![];
-    for replica in services.broker.replicas.all() {
+    for replica in services.broker.replicas.with_possible_problems() {
         let epoch = replica.published_offsets().leader_epoch;
         open.extend(
             replica

@@ -187,6 +187,18 @@ impl PartitionTable {
         self.slots.load().open.values().flat_map(|topic| topic.iter()).cloned().collect()
     }
 
+    /// The open partitions that have had an open transaction or a fault since they were opened.
+    pub fn with_possible_problems(&self) -> Vec<Arc<Replica>> {
+        let marked = self.dirty.of(BackgroundTask::ProblemCheck).peek();
+        let slots = self.slots.load();
+        marked.iter().filter_map(|at| slots.replica(at)).cloned().collect()
+    }
+
+    /// One open partition of each topic, for the settings that they share.
+    pub fn one_per_topic(&self) -> Vec<Arc<Replica>> {
+        self.slots.load().open.values().filter_map(|topic| topic.iter().next()).cloned().collect()
+    }
+
     /// Takes the open partitions that are dirty for `task`, which reads them next.
     pub fn take_dirty(&self, task: BackgroundTask) -> Vec<Arc<Replica>> {
         let dirty = self.dirty.of(task).take_dirty();
@@ -272,6 +284,7 @@ impl PartitionTable {
     }
 
     pub(super) fn remove(&self, at: TopicPartition) {
+        self.dirty.of(BackgroundTask::ProblemCheck).forget(&at);
         let mut next = Slots::clone(&self.slots.load());
         next.set_replica(at, None);
         next.offline.remove_mut(&at);

@@ -30,9 +30,11 @@ pub enum BackgroundTask {
     Reconciler,
     /// Visits partitions that were opened or configured with the cleanup policy `compact`.
     Cleaner,
+    /// Visits partitions that have had an open transaction or a fault. Several checks share the set, so none takes it.
+    ProblemCheck,
 }
 
-const TASKS: usize = 4;
+const TASKS: usize = 5;
 
 /// The dirty partitions of one broker, a set for each background task.
 #[derive(Debug, Default)]
@@ -72,6 +74,15 @@ impl<K: Ord> Dirty<K> {
 impl<K: Ord> DirtyPartitions<K> {
     pub fn mark_dirty(&self, partition: K) {
         self.0.lock().insert(partition);
+    }
+
+    pub(in crate::partition) fn forget(&self, partition: &K) {
+        let mut dirty = self.0.lock();
+        if dirty.first.as_ref() == Some(partition) {
+            dirty.first = dirty.others.pop_first();
+        } else {
+            dirty.others.remove(partition);
+        }
     }
 
     /// Marks it dirty, and the set urgent until it is taken.

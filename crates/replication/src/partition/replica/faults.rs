@@ -1,6 +1,7 @@
 //! Failures of a log that leave the replica online.
 
 use super::Replica;
+use crate::partition::changes::BackgroundTask;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFault {
@@ -18,6 +19,9 @@ impl Replica {
 
     /// `None` ends the fault.
     pub(in crate::partition) fn set_fault(&self, fault: LogFault, error: Option<String>) {
+        if error.is_some() {
+            self.marker.mark_dirty(BackgroundTask::ProblemCheck);
+        }
         let mut faults = self.faults.lock();
         faults.retain(|(recorded, _)| *recorded != fault);
         faults.extend(error.map(|error| (fault, error)));

@@ -415,7 +415,11 @@ impl Replica {
             inner.log.on_high_watermark(inner.state.high_watermark());
             self.marker.mark_dirty(BackgroundTask::LogMaintenance);
         }
-        self.published.publish(inner.offsets(), &mut inner.wake_ups);
+        let offsets = inner.offsets();
+        if offsets.last_stable < offsets.high_watermark {
+            self.marker.mark_dirty(BackgroundTask::ProblemCheck);
+        }
+        self.published.publish(offsets, &mut inner.wake_ups);
         if !self.marker.is_dirty(BackgroundTask::IsrCheck)
             && (inner.state.has_lagging_follower() || inner.state.has_isr_events())
         {
