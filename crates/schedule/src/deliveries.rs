@@ -5,12 +5,12 @@ use super::host::{ScheduleHost, ScheduleMode, ScheduleStats, TargetError};
 use super::pending::{PendingRecord, SetAsideRecord};
 use super::progress::{PendingBatch, ScheduleProgress};
 use super::read_ahead::{ReadAhead, load};
-use super::reads::{READ_BYTES, last_progress, log_unreadable, read_entries};
+use super::reads::{READ_BYTES, last_progress, read_entries};
 use super::record::DueRecord;
 use super::state::Schedule;
 use common::types::{ErrorCode, Mono, Offset, TopicPartition, millis};
 use std::time::Duration;
-use storage::batch::{Prepared, next_sequence};
+use storage::batch::{Prepared, UnreadableBatch, next_sequence};
 
 /// The most records of a batch for the target, whatever the topic's setting is.
 const MAX_RECORDS: usize = 5_000;
@@ -403,4 +403,11 @@ impl<'a, H: ScheduleHost> Deliveries<'a, H> {
             || self.host.log_start() > self.needed_from
             || self.host.mode() != ScheduleMode::Delivering)
     }
+}
+
+pub(super) fn log_unreadable(host: &impl ScheduleHost, batch: &UnreadableBatch) {
+    tracing::error!(
+        partition = %host.partition_name(), offset = batch.header.base_offset, error = %batch.error,
+        "a batch in a schedule topic is unreadable and cannot be delivered"
+    );
 }

@@ -5,9 +5,10 @@
 //! backlog takes a few passes whatever its order, and one in sorted order needs hardly any memory.
 
 use super::copies::{LoadedRecord, MAX_COPY_BYTES};
+use super::deliveries::log_unreadable;
 use super::host::ScheduleHost;
 use super::pending::PendingRecord;
-use super::reads::{log_unreadable, read_entries};
+use super::reads::read_entries;
 use super::record::DueRecord;
 use super::state::Schedule;
 use super::window::{ENTRY_BYTES, RecordWindow, WindowEntry, memory};

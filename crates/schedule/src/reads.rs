@@ -1,9 +1,10 @@
 //! Reads of a schedule's own log.
 
+use super::deliveries::log_unreadable;
 use super::host::ScheduleHost;
 use super::progress::ScheduleProgress;
 use common::types::{ErrorCode, Offset};
-use storage::batch::{BatchCursor, CursorEntry, UnreadableBatch};
+use storage::batch::{BatchCursor, CursorEntry};
 
 /// Bytes per read of new records.
 pub(super) const READ_BYTES: u64 = 1 << 20;
@@ -43,11 +44,4 @@ pub(super) async fn read_entries(
         tracing::error!(partition = %host.partition_name(), %error, "cannot read a schedule topic: run drave check");
         ErrorCode::CorruptMessage
     })
-}
-
-pub(super) fn log_unreadable(host: &impl ScheduleHost, batch: &UnreadableBatch) {
-    tracing::error!(
-        partition = %host.partition_name(), offset = batch.header.base_offset, error = %batch.error,
-        "a batch in a schedule topic is unreadable and cannot be delivered"
-    );
 }
