@@ -5,23 +5,25 @@
 //! the offsets were read:
 //!
 //! - the controller, with the newest metadata, or
-//! - if it does not respond, every replica that may be elected, with a fetch. Without a controller, consumers can still
-//!   start.
+//! - every replica that may be elected, as a follower. Without a controller, consumers can still start. This takes one
+//!   round trip if all of them have replication streams.
 
 use crate::api::context::BrokerContext;
 use crate::services::topics::metadata_wait::catch_up;
 use common::seam::Clock;
 use common::types::{ErrorCode, LeaderEpoch, Mono, TopicPartition};
+use futures_util::future::join_all;
 use metadata::controller::OFFSETS_TOPIC;
 use replication::partition::replica::Replica;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
-use transport::wire::replica_stream::FRAMES_IN_FLIGHT;
 
 /// Longest wait for the proof. Idle followers fetch every `replica.fetch.wait.max.ms`, and three fetches are necessary.
 const PROOF_TIMEOUT: Duration = Duration::from_secs(4);
-/// Time for the controller alone. If this process was suspended, it also reads the fetches that have arrived meanwhile:
+/// The fetches of a follower that may be under way: one, and another on a connection that it has given up.
+const FETCHES_IN_FLIGHT: usize = 2;
+/// Time before fetches count. If this process was suspended, it also reads the fetches that have arrived meanwhile:
 /// their senders may have been elected since.
 const CONTROLLER_TIME: Duration = Duration::from_millis(500);
 /// Between two attempts.
@@ -54,6 +56,7 @@ async fn still_leads(node: &BrokerContext, replica: &Replica, epoch: LeaderEpoch
         biased;
         () = resigned(replica, epoch) => false,
         () = followed(node.clock, || replica.oldest_candidate_fetch()) => true,
+        () = acknowledged(node.clock, replica) => true,
         () = reconciled(node) => true,
         () = sleep(PROOF_TIMEOUT) => false,
     };
@@ -67,15 +70,21 @@ async fn resigned(replica: &Replica, epoch: LeaderEpoch) {
     }
 }
 
+/// Returns once every replica that may be elected has acknowledged a frame that was sent after this call.
+async fn acknowledged(clock: Clock, replica: &Replica) {
+    let Some(streams) = replica.candidate_streams() else { return std::future::pending().await };
+    join_all(streams.iter().map(|stream| stream.prove(clock))).await;
+}
+
 /// Returns once every replica that may be elected has sent a fetch after this call. The first ones that arrive may have
-/// been under way, but a follower sends no more than [`FRAMES_IN_FLIGHT`] before it gets a response. `last_fetch`
+/// been under way, but a follower sends no more than [`FETCHES_IN_FLIGHT`] before it gets a response. `last_fetch`
 /// returns when the other replicas that may be elected had all sent a fetch, and `None` without such replicas.
 async fn followed(clock: Clock, last_fetch: impl Fn() -> Option<Mono>) {
     if last_fetch().is_none() {
         return;
     }
     sleep(CONTROLLER_TIME).await;
-    for _ in 0..=FRAMES_IN_FLIGHT {
+    for _ in 0..=FETCHES_IN_FLIGHT {
         let since = clock.mono();
         while last_fetch().is_some_and(|fetched| fetched <= since) {
             sleep(RETRY_INTERVAL).await;
@@ -108,7 +117,7 @@ mod tests {
         let clock = Clock::start();
         let last_fetch = Cell::new(clock.mono());
         let mut proof = pin!(followed(clock, || Some(last_fetch.get())));
-        for _ in 0..=FRAMES_IN_FLIGHT {
+        for _ in 0..=FETCHES_IN_FLIGHT {
             assert!(timeout(Duration::from_secs(1), &mut proof).await.is_err());
             last_fetch.set(clock.mono());
         }

@@ -14,6 +14,7 @@
 //! While the ISR is smaller than `min.insync.replicas`, the high watermark does not advance, except over the records
 //! that a new leader shares with its predecessor (`predecessor`).
 
+mod contact;
 mod follower;
 mod invariants;
 mod isr;
@@ -23,6 +24,7 @@ mod purge;
 #[cfg(test)]
 mod tests;
 
+pub use contact::StreamContact;
 pub use follower::{FollowerFetch, LastFetch};
 pub use isr::{IsrChange, IsrReason};
 pub use lag::LagLimits;
@@ -289,15 +291,6 @@ impl State {
     /// Whether an ISR change is pending.
     pub fn has_pending_isr_change(&self) -> bool {
         self.pending.is_some()
-    }
-
-    /// When the other replicas that may be elected next had all sent a fetch. `None` without such replicas.
-    pub fn oldest_candidate_fetch(&self) -> Option<Mono> {
-        // The controller may have accepted a pending change already.
-        let pending = self.pending.iter().flat_map(|pending| pending.members.iter().copied());
-        let candidates = self.assignment.isr.iter().chain(&self.assignment.elr).copied().chain(pending);
-        let last_fetch = |id| self.followers.get(&id).map_or(Mono::MIN, FollowerState::last_fetch_at);
-        candidates.filter(|id| *id != self.me).map(last_fetch).min()
     }
 
     /// Whether it follows a leader, so that consumers may read committed records from it.

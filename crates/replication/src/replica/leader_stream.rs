@@ -21,7 +21,7 @@ use super::isr::IsrProposals;
 use crate::partition::changes::{ChangeNotifier, InlineReader, Interest, WakeUps};
 use crate::partition::replica::{FollowerEnd, FollowerRead, ReadPosition, Replica};
 use crate::partition::session_changes::FollowerProcess;
-use crate::partition::state::LastFetch;
+use crate::partition::state::StreamContact;
 use crate::partition::table::PartitionTable;
 use common::seam::Clock;
 use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, Mono, millis};
@@ -45,8 +45,7 @@ const INTEREST: Interest = Interest { appended: true, committed: false, other: t
 /// The partitions that a fetcher of a follower receives as a stream.
 pub struct LeaderStream {
     follower: FollowerProcess,
-    /// Counts as a fetch of each partition that the follower has completely.
-    last_fetch: Arc<LastFetch>,
+    contact: Arc<StreamContact>,
     notifier: Arc<ChangeNotifier>,
     /// A frame is sent at least this often, so that the follower answers.
     max_wait: Duration,
@@ -62,7 +61,7 @@ impl LeaderStream {
         now: Mono,
     ) -> Option<Arc<LeaderStream>> {
         let stream = Arc::new_cyclic(|stream| LeaderStream::new(start, stream.clone()));
-        stream.last_fetch.note(now);
+        stream.contact.last_fetch.note(now);
         for wanted in &start.partitions {
             let replica = table.get(wanted.at).ok();
             let accepted = replica.as_ref().and_then(|replica| stream.add(wanted, replica, isr, now));
@@ -84,14 +83,15 @@ impl LeaderStream {
         let notifier = Arc::new(ChangeNotifier::with_inline_reader(this));
         let follower =
             FollowerProcess { id: BrokerId(start.replica), broker_epoch: BrokerEpoch(start.broker_epoch) };
-        let (last_fetch, max_bytes) = (Arc::<LastFetch>::default(), start.max_bytes.max(0) as usize);
-        let partitions = StreamedPartitions::new(follower, last_fetch.clone(), max_bytes, notifier.clone());
+        let (contact, max_bytes) = (Arc::<StreamContact>::default(), start.max_bytes.max(0) as usize);
+        let partitions =
+            StreamedPartitions::new(follower, contact.last_fetch.clone(), max_bytes, notifier.clone());
         LeaderStream {
             follower,
-            last_fetch,
+            contact: contact.clone(),
             notifier,
             max_wait: millis(start.max_wait_ms.max(1)),
-            sender: Mutex::new(FrameSender::new(partitions)),
+            sender: Mutex::new(FrameSender::new(partitions, contact)),
         }
     }
 
@@ -121,7 +121,7 @@ impl LeaderStream {
         let step = replica.begin_stream(&read, now);
         step.isr_change.into_iter().for_each(|change| isr.propose(replica.clone(), change));
         let seen = step.accepted.filter(|_| !read.is_throttled)?;
-        replica.set_follower_idle(self.follower.id, &self.last_fetch);
+        replica.set_follower_stream(self.follower.id, &self.contact);
         let partitions = &mut self.sender.lock().partitions;
         let subscription = replica.published().subscribe(&seen, INTEREST, &self.notifier, partitions.len());
         partitions.push(StreamedPartition::new(replica.clone(), wanted, &seen, subscription));
@@ -137,7 +137,7 @@ impl LeaderStream {
         isr: &IsrProposals,
         now: Mono,
     ) -> Result<(), TooManyRequests> {
-        self.last_fetch.note(now);
+        self.contact.last_fetch.note(now);
         // Dropped last, so that consumers and producers find all partitions committed, and the stream unlocked.
         let mut wake_ups = WakeUps::default();
         let mut sender = self.sender.lock();
@@ -163,7 +163,7 @@ impl LeaderStream {
         let StreamAcknowledgement { number, log_end, log_start } = *end;
         let partition = partitions.get(number as usize).filter(|partition| log_end <= partition.sent_end)?;
         let end = FollowerEnd { follower: self.follower, epoch: partition.epoch, log_end, log_start };
-        let step = partition.replica.acknowledge(end, &self.last_fetch, now, wake_ups).ok()?;
+        let step = partition.replica.acknowledge(end, &self.contact, now, wake_ups).ok()?;
         step.isr_change.into_iter().for_each(|change| isr.propose(partition.replica.clone(), change));
         if step.accepted?.is_under_min_isr {
             // The follower may have to lead, and could not raise the high watermark itself.
@@ -174,7 +174,7 @@ impl LeaderStream {
 
     /// Answers the follower's requests until the connection fails. The follower closes it once the stream has ended.
     pub async fn send_frames(&self, connection: FollowerConnection, clock: Clock) -> io::Error {
-        self.sender.lock().connect(connection);
+        self.sender.lock().connect(connection, clock);
         let mut tick = pin!(sleep_until(clock.next_tick(self.max_wait)));
         let mut changed = pin!(self.notifier.changed());
         poll_fn(|cx| {
@@ -190,6 +190,8 @@ impl LeaderStream {
                 if tick.as_mut().poll(cx).is_ready() {
                     sender.set_due();
                     tick.as_mut().reset(clock.next_tick(self.max_wait));
+                } else if self.contact.take_frame_request(cx) {
+                    sender.set_due();
                 } else {
                     ready!(changed.as_mut().poll(cx));
                     changed.set(self.notifier.changed());

@@ -4,7 +4,7 @@ use super::read::PositionOutcome;
 use super::{FollowerRead, Replica};
 use crate::partition::changes::{PartitionOffsets, WakeUps};
 use crate::partition::session_changes::FollowerProcess;
-use crate::partition::state::{FollowerFetch, IsrChange, LastFetch};
+use crate::partition::state::{FollowerFetch, IsrChange, StreamContact};
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, Mono, Offset};
 use std::sync::Arc;
 use storage::log::LogRead;
@@ -44,6 +44,15 @@ impl Replica {
         StreamStep { accepted, isr_change }
     }
 
+    pub(crate) fn set_follower_stream(&self, follower: BrokerId, stream: &Arc<StreamContact>) {
+        self.inner.lock().state.set_follower_stream(follower, stream);
+    }
+
+    /// See [`State::candidate_streams`](crate::partition::state::State::candidate_streams).
+    pub fn candidate_streams(&self) -> Option<Vec<Arc<StreamContact>>> {
+        self.inner.lock().state.candidate_streams()
+    }
+
     pub(crate) fn isr_contains(&self, broker: BrokerId) -> bool {
         self.inner.lock().state.is_in_sync(broker)
     }
@@ -53,7 +62,7 @@ impl Replica {
     pub(crate) fn acknowledge(
         &self,
         end: FollowerEnd,
-        last_fetch: &Arc<LastFetch>,
+        stream: &Arc<StreamContact>,
         now: Mono,
         wake_ups: &mut WakeUps,
     ) -> Result<StreamStep<Acknowledged>, ErrorCode> {
@@ -71,7 +80,7 @@ impl Replica {
         inner.state.set_follower_active(id);
         let fetch = FollowerFetch { broker_epoch, offset: end.log_end, log_start: end.log_start };
         let moved = inner.state.follower_fetched(id, fetch, now)?;
-        inner.state.set_follower_idle(id, last_fetch);
+        inner.state.set_follower_stream(id, stream);
         self.publish(&mut inner, moved.high_watermark);
         let accepted = inner.state.is_in_sync(id).then_some(acknowledged);
         wake_ups.merge(inner.unlock());

@@ -1,6 +1,6 @@
 //! The leader's view of one follower: its offsets and its lag.
 
-use super::{IsrReason, LagLimits};
+use super::{IsrReason, LagLimits, StreamContact};
 use common::types::{BrokerEpoch, Mono, Offset};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -60,6 +60,8 @@ pub(super) struct FollowerState {
     pub removed_for: Option<IsrReason>,
     /// Set while it has every record, and omits this partition from its fetches: the time of these fetches.
     idle: Option<Arc<LastFetch>>,
+    /// Set while its positions come from a replication stream.
+    pub stream: Option<Arc<StreamContact>>,
     /// It was caught up a moment ago. The high watermark waits for it even outside the ISR: under constant
     /// load it could not join otherwise.
     pub is_keeping_up: bool,
@@ -79,6 +81,7 @@ impl FollowerState {
             removed_for: None,
             caught_up_at: None,
             idle: None,
+            stream: None,
             is_keeping_up: false,
             purged_during_copy: None,
         }
@@ -111,7 +114,7 @@ impl FollowerState {
             self.progress_at = now;
         }
         self.last_fetch = Some((now, log_end));
-        self.idle = None;
+        (self.idle, self.stream) = (None, None);
     }
 
     /// It has all records that the log had at that time.
@@ -154,8 +157,11 @@ impl FollowerState {
         self.caught_up_at.max(self.idle.as_ref().map(|last_fetch| last_fetch.at()))
     }
 
-    /// `Mono::MIN` before the first fetch.
+    /// `Mono::MIN` before the first fetch. On a stream, the time at which the last acknowledged frame was sent.
     pub fn last_fetch_at(&self) -> Mono {
+        if let Some(stream) = &self.stream {
+            return stream.followed_at();
+        }
         let named = self.last_fetch.map_or(Mono::MIN, |(at, _)| at);
         self.idle.as_ref().map_or(named, |last_fetch| named.max(last_fetch.at()))
     }

@@ -1,9 +1,13 @@
 //! Answers the requests of a follower with frames, one at a time.
 
 use super::partitions::StreamedPartitions;
+use crate::partition::state::StreamContact;
 use common::metrics::ParkedTimer;
+use common::seam::Clock;
+use common::types::Mono;
 use std::collections::VecDeque;
 use std::io;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use storage::disk::without_blocking;
 use transport::wire::replica_stream::{FRAMES_IN_FLIGHT, FrameEncoder};
@@ -33,7 +37,10 @@ pub struct TooManyRequests;
 pub(super) struct FrameSender {
     pub partitions: StreamedPartitions,
     /// `None` until the stream has taken over the connection.
-    connection: Option<FollowerConnection>,
+    connection: Option<(FollowerConnection, Clock)>,
+    contact: Arc<StreamContact>,
+    /// When the frames in flight were sent, oldest first.
+    sent_at: VecDeque<Mono>,
     requests: VecDeque<FrameRequest>,
     encoder: FrameEncoder,
     /// The socket has taken all frames.
@@ -46,10 +53,12 @@ pub(super) struct FrameSender {
 }
 
 impl FrameSender {
-    pub fn new(partitions: StreamedPartitions) -> FrameSender {
+    pub fn new(partitions: StreamedPartitions, contact: Arc<StreamContact>) -> FrameSender {
         FrameSender {
             partitions,
             connection: None,
+            contact,
+            sent_at: VecDeque::new(),
             requests: VecDeque::new(),
             encoder: FrameEncoder::default(),
             is_flushed: false,
@@ -59,8 +68,8 @@ impl FrameSender {
         }
     }
 
-    pub fn connect(&mut self, connection: FollowerConnection) {
-        self.connection = Some(connection);
+    pub fn connect(&mut self, connection: FollowerConnection, clock: Clock) {
+        self.connection = Some((connection, clock));
     }
 
     pub fn add_request(&mut self, request: FrameRequest) -> Result<(), TooManyRequests> {
@@ -68,7 +77,16 @@ impl FrameSender {
             return Err(TooManyRequests);
         }
         self.requests.push_back(request);
+        // A follower never awaits more frames than this, so it has received the earlier ones.
+        self.confirm_frames((self.sent_at.len() + self.requests.len()).saturating_sub(FRAMES_IN_FLIGHT));
         Ok(())
+    }
+
+    fn confirm_frames(&mut self, count: usize) {
+        let count = count.min(self.sent_at.len());
+        if let Some(sent_at) = self.sent_at.drain(..count).next_back() {
+            self.contact.confirm(sent_at);
+        }
     }
 
     pub fn has_request(&self) -> bool {
@@ -99,7 +117,7 @@ impl FrameSender {
     pub fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.failure.take().map_or(Ok(()), Err)?;
         loop {
-            if let Some(connection) = self.connection.as_mut().filter(|_| !self.is_flushed) {
+            if let Some((connection, _)) = self.connection.as_mut().filter(|_| !self.is_flushed) {
                 ready!(connection.output.poll_flush(cx))?;
                 self.is_flushed = true;
             }
@@ -134,11 +152,13 @@ impl FrameSender {
     }
 
     fn send_frame(&mut self) -> io::Result<()> {
-        let (Some(request), Some(connection)) = (self.requests.pop_front(), &mut self.connection) else {
+        let (Some(request), Some((connection, clock))) = (self.requests.pop_front(), &mut self.connection)
+        else {
             return Ok(());
         };
         (self.is_flushed, self.is_due) = (false, false);
         self.has_ended |= !(connection.is_permitted)();
+        self.sent_at.push_back(clock.mono());
         let id = request.correlation_id;
         connection.output.send(if self.has_ended { self.encoder.end(id) } else { self.encoder.parts(id) })?;
         self.encoder.clear();

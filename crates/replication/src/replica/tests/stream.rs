@@ -622,3 +622,22 @@ async fn a_stream_without_a_request_is_not_woken() {
     tokio::time::advance(Duration::from_secs(1)).await;
     assert!(!woken.0.load(Ordering::Relaxed));
 }
+
+/// As a follower of 0.3.0 or 0.4.0, which does not say which frames it has received.
+#[tokio::test(start_paused = true)]
+async fn the_second_request_after_that_of_a_frame_proves_its_arrival() {
+    let life = broker(1, &[truth(1, 0, &[1, 2])]);
+    let (leader, _inbox) = StreamingLeader::new(&life);
+    assert!(leader.leader.replica.candidate_streams().is_none());
+    let mut stream = start(&leader, 0, NOW.mono).unwrap();
+    for _ in 0..2 {
+        stream.next_frame().await.unwrap();
+    }
+    let contact = leader.leader.replica.candidate_streams().unwrap().remove(0);
+    let mut proof = contact.prove(leader.leader.clock).boxed();
+    for _ in 0..3 {
+        assert!(tokio::time::timeout(Duration::from_secs(1), &mut proof).await.is_err());
+        stream.next_frame().await.unwrap();
+    }
+    assert!(proof.now_or_never().is_some());
+}
