@@ -123,8 +123,8 @@ impl FetchConnection {
         Ok(())
     }
 
-    /// The response to the earliest request of [`FetchConnection::send`] that has none. If the future is dropped, the
-    /// connection closes.
+    /// The response with the next correlation id, which a stream may send ahead of the requests. If the future is
+    /// dropped, the connection closes.
     pub async fn receive(
         &mut self,
         idle_timeout: Duration,
@@ -142,6 +142,13 @@ impl FetchConnection {
     /// Whether the response that [`FetchConnection::receive`] returns next has been read already.
     pub fn has_response(&self) -> bool {
         self.idle.as_ref().is_some_and(|idle| idle.input.has_frame())
+    }
+
+    /// Reads as much of the next response as has arrived.
+    pub fn read_arrived(&mut self) {
+        if let Some(idle) = &mut self.idle {
+            idle.input.read_arrived();
+        }
     }
 
     /// The open connection, unless the login of this node has ended.

@@ -38,7 +38,7 @@ pub fn serve_stream(node: Arc<BrokerContext>, client: Arc<ClientInfo>, frame: &R
     node.follower_sessions.end(start.session_id);
     let follower = Follower { node, client };
     let served = ServedStream { follower, stream, max_request_len: start.max_request_len() };
-    Outgoing::Stream(FrameEncoder::default().parts(id).into(), Box::new(served))
+    Outgoing::Stream(FrameEncoder::default().window_offer(id).into(), Box::new(served))
 }
 
 impl Follower {
@@ -54,10 +54,10 @@ impl StreamHandler for ServedStream {
     }
 
     fn receive(&self, frame: &RequestFrame) -> Result<(), &'static str> {
-        let (KEY, Some(StreamRequest::Acknowledge(ends))) =
-            (frame.header.api_key, StreamRequest::decode(&frame.body))
-        else {
-            return Err(MALFORMED);
+        let (confirmed, ends) = match (frame.header.api_key, StreamRequest::decode(&frame.body)) {
+            (KEY, Some(StreamRequest::Confirm { frames, ends })) => (Some(frames), ends),
+            (KEY, Some(StreamRequest::Acknowledge(ends))) => (None, ends),
+            _ => return Err(MALFORMED),
         };
         if !self.follower.is_permitted() {
             return Err(
@@ -66,7 +66,8 @@ impl StreamHandler for ServedStream {
         }
         let mut timer = RequestTimer::begin(replica_fetch::KEY, replica_fetch::VERSION, frame.received);
         timer.kind = RequestKind::FollowerFetch;
-        let request = FrameRequest { correlation_id: frame.header.correlation_id, timer: timer.park() };
+        let request =
+            FrameRequest { correlation_id: frame.header.correlation_id, timer: timer.park(), confirmed };
         let node = &self.follower.node;
         let accepted = self.stream.acknowledge(&ends, request, &node.isr, node.clock.mono_at(frame.received));
         accepted.map_err(|TooManyRequests| "too many in-flight requests on a replication stream")

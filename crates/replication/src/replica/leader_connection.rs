@@ -49,7 +49,7 @@ pub trait LeaderConnection: Send + Sync + 'static {
         ready(false)
     }
 
-    /// The next response to a request of [`LeaderConnection::send`].
+    /// The next frame of a stream.
     fn receive(
         &mut self,
         _timeout: Duration,
@@ -62,6 +62,9 @@ pub trait LeaderConnection: Send + Sync + 'static {
     fn has_response(&self) -> bool {
         false
     }
+
+    /// Reads as much of the next response as has arrived.
+    fn read_arrived(&mut self) {}
 }
 
 impl LeaderConnections for Arc<peer::BrokerConnector> {
@@ -108,5 +111,9 @@ impl LeaderConnection for peer::FetchConnection {
 
     fn has_response(&self) -> bool {
         peer::FetchConnection::has_response(self)
+    }
+
+    fn read_arrived(&mut self) {
+        peer::FetchConnection::read_arrived(self);
     }
 }

@@ -1,12 +1,11 @@
 //! The leader's side of a replication stream: a follower gets records as soon as they are appended.
 //!
 //! ```text
-//!   follower   Start ─► Acknowledge, Acknowledge ─────────────────► append ─► Acknowledge ─► ...
-//!                 │          │            │                            ▲           │
-//!   leader        ▼          ▼            ▼                            │           ▼
-//!              compare   next frame,   the frame after it ── append ── frame   high watermark
-//!              the logs  once there
-//!                        are records
+//!   follower   Start ─► Confirm ─────────────────► append ─► Confirm ─► ...
+//!                 │        │                          ▲         │
+//!   leader        ▼        ▼                          │         ▼
+//!              compare   open the window ── append ── frame   high watermark
+//!              the logs
 //! ```
 //! Fetch is for everything else: partitions outside the ISR, logs that diverge, throttled replicas, data that is not in
 //! the page cache. The stream ends with the first such case, and the follower fetches all its partitions again.
@@ -14,8 +13,10 @@
 //! The task of the connection sends a frame after an acknowledgement, a notification or a timeout. The task of a
 //! producer sends its own records if the follower is waiting for them ([`InlineReader`]). Both do so under one lock.
 
+mod flow;
 mod partitions;
 mod sender;
+mod window;
 
 use super::isr::IsrProposals;
 use crate::partition::changes::{ChangeNotifier, InlineReader, Interest, WakeUps};
@@ -25,6 +26,7 @@ use crate::partition::state::StreamContact;
 use crate::partition::table::PartitionTable;
 use common::seam::Clock;
 use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, Mono, millis};
+use flow::Flow;
 use partitions::{StreamedPartition, StreamedPartitions};
 use sender::FrameSender;
 use std::future::poll_fn;
@@ -34,10 +36,11 @@ use std::sync::{Arc, Weak};
 use std::task::{Poll, ready};
 use std::time::Duration;
 use storage::sync::Mutex;
-use tokio::time::sleep_until;
+use tokio::time::{Instant, sleep_until};
 use transport::wire::replica_stream::{StreamAcknowledgement, StreamStart, StreamStartPartition};
 
-pub use sender::{FollowerConnection, FrameRequest, TooManyRequests};
+pub use flow::{FrameRequest, TooManyRequests};
+pub use sender::FollowerConnection;
 
 /// Appended records wake the stream. Other changes are sent with them, or when a frame is due.
 const INTEREST: Interest = Interest { appended: true, committed: false, other: true, once: false };
@@ -76,6 +79,7 @@ impl LeaderStream {
                 return None;
             }
         }
+        stream.sender.lock().flow.accepted_at = Instant::now();
         Some(stream)
     }
 
@@ -91,7 +95,7 @@ impl LeaderStream {
             contact: contact.clone(),
             notifier,
             max_wait: millis(start.max_wait_ms.max(1)),
-            sender: Mutex::new(FrameSender::new(partitions, contact)),
+            sender: Mutex::new(FrameSender::new(partitions, Flow::new(contact, max_bytes))),
         }
     }
 
@@ -128,8 +132,8 @@ impl LeaderStream {
         Some(())
     }
 
-    /// Records the log ends of the follower, and its request for another frame. The stream ends if a log end is
-    /// refused, or the follower left the ISR. [`LeaderStream::send_frames`] must be polled afterwards.
+    /// Records the log ends of the follower, and the frames that it confirms or requests. The stream ends if a log end
+    /// is refused, or the follower left the ISR. [`LeaderStream::send_frames`] must be polled afterwards.
     pub fn acknowledge(
         &self,
         ends: &[StreamAcknowledgement],
@@ -148,7 +152,10 @@ impl LeaderStream {
         {
             sender.end();
         }
-        sender.add_request(request)
+        if let Some(delay) = sender.flow.add_request(request)? {
+            sender.partitions.records_arrived(delay, now);
+        }
+        Ok(())
     }
 
     /// `None` if the follower has to fetch.
@@ -172,7 +179,7 @@ impl LeaderStream {
         Some(())
     }
 
-    /// Answers the follower's requests until the connection fails. The follower closes it once the stream has ended.
+    /// Sends frames until the connection fails. The follower closes it once the stream has ended.
     pub async fn send_frames(&self, connection: FollowerConnection, clock: Clock) -> io::Error {
         self.sender.lock().connect(connection, clock);
         let mut tick = pin!(sleep_until(clock.next_tick(self.max_wait)));
@@ -184,7 +191,7 @@ impl LeaderStream {
                     return Poll::Ready(error);
                 }
                 // Changes and timeouts wait for the next request, so that a silent follower costs nothing.
-                if !sender.has_request() {
+                if !sender.may_send() {
                     return Poll::Pending;
                 }
                 if tick.as_mut().poll(cx).is_ready() {

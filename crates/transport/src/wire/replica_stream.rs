@@ -6,12 +6,15 @@
 //!     Fetch for a new session ──────────────────────►
 //!                      ◄────────────────────────────── response that offers a stream
 //!     Start ────────────────────────────────────────►
-//!                      ◄────────────────────────────── empty frame, or the end
-//!     Acknowledge, Acknowledge ─────────────────────►
-//!                      ◄────────────────────────────── frame, once there are records
-//!     append, Acknowledge ──────────────────────────►
+//!                      ◄────────────────────────────── empty frame that offers a window, or the end
+//!     Confirm no frames ────────────────────────────►
+//!                      ◄────────────────────────────── frames, as records arrive and the window allows
+//!     append, Confirm these frames ─────────────────►
 //! ```
-//! Each acknowledgement requests one more frame.
+//! The frames have consecutive correlation ids, from that of the first confirmation on.
+//!
+//! 0.3.0 and 0.4.0 make no offer of a window, and ignore one. The follower then sends Acknowledge instead of Confirm,
+//! once for each frame that it requests.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use common::types::{Offset, TopicPartition, Uuid};
@@ -26,22 +29,26 @@ use super::response_stream::BorrowedFrame;
 pub use super::header::REPLICA_STREAM as KEY;
 pub const VERSION: i16 = 0;
 
-/// The frames that a follower requests at a time. With one, the leader would wait for the slowest part of each round
-/// trip. With more, it would send many small frames instead of a few large ones.
+/// The frames that a follower requests at a time without a window. It must not grow: leaders conclude from it which
+/// frames have arrived, and from that whether they still lead.
 pub const FRAMES_IN_FLIGHT: usize = 2;
 
 const START: u8 = 0;
 const ACKNOWLEDGE: u8 = 1;
+const CONFIRM: u8 = 2;
 const END: u8 = 0;
 const PARTS: u8 = 1;
+
+/// The body of a response that accepts a start and offers a window: a frame without parts, and one more byte.
+pub const WINDOW_OFFER: &[u8] = &[PARTS, 0, 0, 0, 0, 1];
 
 /// The body of a [`StreamRequest::Acknowledge`] without partitions, which only requests a frame.
 pub const NO_ACKNOWLEDGEMENTS: &[u8] = &[ACKNOWLEDGE, 0, 0, 0, 0];
 
 /// Bytes of a response before its parts, with the length.
 const HEADER_LEN: usize = 4 + 4 + 1 + 1 + 4;
-/// Bytes of the response that ends a stream, without the length.
-const END_LEN: usize = 4 + 1 + 1;
+/// Bytes of a response before its body, without the length.
+const BODY_START: usize = 4 + 1;
 /// More than the bytes of a request without partitions.
 const MAX_EMPTY_REQUEST: usize = 1024;
 /// Bytes of a partition in each message.
@@ -58,6 +65,11 @@ pub enum StreamRequest {
     Start(StreamStart),
     /// Also asks for one more frame.
     Acknowledge(PerPartition<StreamAcknowledgement>),
+    /// The follower has appended this many further frames, and still followed afterwards.
+    Confirm {
+        frames: u32,
+        ends: PerPartition<StreamAcknowledgement>,
+    },
 }
 
 /// Names the partitions of the stream. From then on they have numbers, in this order.
@@ -127,6 +139,7 @@ impl StreamRequest {
         match self {
             StreamRequest::Start(start) => start.encode(&mut buf),
             StreamRequest::Acknowledge(ends) => encode_acknowledgements(&mut buf, ends),
+            StreamRequest::Confirm { frames, ends } => encode_confirmation(&mut buf, *frames, ends),
         }
         buf.freeze()
     }
@@ -136,14 +149,9 @@ impl StreamRequest {
         let mut body = body;
         match body.try_get_u8().ok()? {
             START => StreamStart::decode(body).map(StreamRequest::Start),
-            ACKNOWLEDGE => {
-                let count = count(&mut body, ACKNOWLEDGEMENT_LEN)?;
-                let next = |_| StreamAcknowledgement {
-                    number: body.get_u32(),
-                    log_end: body.get_i64(),
-                    log_start: body.get_i64(),
-                };
-                Some(StreamRequest::Acknowledge((0..count).map(next).collect()))
+            ACKNOWLEDGE => decode_ends(body).map(StreamRequest::Acknowledge),
+            CONFIRM => {
+                Some(StreamRequest::Confirm { frames: body.try_get_u32().ok()?, ends: decode_ends(body)? })
             }
             _ => None,
         }
@@ -153,6 +161,27 @@ impl StreamRequest {
 /// Appends the body of [`StreamRequest::Acknowledge`] to `buf`.
 pub fn encode_acknowledgements(buf: &mut BytesMut, ends: &[StreamAcknowledgement]) {
     buf.put_u8(ACKNOWLEDGE);
+    encode_ends(buf, ends);
+}
+
+/// Appends the body of [`StreamRequest::Confirm`] to `buf`.
+pub fn encode_confirmation(buf: &mut BytesMut, frames: u32, ends: &[StreamAcknowledgement]) {
+    buf.put_u8(CONFIRM);
+    buf.put_u32(frames);
+    encode_ends(buf, ends);
+}
+
+fn decode_ends(mut body: &[u8]) -> Option<PerPartition<StreamAcknowledgement>> {
+    let count = count(&mut body, ACKNOWLEDGEMENT_LEN)?;
+    let next = |_| StreamAcknowledgement {
+        number: body.get_u32(),
+        log_end: body.get_i64(),
+        log_start: body.get_i64(),
+    };
+    Some((0..count).map(next).collect())
+}
+
+fn encode_ends(buf: &mut BytesMut, ends: &[StreamAcknowledgement]) {
     buf.put_u32(ends.len() as u32);
     for StreamAcknowledgement { number, log_end, log_start } in ends {
         buf.put_u32(*number);
@@ -258,9 +287,18 @@ impl FrameEncoder {
 
     /// Encodes [`StreamFrame::End`].
     pub fn end(&mut self, correlation_id: i32) -> BorrowedFrame<'_> {
+        self.with_body(correlation_id, &[END])
+    }
+
+    /// Encodes [`WINDOW_OFFER`].
+    pub fn window_offer(&mut self, correlation_id: i32) -> BorrowedFrame<'_> {
+        self.with_body(correlation_id, WINDOW_OFFER)
+    }
+
+    fn with_body(&mut self, correlation_id: i32, body: &[u8]) -> BorrowedFrame<'_> {
         self.encoded.clear();
-        put_response_header(&mut self.encoded, END_LEN, correlation_id, true);
-        self.encoded.put_u8(END);
+        put_response_header(&mut self.encoded, BODY_START + body.len(), correlation_id, true);
+        self.encoded.put_slice(body);
         BorrowedFrame { memory: &self.encoded, files: &[] }
     }
 

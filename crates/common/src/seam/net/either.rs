@@ -114,6 +114,10 @@ pub fn allow_blocking(input: &OwnedReadHalf, limit: Duration) -> bool {
     }
 }
 
+pub fn read_may_block(input: &OwnedReadHalf) -> bool {
+    matches!(input, OwnedReadHalf::Kernel(half) if kernel::read_may_block(half))
+}
+
 pub fn receive_blocking(input: &OwnedReadHalf, buffer: &mut BytesMut) -> io::Result<usize> {
     match input {
         OwnedReadHalf::Kernel(half) => kernel::receive_blocking(half, buffer),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::{BufMut, BytesMut};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::sendfile;
-use rustix::io::retry_on_intr;
+use rustix::io::{ioctl_fionread, retry_on_intr};
 use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, recv, send, sendmsg, sockopt};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use tokio::io::Interest;
@@ -77,6 +77,11 @@ pub fn allow_blocking(input: &OwnedReadHalf, limit: Duration) -> bool {
         && socket.set_read_timeout(Some(limit)).is_ok()
         && socket.set_write_timeout(Some(limit)).is_ok()
         && socket.set_nonblocking(false).is_ok()
+}
+
+/// Whether a read may wait after [`allow_blocking`]. The event loop's readiness can be outdated.
+pub fn read_may_block(input: &OwnedReadHalf) -> bool {
+    ioctl_fionread(input.as_ref()).unwrap_or(0) == 0
 }
 
 /// Receives into the spare capacity of `buffer`, without asking the event loop first. See [`allow_blocking`].

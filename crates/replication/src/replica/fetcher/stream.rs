@@ -17,7 +17,8 @@ use tokio::time::Instant;
 use transport::wire::replica_fetch::ReplicaFetchTarget;
 use transport::wire::replica_stream::{
     FRAMES_IN_FLIGHT, KEY, NO_ACKNOWLEDGEMENTS, StreamAcknowledgement, StreamFrame, StreamPart,
-    StreamRequest, StreamStart, StreamStartPartition, VERSION, encode_acknowledgements,
+    StreamRequest, StreamStart, StreamStartPartition, VERSION, WINDOW_OFFER, encode_acknowledgements,
+    encode_confirmation,
 };
 
 /// The time between two attempts to start a stream. A start names all partitions, and the leader may refuse it.
@@ -65,8 +66,11 @@ impl<L: LeaderConnections> Fetcher<L> {
         let timeout = self.context.settings.fetch_wait_max + RESPONSE_GRACE;
         let response =
             connection.call(KEY, VERSION, StreamRequest::Start(start).encode(), timeout, &|| ()).await;
+        let has_window = response.as_ref().is_some_and(|body| body.starts_with(WINDOW_OFFER));
         let end = match response.and_then(StreamFrame::decode) {
-            Some(StreamFrame::Parts(_)) => self.receive(connection, &mut partitions, timeout).await,
+            Some(StreamFrame::Parts(_)) => {
+                self.receive(connection, &mut partitions, has_window, timeout).await
+            }
             Some(StreamFrame::End) => {
                 self.connection = Some(connection);
                 return;
@@ -114,31 +118,47 @@ impl<L: LeaderConnections> Fetcher<L> {
         &mut self,
         mut connection: L::Connection,
         partitions: &mut [ReceivedPartition],
+        has_window: bool,
         timeout: Duration,
     ) -> StreamEnd {
         let mut ends = vec![];
         let mut request = BytesMut::new();
-        let mut missing = FRAMES_IN_FLIGHT;
+        let mut frames = if has_window { 0 } else { FRAMES_IN_FLIGHT };
+        let mut has_synced = false;
         loop {
             request.clear();
-            encode_acknowledgements(&mut request, &ends);
+            if has_window {
+                encode_confirmation(&mut request, frames as u32, &ends);
+            } else {
+                encode_acknowledgements(&mut request, &ends);
+            }
             ends.clear();
             let mut requests = [NO_ACKNOWLEDGEMENTS; FRAMES_IN_FLIGHT];
             requests[0] = &request;
-            if !connection.send(KEY, VERSION, &requests[..missing], timeout).await {
+            let count = if has_window { 1 } else { frames };
+            if !connection.send(KEY, VERSION, &requests[..count], timeout).await {
                 return StreamEnd::Fetch;
             }
-            missing = 0;
+            frames = 0;
             // Frames that have arrived together are acknowledged together, with one packet.
-            while missing == 0 || missing < FRAMES_IN_FLIGHT && connection.has_response() {
+            while frames == 0 || (has_window || frames < FRAMES_IN_FLIGHT) && connection.has_response() {
                 if let Err(end) = self.receive_frame(&mut connection, partitions, timeout).await {
                     return end;
                 }
-                missing += 1;
+                frames += 1;
+                if has_synced {
+                    // All frames that arrived during one sync share the next.
+                    connection.read_arrived();
+                }
             }
-            if !self.deferred.is_empty() || self.acknowledge_changes(partitions, &mut ends).await.is_none() {
+            if !self.deferred.is_empty() {
                 return StreamEnd::Fetch;
             }
+            // This also finds new roles. The leader relies on that for its proof that it still leads.
+            let Some(synced) = self.acknowledge_changes(partitions, &mut ends).await else {
+                return StreamEnd::Fetch;
+            };
+            has_synced = synced;
         }
     }
 
@@ -183,13 +203,13 @@ impl<L: LeaderConnections> Fetcher<L> {
         Some(())
     }
 
-    /// Adds the partitions whose log has changed to `ends`, once the change is as durable as it has to be. `None` if a
-    /// partition has to be fetched.
+    /// Adds the partitions whose log has changed to `ends`, once the change is as durable as it has to be. Returns
+    /// whether that took a sync, or `None` if a partition has to be fetched.
     async fn acknowledge_changes(
         &mut self,
         partitions: &mut [ReceivedPartition],
         ends: &mut Vec<StreamAcknowledgement>,
-    ) -> Option<()> {
+    ) -> Option<bool> {
         let mut unsynced = vec![];
         for dirty in self.notifier.drain_dirty() {
             let found = partitions.binary_search_by_key(&dirty, |partition| partition.notifier_number);
@@ -202,7 +222,7 @@ impl<L: LeaderConnections> Fetcher<L> {
             }
         }
         if unsynced.is_empty() {
-            return Some(());
+            return Some(false);
         }
         let ids: Vec<_> = unsynced.iter().map(|number| partitions[*number].replica.id()).collect();
         self.sync(&ids).await;
@@ -214,7 +234,7 @@ impl<L: LeaderConnections> Fetcher<L> {
             }
             ends.extend(partitions[number].move_to(position, number));
         }
-        Some(())
+        Some(true)
     }
 }
 

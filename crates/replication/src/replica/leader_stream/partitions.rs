@@ -5,10 +5,20 @@ use crate::partition::replica::{LeaderOffsets, Replica};
 use crate::partition::session_changes::FollowerProcess;
 use crate::partition::state::LastFetch;
 use common::metrics::TopicCount;
-use common::types::{BrokerId, ErrorCode, FetchOrder, LeaderEpoch, Offset, PartitionEpoch, PartitionTurn};
+use common::types::{
+    BrokerId, ErrorCode, FetchOrder, LeaderEpoch, Mono, Offset, PartitionEpoch, PartitionTurn,
+};
 use std::sync::Arc;
+use std::time::Duration;
 use storage::disk::FileSlice;
 use transport::wire::replica_stream::{FrameEncoder, StreamPart, StreamStartPartition};
+
+/// Room in a full frame for partitions without a backlog, so that their records need not wait for a turn.
+const RESERVED_BYTES: usize = 64 << 10;
+/// Each frame visits all changed partitions. It may have this much for each, so that the visits are worth their cost.
+const MIN_BYTES_PER_PARTITION: usize = 4 << 10;
+/// A fraction of the time after which a silent follower leaves the ISR.
+const LONG_DELAY: Duration = Duration::from_millis(200);
 
 pub(super) struct StreamedPartitions {
     follower: FollowerProcess,
@@ -23,6 +33,8 @@ pub(super) struct StreamedPartitions {
     order: FetchOrder,
     /// One of them cannot wait until a frame is due.
     has_backlog: bool,
+    /// When all partitions were last told that the follower is receiving records.
+    reported_at: Option<Mono>,
 }
 
 pub(super) struct StreamedPartition {
@@ -62,6 +74,7 @@ impl StreamedPartitions {
             changed: vec![],
             order: FetchOrder::default(),
             has_backlog: true,
+            reported_at: None,
         }
     }
 
@@ -96,16 +109,32 @@ impl StreamedPartitions {
         self.has_backlog || self.notifier.is_notified()
     }
 
-    /// Adds the changes of all partitions to an empty frame, as far as they fit. Fails if the follower has to fetch.
-    pub fn fill(&mut self, frame: &mut FrameEncoder) -> Result<(), ErrorCode> {
+    /// Records have reached the follower after `delay`. It is not silent for the partitions queued behind them.
+    pub fn records_arrived(&mut self, delay: Duration, now: Mono) {
+        if delay >= LONG_DELAY && self.reported_at.is_none_or(|at| now.since(at) >= LONG_DELAY) {
+            self.reported_at = Some(now);
+            self.replicas().for_each(|replica| replica.follower_receives(self.follower, now));
+        }
+    }
+
+    /// Adds the changes of all partitions to an empty frame, up to about `bytes`. Fails if the follower has to fetch.
+    pub fn fill(&mut self, frame: &mut FrameEncoder, bytes: usize) -> Result<(), ErrorCode> {
         self.notifier.drain_dirty().for_each(|number| self.mark_changed(number));
         self.changed.sort_by_key(|number| self.all[*number].turn);
+        let bytes = bytes.max(self.changed.len() * MIN_BYTES_PER_PARTITION);
+        let mut reserve = RESERVED_BYTES;
         for &number in &self.changed {
             let partition = &mut self.all[number];
             let offsets = partition.offsets(self.follower.id)?;
-            let next = partition.next_records(&offsets, frame, self.max_bytes)?;
+            let used = frame.record_bytes();
+            let limit =
+                if partition.turn == PartitionTurn::CaughtUp { bytes.max(used + reserve) } else { bytes };
+            let next = partition.next_records(&offsets, frame, limit.min(self.max_bytes))?;
             let has_records = next.is_some();
             partition.add_part(frame, number, &offsets, next);
+            if used > 0 && frame.record_bytes() > bytes {
+                reserve = reserve.saturating_sub(frame.record_bytes() - used);
+            }
             partition.is_changed = partition.sent_end < offsets.log_end;
             self.order.update(&mut partition.turn, has_records, partition.is_changed);
             if partition.is_changed && !has_records {

@@ -1,5 +1,7 @@
 //! Replication streams from broker 1 to broker 2. A function call replaces the network.
 
+mod distant;
+
 use super::*;
 use crate::partition::replica::AppendOutcome;
 use common::metrics::RequestTimer;
@@ -59,8 +61,21 @@ impl OpenStream {
 
     /// Also requests a frame.
     fn try_acknowledge(&self, ends: &[StreamAcknowledgement], now: Mono) -> Result<(), TooManyRequests> {
+        self.request(None, ends, now)
+    }
+
+    fn confirm(&self, frames: u32, ends: &[StreamAcknowledgement], now: Mono) -> Result<(), TooManyRequests> {
+        self.request(Some(frames), ends, now)
+    }
+
+    fn request(
+        &self,
+        confirmed: Option<u32>,
+        ends: &[StreamAcknowledgement],
+        now: Mono,
+    ) -> Result<(), TooManyRequests> {
         let timer = RequestTimer::begin(replica_stream::KEY, 0, tokio::time::Instant::now()).park();
-        self.stream.acknowledge(ends, FrameRequest { correlation_id: 0, timer }, &self.isr, now)
+        self.stream.acknowledge(ends, FrameRequest { correlation_id: 0, timer, confirmed }, &self.isr, now)
     }
 
     fn acknowledge(&self, ends: &[StreamAcknowledgement], now: Mono) {
@@ -118,6 +133,7 @@ struct StreamingLeader {
     starts: Arc<AtomicUsize>,
     /// Writes of acknowledgements.
     writes: Arc<AtomicUsize>,
+    has_window: bool,
 }
 
 struct StreamingConnection {
@@ -130,7 +146,19 @@ impl StreamingLeader {
         let (leader, inbox) = lead(life);
         let (has_streamed, fetched, fetches, starts, writes) = Default::default();
         let table = life.table.clone();
-        (StreamingLeader { leader, table, has_streamed, fetched, fetches, starts, writes }, inbox)
+        (
+            StreamingLeader {
+                leader,
+                table,
+                has_streamed,
+                fetched,
+                fetches,
+                starts,
+                writes,
+                has_window: true,
+            },
+            inbox,
+        )
     }
 
     fn follow(&self, life: &mut BrokerProcess) -> Fetchers<StreamingLeader> {
@@ -188,16 +216,24 @@ impl LeaderConnection for StreamingConnection {
         self.to.has_streamed.fetch_or(self.stream.is_some(), Ordering::Relaxed);
         self.to.starts.fetch_add(1, Ordering::Relaxed);
         let mut encoder = FrameEncoder::default();
-        Some(body_of(if self.stream.is_some() { encoder.parts(0) } else { encoder.end(0) }.into()))
+        let response = match self.stream {
+            Some(_) if self.to.has_window => encoder.window_offer(0),
+            Some(_) => encoder.parts(0),
+            None => encoder.end(0),
+        };
+        Some(body_of(response.into()))
     }
 
     async fn send(&mut self, _key: i16, _version: i16, bodies: &[&[u8]], _timeout: Duration) -> bool {
         self.to.writes.fetch_add(1, Ordering::Relaxed);
         for body in bodies {
-            let Some(StreamRequest::Acknowledge(ends)) = StreamRequest::decode(body) else {
-                panic!("no ends")
+            let (confirmed, ends) = match StreamRequest::decode(body) {
+                Some(StreamRequest::Confirm { frames, ends }) => (Some(frames), ends),
+                Some(StreamRequest::Acknowledge(ends)) => (None, ends),
+                _ => panic!("no ends"),
             };
-            self.stream.as_ref().unwrap().acknowledge(&ends, self.to.leader.clock.mono());
+            assert_eq!(confirmed.is_some(), self.to.has_window);
+            self.stream.as_ref().unwrap().request(confirmed, &ends, self.to.leader.clock.mono()).unwrap();
         }
         true
     }
@@ -271,7 +307,7 @@ async fn frames_that_arrive_together_are_acknowledged_with_one_write() {
     leader.append_and_commit().await;
     for round in 1..=3 {
         let writes = leader.writes.load(Ordering::Relaxed);
-        // Each append takes one of the two frames that the follower has requested.
+        // Each append takes a frame of its own.
         let appends = [leader.append("a", Acks::All), leader.append("b", Acks::All)];
         for append in appends {
             append.pending.unwrap().await.unwrap();

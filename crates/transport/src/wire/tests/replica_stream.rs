@@ -47,6 +47,11 @@ fn acknowledge() -> StreamRequest {
     StreamRequest::Acknowledge(vec![one, StreamAcknowledgement { number: 300, ..one }].into())
 }
 
+fn confirm() -> StreamRequest {
+    let end = StreamAcknowledgement { number: 1, log_end: 70_001, log_start: 9 };
+    StreamRequest::Confirm { frames: 300, ends: vec![end].into() }
+}
+
 fn part<R>(number: u32, records: R) -> StreamPart<R> {
     StreamPart { number, log_end: 70_000, high_watermark: 69_999, log_start: 9, records }
 }
@@ -63,7 +68,7 @@ fn encoded_parts() -> Bytes {
 /// Nodes of different releases exchange them during an upgrade.
 #[test]
 fn messages_are_those_of_each_release() {
-    for (name, request) in [("start", start()), ("acknowledge", acknowledge())] {
+    for (name, request) in [("start", start()), ("acknowledge", acknowledge()), ("confirm", confirm())] {
         let pinned = private_message(&format!("request.replica_stream.{name}"));
         assert_eq!(request.encode(), pinned[REQUEST_HEADER..], "{name}");
         assert_eq!(StreamRequest::decode(&pinned[REQUEST_HEADER..]), Some(request), "{name}");
@@ -77,13 +82,23 @@ fn messages_are_those_of_each_release() {
 }
 
 #[test]
+fn earlier_releases_take_the_offer_of_a_window_for_an_empty_frame() {
+    let offer = private_message("response.replica_stream.window_offer");
+    assert_eq!(FrameEncoder::default().window_offer(CORRELATION_ID).memory, offer);
+    assert_eq!(
+        StreamFrame::decode(Bytes::from_static(WINDOW_OFFER)),
+        Some(StreamFrame::Parts(PerPartition::new()))
+    );
+}
+
+#[test]
 fn the_request_for_a_frame_alone_acknowledges_nothing() {
     assert_eq!(StreamRequest::Acknowledge(PerPartition::new()).encode(), NO_ACKNOWLEDGEMENTS);
 }
 
 #[test]
 fn malformed_messages_are_refused() {
-    for request in [start().encode(), acknowledge().encode()] {
+    for request in [start().encode(), acknowledge().encode(), confirm().encode()] {
         assert!((0..request.len()).all(|len| StreamRequest::decode(&request[..len]).is_none()));
     }
     let frame = encoded_parts().slice(RESPONSE_HEADER..);
