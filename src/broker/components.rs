@@ -239,6 +239,7 @@ impl BrokerComponents {
             table: self.table.clone(),
             clock: self.clock,
             settings: self.config.replication.clone(),
+            catches_up_in_bulk: !self.config.is_set("replica.fetch.max.bytes"),
         })
     }
 

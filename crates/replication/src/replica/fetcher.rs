@@ -410,6 +410,12 @@ impl<L: LeaderConnections> Fetcher<L> {
 }
 
 impl FollowedPartition {
+    fn catches_up_freely(&self) -> bool {
+        let replica = &self.replica;
+        let is_throttled = replica.is_throttled_follower() || replica.is_throttled_leader();
+        !(is_throttled || replica.is_balancer_copy() || replica.is_in_sync())
+    }
+
     fn can_be_throttled(&self) -> bool {
         (self.replica.is_throttled_follower() || self.replica.is_balancer_copy())
             && !self.replica.is_in_sync()
@@ -432,6 +438,8 @@ impl<L: LeaderConnections> FetcherContext<L> {
         if followed.replica.is_balancer_copy() && followed.can_be_throttled() && !followed.backlog.is_losing()
         {
             target.max_bytes = target.max_bytes.min(BALANCER_FETCH_BYTES);
+        } else if self.catches_up_in_bulk && followed.catches_up_freely() {
+            target.max_bytes = target.max_bytes.max(self.settings.fetch_response_max_bytes);
         }
         Some(target)
     }

@@ -24,6 +24,9 @@ pub struct FetcherContext<L> {
     pub table: Arc<PartitionTable>,
     pub clock: Clock,
     pub settings: ReplicationSettings,
+    /// Whether a partition outside the ISR may fill a whole response. With `replica.fetch.max.bytes` per round trip, it
+    /// might never reach a leader whose other followers have streams.
+    pub catches_up_in_bulk: bool,
 }
 
 /// The fetchers of this broker, each with a thread of its own. They stop when it is dropped.

@@ -185,6 +185,7 @@ fn follow_by<L: LeaderConnections>(
         table,
         clock,
         settings,
+        catches_up_in_bulk: false,
     });
     while let Ok(change) = life.roles.try_recv() {
         fetchers.role_changed(&change);

@@ -98,7 +98,9 @@ impl<L: LeaderConnections> Fetcher<L> {
                 log_end: target.offset,
                 log_start: target.log_start,
             };
-            Some((received, StreamStartPartition { at: *at, target: *target, high_watermark }))
+            // The limit for catching up must not outlast it.
+            let target = ReplicaFetchTarget { max_bytes: self.context.settings.fetch_max_bytes, ..*target };
+            Some((received, StreamStartPartition { at: *at, target, high_watermark }))
         };
         let mut all: Vec<_> = self.session.targets().filter_map(partition).collect();
         all.sort_unstable_by_key(|(received, _)| received.notifier_number);

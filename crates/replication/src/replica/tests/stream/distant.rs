@@ -135,3 +135,25 @@ async fn a_follower_requests_each_frame_from_a_leader_of_an_earlier_release() {
     }
     assert_eq!(leader.fetches.load(Ordering::Relaxed), fetches);
 }
+
+#[tokio::test]
+async fn a_follower_outside_the_isr_exceeds_the_limit_of_a_partition() {
+    let [life, mut follower] = [1, 2].map(|id| broker(id, &[truth(1, 0, &[1])]));
+    let (leader, _inbox) = StreamingLeader::new(&life);
+    leader.append("value", Acks::Leader);
+    let mut fetchers = Fetchers::new(FetcherContext {
+        me: BrokerId(2),
+        broker_epoch: BrokerEpoch(2),
+        leaders: leader.clone(),
+        contact: leader.leader.contact.clone(),
+        table: follower.table.clone(),
+        clock: leader.leader.clock,
+        settings: BrokerConfig::default().replication,
+        catches_up_in_bulk: true,
+    });
+    while let Ok(change) = follower.roles.try_recv() {
+        fetchers.role_changed(&change);
+    }
+    reaches(&follower, 1).await;
+    assert_eq!(leader.fetched.lock()[0].partitions[0].partition_max_bytes, 10 << 20);
+}
