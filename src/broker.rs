@@ -24,6 +24,7 @@ mod request_gate;
 mod restore_guard;
 mod stamping_disk;
 mod tasks;
+mod write_back;
 
 pub use error::BrokerError;
 
@@ -94,6 +95,7 @@ impl Broker {
         let advertised = components::advertised(&config, &listeners)?;
         let metadata = MetadataRuntime::start(&components, metadata_locks, loaded.cluster_id).await?;
         full_disks::watch(&components.reserving, config.log_maintenance.min_free_bytes, components.clock);
+        write_back::start(&components.reserving, components.clock);
         hanging_disks::watch(&components.reserving, &metadata, components.clock);
         trust_stores::watch(&components.security, &config.security, components.clock);
         let handles = metadata.handles();

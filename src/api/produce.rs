@@ -33,6 +33,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use storage::batch::BatchHeader;
 use storage::compress::Codec;
+use storage::disk::WritePriority;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -297,11 +298,20 @@ async fn append(
             replica.append_verified(&append, guard, now, &mut slice.unsent)
         };
         if has_updated || !needs_schemas(&outcome) {
+            charge(cx, &replica, append.records.len());
             return outcome;
         }
         slice.unsent.send();
         cx.node.services.schemas.update_accepted(&replica).await;
         has_updated = true;
+    }
+}
+
+/// If the disk is saturated, the connection may have to wait for its turn before its next request. That of another
+/// broker does not, if it also carries transaction markers or the state of share groups.
+fn charge(cx: &Context, replica: &Replica, bytes: usize) {
+    if !cx.peer.pace.is_exempt() {
+        replica.charge(&cx.peer.disk_share, WritePriority::Producer, bytes);
     }
 }
 

@@ -73,9 +73,9 @@ impl BrokerComponents {
             metadata_dir.filter(|dir| !config.log_dirs.iter().any(|log_dir| dir.starts_with(log_dir)));
         let isolating = IsolatingDisk::new(&config.log_dirs, &config.metadata_log_dir);
         let isolating = Arc::new(isolating.map_err(DirsError::Io)?);
-        let reserving = Arc::new(ReservingDisk::new(
+        let reserving = Arc::new(ReservingDisk::with_write_back(
             Arc::new(StampingDisk { disk: isolating.clone(), clock }),
-            config.log_dirs.iter().chain(metadata_dir).cloned(),
+            super::write_back::by_disk(config.log_dirs.iter().chain(metadata_dir).cloned()),
         ));
         let disk: Arc<dyn Disk> = reserving.clone();
         let files = Arc::new(FileCache::new(disk.clone(), descriptors));

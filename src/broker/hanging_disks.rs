@@ -34,20 +34,30 @@ pub fn watch(disk: &ReservingDisk, metadata: &MetadataRuntime, clock: Clock) {
 }
 
 async fn time_calls(reserve: Weak<Reserve>, clock: Clock) {
-    let mut last_response = Instant::now();
-    let mut last_ended = None;
+    let (mut calls, mut rounds) = (Standstill::default(), Standstill::default());
     loop {
         sleep_until(clock.next_tick(INTERVAL)).await;
         let Some(reserve) = reserve.upgrade() else { return };
-        let ended = reserve.space().ended_before_others();
-        if ended.is_none() || ended != last_ended {
-            last_response = Instant::now();
-            last_ended = ended;
-        }
-        let time = last_response.elapsed();
-        if reserve.space().set_unresponsive(time) < MAX_UNRESPONSIVE && time >= MAX_UNRESPONSIVE {
+        let space = reserve.space();
+        // Small writes to the page cache still succeed while the large writers wait for a round that does not end.
+        let time = calls.at(space.ended_before_others()).max(rounds.at(space.write_back().awaited_round()));
+        if space.set_unresponsive(time) < MAX_UNRESPONSIVE && time >= MAX_UNRESPONSIVE {
             tracing::error!("{}: the disk has not responded for {time:.0?}", reserve.dir().display());
         }
+    }
+}
+
+/// The time for which pending work has made no progress.
+#[derive(Default)]
+struct Standstill(Option<(u64, Instant)>);
+
+impl Standstill {
+    /// `progress` is `None` without pending work.
+    fn at(&mut self, progress: Option<u64>) -> Duration {
+        if progress != self.0.map(|(last, _)| last) {
+            self.0 = progress.map(|progress| (progress, Instant::now()));
+        }
+        self.0.map_or(Duration::ZERO, |(_, since)| since.elapsed())
     }
 }
 

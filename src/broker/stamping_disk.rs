@@ -8,10 +8,11 @@ use bytes::Bytes;
 use common::seam::Clock;
 use common::types::Wall;
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
-use storage::disk::{DirEntry, Disk, File, Open, Space, Volume};
+use storage::disk::{DirEntry, Disk, File, Open, Space, Volume, WriteBackStep};
 
 #[derive(Debug)]
 pub struct StampingDisk {
@@ -131,6 +132,10 @@ impl File for StampingFile {
 
     fn sync(&self) -> io::Result<()> {
         self.file.sync()
+    }
+
+    fn write_back(&self, bytes: Range<u64>, step: WriteBackStep) -> io::Result<()> {
+        self.file.write_back(bytes, step)
     }
 
     fn map(&self, len: usize) -> io::Result<Box<dyn AsRef<[u8]> + Send + Sync>> {

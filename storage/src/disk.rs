@@ -20,6 +20,7 @@ mod reserve;
 #[cfg(feature = "testing")]
 pub mod sandbox;
 mod space;
+mod write_back;
 
 pub(crate) use cached::evict;
 pub use direct::MAX_READ_BYTES as MOST_LOADED;
@@ -32,10 +33,12 @@ pub use read_mode::{has_refused_read, may_wait, without_blocking};
 pub use real::RealDisk;
 pub use reserve::{MAX_RESERVED_WRITE, Reserve, ReservingDisk};
 pub use space::{MeasuredSpace, Space, Volume};
+pub use write_back::{DiskShare, Pace, WriteBack, WriteBackReport, WritePriority};
 
 use bytes::Bytes;
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
@@ -53,6 +56,13 @@ pub enum Open {
     Create,
     /// Read and write. The file must not exist.
     CreateNew,
+}
+
+/// The two calls of [`File::write_back`]. Between them, the device can work on several files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WriteBackStep {
+    Begin,
+    Finish,
 }
 
 /// A directory entry.
@@ -125,6 +135,12 @@ pub trait File: Send + Sync + Debug {
     fn map(&self, len: usize) -> io::Result<Box<dyn AsRef<[u8]> + Send + Sync>>;
     /// The descriptor for sendfile. `None` if the file has none, or sendfile does not support the file.
     fn fd(&self) -> Option<BorrowedFd<'_>>;
+
+    /// Sends written bytes to the device, which does not make them durable. An error counts as one of [`File::sync`],
+    /// which may not report it again. Does nothing where the file system does not support it.
+    fn write_back(&self, _bytes: Range<u64>, _step: WriteBackStep) -> io::Result<()> {
+        Ok(())
+    }
 
     /// Marks the file as unsupported by sendfile.
     fn set_unsendable(&self) {}

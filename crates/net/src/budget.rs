@@ -146,9 +146,14 @@ impl Charge {
 
 /// The budget if `queued.max.request.bytes` is -1: an eighth of the memory that is available to this process at start.
 pub fn default_budget_bytes() -> usize {
+    available_memory() / 8
+}
+
+/// The bytes that the machine and the control groups leave to this process.
+pub fn available_memory() -> usize {
     const UNKNOWN: usize = 4 << 30;
     let available = mem_available().unwrap_or(UNKNOWN);
-    available.min(memory::limit(Path::new("/")).unwrap_or(usize::MAX)) / 8
+    available.min(memory::limit(Path::new("/")).unwrap_or(usize::MAX))
 }
 
 fn mem_available() -> Option<usize> {

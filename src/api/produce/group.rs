@@ -3,7 +3,7 @@
 //! [`transport::wire::produce_group`] defines which requests form a group. They fit into the receive buffer, so that
 //! none is so large that its batch must be validated on another thread.
 
-use super::{TopicOutcome, acks_of, check_codec, find_replica, find_topic, reply, verified};
+use super::{TopicOutcome, acks_of, charge, check_codec, find_replica, find_topic, reply, verified};
 use crate::api::context::Context;
 use crate::api::routes::decode;
 use crate::services::schemas::needs_schemas;
@@ -81,6 +81,7 @@ async fn append(group: &[Member]) -> Vec<Result<AppendOutcome, AppendRejected>> 
             let append =
                 || replica.append_group(group.iter().map(Member::records).collect(), guard, acks, now);
             let outcomes = append();
+            charge(cx, &replica, group.iter().flat_map(|it| &it.partition.records).map(Bytes::len).sum());
             if !needs_schemas(&outcomes[0]) {
                 return outcomes;
             }

@@ -2,7 +2,7 @@
 //! broker leads. It is not decoded into a message. Any other request, also one that is refused before the append, is
 //! left to `ProduceRequest::handle`, which has the same result.
 
-use super::{TOPIC_ID_SINCE, TopicOutcome, first_header};
+use super::{TOPIC_ID_SINCE, TopicOutcome, charge, first_header};
 use crate::api::ApiReply;
 use crate::api::context::{Context, Envelope};
 use crate::api::fetch::session::TopicKey;
@@ -31,6 +31,7 @@ pub fn serve_single(cx: &Context, body: &Bytes) -> Option<Outgoing> {
     if needs_schemas(&outcome) {
         return None;
     }
+    charge(cx, &replica, body.len());
     Some(outgoing(cx, cx.envelope(), request, &replica, outcome))
 }
 
@@ -49,6 +50,7 @@ pub fn serve_singles(cx: &Context, body: &Bytes, following: &[RequestFrame]) -> 
     if needs_schemas(&outcomes[0]) {
         return None;
     }
+    charge(cx, &replica, body.len() + following.iter().map(|frame| frame.body.len()).sum::<usize>());
     let headers = std::iter::once(&cx.header).chain(following.iter().map(|frame| &frame.header));
     let responses = requests.into_iter().zip(outcomes).zip(headers).map(|((request, outcome), header)| {
         let envelope = Envelope { correlation_id: header.correlation_id, ..cx.envelope() };

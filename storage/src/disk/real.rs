@@ -3,7 +3,8 @@
 use std::fs::{self, OpenOptions};
 use std::io::{self, IoSlice};
 use std::num::NonZeroU64;
-use std::os::fd::{AsFd, BorrowedFd};
+use std::ops::Range;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use super::error::{after_sync, at_path};
 use super::lock::lock;
 use super::optional::{Optional, is_unsupported};
 use super::read_mode::{may_wait, refuse};
-use super::{DirEntry, Disk, File, Open, Volume};
+use super::{DirEntry, Disk, File, Open, Volume, WriteBackStep};
 use crate::time::Wall;
 
 /// Maximum number of parts in one system call.
@@ -29,6 +30,10 @@ const IOV_MAX: usize = 1024;
 const READAHEAD_STEP: usize = 64 * 1024;
 /// A file that was modified within this time is expected to receive further appends.
 const APPEND_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Also writes the pages that a call without waiting has skipped.
+const WRITE_AND_WAIT: libc::c_uint =
+    libc::SYNC_FILE_RANGE_WAIT_BEFORE | libc::SYNC_FILE_RANGE_WRITE | libc::SYNC_FILE_RANGE_WAIT_AFTER;
 
 /// The real disk. Every error names the path.
 #[derive(Clone, Copy, Debug, Default)]
@@ -49,6 +54,7 @@ struct Calls {
     cache: cached::CacheProbe,
     direct: Optional,
     sendfile: Optional,
+    sync_file_range: Optional,
 }
 
 impl Disk for RealDisk {
@@ -147,6 +153,15 @@ fn sync_names(dir: &fs::File) -> io::Result<()> {
     }
 }
 
+fn sync_file_range(file: &fs::File, bytes: &Range<u64>, flags: libc::c_uint) -> Result<(), Errno> {
+    let (at, len) = (bytes.start as i64, (bytes.end - bytes.start) as i64);
+    // SAFETY: the call accesses no memory of the process.
+    match unsafe { libc::sync_file_range(file.as_raw_fd(), at, len, flags) } {
+        0 => Ok(()),
+        _ => Err(Errno::from_io_error(&io::Error::last_os_error()).unwrap_or(Errno::IO)),
+    }
+}
+
 fn options(how: Open) -> OpenOptions {
     let mut options = fs::OpenOptions::new();
     options.read(true);
@@ -200,6 +215,17 @@ impl File for RealFile {
 
     fn sync(&self) -> io::Result<()> {
         self.file.sync_data().map_err(|e| after_sync(&self.path, e))
+    }
+
+    /// Only the first step can show that the call is unsupported: any error of the second may be that of a lost write.
+    fn write_back(&self, bytes: Range<u64>, step: WriteBackStep) -> io::Result<()> {
+        let call = |flags| retry_on_intr(|| sync_file_range(&self.file, &bytes, flags));
+        let optional = &self.calls.sync_file_range;
+        let result = match step {
+            WriteBackStep::Begin => optional.call(|| call(libc::SYNC_FILE_RANGE_WRITE)),
+            WriteBackStep::Finish => (!optional.is_unsupported()).then(|| call(WRITE_AND_WAIT)),
+        };
+        result.unwrap_or(Ok(())).map_err(|e| after_sync(&self.path, e))
     }
 
     fn map(&self, len: usize) -> io::Result<Box<dyn AsRef<[u8]> + Send + Sync>> {

@@ -18,6 +18,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
+use super::write_back::{PacedFile, WriteBack};
 use super::{DirEntry, Disk, DiskErrorKind, File, MeasuredSpace, Open, Space, Volume, classify_error};
 use crate::sync::Mutex;
 use crate::time::Wall;
@@ -30,7 +31,7 @@ const STEP: u64 = 64 << 10;
 /// Larger writes do not use the reserve.
 pub const MAX_RESERVED_WRITE: usize = STEP as usize;
 
-/// A disk with a reserve in each of some directories.
+/// A disk with a reserve in each of some directories. Their writes are also counted for [`WriteBack`].
 #[derive(Debug)]
 pub struct ReservingDisk {
     disk: Arc<dyn Disk>,
@@ -52,13 +53,23 @@ pub struct Reserve {
 struct ReservingFile {
     file: Arc<dyn File>,
     reserve: Arc<Reserve>,
+    paced: Arc<PacedFile>,
 }
 
 impl ReservingDisk {
     /// `dirs` are directories of one process. Nothing is written until [`ReservingDisk::refill`].
     pub fn new(disk: Arc<dyn Disk>, dirs: impl IntoIterator<Item = PathBuf>) -> ReservingDisk {
-        let reserve = |dir| {
-            Arc::new(Reserve { disk: disk.clone(), dir, space: Arc::default(), changing: Mutex::new(()) })
+        ReservingDisk::with_write_back(disk, dirs.into_iter().map(|dir| (dir, Arc::default())))
+    }
+
+    /// Like [`ReservingDisk::new`], with the write-back of each directory's disk.
+    pub fn with_write_back(
+        disk: Arc<dyn Disk>,
+        dirs: impl IntoIterator<Item = (PathBuf, Arc<WriteBack>)>,
+    ) -> ReservingDisk {
+        let reserve = |(dir, write_back)| {
+            let space = Arc::new(Space::on(write_back));
+            Arc::new(Reserve { disk: disk.clone(), dir, space, changing: Mutex::new(()) })
         };
         let reserves = dirs.into_iter().map(reserve).collect();
         ReservingDisk { disk, reserves }
@@ -239,7 +250,10 @@ impl Disk for ReservingDisk {
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn File>> {
         let file = self.with_space(path, || self.disk.open(path, how))?;
         Ok(match self.reserve(path) {
-            Some(reserve) if how != Open::Read => Arc::new(ReservingFile { file, reserve: reserve.clone() }),
+            Some(reserve) if how != Open::Read => {
+                let paced = PacedFile::new(file.clone(), reserve.space.clone());
+                Arc::new(ReservingFile { file, reserve: reserve.clone(), paced })
+            }
             _ => file,
         })
     }
@@ -273,7 +287,10 @@ impl Disk for ReservingDisk {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.disk.sync_dir(dir)
+        match self.reserve(dir) {
+            Some(reserve) => reserve.space.write_back().during_sync(|| self.disk.sync_dir(dir)),
+            None => self.disk.sync_dir(dir),
+        }
     }
 
     fn sync_all_after(&self, dir: &Path, change: &mut dyn FnMut() -> io::Result<()>) -> io::Result<()> {
@@ -309,7 +326,9 @@ impl File for ReservingFile {
     fn write_at(&self, parts: &[IoSlice<'_>], at: u64) -> io::Result<()> {
         let bytes = parts.iter().map(|part| part.len() as u64).sum();
         self.reserve.space.written(bytes);
-        self.reserve.with_space(bytes, || self.reserve.space.during(|| self.file.write_at(parts, at)))
+        self.reserve.with_space(bytes, || self.reserve.space.during(|| self.file.write_at(parts, at)))?;
+        self.paced.written(at, bytes);
+        Ok(())
     }
 
     fn len(&self) -> io::Result<u64> {
@@ -317,7 +336,9 @@ impl File for ReservingFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.reserve.with_space(0, || self.file.set_len(len))
+        self.reserve.with_space(0, || self.file.set_len(len))?;
+        self.paced.truncated(len);
+        Ok(())
     }
 
     fn set_modified(&self, time: Wall) -> io::Result<()> {
@@ -325,7 +346,7 @@ impl File for ReservingFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.reserve.space.during(|| self.file.sync())
+        self.paced.sync()
     }
 
     fn map(&self, len: usize) -> io::Result<Box<dyn AsRef<[u8]> + Send + Sync>> {

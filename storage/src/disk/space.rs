@@ -1,6 +1,8 @@
 //! The space of a directory: how much is free, which writes may use it, and whether the disk responds to them.
 
+use super::WriteBack;
 use crate::sync::{AtomicBool, AtomicI64, AtomicU64, Mutex};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -38,6 +40,7 @@ pub struct Space {
     begun: AtomicU64,
     ended: AtomicU64,
     unresponsive_ms: AtomicU64,
+    write_back: Arc<WriteBack>,
 }
 
 impl Volume {
@@ -64,11 +67,21 @@ impl Default for Space {
             begun: AtomicU64::new(0),
             ended: AtomicU64::new(0),
             unresponsive_ms: AtomicU64::new(0),
+            write_back: Arc::default(),
         }
     }
 }
 
 impl Space {
+    pub(super) fn on(write_back: Arc<WriteBack>) -> Space {
+        Space { write_back, ..Space::default() }
+    }
+
+    /// Directories on one file system share it.
+    pub fn write_back(&self) -> &Arc<WriteBack> {
+        &self.write_back
+    }
+
     /// There is no space for records of clients, nor for their replicas.
     pub fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Relaxed)

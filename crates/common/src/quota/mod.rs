@@ -8,11 +8,13 @@
 
 mod bucket;
 mod clients;
+mod disk_turn;
 mod pace;
 mod rules;
 mod throttle;
 
 pub use clients::{ClientLimits, ClientQuotas, QuotaBucket, WaitingClients};
+pub use disk_turn::disk_turn;
 pub use pace::ClientPace;
 pub use rules::{EntityName, QuotaEntity, QuotaKind, QuotaRules};
 pub use throttle::{Throttle, Throttles};

@@ -13,13 +13,13 @@ use crate::types::Wall;
 use bytes::Bytes;
 use std::io::{self, IoSlice};
 use std::mem::ManuallyDrop;
+use std::ops::Range;
 use std::os::fd::BorrowedFd;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::Duration;
-use storage::disk::{DirEntry, Disk, File, Open, Volume, may_wait, without_blocking};
+use storage::disk::{DirEntry, Disk, File, Open, Volume, WriteBackStep, may_wait, without_blocking};
 use storage::sync::LONG_WAIT;
 use threads::{DiskThreads, TICK, leave_runtime};
 
@@ -41,7 +41,8 @@ struct Isolated<T: Send + 'static> {
 impl IsolatingDisk {
     /// Isolates the log directories whose file system the node can do without.
     pub fn new(log_dirs: &[PathBuf], metadata_dir: &Path) -> io::Result<IsolatingDisk> {
-        let dirs = if super::can_block() { dispensable(log_dirs, metadata_dir, &device) } else { vec![] };
+        let dirs =
+            if super::can_block() { dispensable(log_dirs, metadata_dir, &super::device) } else { vec![] };
         IsolatingDisk::start(super::disk(), dirs, TICK)
     }
 
@@ -91,12 +92,6 @@ fn dispensable(
         !has_metadata && log_dirs.iter().any(|other| device(other) != own)
     };
     log_dirs.iter().filter(is_dispensable).cloned().collect()
-}
-
-/// The file system that contains `dir`, or will once it is created.
-fn device(dir: &Path) -> Option<u64> {
-    let dir = std::path::absolute(dir).ok()?;
-    dir.ancestors().find_map(|at| at.metadata().ok()).map(|found| found.dev())
 }
 
 impl Disk for IsolatingDisk {
@@ -241,6 +236,11 @@ impl File for Isolated<Arc<dyn File>> {
     fn sync(&self) -> io::Result<()> {
         let file = self.file().clone();
         self.threads.write(move || file.sync())
+    }
+
+    fn write_back(&self, bytes: Range<u64>, step: WriteBackStep) -> io::Result<()> {
+        let file = self.file().clone();
+        self.threads.write(move || file.write_back(bytes, step))
     }
 
     fn map(&self, len: usize) -> io::Result<Box<dyn AsRef<[u8]> + Send + Sync>> {

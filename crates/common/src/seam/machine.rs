@@ -1,5 +1,7 @@
 //! Properties of the machine.
 
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::sync::Arc;
 use storage::disk::{Disk, RealDisk};
 
@@ -22,4 +24,10 @@ pub fn boot_id() -> String {
         return host.boot_id();
     }
     std::fs::read_to_string(BOOT_ID).unwrap_or_default().trim().to_owned()
+}
+
+/// The file system that contains `dir`, or will once it is created. Unknown in a simulation.
+pub fn device(dir: &Path) -> Option<u64> {
+    let dir = std::path::absolute(dir).ok().filter(|_| super::can_block())?;
+    dir.ancestors().find_map(|at| at.metadata().ok()).map(|found| found.dev())
 }

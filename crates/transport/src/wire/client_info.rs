@@ -7,6 +7,7 @@ use common::quota::ClientPace;
 use std::any::Any;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
+use storage::disk::DiskShare;
 
 /// The client of a connection.
 #[derive(Debug)]
@@ -23,6 +24,7 @@ pub struct ClientInfo {
     /// The user for whom another broker sends the requests.
     represented: OnceLock<RepresentedUser>,
     pub pace: ClientPace,
+    pub disk_share: DiskShare,
     pub traffic: ClientTraffic,
     host: OnceLock<String>,
     state: OnceLock<Box<dyn Any + Send + Sync>>,
@@ -53,6 +55,7 @@ impl ClientInfo {
             unlogged: ANONYMOUS.into(),
             represented: OnceLock::new(),
             pace: ClientPace::default(),
+            disk_share: DiskShare::default(),
             traffic: ClientTraffic::default(),
             host: OnceLock::new(),
             state: OnceLock::new(),

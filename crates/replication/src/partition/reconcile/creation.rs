@@ -29,7 +29,8 @@ impl Reconciler {
             if missing.is_empty() {
                 continue;
             }
-            let created = if missing.len() < MANY {
+            // A sync of the file system would also queue the whole backlog of a burst, ahead of the metadata log.
+            let created = if missing.len() < MANY || dir.space().write_back().is_behind() {
                 self.with_free_descriptors(|| {
                     dir.run(|disk| {
                         missing.iter().try_for_each(|log| disk.create_dir(&log.path()))?;

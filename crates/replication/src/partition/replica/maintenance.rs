@@ -4,10 +4,11 @@ use super::{Inner, Replica, UnsyncedTail};
 use crate::partition::changes::BackgroundTask;
 use common::metrics::LOG_FLUSHES;
 use common::types::{Mono, Now, Offset, Wall, millis};
+use config::is_coordinator_topic;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use storage::disk::{DiskErrorKind, classify_error};
+use storage::disk::{DiskErrorKind, DiskShare, WritePriority, classify_error};
 use storage::log::{LogError, Unsynced};
 use storage::producers::ProducerState;
 use tokio::time::Instant;
@@ -34,6 +35,16 @@ pub struct CheckpointValues {
 }
 
 impl Replica {
+    /// Charges a writer for its use of this log's disk. The replication of coordinators' topics never waits.
+    pub fn charge(&self, share: &DiskShare, priority: WritePriority, bytes: usize) {
+        let dir = self.dir.load();
+        let disk = dir.space().write_back();
+        let is_exempt = || priority == WritePriority::InSyncReplica && is_coordinator_topic(self.topic());
+        if disk.is_rationed(priority) && !is_exempt() {
+            share.charge(disk, priority, bytes);
+        }
+    }
+
     /// Requests a flush. Returns true if the caller must run [`Replica::flush`] on a thread that may block. Otherwise a
     /// running flush includes the request.
     pub(in crate::partition) fn request_flush(&self) -> bool {
@@ -105,20 +116,22 @@ impl Replica {
 
     /// Whether the unsynced part of the log exceeds a limit of size or age.
     pub(in crate::partition) fn is_flush_due(&self, now: Now) -> bool {
-        self.flush_due(&self.inner.lock()).is_some_and(|due| due <= now.mono)
+        // Otherwise all maintenance would wait until the disk has written a burst.
+        let is_behind = self.dir.load().space().write_back().is_behind();
+        let max_bytes = if is_behind { u64::MAX } else { MAX_UNSYNCED_BYTES };
+        self.flush_due(&self.inner.lock(), max_bytes).is_some_and(|due| due <= now.mono)
     }
 
-    fn flush_due(&self, inner: &Inner) -> Option<Mono> {
+    fn flush_due(&self, inner: &Inner, max_bytes: u64) -> Option<Mono> {
         let unsynced = inner.unsynced.filter(|_| !inner.log.has_failed())?;
         let limit = millis(self.settings.load().flush_ms).min(MAX_UNSYNCED_AGE);
-        let is_much = unsynced.bytes >= MAX_UNSYNCED_BYTES;
-        Some(if is_much { Mono::default() } else { unsynced.since.mono.plus(limit) })
+        Some(if unsynced.bytes >= max_bytes { Mono::default() } else { unsynced.since.mono.plus(limit) })
     }
 
     /// The time of the next maintenance if the partition does not change until then.
     pub(in crate::partition) fn next_maintenance(&self) -> Option<Mono> {
         let inner = self.inner.lock();
-        self.flush_due(&inner).into_iter().chain(inner.log.next_deletion()).min()
+        self.flush_due(&inner, MAX_UNSYNCED_BYTES).into_iter().chain(inner.log.next_deletion()).min()
     }
 
     /// The timestamp of the newest record. `None` without records, or if they cannot be read.

@@ -1,0 +1,106 @@
+//! Runs the rounds of each disk's [`WriteBack`].
+
+use common::seam::{self, Clock};
+use std::collections::HashMap;
+use std::future::poll_fn;
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use storage::disk::{Pace, ReservingDisk, WriteBack};
+use tokio::time::{Instant, sleep, timeout_at};
+
+/// How often an idle disk is checked, and the time without a round after which it is idle again.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a busy disk is checked for a full window.
+const BUSY_INTERVAL: Duration = Duration::from_millis(20);
+/// The time for admitted writers to use their room, before it is given to others.
+const RESPONSE_TIME: Duration = Duration::from_millis(5);
+/// Dirty bytes take at most this part of the memory. At a tenth, the kernel begins its own write-back, unpaced.
+const MEMORY_DIVISOR: u64 = 16;
+/// Rounds pause for fsyncs during at most this part of their time, of which they can save up [`MAX_SYNC_PAUSE`].
+const SYNC_PAUSE_DIVISOR: u32 = 12;
+const MAX_SYNC_PAUSE: Duration = Duration::from_millis(500);
+const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(1);
+
+/// Pairs each directory with the write-back of its file system.
+pub fn by_disk(dirs: impl Iterator<Item = PathBuf>) -> impl Iterator<Item = (PathBuf, Arc<WriteBack>)> {
+    let mut known = HashMap::<u64, Arc<WriteBack>>::new();
+    dirs.map(move |dir| {
+        let shared = seam::device(&dir).map(|device| known.entry(device).or_default().clone());
+        (dir, shared.unwrap_or_default())
+    })
+}
+
+/// Paces each disk until the node has dropped `disk`.
+pub fn start(disk: &ReservingDisk, clock: Clock) {
+    let mut disks: Vec<&Arc<WriteBack>> = vec![];
+    for write_back in disk.reserves().iter().map(|reserve| reserve.space().write_back()) {
+        if !disks.iter().any(|known| Arc::ptr_eq(known, write_back)) {
+            disks.push(write_back);
+        }
+    }
+    let memory = net::budget::available_memory() as u64 / MEMORY_DIVISOR;
+    for disk in &disks {
+        let mut pace = Pace::new(memory / disks.len() as u64);
+        disk.admit(&mut pace, clock.mono());
+        seam::spawn(Scheduler { pace, clock, sync_pause: MAX_SYNC_PAUSE }.run(Arc::downgrade(disk)));
+    }
+}
+
+struct Scheduler {
+    pace: Pace,
+    clock: Clock,
+    /// The time for which rounds may still pause for fsyncs.
+    sync_pause: Duration,
+}
+
+impl Scheduler {
+    async fn run(mut self, disk: Weak<WriteBack>) {
+        while let Some(disk) = disk.upgrade() {
+            let is_awaited = is_awaited_before(&disk, self.clock.next_tick(IDLE_INTERVAL)).await;
+            if is_awaited || self.pace.is_due(disk.backlog()) {
+                self.write_until_idle(&disk).await;
+            }
+        }
+    }
+
+    async fn write_until_idle(&mut self, disk: &Arc<WriteBack>) {
+        let mut last_round = Instant::now();
+        while last_round.elapsed() < IDLE_INTERVAL || self.pace.is_saturated() {
+            if disk.backlog_rounds() > 0 || is_awaited_before(disk, Instant::now() + BUSY_INTERVAL).await {
+                self.write_round(disk).await;
+                last_round = Instant::now();
+            }
+            disk.admit(&mut self.pace, self.clock.mono());
+        }
+    }
+
+    async fn write_round(&mut self, disk: &Arc<WriteBack>) {
+        self.pause_for_syncs(disk).await;
+        let disk = disk.clone();
+        let (bytes, time) = seam::run_blocking(move || {
+            let begun = Instant::now();
+            (disk.write_round(), begun.elapsed())
+        })
+        .await;
+        self.pace.measure(bytes, time);
+        if bytes == 0 {
+            sleep(RESPONSE_TIME).await;
+        }
+        self.sync_pause = (self.sync_pause + time / SYNC_PAUSE_DIVISOR).min(MAX_SYNC_PAUSE);
+    }
+
+    /// An fsync makes several requests in turn, for its data and for the journal. Each would wait for another window.
+    async fn pause_for_syncs(&mut self, disk: &WriteBack) {
+        let begun = Instant::now();
+        while disk.is_syncing() && begun.elapsed() + SYNC_POLL_INTERVAL < self.sync_pause / 2 {
+            sleep(SYNC_POLL_INTERVAL).await;
+        }
+        self.sync_pause = self.sync_pause.saturating_sub(begun.elapsed());
+    }
+}
+
+/// Returns true as soon as a writer waits for the disk.
+async fn is_awaited_before(disk: &WriteBack, deadline: Instant) -> bool {
+    timeout_at(deadline, poll_fn(|cx| disk.poll_waiting(cx))).await.is_ok()
+}
