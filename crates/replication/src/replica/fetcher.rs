@@ -10,6 +10,7 @@
 //!
 //! While records are all that there is to handle, the leader sends them as a `stream`.
 
+mod disk_turns;
 mod durability;
 mod log_update;
 mod stream;
@@ -28,6 +29,7 @@ use peer::FetchProgress;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
+use storage::disk::DiskShare;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use transfer::{InterruptedBy, Transfer};
@@ -83,6 +85,8 @@ pub(super) struct Fetcher<L: LeaderConnections> {
     throttled_until: Option<Instant>,
     /// The earliest time to ask for a stream.
     next_stream: Option<Instant>,
+    /// When the leader was last told that partitions wait for the disk.
+    disk_reported_at: Option<Instant>,
 }
 
 struct FollowedPartition {
@@ -95,6 +99,7 @@ struct FollowedPartition {
     /// The last fetch has failed because the leader did not know its role yet.
     awaits_metadata: bool,
     backlog: BacklogMeter,
+    disk_share: DiskShare,
     turn: PartitionTurn,
     number: usize,
     _subscription: Subscription,
@@ -129,6 +134,7 @@ impl<L: LeaderConnections> Fetcher<L> {
             was_interrupted: false,
             throttled_until: None,
             next_stream: None,
+            disk_reported_at: None,
         }
     }
 
@@ -199,6 +205,7 @@ impl<L: LeaderConnections> Fetcher<L> {
             has_committed: false,
             awaits_metadata: false,
             backlog: BacklogMeter::default(),
+            disk_share: DiskShare::default(),
             turn: PartitionTurn::default(),
             number,
             _subscription: subscription,
@@ -248,6 +255,7 @@ impl<L: LeaderConnections> Fetcher<L> {
         let (throttles, now) = (self.context.table.throttles(), self.context.clock.mono());
         let [manual, automatic] = [&throttles.follower, &throttles.balancer]
             .map(|throttle| throttle.wait(now, self.context.settings.fetch_backoff_max));
+        let mut waits_for_disk = false;
         for id in to_check {
             let Some(followed) = self.partitions.get_mut(&id) else { continue };
             let delay = if followed.replica.is_balancer_copy() { automatic } else { manual };
@@ -256,8 +264,10 @@ impl<L: LeaderConnections> Fetcher<L> {
             if is_throttled {
                 self.throttled_until = Some(Instant::now() + delay);
             }
+            let is_waiting = followed.disk_share.is_waiting();
+            waits_for_disk |= is_waiting;
             match self.context.target(followed) {
-                Some(target) if !is_throttled => {
+                Some(target) if !is_throttled && !is_waiting => {
                     self.session.add(id, target);
                     // The throttle may apply the next time, and a failed write of the log start is repeated.
                     let sends_log_start = target.log_start >= followed.replica.published_offsets().log_start;
@@ -270,6 +280,9 @@ impl<L: LeaderConnections> Fetcher<L> {
                     self.session.remove(id);
                 }
             }
+        }
+        if waits_for_disk {
+            self.wait_for_disk();
         }
     }
 
@@ -374,6 +387,7 @@ impl<L: LeaderConnections> Fetcher<L> {
                 followed.awaits_metadata = false;
                 let end = followed.replica.published_offsets().log_end;
                 followed.has_committed = end >= high_watermark;
+                followed.charge_disk(bytes);
                 if bytes > 0 && followed.replica.is_balancer_copy() {
                     let [copied, lag] =
                         [end - fetched_at.offset, high_watermark - end].map(|count| count.max(0) as u64);
@@ -455,14 +469,16 @@ impl<L: LeaderConnections> FetcherContext<L> {
         }
     }
 
-    /// Names the partitions that only the arriving response holds up.
+    /// Names the partitions that only the arriving response, or a busy disk, holds up.
     fn progress(
         &self,
         session: &FollowerFetchSession,
         followed: &BTreeMap<TopicPartition, FollowedPartition>,
         transfer: &Transfer,
     ) -> FetchProgress {
-        let waiting = followed.iter().filter(|(id, it)| it.awaits_metadata || session.target(id).is_some());
+        let waiting = followed.iter().filter(|(id, it)| {
+            it.awaits_metadata || session.target(id).is_some() || it.waits_for_working_disk()
+        });
         let partitions = Vec::from_iter(waiting.map(|(id, _)| *id).chain(transfer.progressed()));
         FetchProgress::new(self.me, self.broker_epoch, &partitions)
     }

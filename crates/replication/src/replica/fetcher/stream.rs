@@ -1,7 +1,8 @@
 //! Receives records as a stream, while they are all that the fetcher has to handle. [`LeaderStream`] is the other side.
 //!
-//! A partition that starts or stops to follow, an error, a throttle, or the end of the login ends the stream. The
-//! connection closes then, because further frames may be on their way, and all partitions are fetched again.
+//! A partition that starts or stops to follow, an error, a throttle, a saturated disk or the end of the login ends the
+//! stream. The connection closes then, because further frames may be on their way, and all partitions are fetched
+//! again.
 //!
 //! [`LeaderStream`]: crate::replica::LeaderStream
 
@@ -13,6 +14,7 @@ use bytes::{Bytes, BytesMut};
 use common::types::{LeaderEpoch, Offset, TopicPartition};
 use std::sync::Arc;
 use std::time::Duration;
+use storage::disk::WritePriority;
 use tokio::time::Instant;
 use transport::wire::replica_fetch::ReplicaFetchTarget;
 use transport::wire::replica_stream::{
@@ -202,7 +204,10 @@ impl<L: LeaderConnections> Fetcher<L> {
                 return None;
             }
         }
-        Some(())
+        // The partitions of a fetcher share their log directory.
+        let Some(part) = parts.first() else { return Some(()) };
+        let dir = partitions[part.number as usize].replica.dir();
+        (!dir.space().write_back().is_rationed(WritePriority::InSyncReplica)).then_some(())
     }
 
     /// Adds the partitions whose log has changed to `ends`, once the change is as durable as it has to be. Returns
