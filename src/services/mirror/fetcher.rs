@@ -6,10 +6,12 @@ use super::router::{MirrorRouter, SourceRoute};
 use super::status::GRACE_TIME;
 use client::{ClusterClient, NamedPartition, OffsetAt, SourceBatches};
 use common::mirror::MirrorEvent;
+use common::quota::disk_turn;
 use common::types::{ErrorCode, FetchOrder, Offset};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use storage::disk::{DiskShare, WritePriority};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -33,6 +35,7 @@ struct Fetcher {
     order: FetchOrder,
     next_probe: Instant,
     last_response_bytes: usize,
+    disk_share: DiskShare,
 }
 
 pub(super) async fn run(
@@ -40,9 +43,16 @@ pub(super) async fn run(
     broker: i32,
     mut assigned: watch::Receiver<Vec<SourceRoute>>,
 ) {
-    let (cursors, order, mut source) = Default::default();
-    let mut fetcher =
-        Fetcher { router, broker, cursors, order, next_probe: Instant::now(), last_response_bytes: 0 };
+    let (cursors, order, disk_share, mut source) = Default::default();
+    let mut fetcher = Fetcher {
+        router,
+        broker,
+        cursors,
+        order,
+        next_probe: Instant::now(),
+        last_response_bytes: 0,
+        disk_share,
+    };
     while let Ok(has_changed) = assigned.has_changed() {
         if has_changed {
             fetcher.assign(assigned.borrow_and_update().clone());
@@ -52,6 +62,7 @@ pub(super) async fn run(
             fetcher.router.outdated.notify_one();
             sleep(RETRY_INTERVAL).await;
         }
+        disk_turn(&fetcher.disk_share).await;
     }
 }
 
@@ -141,11 +152,12 @@ impl Fetcher {
         Ok(())
     }
 
-    /// Charges the throttle, and updates the partition's turn.
+    /// Charges the throttle and the disk, and updates the partition's turn.
     fn count(&mut self, nth: usize, found: &SourceBatches) {
         let (cursor, bytes) = (&mut self.cursors[nth], found.records.len());
         if bytes > 0 {
             self.router.throttle.take(bytes, self.router.mirror.services.broker.clock.now().mono);
+            cursor.route.partition.replica.charge(&self.disk_share, WritePriority::Producer, bytes);
             self.last_response_bytes += bytes;
         }
         let has_backlog = cursor.request().offset < found.high_watermark;

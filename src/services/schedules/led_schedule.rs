@@ -5,6 +5,7 @@ use crate::services::access::copy_permission::CopySetting;
 use crate::services::leaders::internal_producer::AppendFailure;
 use crate::services::topics::configs;
 use bytes::Bytes;
+use common::quota::disk_turn;
 use common::seam;
 use common::types::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicPartition, Wall};
 use metadata::MetadataImage;
@@ -17,6 +18,7 @@ use schedule::{
 use std::sync::Arc;
 use std::time::Duration;
 use storage::batch::{Prepared, RawBatch, batches};
+use storage::disk::{DiskShare, WritePriority};
 use storage::producers::LONG_LIVED_PRODUCER;
 use storage::sync::Mutex;
 use tokio::sync::Notify;
@@ -63,6 +65,8 @@ pub struct LedSchedule {
     status: Mutex<Status>,
     mode: Mutex<ScheduleMode>,
     mode_changed: Notify,
+    /// For the targets that this broker leads. Other leaders charge the connection.
+    disk_share: DiskShare,
 }
 
 #[derive(Default)]
@@ -91,6 +95,7 @@ impl LedSchedule {
             status: Mutex::default(),
             mode: Mutex::new(ScheduleMode::Delivering),
             mode_changed: Notify::new(),
+            disk_share: DiskShare::default(),
         }
     }
 
@@ -326,8 +331,15 @@ impl ScheduleHost for LedSchedule {
             target.filter(|topic| topic.mirror.as_ref().is_some_and(|link| link.source_topic == to.topic));
         let to = TopicPartition { topic: copy.map_or(to.topic, |topic| topic.id), ..to };
         self.check_attempt(to)?;
+        if let Ok(local) = self.context.producer.broker.replicas.get(to)
+            && local.published_offsets().leads
+        {
+            local.charge(&self.disk_share, WritePriority::Producer, batch.len());
+        }
         self.context.producer.append(to, batch).await.map_err(|failure| self.target_error(&failure))?;
         self.clear_failures();
+        // Before the append, the wait would use up the time to live of the records.
+        disk_turn(&self.disk_share).await;
         Ok(())
     }
 

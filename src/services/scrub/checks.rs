@@ -1,4 +1,4 @@
-//! The checks that `drave check` starts and polls. They read without a rate limit.
+//! The checks that `drave check` starts and polls. They read without a rate limit, but yield to producers.
 
 use super::walk::{LogWalk, WalkedLog};
 use super::{check_checkpoints, identity};

@@ -1,5 +1,6 @@
 //! A check of several logs, one after the other, in short bursts.
 
+use common::quota::disk_turn;
 use common::seam;
 use common::types::{Offset, TopicPartition};
 use replication::partition::replica::Replica;
@@ -7,7 +8,7 @@ use replication::partition::table::PartitionTable;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use storage::dirs::PartitionName;
-use storage::disk::MOST_LOADED;
+use storage::disk::{DiskShare, MOST_LOADED, WritePriority};
 use storage::log::{Finding, LogCheck};
 
 /// The least cost of a step, in bytes. It spreads out the work for many small logs.
@@ -21,6 +22,8 @@ pub struct LogWalk {
     /// The position in the first log.
     offset: Offset,
     open: Option<(Arc<Replica>, LogCheck)>,
+    /// The reads bypass the page cache, and so take bandwidth from writers.
+    disk_share: DiskShare,
 }
 
 #[derive(Default)]
@@ -56,6 +59,7 @@ impl LogWalk {
             queue: queue.into(),
             offset: resumed.map_or(0, |(_, offset)| offset),
             open: None,
+            disk_share: DiskShare::default(),
         }
     }
 
@@ -75,6 +79,7 @@ impl LogWalk {
 
     /// Reads until the cost reaches `budget`. `None` if the runtime shuts down.
     pub async fn advance(mut self, budget: u64) -> Option<(LogWalk, WalkBurst)> {
+        disk_turn(&self.disk_share).await;
         let work = move || {
             let mut burst = WalkBurst::default();
             while let Some((id, _)) = self.position().filter(|_| burst.cost < budget) {
@@ -103,6 +108,7 @@ impl LogWalk {
         };
         let outcome = match check.step() {
             Ok(Some(bytes)) => {
+                replica.charge(&self.disk_share, WritePriority::Background, bytes as usize);
                 self.offset = check.position();
                 self.open = Some((replica, check));
                 return Some(bytes);

@@ -1,5 +1,5 @@
 //! Separates the existing records that a move copies from those that are produced meanwhile. Only the former count
-//! against the balancer's throttle, so a partition with more traffic than that still catches up.
+//! against the balancer's throttle and a move's share of its disk, so a partition with more traffic still catches up.
 
 /// Positions are offsets or bytes.
 #[derive(Debug, Default)]

@@ -10,15 +10,16 @@ use super::changes::BackgroundTask;
 use super::checkpoint;
 use super::replica::{LogFault, Replica};
 use super::table::PartitionTable;
-use common::quota::Throttle;
+use common::quota::{Throttle, disk_turn};
 use common::seam::{self, Clock};
 use common::types::{Mono, Now, TopicPartition};
-use config::CleanerSettings;
+use config::{CleanerSettings, is_coordinator_topic};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::checkpoint::OffsetFile;
+use storage::disk::{DiskShare, MeasuredSpace, WritePriority};
 use storage::log::{Compacted, CompactionError, OffsetMap};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -29,6 +30,8 @@ use tokio::time::{sleep, timeout};
 const MAX_THROTTLE_WAIT: Duration = Duration::from_secs(1);
 /// The shortest pause when no log needs compaction.
 const MIN_BACKOFF: Duration = Duration::from_millis(1);
+/// Compaction is urgent once clients can write less than this part of a disk.
+const URGENT_SPACE_DIVISOR: u64 = 5;
 
 /// The task that starts the rounds.
 pub struct LogCleaner {
@@ -170,6 +173,14 @@ fn dirtiest_of(replicas: Vec<Arc<Replica>>, now: Now) -> Option<Arc<Replica>> {
     dirtiest.map(|(_, replica)| replica)
 }
 
+/// Whether a log must not grow further: it could fill the disk, or delay the failover of a coordinator.
+fn is_urgent(topic: &str, space: Option<MeasuredSpace>) -> bool {
+    let is_filling = |MeasuredSpace { volume, min_free }: MeasuredSpace| {
+        volume.free.saturating_sub(min_free) < volume.total / URGENT_SPACE_DIVISOR
+    };
+    is_coordinator_topic(topic) || space.is_some_and(is_filling)
+}
+
 impl Round {
     fn run(self) -> RoundEnd {
         let partition = self.replica.name();
@@ -205,10 +216,11 @@ impl Round {
         let segments = replica.compactable(start).ok().flatten().ok_or(CompactionError::Outdated)?;
         let mut map = OffsetMap::new(*map_bytes, RandomState::new().build_hasher().finish());
         let rules = replica.compaction_rules(start).with_horizons_from(context.clock.now().wall);
-        let mut since_yield = 0;
+        let (mut since_yield, share) = (0, DiskShare::default());
         let mut pace = |bytes| {
             since_yield += bytes;
             if since_yield >= seam::YIELD_BYTES as u64 {
+                self.share_disk(&share, since_yield);
                 since_yield = 0;
                 std::thread::yield_now();
             }
@@ -223,6 +235,25 @@ impl Round {
         let ms = context.clock.mono().since(start.mono).as_millis() as u64;
         tracing::info!(partition = %replica.name(), end, before, after, ms, "compacted a log");
         Ok(())
+    }
+
+    /// Charges `bytes`, and blocks until the round's next turn at the disk, or until the broker stops.
+    fn share_disk(&self, share: &DiskShare, bytes: u64) {
+        let dir = self.replica.dir();
+        // Even an urgent round leaves the room for bursts to producers.
+        let competes = dir.space().write_back().is_rationed(WritePriority::Producer)
+            && is_urgent(self.replica.topic(), dir.space().measured());
+        let priority = if competes { WritePriority::Producer } else { WritePriority::Background };
+        self.replica.charge(share, priority, bytes as usize);
+        if seam::can_block() && share.is_waiting() {
+            let mut stopping = self.context.stopping.clone();
+            Handle::current().block_on(async {
+                tokio::select! {
+                    () = disk_turn(share) => {}
+                    _ = stopping.wait_for(|stop| *stop) => {}
+                }
+            });
+        }
     }
 
     fn install(&self, step: Compacted) -> Result<(), CompactionError> {
@@ -251,5 +282,19 @@ impl RoundContext {
             // A timeout is the normal end of the wait.
             _ = Handle::current().block_on(timeout(wait, stopping.wait_for(|stop| *stop)));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use storage::disk::Volume;
+
+    #[test]
+    fn compaction_is_urgent_on_a_filling_disk_and_for_coordinators() {
+        let space = |free| Some(MeasuredSpace { volume: Volume { total: 100, free }, min_free: 5 });
+        assert_eq!([25, 24, 0].map(|free| is_urgent("prices", space(free))), [false, true, true]);
+        assert!(!is_urgent("prices", None));
+        assert!(is_urgent("__consumer_offsets", space(90)));
     }
 }

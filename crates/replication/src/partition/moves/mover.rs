@@ -5,6 +5,7 @@ use super::{Move, Moves};
 use crate::partition::backlog_meter::BacklogMeter;
 use crate::partition::changes::{ChangeNotifier, Interest};
 use crate::partition::table::PartitionTable;
+use common::quota::disk_turn;
 use common::seam::{self, Clock};
 use common::types::{BrokerEpoch, BrokerId, ErrorCode, PartitionEpoch, Uuid};
 use metadata::Metadata;
@@ -12,7 +13,7 @@ use metadata::controller::AssignDirectory;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::disk::{DiskErrorKind, classify_error};
+use storage::disk::{DiskErrorKind, DiskShare, WritePriority, classify_error};
 use storage::log::{CopyError, LogEnv};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -46,6 +47,8 @@ struct MoveTask {
     /// The controller supports [`AssignDirectory`].
     is_supported: bool,
     backlog: BacklogMeter,
+    /// Only of the new directory's disk: a move may be the remedy for a saturated one.
+    disk_share: DiskShare,
 }
 
 /// Runs moves until `stop` is set. The next process restarts unfinished ones.
@@ -66,6 +69,7 @@ pub async fn run(context: MoverContext, mut stop: watch::Receiver<bool>) {
                     progress,
                     stop,
                     backlog: BacklogMeter::default(),
+                    disk_share: DiskShare::default(),
                     is_supported: false,
                 }
                 .run(),
@@ -250,6 +254,11 @@ impl MoveTask {
                 return self.wait(UPGRADE_CHECK_INTERVAL).await;
             }
         }
+        tokio::select! {
+            biased;
+            () = disk_turn(&self.disk_share) => {}
+            () = stopped(&mut self.stop) => return,
+        }
         let (now, is_automatic) = (self.context.clock.mono(), self.replica_move.replica.is_balancer_copy());
         let mut wait = self.context.moves().throttle.wait(now, RETRY_INTERVAL);
         if is_automatic {
@@ -261,8 +270,10 @@ impl MoveTask {
         match self.blocking(|context, replica_move| replica_move.copy_some(&context.env, STEP_BYTES)).await {
             Ok(step) => {
                 self.context.moves().throttle.take(step.copied as usize, self.context.clock.mono());
+                let charge = self.backlog.charge(step.copied as usize, step.copied, step.left);
+                let disk = self.replica_move.to.space().write_back();
+                self.disk_share.charge(disk, WritePriority::Background, charge);
                 if is_automatic {
-                    let charge = self.backlog.charge(step.copied as usize, step.copied, step.left);
                     self.context.table.throttles().balancer.take(charge, now);
                 }
                 self.progress.copied(step.left <= STEP_BYTES);

@@ -7,12 +7,14 @@ use crate::partition::deletion::DeletionReason;
 use crate::partition::replica::Replica;
 use crate::partition::table::PartitionTable;
 use crate::partition::{checkpoint, truncation};
+use common::quota::disk_turn;
 use common::seam::{self, Clock};
 use common::types::{BrokerId, Offset};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 use storage::checkpoint::OffsetFile;
+use storage::disk::{DiskShare, WritePriority};
 use storage::log::{DamagedRange, Finding, LogError, ReadError, SegmentRewrite, StoredRange};
 use transport::wire::integrity::ranges_cover;
 
@@ -288,11 +290,15 @@ impl Attempt {
         let mut output =
             self.blocking(|replica| replica.begin_rewrite(segment)).await?.ok_or(RepairError::Changed)?;
         let mut outcome = Ok(());
+        let share = DiskShare::default();
         while !offsets.is_empty() && outcome.is_ok() {
+            disk_turn(&share).await;
             let next = match &mut merge {
                 Some(merge) => merge.next(offsets.clone()).await.map(|(range, _)| range),
                 None => self.read_own(offsets.clone()).await,
             };
+            // Consumers may be waiting, and the records have one replica too few.
+            self.replica.charge(&share, WritePriority::Producer, next.as_ref().map_or(0, stored_bytes));
             let at = offsets.start;
             offsets.start = next.as_ref().map_or(at, |next| next.end);
             let is_lost = lost.contains(&(at..offsets.start));
@@ -331,13 +337,16 @@ fn write(
     is_lost: bool,
 ) -> io::Result<()> {
     // The size of a missing segment is not known in advance.
-    replica
-        .check_space_for_copy(range.batches.iter().flatten().map(|batch| batch.bytes.len() as u64).sum())?;
+    replica.check_space_for_copy(stored_bytes(&range) as u64)?;
     match range.batches {
         Some(batches) => batches.iter().try_for_each(|batch| output.push(batch)),
         None if is_lost => replica.omit_lost(output, at..range.end),
         None => output.keep_damaged(at..range.end),
     }
+}
+
+fn stored_bytes(range: &StoredRange) -> usize {
+    range.batches.iter().flatten().map(|batch| batch.bytes.len()).sum()
 }
 
 fn inclusive(offsets: &Range<Offset>) -> String {

@@ -9,11 +9,13 @@ use common::metrics::TopicCount;
 use common::types::{ErrorCode, LeaderEpoch, Now, Offset, Wall};
 use std::sync::Arc;
 use storage::batch::{BatchHeader, Prepared, TimestampType};
+use storage::disk::WritePriority;
 use storage::log::{Append as LogAppend, AppendError, Appended as LogAppended};
 use storage::producers::{AppendDecision, AppendOrigin, LONG_LIVED_PRODUCER};
 use storage::validate::{InvalidRecords, validate};
 
 /// The balancer's copies reach the disk in small steps. Larger bursts of write-back stall the appends of other logs.
+/// A saturated disk is busy anyway, and its rounds would pause for each of these fsyncs.
 const MAX_UNSYNCED_COPY_BYTES: u64 = 1 << 20;
 
 /// The acknowledgement that a producer waits for.
@@ -360,6 +362,7 @@ impl Replica {
         let has_copied_much = || {
             self.is_balancer_copy()
                 && inner.unsynced.is_some_and(|tail| tail.bytes >= MAX_UNSYNCED_COPY_BYTES)
+                && !self.dir.load().space().write_back().is_rationed(WritePriority::Producer)
         };
         if (unsynced >= flush_messages || has_copied_much()) && self.request_flush() {
             flusher::flush_soon(self.clone());
