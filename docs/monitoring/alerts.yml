@@ -47,6 +47,11 @@ groups:
         expr: drave_log_directory_unresponsive_seconds > 10
         annotations:
           summary: "The disk holding {{ $labels.logDirectory }} on {{ $labels.instance }} is not responding"
+      - alert: DiskSaturated
+        expr: avg_over_time(drave_log_directory_saturated[10m]) > 0.5
+        for: 5m
+        annotations:
+          summary: "The disk holding {{ $labels.logDirectory }} on {{ $labels.instance }} limits throughput: `drave status` shows its bandwidth"
       - alert: DiskSuspect
         expr: increase(drave_damage_findings_total[1h]) > 0 or on (instance) drave_problems{kind="damage",severity="warning"} > 0
         annotations:

@@ -6,7 +6,7 @@ use crate::monitoring::observation::Observation;
 use crate::monitoring::page::{Counted, Samples};
 use replication::partition::deletion::DeletionReason;
 use std::collections::BTreeMap;
-use storage::disk::MeasuredSpace;
+use storage::disk::{MeasuredSpace, WriteBack, WritePriority};
 
 const fn log(name: &'static str) -> MetricName {
     MetricName::Bean("log", "Log", name)
@@ -20,6 +20,29 @@ fn each_space(at: &Observation, out: &mut Samples<'_>, value: fn(&MeasuredSpace)
     for dir in at.log_dirs.iter().filter(|dir| dir.is_online()) {
         if let Some(space) = dir.space().measured() {
             out.gauge(&[&dir.path().display().to_string()], value(&space));
+        }
+    }
+}
+
+/// Directories on one file system have the same values.
+fn each_disk(at: &Observation, out: &mut Samples<'_>, value: fn(&WriteBack) -> Option<u64>) {
+    for dir in at.log_dirs.iter().filter(|dir| dir.is_online()) {
+        if let Some(value) = value(dir.space().write_back()) {
+            out.gauge(&[&dir.path().display().to_string()], value);
+        }
+    }
+}
+
+fn disk_waits(at: &Observation, out: &mut Samples<'_>) {
+    for dir in &at.log_dirs {
+        let (path, waits) = (dir.path().display().to_string(), dir.space().write_back().report().waits);
+        for (priority, total) in WritePriority::ALL.into_iter().zip(waits) {
+            let priority = match priority {
+                WritePriority::InSyncReplica => "in_sync_replica",
+                WritePriority::Producer => "producer",
+                WritePriority::Background => "background",
+            };
+            out.counter(&[path.as_str(), priority], Counted { total, per_second: 0.0 });
         }
     }
 }
@@ -91,6 +114,30 @@ pub(super) const METRICS: &[Metric] = &[
         },
     )
     .by(DIRECTORY),
+    gauge(
+        MetricName::Plain("drave_log_directory_backlog_bytes"),
+        "Bytes that await write-back to the log directory's disk.",
+        |at, out| each_disk(at, out, |disk| Some(disk.backlog())),
+    )
+    .by(DIRECTORY),
+    gauge(
+        MetricName::Plain("drave_log_directory_bandwidth_bytes_per_second"),
+        "The write bandwidth of the disk when it was last busy. Absent until then.",
+        |at, out| each_disk(at, out, |disk| disk.report().bandwidth),
+    )
+    .by(DIRECTORY),
+    gauge(
+        MetricName::Plain("drave_log_directory_saturated"),
+        "1 while the disk cannot keep up, and its writers take turns.",
+        |at, out| each_disk(at, out, |disk| Some(u64::from(disk.report().is_saturated))),
+    )
+    .by(DIRECTORY),
+    counter(
+        MetricName::Plain("drave_log_directory_waits_total"),
+        "Waits for a turn at the disk, by priority: `in_sync_replica`, `producer` or `background`.",
+        disk_waits,
+    )
+    .by(&["logDirectory", "priority"]),
     row(
         MetricName::Bean("log", "LogFlushStats", "LogFlushRateAndTimeMs"),
         Kind::Durations,

@@ -4,6 +4,7 @@ mod access;
 mod clock;
 mod cluster;
 mod damage;
+mod disk_bandwidth;
 mod elections;
 mod node;
 mod per_image;
@@ -42,6 +43,7 @@ const NODE_CHECKS: &[Check<ControllerContext>] = &[
 
 const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     (problems::DISK, node::disks),
+    ("disk_bandwidth", disk_bandwidth::saturated_disks),
     ("balancer", |node| balancer::problems(&node.services)),
     ("coordinator", node::failed_coordinators),
     ("coordinator", |node| node.services.groups.problems()),

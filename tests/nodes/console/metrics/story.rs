@@ -42,6 +42,11 @@ const UNCHANGED: &[&str] = &[
     "kafka_server_replicamanager_offlinereplicacount",
     // Needs a disk that does not respond.
     "drave_log_directory_unresponsive_seconds",
+    // Need a busy disk.
+    "drave_log_directory_backlog_bytes",
+    "drave_log_directory_bandwidth_bytes_per_second",
+    "drave_log_directory_saturated",
+    "drave_log_directory_waits_total",
     // Needs a change of the ISR that meets another one.
     "kafka_server_replicamanager_failedisrupdates_total",
     // Needs a file that is not in the page cache.

@@ -1,0 +1,63 @@
+//! The warning about a disk that limits throughput. It has a kind of its own, because commands omit a node's problems
+//! of the kind `disk`.
+
+use crate::api::BrokerContext;
+use common::problems::Problem;
+use common::types::{BrokerId, Mono};
+use std::path::Path;
+use std::time::Duration;
+use storage::disk::WriteBackReport;
+
+/// How long a wait for the disk remains a warning. Recurring overload is therefore logged once.
+const NOTICE: Duration = Duration::from_secs(5 * 60);
+
+pub(super) fn saturated_disks(node: &BrokerContext) -> Vec<Problem> {
+    let (mut found, now) = (vec![], node.clock.mono());
+    for dir in node.dirs.all().iter().filter(|dir| dir.is_online()) {
+        found.extend(warning(node.id, dir.path(), dir.space().write_back().report(), now));
+    }
+    found
+}
+
+fn warning(node: BrokerId, dir: &Path, report: WriteBackReport, now: Mono) -> Option<Problem> {
+    let age = report.saturated_at.map(|at| now.since(at)).filter(|age| *age < NOTICE)?;
+    let path = dir.display().to_string();
+    let state = if report.is_saturated {
+        "is saturated".to_owned()
+    } else {
+        format!("was saturated {}s ago", age.as_secs())
+    };
+    let rate = report.bandwidth.map(|rate| format!(" (it writes about {} MB/s)", rate.div_ceil(1_000_000)));
+    let problem = Problem::new(
+        format!("the disk of {path} on node {node} {state}{}", rate.unwrap_or_default()),
+        "it limits throughput: the heaviest producers wait",
+        "use a faster volume, add disks or nodes, or compress the records or set a quota for their producers",
+    );
+    Some(problem.warning().key(path))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use common::problems::Severity;
+
+    fn after(seconds: u64, report: WriteBackReport) -> Option<Problem> {
+        warning(BrokerId(2), Path::new("/data"), report, Mono::FIRST.plus(Duration::from_secs(seconds)))
+    }
+
+    #[test]
+    fn a_saturated_disk_is_a_warning_that_expires() {
+        let calm = WriteBackReport { saturated_at: Some(Mono::FIRST), ..WriteBackReport::default() };
+        let saturated = WriteBackReport { is_saturated: true, bandwidth: Some(59_700_000), ..calm };
+        let current = after(0, saturated).unwrap();
+        assert_eq!(current.severity, Severity::Warning);
+        assert_eq!(current.summary, "the disk of /data on node 2 is saturated (it writes about 60 MB/s)");
+        assert_eq!(after(299, calm).unwrap().summary, "the disk of /data on node 2 was saturated 299s ago");
+        assert_eq!(after(300, calm), None);
+    }
+
+    #[test]
+    fn waits_of_background_work_are_no_warning() {
+        assert_eq!(after(0, WriteBackReport { waits: [0, 0, 9], ..WriteBackReport::default() }), None);
+    }
+}
