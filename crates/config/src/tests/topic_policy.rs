@@ -51,7 +51,6 @@ fn unknown_values_set_no_limit() {
 #[test]
 fn each_pair_has_one_row() {
     for pair in FeaturePair::all() {
-        assert!(pair.features.iter().all(|feature| TopicFeature::ALL.contains(feature)));
         assert_eq!(FeaturePair::find(pair.features[1], pair.features[0]), Some(pair));
     }
 }

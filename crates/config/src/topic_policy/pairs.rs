@@ -2,9 +2,22 @@
 
 use TopicFeature::*;
 
-/// A property of a topic that affects which records it accepts or keeps.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TopicFeature {
+/// Declares the variants once, so that `ALL` cannot omit one.
+macro_rules! topic_features {
+    ($($(#[$doc:meta])* $feature:ident,)+) => {
+        /// A property of a topic that affects which records it accepts or keeps.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum TopicFeature {
+            $($(#[$doc])* $feature,)+
+        }
+
+        impl TopicFeature {
+            pub const ALL: [TopicFeature; [$($feature),+].len()] = [$($feature),+];
+        }
+    };
+}
+
+topic_features! {
     Compaction,
     Queue,
     Schedule,
@@ -20,22 +33,6 @@ pub enum TopicFeature {
     /// A role: the topic follows another cluster.
     Mirror,
     InternalName,
-}
-
-impl TopicFeature {
-    pub const ALL: [TopicFeature; 11] = [
-        Compaction,
-        Queue,
-        Schedule,
-        ScheduleTarget,
-        DeadLetters,
-        Tiering,
-        SuspendedUploads,
-        DeletionProtection,
-        SchemaValidation,
-        Mirror,
-        InternalName,
-    ];
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
