@@ -34,13 +34,21 @@ impl Replica {
 
 /// The stored reasons, by the id of the log directory. Each has its own lock, so that one that hangs blocks no other.
 #[derive(Debug, Default)]
-pub struct StartReasons(Mutex<HashMap<Uuid, Arc<Mutex<StartReasonRows>>>>);
+pub struct StartReasons(Mutex<HashMap<Uuid, Arc<StoredReasons>>>);
+
+#[derive(Debug, Default)]
+struct StoredReasons {
+    /// As last read or written. Never locked during I/O, so that opening a log waits for no write.
+    rows: Mutex<StartReasonRows>,
+    /// The shutdown can overlap a slow round of maintenance.
+    writing: Mutex<()>,
+}
 
 impl StartReasons {
     /// Call this before the logs are opened. Blocks.
     pub fn load(&self, disk: &dyn Disk, dir: &DirHandle) {
         match read_start_reasons(disk, dir.path()) {
-            Ok(rows) => *self.of(dir).lock() = rows,
+            Ok(rows) => *self.of(dir).rows.lock() = rows,
             Err(error) => {
                 tracing::warn!(%error, "reasons for log start offsets could not be read; they are shown as unknown");
             }
@@ -53,7 +61,7 @@ impl StartReasons {
         if start == 0 {
             return;
         }
-        let row = self.of(&replica.dir()).lock().get(&(id.topic, id.partition)).cloned();
+        let row = self.of(&replica.dir()).rows.lock().get(&(id.topic, id.partition)).cloned();
         let name = row.filter(|(offset, _)| *offset == start).map(|(_, name)| name);
         let stored =
             DeletionReason::ALL.iter().copied().find(|reason| Some(reason.name()) == name.as_deref());
@@ -73,27 +81,27 @@ impl StartReasons {
             Some(((id.topic, id.partition), (start, reason.name().to_owned())))
         };
         let stored = self.of(dir);
-        let mut stored = stored.lock();
+        let _only = stored.writing.lock();
         let mut rows: StartReasonRows = replicas.iter().filter_map(row).collect();
         // An offline log needs its row when it is opened again.
         for (at, _) in table.offline() {
             let key = (at.topic, at.partition);
-            if let Some(kept) = stored.get(&key) {
+            if let Some(kept) = stored.rows.lock().get(&key) {
                 rows.entry(key).or_insert_with(|| kept.clone());
             }
         }
-        if rows == *stored {
+        if rows == *stored.rows.lock() {
             return;
         }
         match dir.run(|disk| write_start_reasons(disk, dir.path(), &rows)) {
-            Ok(()) => *stored = rows,
+            Ok(()) => *stored.rows.lock() = rows,
             Err(error) => {
                 tracing::warn!(%error, "reasons for log start offsets could not be written; a restart may forget them");
             }
         }
     }
 
-    fn of(&self, dir: &DirHandle) -> Arc<Mutex<StartReasonRows>> {
+    fn of(&self, dir: &DirHandle) -> Arc<StoredReasons> {
         self.0.lock().entry(dir.id()).or_default().clone()
     }
 }
