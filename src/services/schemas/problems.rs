@@ -113,6 +113,10 @@ fn outage(cause: ErrorCode) -> Problem {
             format!("the schema registry waits for an open transaction in topic {SCHEMAS_TOPIC}"),
             "have its producer commit or abort it, or wait for its timeout",
         ),
+        ErrorCode::CorruptMessage => (
+            format!("the schema registry cannot read a batch in topic {SCHEMAS_TOPIC}"),
+            "run `drave check`; the node's log has the cause",
+        ),
         _ => (
             format!("the schema registry cannot read topic {SCHEMAS_TOPIC}: {cause}"),
             "start the nodes that host the topic",
@@ -169,4 +173,30 @@ fn missing_protection(image: &MetadataImage) -> Option<Problem> {
     );
     (is_writable && !image.configs.is_protected(SCHEMAS_TOPIC))
         .then(|| problem.topic(SCHEMAS_TOPIC).warning())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use schema::registry::{ParsedSchemaRecord, RegistryState};
+
+    #[test]
+    fn the_highest_id_is_a_problem_even_if_its_record_was_aborted() {
+        let key = br#"{"keytype":"SCHEMA","subject":"a","version":1,"magic":1}"#;
+        for apply in [RegistryState::apply, RegistryState::apply_aborted] {
+            let mut state = RegistryState::default();
+            for (id, expected) in [(i32::MAX - 1, None), (i32::MAX, Some(NO_REGISTRATIONS))] {
+                let value = format!(r#"{{"id":{id},"schema":"\"int\""}}"#);
+                apply(&mut state, ParsedSchemaRecord::new(0, key, Some(value.as_bytes())));
+                let consequence = exhausted_ids(state.totals().max_id).map(|problem| problem.consequence);
+                assert_eq!(consequence.as_deref(), expected);
+            }
+        }
+    }
+
+    #[test]
+    fn an_unreadable_batch_is_not_blamed_on_stopped_nodes() {
+        assert!(outage(ErrorCode::CorruptMessage).remedy.contains("drave check"));
+        assert!(outage(ErrorCode::NotLeaderOrFollower).remedy.contains("start the nodes"));
+    }
 }
