@@ -4,8 +4,9 @@ use super::log::{SchemaLogChunk, SchemaLogPosition, has_transactions};
 use super::parse::{ChunkError, ParsedBatches, parse_chunk};
 use super::{MAX_DECISIONS, SchemaRegistry};
 use crate::services::topics::metadata_wait;
+use common::metrics::RepeatedWarning;
 use common::seam;
-use common::types::{ErrorCode, Uuid};
+use common::types::{ErrorCode, Mono, Uuid};
 use futures_util::future::join;
 use metadata::features::has_format_4;
 use schema::registry::{RegistryState, SCHEMAS_TOPIC};
@@ -43,11 +44,38 @@ struct ParsedChunk {
     parts: Vec<ParsedBatches>,
 }
 
+#[derive(Default)]
+struct RetirementWarnings {
+    failed: RepeatedWarning,
+    retired: RepeatedWarning,
+    /// The retired ids that no line has counted yet.
+    unlogged: usize,
+}
+
+impl RetirementWarnings {
+    fn log(&mut self, outcome: Result<usize, ErrorCode>, now: Mono) {
+        if let Err(code) = outcome
+            && self.failed.admit(now)
+        {
+            tracing::warn!(%code, "cannot retire the schema ids of aborted records yet; retrying");
+        }
+        self.unlogged += outcome.unwrap_or(0);
+        if self.unlogged > 0 && self.retired.admit(now) {
+            let count = std::mem::take(&mut self.unlogged);
+            tracing::warn!(
+                count,
+                "retired the ids of schemas that only aborted transactions wrote to {SCHEMAS_TOPIC}"
+            );
+        }
+    }
+}
+
 impl SchemaRegistry {
     pub async fn follow(self: Arc<Self>) {
         if !self.is_enabled() {
             self.first_validation.notified().await;
         }
+        let mut retirements = RetirementWarnings::default();
         loop {
             let is_idle = self.topic_id().is_none() && self.replayed.read().await.position.topic.is_nil();
             if !is_idle && has_format_4(&self.broker.metadata.image()) {
@@ -56,10 +84,9 @@ impl SchemaRegistry {
                     .unwrap_or(Err(ErrorCode::RequestTimedOut))
                     .err();
                 self.status.lock().note(failure, self.broker.clock.mono());
-                if failure.is_none()
-                    && let Err(code) = self.retire_aborted_ids().await
-                {
-                    tracing::warn!(%code, "cannot retire the schema ids of aborted records yet; retrying");
+                if failure.is_none() {
+                    let outcome = self.retire_aborted_ids().await;
+                    retirements.log(outcome, self.broker.clock.mono());
                 }
             }
             sleep(POLL_INTERVAL).await;

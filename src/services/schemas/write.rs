@@ -90,25 +90,22 @@ impl SchemaRegistry {
         Ok(response)
     }
 
-    /// Does not wait for the next change, because compaction removes aborted records.
-    pub(super) async fn retire_aborted_ids(&self) -> Result<(), ErrorCode> {
+    /// Does not wait for the next change, because compaction removes aborted records. Returns the number of ids.
+    pub(super) async fn retire_aborted_ids(&self) -> Result<usize, ErrorCode> {
         let replayed = self.replayed.read().await;
         let records = Vec::from_iter(replayed.state.aborted_retirements().take(MAX_RETIREMENTS));
         let (count, position) = (records.len(), replayed.position);
         drop(replayed);
         if count == 0 || !self.status().is_some_and(|status| status.is_leader) {
-            return Ok(());
+            return Ok(0);
         }
         let _only = self.writing.lock().await;
         let log = ReplicaLog(self.replica(position.topic)?);
-        if self.refusal(&log, &records).is_none() {
-            self.commit(&log, records, position).await?;
-            tracing::warn!(
-                count,
-                "retired the ids of schemas that only aborted transactions wrote to {SCHEMAS_TOPIC}"
-            );
+        if self.refusal(&log, &records).is_some() {
+            return Ok(0);
         }
-        Ok(())
+        self.commit(&log, records, position).await?;
+        Ok(count)
     }
 
     /// Appends records that were decided on the log up to `position`.

@@ -1,4 +1,4 @@
-//! Rate limit of warnings about clients, so that many faulty clients do not flood the log.
+//! Rate limits of warnings, so that neither many faulty clients nor a lasting fault flood the log.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -7,8 +7,28 @@ use storage::sync::Mutex;
 use tokio::time::Instant;
 use tracing::warn;
 
+use crate::types::Mono;
+
 const WINDOW: Duration = Duration::from_secs(10);
 const LINES: u32 = 10;
+const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Limits one warning to a line per minute. Its owner logs it, so that the line keeps its module and fields.
+#[derive(Debug, Default)]
+pub struct RepeatedWarning {
+    logged_at: Option<Mono>,
+}
+
+impl RepeatedWarning {
+    /// Whether to log this occurrence.
+    pub fn admit(&mut self, now: Mono) -> bool {
+        let is_due = self.logged_at.is_none_or(|time| now.since(time) >= REPEAT_INTERVAL);
+        if is_due {
+            self.logged_at = Some(now);
+        }
+        is_due
+    }
+}
 
 /// Logs up to [`LINES`] warnings per [`WINDOW`] and counts the others.
 #[derive(Debug, Default)]
@@ -55,6 +75,14 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_lasting_fault_is_logged_once_a_minute() {
+        let mut warning = RepeatedWarning::default();
+        let logged =
+            (0..150).filter(|second| warning.admit(Mono::default().plus(Duration::from_secs(*second))));
+        assert_eq!(Vec::from_iter(logged), [0, 60, 120]);
+    }
 
     #[test]
     fn each_window_logs_the_number_of_suppressed_lines() {

@@ -10,7 +10,7 @@ mod topics;
 
 pub use connections::{CONNECTIONS, ConnectionGroup, ConnectionMetrics, ConnectionTotals, CountedConnection};
 pub use histogram::{DurationHistogram, Durations};
-pub use log_throttle::LogThrottle;
+pub use log_throttle::{LogThrottle, RepeatedWarning};
 pub use recent_traffic::RecentTraffic;
 pub use requests::{ApiTimes, ParkedTimer, REQUESTS, RequestKind, RequestMetrics, RequestTimer};
 pub use topics::{TopicCount, TopicCounters, TopicCounts, TopicTraffic};

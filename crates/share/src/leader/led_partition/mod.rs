@@ -15,6 +15,7 @@ use super::session::ShareSession;
 use crate::{
     Acknowledgement, OffsetRange, Redrive, RedriveReply, ShareLimits, SharePartition, ShareStats, WriteNumber,
 };
+use common::metrics::RepeatedWarning;
 use common::seam::SteadyClock;
 use common::types::{ErrorCode, LeaderEpoch, Mono, Offset, SharePartitionKey, TopicPartition};
 use config::ShareGroupSettings;
@@ -95,6 +96,7 @@ struct Inner {
     taken_failures: FailureCounts,
     /// The stuck members that the log has named.
     logged_members: Vec<String>,
+    unreadable_warning: RepeatedWarning,
     /// The attempts to write dead letters that have failed since the last success.
     dead_letter_failures: u32,
     /// The time at which the task looks at the state, unless it is woken before.
@@ -141,6 +143,7 @@ impl LedPartition {
                 unloaded_failures: [0; 2],
                 taken_failures: [0; 2],
                 logged_members: vec![],
+                unreadable_warning: RepeatedWarning::default(),
                 dead_letter_failures: 0,
                 next_look: Mono::MIN,
                 is_reading: false,

@@ -109,7 +109,9 @@ impl LedPartition {
         match read.map_or(Err(ErrorCode::KafkaStorageError), |(_, found)| found) {
             Ok(found) => {
                 let withheld = reading.checks.clone().withheld(&found).await;
-                if let Some(error) = &withheld.warning {
+                if let Some(error) = &withheld.warning
+                    && self.inner.lock().unreadable_warning.admit(self.clock.mono())
+                {
                     tracing::warn!(
                         group = %self.key.group, partition = %self.log.name(), %error,
                         "delivering unreadable records without applying the filter or their time to live"
