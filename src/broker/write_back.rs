@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::future::poll_fn;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
+use std::task::Poll;
 use std::time::Duration;
 use storage::disk::{Pace, ReservingDisk, WriteBack};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -57,8 +58,7 @@ struct Scheduler {
 impl Scheduler {
     async fn run(mut self, disk: Weak<WriteBack>) {
         while let Some(disk) = disk.upgrade() {
-            let is_awaited = is_awaited_before(&disk, self.clock.next_tick(IDLE_INTERVAL)).await;
-            if is_awaited || self.pace.is_due(disk.backlog()) {
+            if self.has_work_before(&disk, self.clock.next_tick(IDLE_INTERVAL)).await {
                 self.write_until_idle(&disk).await;
             }
         }
@@ -67,7 +67,7 @@ impl Scheduler {
     async fn write_until_idle(&mut self, disk: &Arc<WriteBack>) {
         let mut last_round = Instant::now();
         while last_round.elapsed() < IDLE_INTERVAL || self.pace.is_saturated() {
-            if disk.backlog_rounds() > 0 || is_awaited_before(disk, Instant::now() + BUSY_INTERVAL).await {
+            if disk.backlog_rounds() > 0 || self.has_work_before(disk, Instant::now() + BUSY_INTERVAL).await {
                 self.write_round(disk).await;
                 last_round = Instant::now();
             }
@@ -98,9 +98,13 @@ impl Scheduler {
         }
         self.sync_pause = self.sync_pause.saturating_sub(begun.elapsed());
     }
-}
 
-/// Returns true as soon as a writer waits for the disk.
-async fn is_awaited_before(disk: &WriteBack, deadline: Instant) -> bool {
-    timeout_at(deadline, poll_fn(|cx| disk.poll_waiting(cx))).await.is_ok()
+    /// Returns true as soon as a writer waits for the disk, or its backlog is due.
+    async fn has_work_before(&self, disk: &WriteBack, deadline: Instant) -> bool {
+        let work = poll_fn(|cx| match disk.poll_waiting(cx) {
+            Poll::Pending if !self.pace.is_due(disk.backlog()) => Poll::Pending,
+            _ => Poll::Ready(()),
+        });
+        timeout_at(deadline, work).await.is_ok()
+    }
 }

@@ -144,7 +144,7 @@ impl WriteBack {
         self.window.store(pace.window(), Relaxed);
         for priority in WritePriority::ALL {
             self.thresholds[priority as usize].store(pace.threshold(priority), Relaxed);
-            let room = pace.limit(priority) as i64 - backlog as i64;
+            let room = pace.room(priority, backlog);
             turns.queues[priority as usize].admit(room, priority.guaranteed_part(drained));
         }
         turns.admissions += 1;
@@ -154,7 +154,7 @@ impl WriteBack {
         }
     }
 
-    /// Ready while a writer waits for its turn. For the task that runs the rounds.
+    /// Ready while a writer waits for its turn. For the task that runs the rounds, which a growing backlog also wakes.
     pub fn poll_waiting(&self, cx: &Context<'_>) -> Poll<()> {
         let mut turns = self.turns.lock();
         if turns.queues.iter().any(FairQueue::has_waiting) {

@@ -12,15 +12,12 @@ const SAVINGS: i64 = 256 << 10;
 #[derive(Debug, Default)]
 pub(super) struct FairQueue {
     level: i64,
-    /// The part of the level's last rise that writers had not used in advance.
+    /// The level's last rise, which each writer may use besides its savings.
     allowance: i64,
     /// Admitted bytes, less those charged since.
     balance: i64,
     waiting: BTreeMap<Ticket, Waiting>,
     tickets: u64,
-    round: u64,
-    /// The writers that were charged in this round.
-    writers: i64,
 }
 
 /// A position, and a number that makes it unique.
@@ -37,7 +34,6 @@ struct Waiting {
 #[derive(Debug, Default)]
 pub(super) struct Account {
     position: Option<i64>,
-    round: Option<u64>,
     ticket: Option<Ticket>,
 }
 
@@ -48,8 +44,11 @@ impl FairQueue {
 
     /// Returns whether the writer begins to wait.
     pub fn charge(&mut self, account: &mut Account, bytes: i64) -> bool {
+        // The allowance lapses if more writers use it than were expected.
+        if self.balance < -self.allowance {
+            self.allowance = 0;
+        }
         self.balance -= bytes;
-        self.writers += i64::from(account.round.replace(self.round) != Some(self.round));
         let position =
             account.position.unwrap_or(i64::MIN).max(self.level - self.allowance - SAVINGS) + bytes;
         account.position = Some(position);
@@ -74,17 +73,22 @@ impl FairQueue {
     /// Admits `room` bytes, which may be negative, but at least `guaranteed` ones less what writers have overdrawn.
     pub fn admit(&mut self, room: i64, guaranteed: i64) {
         self.balance = room.max(self.balance.min(0) + guaranteed);
-        let (mut left, mut released) = (self.balance, 0);
-        while left > 0
-            && let Some(((position, _), waiting)) = self.waiting.pop_first()
+        let (earlier_level, writers) = (self.level, self.waiting.len() as i64);
+        let (mut left, mut released, mut reached) = (self.balance, 0, self.level);
+        // Released writers must be able to catch up with the next one, or large requests would get a larger share.
+        while let Some(next) = self.waiting.first_entry()
+            && (next.key().0 - reached) * released < left
         {
-            self.level = self.level.max(position);
-            (left, released) = (left - waiting.bytes, released + 1);
+            let ((position, _), waiting) = next.remove_entry();
+            // Many writers can have one position. After a jump to it, the level would stand still for all their turns.
+            self.level = (self.level + waiting.bytes / writers).clamp(position - waiting.bytes, position);
+            (left, released, reached) = (left - waiting.bytes, released + 1, position);
             waiting.waker.into_iter().for_each(Waker::wake);
         }
-        // Writers that have not waited will probably not use a larger share either.
-        self.allowance = left.max(0) / if released > 0 { released } else { self.writers.max(1) };
-        self.level += self.allowance;
-        (self.round, self.writers) = (self.round + 1, 0);
+        if left > 0 {
+            // Writers that have not waited will probably not use a larger share either.
+            self.level = reached + left / released.max(1);
+        }
+        self.allowance = self.level - earlier_level;
     }
 }

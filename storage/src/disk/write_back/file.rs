@@ -7,12 +7,15 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::task::Waker;
 
 /// Only complete chunks are written back. Smaller writes would use up a volume's IOPS, and an append can have to wait
 /// for a page that is on its way to the device. Most appends complete no chunk, and so cost nothing here.
 pub(super) const CHUNK: u64 = 256 << 10;
 /// How often an fsync waits for what was appended meanwhile. On a saturated disk, each pass halves the backlog.
 const MAX_SYNC_PASSES: usize = 8;
+/// The scheduler is woken at each multiple of this backlog, or a burst could use up its budget beside an idle device.
+const WAKE_STEP: u64 = 8 << 20;
 
 #[derive(Debug)]
 pub struct PacedFile {
@@ -124,8 +127,10 @@ impl PacedFile {
 
     fn call(&self, bytes: Range<u64>, step: WriteBackStep) {
         let mut error = self.error.lock();
-        if error.is_none() && !bytes.is_empty() {
-            *error = self.dir.during(|| self.file.write_back(bytes, step)).err();
+        if !bytes.is_empty()
+            && let Err(failure) = self.dir.during(|| self.file.write_back(bytes, step))
+        {
+            error.get_or_insert(failure);
         }
     }
 
@@ -146,8 +151,11 @@ impl PacedFile {
 
     fn set(&self, dirty: &mut Dirty, bytes: Range<u64>) {
         let change = (bytes.end - bytes.start).wrapping_sub(dirty.bytes.end - dirty.bytes.start);
-        self.disk().backlog.fetch_add(change, Relaxed);
+        let before = self.disk().backlog.fetch_add(change, Relaxed);
         dirty.bytes = bytes;
+        if before.wrapping_add(change) / WAKE_STEP > before / WAKE_STEP {
+            self.disk().turns.lock().scheduler.take().into_iter().for_each(Waker::wake);
+        }
     }
 }
 
@@ -155,5 +163,8 @@ impl Drop for PacedFile {
     /// Logs keep their files open until they are synced or deleted.
     fn drop(&mut self) {
         self.truncated(0);
+        if let Some(error) = self.error.lock().take() {
+            tracing::error!("a file was closed without an fsync after its write-back failed: {error}");
+        }
     }
 }

@@ -30,8 +30,8 @@ pub(super) const SYNC_WINDOWS: u64 = STEADY_WINDOWS + REPLICA_WINDOWS + 1;
 pub(super) const START_BYTES: u64 = 64 << 20;
 /// The largest burst, in seconds of the disk's bandwidth.
 const BURST_SECONDS: u64 = 8;
-/// A backlog that lasts for this time is no burst, unless it is shrinking.
-const MAX_BURST_TIME: Duration = Duration::from_secs(10);
+/// The backlog of a burst may grow for this time, and has to shrink in each further such period.
+const BURST_PERIOD: Duration = Duration::from_secs(5);
 /// Saturation ends when nobody has waited for this time.
 const CALM_TIME: Duration = Duration::from_secs(2);
 /// The bandwidth is an average over about twice this time of rounds, and is unknown before it has passed once.
@@ -75,7 +75,7 @@ pub struct Pace {
 #[derive(Clone, Copy, Debug)]
 enum Load {
     KeepingUp,
-    /// With the backlog at that time.
+    /// The period has to end with less than `backlog`.
     Burst {
         since: Mono,
         backlog: u64,
@@ -133,8 +133,13 @@ impl Pace {
         burst.max(START_BYTES).min(self.memory)
     }
 
+    /// The bytes to admit in one round. The room for a burst is used without a charge, and must not be given twice.
+    pub(super) fn room(&self, priority: WritePriority, backlog: u64) -> i64 {
+        (self.limit(priority) as i64 - backlog as i64).min((SYNC_WINDOWS * self.window()) as i64)
+    }
+
     /// The backlog up to which such writers are admitted.
-    pub(super) fn limit(&self, priority: WritePriority) -> u64 {
+    fn limit(&self, priority: WritePriority) -> u64 {
         let of_producers = match self.load {
             Load::Saturated { excess, .. } => excess + STEADY_WINDOWS * self.window(),
             _ => self.budget(),
@@ -160,14 +165,17 @@ impl Pace {
         let saturated = Load::Saturated { excess: backlog, last_wait: now };
         self.load = match self.load {
             Load::Saturated { excess, last_wait } if has_demand || now.since(last_wait) < CALM_TIME => {
-                let excess = excess.saturating_sub(progress / 2).min(backlog);
+                // While writers overdraw the limit, lowering it would prolong the time in which nobody has a turn.
+                let is_overdrawn = backlog > self.limit(WritePriority::InSyncReplica);
+                let excess = excess.saturating_sub(if is_overdrawn { 0 } else { progress / 2 }).min(backlog);
                 Load::Saturated { excess, last_wait: if has_demand { now } else { last_wait } }
             }
             _ if has_demand || backlog >= self.budget() => saturated,
             _ if backlog < SYNC_WINDOWS * self.window() => Load::KeepingUp,
-            burst @ Load::Burst { since, .. } if now.since(since) < MAX_BURST_TIME => burst,
+            burst @ Load::Burst { since, .. } if now.since(since) < BURST_PERIOD => burst,
             Load::Burst { backlog: earlier, .. } if backlog >= earlier => saturated,
-            _ => Load::Burst { since: now, backlog },
+            Load::Burst { .. } => Load::Burst { since: now, backlog },
+            _ => Load::Burst { since: now, backlog: u64::MAX },
         };
         progress
     }
