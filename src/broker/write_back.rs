@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::task::Poll;
 use std::time::Duration;
-use storage::disk::{Pace, ReservingDisk, WriteBack};
+use storage::disk::{ReservingDisk, WriteBack, WritePace};
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// How often an idle disk is checked, and the time without a round after which it is idle again.
@@ -42,14 +42,14 @@ pub fn start(disk: &ReservingDisk, clock: Clock) {
     }
     let memory = net::budget::available_memory() as u64 / MEMORY_DIVISOR;
     for disk in &disks {
-        let mut pace = Pace::new(memory / disks.len() as u64);
+        let mut pace = WritePace::new(memory / disks.len() as u64);
         disk.admit(&mut pace, clock.mono());
         seam::spawn(Scheduler { pace, clock, sync_pause: MAX_SYNC_PAUSE }.run(Arc::downgrade(disk)));
     }
 }
 
 struct Scheduler {
-    pace: Pace,
+    pace: WritePace,
     clock: Clock,
     /// The time for which rounds may still pause for fsyncs.
     sync_pause: Duration,

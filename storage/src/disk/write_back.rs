@@ -18,7 +18,7 @@ mod share;
 mod tests;
 
 pub(super) use file::PacedFile;
-pub use pace::{Pace, WritePriority};
+pub use pace::{WritePace, WritePriority};
 pub use share::DiskShare;
 
 use crate::sync::Mutex;
@@ -135,7 +135,7 @@ impl WriteBack {
     }
 
     /// Lets waiting writers use the room that the disk has made.
-    pub fn admit(&self, pace: &mut Pace, now: Mono) {
+    pub fn admit(&self, pace: &mut WritePace, now: Mono) {
         let mut turns = self.turns.lock();
         let backlog = self.backlog();
         let is_waiting = |priority: WritePriority| turns.queues[priority as usize].has_waiting();

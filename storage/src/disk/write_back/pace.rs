@@ -61,7 +61,7 @@ impl WritePriority {
 }
 
 #[derive(Debug)]
-pub struct Pace {
+pub struct WritePace {
     /// The most dirty bytes, whatever the bandwidth.
     memory: u64,
     /// Decaying sums of the recent rounds.
@@ -87,10 +87,16 @@ enum Load {
     },
 }
 
-impl Pace {
-    pub fn new(memory: u64) -> Pace {
+impl WritePace {
+    pub fn new(memory: u64) -> WritePace {
         let memory = memory.max(16 * MIN_WINDOW);
-        Pace { memory, sampled_bytes: 0.0, sampled_time: Duration::ZERO, drained: 0, load: Load::KeepingUp }
+        WritePace {
+            memory,
+            sampled_bytes: 0.0,
+            sampled_time: Duration::ZERO,
+            drained: 0,
+            load: Load::KeepingUp,
+        }
     }
 
     /// Adds the result of a round to the bandwidth.

@@ -15,7 +15,7 @@ const WINDOW: u64 = 2 * MIB;
 
 fn paced_disk() -> Arc<WriteBack> {
     let disk = Arc::<WriteBack>::default();
-    disk.admit(&mut Pace::new(1 << 30), Mono::FIRST);
+    disk.admit(&mut WritePace::new(1 << 30), Mono::FIRST);
     disk
 }
 

@@ -146,7 +146,7 @@ impl World {
 
 pub struct Model {
     pub disk: Arc<WriteBack>,
-    pace: Pace,
+    pace: WritePace,
     world: Arc<Mutex<World>>,
     turns: Receiver<usize>,
     has_begun: bool,
@@ -187,7 +187,7 @@ impl Model {
                 world.requests.insert((interval * number / writers.count, index));
             }
         }
-        let mut pace = Pace::new(MEMORY);
+        let mut pace = WritePace::new(MEMORY);
         disk.admit(&mut pace, Mono::FIRST);
         Model { disk, pace, world: shared.clone(), turns, has_begun: false }
     }
