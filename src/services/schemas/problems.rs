@@ -113,9 +113,9 @@ fn outage(cause: ErrorCode) -> Problem {
             format!("the schema registry waits for an open transaction in topic {SCHEMAS_TOPIC}"),
             "have its producer commit or abort it, or wait for its timeout",
         ),
-        ErrorCode::CorruptMessage => (
-            format!("the schema registry cannot read a batch in topic {SCHEMAS_TOPIC}"),
-            "run `drave check`; the node's log has the cause",
+        ErrorCode::CorruptMessage | ErrorCode::KafkaStorageError => (
+            format!("the schema registry cannot read topic {SCHEMAS_TOPIC}: {cause}"),
+            "run `drave check`, and resolve the damage or disk failure",
         ),
         _ => (
             format!("the schema registry cannot read topic {SCHEMAS_TOPIC}: {cause}"),
@@ -196,7 +196,9 @@ mod tests {
 
     #[test]
     fn an_unreadable_batch_is_not_blamed_on_stopped_nodes() {
-        assert!(outage(ErrorCode::CorruptMessage).remedy.contains("drave check"));
+        for cause in [ErrorCode::CorruptMessage, ErrorCode::KafkaStorageError] {
+            assert!(outage(cause).remedy.contains("drave check"));
+        }
         assert!(outage(ErrorCode::NotLeaderOrFollower).remedy.contains("start the nodes"));
     }
 }
