@@ -32,9 +32,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const BLOCKING_THREADS: usize = 64;
 
 fn main() -> ExitCode {
-    // Huge pages would make a small idle process large. mimalloc's feature `no_thp` avoids them before `main`, but the
-    // kernel may use them unasked. The call fails on a kernel without them, which does no harm.
-    let _ = rustix::thread::disable_transparent_huge_pages(true);
+    // mimalloc's feature `no_thp` keeps it from asking for huge pages, but the kernel may use them unasked.
+    storage::disk::limit_huge_pages();
     // RUST_BACKTRACE would collect a backtrace for every error, even for a malformed request.
     // SAFETY: no other thread runs yet.
     unsafe { std::env::set_var("RUST_LIB_BACKTRACE", "0") };

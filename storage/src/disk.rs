@@ -14,6 +14,7 @@ pub mod fault;
 mod loaded;
 mod lock;
 mod optional;
+mod read_buffer;
 mod read_mode;
 mod real;
 mod reserve;
@@ -28,6 +29,7 @@ pub use durable::{create_dir_durably, create_files, parent, remove_durably, repl
 pub(crate) use error::is_unreadable;
 pub use error::{DiskErrorKind, at_path, classify_error, is_damaged, os_code, out_of_descriptors};
 pub use optional::is_unsupported;
+pub use read_buffer::limit_huge_pages;
 pub(crate) use read_mode::check_may_block;
 pub use read_mode::{has_refused_read, may_wait, without_blocking};
 pub use real::RealDisk;

@@ -6,12 +6,12 @@ use std::num::NonZeroU64;
 use std::os::fd::{AsRawFd, OwnedFd};
 
 use bytes::Bytes;
-use memmap2::{MmapMut, MmapOptions};
 use parking_lot::Mutex;
 use rustix::fs::{Advice, Mode, OFlags, fadvise, open};
 use rustix::io::{Errno, pread, retry_on_intr};
 
 use super::optional::Optional;
+use super::read_buffer::ReadBuffer;
 
 /// Direct reads require positions, lengths and buffers that are multiples of the device's block size, which is at most
 /// this.
@@ -29,12 +29,12 @@ struct BufferPool(Mutex<PoolState>);
 
 struct PoolState {
     in_use: usize,
-    free: Vec<MmapMut>,
+    free: Vec<ReadBuffer>,
 }
 
 /// A buffer that returns to the pool when it is dropped.
 struct PooledBuffer {
-    memory: Option<MmapMut>,
+    memory: Option<ReadBuffer>,
     pool: &'static BufferPool,
 }
 
@@ -71,9 +71,10 @@ fn read_blocks(at: u64, len: usize, fill: impl FnOnce(&mut [u8], u64, usize) -> 
     let from = (at % BLOCK as u64) as usize;
     let blocks = (from + len).next_multiple_of(BLOCK);
     let mut buffer = (len <= MAX_READ_BYTES).then(|| BUFFERS.acquire())??;
-    let memory = &mut buffer.memory.as_mut()?[..blocks];
-    fill(memory, at - from as u64, from + len)?;
-    Some(Bytes::from_owner(BlockRange { buffer, from, len }))
+    let memory = buffer.memory.as_mut()?;
+    let range = memory.range_for(blocks);
+    fill(&mut memory.0[range.clone()], at - from as u64, from + len)?;
+    Some(Bytes::from_owner(BlockRange { buffer, from: range.start + from, len }))
 }
 
 /// Opens the file again, because flags and advice apply to the open file, not to a single call.
@@ -104,7 +105,7 @@ impl BufferPool {
         }
         let memory = match state.free.pop() {
             Some(memory) => memory,
-            None => MmapOptions::new().len(MAX_READ_BYTES + 2 * BLOCK).map_anon().ok()?,
+            None => ReadBuffer::new()?,
         };
         state.in_use += 1;
         Some(PooledBuffer { memory: Some(memory), pool: self })
@@ -123,7 +124,7 @@ impl Drop for PooledBuffer {
 
 impl AsRef<[u8]> for BlockRange {
     fn as_ref(&self) -> &[u8] {
-        let memory = self.buffer.memory.as_deref().unwrap_or_default();
+        let memory = self.buffer.memory.as_ref().map(|memory| &memory.0[..]).unwrap_or_default();
         memory.get(self.from..self.from + self.len).unwrap_or_default()
     }
 }
