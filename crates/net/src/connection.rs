@@ -7,6 +7,13 @@
 //! ```
 //! The task shares no state with others: a request with an immediate response costs one read, one write and one
 //! wake-up.
+//!
+//! A future is as large as its largest step. All steps but the wait for a request are therefore boxed, and an idle
+//! connection has no memory for them.
+
+mod open;
+
+pub(crate) use open::AcceptedClient;
 
 use std::future::poll_fn;
 use std::net::SocketAddr;
@@ -18,7 +25,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kafka_protocol::messages::ApiKey;
 use tokio::task::coop::consume_budget;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 use tracing::debug;
 
 use super::budget::{Charge, MemoryBudgets};
@@ -26,16 +33,15 @@ use super::close::{CloseReason, refusal_of};
 use super::disconnect::DisconnectDetector;
 use super::idle::IdleTimer;
 use super::listener::ListenerTerms;
-use super::login::{LOGIN_TIMEOUT, PendingLogin};
+use super::login::PendingLogin;
 use super::reader::{FrameReader, ReceiveError};
 use super::registry::{ConnectionSlot, ShutdownPhase};
 use super::replies::Replies;
 use super::server::{ConnectionContext, RequestHandler};
 use super::stream::{SocketOutput, receive_requests};
 use super::surplus::ConnectionClass;
-use common::metrics::{CONNECTIONS, CountedConnection};
+use common::metrics::CountedConnection;
 use common::quota::ClientPace;
-use common::seam::net::TcpStream;
 use transport::tls::{Output, Stream, StreamInput};
 use transport::wire::frame_input::FrameInput;
 use transport::wire::header::{HeaderError, PEER_KEYS};
@@ -43,94 +49,49 @@ use transport::wire::node_identity::NodeIdentity;
 use transport::wire::response_stream::StreamHandler;
 use transport::wire::{ClientInfo, Outgoing, RequestFrame};
 
-/// A client whose connection was accepted.
-pub(super) struct AcceptedClient {
-    pub socket: TcpStream,
-    pub remote: SocketAddr,
-    pub listener: ListenerTerms,
-    pub slot: ConnectionSlot,
-    pub class: ConnectionClass,
-    pub counted: Option<CountedConnection>,
-}
-
 /// Serves a connection until it closes. Dropping the slot then frees its place under the connection limits.
-pub(super) async fn run(
-    mut accepted: AcceptedClient,
+pub(super) fn run(
+    accepted: AcceptedClient,
     service: Arc<dyn RequestHandler>,
     shared: Arc<ConnectionContext>,
-) {
-    let remote = accepted.remote;
-    let name = accepted.listener.name.clone();
-    let _counted = accepted.counted.take();
-    let reason = match open(accepted, &shared).await {
-        Ok((mut connection, reader, stream)) => connection.serve(stream, reader, service).await,
-        Err(reason) => {
-            if reason.is_fault() {
-                CONNECTIONS.login(&name, false);
+) -> impl Future<Output = ()> {
+    let opening = Box::pin(open::open(accepted, shared));
+    async move {
+        let Some(mut opened) = opening.await else { return };
+        let peer = opened.connection.peer.clone();
+        let shared = opened.connection.shared.clone();
+        let served = opened.serve(&*service, &shared.budgets, &peer.pace).await;
+        let reason = match served {
+            Ok(handler) => {
+                let received = opened.reader.into_received();
+                Box::pin(opened.connection.serve_stream(opened.stream, received, &*handler)).await
             }
-            reason
-        }
-    };
-    match reason {
-        reason if reason.is_fault() => {
-            shared.warnings.warn(format_args!("closing {remote} ({name}): {reason}"));
-        }
-        reason => debug!("closing {remote} ({name}): {reason}"),
+            Err(reason) => reason,
+        };
+        log_close(&shared, peer.remote, &peer.listener, &reason);
     }
 }
 
-/// Completes the TLS handshake, if the listener uses TLS.
-async fn open(
-    accepted: AcceptedClient,
-    shared: &Arc<ConnectionContext>,
-) -> Result<(Connection, FrameReader, Stream), CloseReason> {
-    let AcceptedClient { socket, remote, listener, slot, class, .. } = accepted;
-    let tls = listener.security.tls();
-    let sasl = listener.security.sasl();
-    let pending_login = (tls.is_some() || sasl.is_some()).then(|| shared.logins.add(&slot));
-    let (stream, certificate) = match &tls {
-        None => (Stream::Plain(socket), None),
-        Some(tls) => {
-            // Boxed, because connections without TLS need no memory for it.
-            let handshake = Box::pin(timeout(LOGIN_TIMEOUT, tls.accept(socket)));
-            tokio::select! {
-                biased;
-                opened = handshake => opened.map_err(|_| CloseReason::NoLogin)??,
-                () = slot.control.stopping() => return Err(CloseReason::Stopped),
-            }
-        }
-    };
-    if tls.is_some() && sasl.is_none() {
-        CONNECTIONS.login(&listener.name, true);
+fn log_close(shared: &ConnectionContext, remote: SocketAddr, listener: &str, reason: &CloseReason) {
+    if reason.is_fault() {
+        shared.warnings.warn(format_args!("closing {remote} ({listener}): {reason}"));
+    } else {
+        debug!("closing {remote} ({listener}): {reason}");
     }
-    let peer = ClientInfo::new(slot.id, remote, listener.name.clone()).identified_by(sasl, certificate);
-    let peer = Arc::new(peer);
-    shared.clients.add(&peer);
-    let max_idle = shared.settings.max_idle;
-    let max_idle = if peer.is_identified() { max_idle } else { max_idle.min(LOGIN_TIMEOUT) };
-    let mut reader = FrameReader::new(shared.settings.max_login_bytes, false);
-    let mut connection = Connection {
-        replies: Replies::default(),
-        idle: IdleTimer::new(max_idle),
-        disconnect: DisconnectDetector::default(),
-        slot,
-        class,
-        listener,
-        pending_login,
-        stream_handler: None,
-        peer,
-        shared: shared.clone(),
-    };
-    if connection.peer.is_identified() {
-        connection.admit(&mut reader);
-    }
-    Ok((connection, reader, stream))
+}
+
+/// The socket is dropped first, and then its place under the limits.
+struct OpenConnection {
+    stream: Stream,
+    reader: FrameReader,
+    connection: Connection,
+    _counted: Option<CountedConnection>,
 }
 
 /// The receiving side of a connection, with the limits for its requests. It borrows them, because all connections would
 /// change the same counter with a clone for each request.
 struct Source<'a> {
-    reader: FrameReader,
+    reader: &'a mut FrameReader,
     input: StreamInput<'a>,
     budgets: &'a MemoryBudgets,
     pace: &'a ClientPace,
@@ -143,7 +104,7 @@ struct BegunRequest {
     /// The bytes of the group, if it consists of Produce requests.
     produced: usize,
     /// Its frame, if it was not handled.
-    waiting: Option<Box<RequestFrame>>,
+    waiting: Option<RequestFrame>,
 }
 
 struct Connection {
@@ -161,33 +122,55 @@ struct Connection {
     shared: Arc<ConnectionContext>,
 }
 
-impl Connection {
+impl OpenConnection {
+    /// Serves requests until one turns the connection into a stream.
     async fn serve(
         &mut self,
-        mut stream: Stream,
-        reader: FrameReader,
-        service: Arc<dyn RequestHandler>,
-    ) -> CloseReason {
-        let shared = self.shared.clone();
-        let peer = self.peer.clone();
-        let (input, output) = stream.split();
-        let output = output.output();
-        let mut source = Source { reader, input, budgets: &shared.budgets, pace: &peer.pace };
-        let handler = loop {
-            match self.one_request(&mut source, output, &*service).await {
-                Ok(()) => {}
-                Err(reason @ CloseReason::Service { .. }) => return self.close(reason, output).await,
-                Err(reason) => return reason,
+        service: &dyn RequestHandler,
+        budgets: &MemoryBudgets,
+        pace: &ClientPace,
+    ) -> Result<Box<dyn StreamHandler>, CloseReason> {
+        loop {
+            // A client with an endless stream of requests must not block the thread for others.
+            consume_budget().await;
+            if pace.is_limited() {
+                let (_, half) = self.stream.split();
+                Box::pin(self.connection.wait_out_pause(half.output())).await?;
             }
-            if let Some(handler) = self.stream_handler.take() {
-                break handler;
+            if self.reader.release_if_empty() {
+                poll_fn(|cx| self.poll_readable(cx)).await?;
             }
-        };
-        let received = source.reader.into_received();
-        // Boxed, because the connections of clients need no memory for it.
-        Box::pin(self.serve_stream(stream, received, &*handler)).await
+            Box::pin(self.serve_request(service, budgets, pace)).await?;
+            if let Some(handler) = self.connection.stream_handler.take() {
+                return Ok(handler);
+            }
+        }
     }
 
+    fn poll_readable(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), CloseReason>> {
+        let (input, half) = self.stream.split();
+        self.connection.poll_receive(cx, half.output(), &mut false, |cx| {
+            input.poll_readable(cx).map_err(ReceiveError::Io)
+        })
+    }
+
+    async fn serve_request(
+        &mut self,
+        service: &dyn RequestHandler,
+        budgets: &MemoryBudgets,
+        pace: &ClientPace,
+    ) -> Result<(), CloseReason> {
+        let (input, half) = self.stream.split();
+        let output = half.output();
+        let mut source = Source { reader: &mut self.reader, input, budgets, pace };
+        match self.connection.one_request(&mut source, output, service).await {
+            Err(reason @ CloseReason::Service { .. }) => Err(self.connection.close(reason, output).await),
+            served => served,
+        }
+    }
+}
+
+impl Connection {
     /// Leaves all further requests to `handler`. `received` are the first bytes of them.
     async fn serve_stream(
         &mut self,
@@ -221,19 +204,14 @@ impl Connection {
         output: Output<'_>,
         service: &dyn RequestHandler,
     ) -> Result<(), CloseReason> {
-        // A client with an endless stream of requests must not block the thread for others.
-        consume_budget().await;
-        if self.peer.pace.is_limited() {
-            self.wait_out_pause(output).await?;
-        }
         let (bytes, charge) = self.next_frame(source, output).await?;
         let BegunRequest { grouped, produced, waiting } =
-            self.begin_request(&mut source.reader, bytes, service)?;
+            self.begin_request(source.reader, bytes, service)?;
         if let Some(frame) = waiting {
-            self.finish_request(*frame, charge, output, service).await?;
+            self.finish_request(frame, charge, output, service).await?;
             if self.pending_login.is_some() && self.peer.is_identified() {
                 self.idle = IdleTimer::new(self.shared.settings.max_idle);
-                self.admit(&mut source.reader);
+                self.admit(source.reader);
             }
         }
         self.replies.count_produced(produced, self.idle.last_active);
@@ -245,9 +223,6 @@ impl Connection {
     }
 
     /// Handles a request unless its handler may wait.
-    ///
-    /// This is not a part of the connection's future: the memory of a connection that sends little has left the
-    /// processor's caches by the next request, unlike the stack.
     fn begin_request(
         &mut self,
         reader: &mut FrameReader,
@@ -270,7 +245,7 @@ impl Connection {
         let produced =
             group.filter(|it| it.header.api_key == ApiKey::Produce as i16).map(|it| it.body.len()).sum();
         let Some(outgoing) = service.call_at_once(&self.peer, &frame) else {
-            return Ok(BegunRequest { grouped, produced, waiting: Some(Box::new(frame)) });
+            return Ok(BegunRequest { grouped, produced, waiting: Some(frame) });
         };
         self.queue(outgoing).map_err(refusal_of(&frame.header))?;
         Ok(BegunRequest { grouped, produced, waiting: None })
@@ -368,27 +343,35 @@ impl Connection {
         }
         let Source { reader, input, budgets, pace } = source;
         let mut next = pin!(reader.next(input, budgets, pace));
-        // A frame that has begun occupies memory for which others may wait, so that it must be completed or time out.
         let mut has_begun = false;
-        poll_fn(|cx| {
-            let phase = self.slot.control.poll_phase(cx);
-            if phase == ShutdownPhase::Closing || self.send(cx, output)? && phase == ShutdownPhase::Draining {
-                return Poll::Ready(Err(CloseReason::Stopped));
+        poll_fn(|cx| self.poll_receive(cx, output, &mut has_begun, |cx| next.as_mut().poll(cx))).await
+    }
+
+    /// Sends responses, and polls `receive` if the connection may read. A frame that has begun occupies memory for
+    /// which others may wait, so that it must be completed or time out.
+    fn poll_receive<T>(
+        &mut self,
+        cx: &mut Context<'_>,
+        output: Output<'_>,
+        has_begun: &mut bool,
+        receive: impl FnOnce(&mut Context<'_>) -> Poll<Result<T, ReceiveError>>,
+    ) -> Poll<Result<T, CloseReason>> {
+        let phase = self.slot.control.poll_phase(cx);
+        if phase == ShutdownPhase::Closing || self.send(cx, output)? && phase == ShutdownPhase::Draining {
+            return Poll::Ready(Err(CloseReason::Stopped));
+        }
+        if self.replies.is_full() && !*has_begun {
+            if self.disconnect.poll(cx, output).is_ready() {
+                return Poll::Ready(Err(CloseReason::Read(ReceiveError::Eof)));
             }
-            if self.replies.is_full() && !has_begun {
-                if self.disconnect.poll(cx, output).is_ready() {
-                    return Poll::Ready(Err(CloseReason::Read(ReceiveError::Eof)));
-                }
-            } else if phase == ShutdownPhase::Serving {
-                has_begun = true;
-                if let Poll::Ready(frame) = next.as_mut().poll(cx) {
-                    return Poll::Ready(Ok(frame?));
-                }
+        } else if phase == ShutdownPhase::Serving {
+            *has_begun = true;
+            if let Poll::Ready(received) = receive(cx) {
+                return Poll::Ready(received.map_err(CloseReason::Read));
             }
-            ready!(self.idle.poll(cx));
-            Poll::Ready(Err(if self.replies.is_blocked() { CloseReason::Stalled } else { CloseReason::Idle }))
-        })
-        .await
+        }
+        ready!(self.idle.poll(cx));
+        Poll::Ready(Err(if self.replies.is_blocked() { CloseReason::Stalled } else { CloseReason::Idle }))
     }
 
     /// Runs a handler, and sends earlier responses while it waits.
@@ -427,5 +410,20 @@ impl Connection {
     /// Makes one attempt to send earlier responses before the connection closes.
     async fn close(&mut self, reason: CloseReason, output: Output<'_>) -> CloseReason {
         poll_fn(|cx| Poll::Ready(self.send(cx, output))).await.err().unwrap_or(reason)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn size_of_future<A, B, C, F: Future>(_: impl Fn(A, B, C) -> F) -> usize {
+        size_of::<F>()
+    }
+
+    #[test]
+    fn an_idle_connection_keeps_no_memory_for_the_steps_of_a_request() {
+        let bytes = size_of_future(run) + size_of::<OpenConnection>();
+        assert!(bytes <= 1024, "{bytes} bytes");
     }
 }

@@ -142,6 +142,19 @@ impl FrameReader {
         self.buffer.to_vec()
     }
 
+    /// Gives up the buffer unless it holds a part of a frame. Returns whether it was empty.
+    pub fn release_if_empty(&mut self) -> bool {
+        if !self.buffer.is_empty() {
+            return false;
+        }
+        self.shrink_buffer();
+        let emptied = std::mem::take(&mut self.buffer);
+        if emptied.capacity() > 0 {
+            EMPTIED.set(emptied);
+        }
+        true
+    }
+
     /// The next frame if the buffer contains all of it.
     pub fn buffered(&mut self) -> Result<Option<Bytes>, ReceiveError> {
         match self.prefix()? {
@@ -238,9 +251,7 @@ impl FrameReader {
         budgets: &MemoryBudgets,
     ) -> Result<(), ReceiveError> {
         loop {
-            if self.buffer.is_empty() {
-                EMPTIED.set(std::mem::take(&mut self.buffer));
-            }
+            self.release_if_empty();
             socket.readable().await?;
             // Read-ahead is optional: it does not wait for room.
             if self.read_size > SHARED_BUFFER

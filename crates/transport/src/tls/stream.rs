@@ -128,6 +128,14 @@ impl OwnedOutput {
 }
 
 impl StreamInput<'_> {
+    /// Ready once a read may return data.
+    pub fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self {
+            StreamInput::Plain(half) => net::poll_readable(half, cx),
+            StreamInput::Tls(stream) => stream.poll_readable(cx),
+        }
+    }
+
     /// Waits until a read may return data.
     pub async fn readable(&self) -> io::Result<()> {
         match self {

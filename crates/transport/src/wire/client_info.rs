@@ -18,11 +18,11 @@ pub struct ClientInfo {
     /// The name of its listener in `listeners`.
     pub listener: Arc<str>,
     /// `None` on a listener without SASL.
-    pub login: Option<Login>,
+    pub login: Option<Box<Login>>,
     /// The principal without a login: that of its certificate, or `ANONYMOUS`.
     unlogged: Arc<str>,
     /// The user for whom another broker sends the requests.
-    represented: OnceLock<RepresentedUser>,
+    represented: OnceLock<Box<RepresentedUser>>,
     pub pace: ClientPace,
     pub disk_share: DiskShare,
     pub traffic: ClientTraffic,
@@ -71,13 +71,13 @@ impl ClientInfo {
             Some(name) if sasl.is_none() => format!("User:{name}").into(),
             _ => self.unlogged,
         };
-        ClientInfo { login: sasl.map(Login::new), unlogged, ..self }
+        ClientInfo { login: sasl.map(Login::new).map(Box::new), unlogged, ..self }
     }
 
     /// From now on, the requests of this broker are those of a user at an IP address. Returns `false` if it acts for a
     /// user already.
     pub fn act_for(&self, principal: &str, host: String) -> bool {
-        self.represented.set(RepresentedUser { principal: principal.into(), host }).is_ok()
+        self.represented.set(Box::new(RepresentedUser { principal: principal.into(), host })).is_ok()
     }
 
     /// The principal of this client, such as `User:alice`.
@@ -85,22 +85,22 @@ impl ClientInfo {
         if let Some(user) = self.represented.get() {
             return user.principal.clone();
         }
-        self.login.as_ref().and_then(Login::principal).unwrap_or_else(|| self.unlogged.clone())
+        self.login.as_deref().and_then(Login::principal).unwrap_or_else(|| self.unlogged.clone())
     }
 
     /// Whether the client has logged in, or need not do so.
     pub fn is_identified(&self) -> bool {
-        self.login.as_ref().is_none_or(Login::is_complete)
+        self.login.as_deref().is_none_or(Login::is_complete)
     }
 
     /// Whether the client may send any request now.
     pub fn permits_requests(&self) -> bool {
-        self.login.as_ref().is_none_or(Login::permits_requests)
+        self.login.as_deref().is_none_or(Login::permits_requests)
     }
 
     /// Whether the next frame is a SASL token without a request header.
     pub fn expects_bare_token(&self) -> bool {
-        self.login.as_ref().is_some_and(Login::expects_bare_token)
+        self.login.as_deref().is_some_and(Login::expects_bare_token)
     }
 
     /// Counts this connection as one of a client with this name and version. The first call counts.

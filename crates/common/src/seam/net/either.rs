@@ -68,6 +68,13 @@ pub fn output<'a>(half: &'a WriteHalf<'_>) -> Output<'a> {
     }
 }
 
+pub fn poll_readable(half: &ReadHalf<'_>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    match half {
+        ReadHalf::Kernel(half) => kernel::poll_readable(half, cx),
+        ReadHalf::Simulated(stream) => stream.poll_read_ready(cx).map(Ok),
+    }
+}
+
 pub fn owned_output(half: &OwnedWriteHalf) -> Output<'_> {
     match half {
         OwnedWriteHalf::Kernel(half) => Output::Kernel(kernel::owned_output(half)),

@@ -3,6 +3,7 @@
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
@@ -26,6 +27,11 @@ const KEEPALIVE_TIME: Duration = Duration::from_secs(60);
 
 pub fn output<'a>(half: &'a WriteHalf<'_>) -> Output<'a> {
     half.as_ref()
+}
+
+pub fn poll_readable(half: &ReadHalf<'_>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    let stream: &TcpStream = half.as_ref();
+    stream.poll_read_ready(cx)
 }
 
 pub fn owned_output(half: &OwnedWriteHalf) -> Output<'_> {

@@ -1,0 +1,99 @@
+//! The steps from an accepted socket to a connection that receives requests.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use tokio::time::timeout;
+
+use super::{Connection, OpenConnection, log_close};
+use crate::close::CloseReason;
+use crate::disconnect::DisconnectDetector;
+use crate::idle::IdleTimer;
+use crate::listener::ListenerTerms;
+use crate::login::LOGIN_TIMEOUT;
+use crate::reader::FrameReader;
+use crate::registry::ConnectionSlot;
+use crate::replies::Replies;
+use crate::server::ConnectionContext;
+use crate::surplus::ConnectionClass;
+use common::metrics::{CONNECTIONS, CountedConnection};
+use common::seam::net::TcpStream;
+use transport::tls::Stream;
+use transport::wire::ClientInfo;
+
+/// A client whose connection was accepted.
+pub(crate) struct AcceptedClient {
+    pub socket: TcpStream,
+    pub remote: SocketAddr,
+    pub listener: ListenerTerms,
+    pub slot: ConnectionSlot,
+    pub class: ConnectionClass,
+    pub counted: Option<CountedConnection>,
+}
+
+/// Logs the reason if the connection closes instead.
+pub(super) async fn open(
+    accepted: AcceptedClient,
+    shared: Arc<ConnectionContext>,
+) -> Option<Box<OpenConnection>> {
+    let remote = accepted.remote;
+    let name = accepted.listener.name.clone();
+    match try_open(accepted, &shared).await {
+        Ok(opened) => Some(opened),
+        Err(reason) => {
+            if reason.is_fault() {
+                CONNECTIONS.login(&name, false);
+            }
+            log_close(&shared, remote, &name, &reason);
+            None
+        }
+    }
+}
+
+/// Completes the TLS handshake, if the listener uses TLS.
+async fn try_open(
+    accepted: AcceptedClient,
+    shared: &Arc<ConnectionContext>,
+) -> Result<Box<OpenConnection>, CloseReason> {
+    let AcceptedClient { socket, remote, listener, slot, class, counted } = accepted;
+    let tls = listener.security.tls();
+    let sasl = listener.security.sasl();
+    let pending_login = (tls.is_some() || sasl.is_some()).then(|| shared.logins.add(&slot));
+    let (stream, certificate) = match &tls {
+        None => (Stream::Plain(socket), None),
+        Some(tls) => {
+            // Boxed, because connections without TLS need no memory for it.
+            let handshake = Box::pin(timeout(LOGIN_TIMEOUT, tls.accept(socket)));
+            tokio::select! {
+                biased;
+                opened = handshake => opened.map_err(|_| CloseReason::NoLogin)??,
+                () = slot.control.stopping() => return Err(CloseReason::Stopped),
+            }
+        }
+    };
+    if tls.is_some() && sasl.is_none() {
+        CONNECTIONS.login(&listener.name, true);
+    }
+    let peer = ClientInfo::new(slot.id, remote, listener.name.clone()).identified_by(sasl, certificate);
+    let peer = Arc::new(peer);
+    shared.clients.add(&peer);
+    let max_idle = shared.settings.max_idle;
+    let max_idle = if peer.is_identified() { max_idle } else { max_idle.min(LOGIN_TIMEOUT) };
+    let mut reader = FrameReader::new(shared.settings.max_login_bytes, false);
+    let mut connection = Connection {
+        replies: Replies::default(),
+        idle: IdleTimer::new(max_idle),
+        disconnect: DisconnectDetector::default(),
+        slot,
+        class,
+        listener,
+        pending_login,
+        stream_handler: None,
+        peer,
+        shared: shared.clone(),
+    };
+    if connection.peer.is_identified() {
+        connection.admit(&mut reader);
+    }
+    Ok(Box::new(OpenConnection { stream, reader, connection, _counted: counted }))
+}
