@@ -101,6 +101,8 @@ fn serve(args: &Args) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .max_blocking_threads(BLOCKING_THREADS)
         .thread_name("drave")
+        .on_thread_unpark(common::seam::workers::begin_turn)
+        .on_thread_park(common::seam::workers::end_turn)
         .enable_all()
         .build();
     let runtime = match runtime {

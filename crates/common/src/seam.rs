@@ -17,6 +17,7 @@ mod panics;
 pub mod simulation;
 mod steady_clock;
 mod work;
+pub mod workers;
 
 pub use clock::Clock;
 pub use clock_guard::{ClockDoubt, ClockGuard, ClockReading};

@@ -185,6 +185,7 @@ fn serve(assignments: Receiver<Assignment>) {
 /// Runs `wait`. If this is a request thread, another one takes over its other tasks.
 pub fn leave_runtime(wait: &mut dyn FnMut()) {
     if Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread) {
+        crate::seam::workers::end_turn();
         tokio::task::block_in_place(wait);
     } else {
         wait();
