@@ -62,6 +62,12 @@ pub struct Options {
     /// Also measure a running broker, given as NAME=HOST:PORT. Its CPU and memory are not measured.
     #[arg(long, value_parser = other)]
     also: Vec<(String, String)>,
+    /// Measure only these comma-separated systems. Default: all.
+    #[arg(long, value_delimiter = ',', conflicts_with = "keep")]
+    systems: Vec<Choice>,
+    /// Keep the brokers' logs in this directory, with a subdirectory for each cluster.
+    #[arg(long)]
+    logs: Option<PathBuf>,
     /// Number of rounds per workload.
     #[arg(long)]
     rounds: Option<usize>,
@@ -75,6 +81,15 @@ pub struct Options {
     /// run.
     #[arg(long)]
     out: Option<PathBuf>,
+}
+
+#[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+enum Choice {
+    Floor,
+    Drave,
+    Earlier,
+    Kafka,
+    Also,
 }
 
 impl Options {

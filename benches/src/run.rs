@@ -1,10 +1,10 @@
 //! A run: all work in turn. Progress is printed, and the raw figures are saved after each piece of work.
 
-use crate::Options;
 use crate::record::{Found, Machine, Record, Round};
 use crate::report;
-use crate::system::{Build, Kind, Programs, Setup, System, kafka_home};
+use crate::system::{Build, Kind, Programs, Setup, System, Zones, isolate_ports, kafka_home, on_path};
 use crate::work::{BEDS, Bed, DRAVE, JIT_SHARE, Run, Scale, Work, warm_round};
+use crate::{Choice, Options};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -17,6 +17,10 @@ pub fn run(options: &Options) -> Result<()> {
         bail!("no workload name starts with {strange}; available workloads: {}", known.join(", "));
     }
     let programs = programs(options)?;
+    // Running brokers can only be reached from the machine's own network.
+    if options.also.is_empty() {
+        isolate_ports()?;
+    }
     let mut scale = if options.quick { Scale::QUICK } else { Scale::FULL };
     if let Some(rounds) = options.rounds {
         (scale.rounds, scale.client_rounds) = (rounds, rounds);
@@ -27,11 +31,13 @@ pub fn run(options: &Options) -> Result<()> {
     if options.keep {
         record.rounds = others(&out, &record, &options.only)?;
     }
-    let mut session = Session { programs, scale, record, out, kafka: None };
+    let mut session = Session { programs, scale, record, out, chosen: options.systems.clone(), kafka: None };
     let begun = Instant::now();
     let mut beds: Vec<&Bed> = BEDS.iter().collect();
     // Beds that can share a warm Kafka follow each other.
-    beds.sort_by_key(|bed| (!bed.works.iter().any(is_shared), bed.has_tls, bed.has_share_groups, bed.nodes));
+    beds.sort_by_key(|bed| {
+        (!bed.works.iter().any(is_shared), bed.has_zones, bed.has_tls, bed.has_share_groups, bed.nodes)
+    });
     for bed in beds {
         let works: Vec<&Work> = bed.works.iter().filter(|work| is_wanted(work, &options.only)).collect();
         if !works.is_empty() {
@@ -75,6 +81,8 @@ struct Session {
     scale: Scale,
     record: Record,
     out: PathBuf,
+    /// Empty for all systems.
+    chosen: Vec<Choice>,
     /// Still running from the last bed.
     kafka: Option<(Setup, System)>,
 }
@@ -93,9 +101,13 @@ impl Session {
         let measures_memory = works.iter().any(|work| work.columns.contains(&"MiB"));
         let reuses_kafka = needs_systems && bed.kafka && !measures_memory;
         let mut warm = self.kafka.take().filter(|(setup, _)| reuses_kafka && *setup == kafka_setup);
+        let zones = (needs_systems && bed.has_zones).then(|| Zones::enter(&self.programs.scratch));
         let start = |kind| match warm.take_if(|(_, kafka)| &kafka.kind == kind) {
             Some((_, kafka)) => Ok(kafka),
-            None => System::start(kind, &self.programs, &bed.setup()),
+            None => match &zones {
+                Some(Err(error)) => Err(anyhow!("{error:#}")),
+                Some(Ok(_)) | None => System::start(kind, &self.programs, &bed.setup()),
+            },
         };
         let systems: Vec<Result<System>> =
             if needs_systems { kinds.iter().map(start).collect() } else { vec![] };
@@ -129,9 +141,22 @@ impl Session {
         works.iter().copied().filter(is_possible).collect()
     }
 
+    fn is_chosen(&self, kind: &Kind) -> bool {
+        let choice = match kind {
+            Kind::Floor => Choice::Floor,
+            Kind::Drave(build) if *build == self.programs.drave => Choice::Drave,
+            Kind::Drave(_) => Choice::Earlier,
+            Kind::Kafka => Choice::Kafka,
+            Kind::Other { .. } => Choice::Also,
+        };
+        self.chosen.is_empty() || self.chosen.contains(&choice)
+    }
+
     fn taking_part(&self, bed: &Bed) -> Vec<Kind> {
-        let (taking_part, left_out): (Vec<Kind>, Vec<Kind>) =
-            kinds(&self.programs).into_iter().partition(|kind| bed.takes(kind));
+        let (taking_part, left_out): (Vec<Kind>, Vec<Kind>) = kinds(&self.programs)
+            .into_iter()
+            .filter(|kind| self.is_chosen(kind))
+            .partition(|kind| bed.takes(kind));
         for kind in left_out.iter().filter(|kind| matches!(kind, Kind::Other { .. })) {
             eprintln!("  {} is left out: these workloads start their own brokers", kind.name());
         }
@@ -157,7 +182,7 @@ fn noted(work: &Work, kind: &Kind, round: usize, found: Result<Found>) -> Round 
         Ok(found) => (found, None),
         Err(error) => (Found::default(), Some(format!("{error:#}"))),
     };
-    let figure = |column: &&str| Some(format!("{column} {:.1}", found.figures.get(*column)?));
+    let figure = |column: &&str| Some(format!("{column} {:.2}", found.figures.get(*column)?));
     let shown: Vec<String> = work.columns.iter().chain([&JIT_SHARE]).filter_map(figure).collect();
     let shown = failed.as_ref().map_or(shown.join("  "), |why| format!("FAILED: {why}"));
     eprintln!("    {round} {name:<13} {shown}");
@@ -199,14 +224,9 @@ fn programs(options: &Options) -> Result<Programs> {
         kcat: on_path("kcat"),
         minio: on_path("minio"),
         others: options.also.clone(),
+        logs: options.logs.clone(),
         scratch: options.scratch.canonicalize()?,
     })
-}
-
-/// Finds a program in `PATH`.
-fn on_path(name: &str) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH")?;
-    std::env::split_paths(&path).map(|dir| dir.join(name)).find(|file| file.is_file())
 }
 
 /// Builds Drave with the profile of packages and published figures; returns its path.

@@ -3,7 +3,7 @@
 
 use super::batch;
 use super::wire::{Wire, accepted};
-use anyhow::{Context, Result};
+use anyhow::Result;
 use bytes::Bytes;
 use hdrhistogram::Histogram;
 use std::collections::VecDeque;
@@ -42,32 +42,46 @@ pub fn pipelined(
     depth: usize,
     check: impl Fn(&[u8]) -> Result<()>,
 ) -> Result<Histogram<u64>> {
+    pipelined_while(address, |_| frame, |sent| sent < requests, depth, check)
+}
+
+/// Like [`pipelined`], for as long as `goes_on` holds. It and `frame_of` get the number of requests sent.
+pub fn pipelined_while<'a>(
+    address: &str,
+    frame_of: impl Fn(usize) -> &'a [u8],
+    goes_on: impl Fn(usize) -> bool,
+    depth: usize,
+    check: impl Fn(&[u8]) -> Result<()>,
+) -> Result<Histogram<u64>> {
     let mut wire = Wire::connect(address)?;
     let mut latencies = histogram();
     let mut sent = VecDeque::with_capacity(depth);
-    let mut to_send = requests;
-    for _ in 0..requests {
-        while to_send > 0 && sent.len() < depth {
+    let mut count = 0;
+    loop {
+        while sent.len() < depth && goes_on(count) {
             sent.push_back(Instant::now());
-            wire.write(frame)?;
-            to_send -= 1;
+            wire.write(frame_of(count))?;
+            count += 1;
         }
+        let Some(begun) = sent.pop_front() else { return Ok(latencies) };
         check(wire.read()?)?;
-        let begun = sent.pop_front().context("a response without a request")?;
         latencies.saturating_record(begun.elapsed().as_nanos() as u64);
     }
-    Ok(latencies)
 }
 
 /// Runs one producer per partition at the same time.
 pub fn produce_all(leaders: &[String], work: &Produce<'_>) -> Result<Histogram<u64>> {
+    together(leaders.len(), |nth| produce(&leaders[nth], &Produce { partition: nth as i32, ..*work }))
+}
+
+/// Runs `count` producers at the same time; returns the latencies of all.
+pub fn together(
+    count: usize,
+    producer: impl Fn(usize) -> Result<Histogram<u64>> + Sync,
+) -> Result<Histogram<u64>> {
     std::thread::scope(|scope| {
-        let start = |(index, leader): (usize, &String)| {
-            let leader = leader.clone();
-            let work = Produce { partition: index as i32, ..*work };
-            scope.spawn(move || produce(&leader, &work))
-        };
-        let threads: Vec<_> = leaders.iter().enumerate().map(start).collect();
+        let producer = &producer;
+        let threads: Vec<_> = (0..count).map(|nth| scope.spawn(move || producer(nth))).collect();
         let mut all = histogram();
         for thread in threads {
             all.add(thread.join().expect("a producer does not panic")?)?;

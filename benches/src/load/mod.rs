@@ -3,12 +3,14 @@
 pub mod batch;
 pub mod classic_member;
 pub mod closed;
+pub mod cluster;
 pub mod consume;
 pub mod group;
 pub mod large_group;
 pub mod many;
 pub mod members;
 pub mod open;
+pub mod retrying;
 pub mod share;
 pub mod spread;
 pub mod tls;

@@ -40,6 +40,17 @@ pub fn run(
     goes_on: impl Fn(usize) -> bool,
     check: impl Fn(&[u8]) -> Result<()> + Sync,
 ) -> Result<Histogram<u64>> {
+    run_each(address, |_| frame, rate, goes_on, check)
+}
+
+/// Like [`run`], with a frame for each connection.
+pub fn run_each<'a>(
+    address: &str,
+    frame_of: impl Fn(usize) -> &'a [u8],
+    rate: Rate,
+    goes_on: impl Fn(usize) -> bool,
+    check: impl Fn(&[u8]) -> Result<()> + Sync,
+) -> Result<Histogram<u64>> {
     sleep_exactly();
     let wires = (0..rate.connections).map(|_| Wire::connect(address)).collect::<Result<Vec<_>>>()?;
     let mut senders =
@@ -61,7 +72,7 @@ pub fn run(
             }
             for (number, sender) in (first..).zip(&mut senders) {
                 std::thread::sleep(rate.due(begun, number).saturating_duration_since(Instant::now()));
-                sender.write_all(frame)?;
+                sender.write_all(frame_of(number - first))?;
             }
             if is_last {
                 break;

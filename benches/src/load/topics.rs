@@ -3,7 +3,9 @@
 use super::wire::{Wire, accepted, name};
 use anyhow::{Context, Result, bail, ensure};
 use common::types::Uuid;
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
+};
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -36,14 +38,48 @@ pub fn create(
     replicas: i16,
     configs: &[(&str, &str)],
 ) -> Result<Vec<String>> {
+    let layout = CreatableTopic::default().with_num_partitions(partitions).with_replication_factor(replicas);
+    create_as(at, topic, layout, partitions, replicas, configs)
+}
+
+/// Like [`create`], on the nodes 1 to 3, with a partition for each node id in `leaders`.
+pub fn create_led_by(
+    at: &str,
+    topic: &str,
+    leaders: &[i32],
+    configs: &[(&str, &str)],
+) -> Result<Vec<String>> {
+    let assignment = |(index, leader): (i32, &i32)| {
+        // Both followers are next in line for some partitions.
+        let steps = if index % 2 == 0 { [0, 1, 2] } else { [0, 2, 1] };
+        let replicas = steps.map(|step| BrokerId((leader - 1 + step) % 3 + 1));
+        CreatableReplicaAssignment::default().with_partition_index(index).with_broker_ids(replicas.into())
+    };
+    // A node that is still starting would not become the leader.
+    let (mut wire, deadline) = (Wire::connect(at)?, Instant::now() + TIMEOUT);
+    while wire.ask(METADATA, &MetadataRequest::default().with_topics(Some(vec![])))?.brokers.len() < 3 {
+        ensure!(Instant::now() < deadline, "a node is missing after {TIMEOUT:?}");
+        pause();
+    }
+    let layout = CreatableTopic::default()
+        .with_num_partitions(-1)
+        .with_replication_factor(-1)
+        .with_assignments((0..).zip(leaders).map(assignment).collect());
+    create_as(at, topic, layout, leaders.len() as i32, 3, configs)
+}
+
+fn create_as(
+    at: &str,
+    topic: &str,
+    layout: CreatableTopic,
+    partitions: i32,
+    replicas: i16,
+    configs: &[(&str, &str)],
+) -> Result<Vec<String>> {
     let config = |(key, value): &(&str, &str)| {
         CreatableTopicConfig::default().with_name(owned(key)).with_value(Some(owned(value)))
     };
-    let wanted = CreatableTopic::default()
-        .with_name(name(topic))
-        .with_num_partitions(partitions)
-        .with_replication_factor(replicas)
-        .with_configs(configs.iter().map(config).collect());
+    let wanted = layout.with_name(name(topic)).with_configs(configs.iter().map(config).collect());
     let request = CreateTopicsRequest::default().with_topics(vec![wanted]).with_timeout_ms(120_000);
     let mut wire = Wire::connect(at)?;
     let deadline = Instant::now() + TIMEOUT;
@@ -140,8 +176,13 @@ pub fn id(wire: &mut Wire, topic: &str) -> Result<Uuid> {
 
 /// Address of the leader of a topic's only partition, if it has one.
 pub fn leader(wire: &mut Wire, topic: &str) -> Result<Option<String>> {
+    leader_of(wire, topic, 0)
+}
+
+pub fn leader_of(wire: &mut Wire, topic: &str, index: i32) -> Result<Option<String>> {
     let answer = wire.ask(METADATA, &about(topic))?;
-    let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
+    let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+    let partition = partitions.find(|partition| partition.partition_index == index);
     let id = partition.context("no answer about the partition")?.leader_id;
     let broker = answer.brokers.iter().find(|broker| broker.node_id == id);
     Ok(broker.map(|broker| format!("{}:{}", &*broker.host, broker.port)))

@@ -21,13 +21,17 @@ pub struct Wire {
 
 impl Wire {
     pub fn connect(address: &str) -> Result<Wire> {
+        Wire::with_timeout(address, READ_TIMEOUT)
+    }
+
+    pub fn with_timeout(address: &str, read_timeout: Duration) -> Result<Wire> {
         let (address, tls) = match address.strip_prefix(tls::SCHEME) {
             Some(address) => (address, Some(tls::client()?)),
             None => (address, None),
         };
         let socket = TcpStream::connect(address).with_context(|| format!("cannot connect to {address}"))?;
         socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(READ_TIMEOUT))?;
+        socket.set_read_timeout(Some(read_timeout))?;
         Ok(Wire { socket, tls, buffer: vec![] })
     }
 

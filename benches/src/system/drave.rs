@@ -1,12 +1,14 @@
 //! Drave, built from this repository or from an earlier commit.
 
 use super::process::Process;
-use super::{Setup, properties_of, write_properties};
+use super::{HTTP_DISTANCE, Setup, properties_of, write_properties};
 use crate::load::topics;
+use crate::load::wire::Wire;
 use crate::work::DRAVE;
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// The first port of the measured build.
@@ -45,6 +47,24 @@ impl Build {
             process.await_listener(address)?;
         }
         Ok((addresses, processes))
+    }
+
+    /// The problems and warnings that `drave status` reports, without their consequences and remedies.
+    pub fn problems(&self, nodes: &[String]) -> Result<Vec<String>> {
+        let arguments = ["status", "--output", "tabs", "--bootstrap", &nodes.join(",")];
+        let output = Command::new(&self.program).args(arguments).stderr(Stdio::inherit()).output()?;
+        let rows = String::from_utf8_lossy(&output.stdout);
+        Ok(rows.lines().filter_map(|row| Some(row.split_once('\t')?.0.to_owned())).collect())
+    }
+
+    /// The metric of a node on a slow volume.
+    pub(super) fn isr_shrinks(&self, node: usize) -> Result<u32> {
+        let address = format!("127.0.0.1:{}", self.port + HTTP_DISTANCE + node as u16);
+        let mut socket = Wire::connect(&address)?.socket;
+        write!(socket, "GET /metrics HTTP/1.0\r\nHost: {address}\r\n\r\n")?;
+        let page = std::io::read_to_string(socket)?;
+        let line = page.lines().find(|line| line.starts_with("kafka_server_replicamanager_isrshrinks_total"));
+        Ok(line.and_then(|line| line.rsplit(' ').next()).context("no metric of ISR shrinks")?.parse()?)
     }
 
     pub(super) fn spawn(&self, dir: &Path, node: usize) -> Result<Process> {

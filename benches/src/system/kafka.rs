@@ -31,6 +31,12 @@ pub fn start(home: &Path, dir: &Path, setup: &Setup) -> Result<(Vec<String>, Vec
     Ok((addresses, processes))
 }
 
+/// The ISR shrinks that a node has logged.
+pub fn isr_shrinks(dir: &Path, node: usize) -> Result<u32> {
+    let log = std::fs::read(dir.join(format!("node{node}/log")))?;
+    Ok(String::from_utf8_lossy(&log).matches("Shrinking ISR from").count() as u32)
+}
+
 pub fn spawn(home: &Path, dir: &Path, node: usize) -> Result<Process> {
     let mut command = Command::new(home.join("bin/kafka-server-start.sh"));
     command.env("KAFKA_HEAP_OPTS", HEAP).arg(properties_of(dir, node));

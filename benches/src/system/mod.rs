@@ -4,15 +4,19 @@ mod confined;
 mod drave;
 mod floor;
 mod kafka;
+mod network;
 mod object_store;
 mod process;
 mod sampler;
+mod volume;
 
 pub use confined::Confined;
 pub use drave::Build;
 pub use kafka::home as kafka_home;
+pub use network::{Zones, isolate_ports};
 pub use object_store::{Minio, StoreProxy, read_http_head};
-pub use process::{Process, said_by};
+pub use process::{Process, on_path, said_by};
+pub use volume::Volume;
 
 use crate::load::wire::Wire;
 use crate::load::{tls, topics};
@@ -27,6 +31,9 @@ use tempfile::TempDir;
 
 /// Between the ports of a node's listeners for clients, without and with TLS.
 const TLS_DISTANCE: u16 = 50;
+/// From the first port of a system to its listeners for replication between zones, and to those for HTTP.
+const REPLICATION_DISTANCE: u16 = 60;
+const HTTP_DISTANCE: u16 = 70;
 
 /// Paths and addresses of the systems.
 #[derive(Clone, Debug)]
@@ -42,6 +49,8 @@ pub struct Programs {
     pub others: Vec<(String, String)>,
     /// Directory for the data of the systems.
     pub scratch: PathBuf,
+    /// Directory in which the brokers' logs are kept.
+    pub logs: Option<PathBuf>,
 }
 
 impl Programs {
@@ -94,6 +103,10 @@ pub struct Setup {
     pub syncs: bool,
     /// Whether brokers have another listener, with TLS.
     pub has_tls: bool,
+    /// Whether the nodes reach each other through the delay of [`Zones`].
+    pub has_zones: bool,
+    /// Whether each node has a [`Volume`].
+    pub has_slow_volumes: bool,
 }
 
 /// A running system.
@@ -102,6 +115,7 @@ pub struct System {
     pub started: Instant,
     addresses: Vec<String>,
     processes: Vec<Process>,
+    volumes: Vec<Volume>,
     sampler: Option<Sampler>,
     setup: Setup,
     programs: Programs,
@@ -117,11 +131,16 @@ impl System {
             started: Instant::now(),
             addresses: vec![],
             processes: vec![],
+            volumes: vec![],
             sampler: None,
             setup: setup.clone(),
             programs: programs.clone(),
             dir: Some(dir),
         };
+        if setup.has_slow_volumes {
+            let mount = |node| Volume::mount(&system.dir().join(format!("node{node}/data")));
+            system.volumes = (1..=setup.nodes).map(mount).collect::<Result<_>>()?;
+        }
         system.run().with_context(|| format!("{} does not start", kind.name()))?;
         Ok(system)
     }
@@ -160,6 +179,24 @@ impl System {
     /// Bootstrap address.
     pub fn address(&self) -> &str {
         &self.addresses[0]
+    }
+
+    pub fn addresses(&self) -> &[String] {
+        &self.addresses
+    }
+
+    pub fn volumes(&self) -> &[Volume] {
+        &self.volumes
+    }
+
+    /// The ISR shrinks that the partitions' leaders have counted, on slow volumes.
+    pub fn isr_shrinks(&self) -> Result<u32> {
+        let of_node = |node| match &self.kind {
+            Kind::Drave(build) => build.isr_shrinks(node),
+            Kind::Kafka => kafka::isr_shrinks(self.dir(), node),
+            Kind::Floor | Kind::Other { .. } => anyhow::bail!("only started brokers count ISR shrinks"),
+        };
+        (1..=self.setup.nodes).map(of_node).sum()
     }
 
     /// The address of the same node's listener with TLS, if it has one.
@@ -234,6 +271,24 @@ impl System {
         Ok(self.addresses.remove(node))
     }
 
+    /// Kills a node, counted from 0, without waiting for its end.
+    pub fn send_kill(&mut self, node: usize) {
+        self.processes[node].send_kill();
+    }
+
+    fn keep_logs(&self) -> Result<()> {
+        let (Some(logs), Kind::Drave(_) | Kind::Kafka) = (&self.programs.logs, &self.kind) else {
+            return Ok(());
+        };
+        let kept = logs.join(self.dir().file_name().context("no directory name")?);
+        std::fs::create_dir_all(&kept)?;
+        for node in 1..=self.setup.nodes {
+            std::fs::copy(self.dir().join(format!("node{node}/log")), kept.join(format!("node{node}.log")))?;
+        }
+        eprintln!("      logs of {}: {}", self.kind.name(), kept.display());
+        Ok(())
+    }
+
     /// Starts the last node of Drave, which was killed, with an empty disk. Returns the time of that start.
     pub fn replace_last(&mut self, address: String) -> Result<Instant> {
         let Kind::Drave(build) = &self.kind else { anyhow::bail!("only nodes of Drave are replaced") };
@@ -272,6 +327,12 @@ impl System {
 
 impl Drop for System {
     fn drop(&mut self) {
+        self.processes.iter_mut().for_each(Process::send_kill);
+        if let Err(error) = self.keep_logs() {
+            eprintln!("      the logs of {} cannot be kept: {error:#}", self.kind.name());
+        }
+        // Without the limits of its volume, a process in an fsync ends sooner.
+        self.volumes.clear();
         // The processes must end before their data is deleted.
         self.processes.clear();
     }
@@ -280,15 +341,16 @@ impl Drop for System {
 /// Configuration of one node, in the form that both brokers read.
 fn properties(dir: &Path, setup: &Setup, node: usize, port: u16) -> String {
     let controller = |node: usize| port + 100 + node as u16;
+    let (bound, peer) = if setup.has_zones { ("0.0.0.0", network::FAR) } else { ("127.0.0.1", "127.0.0.1") };
     let voters: Vec<String> =
-        (1..=setup.nodes).map(|node| format!("{node}@127.0.0.1:{}", controller(node))).collect();
+        (1..=setup.nodes).map(|node| format!("{node}@{peer}:{}", controller(node))).collect();
     let replicas = setup.nodes.min(3);
     let client = port + node as u16 - 1;
     let mut lines = vec![
         "process.roles=broker,controller".into(),
         format!("node.id={node}"),
         format!("controller.quorum.voters={}", voters.join(",")),
-        format!("listeners=PLAINTEXT://127.0.0.1:{client},CONTROLLER://127.0.0.1:{}", controller(node)),
+        format!("listeners=PLAINTEXT://127.0.0.1:{client},CONTROLLER://{bound}:{}", controller(node)),
         format!("advertised.listeners=PLAINTEXT://127.0.0.1:{client}"),
         "controller.listener.names=CONTROLLER".into(),
         "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT".into(),
@@ -307,6 +369,16 @@ fn properties(dir: &Path, setup: &Setup, node: usize, port: u16) -> String {
         lines[6] += ",TLS:SSL";
         lines.push("ssl.keystore.type=PEM".into());
         lines.push(format!("ssl.keystore.location={}", key_store_of(dir, node).display()));
+    }
+    if setup.has_zones {
+        let replication = port + REPLICATION_DISTANCE + node as u16;
+        lines[3] += &format!(",BROKERS://{bound}:{replication}");
+        lines[4] += &format!(",BROKERS://{peer}:{replication},CONTROLLER://{peer}:{}", controller(node));
+        lines[6] += ",BROKERS:PLAINTEXT";
+        lines.push("inter.broker.listener.name=BROKERS".into());
+    }
+    if setup.has_slow_volumes {
+        lines.push(format!("drave.http.listeners=127.0.0.1:{}", port + HTTP_DISTANCE + node as u16));
     }
     lines.extend(setup.overrides.iter().map(|(key, value)| format!("{key}={value}")));
     lines.join("\n") + "\n"

@@ -5,12 +5,23 @@ use std::fs::File;
 use std::io::{Read, Seek};
 use std::net::TcpStream;
 use std::os::unix::process::CommandExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// Longer than any broker takes to start or stop, and any client for its work.
 const TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Finds a program in `PATH`.
+pub fn on_path(name: &str) -> Option<PathBuf> {
+    let path = std::env::var_os("PATH")?;
+    std::env::split_paths(&path).map(|dir| dir.join(name)).find(|file| file.is_file())
+}
+
+pub fn is_root() -> bool {
+    // SAFETY: a system call without arguments or effects.
+    unsafe { libc::geteuid() == 0 }
+}
 
 /// Runs `command`, which must succeed; returns its output.
 pub fn said_by(command: &mut Command, input: Stdio) -> Result<String> {
@@ -88,6 +99,12 @@ impl Process {
         Ok(())
     }
 
+    /// Kills the process without waiting for its end, which a busy disk delays.
+    pub fn send_kill(&mut self) {
+        // The process may have ended already.
+        let _ = self.child.kill();
+    }
+
     /// Waits until `address` accepts connections.
     pub fn await_listener(&mut self, address: &str) -> Result<()> {
         let deadline = Instant::now() + TIMEOUT;
@@ -106,8 +123,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // The process may have ended already.
-        let _ = self.child.kill();
+        self.send_kill();
         let _ = self.child.wait();
     }
 }

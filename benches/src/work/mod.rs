@@ -12,6 +12,7 @@ mod produce;
 mod queue;
 mod read;
 mod repair;
+mod saturated;
 mod scale;
 mod schedule;
 mod schemas;
@@ -23,11 +24,12 @@ mod tls;
 mod tools;
 mod transactions;
 mod warm_up;
+mod zones;
 
 use crate::load::topics;
 use crate::measure::Spent;
 use crate::record::Found;
-use crate::system::{Confined, Kind, Programs, Setup, System};
+use crate::system::{Confined, Kind, Programs, Setup, System, Volume, Zones};
 use anyhow::Result;
 use std::time::{Duration, Instant};
 pub use warm_up::{JIT_SHARE, warm_round};
@@ -117,6 +119,8 @@ impl Work {
             Run::Alone(_) if self.row == mirror::ROW && programs.kafka.is_none() => {
                 Some("there is no Apache Kafka")
             }
+            Run::Shared(_) if self.row == zones::ROW => Zones::lacks(),
+            Run::Alone(_) if self.row == saturated::WORK.row => Volume::lacks(),
             Run::Confined(_) if Confined::to(1 << 30).is_err() => {
                 Some("it takes root, to make a control group")
             }
@@ -170,6 +174,8 @@ pub struct Bed {
     /// Whether the floor syncs before it responds.
     pub syncs: bool,
     pub has_tls: bool,
+    /// Whether the traffic between the nodes is delayed.
+    pub has_zones: bool,
     /// Whether members of share groups take part. Kafka does not adapt the replication factor of their topic.
     pub has_share_groups: bool,
     /// Whether the floor takes part.
@@ -188,6 +194,7 @@ impl Bed {
         nodes: 1,
         syncs: false,
         has_tls: false,
+        has_zones: false,
         has_share_groups: false,
         floor: true,
         kafka: true,
@@ -213,7 +220,14 @@ impl Bed {
             overrides.push(("share.coordinator.state.topic.replication.factor".into(), "1".into()));
             overrides.push(("share.coordinator.state.topic.min.isr".into(), "1".into()));
         }
-        Setup { nodes: self.nodes, overrides, syncs: self.syncs, has_tls: self.has_tls }
+        Setup {
+            nodes: self.nodes,
+            overrides,
+            syncs: self.syncs,
+            has_tls: self.has_tls,
+            has_zones: self.has_zones,
+            has_slow_volumes: false,
+        }
     }
 
     pub fn takes(&self, kind: &Kind) -> bool {
@@ -293,6 +307,16 @@ pub const BEDS: &[Bed] = &[
         works: tools::THREE_NODES,
         ..Bed::ONE_NODE
     },
+    Bed {
+        title: "Three zones, acks=all",
+        nodes: 3,
+        has_zones: true,
+        floor: false,
+        others: false,
+        works: zones::WORKS,
+        ..Bed::ONE_NODE
+    },
+    Bed::alone("Saturated disks", &[saturated::WORK]),
     Bed::alone("Sustained write throughput", &[produce::SUSTAINED]),
     Bed::alone("Cold reads", cold::WORKS),
     Bed::alone("Compaction", &[compaction::WORK]),

@@ -1,0 +1,140 @@
+//! Replication between distant nodes. The client is beside the leader of all partitions.
+
+use super::{Goal, Run, Scale, Work, absolute, costs, settle};
+use crate::load::open::{self, Rate};
+use crate::load::{batch, closed, topics};
+use crate::measure::spent;
+use crate::record::Found;
+use crate::system::{System, Zones};
+use anyhow::Result;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+pub const ROW: u8 = 27;
+const PARTITIONS: usize = 8;
+const DEPTH: usize = 5;
+const NO_FAILURES: Goal = absolute("failed requests", 0.0);
+const COLUMNS: &[&str] = &[
+    "MB/s",
+    "p50 ms",
+    "p99 ms",
+    "p50 round trips",
+    "p99 round trips",
+    "mean round trips",
+    "round trip ms",
+    "failed requests",
+];
+
+pub const WORKS: &[Work] = &[
+    Work {
+        id: "zones-open-loop",
+        row: ROW,
+        title: "20 ms round trip, 1 KiB requests at 2,000/s, 8 connections",
+        columns: COLUMNS,
+        goals: &[absolute("p50 round trips", 1.1), absolute("p99 round trips", 1.3), NO_FAILURES],
+        run: Run::Shared(|system, scale, round| produce(system, scale, round, 1, 8, Pace::OpenLoop)),
+    },
+    // Kafka serves one request of a connection at a time, and so needs more connections to keep up.
+    Work {
+        id: "zones-many-producers",
+        row: ROW,
+        title: "20 ms round trip, 1 KiB requests at 2,000/s, 128 connections",
+        columns: COLUMNS,
+        goals: &[NO_FAILURES],
+        run: Run::Shared(|system, scale, round| produce(system, scale, round, 1, 128, Pace::OpenLoop)),
+    },
+    Work {
+        id: "zones-16k",
+        row: ROW,
+        title: "20 ms round trip, 16 KiB batches, 1 connection, 5 in flight",
+        columns: COLUMNS,
+        goals: &[absolute("p50 round trips", 1.15), NO_FAILURES],
+        run: Run::Shared(|system, scale, round| produce(system, scale, round, 16, 1, Pace::Pipelined)),
+    },
+    Work {
+        id: "zones-256k",
+        row: ROW,
+        title: "20 ms round trip, 256 KiB batches, 8 connections, 5 in flight",
+        columns: COLUMNS,
+        goals: &[NO_FAILURES],
+        run: Run::Shared(|system, scale, round| produce(system, scale, round, 256, 8, Pace::Pipelined)),
+    },
+];
+
+#[derive(Clone, Copy)]
+enum Pace {
+    OpenLoop,
+    Pipelined,
+}
+
+/// Requests go to the partitions in turn.
+fn produce(
+    system: &System,
+    scale: &Scale,
+    round: usize,
+    kib: usize,
+    connections: usize,
+    pace: Pace,
+) -> Result<Found> {
+    let topic = format!("zones-{kib}k-{connections}-{round}");
+    let batch = batch::of(kib << 10);
+    let frames: Vec<Vec<u8>> =
+        (0..PARTITIONS).map(|nth| batch::produce(&topic, nth as i32, -1, &batch)).collect();
+    let frame_of = |request: usize| frames[request % PARTITIONS].as_slice();
+    let leader = &topics::create_led_by(system.address(), &topic, &[1; PARTITIONS], &[])?[0];
+    let errors = Mutex::new(BTreeMap::<i16, u32>::new());
+    let check = |answer: &[u8]| {
+        match batch::code(answer) {
+            0 => {}
+            code => *errors.lock().entry(code).or_default() += 1,
+        }
+        Ok(())
+    };
+    let load = |duration: Duration| match pace {
+        Pace::OpenLoop => {
+            let rate = Rate { requests_per_second: 2000, connections };
+            open::run_each(leader, frame_of, rate, rate.lasting(duration), check)
+        }
+        Pace::Pipelined => {
+            let end = Instant::now() + duration;
+            let goes_on = |_| Instant::now() < end;
+            closed::together(connections, |nth| {
+                closed::pipelined_while(
+                    leader,
+                    |sent| frame_of(nth + sent * connections),
+                    goes_on,
+                    DEPTH,
+                    check,
+                )
+            })
+        }
+    };
+    let failed = || errors.lock().values().sum::<u32>();
+    let measure = || -> Result<Found> {
+        settle();
+        let round_trip_ms = 1e3 * Zones::round_trip()?.as_secs_f64();
+        // Followers connect, and TCP's congestion window opens.
+        load(Duration::from_millis(500))?;
+        let failed_before = failed();
+        let duration = Duration::from_secs(if scale.is_quick { 1 } else { 3 });
+        let (latencies, spent) = spent(&system.pids(), || load(duration))?;
+        let accepted = latencies.len() as usize - (failed() - failed_before) as usize;
+        anyhow::ensure!(accepted > 0, "all requests failed");
+        let mut found = costs(&spent, accepted * batch.len(), accepted).with_latency(&latencies);
+        for name in ["p50", "p99"] {
+            let ms = found.figures[&format!("{name} µs")] / 1e3;
+            found = found
+                .with(&format!("{name} ms"), ms)
+                .with(&format!("{name} round trips"), ms / round_trip_ms);
+        }
+        let found = found.with("mean round trips", latencies.mean() / 1e6 / round_trip_ms);
+        Ok(found.with("round trip ms", round_trip_ms).with("failed requests", failed().into()))
+    };
+    let found = measure();
+    for (code, count) in errors.lock().iter() {
+        eprintln!("      {count} requests failed with error {code}");
+    }
+    let deleted = system.delete(&topic);
+    found.and_then(|found| deleted.map(|()| found))
+}
