@@ -12,6 +12,7 @@
 //! connection has no memory for them.
 
 mod open;
+mod pause;
 
 pub(crate) use open::AcceptedClient;
 
@@ -25,7 +26,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kafka_protocol::messages::ApiKey;
 use tokio::task::coop::consume_budget;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 use tracing::debug;
 
 use super::budget::{Charge, MemoryBudgets};
@@ -136,6 +137,10 @@ impl OpenConnection {
             if pace.is_limited() {
                 let (_, half) = self.stream.split();
                 Box::pin(self.connection.wait_out_pause(half.output())).await?;
+            }
+            if self.connection.peer.disk_share.is_waiting() {
+                let (_, half) = self.stream.split();
+                Box::pin(self.connection.wait_for_disk(half.output())).await?;
             }
             if self.reader.release_if_empty() {
                 poll_fn(|cx| self.poll_readable(cx)).await?;
@@ -302,27 +307,6 @@ impl Connection {
                 self.replies.push(reply);
                 self.stream_handler = Some(handler);
             }
-        }
-        Ok(())
-    }
-
-    /// Sends responses while the connection is paused by a quota.
-    async fn wait_out_pause(&mut self, output: Output<'_>) -> Result<(), CloseReason> {
-        while let Some(until) = self.peer.pace.paused_until() {
-            let mut pause = pin!(sleep_until(until));
-            poll_fn(|cx| {
-                let phase = self.slot.control.poll_phase(cx);
-                let is_sent = self.send(cx, output)?;
-                if phase == ShutdownPhase::Closing || is_sent && phase == ShutdownPhase::Draining {
-                    return Poll::Ready(Err(CloseReason::Stopped));
-                }
-                if self.disconnect.poll(cx, output).is_ready() {
-                    return Poll::Ready(Err(CloseReason::Read(ReceiveError::Eof)));
-                }
-                pause.as_mut().poll(cx).map(Ok)
-            })
-            .await?;
-            self.idle.last_active = Instant::now();
         }
         Ok(())
     }

@@ -104,6 +104,12 @@ impl WriteBack {
         self.backlog() >= self.thresholds[priority as usize].load(Relaxed)
     }
 
+    /// Makes all writers take turns, until the next admission.
+    #[cfg(feature = "testing")]
+    pub fn ration(&self) {
+        self.thresholds.iter().for_each(|threshold| threshold.store(0, Relaxed));
+    }
+
     pub fn report(&self) -> WriteBackReport {
         self.turns.lock().report
     }

@@ -10,7 +10,8 @@ use std::sync::{Arc, Barrier};
 
 use storage::disk::RealDisk;
 use storage::disk::fault::FaultDisk;
-use storage::disk::{Disk, File, FileSlice, Open};
+use storage::disk::{Disk, File, FileSlice, Open, WritePace};
+use storage::time::Mono;
 use tokio::runtime::Builder;
 
 use super::service::{Client, TestService, in_time, request, serve, serve_clients, settings};
@@ -30,6 +31,23 @@ async fn responses_are_sent_in_the_order_of_their_requests() {
     for expected in [0, 1, 2, 4, 5] {
         assert_eq!(in_time(client.reply()).await.unwrap().0, expected);
     }
+}
+
+#[tokio::test]
+async fn a_heavy_producer_waits_for_a_saturated_disk_and_loses_no_request_by_closing() {
+    let service = TestService::default();
+    service.disk.ration();
+    let (_server, address) = serve(settings(), &service);
+    let (mut heavy, mut small) = (Client::connect(address).await, Client::connect(address).await);
+    in_time(heavy.call(0, &vec![b'n'; 512 << 10])).await.unwrap();
+    heavy.send(&request(1, b"x")).await;
+    drop(heavy);
+    for id in 0..10 {
+        in_time(small.call(id, b"n")).await.unwrap();
+    }
+    assert_eq!(service.started.load(Ordering::SeqCst), 11);
+    service.disk.admit(&mut WritePace::new(1 << 30), Mono::FIRST);
+    until(|| service.started.load(Ordering::SeqCst) == 12).await;
 }
 
 #[tokio::test]

@@ -25,7 +25,7 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::ApiKey;
 use parking_lot::Mutex;
-use storage::disk::FileSlice;
+use storage::disk::{FileSlice, WriteBack, WritePriority};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
@@ -34,7 +34,7 @@ use tokio::time::timeout;
 use super::stream::RepeatingStream;
 use crate::{BoundListener, ConnectionSettings, NodeCheck, Server};
 use transport::wire::header::PEER_KEYS;
-use transport::wire::{Outgoing, RequestFrame, ResponseChunk, ResponseFrame};
+use transport::wire::{ClientInfo, Outgoing, RequestFrame, ResponseChunk, ResponseFrame};
 
 pub const BIG_REPLY: usize = 64 * 1024;
 
@@ -46,6 +46,8 @@ pub struct TestService {
     /// Parked responses.
     pub parked: Arc<AtomicUsize>,
     pub file: Option<FileSlice>,
+    /// Is charged for each request.
+    pub disk: Arc<WriteBack>,
 }
 
 /// Is counted until it is dropped.
@@ -163,7 +165,11 @@ fn serve_on(
     let address = listener.local_addr().unwrap();
     let server = Server::new(settings);
     let service = service.clone();
-    server.serve(listener, Arc::new(move |_, frame| service.clone().handle(frame)));
+    let handle = move |client: Arc<ClientInfo>, frame: RequestFrame| {
+        client.disk_share.charge(&service.disk, WritePriority::Producer, frame.body.len());
+        service.clone().handle(frame)
+    };
+    server.serve(listener, Arc::new(handle));
     (server, address)
 }
 

@@ -30,6 +30,23 @@ async fn a_throttled_follower_does_not_exceed_the_rate() {
     assert!(elapsed < minimum * 2, "{size} bytes took {elapsed:?}");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_follower_with_a_saturated_disk_waits_for_its_turn_only_after_many_bytes() {
+    let [life, mut follower] = [1, 2].map(|id| broker(id, &[truth(1, 0, &[1, 2])]));
+    let (leader, _inbox) = lead(&life);
+    for value in ["small", "small", &"large".repeat(100_000), "small"] {
+        leader.replica.append_as_coordinator(batch(value), None, LeaderEpoch(0), NOW).unwrap();
+    }
+    let disk = follower.dirs.all()[0].space().write_back().clone();
+    disk.ration();
+    let _fetchers = follow(2, &mut follower, &leader);
+    reaches(&follower, 3).await;
+    assert!(tokio::time::timeout(Duration::from_secs(1), reaches(&follower, 4)).await.is_err());
+    assert_eq!(disk.report().waits, [1, 0, 0]);
+    disk.admit(&mut storage::disk::WritePace::new(1 << 30), NOW.mono);
+    reaches(&follower, 4).await;
+}
+
 /// Leads several partitions with one record each, and returns one partition per response. Holds the session's fetch
 /// offsets.
 #[derive(Clone, Default)]

@@ -1,0 +1,53 @@
+//! Pauses in which a connection sends its responses, but receives no request.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::{Context, Poll};
+
+use tokio::time::{Instant, sleep_until};
+
+use super::Connection;
+use crate::close::CloseReason;
+use crate::reader::ReceiveError;
+use crate::registry::ShutdownPhase;
+use common::quota::disk_turn;
+use transport::tls::Output;
+
+impl Connection {
+    /// The pause of a client that has exceeded a quota.
+    pub(super) async fn wait_out_pause(&mut self, output: Output<'_>) -> Result<(), CloseReason> {
+        while let Some(until) = self.peer.pace.paused_until() {
+            let mut pause = pin!(sleep_until(until));
+            poll_fn(|cx| {
+                self.send_unless_stopped(cx, output)?;
+                if self.disconnect.poll(cx, output).is_ready() {
+                    return Poll::Ready(Err(CloseReason::Read(ReceiveError::Eof)));
+                }
+                pause.as_mut().poll(cx).map(Ok)
+            })
+            .await?;
+            self.idle.last_active = Instant::now();
+        }
+        Ok(())
+    }
+
+    /// Outlasts the client: with `acks=0`, a producer closes its connection before its last requests are read.
+    pub(super) async fn wait_for_disk(&mut self, output: Output<'_>) -> Result<(), CloseReason> {
+        let peer = self.peer.clone();
+        let mut turn = pin!(disk_turn(&peer.disk_share));
+        let waited = poll_fn(|cx| {
+            self.send_unless_stopped(cx, output)?;
+            turn.as_mut().poll(cx).map(Ok)
+        })
+        .await;
+        self.idle.last_active = Instant::now();
+        waited
+    }
+
+    fn send_unless_stopped(&mut self, cx: &mut Context<'_>, output: Output<'_>) -> Result<(), CloseReason> {
+        let phase = self.slot.control.poll_phase(cx);
+        let is_sent = self.send(cx, output)?;
+        let is_stopped = phase == ShutdownPhase::Closing || is_sent && phase == ShutdownPhase::Draining;
+        if is_stopped { Err(CloseReason::Stopped) } else { Ok(()) }
+    }
+}
