@@ -32,7 +32,7 @@ pub(super) struct Replies {
     /// Responses in order, with their bytes in the window. Only the first is polled.
     waiting: VecDeque<(Parked, usize)>,
     window: ProduceWindow,
-    /// Chunks of earlier responses, which are ready.
+    /// Chunks of earlier responses, which are ready. It uses the allocation of the first, and has none while empty.
     sending: VecDeque<ResponseChunk>,
     /// Reads the next file range into the page cache, or into memory of its own if the disk bypasses the cache.
     loading: Option<seam::BlockingHandle<Option<Bytes>>>,
@@ -103,6 +103,7 @@ impl Replies {
         loop {
             self.poll_waiting(cx)?;
             if self.sending.is_empty() {
+                self.sending = VecDeque::new();
                 ready!(socket.poll_flush(cx))?;
                 return if self.waiting.is_empty() { Poll::Ready(Ok(())) } else { Poll::Pending };
             }
@@ -164,7 +165,12 @@ impl Replies {
         Ok(())
     }
 
-    fn send(&mut self, reply: ResponseFrame) {
-        self.sending.extend(reply.0.into_iter().filter(|chunk| !chunk.is_empty()));
+    fn send(&mut self, ResponseFrame(mut chunks): ResponseFrame) {
+        chunks.retain(|chunk| !chunk.is_empty());
+        if self.sending.is_empty() {
+            self.sending = chunks.into();
+        } else {
+            self.sending.extend(chunks);
+        }
     }
 }
