@@ -61,13 +61,20 @@ pub(super) fn run(
         let Some(mut opened) = opening.await else { return };
         let peer = opened.connection.peer.clone();
         let shared = opened.connection.shared.clone();
-        let served = opened.serve(&*service, &shared.budgets, &peer.pace).await;
-        let reason = match served {
-            Ok(handler) => {
-                let received = opened.reader.into_received();
-                Box::pin(opened.connection.serve_stream(opened.stream, received, &*handler)).await
+        let reason = loop {
+            if opened.reader.release_if_empty()
+                && let Err(reason) = poll_fn(|cx| opened.poll_readable(cx)).await
+            {
+                break reason;
             }
-            Err(reason) => reason,
+            if let Err(reason) = Box::pin(opened.serve_request(&*service, &shared.budgets, &peer.pace)).await
+            {
+                break reason;
+            }
+            if let Some(handler) = opened.connection.stream_handler.take() {
+                let received = opened.reader.into_received();
+                break Box::pin(opened.connection.serve_stream(opened.stream, received, &*handler)).await;
+            }
         };
         log_close(&shared, peer.remote, &peer.listener, &reason);
     }
@@ -124,34 +131,6 @@ struct Connection {
 }
 
 impl OpenConnection {
-    /// Serves requests until one turns the connection into a stream.
-    async fn serve(
-        &mut self,
-        service: &dyn RequestHandler,
-        budgets: &MemoryBudgets,
-        pace: &ClientPace,
-    ) -> Result<Box<dyn StreamHandler>, CloseReason> {
-        loop {
-            // A client with an endless stream of requests must not block the thread for others.
-            consume_budget().await;
-            if pace.is_limited() {
-                let (_, half) = self.stream.split();
-                Box::pin(self.connection.wait_out_pause(half.output())).await?;
-            }
-            if self.connection.peer.disk_share.is_waiting() {
-                let (_, half) = self.stream.split();
-                Box::pin(self.connection.wait_for_disk(half.output())).await?;
-            }
-            if self.reader.release_if_empty() {
-                poll_fn(|cx| self.poll_readable(cx)).await?;
-            }
-            Box::pin(self.serve_request(service, budgets, pace)).await?;
-            if let Some(handler) = self.connection.stream_handler.take() {
-                return Ok(handler);
-            }
-        }
-    }
-
     fn poll_readable(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), CloseReason>> {
         let (input, half) = self.stream.split();
         self.connection.poll_receive(cx, half.output(), &mut false, |cx| {
@@ -159,6 +138,7 @@ impl OpenConnection {
         })
     }
 
+    /// Serves a request, and waits until the client may send the next one.
     async fn serve_request(
         &mut self,
         service: &dyn RequestHandler,
@@ -169,9 +149,23 @@ impl OpenConnection {
         let output = half.output();
         let mut source = Source { reader: &mut self.reader, input, budgets, pace };
         match self.connection.one_request(&mut source, output, service).await {
-            Err(reason @ CloseReason::Service { .. }) => Err(self.connection.close(reason, output).await),
-            served => served,
+            Err(reason @ CloseReason::Service { .. }) => {
+                return Err(self.connection.close(reason, output).await);
+            }
+            served => served?,
         }
+        if self.connection.stream_handler.is_some() {
+            return Ok(());
+        }
+        // A client with an endless stream of requests must not block the thread for others.
+        consume_budget().await;
+        if pace.is_limited() {
+            self.connection.wait_out_pause(output).await?;
+        }
+        if self.connection.peer.disk_share.is_waiting() {
+            self.connection.wait_for_disk(output).await?;
+        }
+        Ok(())
     }
 }
 
