@@ -27,10 +27,11 @@ pub struct ClientPace {
     state: Mutex<PaceState>,
 }
 
+/// Boxed, because most connections have no quota.
 #[derive(Debug, Default)]
 struct PaceState {
-    known: Option<KnownLimits>,
-    pause: Option<Pause>,
+    known: Option<Box<KnownLimits>>,
+    pause: Option<Box<Pause>>,
 }
 
 /// The quotas as of a revision of the rules.
@@ -65,7 +66,7 @@ impl ClientPace {
         }
         let limits = Arc::new(find(&principal));
         let client_id = client_id.to_owned();
-        state.known = Some(KnownLimits { revision, principal, client_id, limits: limits.clone() });
+        state.known = Some(Box::new(KnownLimits { revision, principal, client_id, limits: limits.clone() }));
         self.note(&state);
         limits
     }
@@ -94,7 +95,7 @@ impl ClientPace {
         let until = Instant::now() + wait;
         let mut state = self.state.lock();
         if !wait.is_zero() && state.pause.as_ref().is_none_or(|pause| pause.until < until) {
-            state.pause = Some(Pause { until, bucket: bucket.clone() });
+            state.pause = Some(Box::new(Pause { until, bucket: bucket.clone() }));
             self.note(&state);
         }
     }

@@ -26,9 +26,9 @@ pub struct ClientInfo {
     pub pace: ClientPace,
     pub disk_share: DiskShare,
     pub traffic: ClientTraffic,
-    host: OnceLock<String>,
+    host: OnceLock<Box<str>>,
     state: OnceLock<Box<dyn Any + Send + Sync>>,
-    software: OnceLock<ClientSoftware>,
+    software: OnceLock<Box<ClientSoftware>>,
 }
 
 #[derive(Debug)]
@@ -40,8 +40,8 @@ struct RepresentedUser {
 
 #[derive(Debug)]
 struct ClientSoftware {
-    name: String,
-    version: String,
+    name: Box<str>,
+    version: Box<str>,
     _counted: Option<CountedConnection>,
 }
 
@@ -106,11 +106,13 @@ impl ClientInfo {
     /// Counts this connection as one of a client with this name and version. The first call counts.
     pub fn count_software(&self, name: &str, version: &str) {
         self.software.get_or_init(|| {
-            let name = name.to_owned();
-            let version = version.to_owned();
             let listener = self.listener.clone();
-            let group = ConnectionGroup::Software { name: name.clone(), version: version.clone(), listener };
-            ClientSoftware { name, version, _counted: CONNECTIONS.open(group) }
+            let group = ConnectionGroup::Software { name: name.into(), version: version.into(), listener };
+            Box::new(ClientSoftware {
+                name: name.into(),
+                version: version.into(),
+                _counted: CONNECTIONS.open(group),
+            })
         });
     }
 
@@ -123,7 +125,7 @@ impl ClientInfo {
     pub fn host(&self) -> &str {
         match self.represented.get() {
             Some(user) => &user.host,
-            None => self.host.get_or_init(|| self.remote.ip().to_string()),
+            None => self.host.get_or_init(|| self.remote.ip().to_string().into_boxed_str()),
         }
     }
 

@@ -18,7 +18,7 @@ pub struct ClientTraffic {
     received: AtomicU64,
     sent: AtomicU64,
     /// As in the first request that has one.
-    client_id: OnceLock<String>,
+    client_id: OnceLock<Box<str>>,
     pub(super) place: OnceLock<OpenClient>,
 }
 
@@ -61,7 +61,7 @@ impl ClientTraffic {
         self.requests.fetch_add(requests as u64, Ordering::Relaxed);
         self.received.fetch_add(bytes as u64, Ordering::Relaxed);
         if let Some(client_id) = client_id {
-            self.client_id.get_or_init(|| client_id.to_owned());
+            self.client_id.get_or_init(|| client_id.into());
         }
     }
 
@@ -70,7 +70,7 @@ impl ClientTraffic {
     }
 
     pub fn client_id(&self) -> Option<&str> {
-        self.client_id.get().map(String::as_str)
+        self.client_id.get().map(|id| &**id)
     }
 
     pub fn totals(&self) -> TrafficTotals {
