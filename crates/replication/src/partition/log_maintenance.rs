@@ -54,6 +54,8 @@ struct DirMaintenance {
     deletions: Vec<PendingDeletion>,
     /// When partitions have a sync or deletion due, even if they do not change.
     upkeep_due: HashMap<TopicPartition, Mono>,
+    /// No time in `upkeep_due` is earlier. That map has every partition with unsynced records, so a search is costly.
+    next_upkeep: Mono,
     /// Names of checkpoints that may differ from their logs.
     outdated: HashSet<&'static str>,
     /// Bytes synced since the recovery points were last written ahead of schedule.
@@ -145,6 +147,7 @@ impl DirMaintenance {
             log_starts_due: Mono::default(),
             deletions: vec![],
             upkeep_due: HashMap::new(),
+            next_upkeep: Mono::MAX,
             outdated: HashSet::new(),
             synced_bytes: 0,
         }
@@ -158,7 +161,8 @@ impl DirMaintenance {
             || !self.deletions.is_empty()
             || self.synced_bytes >= MAX_SYNCED_BYTES
             || self.dir.space().is_low()
-            || periodic.iter().chain(self.upkeep_due.values()).any(|due| *due <= now)
+            || self.next_upkeep <= now
+            || periodic.iter().any(|due| *due <= now)
     }
 
     /// `now` is the time for expiry.
@@ -187,14 +191,20 @@ impl DirMaintenance {
         }
         self.delete_partitions(now);
         let upkeep = |replica: &Arc<Replica>| Some((replica.id(), replica.next_maintenance()?));
-        self.upkeep_due.extend(replicas.iter().filter_map(upkeep));
+        for (at, due) in replicas.iter().filter_map(upkeep) {
+            self.upkeep_due.insert(at, due);
+            self.next_upkeep = self.next_upkeep.min(due);
+        }
     }
 
     /// Partitions that changed or have upkeep due, possibly with duplicates.
     fn take_due(&mut self, now: Mono) -> Vec<Arc<Replica>> {
         let mut replicas = std::mem::take(&mut self.changed);
-        let due = self.upkeep_due.extract_if(|_, due| *due <= now);
-        replicas.extend(due.filter_map(|(at, _)| self.table.get(at).ok()));
+        if self.next_upkeep <= now {
+            let due = self.upkeep_due.extract_if(|_, due| *due <= now);
+            replicas.extend(due.filter_map(|(at, _)| self.table.get(at).ok()));
+            self.next_upkeep = self.upkeep_due.values().copied().min().unwrap_or(Mono::MAX);
+        }
         replicas
     }
 
