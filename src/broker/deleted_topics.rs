@@ -1,5 +1,6 @@
 //! Gives up deleted topics that could still be restored, the oldest first, while a disk of this broker is nearly full.
 
+use common::seam::Clock;
 use common::types::{BrokerId, Uuid};
 use metadata::Metadata;
 use metadata::controller::FinishDeletions;
@@ -8,21 +9,23 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::dirs::{DirHandle, LogDirs};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
 /// Between two looks at the disks. The files of the last topic are gone by then, and the free space is measured again.
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The longest wait until all directories of a topic are renamed.
 const RENAME_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub async fn make_room(dirs: Arc<LogDirs>, metadata: Metadata, id: BrokerId) {
+pub async fn make_room(dirs: Arc<LogDirs>, metadata: Metadata, id: BrokerId, clock: Clock) {
     let mut images = metadata.watch();
+    let mut next_look = Instant::now() + INTERVAL;
     loop {
-        sleep(INTERVAL).await;
+        sleep_until(next_look).await;
         let low = dirs.all().iter().filter(|dir| dir.is_online() && dir.space().is_low());
         let topics: BTreeSet<Uuid> =
             low.filter_map(|dir| oldest(&metadata.image().topics, id, dir)).collect();
         if topics.is_empty() {
+            next_look = clock.next_tick(INTERVAL);
             continue;
         }
         let command = FinishDeletions { topics: topics.into_iter().collect() };
@@ -31,6 +34,7 @@ pub async fn make_room(dirs: Arc<LogDirs>, metadata: Metadata, id: BrokerId) {
             // After a timeout, another topic may help.
             let _ = timeout(RENAME_TIMEOUT, is_done).await;
         }
+        next_look = Instant::now() + INTERVAL;
     }
 }
 

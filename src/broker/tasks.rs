@@ -112,7 +112,7 @@ pub fn spawn(
             context.id,
             epoch,
         )),
-        seam::spawn(make_room(dirs.clone(), metadata.clone(), context.id)),
+        seam::spawn(make_room(dirs.clone(), metadata.clone(), context.id, clock)),
         // Automatic balancing.
         seam::spawn(balancer::run(services.clone(), dirs.clone())),
         seam::spawn(balancer::move_between_directories(services.clone(), dirs.clone())),
