@@ -5,12 +5,12 @@ use std::collections::HashMap;
 use std::future::poll_fn;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::Duration;
 use storage::disk::{ReservingDisk, WriteBack, WritePace};
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// How often an idle disk is checked, and the time without a round after which it is idle again.
+/// The time without a round after which a disk is idle.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a busy disk is checked for a full window.
 const BUSY_INTERVAL: Duration = Duration::from_millis(20);
@@ -57,11 +57,18 @@ struct Scheduler {
 
 impl Scheduler {
     async fn run(mut self, disk: Weak<WriteBack>) {
-        while let Some(disk) = disk.upgrade() {
-            if self.has_work_before(&disk, self.clock.next_tick(IDLE_INTERVAL)).await {
-                self.write_until_idle(&disk).await;
-            }
+        while let Some(disk) = self.wait_for_work(&disk).await {
+            self.write_until_idle(&disk).await;
         }
+    }
+
+    /// `None` once the node has dropped the disk.
+    async fn wait_for_work(&self, disk: &Weak<WriteBack>) -> Option<Arc<WriteBack>> {
+        poll_fn(|cx| match disk.upgrade() {
+            Some(disk) => self.poll_work(&disk, cx).map(|()| Some(disk)),
+            None => Poll::Ready(None),
+        })
+        .await
     }
 
     async fn write_until_idle(&mut self, disk: &Arc<WriteBack>) {
@@ -99,12 +106,15 @@ impl Scheduler {
         self.sync_pause = self.sync_pause.saturating_sub(begun.elapsed());
     }
 
-    /// Returns true as soon as a writer waits for the disk, or its backlog is due.
     async fn has_work_before(&self, disk: &WriteBack, deadline: Instant) -> bool {
-        let work = poll_fn(|cx| match disk.poll_waiting(cx) {
+        timeout_at(deadline, poll_fn(|cx| self.poll_work(disk, cx))).await.is_ok()
+    }
+
+    /// Ready while a writer waits for the disk, or its backlog is due.
+    fn poll_work(&self, disk: &WriteBack, cx: &Context<'_>) -> Poll<()> {
+        match disk.poll_waiting(cx) {
             Poll::Pending if !self.pace.is_due(disk.backlog()) => Poll::Pending,
             _ => Poll::Ready(()),
-        });
-        timeout_at(deadline, work).await.is_ok()
+        }
     }
 }

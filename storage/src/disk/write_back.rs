@@ -55,6 +55,13 @@ struct Turns {
     admissions: u64,
 }
 
+impl Drop for Turns {
+    /// Lets the task that runs the rounds end.
+    fn drop(&mut self) {
+        self.scheduler.take().into_iter().for_each(Waker::wake);
+    }
+}
+
 /// The state of a disk, for status and metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WriteBackReport {
