@@ -27,7 +27,9 @@ fn warning(node: BrokerId, dir: &Path, report: WriteBackReport, now: Mono) -> Op
     } else {
         format!("was saturated {}s ago", age.as_secs())
     };
-    let rate = report.bandwidth.map(|rate| format!(" (it writes about {} MB/s)", rate.div_ceil(1_000_000)));
+    // A volume that is not kept busy passes short rounds faster than its limit.
+    let rate = report.bandwidth.filter(|_| report.is_saturated);
+    let rate = rate.map(|rate| format!(" (it writes about {} MB/s)", rate.div_ceil(1_000_000)));
     let problem = Problem::new(
         format!("the disk of {path} on node {node} {state}{}", rate.unwrap_or_default()),
         "it limits throughput: the heaviest producers wait",
@@ -47,8 +49,12 @@ mod tests {
 
     #[test]
     fn a_saturated_disk_is_a_warning_that_expires() {
-        let calm = WriteBackReport { saturated_at: Some(Mono::FIRST), ..WriteBackReport::default() };
-        let saturated = WriteBackReport { is_saturated: true, bandwidth: Some(59_700_000), ..calm };
+        let calm = WriteBackReport {
+            saturated_at: Some(Mono::FIRST),
+            bandwidth: Some(59_700_000),
+            ..WriteBackReport::default()
+        };
+        let saturated = WriteBackReport { is_saturated: true, ..calm };
         let current = after(0, saturated).unwrap();
         assert_eq!(current.severity, Severity::Warning);
         assert_eq!(current.summary, "the disk of /data on node 2 is saturated (it writes about 60 MB/s)");
