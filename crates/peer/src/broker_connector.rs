@@ -40,7 +40,7 @@ impl BrokerConnector {
         BrokerConnector::new(self.metadata.clone(), self.listener.clone(), self.dialer.clone())
     }
 
-    pub(super) fn supports_format_5(&self, broker: BrokerId) -> bool {
+    pub fn supports_format_5(&self, broker: BrokerId) -> bool {
         features::supports_format_5(&self.metadata.image(), broker)
     }
 

@@ -25,6 +25,7 @@ use crate::partition::changes::{ChangeNotifier, Interest, Subscription};
 use crate::partition::replica::{FetchPosition, FetchedAt, Replica};
 use common::seam;
 use common::types::{BrokerId, ErrorCode, FetchOrder, LeaderEpoch, PartitionTurn, TopicPartition};
+use log_update::truncations::RunningTruncation;
 use peer::FetchProgress;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -87,6 +88,8 @@ pub(super) struct Fetcher<L: LeaderConnections> {
     next_stream: Option<Instant>,
     /// When the leader was last told that partitions wait for the disk.
     disk_reported_at: Option<Instant>,
+    /// They outlast a change of the leader epoch.
+    truncations: BTreeMap<TopicPartition, RunningTruncation>,
 }
 
 struct FollowedPartition {
@@ -135,6 +138,7 @@ impl<L: LeaderConnections> Fetcher<L> {
             throttled_until: None,
             next_stream: None,
             disk_reported_at: None,
+            truncations: BTreeMap::new(),
         }
     }
 
@@ -246,16 +250,21 @@ impl<L: LeaderConnections> Fetcher<L> {
 
     /// Updates the fetch positions of all partitions that may have changed.
     async fn update_session(&mut self) {
+        self.finish_truncations();
         let known = std::mem::take(&mut self.to_check);
         let dirty = self.notifier.take_dirty();
         let dirty = dirty.iter().filter_map(|number| self.numbers.get(number));
-        let to_check: Vec<_> = dirty.filter(|id| !known.contains(id)).chain(&known).copied().collect();
+        let mut to_check: Vec<_> = dirty.filter(|id| !known.contains(id)).chain(&known).copied().collect();
+        for id in to_check.extract_if(.., |id| self.truncations.contains_key(id)) {
+            self.to_check.insert(id);
+            self.session.remove(id);
+        }
         self.sync(&to_check).await;
         self.throttled_until = None;
         let (throttles, now) = (self.context.table.throttles(), self.context.clock.mono());
         let [manual, automatic] = [&throttles.follower, &throttles.balancer]
             .map(|throttle| throttle.wait(now, self.context.settings.fetch_backoff_max));
-        let mut waits_for_disk = false;
+        let mut waits_for_disk = !self.truncations.is_empty();
         for id in to_check {
             let Some(followed) = self.partitions.get_mut(&id) else { continue };
             let delay = if followed.replica.is_balancer_copy() { automatic } else { manual };
@@ -361,7 +370,10 @@ impl<L: LeaderConnections> Fetcher<L> {
         for (id, partition) in response.partitions {
             let Some(target) = self.session.target(&id) else { continue };
             let fetched_at = FetchedAt { epoch: LeaderEpoch(target.leader_epoch), offset: target.offset };
-            self.apply_result(id, fetched_at, partition).await;
+            match partition.diverging_epoch {
+                Some(diverging) if partition.error == 0 => self.truncate(id, fetched_at, diverging).await,
+                _ => self.apply_result(id, fetched_at, partition).await,
+            }
         }
     }
 
@@ -387,7 +399,7 @@ impl<L: LeaderConnections> Fetcher<L> {
                 followed.awaits_metadata = false;
                 let end = followed.replica.published_offsets().log_end;
                 followed.has_committed = end >= high_watermark;
-                followed.charge_disk(bytes);
+                followed.charge_disk(bytes, || self.context.leaders.accepts_progress(self.leader));
                 if bytes > 0 && followed.replica.is_balancer_copy() {
                     let [copied, lag] =
                         [end - fetched_at.offset, high_watermark - end].map(|count| count.max(0) as u64);

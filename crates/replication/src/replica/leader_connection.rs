@@ -18,6 +18,11 @@ pub trait LeaderConnections: Send + Sync + 'static {
     fn progress_reporter(&self, _to: BrokerId) -> ProgressReporter {
         Box::new(drop)
     }
+
+    /// Whether the leader's release knows progress reports.
+    fn accepts_progress(&self, _leader: BrokerId) -> bool {
+        true
+    }
 }
 
 /// A connection with one request in flight, except for those of a stream.
@@ -77,6 +82,10 @@ impl LeaderConnections for Arc<peer::BrokerConnector> {
         // A shared connection would run on the thread of another fetcher, whose disk may hang.
         let brokers = self.separate();
         Box::new(move |progress| progress.send(&brokers, to))
+    }
+
+    fn accepts_progress(&self, leader: BrokerId) -> bool {
+        self.supports_format_5(leader)
     }
 }
 

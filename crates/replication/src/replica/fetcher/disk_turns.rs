@@ -18,10 +18,13 @@ const STREAM_DELAY: Duration = Duration::from_secs(2);
 const MAX_DISK_SILENCE: Duration = Duration::from_secs(2);
 
 impl FollowedPartition {
-    pub(super) fn charge_disk(&self, bytes: usize) {
-        let is_awaited = self.has_committed || self.replica.is_in_sync();
-        let priority = if is_awaited { WritePriority::InSyncReplica } else { WritePriority::Background };
-        self.replica.charge(&self.disk_share, priority, bytes);
+    /// A leader that accepts no progress reports would remove a waiting replica from the ISR.
+    pub(super) fn charge_disk(&self, bytes: usize, accepts_progress: impl FnOnce() -> bool) {
+        if !self.has_committed && !self.replica.is_in_sync() {
+            self.replica.charge(&self.disk_share, WritePriority::Background, bytes);
+        } else if bytes > 0 && accepts_progress() {
+            self.replica.charge(&self.disk_share, WritePriority::InSyncReplica, bytes);
+        }
     }
 
     pub(super) fn waits_for_working_disk(&self) -> bool {

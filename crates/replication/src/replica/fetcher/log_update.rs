@@ -1,16 +1,18 @@
 //! Applies the leader's response for one partition to its log.
 
+pub(super) mod truncations;
+
 use crate::partition::replica::{FetchedAt, LeaderOffsets, Replica};
 use crate::partition::truncation;
 use crate::replica::fetchers::FetcherContext;
 use crate::replica::leader_connection::LeaderConnections;
 use common::seam;
-use common::types::{ErrorCode, LeaderEpoch, Now};
+use common::types::{ErrorCode, Now};
 use std::sync::Arc;
 use transport::wire::replica_fetch::ReplicaFetchPartition;
 
 impl<L: LeaderConnections> FetcherContext<L> {
-    /// Appends the leader's records, or truncates the log to match the leader's.
+    /// Appends the leader's records, or restarts a log that cannot continue the leader's.
     pub(super) async fn process(
         &self,
         replica: &Arc<Replica>,
@@ -18,30 +20,23 @@ impl<L: LeaderConnections> FetcherContext<L> {
         partition: ReplicaFetchPartition,
     ) -> Result<(), ErrorCode> {
         let now = self.clock.now();
-        match (ErrorCode::from_code(partition.error), partition.diverging_epoch) {
-            (Some(ErrorCode::OffsetOutOfRange), _) => {
+        match ErrorCode::from_code(partition.error) {
+            Some(ErrorCode::OffsetOutOfRange) => {
                 self.restart(replica, fetched_at, partition.log_start, now).await
             }
-            (Some(code @ ErrorCode::OffsetMovedToTieredStorage), _) => {
+            Some(code @ ErrorCode::OffsetMovedToTieredStorage) => {
                 // Another task waits for the object store, so that the other partitions are not delayed.
                 replica.skip_remote_records(fetched_at, partition.log_start);
                 Err(code)
             }
-            (Some(ErrorCode::PositionOutOfRange), _) => {
+            Some(ErrorCode::PositionOutOfRange) => {
                 self.blocking(replica, move |table, replica| {
                     truncation::recopy(table, replica, fetched_at, now)
                 })
                 .await
             }
-            (Some(code), _) => Err(code),
-            (None, Some(diverging @ (epoch, end))) => {
-                tracing::info!(partition = %replica.name(), ?diverging, "the leader's log diverges");
-                let truncate = move |table: &_, replica: &_| {
-                    truncation::truncate_by_epoch(table, replica, fetched_at, LeaderEpoch(epoch), end, now)
-                };
-                self.blocking(replica, truncate).await
-            }
-            (None, None) => {
+            Some(code) => Err(code),
+            None => {
                 let high_watermark = partition.high_watermark;
                 let log_start = partition.log_start;
                 let offsets = LeaderOffsets { high_watermark, log_start };

@@ -207,7 +207,9 @@ impl<L: LeaderConnections> Fetcher<L> {
         // The partitions of a fetcher share their log directory.
         let Some(part) = parts.first() else { return Some(()) };
         let dir = partitions[part.number as usize].replica.dir();
-        (!dir.space().write_back().is_rationed(WritePriority::InSyncReplica)).then_some(())
+        let takes_turns = dir.space().write_back().is_rationed(WritePriority::InSyncReplica)
+            && self.context.leaders.accepts_progress(self.leader);
+        (!takes_turns).then_some(())
     }
 
     /// Adds the partitions whose log has changed to `ends`, once the change is as durable as it has to be. Returns

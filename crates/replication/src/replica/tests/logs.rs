@@ -57,6 +57,57 @@ async fn a_hanging_log_directory_delays_only_its_own_partitions() {
     reaches(&follower, 1).await;
 }
 
+/// Serves partition 0, and notes a fetch without it.
+#[derive(Clone)]
+struct FirstPartitionLeader(Leader, Arc<AtomicBool>);
+
+impl LeaderConnections for FirstPartitionLeader {
+    type Connection = FirstPartitionLeader;
+    fn connect(&self, _to: BrokerId) -> Option<FirstPartitionLeader> {
+        Some(self.clone())
+    }
+}
+
+impl LeaderConnection for FirstPartitionLeader {
+    async fn call(
+        &mut self,
+        key: i16,
+        version: i16,
+        body: Bytes,
+        timeout: Duration,
+        on_progress: OnProgress<'_>,
+    ) -> Option<Bytes> {
+        tokio::task::yield_now().await;
+        let request = FetchRequest::decode(&mut body.clone(), VERSION).unwrap();
+        if request.topics[0].partitions[0].partition == 0 {
+            return self.0.call(key, version, body, timeout, on_progress).await;
+        }
+        self.1.store(true, Ordering::Relaxed);
+        None
+    }
+}
+
+#[tokio::test]
+async fn a_slow_truncation_does_not_stop_the_fetches_of_other_partitions() {
+    let disk = Arc::new(FaultDisk::new(2));
+    let mut follower = BrokerProcess::of(2, &disk, &["/data"], || {});
+    follower.reconciler.reconcile(truth(2, 0, &[2, 3]).image(0), NOW);
+    (0..2).for_each(|_| _ = append(&follower.replica(TOPIC), "from an earlier leader").unwrap());
+    let life = broker(1, &[truth(1, 1, &[1, 3])]);
+    let leader = FirstPartitionLeader(lead(&life).0, Arc::default());
+    leader.0.replica.append_as_coordinator(batch("a"), None, LeaderEpoch(1), NOW).unwrap();
+    let mut image = (*truth(1, 1, &[1, 3]).image(1)).clone();
+    let first = image.topics.by_id(TOPIC).unwrap().partition(0).unwrap();
+    let partition = PartitionImage { index: 1, ..PartitionImage::clone(first) };
+    image.apply_all(&[Change::PartitionChanged(PartitionChanged { topic: TOPIC, partition })]).unwrap();
+    follower.reconciler.reconcile(Arc::new(image), NOW);
+    let hang = disk.hang("/data/orders-0");
+    let _fetchers = follow_by(leader.clone(), Arc::default(), leader.0.clock, 2, &mut follower);
+    until(|| leader.1.load(Ordering::Relaxed)).await;
+    drop(hang);
+    reaches(&follower, 1).await;
+}
+
 #[tokio::test]
 async fn a_diverging_follower_truncates_its_log() {
     let mut follower = broker(2, &[truth(2, 0, &[2, 3])]);

@@ -37,14 +37,17 @@ async fn a_follower_with_a_saturated_disk_waits_for_its_turn_only_after_many_byt
     for value in ["small", "small", &"large".repeat(100_000), "small"] {
         leader.replica.append_as_coordinator(batch(value), None, LeaderEpoch(0), NOW).unwrap();
     }
-    let disk = follower.dirs.all()[0].space().write_back().clone();
+    let disk = follower.replica(TOPIC).dir().space().write_back().clone();
     disk.ration();
     let _fetchers = follow(2, &mut follower, &leader);
-    reaches(&follower, 3).await;
-    assert!(tokio::time::timeout(Duration::from_secs(1), reaches(&follower, 4)).await.is_err());
+    let end_after_a_second = async || {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        follower.replica(TOPIC).published_offsets().log_end
+    };
+    assert_eq!(end_after_a_second().await, 3);
     assert_eq!(disk.report().waits, [1, 0, 0]);
     disk.admit(&mut storage::disk::WritePace::new(1 << 30), NOW.mono);
-    reaches(&follower, 4).await;
+    assert_eq!(end_after_a_second().await, 4);
 }
 
 /// Leads several partitions with one record each, and returns one partition per response. Holds the session's fetch
