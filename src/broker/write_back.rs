@@ -16,7 +16,8 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 const BUSY_INTERVAL: Duration = Duration::from_millis(20);
 /// The time for admitted writers to use their room, before it is given to others.
 const RESPONSE_TIME: Duration = Duration::from_millis(5);
-/// Dirty bytes take at most this part of the memory. At a tenth, the kernel begins its own write-back, unpaced.
+/// Dirty bytes take at most this part of the memory. The kernel begins its own write-back, unpaced, at a tenth, or at
+/// each disk's share of that.
 const MEMORY_DIVISOR: u64 = 16;
 /// Rounds pause for fsyncs during at most this part of their time, of which they can save up [`MAX_SYNC_PAUSE`].
 const SYNC_PAUSE_DIVISOR: u32 = 12;

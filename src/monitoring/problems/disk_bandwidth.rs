@@ -14,7 +14,10 @@ const NOTICE: Duration = Duration::from_secs(5 * 60);
 pub(super) fn saturated_disks(node: &BrokerContext) -> Vec<Problem> {
     let (mut found, now) = (vec![], node.clock.mono());
     for dir in node.dirs.all().iter().filter(|dir| dir.is_online()) {
-        found.extend(warning(node.id, dir.path(), dir.space().write_back().report(), now));
+        let mut report = dir.space().write_back().report();
+        // A round that does not end measures nothing.
+        report.bandwidth = report.bandwidth.filter(|_| dir.space().unresponsive().is_zero());
+        found.extend(warning(node.id, dir.path(), report, now));
     }
     found
 }

@@ -71,8 +71,17 @@ pub struct WriteBackReport {
     pub is_saturated: bool,
     /// The last time at which a producer or an in-sync replica waited.
     pub saturated_at: Option<Mono>,
+    /// The last time at which the disk was saturated, or writing for most of the time.
+    pub busy_at: Option<Mono>,
     /// How often a writer had to wait, in the order of [`WritePriority::ALL`].
     pub waits: [u64; 3],
+}
+
+impl WriteBackReport {
+    /// Whether the disk has had little bandwidth to spare recently. A node can be idle while another drains a burst.
+    pub fn was_busy(&self, now: Mono) -> bool {
+        self.busy_at.is_some_and(|at| now.since(at) < pace::DRAIN_TIME)
+    }
 }
 
 impl Default for WriteBack {
@@ -162,6 +171,9 @@ impl WriteBack {
         }
         turns.admissions += 1;
         (turns.report.bandwidth, turns.report.is_saturated) = (pace.bandwidth(), pace.is_saturated());
+        if pace.is_busy(now) {
+            turns.report.busy_at = Some(now);
+        }
         if has_demand {
             turns.report.saturated_at = Some(now);
         }

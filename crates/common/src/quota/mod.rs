@@ -14,7 +14,7 @@ mod rules;
 mod throttle;
 
 pub use clients::{ClientLimits, ClientQuotas, QuotaBucket, WaitingClients};
-pub use disk_turn::disk_turn;
+pub use disk_turn::{disk_turn, disk_turn_within};
 pub use pace::ClientPace;
 pub use rules::{EntityName, QuotaEntity, QuotaKind, QuotaRules};
 pub use throttle::{Throttle, Throttles};

@@ -3,6 +3,7 @@
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
@@ -10,8 +11,11 @@ use super::Connection;
 use crate::close::CloseReason;
 use crate::reader::ReceiveError;
 use crate::registry::ShutdownPhase;
-use common::quota::disk_turn;
+use common::quota::disk_turn_within;
 use transport::tls::Output;
+
+/// After its timeout of 30 s, a producer would repeat its request on a new connection, which has no debt.
+const MAX_DISK_WAIT: Duration = Duration::from_secs(25);
 
 impl Connection {
     /// The pause of a client that has exceeded a quota.
@@ -34,7 +38,7 @@ impl Connection {
     /// Outlasts the client: with `acks=0`, a producer closes its connection before its last requests are read.
     pub(super) async fn wait_for_disk(&mut self, output: Output<'_>) -> Result<(), CloseReason> {
         let peer = self.peer.clone();
-        let mut turn = pin!(disk_turn(&peer.disk_share));
+        let mut turn = pin!(disk_turn_within(&peer.disk_share, MAX_DISK_WAIT));
         let waited = poll_fn(|cx| {
             self.send_unless_stopped(cx, output)?;
             turn.as_mut().poll(cx).map(Ok)

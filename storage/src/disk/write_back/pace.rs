@@ -29,12 +29,18 @@ pub(super) const SYNC_WINDOWS: u64 = STEADY_WINDOWS + REPLICA_WINDOWS + 1;
 /// A smaller backlog is left to the next fsync.
 pub(super) const START_BYTES: u64 = 64 << 20;
 /// The largest burst, in seconds of the disk's bandwidth.
-const BURST_SECONDS: u64 = 8;
+const BURST_SECONDS: u64 = 4;
+/// Covers the draining of a burst, at half of the bandwidth.
+pub(super) const DRAIN_TIME: Duration = Duration::from_secs(3 * BURST_SECONDS);
+/// A disk is busy if its rounds take more than half of such a period.
+const BUSY_PERIOD: Duration = Duration::from_secs(2);
+/// Volumes pass their first megabytes without a delay, so rounds of less time say nothing about the bandwidth.
+const MIN_SAMPLE_TIME: Duration = Duration::from_millis(160);
 /// The backlog of a burst may grow for this time, and has to shrink in each further such period.
 const BURST_PERIOD: Duration = Duration::from_secs(5);
 /// Saturation ends when nobody has waited for this time.
 const CALM_TIME: Duration = Duration::from_secs(2);
-/// The bandwidth is an average over about twice this time of rounds, and is unknown before it has passed once.
+/// The bandwidth is an average over about twice this time of rounds.
 const SAMPLE_TIME: Duration = Duration::from_millis(500);
 
 /// The kinds of writers that wait for a disk, in order of precedence. Coordinators and the metadata log never wait.
@@ -70,6 +76,8 @@ pub struct WritePace {
     /// [`super::WriteBack::drained`] at the last update.
     drained: u64,
     load: Load,
+    /// The start of the [`BUSY_PERIOD`], and the time of its rounds.
+    period: (Mono, Duration),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -95,12 +103,14 @@ impl WritePace {
             sampled_bytes: 0.0,
             sampled_time: Duration::ZERO,
             drained: 0,
+            period: (Mono::MIN, Duration::ZERO),
             load: Load::KeepingUp,
         }
     }
 
     /// Adds the result of a round to the bandwidth.
     pub fn measure(&mut self, bytes: u64, time: Duration) {
+        self.period.1 += time;
         // A short round shows the latency of the device.
         if bytes < MIN_WINDOW {
             return;
@@ -123,14 +133,22 @@ impl WritePace {
         matches!(self.load, Load::Saturated { .. })
     }
 
-    pub(super) fn bandwidth(&self) -> Option<u64> {
-        let rate = || (self.sampled_bytes / self.sampled_time.as_secs_f64()) as u64;
-        (self.sampled_time >= SAMPLE_TIME).then(rate)
+    pub(super) fn is_busy(&mut self, now: Mono) -> bool {
+        let is_busy = self.is_saturated() || self.period.1 > BUSY_PERIOD / 2;
+        if now.since(self.period.0) >= BUSY_PERIOD {
+            self.period = (now, Duration::ZERO);
+        }
+        is_busy
     }
 
-    /// Whole chunks. The window grows gradually at first, because volumes pass their first megabytes without a delay.
+    pub(super) fn bandwidth(&self) -> Option<u64> {
+        let rate = || (self.sampled_bytes / self.sampled_time.as_secs_f64()) as u64;
+        (self.sampled_time >= MIN_SAMPLE_TIME).then(rate)
+    }
+
+    /// Whole chunks. The window grows gradually at first.
     pub(super) fn window(&self) -> u64 {
-        let bytes = self.sampled_bytes * ROUND.div_duration_f64(self.sampled_time.max(4 * ROUND));
+        let bytes = self.sampled_bytes * ROUND.div_duration_f64(self.sampled_time.max(MIN_SAMPLE_TIME));
         (bytes as u64).clamp(MIN_WINDOW, MAX_WINDOW.min(self.memory / 16)) / CHUNK * CHUNK
     }
 

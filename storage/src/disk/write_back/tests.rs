@@ -7,6 +7,7 @@ mod model;
 use super::WritePriority::{Background, InSyncReplica, Producer};
 use super::*;
 use model::{BANDWIDTH, HEAVY, MB, MEMORY, MS, Model, Writers};
+use std::time::Duration;
 
 const KIB: u64 = 1 << 10;
 const MIB: u64 = 1 << 20;
@@ -35,8 +36,8 @@ fn saturated(groups: &[Writers]) -> Model {
 fn a_burst_passes_without_a_wait_even_if_it_drains_slowly() {
     let mut model = Model::new(&[Writers { rate: 40 * MB, ..MEDIUM }]);
     model.run(10);
-    model.set_rate(0, HEAVY);
-    assert!(model.run(1).max_backlog > 300 * MB);
+    model.set_rate(0, 4 * BANDWIDTH);
+    assert!(model.run(1).max_backlog > 170 * MB);
     model.set_rate(0, 40 * MB);
     assert!(!model.run(20).was_saturated);
     assert_eq!((model.disk.report().waits, model.disk.is_behind()), ([0; 3], false));
@@ -49,6 +50,20 @@ fn a_load_below_the_bandwidth_never_waits() {
         let mut model = Model::new(&[Writers { count, rate, request, ..SMALL }]);
         assert!(!model.run(30).was_saturated, "{percent} %");
         assert_eq!(model.disk.report().waits, [0; 3]);
+    }
+}
+
+#[test]
+fn a_disk_is_busy_if_it_writes_for_most_of_the_time() {
+    for (milliseconds, is_busy) in [(20, false), (80, true)] {
+        let (disk, mut pace, mut now) = (WriteBack::default(), WritePace::new(MEMORY), Mono::FIRST);
+        for _ in 0..50 {
+            now = now.plus(Duration::from_millis(100));
+            pace.measure(4 * MIB, Duration::from_millis(milliseconds));
+            disk.admit(&mut pace, now);
+        }
+        assert_eq!(disk.report().was_busy(now), is_busy);
+        assert!(!disk.report().was_busy(now.plus(pace::DRAIN_TIME)));
     }
 }
 

@@ -11,6 +11,8 @@ impl Replica {
     /// Checks for followers that lag. Returns an ISR change to propose. The partition stays dirty for this check while
     /// a follower lags.
     pub fn isr_tick(&self, now: Mono, limits: LagLimits) -> Option<IsrChange> {
+        let is_busy = self.dir.load().space().write_back().report().was_busy(now);
+        let limits = if is_busy { limits.on_busy_disk() } else { limits };
         let mut inner = self.inner.lock();
         if !inner.state.leads() {
             return None;

@@ -29,6 +29,8 @@ const MAX_SAMPLES: u32 = 64;
 pub struct LagLimits {
     pub silence: Duration,
     pub lag: Duration,
+    /// For a follower that is much slower than another one.
+    slower: Duration,
 }
 
 impl LagLimits {
@@ -38,12 +40,18 @@ impl LagLimits {
             return LagLimits::both(settings.lag_time_max);
         }
         let silence = settings.lag_time_max.max(settings.fetch_wait_max + FETCH_GRACE);
-        LagLimits { silence, lag: DEFAULT_MAX_LAG.max(silence) }
+        LagLimits { silence, lag: DEFAULT_MAX_LAG.max(silence), slower: MAX_SLOWER_TIME }
     }
 
     /// The limits for an explicit `replica.lag.time.max.ms`.
     pub const fn both(limit: Duration) -> LagLimits {
-        LagLimits { silence: limit, lag: limit }
+        LagLimits { silence: limit, lag: limit, slower: MAX_SLOWER_TIME }
+    }
+
+    /// The limits while the leader's own disk is busy. All requests in flight queue at the slowest of equal disks, and
+    /// the producers would gain little without it.
+    pub fn on_busy_disk(self) -> LagLimits {
+        LagLimits { slower: Duration::MAX, ..self }
     }
 
     pub fn check_interval(self) -> Duration {
@@ -141,7 +149,7 @@ impl State {
         for (id, follower) in self.followers.iter_mut().filter(|it| stays(it.0)) {
             let lag = follower.lag(log_end, now);
             // Equally fast followers drift apart when both have a backlog.
-            if lag > limits.silence + 2 * least && follower.note_slower(now, limits) >= MAX_SLOWER_TIME {
+            if lag > limits.silence + 2 * least && follower.note_slower(now, limits) >= limits.slower {
                 slowest = slowest.max(Some((lag, *id)));
             }
         }

@@ -91,6 +91,13 @@ fn a_slower_follower_stays_if_writes_would_be_refused_without_it() {
     assert_eq!(run(&mut state, [Follower::Behind(0), Follower::Behind(4000)], defaults()), None);
 }
 
+#[test]
+fn a_slower_follower_stays_while_the_disk_of_the_leader_is_busy_too() {
+    let followers = [Follower::Behind(0), Follower::Behind(4000)];
+    assert!(run(&mut leader(&[1, 2, 3]), followers, defaults()).is_some());
+    assert_eq!(run(&mut leader(&[1, 2, 3]), followers, defaults().on_busy_disk()), None);
+}
+
 /// Below `min.insync.replicas` the high watermark stands still, so reaching it proves nothing.
 #[test]
 fn a_follower_that_has_lagged_rejoins_only_after_it_has_caught_up() {
