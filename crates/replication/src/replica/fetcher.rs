@@ -86,6 +86,7 @@ pub(super) struct Fetcher<L: LeaderConnections> {
     throttled_until: Option<Instant>,
     /// The earliest time to ask for a stream.
     next_stream: Option<Instant>,
+    start_interval: Duration,
     /// When the leader was last told that partitions wait for the disk.
     disk_reported_at: Option<Instant>,
     /// They outlast a change of the leader epoch.
@@ -137,6 +138,7 @@ impl<L: LeaderConnections> Fetcher<L> {
             was_interrupted: false,
             throttled_until: None,
             next_stream: None,
+            start_interval: Duration::ZERO,
             disk_reported_at: None,
             truncations: BTreeMap::new(),
         }

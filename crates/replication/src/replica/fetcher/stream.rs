@@ -23,8 +23,10 @@ use transport::wire::replica_stream::{
     encode_confirmation,
 };
 
-/// The time between two attempts to start a stream. A start names all partitions, and the leader may refuse it.
-const START_INTERVAL: Duration = Duration::from_secs(1);
+/// The time between two attempts to start a stream doubles within these limits, until a stream outlasts the longer one.
+/// A start names all partitions, and the leader may refuse it.
+const MIN_START_INTERVAL: Duration = Duration::from_millis(50);
+const MAX_START_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The end of a stream.
 #[derive(Debug, PartialEq, Eq)]
@@ -62,7 +64,13 @@ impl<L: LeaderConnections> Fetcher<L> {
 
     /// Receives a stream until it ends. Does nothing but return if the leader refuses it.
     pub(super) async fn stream(&mut self) {
-        self.next_stream = Some(Instant::now() + START_INTERVAL);
+        let begun = Instant::now();
+        self.try_stream().await;
+        self.start_interval = next_start_interval(self.start_interval, begun.elapsed());
+        self.next_stream = Some(Instant::now() + self.start_interval);
+    }
+
+    async fn try_stream(&mut self) {
         let Some(mut connection) = self.connection.take() else { return };
         let (mut partitions, start) = self.stream_start();
         let timeout = self.context.settings.fetch_wait_max + RESPONSE_GRACE;
@@ -79,7 +87,6 @@ impl<L: LeaderConnections> Fetcher<L> {
             }
             None => StreamEnd::Failed,
         };
-        self.next_stream = Some(Instant::now() + START_INTERVAL);
         self.to_check.extend(partitions.iter().map(|partition| partition.replica.id()));
         self.session.reset();
         if end == StreamEnd::Failed {
@@ -264,4 +271,24 @@ impl ReceivedPartition {
 /// Whether nothing has to be written before the leader is sent this position.
 fn is_durable(position: &FetchPosition) -> bool {
     position.may_acknowledge && position.is_log_start_checkpointed
+}
+
+fn next_start_interval(last: Duration, streamed: Duration) -> Duration {
+    let doubled = if streamed < MAX_START_INTERVAL { 2 * last } else { Duration::ZERO };
+    doubled.clamp(MIN_START_INTERVAL, MAX_START_INTERVAL)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stream_restarts_soon_unless_the_last_ones_were_short() {
+        let mut interval = Duration::ZERO;
+        let intervals = [0, 0, 500, 0, 0, 0, 0, 5000].map(|streamed| {
+            interval = next_start_interval(interval, Duration::from_millis(streamed));
+            interval.as_millis()
+        });
+        assert_eq!(intervals, [50, 100, 200, 400, 800, 1000, 1000, 50]);
+    }
 }
