@@ -12,6 +12,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 /// The time without a round after which a disk is idle.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+/// An idle disk receives only urgent rounds for this time.
+const START_DELAY: Duration = Duration::from_secs(1);
 /// How often a busy disk is checked for a full window.
 const BUSY_INTERVAL: Duration = Duration::from_millis(20);
 /// The time for admitted writers to use their room, before it is given to others.
@@ -59,6 +61,7 @@ struct Scheduler {
 impl Scheduler {
     async fn run(mut self, disk: Weak<WriteBack>) {
         while let Some(disk) = self.wait_for_work(&disk).await {
+            self.absorb_burst(&disk).await;
             self.write_until_idle(&disk).await;
         }
     }
@@ -66,16 +69,27 @@ impl Scheduler {
     /// `None` once the node has dropped the disk.
     async fn wait_for_work(&self, disk: &Weak<WriteBack>) -> Option<Arc<WriteBack>> {
         poll_fn(|cx| match disk.upgrade() {
-            Some(disk) => self.poll_work(&disk, cx).map(|()| Some(disk)),
+            Some(disk) => poll_work(&disk, cx, |backlog| self.pace.is_due(backlog)).map(|()| Some(disk)),
             None => Poll::Ready(None),
         })
         .await
     }
 
+    /// Write-back takes processor time from a burst, which may end soon.
+    async fn absorb_burst(&mut self, disk: &Arc<WriteBack>) {
+        let end = Instant::now() + START_DELAY;
+        while Instant::now() < end && !self.pace.is_saturated() {
+            if has_work_before(disk, end, |backlog| self.pace.is_urgent(backlog)).await {
+                self.write_round(disk).await;
+                disk.admit(&mut self.pace, self.clock.mono());
+            }
+        }
+    }
+
     async fn write_until_idle(&mut self, disk: &Arc<WriteBack>) {
         let mut last_round = Instant::now();
         while last_round.elapsed() < IDLE_INTERVAL || self.pace.is_saturated() {
-            if disk.backlog_rounds() > 0 || self.has_work_before(disk, Instant::now() + BUSY_INTERVAL).await {
+            if has_work_before(disk, Instant::now() + BUSY_INTERVAL, |_| disk.backlog_rounds() > 0).await {
                 self.write_round(disk).await;
                 last_round = Instant::now();
             }
@@ -106,16 +120,16 @@ impl Scheduler {
         }
         self.sync_pause = self.sync_pause.saturating_sub(begun.elapsed());
     }
+}
 
-    async fn has_work_before(&self, disk: &WriteBack, deadline: Instant) -> bool {
-        timeout_at(deadline, poll_fn(|cx| self.poll_work(disk, cx))).await.is_ok()
-    }
+async fn has_work_before(disk: &WriteBack, deadline: Instant, is_due: impl Fn(u64) -> bool) -> bool {
+    timeout_at(deadline, poll_fn(|cx| poll_work(disk, cx, &is_due))).await.is_ok()
+}
 
-    /// Ready while a writer waits for the disk, or its backlog is due.
-    fn poll_work(&self, disk: &WriteBack, cx: &Context<'_>) -> Poll<()> {
-        match disk.poll_waiting(cx) {
-            Poll::Pending if !self.pace.is_due(disk.backlog()) => Poll::Pending,
-            _ => Poll::Ready(()),
-        }
+/// Ready while a writer waits for the disk, or its backlog is due.
+fn poll_work(disk: &WriteBack, cx: &Context<'_>, is_due: impl Fn(u64) -> bool) -> Poll<()> {
+    match disk.poll_waiting(cx) {
+        Poll::Pending if !is_due(disk.backlog()) => Poll::Pending,
+        _ => Poll::Ready(()),
     }
 }

@@ -129,6 +129,11 @@ impl WritePace {
         backlog >= START_BYTES.min(self.budget() / 4)
     }
 
+    /// Whether write-back must not be delayed: the bandwidth has to be measured, or the budget is running out.
+    pub fn is_urgent(&self, backlog: u64) -> bool {
+        self.is_due(backlog) && (self.bandwidth().is_none() || backlog >= self.budget() / 4 * 3)
+    }
+
     pub fn is_saturated(&self) -> bool {
         matches!(self.load, Load::Saturated { .. })
     }
