@@ -102,6 +102,7 @@ pub(super) fn truncate(
     cut: Truncation,
     now: Now,
 ) -> Result<Offset, ErrorCode> {
+    let _alone = replica.truncating.lock();
     replica.keep_committed(asked, cut, now)?;
     table.truncated().may_have_changed();
     if !replica.prepare_truncation(asked, cut)? {

@@ -91,6 +91,8 @@ pub struct Replica {
     faults: storage::sync::Mutex<Vec<(LogFault, String)>>,
     /// The log start offset that the last deletion has set. Readers must not wait for the lock.
     start_reason: storage::sync::Mutex<Option<(Offset, deletion::DeletionReason)>>,
+    /// Held during all steps of a truncation. That of an earlier leader would undo the limit for the recovery point.
+    pub(super) truncating: storage::sync::Mutex<()>,
     /// See `damage`.
     has_blocked_client: AtomicBool,
     had_lost_tail: bool,
@@ -198,6 +200,7 @@ impl Replica {
             refused: OnceLock::new(),
             backlog: Default::default(),
             start_reason: Default::default(),
+            truncating: Default::default(),
             faults: Default::default(),
             has_blocked_client: AtomicBool::new(false),
             had_lost_tail: inner.has_unclaimed_tail,
