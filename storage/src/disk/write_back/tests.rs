@@ -98,7 +98,7 @@ fn an_overload_is_bounded_and_drained_and_spares_the_lighter_producers() {
     }
 }
 
-/// One turn for each takes 17 s here. Unlike a connection, a writer of the model waits for that long.
+/// One turn for each takes 17 s here.
 #[test]
 fn a_thousand_producers_of_large_requests_overdraw_once_and_starve_nobody() {
     let mut model = Model::new(&[heavy(Producer, 1000, MIB), SMALL, MEDIUM]);

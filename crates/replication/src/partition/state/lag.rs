@@ -3,7 +3,7 @@
 //! | a follower that lacks records | leaves after |
 //! |---|---|
 //! | is silent: it neither acknowledges nor receives records | [`LagLimits::silence`] |
-//! | lags far behind another follower, and `min.insync.replicas` does not need it | [`MAX_SLOWER_TIME`] |
+//! | lags far behind another follower, and `min.insync.replicas` does not need it | [`MAX_SLOWER_TIME`], unless the leader's disk is busy |
 //! | receives records | a lag of [`LagLimits::lag`] |
 
 use super::follower::FollowerState;
