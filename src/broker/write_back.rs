@@ -1,13 +1,15 @@
 //! Runs the rounds of each disk's [`WriteBack`].
 
 use common::seam::{self, Clock};
+use futures_util::future::select;
 use std::collections::HashMap;
 use std::future::poll_fn;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
-use storage::disk::{ReservingDisk, WriteBack, WritePace};
+use storage::disk::{Reserve, ReservingDisk, WriteBack, WritePace};
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// The time without a round after which a disk is idle.
@@ -25,6 +27,8 @@ const MEMORY_DIVISOR: u64 = 16;
 const SYNC_PAUSE_DIVISOR: u32 = 12;
 const MAX_SYNC_PAUSE: Duration = Duration::from_millis(500);
 const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// Rounds only fill the device's write cache. An fsync that finds seconds of writes there stalls the whole device.
+const FLUSH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Pairs each directory with the write-back of its file system.
 pub fn by_disk(dirs: impl Iterator<Item = PathBuf>) -> impl Iterator<Item = (PathBuf, Arc<WriteBack>)> {
@@ -37,17 +41,19 @@ pub fn by_disk(dirs: impl Iterator<Item = PathBuf>) -> impl Iterator<Item = (Pat
 
 /// Paces each disk until the node has dropped `disk`.
 pub fn start(disk: &ReservingDisk, clock: Clock) {
-    let mut disks: Vec<&Arc<WriteBack>> = vec![];
-    for write_back in disk.reserves().iter().map(|reserve| reserve.space().write_back()) {
-        if !disks.iter().any(|known| Arc::ptr_eq(known, write_back)) {
-            disks.push(write_back);
+    let mut disks: Vec<(&Arc<WriteBack>, &Arc<Reserve>)> = vec![];
+    for reserve in disk.reserves() {
+        let write_back = reserve.space().write_back();
+        if !disks.iter().any(|(known, _)| Arc::ptr_eq(known, write_back)) {
+            disks.push((write_back, reserve));
         }
     }
     let memory = net::budget::available_memory() as u64 / MEMORY_DIVISOR;
-    for disk in &disks {
+    for (disk, reserve) in &disks {
         let mut pace = WritePace::new(memory / disks.len() as u64);
         disk.admit(&mut pace, clock.mono());
-        seam::spawn(Scheduler { pace, clock, sync_pause: MAX_SYNC_PAUSE }.run(Arc::downgrade(disk)));
+        let scheduler = Scheduler { pace, clock, sync_pause: MAX_SYNC_PAUSE };
+        seam::spawn(scheduler.run(Arc::downgrade(disk), Arc::downgrade(reserve)));
     }
 }
 
@@ -59,10 +65,11 @@ struct Scheduler {
 }
 
 impl Scheduler {
-    async fn run(mut self, disk: Weak<WriteBack>) {
+    async fn run(mut self, disk: Weak<WriteBack>, reserve: Weak<Reserve>) {
         while let Some(disk) = self.wait_for_work(&disk).await {
             self.absorb_burst(&disk).await;
-            self.write_until_idle(&disk).await;
+            let flushes = flush_periodically(&disk, &reserve, self.clock);
+            select(pin!(self.write_until_idle(&disk)), pin!(flushes)).await;
         }
     }
 
@@ -119,6 +126,16 @@ impl Scheduler {
             sleep(SYNC_POLL_INTERVAL).await;
         }
         self.sync_pause = self.sync_pause.saturating_sub(begun.elapsed());
+    }
+}
+
+/// Never returns.
+async fn flush_periodically(disk: &WriteBack, reserve: &Weak<Reserve>, clock: Clock) {
+    loop {
+        sleep(FLUSH_INTERVAL).await;
+        if let Some(reserve) = reserve.upgrade().filter(|_| disk.report().was_busy(clock.mono())) {
+            seam::run_blocking(move || reserve.flush_device()).await;
+        }
     }
 }
 

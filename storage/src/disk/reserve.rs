@@ -121,6 +121,15 @@ impl Reserve {
         }
     }
 
+    /// Flushes the device's write cache, with an fsync of a file that has no dirty pages. Blocks.
+    pub fn flush_device(&self) {
+        let Ok(file) = self.disk.open(&self.dir.join(FILE), Open::Write) else { return };
+        if let Some(error) = file.sync().err().filter(|error| !is_full(error)) {
+            tracing::error!("{}: cannot flush the disk's write cache: {error}", self.dir.display());
+            self.space.write_back().note_failed_flush();
+        }
+    }
+
     /// Repeats `call`, which writes this number of bytes, as long as the reserve gives way to it.
     fn with_space<T>(&self, bytes: u64, call: impl Fn() -> io::Result<T>) -> io::Result<T> {
         loop {

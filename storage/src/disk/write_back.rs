@@ -44,6 +44,8 @@ pub struct WriteBack {
     /// For each priority, the backlog from which writers take turns.
     thresholds: [AtomicU64; 3],
     running_syncs: AtomicU64,
+    /// The number of failed flushes of the device's cache.
+    failed_flushes: AtomicU64,
     turns: Mutex<Turns>,
 }
 
@@ -94,6 +96,7 @@ impl Default for WriteBack {
             window: AtomicU64::new(u64::MAX),
             thresholds: [u64::MAX; 3].map(AtomicU64::new),
             running_syncs: AtomicU64::new(0),
+            failed_flushes: AtomicU64::new(0),
             turns: Mutex::default(),
         }
     }
@@ -199,6 +202,11 @@ impl WriteBack {
     /// Whether an fsync is under way.
     pub fn is_syncing(&self) -> bool {
         self.running_syncs.load(Relaxed) > 0
+    }
+
+    /// The device may have lost the writes of any file, so the next sync of each open one fails.
+    pub(super) fn note_failed_flush(&self) {
+        self.failed_flushes.fetch_add(1, Relaxed);
     }
 
     pub(super) fn during_sync<T>(&self, sync: impl FnOnce() -> T) -> T {

@@ -6,6 +6,7 @@ use crate::sync::Mutex;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::Waker;
 
@@ -25,6 +26,8 @@ pub struct PacedFile {
     /// The kernel reports a failed write once. If write-back receives the report, the next sync has to return it.
     /// Locked during these calls, so that a sync that overlaps one cannot miss its error.
     error: Mutex<Option<io::Error>>,
+    /// The disk's number when the file was opened or last synced.
+    failed_flushes: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -41,7 +44,8 @@ fn chunk_start(at: u64) -> u64 {
 
 impl PacedFile {
     pub fn new(file: Arc<dyn File>, dir: Arc<Space>) -> Arc<PacedFile> {
-        Arc::new(PacedFile { file, dir, dirty: Mutex::default(), error: Mutex::default() })
+        let failed_flushes = dir.write_back().failed_flushes.load(Relaxed).into();
+        Arc::new(PacedFile { file, dir, dirty: Mutex::default(), error: Mutex::default(), failed_flushes })
     }
 
     /// Notes a write of `len` bytes.
@@ -82,7 +86,15 @@ impl PacedFile {
         let end = self.dirty_bytes().end;
         let synced = self.disk().during_sync(|| self.dir.during(|| self.file.sync()));
         self.cleaned_below(end);
-        self.error.lock().take().map_or(synced, Err)
+        self.error.lock().take().map_or(synced, Err).and(self.check_flushes())
+    }
+
+    fn check_flushes(&self) -> io::Result<()> {
+        let failed = self.disk().failed_flushes.load(Relaxed);
+        if self.failed_flushes.fetch_max(failed, Relaxed) < failed {
+            return Err(rustix::io::Errno::IO.into());
+        }
+        Ok(())
     }
 
     /// Returns whether dirty bytes remain below `end`.

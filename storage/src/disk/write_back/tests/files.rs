@@ -35,6 +35,15 @@ fn an_error_that_write_back_consumed_fails_the_next_sync() {
 }
 
 #[test]
+fn a_failed_flush_of_the_device_fails_the_next_sync_of_each_open_file() {
+    let disk = paced_disk();
+    let open = || paced_file(&disk, |_| Ok(()));
+    let (one, other) = (open(), open());
+    disk.note_failed_flush();
+    assert_eq!([&one, &other, &open()].map(|file| file.sync().is_err()), [true, true, false]);
+}
+
+#[test]
 fn only_a_large_sync_is_written_in_rounds_first() {
     for (windows, rounds) in [(2, 0), (50, 50)] {
         let (disk, (sender, calls)) = (paced_disk(), channel());
