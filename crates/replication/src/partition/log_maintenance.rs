@@ -87,6 +87,7 @@ impl LogMaintenance {
             }
             self.distribute();
             let now = self.clock.for_expiry(self.clock.now());
+            self.idle.iter_mut().for_each(|dir| dir.skip_unchanged_checkpoint(now));
             for mut dir in self.idle.extract_if(.., |dir| dir.has_work(now.mono)) {
                 rounds.spawn(seam::blocking(move || {
                     dir.round(now);
@@ -121,6 +122,7 @@ impl LogMaintenance {
     pub(super) fn round(&mut self, now: Now) {
         self.distribute();
         let now = self.clock.for_expiry(now);
+        self.idle.iter_mut().for_each(|dir| dir.skip_unchanged_checkpoint(now));
         self.idle.iter_mut().filter(|dir| dir.has_work(now.mono)).for_each(|dir| dir.round(now));
     }
 }
@@ -150,6 +152,14 @@ impl DirMaintenance {
             next_upkeep: Mono::MAX,
             outdated: HashSet::new(),
             synced_bytes: 0,
+        }
+    }
+
+    /// Ends the interval of the most frequent checkpoint without a round, if the round would not write it.
+    fn skip_unchanged_checkpoint(&mut self, now: Now) {
+        let may_change = !self.changed.is_empty() || self.next_upkeep <= now.mono;
+        if !may_change && !self.outdated.contains(OffsetFile::HighWatermark.name()) {
+            is_due(&mut self.high_watermarks_due, now, self.config.log_maintenance.high_watermark_interval);
         }
     }
 
