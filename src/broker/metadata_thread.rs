@@ -133,6 +133,7 @@ async fn start(setup: MetadataSetup, server: &Server) -> Result<MetadataHandles,
         clock,
         late,
         verified_term: Arc::default(),
+        logged_fences: Arc::default(),
     };
     seam::spawn(detector.run(queue));
     seam::spawn(replace_silent_leaders(quorum.clone()));

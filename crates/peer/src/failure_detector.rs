@@ -22,6 +22,7 @@ use metadata::broker_sessions::BrokerSessions;
 use metadata::controller::FenceBroker;
 use metadata::image::BrokerRegistration;
 use raft::{Quorum, QuorumState, QuorumStatus};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -102,6 +103,8 @@ pub struct FailureDetector {
     pub late: LateBrokers,
     /// The term whose leader is being verified, or 0. All connections of a failed leader close at once.
     pub verified_term: Arc<AtomicU64>,
+    /// The brokers whose fencing was logged since their last heartbeat. Attempts repeat until one is committed.
+    pub logged_fences: Arc<Mutex<BTreeMap<BrokerId, BrokerEpoch>>>,
 }
 
 impl FailureDetector {
@@ -182,6 +185,7 @@ impl FailureDetector {
         if let Some(previous_leader) = previous_leader {
             sessions.was_silent(previous_leader, self.quorum.other_leader_silence(), now);
         }
+        self.logged_fences.lock().clear();
         *leadership = Some((status.term, sessions));
     }
 
@@ -190,6 +194,7 @@ impl FailureDetector {
             (PeerEvent::Heartbeat { broker, epoch }, Some(sessions)) => {
                 let image = self.metadata.image();
                 if image.brokers.get(broker).is_some_and(|known| known.epoch == epoch) {
+                    self.logged_fences.lock().remove(&broker);
                     sessions.record_heartbeat(broker, epoch, self.round_trip(broker), self.clock.mono());
                 }
             }
@@ -213,12 +218,15 @@ impl FailureDetector {
         let metadata = self.metadata.clone();
         let client = self.client.broker_client(broker, at);
         let limit = CONNECT_TIMEOUT + self.round_trip(broker);
+        let logged_fences = self.logged_fences.clone();
         seam::spawn(async move {
             if !client.dial(limit).await {
-                tracing::warn!(
-                    %broker,
-                    "fencing a broker: it has no connection to this node and refuses a new one"
-                );
+                if logged_fences.lock().insert(broker, epoch) != Some(epoch) {
+                    tracing::warn!(
+                        %broker,
+                        "fencing a broker: it has no connection to this node and refuses a new one"
+                    );
+                }
                 fence(metadata, broker, epoch).await;
             }
         });
@@ -234,7 +242,9 @@ impl FailureDetector {
     }
 
     fn fence(&self, broker: BrokerId, epoch: BrokerEpoch) {
-        tracing::warn!(%broker, "fencing a broker: its session has expired without a heartbeat");
+        if self.logged_fences.lock().insert(broker, epoch) != Some(epoch) {
+            tracing::warn!(%broker, "fencing a broker: its session has expired without a heartbeat");
+        }
         seam::spawn(fence(self.metadata.clone(), broker, epoch));
     }
 
@@ -350,6 +360,7 @@ mod tests {
             clock,
             late: LateBrokers::default(),
             verified_term: Arc::default(),
+            logged_fences: Arc::default(),
         };
         (detector, metadata)
     }
