@@ -44,9 +44,8 @@ pub const WORK: Work = Work {
 const HEAVY: &str = "heavy";
 const HEAVY_PARTITIONS: usize = 8;
 const HEAVY_BYTES: usize = 256 << 10;
-/// A volume keeps 4 to 5 GiB, which is more than a minute of writing. Segments reach the device before they are
-/// deleted.
-const RETENTION: &[(&str, &str)] = &[("retention.bytes", "536870912"), ("segment.bytes", "134217728")];
+/// A volume keeps 1.5 to 2 GiB of its 8 GiB, which leaves room for a broker whose retention falls behind.
+const RETENTION: &[(&str, &str)] = &[("retention.bytes", "201326592"), ("segment.bytes", "67108864")];
 const OVERRIDES: [(&str, &str); 2] =
     [("log.retention.check.interval.ms", "2000"), ("log.segment.delete.delay.ms", "0")];
 const SMALL: &str = "small";

@@ -7,13 +7,17 @@ use crate::measure::spent;
 use crate::record::Found;
 use crate::system::{System, Zones};
 use anyhow::Result;
+use hdrhistogram::Histogram;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 pub const ROW: u8 = 27;
 const PARTITIONS: usize = 8;
 const DEPTH: usize = 5;
+/// An open loop ends early once this many requests are unanswered. A longer backlog could take minutes to drain.
+const MAX_BACKLOG: usize = 2000;
 const NO_FAILURES: Goal = absolute("failed requests", 0.0);
 const COLUMNS: &[&str] = &[
     "MB/s",
@@ -68,6 +72,32 @@ enum Pace {
     Pipelined,
 }
 
+impl Pace {
+    fn seconds(self) -> u64 {
+        match self {
+            // Longer than the 10 s between two round-trip probes of BBR.
+            Pace::OpenLoop => 12,
+            Pace::Pipelined => 3,
+        }
+    }
+}
+
+fn open_loop<'a>(
+    leader: &str,
+    frame_of: impl Fn(usize) -> &'a [u8],
+    connections: usize,
+    duration: Duration,
+    check: impl Fn(&[u8]) -> Result<()> + Sync,
+) -> Result<Histogram<u64>> {
+    let answered = AtomicUsize::new(0);
+    let end = Instant::now() + open::START_DELAY + duration;
+    let goes_on = |sent: usize| Instant::now() < end && sent < answered.load(Ordering::Relaxed) + MAX_BACKLOG;
+    open::run_each(leader, frame_of, Rate { requests_per_second: 2000, connections }, goes_on, |answer| {
+        answered.fetch_add(1, Ordering::Relaxed);
+        check(answer)
+    })
+}
+
 /// Requests go to the partitions in turn.
 fn produce(
     system: &System,
@@ -92,10 +122,7 @@ fn produce(
         Ok(())
     };
     let load = |duration: Duration| match pace {
-        Pace::OpenLoop => {
-            let rate = Rate { requests_per_second: 2000, connections };
-            open::run_each(leader, frame_of, rate, rate.lasting(duration), check)
-        }
+        Pace::OpenLoop => open_loop(leader, frame_of, connections, duration, check),
         Pace::Pipelined => {
             let end = Instant::now() + duration;
             let goes_on = |_| Instant::now() < end;
@@ -117,7 +144,7 @@ fn produce(
         // Followers connect, and TCP's congestion window opens.
         load(Duration::from_millis(500))?;
         let failed_before = failed();
-        let duration = Duration::from_secs(if scale.is_quick { 1 } else { 3 });
+        let duration = Duration::from_secs(if scale.is_quick { 1 } else { pace.seconds() });
         let (latencies, spent) = spent(&system.pids(), || load(duration))?;
         let accepted = latencies.len() as usize - (failed() - failed_before) as usize;
         anyhow::ensure!(accepted > 0, "all requests failed");
