@@ -43,6 +43,7 @@ use super::stream::{SocketOutput, receive_requests};
 use super::surplus::ConnectionClass;
 use common::metrics::CountedConnection;
 use common::quota::ClientPace;
+use common::seam::net::BbrRestarts;
 use transport::tls::{Output, Stream, StreamInput};
 use transport::wire::frame_input::FrameInput;
 use transport::wire::header::{HeaderError, PEER_KEYS};
@@ -180,7 +181,8 @@ impl Connection {
         let (input, socket) = stream.into_split();
         let input = FrameInput::new(input, &received, 1..=handler.max_request_len());
         let replies = std::mem::take(&mut self.replies).for_stream();
-        let output = SocketOutput { socket, replies, peer: self.peer.clone() };
+        let bbr = BbrRestarts::new(socket.socket());
+        let output = SocketOutput { socket, bbr, replies, peer: self.peer.clone() };
         let responding = handler.respond(Box::new(output));
         tokio::select! {
             biased;

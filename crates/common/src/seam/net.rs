@@ -1,6 +1,9 @@
 //! Sockets of the kernel, or of a simulated network.
 
+mod bbr;
 mod kernel;
+
+pub use bbr::BbrRestarts;
 
 #[cfg(not(feature = "simulation"))]
 pub use kernel::*;

@@ -179,6 +179,10 @@ impl TlsStream {
         self.poll_flush(cx)
     }
 
+    pub(super) fn socket(&self) -> net::Output<'_> {
+        net::whole(&self.socket)
+    }
+
     pub fn has_hung_up(&self) -> bool {
         net::has_hung_up(net::whole(&self.socket))
     }
