@@ -3,7 +3,7 @@
 use crate::deletion::ObjectDeletion;
 use crate::encoding::{decode, encode};
 use crate::error::TierError;
-use crate::store::{RemoteStore, with_retries};
+use crate::store::RemoteStore;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey};
 use aws_lc_rs::hmac;
 use common::seam::Clock;
@@ -35,7 +35,7 @@ fn backup_name(number: u64) -> String {
 impl RemoteStore {
     /// In ascending order.
     async fn backup_numbers(&self) -> Result<Vec<u64>, TierError> {
-        let names = with_retries(|| self.list(BACKUPS)).await?;
+        let names = self.list(BACKUPS).await?;
         let mut numbers: Vec<u64> =
             names.iter().filter_map(|name| name.rsplit('/').next()?.parse().ok()).collect();
         numbers.sort_unstable();
@@ -60,7 +60,9 @@ impl RemoteStore {
             return response.and(Err(TierError::Corrupt(self.path(&name)?)));
         }
         for number in earlier.into_iter().rev().skip(KEPT_BACKUPS - 1) {
-            self.delete(ObjectDeletion::OldBackup, &backup_name(number)).await?;
+            if !self.try_delete(ObjectDeletion::OldBackup, &backup_name(number)).await? {
+                break;
+            }
         }
         Ok(())
     }

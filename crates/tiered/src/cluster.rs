@@ -3,7 +3,7 @@
 use crate::deletion::ObjectDeletion;
 use crate::encoding::encode;
 use crate::error::TierError;
-use crate::store::{RemoteStore, random, with_retries};
+use crate::store::{RemoteStore, random};
 use bytes::Bytes;
 use common::seam::bucket::{BucketError, PutCondition};
 use common::types::{BrokerId, TopicPartition, Uuid};
@@ -29,19 +29,16 @@ impl RemoteStore {
     pub async fn register(&self, me: BrokerId) -> Result<(), TierError> {
         let name = format!("{CHECKS}/{me}-{:016x}", random());
         let tested = self.test_conditions(&name).await;
-        tested.and(with_retries(|| self.delete(ObjectDeletion::StoreCheck, &name)).await)?;
+        self.try_delete(ObjectDeletion::StoreCheck, &name).await?;
+        tested?;
         let root = self.root()?;
-        self.call(
-            0,
-            self.bucket.put(&format!("{CLUSTERS}/{root}"), root.to_owned().into(), PutCondition::Always),
-        )
-        .await
+        self.put_at(&format!("{CLUSTERS}/{root}"), root.to_owned().into(), PutCondition::Always).await
     }
 
     /// The store ids of all clusters that have used this URL.
     pub async fn clusters(&self) -> Result<Vec<Uuid>, TierError> {
-        let names = with_retries(|| self.call(0, self.bucket.list(CLUSTERS))).await?;
-        Ok(names.iter().filter_map(|name| kafka_uuid::decode(name.rsplit('/').next()?)).collect())
+        let objects = self.call(0, || self.bucket.list(CLUSTERS)).await?;
+        Ok(objects.iter().filter_map(|object| kafka_uuid::decode(object.name.rsplit('/').next()?)).collect())
     }
 
     /// Replaces this broker's token. `next` returns its successor, or `None` if the metadata does not know it.
@@ -88,13 +85,10 @@ impl RemoteStore {
 
     /// Returns whether the condition was met.
     async fn try_put(&self, name: &str, text: &str, condition: PutCondition) -> Result<bool, TierError> {
-        with_retries(|| async {
-            match self.put(name, Bytes::from(text.to_owned()), condition.clone()).await {
-                Err(TierError::Bucket(BucketError::Conflict(_))) => Ok(false),
-                written => written.map(|()| true),
-            }
-        })
-        .await
+        match self.put(name, Bytes::from(text.to_owned()), condition).await {
+            Err(TierError::Bucket(BucketError::Conflict(_))) => Ok(false),
+            written => written.map(|()| true),
+        }
     }
 
     /// Allows writes if all these brokers have registered. Any other could not read the uploaded records.

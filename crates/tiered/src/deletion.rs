@@ -5,6 +5,7 @@ use crate::cluster::{CHECKS, TOPICS, topic_prefix};
 use crate::error::TierError;
 use crate::object::ObjectId;
 use crate::remote_log::RemoteLog;
+use crate::requests::Retries;
 use crate::store::{RemoteStore, if_found};
 use bytes::Bytes;
 use common::metrics::TopicCount;
@@ -36,11 +37,29 @@ common::counted_reasons! {
 impl RemoteStore {
     #[expect(clippy::disallowed_methods, reason = "deletes objects for all other code")]
     pub(crate) async fn delete(&self, reason: ObjectDeletion, name: &str) -> Result<(), TierError> {
-        self.check_guards(reason, name)?;
-        if if_found(self.call(0, self.bucket.delete(&self.path(name)?)).await)?.is_some() {
-            reason.count();
+        let (path, mut retries) = (self.path(name)?, Retries::default());
+        loop {
+            // The right to delete can end between two attempts.
+            self.check_guards(reason, name)?;
+            match if_found(self.requests.attempt(0, self.bucket.delete(&path)).await) {
+                Ok(Some(())) => break,
+                Ok(None) => return Ok(()),
+                Err(error) => retries.after(error).await?,
+            }
         }
+        reason.count();
         Ok(())
+    }
+
+    /// Returns whether the object is gone. A failure of the store is only a warning, and fails no other work.
+    pub(crate) async fn try_delete(&self, reason: ObjectDeletion, name: &str) -> Result<bool, TierError> {
+        match self.delete(reason, name).await {
+            outcome @ (Ok(()) | Err(TierError::Bucket(_) | TierError::Timeout(_))) => {
+                self.deletion_failure.record(&outcome);
+                Ok(outcome.is_ok())
+            }
+            Err(refusal) => Err(refusal),
+        }
     }
 
     /// Each reason covers only its own kind of object.
@@ -90,10 +109,10 @@ impl UnusedObjects {
         let due: Vec<String> = due.take(MAX_DELETES_PER_PASS).map(|(name, _)| name.clone()).collect();
         for name in due {
             counters.add(TopicCount::RemoteDeleteRequests, 1);
-            store
-                .delete(ObjectDeletion::UnusedSegment, &name)
-                .await
-                .inspect_err(|_| counters.add(TopicCount::RemoteDeleteErrors, 1))?;
+            if !store.try_delete(ObjectDeletion::UnusedSegment, &name).await? {
+                counters.add(TopicCount::RemoteDeleteErrors, 1);
+                break;
+            }
             unused.remove(&name);
         }
         Ok(())

@@ -8,7 +8,7 @@ use storage::sync::Mutex;
 use tokio::time::Instant;
 
 /// Shorter failures are normal for an object store, and during a leader change.
-const TOLERATED: Duration = Duration::from_secs(5);
+pub(crate) const TOLERATED: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TierError {

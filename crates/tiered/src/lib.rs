@@ -11,7 +11,7 @@
 //! These rules keep acknowledged records safe:
 //!
 //! 1. Only records below the last stable offset are uploaded, so an upload by a deposed leader does no harm.
-//! 2. No segment name is used twice. A retry is a new object.
+//! 2. A segment name never has two contents. Requests are repeated unchanged, and a repeated upload is a new object.
 //! 3. A leader writes its epoch to `head` before any other change, and again after each failure. That fences earlier
 //!    leaders and its own delayed requests. Only reading `head` back proves that a write has succeeded.
 //! 4. A replica removes a local segment only after it has itself read the current leader's `head`, compared the epoch
@@ -36,6 +36,7 @@ mod object;
 mod read;
 mod reattach;
 mod remote_log;
+mod requests;
 mod restore;
 mod store;
 mod upload;
@@ -48,5 +49,6 @@ pub use head::{PartitionHead, RemoteSegment};
 pub use head_writer::HeadWriter;
 pub use read::{RemoteBatches, RemoteView};
 pub use remote_log::RemoteLog;
+pub use requests::StoreRetry;
 pub use restore::PartitionRestore;
 pub use store::RemoteStore;

@@ -169,7 +169,9 @@ impl RemoteView<'_> {
         // The retry of a failed download must not look like progress to clients, which would wait for ever.
         let is_retry = || self.log.has_failed_download((segment.id, sections[0].at));
         let found = self.log.store.cache.get(key(segment, sections), need, download);
-        found.map_err(|miss| if is_retry() { RemoteMiss::Failed } else { miss })
+        found.map_err(
+            |miss| if is_retry() || self.log.store.outage().is_some() { RemoteMiss::Failed } else { miss },
+        )
     }
 }
 

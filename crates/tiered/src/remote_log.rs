@@ -112,7 +112,11 @@ impl RemoteLog {
 
     /// The result for offsets that the known head does not cover.
     pub(crate) fn unknown(&self) -> RemoteMiss {
-        if self.failure.lasting().is_some() { RemoteMiss::Failed } else { RemoteMiss::Pending }
+        if self.failure.lasting().is_some() || self.store.outage().is_some() {
+            RemoteMiss::Failed
+        } else {
+            RemoteMiss::Pending
+        }
     }
 
     pub(crate) async fn load_footer(&self, segment: &RemoteSegment) -> Result<Footer, TierError> {

@@ -4,7 +4,7 @@ use crate::error::TierError;
 use crate::head::{PartitionHead, RemoteSegment};
 use crate::object::ObjectId;
 use crate::remote_log::RemoteLog;
-use crate::store::{random, with_retries};
+use crate::store::random;
 use crate::upload::{NewObject, ObjectEnd};
 use common::seam::bucket::{BucketError, PutCondition};
 use common::types::{LeaderEpoch, Offset};
@@ -34,7 +34,7 @@ impl PartitionRestore {
         source: Arc<RemoteLog>,
         head: Arc<PartitionHead>,
     ) -> Result<PartitionRestore, TierError> {
-        let stored = BTreeSet::from_iter(with_retries(|| source.store.list(&source.prefix)).await?);
+        let stored = BTreeSet::from_iter(source.store.list(&source.prefix).await?);
         let mut names = head.segments.iter().map(|segment| source.object_name(segment.id));
         if let Some(name) = names.find(|name| !stored.contains(name)) {
             return Err(BucketError::NotFound(source.store.path(&name)?).into());
@@ -79,7 +79,7 @@ impl PartitionRestore {
         target.store.check_writable()?;
         let mut head = PartitionHead::clone(&self.head);
         let copy = |segment: RemoteSegment| async move {
-            with_retries(|| self.copy_segment(segment, target)).await.inspect(|_| on_copied(segment.bytes))
+            self.copy_segment(segment, target).await.inspect(|_| on_copied(segment.bytes))
         };
         head.segments = stream::iter(head.segments).map(copy).buffered(PARALLEL_COPIES).try_collect().await?;
         head.detached.clear();
@@ -99,12 +99,7 @@ impl PartitionRestore {
         // Downloads are cached by the id alone, and the source may be a topic of this cluster.
         let copy = RemoteSegment { id: ObjectId { random: random(), ..segment.id }, ..segment };
         let (store, from) = (&target.store, self.source.store.path(&self.source.object_name(segment.id))?);
-        store
-            .call(
-                segment.bytes as usize,
-                store.bucket.copy(&from, &store.path(&target.object_name(copy.id))?),
-            )
-            .await?;
+        store.copy(&from, &target.object_name(copy.id), segment.bytes).await?;
         target.load_footer(&copy).await.map(|_| copy)
     }
 

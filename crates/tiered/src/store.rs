@@ -1,33 +1,31 @@
-//! The object store of a broker, with timeouts, retries of reads, and limits for memory and parallel requests.
+//! The object store of a broker, with its limits for memory. All operations retry transient failures, so their callers
+//! need not.
 
 use crate::cache::{DownloadCache, Downloads};
 use crate::encoding::decode;
-use crate::error::TierError;
+use crate::error::{TierError, TierFailure};
 use crate::object::{SCAN_BUFFER_BYTES, Section, UPLOAD_BUFFER_BYTES};
+use crate::requests::{MAX_PARALLEL_REQUESTS, Requests, Retries};
 use crate::{backups, buckets};
 use bytes::Bytes;
-use common::seam::bucket::{self, Bucket, BucketError, BucketResult, ObjectVersion, PutCondition};
+use common::seam::bucket::{
+    self, Bucket, BucketError, BucketResult, ListedObject, ObjectVersion, PutCondition,
+};
 use common::types::Uuid;
 use config::RemoteStorageSettings;
 use serde::de::DeserializeOwned;
 use std::fmt;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 use storage::kafka_uuid;
 use tokio::sync::Semaphore;
-use tokio::time::{sleep, timeout};
 
-const BASE_TIMEOUT: Duration = Duration::from_secs(15);
-/// A slower transfer counts as hanging.
-const MIN_BYTES_PER_SECOND: usize = 128 << 10;
 /// The timeout of a listing allows for this size.
 const LISTING_BYTES: usize = 64 << 20;
 /// The share of the upload half that is reserved for scans.
 const SCAN_DIVISOR: usize = 6;
-const MAX_PARALLEL_REQUESTS: usize = 64;
-/// MinIO, for one, resets the connection after a failed condition.
-const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(200)];
+/// The downloads after which a missing or corrupt section counts as lost.
+const SECTION_DOWNLOADS: usize = 3;
 
 pub struct RemoteStore {
     pub(crate) bucket: Arc<dyn Bucket>,
@@ -40,7 +38,9 @@ pub struct RemoteStore {
     pub(crate) uploads: Semaphore,
     /// A permit for each scan buffer. A task that needs both takes the upload buffer first.
     pub(crate) scans: Arc<Semaphore>,
-    requests: Semaphore,
+    pub(crate) requests: Arc<Requests>,
+    /// A store that refuses deletions still serves all other purposes.
+    pub deletion_failure: TierFailure,
     /// The last [check](RemoteStore::check) has passed. Otherwise the objects of partitions are only read.
     pub(crate) is_writable: AtomicBool,
     pub settings: RemoteStorageSettings,
@@ -79,7 +79,8 @@ impl RemoteStore {
             cache: DownloadCache::new(half),
             uploads: Semaphore::new(uploads.clamp(1, MAX_PARALLEL_REQUESTS / 2)),
             scans: Arc::new(Semaphore::new(scans)),
-            requests: Semaphore::new(MAX_PARALLEL_REQUESTS),
+            requests: Arc::default(),
+            deletion_failure: TierFailure::default(),
             is_writable: AtomicBool::new(false),
             settings,
         }
@@ -94,7 +95,7 @@ impl RemoteStore {
     pub fn of_cluster(&self, id: Uuid) -> Arc<RemoteStore> {
         let other = RemoteStore::with_own_buffers(self.bucket.clone(), self.settings.clone());
         other.set_id(id);
-        Arc::new(RemoteStore { scans: self.scans.clone(), ..other })
+        Arc::new(RemoteStore { scans: self.scans.clone(), requests: self.requests.clone(), ..other })
     }
 
     pub(crate) fn root(&self) -> Result<&str, TierError> {
@@ -116,19 +117,48 @@ impl RemoteStore {
         self.cache.subscribe()
     }
 
-    /// Runs a request that transfers about so many bytes.
-    pub(crate) async fn call<T>(
+    /// The latest error, if all attempts have been failing for some seconds. Their retries may go on for longer.
+    pub fn outage(&self) -> Option<TierError> {
+        self.requests.outage()
+    }
+
+    /// The number of requests that may run at once. It falls while the store throttles.
+    pub fn request_limit(&self) -> usize {
+        self.requests.parallel_limit()
+    }
+
+    /// Runs an idempotent request that transfers about so many bytes.
+    pub(crate) async fn call<T, F: Future<Output = BucketResult<T>>>(
         &self,
         bytes: usize,
-        request: impl Future<Output = BucketResult<T>>,
+        request: impl Fn() -> F,
     ) -> Result<T, TierError> {
-        let _permit = self.requests.acquire().await;
-        let limit = BASE_TIMEOUT + Duration::from_secs((bytes / MIN_BYTES_PER_SECOND) as u64);
-        Ok(timeout(limit, request).await.map_err(|_| TierError::Timeout(limit))??)
+        let mut retries = Retries::default();
+        loop {
+            match self.requests.attempt(bytes, request()).await {
+                Ok(response) => return Ok(response),
+                Err(error) => retries.after(error).await?,
+            }
+        }
     }
 
     pub(crate) async fn get(&self, name: &str) -> Result<Option<(Bytes, ObjectVersion)>, TierError> {
-        with_retries(|| async { if_found(self.call(0, self.bucket.get(&self.path(name)?)).await) }).await
+        if_found(self.get_at(&self.path(name)?).await)
+    }
+
+    /// `path` is a name in the bucket, as for all methods that end in `_at`.
+    pub(crate) async fn get_at(&self, path: &str) -> Result<(Bytes, ObjectVersion), TierError> {
+        let mut retries = Retries::default();
+        loop {
+            match self.requests.attempt(0, self.bucket.get(path)).await {
+                Ok(found) => return Ok(found),
+                Err(TierError::Timeout(_)) => break,
+                Err(error) => retries.after(error).await?,
+            }
+        }
+        // Few objects need more than the shortest timeout, so only those cost a request for their size.
+        let size = self.call(0, || self.bucket.size(path)).await?;
+        self.call(size as usize, || self.bucket.get(path)).await
     }
 
     pub(crate) async fn get_decoded<T: DeserializeOwned>(
@@ -141,32 +171,83 @@ impl RemoteStore {
 
     /// Downloads adjacent sections with one request, and verifies each.
     pub(crate) async fn get_sections(&self, name: &str, sections: &[Section]) -> Result<Bytes, TierError> {
-        let (name, (at, len)) = (&self.path(name)?, Section::span(sections));
-        with_retries(|| async {
-            let bytes = self
-                .call(len as usize, self.bucket.get_range(name, at..at.saturating_add(len.into())))
-                .await?;
-            let rest = sections.iter().try_fold(&bytes[..], |rest, section| {
-                let (part, rest) = rest.split_at_checked(section.len as usize)?;
-                (crc32c::crc32c(part) == section.crc).then_some(rest)
-            });
-            if rest == Some(&[]) { Ok(bytes) } else { Err(TierError::Corrupt(name.into())) }
-        })
-        .await
+        let path = self.path(name)?;
+        for _ in 1..SECTION_DOWNLOADS {
+            match self.get_sections_at(&path, sections).await {
+                Err(error) if error.is_lost_object() => {}
+                outcome => return outcome,
+            }
+        }
+        self.get_sections_at(&path, sections).await
     }
 
+    async fn get_sections_at(&self, path: &str, sections: &[Section]) -> Result<Bytes, TierError> {
+        let (at, len) = Section::span(sections);
+        let bytes = self
+            .call(len as usize, || self.bucket.get_range(path, at..at.saturating_add(len.into())))
+            .await?;
+        let rest = sections.iter().try_fold(&bytes[..], |rest, section| {
+            let (part, rest) = rest.split_at_checked(section.len as usize)?;
+            (crc32c::crc32c(part) == section.crc).then_some(rest)
+        });
+        if rest == Some(&[]) { Ok(bytes) } else { Err(TierError::Corrupt(path.into())) }
+    }
+
+    /// Writers that compete under a condition must write different bytes, by which a retry recognises its success.
     pub(crate) async fn put(
         &self,
         name: &str,
         bytes: Bytes,
         condition: PutCondition,
     ) -> Result<(), TierError> {
-        self.call(bytes.len(), self.bucket.put(&self.path(name)?, bytes, condition)).await
+        self.put_at(&self.path(name)?, bytes, condition).await
+    }
+
+    pub(crate) async fn put_at(
+        &self,
+        path: &str,
+        bytes: Bytes,
+        condition: PutCondition,
+    ) -> Result<(), TierError> {
+        let mut retries = Retries::default();
+        loop {
+            let write = self.bucket.put(path, bytes.clone(), condition.clone());
+            let Err(mut error) = self.requests.attempt_write(path, bytes.len(), write).await else {
+                return Ok(());
+            };
+            if condition != PutCondition::Always
+                && matches!(error, TierError::Bucket(BucketError::Conflict(_)))
+            {
+                let (stored, version) = if_found(self.get_at(path).await)?.unzip();
+                if retries.has_failed() && stored.as_ref() == Some(&bytes) {
+                    return Ok(());
+                }
+                // S3 also reports a conflict with a concurrent write that has failed itself.
+                if condition.is_met_by(version.as_ref()) {
+                    error = BucketError::Unavailable(error.to_string()).into();
+                }
+            }
+            retries.after(error).await?;
+        }
+    }
+
+    /// Copies an object of about so many bytes. `from` is a name in the bucket, and `to` one of this cluster.
+    pub(crate) async fn copy(&self, from: &str, to: &str, bytes: u64) -> Result<(), TierError> {
+        let to = self.path(to)?;
+        self.call(bytes as usize, || self.bucket.copy(from, &to)).await
     }
 
     pub(crate) async fn list(&self, prefix: &str) -> Result<Vec<String>, TierError> {
-        let names = self.call(LISTING_BYTES, self.bucket.list(&self.path(prefix)?)).await?;
-        Ok(names.iter().filter_map(|name| Some(name.split_once('/')?.1.to_owned())).collect())
+        Ok(self.list_objects(prefix).await?.into_iter().map(|object| object.name).collect())
+    }
+
+    pub(crate) async fn list_objects(&self, prefix: &str) -> Result<Vec<ListedObject>, TierError> {
+        let path = self.path(prefix)?;
+        let objects = self.call(LISTING_BYTES, || self.bucket.list(&path)).await?;
+        let relative = |object: ListedObject| {
+            Some(ListedObject { name: object.name.split_once('/')?.1.to_owned(), ..object })
+        };
+        Ok(objects.into_iter().filter_map(relative).collect())
     }
 }
 
@@ -180,16 +261,4 @@ pub(crate) fn if_found<T>(result: Result<T, TierError>) -> Result<Option<T>, Tie
         Err(TierError::Bucket(BucketError::NotFound(_))) => Ok(None),
         result => result.map(Some),
     }
-}
-
-pub(crate) async fn with_retries<T, F: Future<Output = Result<T, TierError>>>(
-    attempt: impl Fn() -> F,
-) -> Result<T, TierError> {
-    for delay in RETRY_DELAYS {
-        if let done @ (Ok(_) | Err(TierError::Timeout(_))) = attempt().await {
-            return done;
-        }
-        sleep(delay).await;
-    }
-    attempt().await
 }

@@ -4,7 +4,9 @@ use crate::error::TierError;
 use crate::head::{PartitionHead, RemoteSegment};
 use crate::object::{ObjectEncoder, ObjectId, PART_BYTES};
 use crate::remote_log::RemoteLog;
-use crate::store::random;
+use crate::requests::Retries;
+use crate::store::{RemoteStore, if_found, random};
+use bytes::Bytes;
 use common::metrics::TopicCount;
 use common::seam::bucket::{MultipartUpload, PutCondition};
 use common::seam::{self, Clock, YIELD_BYTES};
@@ -50,10 +52,10 @@ impl<'a> NewObject<'a> {
                 Some(multipart) => multipart,
                 none => {
                     let path = store.path(&self.log.object_name(self.id))?;
-                    none.insert(store.call(0, store.bucket.begin_upload(&path)).await?)
+                    none.insert(store.call(0, || store.bucket.begin_upload(&path)).await?)
                 }
             };
-            store.call(PART_BYTES, multipart.put_part(self.encoder.take_part())).await?;
+            store.put_part(multipart.as_mut(), self.encoder.take_part()).await?;
         }
         Ok(())
     }
@@ -66,7 +68,7 @@ impl<'a> NewObject<'a> {
         }
         if let Some(mut multipart) = self.multipart.filter(|_| uploaded.is_err()) {
             // The first error is the one to report.
-            let _ = self.log.store.call(0, multipart.abort()).await;
+            let _ = self.log.store.requests.attempt(0, multipart.abort()).await;
         }
         uploaded
     }
@@ -77,13 +79,32 @@ impl<'a> NewObject<'a> {
         let (store, rest) = (&self.log.store, self.encoder.take_part());
         match &mut self.multipart {
             Some(multipart) => {
-                store.call(rest.len(), multipart.put_part(rest)).await?;
-                store.call(PART_BYTES, multipart.complete()).await?;
+                store.put_part(multipart.as_mut(), rest).await?;
+                store.complete_upload(multipart.as_mut()).await?;
             }
             None => store.put(&self.log.object_name(self.id), rest, PutCondition::Always).await?,
         }
         // The head must not name an object that the store has only confirmed.
         self.log.load_footer(&segment).await.map(|_| segment)
+    }
+}
+
+impl RemoteStore {
+    async fn put_part(&self, upload: &mut dyn MultipartUpload, part: Bytes) -> Result<(), TierError> {
+        let mut retries = Retries::default();
+        while let Err(error) = self.requests.attempt(part.len(), upload.put_part(part.clone())).await {
+            retries.after(error).await?;
+        }
+        Ok(())
+    }
+
+    /// After a lost response the store no longer knows the upload, so only reading the object proves success.
+    async fn complete_upload(&self, upload: &mut dyn MultipartUpload) -> Result<(), TierError> {
+        let mut retries = Retries::default();
+        while let Err(error) = if_found(self.requests.attempt(PART_BYTES, upload.complete()).await) {
+            retries.after(error).await?;
+        }
+        Ok(())
     }
 }
 

@@ -13,7 +13,8 @@ const NO_UPLOADS: &str = "segments of tiered topics stay on disk until total ret
 
 pub(super) fn store(node: &BrokerContext) -> Vec<Problem> {
     let tiering = &node.services.tiering;
-    let unusable = tiering.check_failure.lasting().map(|(error, _)| {
+    let unusable = tiering.check_failure.lasting().map(|(error, _)| error);
+    let unusable = unusable.or_else(|| tiering.store.as_ref()?.outage()).map(|error| {
         Problem::new(
             format!("node {} cannot use the object store: {error}{}", node.id, backlog(node)),
             NO_UPLOADS,
@@ -21,9 +22,10 @@ pub(super) fn store(node: &BrokerContext) -> Vec<Problem> {
         )
     });
     let undeleted = tiering.deletion_failure.lasting().filter(|(error, _)| *error != TierError::Unchecked);
+    let undeleted = undeleted.or_else(|| tiering.store.as_ref()?.deletion_failure.lasting());
     let undeleted = undeleted.map(|(error, _)| {
         let summary = format!("the object store cannot be cleaned up: {error}");
-        Problem::new(summary, "objects of deleted topics remain", remedy(&error)).warning()
+        Problem::new(summary, "deleted records and old backups remain in it", remedy(&error)).warning()
     });
     unusable.or(undeleted).into_iter().collect()
 }

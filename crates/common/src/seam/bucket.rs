@@ -3,6 +3,7 @@
 //! Each call makes one attempt, without a timeout. A write that failed or was cancelled may still take effect, at any
 //! later time.
 
+use crate::types::Wall;
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::ops::Range;
@@ -14,11 +15,26 @@ pub enum BucketError {
     NotFound(String),
     #[error("another writer has changed the object {0}")]
     Conflict(String),
+    /// The store asks for fewer requests: 429 or 503.
+    #[error("{0}")]
+    Throttled(String),
+    /// Another attempt may succeed, as after a lost connection.
+    #[error("{0}")]
+    Unavailable(String),
+    /// Another attempt would fail too, as without a permission.
     #[error("{0}")]
     Failed(String),
 }
 
 pub type BucketResult<T> = Result<T, BucketError>;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListedObject {
+    pub name: String,
+    pub size: u64,
+    /// By the clock of the store.
+    pub modified: Wall,
+}
 
 /// Identifies one content of an object. GCS compares generations, and other stores ETags.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,11 +64,12 @@ impl PutCondition {
 pub trait Bucket: Send + Sync {
     async fn get(&self, name: &str) -> BucketResult<(Bytes, ObjectVersion)>;
     async fn get_range(&self, name: &str, range: Range<u64>) -> BucketResult<Bytes>;
+    async fn size(&self, name: &str) -> BucketResult<u64>;
     async fn put(&self, name: &str, bytes: Bytes, condition: PutCondition) -> BucketResult<()>;
     async fn begin_upload(&self, name: &str) -> BucketResult<Box<dyn MultipartUpload>>;
-    /// The names that begin with `prefix` and a slash, in any order.
-    async fn list(&self, prefix: &str) -> BucketResult<Vec<String>>;
-    /// Copies an object that never changes to a new name, within the store.
+    /// The objects whose names begin with `prefix` and a slash, in any order.
+    async fn list(&self, prefix: &str) -> BucketResult<Vec<ListedObject>>;
+    /// Copies an object that never changes to a new name, within the store. Returns when the copy is complete.
     async fn copy(&self, from: &str, to: &str) -> BucketResult<()>;
     async fn delete(&self, name: &str) -> BucketResult<()>;
 }
@@ -60,6 +77,7 @@ pub trait Bucket: Send + Sync {
 /// An object that becomes visible when it is complete. All parts but the last must have the same size.
 #[async_trait]
 pub trait MultipartUpload: Send {
+    /// After a failed or cancelled call, the next one must repeat the part.
     async fn put_part(&mut self, bytes: Bytes) -> BucketResult<()>;
     async fn complete(&mut self) -> BucketResult<()>;
     async fn abort(&mut self) -> BucketResult<()>;

@@ -1,6 +1,10 @@
 //! An object store in memory, with the faults of real ones.
 
-use crate::seam::bucket::{Bucket, BucketError, BucketResult, MultipartUpload, ObjectVersion, PutCondition};
+use crate::seam::Clock;
+use crate::seam::bucket::{
+    Bucket, BucketError, BucketResult, ListedObject, MultipartUpload, ObjectVersion, PutCondition,
+};
+use crate::types::Wall;
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -9,12 +13,18 @@ use std::sync::Arc;
 use std::time::Duration;
 use storage::disk::fault::Rng;
 use storage::sync::Mutex;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BucketFault {
-    /// 403, 429 or 503.
+    /// 500, or a lost connection.
     Rejected,
+    /// 503.
+    Throttled,
+    /// 429 for the second write of a name within a second.
+    OneWritePerSecond,
+    /// 403 for one kind of request.
+    Denied(BucketRequest),
     /// No response for half a minute.
     Stalled,
     /// A write takes effect, and is reported as a conflict, as after a retry by a proxy.
@@ -33,6 +43,17 @@ pub enum BucketFault {
     Stale,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum BucketRequest {
+    Get,
+    /// Includes the start and the end of a multipart upload.
+    Put,
+    Part,
+    Copy,
+    List,
+    Delete,
+}
+
 type Object = (Bytes, ObjectVersion);
 
 /// Clones share their objects.
@@ -46,7 +67,8 @@ struct State {
     late: Vec<(String, Bytes, PutCondition)>,
     faults: Vec<BucketFault>,
     one_in: u32,
-    requests: u64,
+    requests: BTreeMap<BucketRequest, u64>,
+    modified: BTreeMap<String, (Wall, Instant)>,
     writes: u64,
 }
 
@@ -57,8 +79,9 @@ impl State {
         }
         self.writes += 1;
         let version = ObjectVersion { e_tag: Some(self.writes.to_string()), generation: None };
-        let old = self.objects.insert(name.into(), (bytes, version));
-        self.replaced.extend(old.map(|old| (name.into(), old)));
+        let old = self.objects.insert(name.into(), (bytes.clone(), version));
+        self.replaced.extend(old.filter(|old| old.0 != bytes).map(|old| (name.into(), old)));
+        self.modified.insert(name.into(), (Clock::wall(), Instant::now()));
         Ok(())
     }
 }
@@ -89,65 +112,55 @@ impl MemoryBucket {
         self.0.lock().objects.iter().map(|(name, (bytes, _))| (name.clone(), bytes.clone())).collect()
     }
 
-    /// The names that were written more than once.
+    /// The names whose content has changed.
     pub fn replaced(&self) -> Vec<String> {
         self.0.lock().replaced.keys().cloned().collect()
     }
 
     pub fn requests(&self) -> u64 {
-        self.0.lock().requests
+        self.0.lock().requests.values().sum()
     }
 
-    fn draw_fault(&self) -> Option<BucketFault> {
+    /// Includes those that have failed.
+    pub fn requests_of(&self, kind: BucketRequest) -> u64 {
+        self.0.lock().requests.get(&kind).copied().unwrap_or(0)
+    }
+
+    fn draw_fault(&self, kind: BucketRequest) -> Option<BucketFault> {
         let mut state = self.0.lock();
-        state.requests += 1;
-        let mut rng = Rng::new(state.requests ^ state.writes << 32);
+        *state.requests.entry(kind).or_default() += 1;
+        let mut rng = Rng::new(state.requests.values().sum::<u64>() ^ state.writes << 32);
         state.faults.get(rng.below(state.faults.len())).copied().filter(|_| rng.one_in(state.one_in))
     }
 
-    async fn request(&self) -> BucketResult<Option<BucketFault>> {
-        let fault = self.draw_fault();
+    async fn request(&self, kind: BucketRequest) -> BucketResult<Option<BucketFault>> {
+        let fault = self.draw_fault(kind);
         let is_stalled = fault == Some(BucketFault::Stalled);
         sleep(if is_stalled { Duration::from_secs(30) } else { MemoryBucket::LATENCY }).await;
-        if fault == Some(BucketFault::Rejected) { Err(unavailable()) } else { Ok(fault) }
-    }
-
-    async fn read(&self, name: &str, range: Option<Range<u64>>) -> BucketResult<Object> {
-        let fault = self.request().await?;
-        let state = self.0.lock();
-        let stale = state.replaced.get(name).filter(|_| fault == Some(BucketFault::Stale));
-        let found = stale.or(state.objects.get(name)).filter(|_| fault != Some(BucketFault::Hidden));
-        let (bytes, version) = found.ok_or_else(|| BucketError::NotFound(name.into()))?;
-        let range = range.map_or(0..bytes.len(), |range| range.start as usize..range.end as usize);
-        let mut bytes = bytes.get(range).ok_or_else(unavailable)?.to_vec();
-        let middle = bytes.len() / 2;
         match fault {
-            Some(BucketFault::FlippedBit) if middle > 0 => bytes[middle] ^= 1,
-            Some(BucketFault::Truncated) => bytes.truncate(middle),
-            _ => {}
+            Some(BucketFault::Rejected) => Err(unavailable()),
+            Some(BucketFault::Throttled) => Err(BucketError::Throttled("503 Slow Down".into())),
+            Some(BucketFault::Denied(denied)) if denied == kind => {
+                Err(BucketError::Failed("403 Forbidden".into()))
+            }
+            _ => Ok(fault),
         }
-        Ok((bytes.into(), version.clone()))
-    }
-}
-
-fn unavailable() -> BucketError {
-    BucketError::Failed("503 Service Unavailable".into())
-}
-
-#[async_trait]
-impl Bucket for MemoryBucket {
-    async fn get(&self, name: &str) -> BucketResult<Object> {
-        self.read(name, None).await
     }
 
-    async fn get_range(&self, name: &str, range: Range<u64>) -> BucketResult<Bytes> {
-        Ok(self.read(name, Some(range)).await?.0)
-    }
-
-    async fn put(&self, name: &str, bytes: Bytes, condition: PutCondition) -> BucketResult<()> {
-        let fault = self.request().await?;
+    async fn write(
+        &self,
+        kind: BucketRequest,
+        name: &str,
+        bytes: Bytes,
+        condition: PutCondition,
+    ) -> BucketResult<()> {
+        let fault = self.request(kind).await?;
         let mut state = self.0.lock();
+        let is_repeated = state.modified.get(name).is_some_and(|(_, time)| time.elapsed().as_secs() == 0);
         match fault {
+            Some(BucketFault::OneWritePerSecond) if is_repeated => {
+                Err(BucketError::Throttled("429 Too Many Requests".into()))
+            }
             Some(BucketFault::DroppedWrite) => Ok(()),
             Some(BucketFault::IgnoredCondition) => state.put(name, bytes, &PutCondition::Always),
             Some(BucketFault::LostResponse) => {
@@ -161,28 +174,77 @@ impl Bucket for MemoryBucket {
         }
     }
 
+    async fn read(&self, name: &str, range: Option<Range<u64>>) -> BucketResult<Object> {
+        let fault = self.request(BucketRequest::Get).await?;
+        let state = self.0.lock();
+        let stale = state.replaced.get(name).filter(|_| fault == Some(BucketFault::Stale));
+        let found = stale.or(state.objects.get(name)).filter(|_| fault != Some(BucketFault::Hidden));
+        let (bytes, version) = found.ok_or_else(|| BucketError::NotFound(name.into()))?;
+        let range = range.map_or(0..bytes.len(), |range| range.start as usize..range.end as usize);
+        let mut bytes =
+            bytes.get(range).ok_or_else(|| BucketError::Failed("416 Range Not Satisfiable".into()))?.to_vec();
+        let middle = bytes.len() / 2;
+        match fault {
+            Some(BucketFault::FlippedBit) if middle > 0 => bytes[middle] ^= 1,
+            Some(BucketFault::Truncated) => bytes.truncate(middle),
+            _ => {}
+        }
+        Ok((bytes.into(), version.clone()))
+    }
+}
+
+fn unavailable() -> BucketError {
+    BucketError::Unavailable("500 Internal Server Error".into())
+}
+
+#[async_trait]
+impl Bucket for MemoryBucket {
+    async fn get(&self, name: &str) -> BucketResult<Object> {
+        self.read(name, None).await
+    }
+
+    async fn get_range(&self, name: &str, range: Range<u64>) -> BucketResult<Bytes> {
+        Ok(self.read(name, Some(range)).await?.0)
+    }
+
+    async fn size(&self, name: &str) -> BucketResult<u64> {
+        Ok(self.read(name, None).await?.0.len() as u64)
+    }
+
+    async fn put(&self, name: &str, bytes: Bytes, condition: PutCondition) -> BucketResult<()> {
+        self.write(BucketRequest::Put, name, bytes, condition).await
+    }
+
     async fn begin_upload(&self, name: &str) -> BucketResult<Box<dyn MultipartUpload>> {
-        self.request().await?;
+        self.request(BucketRequest::Put).await?;
         Ok(Box::new(Upload { bucket: self.clone(), name: name.into(), parts: vec![] }))
     }
 
-    async fn list(&self, prefix: &str) -> BucketResult<Vec<String>> {
-        let (fault, prefix) = (self.request().await?, format!("{prefix}/"));
-        let mut names: Vec<_> = self.objects().into_keys().filter(|name| name.starts_with(&prefix)).collect();
+    async fn list(&self, prefix: &str) -> BucketResult<Vec<ListedObject>> {
+        let (fault, prefix) = (self.request(BucketRequest::List).await?, format!("{prefix}/"));
+        let state = self.0.lock();
+        let found = state.objects.range(prefix.clone()..).take_while(|(name, _)| name.starts_with(&prefix));
+        let mut listed: Vec<_> = found
+            .map(|(name, (bytes, _))| ListedObject {
+                name: name.clone(),
+                size: bytes.len() as u64,
+                modified: state.modified[name].0,
+            })
+            .collect();
         if fault == Some(BucketFault::Truncated) {
-            names.truncate(names.len() / 2);
+            listed.truncate(listed.len() / 2);
         }
-        Ok(names)
+        Ok(listed)
     }
 
     async fn copy(&self, from: &str, to: &str) -> BucketResult<()> {
         let found = self.0.lock().objects.get(from).cloned();
         let (bytes, _) = found.ok_or_else(|| BucketError::NotFound(from.into()))?;
-        self.put(to, bytes, PutCondition::Always).await
+        self.write(BucketRequest::Copy, to, bytes, PutCondition::Always).await
     }
 
     async fn delete(&self, name: &str) -> BucketResult<()> {
-        let fault = self.request().await?;
+        let fault = self.request(BucketRequest::Delete).await?;
         self.0.lock().objects.remove(name);
         if fault == Some(BucketFault::LostResponse) { Err(unavailable()) } else { Ok(()) }
     }
@@ -197,7 +259,7 @@ struct Upload {
 #[async_trait]
 impl MultipartUpload for Upload {
     async fn put_part(&mut self, bytes: Bytes) -> BucketResult<()> {
-        self.bucket.request().await?;
+        self.bucket.request(BucketRequest::Part).await?;
         assert!(self.parts.iter().all(|part| part.len() == self.parts[0].len()), "parts differ in size");
         self.parts.push(bytes);
         Ok(())
@@ -208,6 +270,6 @@ impl MultipartUpload for Upload {
     }
 
     async fn abort(&mut self) -> BucketResult<()> {
-        self.bucket.request().await.map(drop)
+        self.bucket.request(BucketRequest::Put).await.map(drop)
     }
 }

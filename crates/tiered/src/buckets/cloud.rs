@@ -1,19 +1,45 @@
 //! S3, GCS and Azure, through `object_store`.
 
+use super::connector::CopyPending;
 use async_trait::async_trait;
 use bytes::Bytes;
-use common::seam::bucket::{Bucket, BucketError, BucketResult, MultipartUpload, ObjectVersion, PutCondition};
+use common::seam::bucket::{
+    Bucket, BucketError, BucketResult, ListedObject, MultipartUpload, ObjectVersion, PutCondition,
+};
+use common::types::Wall;
 use futures_util::TryStreamExt;
+use object_store::client::{HttpError, HttpErrorKind};
+use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
-use object_store::{Error, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, UpdateVersion};
+use object_store::{Error, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, RetryError, UpdateVersion};
 use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::sleep;
+
+const COPY_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The codes of transient errors that S3 sends with the status 200 or 400.
+const TRANSIENT_CODES: [&str; 5] =
+    ["InternalError", "ServiceUnavailable", "RequestTimeout", "ExpiredToken", "TokenRefreshRequired"];
+
+pub(super) trait CloudStore: ObjectStore + MultipartStore {}
+
+impl<T: ObjectStore + MultipartStore> CloudStore for T {}
 
 pub(super) struct CloudBucket {
-    pub store: Box<dyn ObjectStore>,
+    pub store: Arc<dyn CloudStore>,
     pub prefix: Path,
+    /// Azure may respond before a copy is complete.
+    pub copies_asynchronously: bool,
 }
 
-struct CloudUpload(Box<dyn object_store::MultipartUpload>);
+/// Numbers the parts itself, so that a repeated part replaces its failed attempt.
+struct CloudUpload {
+    store: Arc<dyn CloudStore>,
+    path: Path,
+    id: String,
+    parts: Vec<PartId>,
+}
 
 impl CloudBucket {
     fn path(&self, name: &str) -> Path {
@@ -34,6 +60,10 @@ impl Bucket for CloudBucket {
         self.store.get_range(&self.path(name), range).await.map_err(convert)
     }
 
+    async fn size(&self, name: &str) -> BucketResult<u64> {
+        Ok(self.store.head(&self.path(name)).await.map_err(convert)?.size)
+    }
+
     async fn put(&self, name: &str, bytes: Bytes, condition: PutCondition) -> BucketResult<()> {
         let mode = match condition {
             PutCondition::Always => PutMode::Overwrite,
@@ -50,23 +80,39 @@ impl Bucket for CloudBucket {
     }
 
     async fn begin_upload(&self, name: &str) -> BucketResult<Box<dyn MultipartUpload>> {
-        Ok(Box::new(CloudUpload(self.store.put_multipart(&self.path(name)).await.map_err(convert)?)))
+        let path = self.path(name);
+        let id = self.store.create_multipart(&path).await.map_err(convert)?;
+        Ok(Box::new(CloudUpload { store: self.store.clone(), path, id, parts: vec![] }))
     }
 
-    async fn list(&self, prefix: &str) -> BucketResult<Vec<String>> {
+    async fn list(&self, prefix: &str) -> BucketResult<Vec<ListedObject>> {
         let relative = |found: ObjectMeta| {
-            found.location.prefix_match(&self.prefix).into_iter().flatten().collect::<Path>().into()
+            let name: Path = found.location.prefix_match(&self.prefix).into_iter().flatten().collect();
+            let modified = Wall::from_unix_ms(found.last_modified.timestamp_millis());
+            ListedObject { name: name.into(), size: found.size, modified }
         };
         self.store
             .list(Some(&self.path(prefix)))
             .map_ok(relative)
             .map_err(convert_for_bucket)
-            .try_collect::<Vec<String>>()
+            .try_collect::<Vec<ListedObject>>()
             .await
     }
 
     async fn copy(&self, from: &str, to: &str) -> BucketResult<()> {
-        self.store.copy(&self.path(from), &self.path(to)).await.map_err(convert)
+        let to = self.path(to);
+        match self.store.copy(&self.path(from), &to).await {
+            // A conflict means that the copy of an earlier attempt is still running.
+            Ok(()) | Err(Error::AlreadyExists { .. }) if self.copies_asynchronously => {}
+            outcome => return outcome.map_err(convert),
+        }
+        while let Err(error) = self.store.head(&to).await {
+            if source::<CopyPending>(&error).is_none() {
+                return Err(convert(error));
+            }
+            sleep(COPY_POLL_INTERVAL).await;
+        }
+        Ok(())
     }
 
     async fn delete(&self, name: &str) -> BucketResult<()> {
@@ -77,15 +123,21 @@ impl Bucket for CloudBucket {
 #[async_trait]
 impl MultipartUpload for CloudUpload {
     async fn put_part(&mut self, bytes: Bytes) -> BucketResult<()> {
-        self.0.put_part(bytes.into()).await.map_err(convert)
+        let part = self.store.put_part(&self.path, &self.id, self.parts.len(), bytes.into()).await;
+        self.parts.push(part.map_err(convert)?);
+        Ok(())
     }
 
     async fn complete(&mut self) -> BucketResult<()> {
-        self.0.complete().await.map(drop).map_err(convert)
+        self.store
+            .complete_multipart(&self.path, &self.id, self.parts.clone())
+            .await
+            .map(drop)
+            .map_err(convert)
     }
 
     async fn abort(&mut self) -> BucketResult<()> {
-        self.0.abort().await.map_err(convert)
+        self.store.abort_multipart(&self.path, &self.id).await.map_err(convert)
     }
 }
 
@@ -101,8 +153,26 @@ fn convert(error: Error) -> BucketError {
     match error {
         Error::NotFound { path, .. } => BucketError::NotFound(path),
         Error::AlreadyExists { path, .. } | Error::Precondition { path, .. } => BucketError::Conflict(path),
-        error => BucketError::Failed(cause(&error)),
+        error => classify(&error),
     }
+}
+
+/// Also covers the requests for credentials.
+fn classify(error: &Error) -> BucketError {
+    let why = cause(error);
+    let is_transient = TRANSIENT_CODES.iter().any(|code| why.contains(*code))
+        || source::<HttpError>(error).is_some_and(|error| error.kind() != HttpErrorKind::InvalidRequest);
+    match source::<RetryError>(error).and_then(RetryError::status).map(|status| status.as_u16()) {
+        Some(429 | 503) => BucketError::Throttled(why),
+        _ if why.contains("SlowDown") => BucketError::Throttled(why),
+        Some(401 | 408 | 500 | 502 | 504..) => BucketError::Unavailable(why),
+        _ if is_transient => BucketError::Unavailable(why),
+        _ => BucketError::Failed(why),
+    }
+}
+
+fn source<'a, T: std::error::Error + 'static>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a T> {
+    error.downcast_ref::<T>().or_else(|| source::<T>(error.source()?))
 }
 
 /// The innermost error, without the URL and most of the response. Both can contain credentials.

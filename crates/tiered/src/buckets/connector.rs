@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use http_body_util::BodyExt;
-use hyper::Uri;
+use hyper::{HeaderMap, Method, Uri};
 use object_store::client::{
     self, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
@@ -17,6 +17,11 @@ use transport::http::{HttpClient, HttpLimits};
 const LIMITS: HttpLimits = HttpLimits { timeout: Duration::from_secs(3600), max_response_bytes: 256 << 20 };
 /// The library falls back to these services if it finds no credentials.
 const METADATA_HOSTS: [&str; 3] = ["169.254.169.254", "[fd00:ec2::254]", "metadata.google.internal"];
+
+/// The outcome of a HEAD request for the target of a running copy. The library does not pass on Azure's copy status.
+#[derive(Debug, thiserror::Error)]
+#[error("the object is still being copied")]
+pub(super) struct CopyPending;
 
 #[derive(Debug)]
 pub(super) struct StoreConnector {
@@ -58,11 +63,11 @@ impl Service {
     }
 
     fn client(&self, uri: &Uri) -> Result<Arc<HttpClient>, HttpError> {
-        let (origin, mut clients) = (self.permitted_origin(uri).map_err(failure)?, self.by_origin.lock());
+        let (origin, mut clients) = (self.permitted_origin(uri).map_err(permanent)?, self.by_origin.lock());
         if let Some(client) = clients.get(&origin) {
             return Ok(client.clone());
         }
-        let client = HttpClient::new(&origin, None, LIMITS).map_err(failure)?;
+        let client = HttpClient::new(&origin, None, LIMITS).map_err(permanent)?;
         Ok(clients.entry(origin).or_insert(Arc::new(client)).clone())
     }
 }
@@ -71,13 +76,29 @@ impl Service {
 impl HttpService for Service {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let (head, body) = request.into_parts();
-        let client = self.client(&head.uri)?;
+        let (client, is_head) = (self.client(&head.uri)?, head.method == Method::HEAD);
         let response = client.send(head, body.collect().await?.to_bytes()).await;
-        Ok(response.map_err(|error| failure(format!("{client}: {error}")))?.map(Into::into))
+        let response = response.map_err(|error| transient(format!("{client}: {error}")))?;
+        if is_head {
+            check_copy(response.headers())?;
+        }
+        Ok(response.map(Into::into))
     }
 }
 
-fn failure(why: impl ToString) -> HttpError {
+fn check_copy(headers: &HeaderMap) -> Result<(), HttpError> {
+    match headers.get("x-ms-copy-status").and_then(|status| status.to_str().ok()) {
+        Some("pending") => Err(HttpError::new(HttpErrorKind::Unknown, CopyPending)),
+        Some("failed" | "aborted") => Err(transient("the object store did not complete a copy")),
+        _ => Ok(()),
+    }
+}
+
+fn permanent(why: impl ToString) -> HttpError {
+    HttpError::new_boxed(HttpErrorKind::InvalidRequest, why.to_string().into())
+}
+
+fn transient(why: impl ToString) -> HttpError {
     HttpError::new_boxed(HttpErrorKind::Unknown, why.to_string().into())
 }
 

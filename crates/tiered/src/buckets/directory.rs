@@ -5,36 +5,60 @@ use crate::store::random;
 use async_trait::async_trait;
 use bytes::Bytes;
 use common::seam;
-use common::seam::bucket::{Bucket, BucketError, BucketResult, MultipartUpload, ObjectVersion, PutCondition};
-use std::fs::{self, File};
+use common::seam::bucket::{
+    Bucket, BucketError, BucketResult, ListedObject, MultipartUpload, ObjectVersion, PutCondition,
+};
+use common::types::Wall;
+use std::collections::BTreeSet;
+use std::fs::{self, File, Metadata};
 use std::hash::{DefaultHasher, Hasher};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind};
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 use storage::disk::{RealDisk, create_dir_durably, parent};
+use storage::sync::Mutex;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 /// A network file system that hangs must not occupy the threads that local logs need.
 const MAX_THREADS: usize = 8;
 const LOCK_FILE: &str = ".lock";
+/// A temporary file that has not changed for this time has no writer.
+const ABANDONED_AGE: Duration = Duration::from_secs(24 * 3600);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 
 #[derive(Clone)]
 pub(super) struct DirectoryBucket {
     root: Arc<Path>,
     threads: Arc<Semaphore>,
+    /// The start of the current sweep interval, and the directories that have been swept in it.
+    swept: Arc<Mutex<(Instant, BTreeSet<PathBuf>)>>,
 }
 
 struct FileUpload {
     bucket: DirectoryBucket,
     name: String,
     temporary: String,
+    /// The size of the confirmed parts.
+    len: u64,
 }
 
 impl DirectoryBucket {
     pub fn new(root: PathBuf) -> DirectoryBucket {
-        DirectoryBucket { root: root.into(), threads: Arc::new(Semaphore::new(MAX_THREADS)) }
+        let swept = Arc::new(Mutex::new((Instant::now(), BTreeSet::new())));
+        DirectoryBucket { root: root.into(), threads: Arc::new(Semaphore::new(MAX_THREADS)), swept }
+    }
+
+    /// True for the first write to a directory in each interval. A broker that only reads deletes nothing.
+    fn take_sweep(&self, name: &str) -> bool {
+        let mut swept = self.swept.lock();
+        if swept.0.elapsed() >= SWEEP_INTERVAL {
+            *swept = (Instant::now(), BTreeSet::new());
+        }
+        swept.1.insert(parent(Path::new(name)).to_owned())
     }
 
     async fn run<T: Send + 'static>(
@@ -52,11 +76,18 @@ impl DirectoryBucket {
 
     async fn create(&self, name: &str) -> BucketResult<FileUpload> {
         let temporary = format!("{name}.{:016x}.tmp", random());
-        self.run(&temporary, |path| {
-            create_dir_durably(&RealDisk, parent(path)).and_then(|()| File::create_new(path))
+        let sweeps = self.take_sweep(name);
+        self.run(&temporary, move |path| {
+            create_dir_durably(&RealDisk, parent(path))?;
+            let file = File::create_new(path)?;
+            // The new file shows the time of the file server, whose clock may differ from this one.
+            if sweeps && let Err(error) = sweep(parent(path), modified(&file.metadata()?)) {
+                tracing::warn!(dir = %parent(path).display(), %error, "cannot delete abandoned temporary files");
+            }
+            Ok(())
         })
         .await?;
-        Ok(FileUpload { bucket: self.clone(), name: name.into(), temporary })
+        Ok(FileUpload { bucket: self.clone(), name: name.into(), temporary, len: 0 })
     }
 }
 
@@ -81,6 +112,10 @@ impl Bucket for DirectoryBucket {
         .await
     }
 
+    async fn size(&self, name: &str) -> BucketResult<u64> {
+        self.run(name, |path| Ok(fs::metadata(path)?.len())).await
+    }
+
     async fn put(&self, name: &str, bytes: Bytes, condition: PutCondition) -> BucketResult<()> {
         let mut upload = self.create(name).await?;
         let mut written = upload.put_part(bytes).await;
@@ -94,7 +129,7 @@ impl Bucket for DirectoryBucket {
         Ok(Box::new(self.create(name).await?))
     }
 
-    async fn list(&self, prefix: &str) -> BucketResult<Vec<String>> {
+    async fn list(&self, prefix: &str) -> BucketResult<Vec<ListedObject>> {
         let owned = prefix.to_owned();
         self.run(prefix, move |path| list(path, &owned)).await
     }
@@ -146,12 +181,15 @@ impl FileUpload {
 #[async_trait]
 impl MultipartUpload for FileUpload {
     async fn put_part(&mut self, bytes: Bytes) -> BucketResult<()> {
-        let append = move |path: &Path| {
-            let mut file = File::options().append(true).open(path)?;
-            file.write_all(&bytes)?;
+        let (at, len) = (self.len, bytes.len() as u64);
+        let write = move |path: &Path| {
+            let file = File::options().write(true).open(path)?;
+            file.write_all_at(&bytes, at)?;
             file.sync_data()
         };
-        self.bucket.run(&self.temporary, append).await
+        self.bucket.run(&self.temporary, write).await?;
+        self.len += len;
+        Ok(())
     }
 
     async fn complete(&mut self) -> BucketResult<()> {
@@ -171,17 +209,45 @@ fn read(path: &Path) -> io::Result<(Bytes, ObjectVersion)> {
     Ok((bytes.into(), ObjectVersion { e_tag: Some(hasher.finish().to_string()), generation: None }))
 }
 
-fn list(dir: &Path, prefix: &str) -> io::Result<Vec<String>> {
-    let mut names = vec![];
-    if !dir.try_exists()? {
-        return Ok(names);
+fn modified(metadata: &Metadata) -> Wall {
+    Wall::from_unix_ms(
+        metadata.mtime().saturating_mul(1000).saturating_add(metadata.mtime_nsec() / 1_000_000),
+    )
+}
+
+/// Other brokers rename and delete files at any time.
+fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
     }
-    for entry in fs::read_dir(dir)? {
+}
+
+fn list(dir: &Path, prefix: &str) -> io::Result<Vec<ListedObject>> {
+    let mut objects = vec![];
+    for entry in unless_gone(fs::read_dir(dir))?.into_iter().flatten() {
         let entry = entry?;
         let name = format!("{prefix}/{}", entry.file_name().to_string_lossy());
-        if entry.file_type()?.is_dir() { names.extend(list(&entry.path(), &name)?) } else { names.push(name) }
+        match unless_gone(entry.metadata())? {
+            Some(found) if found.is_dir() => objects.extend(list(&entry.path(), &name)?),
+            Some(found) => objects.push(ListedObject { name, size: found.len(), modified: modified(&found) }),
+            None => {}
+        }
     }
-    Ok(names)
+    Ok(objects)
+}
+
+/// Deletes the temporary files that crashes have left.
+fn sweep(dir: &Path, now: Wall) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|extension| extension == "tmp")
+            && unless_gone(path.metadata())?.is_some_and(|found| now.since(modified(&found)) > ABANDONED_AGE)
+        {
+            unless_gone(fs::remove_file(&path))?;
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -201,6 +267,21 @@ mod tests {
             assert_eq!(winners, stored[1..]);
             condition = PutCondition::IfUnchanged(version);
         }
-        assert!(bucket.list("a").await.unwrap().iter().all(|name| !name.ends_with(".tmp")));
+        assert!(bucket.list("a").await.unwrap().iter().all(|object| !object.name.ends_with(".tmp")));
+    }
+
+    #[tokio::test]
+    async fn a_write_deletes_only_old_temporary_files() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join("a")).unwrap();
+        for (name, days) in [("a/old", 2), ("a/head.1.tmp", 2), ("a/head.2.tmp", 0)] {
+            let time = std::time::SystemTime::now() - ABANDONED_AGE * days;
+            File::create(dir.path().join(name)).unwrap().set_modified(time).unwrap();
+        }
+        let bucket = DirectoryBucket::new(dir.path().into());
+        bucket.put("a/head", "abc".into(), PutCondition::Always).await.unwrap();
+        let listed = bucket.list("a").await.unwrap();
+        let found: BTreeSet<_> = listed.iter().map(|object| (object.name.as_str(), object.size)).collect();
+        assert_eq!(found, BTreeSet::from([("a/head", 3), ("a/head.2.tmp", 0), ("a/old", 0)]));
     }
 }

@@ -5,7 +5,7 @@ mod connector;
 mod directory;
 
 use crate::error::TierError;
-use cloud::CloudBucket;
+use cloud::{CloudBucket, CloudStore};
 use common::seam::bucket::Bucket;
 use config::RemoteStorageSettings;
 use connector::StoreConnector;
@@ -14,7 +14,7 @@ use object_store::aws::AmazonS3Builder;
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::path::Path;
-use object_store::{ClientConfigKey, ObjectStore, RetryConfig};
+use object_store::{ClientConfigKey, RetryConfig};
 use std::fmt::Display;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -38,14 +38,14 @@ pub(crate) fn open(url: &str, settings: &RemoteStorageSettings) -> Result<Arc<dy
             let builder = <$builder>::from_env()
                 .with_url(url.as_str())
                 .with_http_connector(StoreConnector { allows_metadata: settings.uses_instance_credentials })
-                // A retry of a conditional write would report its own success as a conflict.
+                // `RemoteStore` retries. The library would report the success of a conditional write as a conflict.
                 .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() });
             let options = options(settings)?.into_iter();
             let builder = options.fold(builder, |builder, (key, value)| builder.with_config(key, value));
-            Box::new(builder.build().map_err(|error| invalid("options", error))?)
+            Arc::new(builder.build().map_err(|error| invalid("options", error))?)
         }};
     }
-    let store: Box<dyn ObjectStore> = match url.scheme() {
+    let store: Arc<dyn CloudStore> = match url.scheme() {
         "s3" => build!(AmazonS3Builder),
         "gs" => build!(GoogleCloudStorageBuilder),
         "az" => build!(MicrosoftAzureBuilder),
@@ -60,7 +60,7 @@ pub(crate) fn open(url: &str, settings: &RemoteStorageSettings) -> Result<Arc<dy
         _ => return Err(invalid("url", FORMS)),
     };
     let prefix = Path::from_url_path(url.path()).map_err(|error| invalid("url", error))?;
-    Ok(Arc::new(CloudBucket { store, prefix }))
+    Ok(Arc::new(CloudBucket { store, prefix, copies_asynchronously: url.scheme() == "az" }))
 }
 
 /// Errors name only the position of an option, because any part of the text may be a secret.
