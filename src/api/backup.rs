@@ -1,6 +1,7 @@
 //! Backups and restores: DescribeCluster with the field [`tagged::BACKUP`] or [`tagged::BACKUP_STEP`].
 
 use super::authorizer::Resource;
+use super::configs::requester;
 use super::context::{Context, Node};
 use crate::services::backup::steps::BackupStep;
 use crate::services::leaders::leader_calls::{from_json, to_json};
@@ -26,7 +27,7 @@ pub(super) async fn serve(cx: Context<Node>, tag: i32, field: &[u8]) -> Result<B
             // With it, a user can create any ACL and any user anyway.
             cx.authorize(Operation::Alter, Resource::Cluster)?;
             match services.tiering.store {
-                Some(_) => jobs.start(operation, principal)?,
+                Some(_) => jobs.start(operation, requester(&cx))?,
                 None => ended("backups require an object store: set drave.remote.storage.url on all nodes"),
             }
         }

@@ -113,6 +113,13 @@ impl BrokerConfig {
     }
 }
 
+impl Layers {
+    /// The value of the key `name` for a topic or group with its own values `overrides`.
+    pub fn inherited_value(&self, scope: Scope, name: &str, overrides: &Overrides) -> Option<Value> {
+        effective(self, keys::find(scope, name)?, overrides)
+    }
+}
+
 /// The effective value of a topic's or group's key: its own, else the broker's, else the default in the table.
 pub(super) fn effective(layers: &Layers, key: &Key, overrides: &Overrides) -> Option<Value> {
     let own = overrides.get(key.name).and_then(|text| check(key, text).ok());

@@ -1,7 +1,7 @@
 //! The objects with a cluster's backups, and the encryption of the credentials in them.
 
 use crate::deletion::ObjectDeletion;
-use crate::encoding::{decode, encode};
+use crate::encoding::{StoredFields, VersionedObject, decode, encode};
 use crate::error::TierError;
 use crate::store::RemoteStore;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey};
@@ -42,16 +42,17 @@ impl RemoteStore {
         Ok(numbers)
     }
 
-    pub async fn latest_backup<T: DeserializeOwned>(&self) -> Result<Option<T>, TierError> {
+    pub async fn latest_backup<T: VersionedObject>(&self) -> Result<Option<T>, TierError> {
         let Some(name) = self.backup_numbers().await?.pop().map(backup_name) else { return Ok(None) };
-        let (backup, _) = self.get_decoded(&name).await?.ok_or(BucketError::NotFound(self.path(&name)?))?;
-        Ok(Some(backup))
+        let (bytes, _) = self.get(&name).await?.ok_or(BucketError::NotFound(self.path(&name)?))?;
+        let backup = StoredFields::of(&bytes).and_then(T::from_stored);
+        backup.map(Some).ok_or(TierError::Corrupt(self.path(&name)?))
     }
 
     /// Deletes old backups once the new one has been read back.
-    pub async fn add_backup(&self, backup: &impl Serialize) -> Result<(), TierError> {
+    pub async fn add_backup(&self, backup: &impl VersionedObject) -> Result<(), TierError> {
         self.check_writable()?;
-        let (bytes, earlier) = (encode(backup), self.backup_numbers().await?);
+        let (bytes, earlier) = (backup.to_stored(), self.backup_numbers().await?);
         // The order survives either a clock that is set back or an incomplete listing.
         let next = earlier.last().map_or(0, |last| last.saturating_add(1));
         let name = backup_name(next.max(Clock::wall().unix_ms().unsigned_abs()));
@@ -94,6 +95,16 @@ mod tests {
     use common::types::Uuid;
     use config::{BrokerConfig, Secret};
     use std::sync::Arc;
+
+    impl VersionedObject for u8 {
+        fn to_stored(&self) -> bytes::Bytes {
+            encode(self)
+        }
+
+        fn from_stored(fields: StoredFields<'_>) -> Option<u8> {
+            fields.decode()
+        }
+    }
 
     fn with_key(bucket: &MemoryBucket, key: Option<&str>) -> Arc<RemoteStore> {
         let settings = RemoteStorageSettings {

@@ -7,6 +7,7 @@ use crate::object::ObjectId;
 use crate::remote_log::RemoteLog;
 use crate::requests::Retries;
 use crate::store::{RemoteStore, if_found};
+use crate::topic_copy::RESTORES;
 use bytes::Bytes;
 use common::metrics::TopicCount;
 use common::seam::bucket::PutCondition;
@@ -29,6 +30,8 @@ common::counted_reasons! {
         TopicDeleted = "topic_deleted",
         /// Enough newer backups have been read back.
         OldBackup = "old_backup",
+        /// The state of a copy that has become a topic, or is abandoned.
+        RestoreEnded = "restore_ended",
         /// The object with which a broker has tested conditional writes.
         StoreCheck = "store_check",
     }
@@ -69,6 +72,7 @@ impl RemoteStore {
             ObjectDeletion::UnusedSegment => is_in(TOPICS) && ObjectId::parse(name).is_some(),
             ObjectDeletion::TopicDeleted => is_in(TOPICS) || is_in(DELETED),
             ObjectDeletion::OldBackup => self.check_writable().map(|()| is_in(BACKUPS))?,
+            ObjectDeletion::RestoreEnded => self.check_writable().map(|()| is_in(RESTORES))?,
             ObjectDeletion::StoreCheck => is_in(CHECKS),
         };
         is_covered.then_some(()).ok_or_else(|| TierError::NotDeletable(name.to_owned()))
@@ -134,7 +138,7 @@ mod tests {
         store.set_id(Uuid::max());
         store.check(&[]).await.unwrap();
         store.put(head, "head".into(), PutCondition::Always).await.unwrap();
-        for reason in [UnusedSegment, OldBackup, StoreCheck] {
+        for reason in [UnusedSegment, OldBackup, RestoreEnded, StoreCheck] {
             assert_eq!(store.delete(reason, head).await, Err(TierError::NotDeletable(head.into())));
         }
         let before = ObjectDeletion::counts()["topic_deleted"];

@@ -1,20 +1,52 @@
-//! The stored form of heads and footers: a format version, the fields, and a CRC of both.
+//! The stored form of objects: a format version, the fields, and a CRC of both. Each kind has versions of its own.
+//!
+//! The fields are not self-describing, so those of a released version never change.
 
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-const VERSION: u8 = 1;
+/// The version of the kinds that have only one, such as footers.
+const FIRST_VERSION: u8 = 1;
+
+/// A kind of object with several versions.
+pub trait VersionedObject: Sized {
+    /// Chooses the version for [`StoredFields::encode`].
+    fn to_stored(&self) -> Bytes;
+
+    /// `None` for an unknown version.
+    fn from_stored(fields: StoredFields<'_>) -> Option<Self>;
+}
+
+/// The contents of an object whose CRC is correct.
+pub struct StoredFields<'a> {
+    pub version: u8,
+    bytes: &'a [u8],
+}
+
+impl<'a> StoredFields<'a> {
+    pub fn encode(version: u8, value: &impl Serialize) -> Bytes {
+        let mut bytes =
+            postcard::to_extend(value, vec![version]).unwrap_or_else(|_| unreachable!("a vector can grow"));
+        bytes.extend(crc32c::crc32c(&bytes).to_be_bytes());
+        bytes.into()
+    }
+
+    pub fn of(object: &'a [u8]) -> Option<StoredFields<'a>> {
+        let (body, crc) = object.split_last_chunk::<4>()?;
+        let (&version, bytes) = body.split_first()?;
+        (crc32c::crc32c(body).to_be_bytes() == *crc).then_some(StoredFields { version, bytes })
+    }
+
+    pub fn decode<T: DeserializeOwned>(&self) -> Option<T> {
+        postcard::from_bytes(self.bytes).ok()
+    }
+}
 
 pub(crate) fn encode(value: &impl Serialize) -> Bytes {
-    let mut bytes =
-        postcard::to_extend(value, vec![VERSION]).unwrap_or_else(|_| unreachable!("a vector can grow"));
-    bytes.extend(crc32c::crc32c(&bytes).to_be_bytes());
-    bytes.into()
+    StoredFields::encode(FIRST_VERSION, value)
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
-    let (body, crc) = bytes.split_last_chunk()?;
-    let fields = body.strip_prefix(&[VERSION]).filter(|_| crc32c::crc32c(body).to_be_bytes() == *crc)?;
-    postcard::from_bytes(fields).ok()
+    StoredFields::of(bytes).filter(|fields| fields.version == FIRST_VERSION)?.decode()
 }

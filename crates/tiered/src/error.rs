@@ -38,6 +38,8 @@ pub enum TierError {
     Unclaimed,
     #[error("the object store has seen the later leader epoch {0}")]
     Fenced(LeaderEpoch),
+    #[error("another restore has taken over the partial copy, or it has expired")]
+    CopySuperseded,
     #[error("the replica's role has changed")]
     RoleChanged,
     #[error("offsets {} to {} are neither on disk nor in the object store", .0.start, .0.end - 1)]

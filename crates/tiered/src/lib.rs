@@ -6,6 +6,7 @@
 //!             /topics/<topic id>/<partition>/head      the list of segments; changes only by conditional writes
 //!                                           /<offset>-<leader epoch>-<random>      batches, producer state, footer
 //!             /deleted/<topic id>        the objects of this topic are to be deleted
+//!             /restores/<topic id>       a restore is copying objects for this future topic
 //!             /backups/<number>          metadata and the progress of groups
 //! ```
 //! These rules keep acknowledged records safe:
@@ -39,11 +40,13 @@ mod remote_log;
 mod requests;
 mod restore;
 mod store;
+mod topic_copy;
 mod upload;
 
 pub use cache::Downloads;
 pub use compact::{CompactionPolicy, RemoteCompaction};
 pub use deletion::{ObjectDeletion, UnusedObjects};
+pub use encoding::{StoredFields, VersionedObject};
 pub use error::{RemoteMiss, TierError, TierFailure};
 pub use head::{PartitionHead, RemoteSegment};
 pub use head_writer::HeadWriter;
@@ -52,3 +55,4 @@ pub use remote_log::RemoteLog;
 pub use requests::StoreRetry;
 pub use restore::PartitionRestore;
 pub use store::RemoteStore;
+pub use topic_copy::TopicCopy;

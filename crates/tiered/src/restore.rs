@@ -4,8 +4,8 @@ use crate::error::TierError;
 use crate::head::{PartitionHead, RemoteSegment};
 use crate::object::ObjectId;
 use crate::remote_log::RemoteLog;
-use crate::store::random;
 use crate::upload::{NewObject, ObjectEnd};
+use aws_lc_rs::digest::{SHA256, digest};
 use common::seam::bucket::{BucketError, PutCondition};
 use common::types::{LeaderEpoch, Offset};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
@@ -70,36 +70,46 @@ impl PartitionRestore {
         Some((self.head.segments.first()?.newest(), self.head.segments.last()?.newest()))
     }
 
-    /// `target` must not have a head or a leader yet. `on_copied` receives the size of each segment.
+    /// Copies the segments that `target` lacks, and returns its future head. `on_copied` receives the size of each
+    /// segment, even if an earlier run has copied it.
     pub async fn copy_to(
         &self,
         target: &RemoteLog,
         on_copied: &(dyn Fn(u64) + Sync),
-    ) -> Result<(), TierError> {
-        target.store.check_writable()?;
+    ) -> Result<PartitionHead, TierError> {
+        let present = &BTreeSet::from_iter(target.store.list(&target.prefix).await?);
         let mut head = PartitionHead::clone(&self.head);
         let copy = |segment: RemoteSegment| async move {
-            self.copy_segment(segment, target).await.inspect(|_| on_copied(segment.bytes))
+            self.copy_segment(segment, target, present).await.inspect(|_| on_copied(segment.bytes))
         };
         head.segments = stream::iter(head.segments).map(copy).buffered(PARALLEL_COPIES).try_collect().await?;
         head.detached.clear();
-        target.write_head(head, PutCondition::IfAbsent).await.map(drop)
+        Ok(head)
     }
 
     async fn copy_segment(
         &self,
         segment: RemoteSegment,
         target: &RemoteLog,
+        present: &BTreeSet<String>,
     ) -> Result<RemoteSegment, TierError> {
+        target.store.check_writable()?;
         if self.aborted.iter().any(|txn| txn.first_offset < segment.end) {
             let mut object = NewObject::begin(target, segment.id.start, self.head.leader_epoch).await;
             let end = self.add_aborts(segment, &mut object).await;
             return object.finish(end).await;
         }
-        // Downloads are cached by the id alone, and the source may be a topic of this cluster.
-        let copy = RemoteSegment { id: ObjectId { random: random(), ..segment.id }, ..segment };
         let (store, from) = (&target.store, self.source.store.path(&self.source.object_name(segment.id))?);
-        store.copy(&from, &target.object_name(copy.id), segment.bytes).await?;
+        // Each run must choose the same id. It cannot be that of the source, which may be a topic of this cluster:
+        // downloads are cached by the id alone.
+        let hash = digest(&SHA256, format!("{from} {}", target.prefix).as_bytes());
+        let random = hash.as_ref()[..8].iter().fold(0_u64, |number, &byte| (number << 8) | u64::from(byte));
+        let copy = RemoteSegment { id: ObjectId { random, ..segment.id }, ..segment };
+        let name = target.object_name(copy.id);
+        if present.contains(&name) && target.load_footer(&copy).await.is_ok() {
+            return Ok(copy);
+        }
+        store.copy(&from, &name, segment.bytes).await?;
         target.load_footer(&copy).await.map(|_| copy)
     }
 
@@ -124,5 +134,15 @@ impl PartitionRestore {
         self.markers.iter().for_each(|marker| object.encoder.push(marker));
         let offset = self.offsets().end;
         Ok(ObjectEnd { offset, aborted, producers: Some(Producers::starting_at(offset)) })
+    }
+}
+
+impl RemoteLog {
+    /// The copy must be [sealed](crate::TopicCopy::seal), so that an existing head stems from the same plan.
+    pub async fn add_restored_head(&self, head: PartitionHead) -> Result<(), TierError> {
+        if self.load_head().await?.is_none() {
+            self.write_head(head, PutCondition::IfAbsent).await?;
+        }
+        Ok(())
     }
 }

@@ -2,12 +2,26 @@
 
 use crate::api::{BrokerContext, ControllerContext};
 use crate::http::admits_anonymous;
+use crate::services::access::acls::describe;
 use common::problems::Problem;
 use metadata::change::AclBinding;
 use metadata::features::has_format_5;
 
 /// The number of ACLs that a problem names.
 const NAMED: usize = 5;
+
+pub(super) fn unenforced_acls(node: &BrokerContext) -> Vec<Problem> {
+    let is_open =
+        node.config.security.authorizer.is_none() && node.metadata.image().acls.iter().next().is_some();
+    Vec::from_iter(is_open.then(|| {
+        Problem::new(
+            format!("node {} has no authorizer, so it does not enforce the stored ACLs", node.config.node_id),
+            "every client of this node has all permissions",
+            "set authorizer.class.name and super.users, and restart the node",
+        )
+        .warning()
+    }))
+}
 
 pub(super) fn inactive_acls(node: &BrokerContext) -> Vec<Problem> {
     let image = node.metadata.image();
@@ -37,10 +51,7 @@ pub(super) fn unmatchable_acls(node: &BrokerContext) -> Vec<Problem> {
 /// Problems and DescribeAcls require the same permission, so the names need not be hidden.
 fn list(node: &BrokerContext, mut acls: impl Iterator<Item = AclBinding>) -> Option<String> {
     node.config.security.authorizer.as_ref()?;
-    let mut names = Vec::from_iter(acls.by_ref().take(NAMED).map(|AclBinding { pattern, rule }| {
-        let action = format!("{:?} {:?} on {:?}", rule.permission, rule.operation, pattern.resource);
-        format!("{action}:{} for {} from {:?}", pattern.name, rule.principal, rule.host)
-    }));
+    let mut names = Vec::from_iter(acls.by_ref().take(NAMED).map(|acl| describe(&acl)));
     let others = acls.count();
     names.extend((others > 0).then(|| format!("and {others} more")));
     (!names.is_empty()).then(|| names.join(", "))

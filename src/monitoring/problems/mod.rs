@@ -64,6 +64,7 @@ const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     ("schema_registry", |node| node.services.schemas.problems()),
     ("access", access::anonymous_registry),
     ("access", access::inactive_acls),
+    ("access", access::unenforced_acls),
     ("access", access::unmatchable_acls),
     ("share_group", |node| share_stats::problems(&node.services)),
     ("tiered_storage", tiering::store),

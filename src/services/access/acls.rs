@@ -2,7 +2,7 @@
 
 use config::BrokerConfig;
 use metadata::MetadataImage;
-use metadata::change::AclResourceType;
+use metadata::change::{AclBinding, AclResourceType};
 use metadata::image::{AclRequester, AclVerdict};
 use std::collections::BTreeSet;
 use std::fmt::Arguments;
@@ -26,6 +26,12 @@ pub fn refusal(
         AclVerdict::NoAcls if settings.allows_without_acl => None,
         verdict => Some(verdict),
     }
+}
+
+/// An ACL in a message.
+pub fn describe(AclBinding { pattern, rule }: &AclBinding) -> String {
+    let action = format!("{:?} {:?} on {:?}", rule.permission, rule.operation, pattern.resource);
+    format!("{action}:{} for {} from {:?}", pattern.name, rule.principal, rule.host)
 }
 
 /// Logs a refused request, in one form for all interfaces.

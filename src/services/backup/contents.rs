@@ -1,18 +1,27 @@
-//! The stored form of a backup. It may only grow at its end. Times are in milliseconds since the epoch.
+//! The stored form of a backup. Times are in milliseconds since the epoch.
+//!
+//! Format 1 is a [`ClusterBackup`], whose fields are final. In format 2, a [`BackupExtension`] follows it.
 
 use super::abridged;
+use super::access::SavedAccess;
 use crate::services::topics::configs;
+use bytes::Bytes;
 use common::types::{LeaderEpoch, LoadedShareState, SharePartitionKey, Uuid};
-use config::{Overrides, has_internal_name, is_sensitive, is_tiered, is_uploaded};
+use config::{
+    BrokerConfig, Layers, Overrides, Scope, has_internal_name, is_sensitive, is_tiered, is_uploaded, keys,
+};
 use coordinator::group::backup::SavedOffset;
 use metadata::MetadataImage;
 use metadata::change::{AclBinding, ClientQuota, ScramUser};
+use metadata::features::has_format_5;
 use metadata::image::{ConfigResource, ResourceKind, TopicImage};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use storage::kafka_uuid;
-use tiered::{PartitionHead, RemoteStore};
+use tiered::{PartitionHead, RemoteStore, StoredFields, VersionedObject};
 use transport::wire::backup::BackupSummary;
+
+pub(super) const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct ClusterBackup {
@@ -35,14 +44,57 @@ pub(super) struct ClusterBackup {
     pub share_states: Vec<Vec<(SharePartitionKey, LoadedShareState)>>,
     /// The parts that are as old as in an earlier backup, with the reasons.
     pub gaps: Vec<String>,
-    /// The `acls` that needed activation, and had it.
-    #[serde(deserialize_with = "empty_if_absent")]
-    pub activated_acls: Vec<AclBinding>,
+    /// `None` in format 1, which is written below `drave.version` 7.
+    #[serde(skip)]
+    pub extension: Option<BackupExtension>,
 }
 
-/// The backups of release 0.4.0 end before the field. Their CRC has ruled out damage.
-fn empty_if_absent<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<AclBinding>, D::Error> {
-    Ok(Vec::deserialize(from).unwrap_or_default())
+/// Its settings are those of the broker that took the backup.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct BackupExtension {
+    /// The ACLs that needed activation, and had it.
+    pub activated_acls: Vec<AclBinding>,
+    /// The effective values of the broker settings that topics and groups inherit.
+    pub defaults: Overrides,
+    pub access: SavedAccess,
+}
+
+impl VersionedObject for ClusterBackup {
+    fn to_stored(&self) -> Bytes {
+        match &self.extension {
+            None => StoredFields::encode(1, self),
+            Some(extension) => StoredFields::encode(2, &(self, extension)),
+        }
+    }
+
+    fn from_stored(fields: StoredFields<'_>) -> Option<ClusterBackup> {
+        match fields.version {
+            1 => fields.decode(),
+            2 => {
+                fields.decode().map(|(base, extension)| ClusterBackup { extension: Some(extension), ..base })
+            }
+            _ => None,
+        }
+    }
+}
+
+impl BackupExtension {
+    /// `None` while a broker may be unable to read it.
+    pub fn of(config: &BrokerConfig, image: &MetadataImage) -> Option<BackupExtension> {
+        let [all, own] = [ConfigResource::all_brokers(), ConfigResource::broker(config.node_id)]
+            .map(|resource| configs::overrides(image, &resource));
+        has_format_5(image).then(|| BackupExtension {
+            activated_acls: image.acls.activated().collect(),
+            defaults: saved_defaults(&config.layers_with(&all, &own)),
+            access: SavedAccess::of(config),
+        })
+    }
+}
+
+pub(super) fn saved_defaults(layers: &Layers) -> Overrides {
+    let inherited = keys::of(Scope::Topic).chain(keys::of(Scope::Group)).filter_map(|key| key.broker);
+    let names = inherited.chain([OFFSETS_RETENTION]);
+    names.filter_map(|name| Some((name.to_owned(), layers.family_value(name)?.to_string()))).collect()
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -99,7 +151,6 @@ impl ClusterBackup {
         }
         self.omitted.extend(image.tokens.iter().next().map(|_| "delegation tokens".into()));
         self.acls = image.acls.iter().collect();
-        self.activated_acls = image.acls.activated().collect();
         for (entity, rates) in image.quotas.iter() {
             self.quotas.extend(rates.iter().map(|(&kind, &rate)| ClientQuota {
                 entity: entity.clone(),
@@ -110,6 +161,14 @@ impl ClusterBackup {
         let users = image.users.names().map(|name| format!("user {name}"));
         self.credential_names = users.chain(credentials.passwords.keys().cloned()).collect();
         self.credentials = store.encrypt(&credentials).filter(|_| !self.credential_names.is_empty());
+    }
+
+    pub fn configs_of(&self, resource: &ConfigResource) -> Overrides {
+        self.configs
+            .iter()
+            .find(|(saved, _)| saved == resource)
+            .map(|(_, values)| values.clone())
+            .unwrap_or_default()
     }
 
     pub fn summary(&self, store_id: Uuid, image: &MetadataImage) -> BackupSummary {
@@ -167,5 +226,26 @@ impl TopicBackup {
             configs,
             partitions,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_formats_are_read_and_a_later_one_is_refused() {
+        let read = |bytes: Bytes| StoredFields::of(&bytes).and_then(ClusterBackup::from_stored);
+        for (version, extension) in [(1, None), (2, Some(BackupExtension::default()))] {
+            let backup = ClusterBackup { time: 7, extension, ..ClusterBackup::default() };
+            assert_eq!(backup.to_stored()[0], version);
+            assert_eq!(read(StoredFields::encode(3, &backup)), None);
+            assert_eq!(read(backup.to_stored()), Some(backup));
+        }
+    }
+
+    #[test]
+    fn format_2_waits_for_its_feature_level() {
+        assert_eq!(BackupExtension::of(&BrokerConfig::default(), &MetadataImage::default()), None);
     }
 }

@@ -6,7 +6,7 @@
 //! In this order, a record that the backup shows as processed, delivered or dead-lettered has its result in the store.
 //! A part that is unavailable keeps its state from the previous backup, and does not stop the others.
 
-use super::contents::{ClusterBackup, TopicBackup};
+use super::contents::{BackupExtension, ClusterBackup, TopicBackup};
 use super::error::{BackupError, BackupResult, FAILOVER_TIME, RETRY_INTERVAL, patiently};
 use super::steps::{BackupStep, UploadProgress};
 use super::{BackupContext, abridged};
@@ -102,7 +102,9 @@ impl NewBackup<'_> {
             )
             .await;
         patiently(|| catch_up(metadata)).await?;
-        self.backup.add_metadata(&metadata.image(), store, &previous);
+        let image = metadata.image();
+        self.backup.add_metadata(&image, store, &previous);
+        self.backup.extension = BackupExtension::of(&self.cx.services.broker.config, &image);
         for phase in [Phase::Schedules, Phase::Queues, Phase::Others, Phase::Schemas] {
             self.upload(phase, on_progress).await?;
         }

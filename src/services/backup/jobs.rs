@@ -6,6 +6,7 @@ use super::{BackupContext, create, restore};
 use common::types::{ErrorCode, Uuid};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use metadata::features::has_format_4;
+use metadata::principals::ConfigRequester;
 use std::future::ready;
 use std::sync::Arc;
 use storage::kafka_uuid;
@@ -25,16 +26,21 @@ pub struct BackupJobs {
 
 pub(super) struct Job {
     operation: BackupOperation,
-    principal: String,
+    pub user: ConfigRequester,
     pub report: Mutex<BackupReport>,
 }
 
 impl BackupJobs {
     /// Joins the same operation of this user if it is a restore that is still running.
-    pub fn start(&self, operation: BackupOperation, principal: String) -> Result<BackupReport, ErrorCode> {
+    pub fn start(
+        &self,
+        operation: BackupOperation,
+        user: ConfigRequester,
+    ) -> Result<BackupReport, ErrorCode> {
         let mut all = self.all.lock();
-        let is_same =
-            |job: &&Arc<Job>| job.operation == operation && job.principal == principal && !job.is_done();
+        let is_same = |job: &&Arc<Job>| {
+            job.operation == operation && job.user.principal == user.principal && !job.is_done()
+        };
         if let (BackupOperation::Restore(_), Some(running)) = (&operation, all.iter().find(is_same)) {
             return Ok(running.poll());
         }
@@ -48,7 +54,7 @@ impl BackupJobs {
             progress: "reading the object store".into(),
             ..BackupReport::default()
         };
-        let job = Arc::new(Job { operation, principal, report: Mutex::new(report.clone()) });
+        let job = Arc::new(Job { operation, user, report: Mutex::new(report.clone()) });
         all.push(job.clone());
         self.new.lock().push(job);
         self.has_new.notify_one();
@@ -57,7 +63,8 @@ impl BackupJobs {
 
     pub fn poll(&self, id: Uuid, principal: &str) -> Option<BackupReport> {
         let mut all = self.all.lock();
-        let place = all.iter().position(|job| job.report.lock().job == id && job.principal == principal)?;
+        let place =
+            all.iter().position(|job| job.report.lock().job == id && job.user.principal == principal)?;
         // The report of a long job must not be the first to go when it is done.
         all[place..].rotate_left(1);
         all.last().map(|job| job.poll())
@@ -112,7 +119,7 @@ impl Job {
         (report.error, report.is_done) = (outcome.err().map(|error| error.to_string()), true);
         if matches!(&self.operation, BackupOperation::Restore(options) if !options.is_dry_run) {
             let BackupReport { partitions, warnings, failures, error, .. } = &*report;
-            tracing::info!(user = ?self.principal, partitions = partitions.len(), ?warnings, ?failures, ?error, "a restore has ended");
+            tracing::info!(user = ?self.user.principal, partitions = partitions.len(), ?warnings, ?failures, ?error, "a restore has ended");
         }
     }
 

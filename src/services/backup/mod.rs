@@ -3,6 +3,7 @@
 //! A backup is one object with the metadata and the progress of groups, beside the remote logs of the tiered topics. A
 //! restore copies the remote logs to new topics, so it never changes the backup or disturbs a cluster that still runs.
 
+mod access;
 mod contents;
 mod create;
 pub(super) mod error;
@@ -17,7 +18,7 @@ use super::tiering::lowest_broker;
 use common::seam::Clock;
 use common::types::{TopicPartition, Wall};
 use contents::ClusterBackup;
-use futures_util::future::join;
+use futures_util::future::join3;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::sync::Mutex;
@@ -58,7 +59,7 @@ impl BackupContext<'_> {
 
 pub(super) async fn run(services: &Services, store: &Arc<RemoteStore>) {
     let cx = BackupContext { services, store };
-    join(services.backups.jobs.run(cx), back_up_periodically(cx)).await;
+    join3(services.backups.jobs.run(cx), restore::expire_copies(cx), back_up_periodically(cx)).await;
 }
 
 async fn back_up_periodically(cx: BackupContext<'_>) {

@@ -172,3 +172,27 @@ fn a_cluster_from_an_old_copy_of_the_disks_does_not_write_to_the_store() {
     std::fs::remove_dir_all(cluster_dir(dir.path()).join("nodes")).unwrap();
     user.drave("backup create").ok();
 }
+
+#[test]
+fn a_restore_keeps_the_retention_and_reports_wider_access() {
+    let dir = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", dir.path().display());
+    let start = |more: &[(&str, &str)]| Broker::start(&[&settings(&url, "")[..], &[KEY], more].concat());
+    let original = start(&[ALL_TOPICS, ACLS[0], ACLS[1], ("log.retention.hours", "720")]);
+    let fill = "drave topic create orders; seq 3 | drave produce orders; echo secret | drave user set alice
+        drave acl add User:alice --operation read --topic orders; drave backup create";
+    shell(&User::of(&original.address()), fill);
+    drop(original);
+    let id = cluster_dir(dir.path()).file_name().unwrap().to_str().unwrap().to_owned();
+    std::fs::remove_dir_all(dir.path().join("clusters")).unwrap();
+
+    let new = start(&[]);
+    let user = User::of(&new.address());
+    let report = shell(&user, &format!("drave backup restore --from={id} --yes 2>&1"));
+    for expected in ["retention.ms=2592000000", "authorizer.class.name", "adds these users: alice"] {
+        assert_eq!(report.matches(expected).count(), 1, "{report}");
+    }
+    let own = shell(&user, "kafka-configs --bootstrap-server $DRAVE_BOOTSTRAP --describe --topic orders");
+    assert!(own.contains("retention.ms=2592000000"), "{own}");
+    user.await_text("status", "does not enforce the stored ACLs");
+}

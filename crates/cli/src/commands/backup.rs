@@ -11,6 +11,7 @@ use clap::{Args, Subcommand};
 use client::ClusterClient;
 use common::types::ErrorCode;
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use transport::wire::backup::{BackupOperation, BackupReport, BackupRequest, RestoreOptions};
@@ -107,8 +108,13 @@ impl RestoreArgs {
             omits_credentials: without_credentials,
             is_dry_run: true,
         };
-        if dry_run || !yes {
-            let plan = run_job(cluster, screen, BackupOperation::Restore(options.clone())).await?;
+        let plan = run_job(cluster, screen, BackupOperation::Restore(options.clone())).await?;
+        let mut warned = BTreeSet::new();
+        if yes && !dry_run {
+            // Errors are left to the restore itself, which may be running already.
+            plan.warnings.iter().try_for_each(|line| screen.warn(visible(line)))?;
+            warned.extend(plan.warnings);
+        } else {
             show(screen, &plan, partition_table(&plan))?;
             if dry_run || plan.partitions.is_empty() {
                 check(&plan, "the backup cannot be restored completely")?;
@@ -123,13 +129,14 @@ impl RestoreArgs {
             "the restore continues while its broker runs; repeat the command to follow or complete it";
         screen.on_interrupt(advice);
         let report = run_job(cluster, screen, BackupOperation::Restore(options)).await;
-        let report = report.map_err(|error| {
+        let mut report = report.map_err(|error| {
             if matches!(&error, CommandError::Client(cause) if cause.is_outage()) {
                 error.with_advice(advice.to_owned())
             } else {
                 error
             }
         })?;
+        report.warnings.retain(|line| !warned.contains(line));
         show(screen, &report, partition_table(&report))?;
         check(&report, "the restore is incomplete; fix the causes, and repeat the command to continue")?;
         for backup in &report.backups {

@@ -11,7 +11,7 @@ use common::types::{
 use coordinator::group::backup::SavedOffset;
 use futures_util::future::join_all;
 use metadata::controller::OFFSETS_TOPIC;
-use metadata::image::ResourceKind;
+use metadata::image::{ConfigResource, ResourceKind};
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -74,7 +74,16 @@ impl Restore<'_> {
 
     pub(super) async fn restore_groups(&self) {
         let groups = self.progress();
-        for (resource, values) in &self.backup.configs {
+        let mut configs = BTreeMap::from_iter(self.backup.configs.clone());
+        for (group, progress) in &groups {
+            if !progress.share_states.is_empty() {
+                let own = configs.entry(ConfigResource::group(group)).or_default();
+                let limit = self.defaults.for_share_group(own);
+                own.extend(limit);
+            }
+        }
+        configs.retain(|_, values| !values.is_empty());
+        for (resource, values) in &configs {
             if resource.kind == ResourceKind::Group
                 && (self.options.topic.is_none() || groups.contains_key(&resource.name))
             {

@@ -4,11 +4,16 @@
 //!   cluster settings, users, ACLs, quotas ─► copy and create topics, schedule topics last ─► groups ─► backup
 //! ```
 
+mod copy;
+mod defaults;
 mod groups;
+mod permissions;
 mod settings;
 mod topics;
 
-use super::contents::{ClusterBackup, SavedCredentials};
+pub(super) use copy::expire_copies;
+
+use super::contents::{ClusterBackup, SavedCredentials, TopicBackup};
 use super::create::create;
 use super::error::{BackupError, BackupResult, patiently};
 use super::jobs::{Job, await_store};
@@ -16,6 +21,7 @@ use super::{BackupContext, abridged};
 use crate::services::topics::metadata_wait::catch_up;
 use common::types::Uuid;
 use config::{REMOTE_STORAGE, has_internal_name, schedule_target};
+use defaults::RestoreDefaults;
 use metadata::Metadata;
 use metadata::controller::Command;
 use metadata::image::TopicImage;
@@ -25,12 +31,15 @@ use storage::kafka_uuid;
 use tiered::RemoteStore;
 use transport::wire::backup::RestoreOptions;
 
+const PARALLEL_PARTITIONS: usize = 8;
+
 struct Restore<'a> {
     cx: BackupContext<'a>,
     job: &'a Job,
     options: &'a RestoreOptions,
     source: Arc<RemoteStore>,
     backup: ClusterBackup,
+    defaults: RestoreDefaults,
 }
 
 fn refuse<T>(why: impl Into<String>) -> BackupResult<T> {
@@ -47,7 +56,13 @@ pub(super) async fn restore(cx: BackupContext<'_>, job: &Job, options: &RestoreO
             "--config cannot change remote.storage.enable: restored records are read from the object store",
         );
     }
-    let (own, metadata) = (await_store(cx).await?, &cx.services.broker.metadata);
+    let metadata = &cx.services.broker.metadata;
+    let known = metadata.image().store_id();
+    let own = match known {
+        // A plan needs only read access.
+        Some(id) if options.is_dry_run => id,
+        _ => await_store(cx).await?,
+    };
     patiently(|| catch_up(metadata)).await?;
     let (id, backup) = choose_backup(cx, own, options).await?;
     job.report.lock().backups.push(backup.summary(id, &metadata.image()));
@@ -56,7 +71,13 @@ pub(super) async fn restore(cx: BackupContext<'_>, job: &Job, options: &RestoreO
     if is_foreign_topic && backup.topics.values().any(|topic| topic.name == SCHEMAS_TOPIC) {
         job.warn(format!("any schema ids in the records belong to the backup's registry: they are valid here only with its topic {SCHEMAS_TOPIC}"));
     }
-    Restore { cx, job, options, source: cx.store.of_cluster(id), backup }.run().await
+    if !options.is_dry_run {
+        let (user, source) = (&job.user.principal, kafka_uuid::encode(id));
+        tracing::info!(?user, %source, backup_time = backup.time, ?options, "a restore begins");
+    }
+    let defaults =
+        RestoreDefaults::new(&backup, &cx.services.broker.config, &metadata.image(), options.topic.is_none());
+    Restore { cx, job, options, source: cx.store.of_cluster(id), backup, defaults }.run().await
 }
 
 /// Without `--from`, only one backup may be eligible.
@@ -66,11 +87,13 @@ async fn choose_backup(
     options: &RestoreOptions,
 ) -> BackupResult<(Uuid, ClusterBackup)> {
     let mut found = vec![];
-    for id in cx.store.clusters().await? {
-        let is_chosen = match &options.from {
-            Some(from) => kafka_uuid::decode(from) == Some(id),
-            None => id != own || options.topic.is_some(),
-        };
+    let clusters = match &options.from {
+        // A lifecycle rule may have deleted its announcement.
+        Some(from) => Vec::from_iter(kafka_uuid::decode(from)),
+        None => cx.store.clusters().await?,
+    };
+    for id in clusters {
+        let is_chosen = id != own || options.from.is_some() || options.topic.is_some();
         if is_chosen && let Some(backup) = cx.store.of_cluster(id).latest_backup::<ClusterBackup>().await? {
             let is_eligible = match &options.topic {
                 Some(name) => backup.topics.values().any(|topic| topic.name == *name),
@@ -100,7 +123,12 @@ async fn choose_backup(
 impl Restore<'_> {
     async fn run(&self) -> BackupResult<()> {
         let RestoreOptions { topic, is_dry_run, .. } = self.options;
-        let credentials = topic.is_none().then(|| self.check_cluster()).transpose()?.filter(|_| !is_dry_run);
+        let credentials = topic.is_none().then(|| self.check_cluster()).transpose()?;
+        let mut topics = Vec::from_iter(&self.backup.topics);
+        topics.retain(|(_, saved)| topic.as_ref().is_none_or(|name| *name == saved.name));
+        topics.sort_by_key(|(_, saved)| (schedule_target(&saved.configs).is_some(), &saved.name));
+        self.review(&topics, credentials.as_ref())?;
+        let credentials = credentials.filter(|_| !is_dry_run);
         if self.options.new_name.is_none() {
             self.check_no_members().await?;
         }
@@ -112,9 +140,6 @@ impl Restore<'_> {
             self.restore_acls().await?;
             self.job.check("quotas", self.restore_quotas().await);
         }
-        let mut topics = Vec::from_iter(&self.backup.topics);
-        topics.retain(|(_, saved)| topic.as_ref().is_none_or(|name| *name == saved.name));
-        topics.sort_by_key(|(_, saved)| (schedule_target(&saved.configs).is_some(), &saved.name));
         for (nth, &(id, saved)) in topics.iter().enumerate() {
             let label = format!("topic {} ({} of {})", saved.name, nth + 1, topics.len());
             self.job.check(&format!("topic {}", saved.name), self.restore_topic(*id, saved, &label).await);
@@ -134,6 +159,31 @@ impl Restore<'_> {
                 own.and_then(|own| own.gaps.first().map_or(Ok(()), refuse)),
             );
         }
+        Ok(())
+    }
+
+    /// Checks the caller's permissions, and reports how the result will differ from the original.
+    fn review(
+        &self,
+        topics: &[(&Uuid, &TopicBackup)],
+        credentials: Option<&SavedCredentials>,
+    ) -> BackupResult<()> {
+        let mut new = vec![];
+        for (_, saved) in topics.iter().filter(|(id, _)| self.restored(**id).is_none()) {
+            self.authorize_configs(saved)?;
+            new.push((self.name_of(saved).to_owned(), self.own_configs(saved)));
+        }
+        self.warn_of_wider_access();
+        if let Some(credentials) = credentials {
+            self.list_additions(credentials);
+        }
+        let mut warnings = self.defaults.topic_warnings(&new);
+        if self.options.new_name.is_none() {
+            let ClusterBackup { offsets, share_states, .. } = &self.backup;
+            warnings.extend(offsets.iter().flatten().next().and(self.defaults.offsets_warning()));
+            warnings.extend(share_states.iter().flatten().next().and(self.defaults.share_warning()));
+        }
+        self.job.report.lock().warnings.extend(warnings);
         Ok(())
     }
 
@@ -189,9 +239,13 @@ impl Restore<'_> {
         patiently(|| self.metadata().submit(command.clone())).await
     }
 
+    fn name_of<'s>(&'s self, saved: &'s TopicBackup) -> &'s str {
+        self.options.new_name.as_deref().unwrap_or(&saved.name)
+    }
+
     /// The topic that this or an earlier run has created from a topic of the backup.
     fn restored(&self, source: Uuid) -> Option<Arc<TopicImage>> {
-        let name = self.options.new_name.as_ref().unwrap_or(&self.backup.topics.get(&source)?.name);
+        let name = self.name_of(self.backup.topics.get(&source)?);
         let topic = self.metadata().image().topics.by_name(name)?.clone();
         (topic.origin.as_ref()?.source == source).then_some(topic)
     }

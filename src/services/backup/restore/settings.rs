@@ -100,7 +100,10 @@ impl Restore<'_> {
 
     pub(super) async fn restore_acls(&self) -> BackupResult<()> {
         let can_activate = has_format_5(&self.metadata().image());
-        let activated = if can_activate { &self.backup.activated_acls[..] } else { &[] };
+        let activated: &[_] = match &self.backup.extension {
+            Some(extension) if can_activate => &extension.activated_acls,
+            _ => &[],
+        };
         for (acls, is_new) in [(&self.backup.acls[..], false), (activated, true)] {
             for some in acls.chunks(ITEMS_PER_COMMAND) {
                 self.submit(CreateAcls { acls: some.to_vec(), is_new })

@@ -1,24 +1,19 @@
 //! Restores one topic. Its objects are copied first, so it appears with all its records or not at all.
 
-use super::{Restore, refuse};
+use super::{PARALLEL_PARTITIONS, Restore, refuse};
 use crate::services::backup::contents::{PartitionBackup, TopicBackup};
 use crate::services::backup::error::BackupResult;
-use crate::services::topics::configs;
 use common::seam::Clock;
 use common::types::{TopicPartition, Uuid};
-use config::{Overrides, TopicConfig, TopicPolicy, is_tiered, schedule_target};
+use config::{Overrides, SCHEDULE_TARGET, TopicPolicy, is_schedule_paused, is_tiered, schedule_target};
 use futures_util::future::try_join_all;
 use metadata::change::TopicOrigin;
 use metadata::controller::{CreateFromBackup, NewTopic};
-use metadata::image::ConfigResource;
 use metadata::principals;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use storage::kafka_uuid;
 use tiered::PartitionRestore;
 use transport::wire::backup::RestoredPartition;
-
-const PARALLEL_PARTITIONS: usize = 8;
 
 impl Restore<'_> {
     pub(super) async fn restore_topic(
@@ -27,7 +22,7 @@ impl Restore<'_> {
         saved: &TopicBackup,
         label: &str,
     ) -> BackupResult<()> {
-        let name = self.options.new_name.as_ref().unwrap_or(&saved.name);
+        let name = self.name_of(saved);
         if self.restored(source).is_some() {
             self.job.warn(format!("topic {name} has been restored already, and remains unchanged"));
             return Ok(());
@@ -47,6 +42,8 @@ impl Restore<'_> {
         let settings = command.topic.overrides();
         if !self.options.is_dry_run {
             self.create(command, &plans, label).await?;
+            let user = &self.job.user.principal;
+            tracing::info!(?user, topic = name, source = %saved.name, "restored a topic from a backup");
         }
         self.report(name, saved, &plans);
         self.check_retention(name, &settings, &plans);
@@ -81,6 +78,17 @@ impl Restore<'_> {
         Ok(plan)
     }
 
+    /// The settings of the new topic, without the original's defaults.
+    pub(super) fn own_configs(&self, saved: &TopicBackup) -> Overrides {
+        let mut configs = principals::without_principals(&saved.configs);
+        // The original may still be delivering the same records.
+        if self.options.topic.is_some() && schedule_target(&configs).is_some() {
+            configs.insert("drave.schedule.paused".into(), "true".into());
+        }
+        configs.extend(self.options.configs.clone());
+        configs
+    }
+
     /// The command that only validates the topic.
     fn creation(
         &self,
@@ -89,15 +97,14 @@ impl Restore<'_> {
         saved: &TopicBackup,
         plans: &[PartitionRestore],
     ) -> CreateFromBackup {
-        let mut configs = principals::without_principals(&saved.configs);
-        // The original may still be delivering the same records.
-        if self.options.topic.is_some() && schedule_target(&configs).is_some() {
-            configs.insert("drave.schedule.paused".into(), "true".into());
+        let mut configs = self.own_configs(saved);
+        configs.extend(self.defaults.for_topic(&configs));
+        if schedule_target(&configs).is_some() && is_schedule_paused(&configs) {
             self.job.warn(format!(
                 "topic {name} is paused: `drave topic set {name} drave.schedule.paused=false`"
             ));
         }
-        configs.extend(self.options.configs.clone());
+        let sets_target = self.options.configs.iter().any(|(key, _)| key == SCHEDULE_TARGET);
         CreateFromBackup {
             topic: NewTopic {
                 name: name.into(),
@@ -106,7 +113,11 @@ impl Restore<'_> {
                 assignments: vec![],
                 configs: configs.into_iter().map(|(key, value)| (key, Some(value))).collect(),
             },
-            requester: principals::stored(&saved.configs).next(),
+            requester: if sets_target {
+                Some(self.job.user.clone())
+            } else {
+                principals::stored(&saved.configs).next()
+            },
             origin: TopicOrigin {
                 topic: kafka_uuid::descendant(source),
                 backup_time: self.backup.time,
@@ -120,46 +131,6 @@ impl Restore<'_> {
                 .next(),
             validate_only: true,
         }
-    }
-
-    async fn create(
-        &self,
-        command: CreateFromBackup,
-        plans: &[PartitionRestore],
-        label: &str,
-    ) -> BackupResult<()> {
-        let id = command.origin.topic;
-        let mut outcome = self.copy(&command.topic.name, id, plans, label).await;
-        if outcome.is_ok() {
-            // Without a response, the topic may exist and need its objects.
-            outcome =
-                self.submit(CreateFromBackup { validate_only: false, ..command }).await?.map_err(Into::into);
-        }
-        outcome.inspect_err(|_| self.cx.services.tiering.topics_deleted([id].into_iter()))
-    }
-
-    async fn copy(
-        &self,
-        name: &str,
-        topic: Uuid,
-        plans: &[PartitionRestore],
-        label: &str,
-    ) -> BackupResult<()> {
-        let (total, copied) = (plans.iter().map(PartitionRestore::bytes).sum::<u64>(), AtomicU64::new(0));
-        let on_copied = &|bytes| {
-            let copied = copied.fetch_add(bytes, Ordering::Relaxed) + bytes;
-            self.job.set_progress(format!("copying {label}: {} of {} MiB", copied >> 20, total >> 20));
-        };
-        on_copied(0);
-        let used: Vec<_> = plans.iter().zip(0..).filter(|(plan, _)| plan.offsets().end > 0).collect();
-        for some in used.chunks(PARALLEL_PARTITIONS) {
-            let copies = some.iter().map(|&(plan, partition)| async move {
-                let target = self.cx.remote_log(self.cx.store, name, TopicPartition { topic, partition });
-                plan.copy_to(&target, on_copied).await
-            });
-            try_join_all(copies).await?;
-        }
-        Ok(())
     }
 
     fn report(&self, name: &str, saved: &TopicBackup, plans: &[PartitionRestore]) {
@@ -189,12 +160,7 @@ impl Restore<'_> {
     }
 
     fn check_retention(&self, name: &str, own: &Overrides, plans: &[PartitionRestore]) {
-        let (fixed, all) = (&self.cx.services.broker.config, ConfigResource::all_brokers());
-        let mut defaults = configs::overrides(&self.metadata().image(), &all);
-        let saved =
-            self.backup.configs.iter().find(|(resource, _)| *resource == all && self.options.topic.is_none());
-        defaults.extend(saved.into_iter().flat_map(|(_, values)| values.clone()));
-        let topic = TopicConfig::inherit(&fixed.layers_with(&defaults, &Overrides::new()), own);
+        let topic = self.defaults.resolve(own);
         let Some(retention_ms) = TopicPolicy::of(&topic).retention.ms else { return };
         let limit = Clock::wall().unix_ms().saturating_sub_unsigned(retention_ms);
         if plans.iter().filter_map(PartitionRestore::times).any(|(first, _)| first < limit) {

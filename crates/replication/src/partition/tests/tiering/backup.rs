@@ -23,7 +23,7 @@ impl Node {
             self.replica.id(),
             self.life.table.traffic().of("t"),
         );
-        plan.copy_to(&target, &|_| {}).await.unwrap();
+        target.add_restored_head(plan.copy_to(&target, &|_| {}).await.unwrap()).await.unwrap();
         let mut image = MetadataImage::clone(&led_by(1, 5, ""));
         let origin = TopicOrigin {
             topic: self.replica.id().topic,
@@ -87,4 +87,23 @@ async fn a_restore_aborts_a_transaction_whose_marker_is_not_uploaded() {
         (marker.outcome, leader.replica.published_offsets().last_stable),
         (storage::batch::Outcome::Abort, 5)
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_copy_adds_only_the_missing_segments() {
+    let (bucket, mut original, _) = pair().await;
+    let counters = original.life.table.traffic().of("t");
+    let target = RemoteLog::new(store(&bucket, Uuid::from_u128(1)).await, original.replica.id(), counters);
+    let mut copies = vec![];
+    for records in ["abc", "def"] {
+        original.produce(records);
+        original.back_up().await;
+        let source = original.replica.remote_log().unwrap();
+        let (head, _) = source.load_head().await.unwrap().unwrap();
+        let (plan, replaced) =
+            (PartitionRestore::plan(source.clone(), head).await.unwrap(), bucket.replaced());
+        copies.push(plan.copy_to(&target, &|_| {}).await.unwrap());
+        assert_eq!(bucket.replaced(), replaced);
+    }
+    assert_eq!((copies[1].segments[0], copies[1].end()), (copies[0].segments[0], 6));
 }
