@@ -118,8 +118,21 @@ async fn report(cx: &Context<Node>, name: &Bytes) -> Option<Bytes> {
         return Some(problems::damage_report(cx).into());
     }
     let reports = cx.node.reports.clone();
+    // A user who may alter the cluster can grant itself any other permission.
+    let is_filtered =
+        name == tagged::LOG && !cx.may(&cx.node.metadata.image(), Operation::Alter, Resource::Cluster);
     let name = String::from_utf8_lossy(name).into_owned();
-    seam::run_blocking(move || reports.get()?(&name).map(Bytes::from)).await
+    let text = seam::run_blocking(move || reports.get()?(&name)).await?;
+    Some(Bytes::from(if is_filtered { without_user_actions(&text) } else { text }))
+}
+
+/// Omits the log lines of changes and denials, which contain other users' resources and settings.
+fn without_user_actions(log: &str) -> String {
+    const TARGETS: [&str; 3] = ["authorizer", "console::changes", "api::topic_log"];
+    const NOTE: &str =
+        "Lines about changes and denied requests are omitted: they need Alter on the cluster.\n";
+    let lines = log.split_inclusive('\n').filter(|line| !TARGETS.iter().any(|target| line.contains(target)));
+    lines.chain([NOTE]).collect()
 }
 
 fn describe_brokers(request: &DescribeClusterRequest, cx: &Context<Node>) -> DescribeClusterResponse {
@@ -327,4 +340,19 @@ fn partition_response(
         .with_eligible_leader_replicas(Some(broker_ids(partition.elr.iter().copied())))
         .with_last_known_elr(Some(broker_ids(last_known.into_iter())))
         .with_offline_replicas(broker_ids(offline_replicas(image, partition)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::without_user_actions;
+
+    #[test]
+    fn a_monitoring_user_gets_the_log_without_changes_and_denials() {
+        let log = "INFO authorizer: User:bob is denied Read on topic salaries\n\
+                   WARN storage::log: the segment list is damaged\n\
+                   INFO drave::api::topic_log: topic salaries created\n\
+                   INFO drave::console::changes: drave topic set salaries retention.ms=1\n";
+        let shown = without_user_actions(log);
+        assert!(shown.starts_with("WARN storage::log") && !shown.contains("salaries"), "{shown}");
+    }
 }
