@@ -12,7 +12,7 @@ use metadata::MetadataImage;
 use metadata::controller::RenewStoreToken;
 use metadata::features::has_format_4;
 use replication::partition::replica::{Replica, TierUsage};
-use replication::partition::tiering::TieringTask;
+use replication::partition::tiering::{PeerDisks, TieringTask};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -173,10 +173,12 @@ async fn watch_store(
     }
 }
 
-async fn run_replicas(Services { broker, tiering, .. }: &Services, store: &Arc<RemoteStore>) {
+async fn run_replicas(Services { broker, brokers, tiering, .. }: &Services, store: &Arc<RemoteStore>) {
     // The last known leader epoch, and whether the topic was tiered.
     let mut running: BTreeMap<TopicPartition, (Arc<Replica>, (LeaderEpoch, bool))> = BTreeMap::new();
     let mut tasks = JoinSet::new();
+    let disks =
+        Arc::new(PeerDisks { me: broker.id, metadata: broker.metadata.clone(), brokers: brokers.clone() });
     loop {
         // The table may not have caught up with the metadata yet.
         let is_settled = broker.replicas.applied() >= broker.metadata.image().applied.index;
@@ -192,8 +194,8 @@ async fn run_replicas(Services { broker, tiering, .. }: &Services, store: &Arc<R
                     }
                 }
                 _ => {
-                    _ = tasks
-                        .spawn(TieringTask::new(replica, store, broker.replicas.clone(), broker.clock).run())
+                    let table = broker.replicas.clone();
+                    tasks.spawn(TieringTask::new(replica, store, table, disks.clone(), broker.clock).run());
                 }
             }
         }

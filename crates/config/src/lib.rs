@@ -75,6 +75,7 @@ pub use topic::{
 };
 pub use topic_names::{
     OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, has_internal_name, is_coordinator_topic,
+    stays_on_disk,
 };
 pub use topic_policy::{
     Compatibility, FeaturePair, LimitConflict, RetentionLimits, TopicFeature, TopicPolicy,

@@ -8,6 +8,12 @@ pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// Stores the progress of share groups (KIP-932).
 pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
 
+/// Whether every replica keeps all records on disk, even with tiering. The schema registry, and with it the validation
+/// of records, must work while the object store is down.
+pub fn stays_on_disk(topic: &str) -> bool {
+    topic == "_schemas"
+}
+
 /// Whether a coordinator keeps its state in the topic. Clients cannot write to these topics and, as in Kafka, only they
 /// have the flag `is_internal` in Metadata responses.
 #[inline]

@@ -143,6 +143,16 @@ impl PartitionHead {
         self.segments.splice(first..first + count, [added]);
     }
 
+    /// The head with contiguous uploads in place of all segments from their start on.
+    pub fn ending_with(&self, tail: &[RemoteSegment]) -> PartitionHead {
+        let start = tail.first().map_or(Offset::MAX, |first| first.id.start);
+        let mut next = self.clone();
+        next.segments.retain(|segment| segment.end <= start);
+        next.segments.extend(tail);
+        next.compacted_end = next.compacted_end.min(start);
+        next
+    }
+
     /// The start of the next upload from a local segment.
     ///
     /// Each backup uploads a part of the active segment. An upload replaces the small parts before it unless they are

@@ -118,7 +118,7 @@ impl HeadWriter {
 
     /// Like [`HeadWriter::update`]. Afterwards at least the records below `compacted_end` are compacted.
     pub async fn update_compacted(
-        mut self,
+        self,
         added: Option<RemoteSegment>,
         compacted_end: Offset,
         local: &LogView,
@@ -126,11 +126,30 @@ impl HeadWriter {
         let mut next = PartitionHead::clone(&self.head);
         added.into_iter().for_each(|added| next.insert(added));
         next.compacted_end = next.compacted_end.max(compacted_end);
+        self.commit(next, added.as_slice(), local).await
+    }
+
+    /// Writes [`PartitionHead::ending_with`]. The `tail` must reach the end of the head.
+    pub async fn replace_tail(
+        self,
+        tail: &[RemoteSegment],
+        local: &LogView,
+    ) -> Result<HeadWriter, TierError> {
+        let next = self.head.ending_with(tail);
+        self.commit(next, tail, local).await
+    }
+
+    async fn commit(
+        mut self,
+        mut next: PartitionHead,
+        added: &[RemoteSegment],
+        local: &LogView,
+    ) -> Result<HeadWriter, TierError> {
         next.follow(local.log_start_offset, &local.epochs);
         if let Some(dropped) = &mut self.dropped {
             let used: BTreeSet<ObjectId> = next.objects().collect();
             dropped.extend(
-                self.head.objects().chain(added.map(|added| added.id)).filter(|id| !used.contains(id)),
+                self.head.objects().chain(added.iter().map(|added| added.id)).filter(|id| !used.contains(id)),
             );
         }
         let written =

@@ -20,6 +20,8 @@
 //! 5. The log start offset rises first. Then the segment leaves `head`, and after a delay its object is deleted.
 //! 6. Replicas use `head` only as far as it matches their epoch history. A new leader detaches the rest, and
 //!    reattaches the detached records of its own history that it no longer has on disk.
+//! 7. A tombstone or transaction marker outlives every copy of its records. Its retention begins once it has left all
+//!    disks, and a log that has already removed some never continues the uploads of another version.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 

@@ -10,7 +10,7 @@ use crate::store::{RemoteStore, random};
 use common::metrics::TopicCounters;
 use common::seam;
 use common::seam::bucket::{BucketError, ObjectVersion, PutCondition};
-use common::types::{Offset, TopicPartition};
+use common::types::{LeaderEpoch, Offset, TopicPartition};
 use futures_util::stream::{self, BoxStream, StreamExt};
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,14 +22,16 @@ use tokio::time::Instant;
 
 /// A failed download is reported for this time, unless the object is read successfully before.
 const READ_FAILURE_TIME: Duration = Duration::from_secs(300);
+/// How long a replica serves a compacted log from the head of another one.
+const MAX_HEAD_AGE: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub struct RemoteLog {
     pub store: Arc<RemoteStore>,
     pub(crate) prefix: String,
     pub(crate) counters: Arc<TopicCounters>,
-    /// The last known head, and the offset up to which it matches the local log.
-    known: Mutex<Option<(Arc<PartitionHead>, Offset)>>,
+    /// The last known head, the offset up to which it matches the local log, and the time at which it was read.
+    known: Mutex<Option<(Arc<PartitionHead>, Offset, Instant)>>,
     /// The failure of the task that maintains this state.
     pub failure: TierFailure,
     pub compaction_failure: TierFailure,
@@ -95,7 +97,7 @@ impl RemoteLog {
     /// Lets reads use the head. Returns the offset up to which it matches the local log.
     pub fn publish(&self, head: &Arc<PartitionHead>, local: &LogView) -> Offset {
         let end = head.matching_end(&local.epochs, local.log_end_offset);
-        *self.known.lock() = Some((head.clone(), end));
+        *self.known.lock() = Some((head.clone(), end, Instant::now()));
         self.read_failure.lock().take_if(|failed| head.objects().all(|id| id != failed.place.0));
         end
     }
@@ -105,8 +107,19 @@ impl RemoteLog {
         *self.known.lock() = None;
     }
 
+    /// Forgets an old head, unless this replica has written it as the current leader. Its objects may have values
+    /// whose tombstones a later head lacks. Returns whether it did.
+    pub fn forget_if_stale(&self, led_epoch: Option<LeaderEpoch>) -> bool {
+        let mut known = self.known.lock();
+        known
+            .take_if(|(head, _, read_at)| {
+                Some(head.leader_epoch) != led_epoch && read_at.elapsed() > MAX_HEAD_AGE
+            })
+            .is_some()
+    }
+
     pub fn view(self: &Arc<Self>) -> Result<RemoteView<'_>, RemoteMiss> {
-        let (head, end) = self.known.lock().clone().ok_or_else(|| self.unknown())?;
+        let (head, end, _) = self.known.lock().clone().ok_or_else(|| self.unknown())?;
         Ok(RemoteView { log: self, head, end })
     }
 
@@ -166,6 +179,15 @@ impl RemoteLog {
         };
         let buffer = self.store.scans.acquire().await;
         stream::iter(blocks).map(load).buffered(SCANNED_BLOCKS).inspect(move |_| _ = &buffer).boxed()
+    }
+
+    /// The batches of a segment, block by block.
+    pub async fn download(
+        &self,
+        segment: RemoteSegment,
+    ) -> Result<BoxStream<'_, Result<Vec<RawBatch>, TierError>>, TierError> {
+        let blocks = self.load_footer(&segment).await?.blocks;
+        Ok(self.scan(segment, blocks).await)
     }
 
     /// The state at the first segment boundary from `offset` on.

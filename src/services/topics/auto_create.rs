@@ -33,7 +33,7 @@ pub async fn for_dead_letters(broker: &LocalBroker, name: &str) {
     submit(broker, vec![topic], |topic| tracing::info!("dead-letter topic {topic} created")).await;
 }
 
-/// With an object store, the topic is tiered so that backups contain it. All its records also stay on disk.
+/// With an object store, the topic is tiered so that backups contain it. See [`config::stays_on_disk`].
 pub fn schemas_topic(broker: &LocalBroker, image: &MetadataImage) -> NewTopic {
     const SEGMENT_BYTES: i32 = 16 << 20;
     let (config, brokers) = (&broker.config, expected_brokers(broker, image));

@@ -73,7 +73,7 @@ impl LogWriter {
         let (count, awaits_sync) = self.removable(now, Offset::MAX, Offset::MAX)?;
         Ok(self
             .segments
-            .get(count + usize::from(awaits_sync))
+            .get(self.divisible_count(count + usize::from(awaits_sync)))
             .map_or(self.log_end_offset, |next| next.base_offset()))
     }
 
@@ -86,6 +86,7 @@ impl LogWriter {
         self.check_alive()?;
         self.producers.expire(now.wall, self.config.producer_id_expiration_ms as i64);
         let (count, awaits_sync) = self.removable(now, high_watermark, uploaded_end)?;
+        let count = self.divisible_count(count);
         if count == 0 {
             let log_start_offset = self.log_start_offset;
             return Ok(Retained { log_start_offset, awaits_sync, ..Retained::default() });

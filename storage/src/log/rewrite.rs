@@ -1,4 +1,5 @@
-//! Replaces a sealed segment by new files with the batches that a repair has collected.
+//! Replaces a sealed segment by new files with the batches that a repair has collected, or adds the remote
+//! records of a tiered log before its first segment.
 //!
 //! ```text
 //!   write and sync the new files ─► under the lock: remove the old indexes, rename the log file, rename the indexes
@@ -22,6 +23,7 @@ use crate::compress::Compression;
 use crate::disk::FileSlice;
 use crate::epochs::{EpochEntry, LeaderEpoch};
 use crate::index::AbortedTxn;
+use crate::producers::Producers;
 use crate::segment::Segment;
 use crate::segment::builder::SegmentBuilder;
 use crate::segment::directory::if_exists;
@@ -37,6 +39,7 @@ const MAX_KEPT_BYTES: u64 = 16 << 20;
 pub struct SegmentRewrite {
     reader: LogReader,
     view: Arc<LogView>,
+    /// The segment that the new ones replace or precede.
     source: Arc<Segment>,
     /// The directory of the new files. The log may move to another one meanwhile.
     path: PathBuf,
@@ -71,12 +74,32 @@ impl LogReader {
         let state = replay(dir, &snapshots_in(dir)?, &view.segments[..nth], offsets.start, offsets.start)?;
         let source = view.segments[nth].clone();
         let is_verified = matches!(source.traits().aborted, AbortedIndex::Crc(_));
-        Ok(Some(SegmentRewrite {
-            known_aborted: source.aborted_txns().ok().filter(|_| is_verified),
+        let known_aborted = source.aborted_txns().ok().filter(|_| is_verified);
+        Ok(Some(SegmentRewrite { known_aborted, ..self.new_rewrite(view, source, offsets, state, config) }))
+    }
+
+    /// Receives the records that `view` has only in object storage, for [`LogWriter::prepend`].
+    pub fn rewrite_remote(&self, view: Arc<LogView>, config: LogConfig) -> SegmentRewrite {
+        let offsets = view.log_start_offset..view.local_log_start_offset();
+        let state = ReplayedProducers { producers: Producers::starting_at(offsets.start), is_complete: true };
+        let first = view.segments[0].clone();
+        self.new_rewrite(view, first, offsets, state, config)
+    }
+
+    fn new_rewrite(
+        &self,
+        view: Arc<LogView>,
+        source: Arc<Segment>,
+        offsets: Range<Offset>,
+        state: ReplayedProducers,
+        config: LogConfig,
+    ) -> SegmentRewrite {
+        SegmentRewrite {
+            known_aborted: None,
             source,
             reader: self.clone(),
             view,
-            path: dir.path(),
+            path: self.shared().dir.path(),
             config,
             rest: offsets,
             damaged_from: None,
@@ -85,7 +108,7 @@ impl LogReader {
             current: None,
             done: vec![],
             created: vec![],
-        }))
+        }
     }
 }
 
@@ -237,7 +260,7 @@ impl SegmentRewrite {
     }
 
     /// Removes the new files that were not installed. Blocks.
-    pub fn discard(self) {
+    pub fn discard(&self) {
         for base in &self.created {
             for kind in [LOG, OFFSET_INDEX, TIME_INDEX, TXN_INDEX] {
                 // The next start removes any that remain.
@@ -266,15 +289,42 @@ impl LogWriter {
                 }
             }
             Arc::make_mut(&mut log.segments).splice(nth..=nth, rewrite.done.iter().cloned());
-            let start = log.log_start_offset;
-            log.forget_epochs(|epochs| {
-                rewrite.epochs.iter().for_each(|entry| epochs.restore(*entry));
-                epochs.truncate_from_start(start);
-            });
+            log.restore_epochs(rewrite);
             log.pending.names_changed();
             Ok(())
         })?;
         Ok(true)
+    }
+
+    /// Installs the finished result of [`LogReader::rewrite_remote`] durably. Returns `false` if it does not fit the
+    /// start of the log any more. A crash leaves the last of the new segments, or none.
+    pub fn prepend(&mut self, rewrite: &SegmentRewrite) -> Result<bool, LogError> {
+        let end = self.segments[0].base_offset();
+        let fits = Arc::ptr_eq(&self.segments[0], &rewrite.source) && rewrite.rest.start == end;
+        if !fits || self.log_start_offset >= end || self.dir() != rewrite.path {
+            return Ok(false);
+        }
+        // Compaction in the store may have removed tombstones.
+        self.raise_purged_end(end)?;
+        self.change_files(|log| {
+            for segment in rewrite.done.iter().rev() {
+                move_into_place(segment)?;
+                log.shared.dir.sync()?;
+            }
+            Arc::make_mut(&mut log.segments).splice(..0, rewrite.done.iter().cloned());
+            log.restore_epochs(rewrite);
+            log.pending.names_changed();
+            Ok(())
+        })?;
+        Ok(true)
+    }
+
+    fn restore_epochs(&mut self, rewrite: &SegmentRewrite) {
+        let start = self.log_start_offset;
+        self.forget_epochs(|epochs| {
+            rewrite.epochs.iter().for_each(|entry| epochs.restore(*entry));
+            epochs.truncate_from_start(start);
+        });
     }
 }
 

@@ -15,6 +15,7 @@ use crate::checkpoint::write_epochs;
 use crate::disk::{Open, replace_file};
 use crate::epochs::EpochCache;
 use crate::producers::Producers;
+use crate::segment::Segment;
 use crate::segment::names::{LOCAL_START, SNAPSHOT, file_name};
 use crate::time::Now;
 
@@ -66,6 +67,24 @@ impl LogReader {
 impl LogWriter {
     pub fn local_log_start_offset(&self) -> Offset {
         if self.config.is_tiered { self.view().local_log_start_offset() } else { self.log_start_offset }
+    }
+
+    /// The records below this offset enter the object store together, and leave the disk together: they may lack
+    /// tombstones and markers that another copy of the earlier records needs. 0 once the log starts in the store.
+    pub fn indivisible_end(&self) -> Offset {
+        let is_whole = self.segments[0].base_offset() <= self.log_start_offset;
+        let is_compacted = self.config.compact || self.compacted_end > 0;
+        if is_whole && is_compacted { self.purged_end() } else { 0 }
+    }
+
+    /// The number of segments that can be removed, if the first `count` are due.
+    pub(super) fn divisible_count(&self, count: usize) -> usize {
+        let splits = |next: &Arc<Segment>| next.base_offset() < self.indivisible_end();
+        if self.config.is_tiered && self.segments.get(count).is_some_and(splits) {
+            count.min(self.view().segment_of(self.log_start_offset))
+        } else {
+            count
+        }
     }
 
     /// Removes all segments durably, and continues after the remote records. A crash leaves that state, a part of the
@@ -129,6 +148,8 @@ impl LogWriter {
         let uploaded = self.segments.windows(2).take_while(|pair| pair[1].base_offset() <= uploaded_end);
         let damaged = uploaded.filter(|pair| pair[0].lacks_records()).last();
         let limit = uploaded_end.min(self.active.segment.base_offset()).max(self.log_start_offset);
-        (limit, damaged.map_or(0, |pair| pair[1].base_offset()))
+        let end = damaged.map(|pair| pair[1].base_offset().max(self.indivisible_end()));
+        let mut bases = self.segments.iter().map(|segment| segment.base_offset());
+        (limit, end.and_then(|end| bases.find(|base| *base >= end)).unwrap_or(0))
     }
 }

@@ -6,6 +6,12 @@
 //! ```
 //! Only the segments that local retention is about to remove are verified. An idle partition sends no requests.
 
+mod download;
+mod followers;
+mod replace;
+
+pub use followers::{FollowerDisks, PeerDisks};
+
 use super::checkpoint;
 use super::data_loss::DataLoss;
 use super::deletion::DeletionReason;
@@ -14,6 +20,7 @@ use super::table::PartitionTable;
 use super::truncation::truncate;
 use common::seam::{self, Clock};
 use common::types::{LeaderEpoch, Mono, Offset};
+use replace::StagedTail;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,8 +41,10 @@ pub struct TieringTask {
     replica: Arc<Replica>,
     tier: Arc<ReplicaTier>,
     table: Arc<PartitionTable>,
+    followers: Arc<dyn FollowerDisks>,
     clock: Clock,
     writer: Option<HeadWriter>,
+    staged: Option<StagedTail>,
     unused: UnusedObjects,
     compaction: Option<RemoteCompaction>,
     next_compaction: Mono,
@@ -50,6 +59,7 @@ impl TieringTask {
         replica: Arc<Replica>,
         store: &Arc<RemoteStore>,
         table: Arc<PartitionTable>,
+        followers: Arc<dyn FollowerDisks>,
         clock: Clock,
     ) -> TieringTask {
         let tier = replica.attach_store(store);
@@ -57,8 +67,10 @@ impl TieringTask {
             replica,
             tier,
             table,
+            followers,
             clock,
             writer: None,
+            staged: None,
             unused: UnusedObjects::default(),
             compaction: None,
             next_compaction: Mono::MIN,
@@ -110,13 +122,14 @@ impl TieringTask {
         let epoch = offsets.leader_epoch;
         let writer = self.writer.take().filter(|writer| writer.head().leader_epoch == epoch);
         self.compaction.take_if(|_| writer.is_none() || !offsets.leads);
-        if offsets.leads {
+        let outcome = if offsets.leads {
             self.lead(writer, epoch).await
         } else if self.replica.is_tiered() {
             self.follow(epoch).await
         } else {
             Ok(())
-        }
+        };
+        outcome.and(self.download_missing().await)
     }
 
     /// The log of the leader in `epoch`. A new role is published before any truncation.
@@ -146,11 +159,15 @@ impl TieringTask {
         } else if local.log_start_offset > log_start {
             writer = writer.update(None, &local).await?;
         }
+        if self.replica.uploads() && writer.head().end() < self.replica.indivisible_end() {
+            let start = writer.head().log_start;
+            writer = self.replace_from(writer, start).await?;
+        }
         writer = self.verify_or_replace(writer).await?;
         for segment in local.sealed_segments() {
             let is_stable = segment.end <= self.replica.published_offsets().last_stable;
-            if writer.head().end() < segment.end && is_stable && self.replica.uploads() {
-                let start = writer.head().upload_start(&segment, true);
+            if writer.head().end() < segment.end && is_stable && self.can_extend(writer.head()) {
+                let start = self.upload_start(writer.head(), &segment, true);
                 writer = self.upload(writer, start..segment.end).await?;
                 writer = self.verify_or_replace(writer).await?;
                 // The backlog of an outage can take hours, and more segments have been sealed by then.
@@ -159,6 +176,8 @@ impl TieringTask {
             }
         }
         writer = self.upload_for_backup(writer, &local).await?;
+        // No head names these objects, so the sweep deletes them.
+        self.staged = None;
         let swept = writer.sweep(&mut self.unused).await;
         self.writer = self.compact(writer).await;
         swept
@@ -184,23 +203,33 @@ impl TieringTask {
         let sealed = local.sealed_segments().into_iter().find(|segment| segment.end > uploaded);
         let mut stable = sealed.unwrap_or(local.active_base_offset()..local.log_end_offset);
         stable.end = stable.end.min(self.replica.published_offsets().last_stable);
-        if uploaded >= wanted.min(stable.end) || !self.replica.uploads() {
+        if uploaded >= wanted.min(stable.end) || !self.can_extend(writer.head()) {
             return Ok(writer);
         }
-        let start = writer.head().upload_start(&stable, false);
+        let start = self.upload_start(writer.head(), &stable, false);
         self.upload(writer, start..stable.end).await
     }
 
     async fn upload(&mut self, writer: HeadWriter, offsets: Range<Offset>) -> Result<HeadWriter, TierError> {
         self.compaction.take_if(|round| offsets.start < round.end());
         let epoch = writer.head().leader_epoch;
-        let added = self
-            .tier
-            .log
-            .upload(self.replica.reader(), offsets, writer.head(), &|| self.may_write(epoch))
-            .await?;
-        let added = added.with_upload_time(self.clock.now().wall);
+        let added = self.upload_object(writer.head(), offsets, self.replica.compaction_mark()).await?;
         writer.update(Some(added), &*self.led_log(epoch)?).await
+    }
+
+    /// Fails unless the log still has this compaction mark afterwards: tiering may have been disabled for a while.
+    async fn upload_object(
+        &self,
+        head: &PartitionHead,
+        offsets: Range<Offset>,
+        mark: i64,
+    ) -> Result<RemoteSegment, TierError> {
+        let guard = || self.may_write(head.leader_epoch);
+        let added = self.tier.log.upload(self.replica.reader(), offsets, head, &guard).await?;
+        if self.replica.compaction_mark() != mark {
+            return Err(TierError::Local("it was compacted during the upload".into()));
+        }
+        Ok(added.with_upload_time(self.clock.now().wall))
     }
 
     fn may_write(&self, epoch: LeaderEpoch) -> Result<(), TierError> {
@@ -237,7 +266,13 @@ impl TieringTask {
                 self.awaits_turn = true;
                 return Ok(writer);
             };
-            let rules = self.replica.compaction_rules(now).with_horizons_from(self.clock.now().wall);
+            let on_disk =
+                self.followers.first_offset(self.replica.id()).await.min(self.replica.local_log_start());
+            let rules = self
+                .replica
+                .compaction_rules(now)
+                .with_copies_from(on_disk)
+                .with_horizons_from(self.clock.now().wall);
             round =
                 RemoteCompaction::begin(turn, &self.tier.log, &head, due_below, rules, cleaner.map_bytes())
                     .await?;
@@ -263,10 +298,11 @@ impl TieringTask {
             let offsets = segment.offsets().start.max(head.log_start)..segment.end;
             let can_upload = self.replica.uploads()
                 && offsets.start >= self.replica.local_log_start().max(head.compacted_end)
-                && offsets.end <= self.replica.published_offsets().last_stable;
+                && offsets.end.max(self.replica.indivisible_end())
+                    <= self.replica.published_offsets().last_stable;
             match self.verify(&segment, end, head.leader_epoch).await {
                 Err(error) if error.is_lost_object() && can_upload => {
-                    writer = self.upload(writer, offsets).await.map_err(|_| error.clone())?;
+                    writer = self.upload_again(writer, offsets).await.map_err(|_| error.clone())?;
                     tracing::warn!(partition = %self.replica.name(), %error, "uploaded a segment again");
                     self.tier.has_work.notify_one();
                     break;

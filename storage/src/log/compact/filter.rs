@@ -84,13 +84,20 @@ impl Filter<'_> {
                 self.purged_end = header.next_offset();
                 Ok(Kept::Nothing)
             }
-            Some(_) => Ok(Kept::All),
-            None => rebuilt(batch, &select(batch, |_| true)?, Some(self.new_horizon())),
+            None if self.may_age(header) => {
+                rebuilt(batch, &select(batch, |_| true)?, Some(self.new_horizon()))
+            }
+            _ => Ok(Kept::All),
         }
+    }
+
+    fn may_age(&self, header: &BatchHeader) -> bool {
+        header.next_offset() <= self.rules.horizon_limit
     }
 
     fn is_expired(&self, header: &BatchHeader) -> bool {
         header.next_offset() <= self.rules.purge_limit
+            && self.may_age(header)
             && header.delete_horizon().is_some_and(|horizon| self.rules.now.unix_ms() >= horizon)
     }
 
@@ -109,7 +116,7 @@ impl Filter<'_> {
         if !kept.contains(&true) {
             return self.without_records(header);
         }
-        let needs_horizon = has_tombstone && header.delete_horizon().is_none();
+        let needs_horizon = has_tombstone && header.delete_horizon().is_none() && self.may_age(header);
         if !kept.contains(&false) && !needs_horizon {
             return Ok(Kept::All);
         }

@@ -207,12 +207,19 @@ pub struct CompactionRules {
     /// Since the log was opened, so an earlier release may have run the previous one.
     is_first_round: bool,
     purge_limit: Offset,
+    horizon_limit: Offset,
 }
 
 impl CompactionRules {
     /// Keeps the tombstones and transaction markers from `offset` on, even after their delete horizon.
     pub fn purging_below(self, offset: Offset) -> CompactionRules {
         CompactionRules { purge_limit: offset, ..self }
+    }
+
+    /// Consumers can still read uncompacted copies of the records from `offset` on. The tombstones and transaction
+    /// markers among them stay, and their retention does not begin.
+    pub fn with_copies_from(self, offset: Offset) -> CompactionRules {
+        CompactionRules { horizon_limit: offset, ..self }
     }
 
     /// Counts new delete horizons from `latest`, if the time of the round may be behind.
@@ -237,6 +244,7 @@ impl LogWriter {
             now,
             is_first_round: !self.has_compacted,
             purge_limit: Offset::MAX,
+            horizon_limit: Offset::MAX,
         }
     }
 

@@ -161,7 +161,8 @@ impl LogWriter {
 
     /// Returns `false` if the round was voided.
     fn replace_segments(&mut self, compacted: &Compacted, staged: &io::Result<()>) -> Result<bool, LogError> {
-        if staged.is_err() {
+        // Tiering may have begun during the round, and uploaded values whose tombstones it removes.
+        if staged.is_err() || self.config.is_tiered {
             self.void_compaction()?;
         }
         let Some(first) = self.position_of(&compacted.sources).filter(|_| self.has_staged_compaction) else {

@@ -125,3 +125,30 @@ fn the_remote_copy_replaces_a_damaged_segment_regardless_of_its_age() {
     log.retain_uploaded(at(0), 4, 3).unwrap();
     assert_eq!((offsets(&log), log.view().needs_repair()), ([0, 2, 4], false));
 }
+
+#[test]
+fn segments_that_may_lack_tombstones_leave_the_disk_together() {
+    let mut log = tiered(&FaultDisk::new(1), 0);
+    log.set_config(LogConfig { compact: true, ..log.config().clone() });
+    log.raise_purged_end(3).unwrap();
+    assert_eq!(
+        [2, 3, 4].map(|uploaded| log.retain_uploaded(at(0), 6, uploaded).unwrap().segments),
+        [0, 3, 1]
+    );
+}
+
+#[test]
+fn remote_records_return_to_the_disk_without_a_gap() {
+    let whole = tiered(&FaultDisk::new(1), 0);
+    let download = |log: &mut LogWriter| -> Result<(), LogError> {
+        let mut rewrite = log.reader().rewrite_remote(log.view(), log.config().clone());
+        for offset in 0..3 {
+            rewrite.push(&whole.reader().read_stored(offset..offset + 1).unwrap().batches.unwrap()[0])?;
+        }
+        rewrite.finish()?;
+        assert!(log.prepend(&rewrite)? && !log.prepend(&rewrite)?);
+        assert_eq!(offsets(log), [0, 0, 6]);
+        Ok(())
+    };
+    with_power_failures(3, download, |found| matches!(found, [0, ..=3, 6]));
+}

@@ -102,18 +102,11 @@ struct Exclusion {
 }
 
 /// Remove a row together with its defect.
-const EXCLUSIONS: &[Exclusion] = &[
-    Exclusion {
-        defect: "the object store drops tombstones while local segments still serve the deleted values",
-        applies: |plan| plan.has(Tiering),
-        without: Tombstones,
-    },
-    Exclusion {
-        defect: "a failover skips input, a failback deletes history, and a promotion drops redriven jobs and new topics",
-        applies: |_| true,
-        without: MirrorTransitions,
-    },
-];
+const EXCLUSIONS: &[Exclusion] = &[Exclusion {
+    defect: "a failover skips input, a failback deletes history, and a promotion drops redriven jobs and new topics",
+    applies: |_| true,
+    without: MirrorTransitions,
+}];
 
 #[derive(Debug)]
 pub struct Plan {

@@ -5,7 +5,7 @@ use crate::partition::replica::{ReplicaSettings, target_rules};
 use crate::partition::table::PartitionTable;
 use common::timing::TargetRules;
 use common::types::Mono;
-use config::{BrokerConfig, Overrides, TopicConfig, schedule_target};
+use config::{BrokerConfig, Overrides, TopicConfig, schedule_target, stays_on_disk};
 use metadata::MetadataImage;
 use metadata::features::has_format_4;
 use metadata::image::ConfigResource;
@@ -101,6 +101,9 @@ impl TopicSettings {
         for topic in image.topics.iter() {
             let Some(set) = image.configs.of(&ConfigResource::topic(&topic.name)) else { continue };
             let mut settings = settings(&self.effective, set);
+            if stays_on_disk(&topic.name) {
+                settings.keep_on_disk();
+            }
             if let Some(timing) = &mut settings.timing {
                 timing.may_rewrite = self.has_format_4;
                 if let Some(target) = schedule_target(set) {

@@ -21,6 +21,10 @@ impl Replica {
         read: impl FnOnce(RemoteView<'_>) -> Result<T, RemoteMiss>,
     ) -> Result<T, ErrorCode> {
         let tier = self.tier.get().ok_or(ErrorCode::KafkaStorageError)?;
+        let offsets = self.published_offsets();
+        if self.is_compacted() && tier.log.forget_if_stale(offsets.leads.then_some(offsets.leader_epoch)) {
+            tier.has_work.notify_one();
+        }
         tier.log.view().and_then(read).map_err(|miss| match miss {
             RemoteMiss::Pending => ErrorCode::OffsetMovedToTieredStorage,
             RemoteMiss::Failed => {

@@ -69,6 +69,7 @@ impl ReplicaSettings {
             queue: QueueSettings::of(topic),
             tier: topic.tiering.is_enabled.then(|| TierSettings {
                 uploads: !topic.tiering.is_copy_disabled,
+                stays_on_disk: false,
                 retention_ms: policy.retention.ms,
                 retention_bytes: policy.retention.bytes,
                 compaction: topic.cleanup.compact.then(|| CompactionPolicy {
@@ -84,6 +85,14 @@ impl ReplicaSettings {
 }
 
 impl ReplicaSettings {
+    /// Ignores local retention, so that reads never need the object store.
+    pub(in crate::partition) fn keep_on_disk(&mut self) {
+        if let Some(tier) = &mut self.tier {
+            tier.stays_on_disk = true;
+            (self.log.retention_ms, self.log.retention_bytes) = (tier.retention_ms, tier.retention_bytes);
+        }
+    }
+
     /// `file.delete.delay.ms`
     pub fn delete_delay(&self) -> Duration {
         Duration::from_millis(self.log.file_delete_delay_ms)

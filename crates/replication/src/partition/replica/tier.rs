@@ -6,7 +6,7 @@ use crate::partition::changes::BackgroundTask;
 use common::types::{ErrorCode, LeaderEpoch, Offset, Wall};
 use std::ops::Range;
 use std::sync::Arc;
-use storage::log::SegmentExtent;
+use storage::log::{LogError, LogView, SegmentExtent, SegmentRewrite};
 use storage::sync::Mutex;
 use tiered::{CompactionPolicy, RemoteLog, RemoteSegment, RemoteStore};
 use tokio::sync::Notify;
@@ -14,6 +14,8 @@ use tokio::sync::Notify;
 #[derive(Clone, Debug, PartialEq)]
 pub struct TierSettings {
     pub uploads: bool,
+    /// The object store only has a copy. Records that the disk lacks are downloaded.
+    pub stays_on_disk: bool,
     /// The limits for both tiers together.
     pub retention_ms: Option<u64>,
     pub retention_bytes: Option<u64>,
@@ -57,6 +59,36 @@ impl Replica {
 
     pub(in crate::partition) fn remote_compaction(&self) -> Option<CompactionPolicy> {
         self.settings.load().tier.as_ref().filter(|tier| tier.uploads)?.compaction.clone()
+    }
+
+    pub(in crate::partition) fn stays_on_disk(&self) -> bool {
+        self.settings.load().tier.as_ref().is_some_and(|tier| tier.stays_on_disk)
+    }
+
+    /// See [`storage::log::LogWriter::indivisible_end`].
+    pub(in crate::partition) fn indivisible_end(&self) -> Offset {
+        self.inner.lock().log.indivisible_end()
+    }
+
+    pub(in crate::partition) fn compaction_mark(&self) -> i64 {
+        self.inner.lock().log.compaction_mark()
+    }
+
+    pub(in crate::partition) fn begin_download(&self, view: Arc<LogView>) -> SegmentRewrite {
+        self.reader.rewrite_remote(view, self.settings.load().log.clone())
+    }
+
+    /// Returns `false` if the start of the log has changed meanwhile. Blocks.
+    pub(in crate::partition) fn install_download(
+        &self,
+        download: &mut SegmentRewrite,
+    ) -> Result<bool, LogError> {
+        download.finish()?;
+        let (end, mut is_installed) = (self.local_log_start(), false);
+        self.inner.lock().state.purged_below(end);
+        self.change_for_repair(&mut |log| log.prepend(download).map(|done| is_installed = done))?;
+        self.sync_once().inspect_err(|error| self.sync_failed(error))?;
+        Ok(is_installed)
     }
 
     /// Makes the leader bring the start and the end of the remote log up to `wanted`, or else to those of its own log.
@@ -223,7 +255,13 @@ mod tests {
             bytes: (offsets.end - offsets.start) as u64,
             newest: Some(offsets.end - 1),
         };
-        let limits = TierSettings { uploads: true, retention_bytes, retention_ms, compaction: None };
+        let limits = TierSettings {
+            uploads: true,
+            stays_on_disk: false,
+            retention_bytes,
+            retention_ms,
+            compaction: None,
+        };
         retained_start(&without_overlaps(0, segments.iter().map(extent)), &limits, Wall::from_unix_ms(100))
     }
 

@@ -9,10 +9,11 @@ use super::trio::DecidedPartition;
 use super::*;
 use crate::partition::deletion::DeletionReason;
 use crate::partition::replica::{BatchSelection, ReadRecords, TransactionMarker};
-use crate::partition::tiering::TieringTask;
+use crate::partition::tiering::{FollowerDisks, TieringTask};
 use common::seam::bucket::Bucket;
 use common::testing::{BucketFault, MemoryBucket};
 use common::types::ProducerIdAndEpoch;
+use futures_util::future::BoxFuture;
 use tiered::{PartitionHead, RemoteStore, TierError};
 use tokio::time::{Instant, sleep};
 
@@ -26,6 +27,17 @@ struct Node {
     life: BrokerProcess,
     replica: Arc<Replica>,
     task: TieringTask,
+    follower: Arc<KnownFollower>,
+}
+
+#[derive(Default)]
+struct KnownFollower(std::sync::OnceLock<Arc<Replica>>);
+
+impl FollowerDisks for KnownFollower {
+    fn first_offset(&self, _: common::types::TopicPartition) -> BoxFuture<'_, Offset> {
+        let read = self.0.get().map(|replica| replica.read_for_repair(-1..Offset::MAX).unwrap());
+        Box::pin(std::future::ready(read.map_or(Offset::MAX, |range| range.end)))
+    }
 }
 
 /// The leader is the only in-sync replica.
@@ -68,9 +80,11 @@ impl Node {
         let mut life = BrokerProcess::of(id, &Arc::new(FaultDisk::new(1)), &["/data"], || {});
         life.reconciler.reconcile(image, NOW);
         let replica = life.replica(TOPIC);
-        let task = TieringTask::new(replica.clone(), &store, life.table.clone(), Clock::start());
+        let follower = Arc::new(KnownFollower::default());
+        let task =
+            TieringTask::new(replica.clone(), &store, life.table.clone(), follower.clone(), Clock::start());
         tokio::spawn(async move { store.run_downloads().await });
-        Node { id, life, replica, task }
+        Node { id, life, replica, task, follower }
     }
 
     fn learn(&mut self, leader: i32, epoch: i32, settings: &str) {

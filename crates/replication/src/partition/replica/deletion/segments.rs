@@ -67,6 +67,10 @@ impl Replica {
     /// Replaces the segments by their compacted form. Returns `false` if the log has changed since. Blocks, but not
     /// under the partition's lock.
     pub(in crate::partition) fn install_compacted(&self, compacted: Compacted) -> Result<bool, LogError> {
+        if self.is_tiered() {
+            compacted.discard();
+            return Ok(false);
+        }
         let purged_end = compacted.purged_end();
         let raised = self.inner.lock().log.raise_purged_end(purged_end);
         let installed = raised.inspect_err(|_| compacted.discard()).and_then(|()| {

@@ -107,3 +107,22 @@ async fn a_repeated_copy_adds_only_the_missing_segments() {
     }
     assert_eq!((copies[1].segments[0], copies[1].end()), (copies[0].segments[0], 6));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_log_that_stays_on_disk_is_downloaded_by_every_replica() {
+    let (bucket, mut original, _) = pair().await;
+    original.produce("abcde");
+    original.back_up().await;
+    let (mut leader, mut follower) = original.restored(&bucket).await;
+    let tiered = [("remote.storage.enable", "true"), ("retention.ms", "-1"), ("local.retention.bytes", "0")];
+    let overrides = tiered.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+    let topic = config::TopicConfig::resolve(&BrokerConfig::default(), &overrides);
+    let mut settings = crate::partition::replica::ReplicaSettings::of(&topic, HOUR);
+    settings.keep_on_disk();
+    for node in [&mut follower, &mut leader] {
+        node.replica.configure(Arc::new(settings.clone()));
+        assert_eq!((node.tier().await, node.tier().await), (Ok(0), Ok(0)));
+        let requests = bucket.requests();
+        assert_eq!((node.consume().await.unwrap().as_str(), bucket.requests()), ("abcde", requests));
+    }
+}

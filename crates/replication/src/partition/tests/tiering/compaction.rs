@@ -4,6 +4,7 @@ use super::*;
 use std::collections::BTreeMap;
 use storage::batch::{batches, records};
 use storage::disk::fault::Rng;
+use storage::log::OffsetMap;
 
 const COMPACTED: &str = "cleanup.policy=compact min.cleanable.dirty.ratio=0 delete.retention.ms=0";
 
@@ -51,6 +52,26 @@ impl Node {
             }
         }
         found
+    }
+
+    /// Enough rounds in the store to remove all that can be removed.
+    async fn compact_remotely(&mut self) {
+        for _ in 0..4 {
+            self.put((9, Some(9)), None);
+            self.tier().await.unwrap();
+            self.steps(40).await;
+        }
+    }
+
+    fn compact_locally(&self) {
+        for _ in 0..3 {
+            (0..3).for_each(|_| self.put((9, Some(9)), None));
+            self.replica.sync().unwrap();
+            let (segments, rules) =
+                (self.replica.compactable(NOW).unwrap().unwrap(), self.replica.compaction_rules(NOW));
+            let compacted = segments.compact(&rules, &mut OffsetMap::new(1 << 12, 0), &mut |_| true);
+            assert!(self.replica.install_compacted(compacted.unwrap()).unwrap());
+        }
     }
 
     async fn steps(&mut self, count: usize) {
@@ -101,7 +122,7 @@ async fn every_key_keeps_its_last_value_while_rounds_are_interrupted() {
             leader.steps(1 + rng.below(4)).await;
             assert_eq!(table(&leader.entries().await), table(&written), "seed {seed}, record {nth}");
         }
-        for _ in 0..2 {
+        for _ in 0..3 {
             leader.put((9, Some(9)), None);
             leader.tier().await.unwrap();
             leader.steps(400).await;
@@ -158,4 +179,50 @@ async fn a_waiting_log_is_compacted_before_the_previous_one_again() {
     drop(other_log);
     assert!(store.compactions.try_acquire().is_err(), "the waiting log has the turn");
     assert!(tokio::time::timeout(Duration::from_secs(1), store.compactions.acquire()).await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_that_was_deleted_without_tiering_stays_deleted() {
+    let (_bucket, mut leader, _) = pair().await;
+    leader.learn(1, 0, COMPACTED);
+    (1..=3).for_each(|key| leader.put((key, Some(key)), None));
+    leader.steps(9).await;
+    leader.learn(1, 0, &format!("{COMPACTED} remote.storage.enable=false"));
+    leader.put((1, None), None);
+    leader.compact_locally();
+    assert!(leader.entries().await.iter().all(|(key, _)| *key != 1));
+    leader.learn(1, 0, COMPACTED);
+    assert_eq!(leader.tier().await, Ok(13));
+    assert_eq!(table(&leader.entries().await), BTreeMap::from([(2, 2), (3, 3), (9, 9)]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tombstone_stays_while_a_follower_has_its_value_on_disk() {
+    let (_bucket, mut leader, mut follower) = pair().await;
+    leader.learn(1, 0, COMPACTED);
+    leader.follower.0.get_or_init(|| follower.replica.clone());
+    leader.put((1, Some(1)), None);
+    leader.put((1, None), None);
+    follower.catch_up(&leader).await;
+    leader.compact_remotely().await;
+    assert_eq!(leader.entries().await, [(1, None), (9, Some(9))]);
+    follower.catch_up(&leader).await;
+    leader.compact_remotely().await;
+    assert_eq!(leader.entries().await, [(9, Some(9))]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_serves_no_deleted_value_from_an_old_head() {
+    let (_bucket, mut leader, mut follower) = pair().await;
+    leader.learn(1, 0, COMPACTED);
+    follower.learn(1, 0, COMPACTED);
+    leader.put((1, Some(1)), None);
+    leader.put((1, None), None);
+    leader.tier().await.unwrap();
+    follower.catch_up(&leader).await;
+    leader.compact_remotely().await;
+    sleep(HOUR).await;
+    assert_eq!(follower.read(0).await.err(), Some(ErrorCode::RequestTimedOut), "it waits for its task");
+    follower.catch_up(&leader).await;
+    assert_eq!(follower.entries().await, [(9, Some(9))]);
 }
