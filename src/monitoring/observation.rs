@@ -24,6 +24,7 @@ use replication::partition::replica::{Replica, TierUsage};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use storage::dirs::DirHandle;
+use tiered::RemoteStore;
 
 /// The state of a node, with its number in Kafka's metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,6 +99,7 @@ pub struct Observation {
     pub mirrors: Vec<ObservedMirror>,
     pub schema_registry: Option<RegistryStatus>,
     pub tiered_topics: BTreeMap<Arc<str>, TierUsage>,
+    pub object_store: Option<Arc<RemoteStore>>,
     pub last_backup: Option<Wall>,
     /// The running moves of the balancer, its planned ones, and their bytes to copy.
     pub balancing: (usize, usize, u64),
@@ -217,6 +219,7 @@ impl Observation {
             schema_registry: broker.and_then(|broker| broker.services.schemas.status()),
             mirrors: broker.map_or(vec![], |broker| mirror::observe(&broker.services)),
             balancing: broker.map(|broker| broker.services.balancer.lock().work_left()).unwrap_or_default(),
+            object_store: broker.and_then(|broker| broker.services.tiering.store.clone()),
             last_backup: broker.and_then(|broker| broker.services.backups.health.lock().last_complete),
             tiered_topics: broker.map(|broker| broker.services.broker.tier_usage()).unwrap_or_default(),
             waiting_clients: broker.map_or(vec![], |broker| broker.quotas.waiting()),

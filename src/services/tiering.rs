@@ -3,6 +3,7 @@
 //!
 //! All of it shares one thread, so that signing and encrypting large requests does not delay clients.
 
+use super::topics::configs;
 use super::{LocalBroker, Services, backup};
 use common::seam;
 use common::types::{BrokerId, LeaderEpoch, TopicPartition, Uuid};
@@ -180,6 +181,7 @@ async fn run_replicas(Services { broker, brokers, tiering, .. }: &Services, stor
     let disks =
         Arc::new(PeerDisks { me: broker.id, metadata: broker.metadata.clone(), brokers: brokers.clone() });
     loop {
+        store.set_rates(&configs::effective(&broker.config, &broker.metadata.image()).remote_storage);
         // The table may not have caught up with the metadata yet.
         let is_settled = broker.replicas.applied() >= broker.metadata.image().applied.index;
         running

@@ -2,9 +2,11 @@
 
 use super::Programs;
 use super::process::Process;
+use crate::measure::own_cpu;
 use anyhow::{Context, Result, ensure};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
+use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -53,8 +55,14 @@ impl Minio {
         )
     }
 
-    /// Downloads all objects of at least `range_bytes` with unsigned requests, and discards them. Returns MB/s.
-    pub fn download(address: &str, connections: usize, range_bytes: usize) -> Result<f64> {
+    pub fn upload(file: &Path, bytes_per_second: usize) -> Result<()> {
+        curl("/plain", &["-T", &file.to_string_lossy(), "--limit-rate", &bytes_per_second.to_string()])
+            .map(drop)
+    }
+
+    /// Downloads all objects of at least `range_bytes` with unsigned requests, and discards them. Returns MB/s, and
+    /// this process's CPU seconds per GB.
+    pub fn download(address: &str, connections: usize, range_bytes: usize) -> Result<(f64, f64)> {
         let mut requests = vec![];
         for object in curl("", &[])?.split("<Contents>").skip(1) {
             let field =
@@ -67,7 +75,7 @@ impl Minio {
                 )
             }));
         }
-        let (next, begun) = (AtomicUsize::new(0), Instant::now());
+        let (next, begun, cpu) = (AtomicUsize::new(0), Instant::now(), own_cpu());
         let download = || {
             let (mut socket, mut body) = (BufReader::new(TcpStream::connect(address)?), vec![0; range_bytes]);
             while let Some(request) = requests.get(next.fetch_add(1, Ordering::Relaxed)) {
@@ -82,7 +90,8 @@ impl Minio {
             let threads: Vec<_> = (0..connections).map(|_| scope.spawn(download)).collect();
             threads.into_iter().try_for_each(|thread| thread.join().expect("a download does not panic"))
         })?;
-        Ok((requests.len() * range_bytes) as f64 / 1e6 / begun.elapsed().as_secs_f64())
+        let gb = (requests.len() * range_bytes) as f64 / 1e9;
+        Ok((gb * 1e3 / begun.elapsed().as_secs_f64(), (own_cpu() - cpu).as_secs_f64() / gb))
     }
 }
 

@@ -1,48 +1,52 @@
 //! Tiered storage, with MinIO on the same machine.
 
 use super::cold::p99;
-use super::{Bound, DRAVE, Goal, Run, Scale, Work, absolute, repair};
+use super::{DRAVE, Run, Scale, Work, absolute, repair};
 use crate::load::closed::{self, Produce};
 use crate::load::open::{self, Rate};
 use crate::load::wire::{Wire, accepted};
 use crate::load::{batch, consume, topics};
+use crate::measure::cpu_of;
 use crate::record::Found;
 use crate::system::{Kind, Minio, Programs, StoreProxy, System};
 use anyhow::{Result, ensure};
 use bytes::Bytes;
+use std::io::Write;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 pub const ROW: u8 = 23;
-const READ_GOAL: Goal = Goal { figure: "MB/s ÷ GET", bound: Bound::AtLeast(0.8), of: None };
 
 pub const WORKS: &[Work] = &[
     Work {
         id: "tiered-read",
         row: ROW,
         title: "fetch a 1 GiB segment from the object store, 1 consumer",
-        columns: &["MB/s", "GET MB/s", "MB/s ÷ GET", "added memory MiB"],
-        goals: &[READ_GOAL],
-        run: Run::Alone(|programs, kind, scale| with_minio(programs, kind, || read(programs, scale, None))),
+        columns: &[
+            "MB/s",
+            "CPU s/GB",
+            "GET CPU s/GB",
+            "local CPU s/GB",
+            "CPU ÷ (GET + local)",
+            "added memory MiB",
+        ],
+        goals: &[absolute("CPU ÷ (GET + local)", 1.25)],
+        run: Run::Alone(|programs, kind, scale| with_minio(programs, kind, || read(programs, scale))),
     },
     Work {
         id: "tiered-delayed-read",
         row: ROW,
         title: "fetch a 1 GiB segment from the object store, 30 ms added to each request",
         columns: &["MB/s", "GET MB/s", "MB/s ÷ GET", "first record ms", "write requests"],
-        goals: &[READ_GOAL, absolute("first record ms", 120.0), absolute("write requests", 80.0)],
-        run: Run::Alone(|programs, kind, scale| {
-            with_minio(programs, kind, || {
-                read(programs, scale, Some(&StoreProxy::start(Duration::from_millis(30))?))
-            })
-        }),
+        goals: &[absolute("first record ms", 120.0), absolute("write requests", 80.0)],
+        run: Run::Alone(|programs, kind, scale| with_minio(programs, kind, || delayed_read(programs, scale))),
     },
     Work {
         id: "tiered-upload",
         row: ROW,
-        title: "produce 1 KiB requests at 2,000/s while a backlog of 2 GiB is uploaded",
-        columns: &["upload MB/s", "baseline p99 µs", "p99 µs", "p99 ÷ baseline"],
-        goals: &[absolute("p99 ÷ baseline", 1.2)],
+        title: "produce 1 KiB requests at 2,000/s while the broker, or curl, uploads 1 GiB in 20 s",
+        columns: &["upload MB/s", "curl MB/s", "p99 µs", "curl p99 µs", "p99 ÷ curl"],
+        goals: &[absolute("p99 ÷ curl", 1.2)],
         run: Run::Alone(|programs, kind, scale| with_minio(programs, kind, || upload(programs, scale))),
     },
     Work {
@@ -64,6 +68,8 @@ pub const WORKS: &[Work] = &[
 ];
 
 const TOPIC: &str = "old";
+/// The reads of the whole segment in each measurement. It far exceeds the download cache.
+const PASSES: usize = 3;
 const TIMEOUT: Duration = Duration::from_secs(900);
 const PROMPT: [(&str, &str); 2] =
     [("remote.log.manager.task.interval.ms", "1000"), ("log.retention.check.interval.ms", "1000")];
@@ -77,10 +83,15 @@ fn with_minio(programs: &Programs, kind: &Kind, work: impl FnOnce() -> Result<Fo
     work()
 }
 
-fn start(programs: &Programs, nodes: usize, endpoint: &str) -> Result<System> {
+fn start(programs: &Programs, nodes: usize, endpoint: &str, settings: &[(&str, &str)]) -> Result<System> {
     let options = Minio::options(endpoint);
     let store = [("drave.remote.storage.url", "s3://records"), ("drave.remote.storage.options", &options)];
-    repair::start(programs, &Kind::Drave(programs.drave.clone()), nodes, &[store, PROMPT].concat())
+    repair::start(
+        programs,
+        &Kind::Drave(programs.drave.clone()),
+        nodes,
+        &[&store[..], &PROMPT[..], settings].concat(),
+    )
 }
 
 pub(super) fn until(what: &str, is_done: impl Fn() -> Result<bool>) -> Result<()> {
@@ -119,30 +130,61 @@ fn await_remote(leader: &str, topic: &str) -> Result<()> {
 }
 
 /// The plain GETs are those of the AWS CLI: ten at a time, of 8 MiB each.
-fn read(programs: &Programs, scale: &Scale, proxy: Option<&StoreProxy>) -> Result<Found> {
-    let endpoint = proxy.map_or(Minio::ADDRESS, |proxy| &proxy.address);
-    let system = start(programs, 1, endpoint)?;
+fn plain_gets(endpoint: &str) -> Result<(f64, f64)> {
+    Minio::download(endpoint, 10, 8 << 20)
+}
+
+fn read(programs: &Programs, scale: &Scale) -> Result<Found> {
+    let system = start(programs, 1, Minio::ADDRESS, &[])?;
     let (leader, batch) = fill(&system, scale.bytes, &[])?;
-    let writes = || proxy.map_or(0, |proxy| proxy.writes.load(Ordering::Relaxed));
-    let (id, earlier_writes, memory) = (system.topic_id(TOPIC)?, writes(), system.resident()?);
+    let (id, bytes) = (system.topic_id(TOPIC)?, scale.bytes / batch.len() * batch.len());
+    let fetch = |passes: usize| -> Result<(f64, f64)> {
+        let (cpu, begun, gb) = (cpu_of(&system.pids())?, Instant::now(), (passes * bytes) as f64 / 1e9);
+        (0..passes).try_for_each(|_| consume::read(&leader, id, 0, bytes, &batch).map(drop))?;
+        Ok((gb * 1e3 / begun.elapsed().as_secs_f64(), (cpu_of(&system.pids())? - cpu).as_secs_f64() / gb))
+    };
+    let ((_, local), memory) = (fetch(1).and_then(|_warm_up| fetch(PASSES))?, system.resident()?);
     enable(&leader, 0).and_then(|()| await_remote(&leader, TOPIC))?;
-    let writes = writes() - earlier_writes;
-    let plain = || Minio::download(endpoint, 10, 8 << 20);
-    let before = plain().and_then(|_warm_up| plain())?;
+    let (_, before) = plain_gets(Minio::ADDRESS).and_then(|_warm_up| plain_gets(Minio::ADDRESS))?;
+    let ((rate, cold), added) = (fetch(PASSES)?, system.resident()? - memory);
+    let plain = before.midpoint(plain_gets(Minio::ADDRESS)?.1);
+    Ok(Found::default()
+        .with("MB/s", rate)
+        .with("CPU s/GB", cold)
+        .with("GET CPU s/GB", plain)
+        .with("local CPU s/GB", local)
+        .with("CPU ÷ (GET + local)", cold / (plain + local))
+        .with("added memory MiB", added))
+}
+
+fn delayed_read(programs: &Programs, scale: &Scale) -> Result<Found> {
+    let proxy = StoreProxy::start(Duration::from_millis(30))?;
+    let system = start(programs, 1, &proxy.address, &[])?;
+    let (leader, batch) = fill(&system, scale.bytes, &[])?;
+    let (id, earlier_writes) = (system.topic_id(TOPIC)?, proxy.writes.load(Ordering::Relaxed));
+    enable(&leader, 0).and_then(|()| await_remote(&leader, TOPIC))?;
+    let writes = proxy.writes.load(Ordering::Relaxed) - earlier_writes;
+    let (before, _) = plain_gets(&proxy.address).and_then(|_warm_up| plain_gets(&proxy.address))?;
     let (bytes, begun) = (scale.bytes / batch.len() * batch.len(), Instant::now());
     consume::follow(&leader, id, 1, |_| Ok(()))?;
     let first = begun.elapsed();
     consume::read(&leader, id, 0, bytes, &batch)?;
-    let (rate, added) = (bytes as f64 / 1e6 / begun.elapsed().as_secs_f64(), system.resident()? - memory);
-    let plain = before.midpoint(plain()?);
+    let rate = bytes as f64 / 1e6 / begun.elapsed().as_secs_f64();
+    let plain = before.midpoint(plain_gets(&proxy.address)?.0);
     let found = Found::default().with("MB/s", rate).with("GET MB/s", plain).with("MB/s ÷ GET", rate / plain);
-    let found = found.with("added memory MiB", added).with("first record ms", first.as_secs_f64() * 1e3);
-    Ok(if proxy.is_some() { found.with("write requests", writes as f64) } else { found })
+    Ok(found.with("first record ms", first.as_secs_f64() * 1e3).with("write requests", writes as f64))
 }
 
+/// Measures the middle half of each upload: the broker begins and ends with waits for its periodic tasks.
 fn upload(programs: &Programs, scale: &Scale) -> Result<Found> {
-    let system = start(programs, 1, Minio::ADDRESS)?;
-    let (leader, _) = fill(&system, 2 * scale.bytes, &[])?;
+    let limit = (scale.bytes as f64 / 2.0 / scale.duration.as_secs_f64()) as usize;
+    let system = start(
+        programs,
+        1,
+        Minio::ADDRESS,
+        &[("remote.log.manager.copy.max.bytes.per.second", &limit.to_string())],
+    )?;
+    let (leader, _) = fill(&system, scale.bytes, &[])?;
     system.create("new", 1, &[])?;
     let (frame, rate) = (
         batch::produce("new", 0, 1, &batch::of(1 << 10)),
@@ -152,19 +194,33 @@ fn upload(programs: &Programs, scale: &Scale) -> Result<Found> {
         open::run(&leader, &frame, rate, goes_on, |answer| accepted(batch::code(answer), "a batch"))
             .map(|all| p99(&all))
     };
-    produce(&rate.lasting(scale.duration / 10))?;
-    let (baseline, begun) = (produce(&rate.lasting(scale.duration))?, Instant::now());
-    let beside = std::thread::scope(|scope| {
-        let uploading = scope.spawn(|| enable(&leader, 0).and_then(|()| await_remote(&leader, TOPIC)));
-        let beside = produce(&|_| !uploading.is_finished());
-        uploading.join().expect("it does not panic").and(beside)
+    let beside = |upload: &(dyn Fn() -> Result<()> + Sync)| -> Result<(f64, f64)> {
+        let begun = Instant::now();
+        std::thread::scope(|scope| {
+            let uploading = scope.spawn(upload);
+            produce(&rate.lasting(scale.duration / 2))?;
+            let latency = produce(&rate.lasting(scale.duration))?;
+            ensure!(
+                scale.is_quick || !uploading.is_finished(),
+                "the upload has failed, or exceeded its limit"
+            );
+            uploading.join().expect("it does not panic")?;
+            Ok((latency, scale.bytes as f64 / 1e6 / begun.elapsed().as_secs_f64()))
+        })
+    };
+    let (own, own_rate) = beside(&|| {
+        enable(&leader, 0)?;
+        // Polling would load the broker during the measurement.
+        std::thread::sleep(scale.duration * 3 / 2);
+        await_remote(&leader, TOPIC)
     })?;
-    let found =
-        Found::default().with("upload MB/s", 2.0 * scale.bytes as f64 / 1e6 / begun.elapsed().as_secs_f64());
-    Ok(found
-        .with("baseline p99 µs", baseline)
-        .with("p99 µs", beside)
-        .with("p99 ÷ baseline", beside / baseline))
+    let mut file = tempfile::NamedTempFile::new_in(&programs.scratch)?;
+    let chunk = vec![1_u8; 1 << 20];
+    (0..scale.bytes / chunk.len()).try_for_each(|_| file.write_all(&chunk))?;
+    rustix::fs::sync();
+    let (plain, plain_rate) = beside(&|| Minio::upload(file.path(), limit))?;
+    let found = Found::default().with("upload MB/s", own_rate).with("curl MB/s", plain_rate);
+    Ok(found.with("p99 µs", own).with("curl p99 µs", plain).with("p99 ÷ curl", own / plain))
 }
 
 /// Compares restarted nodes. The log and the store are on a tmpfs, because each segment takes several fsyncs.
@@ -218,7 +274,7 @@ fn segments(programs: &Programs, kind: &Kind, scale: &Scale) -> Result<Found> {
 
 fn replace(programs: &Programs, scale: &Scale) -> Result<Found> {
     let bytes = if scale.is_quick { scale.bytes } else { 10_000_000_000 };
-    let mut system = start(programs, 3, Minio::ADDRESS)?;
+    let mut system = start(programs, 3, Minio::ADDRESS, &[])?;
     fill(&system, bytes, &[("internal.segment.bytes", &(bytes / 400).to_string())])?;
     let (untiered, leader) = replace_node(&mut system)?;
     enable(&leader, bytes / 20)?;

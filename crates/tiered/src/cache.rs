@@ -109,23 +109,26 @@ impl DownloadCache {
         self.capacity / 4 * 3
     }
 
-    /// The bytes to read ahead in a partition. They double with each call, up to a fair share of the cache.
-    pub fn read_ahead_bytes(&self, partition: &str) -> usize {
+    /// The bytes to read ahead in a partition. They double with each call, up to a fair share of the cache, and
+    /// of one second at the limited `rate`: reads must not queue behind much read-ahead.
+    pub fn read_ahead_bytes(&self, partition: &str, rate: Option<usize>) -> usize {
         let (now, readers) = (Instant::now(), &mut self.state.lock().readers);
         readers.retain(|_, (time, _)| now < *time + UNREAD_TIME);
-        let wanted = readers.remove(partition).map_or(FIRST_READ_AHEAD, |(_, bytes)| bytes.saturating_mul(2));
-        let bytes = wanted.min(self.read_ahead_capacity() / (readers.len() + 1));
+        let wanted =
+            readers.remove(partition).map_or(FIRST_READ_AHEAD, |(_, bytes)| FIRST_READ_AHEAD.max(2 * bytes));
+        let shared = self.read_ahead_capacity().min(rate.unwrap_or(usize::MAX));
+        let bytes = wanted.min(shared / (readers.len() + 1));
         readers.insert(partition.to_owned(), (now, bytes));
         bytes
     }
 
-    /// Whether the range is cached or on its way.
-    pub fn contains(&self, key: CacheKey) -> bool {
-        self.state
-            .lock()
-            .entries
-            .get(&key)
-            .is_some_and(|entry| !matches!(entry.content, Err(RemoteMiss::Failed)))
+    /// The range that contains this position of an object, if one is cached or on its way.
+    pub fn range_at(&self, object: ObjectId, position: u64) -> Option<CacheKey> {
+        let state = self.state.lock();
+        let mut earlier = state.entries.range((object, 0, 0)..=(object, position, u32::MAX));
+        let (&(_, at, len), _) =
+            earlier.rfind(|(_, entry)| !matches!(entry.content, Err(RemoteMiss::Failed)))?;
+        (position < at + u64::from(len)).then_some((object, at, len))
     }
 
     pub fn get(

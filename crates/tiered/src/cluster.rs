@@ -37,7 +37,7 @@ impl RemoteStore {
 
     /// The store ids of all clusters that have used this URL.
     pub async fn clusters(&self) -> Result<Vec<Uuid>, TierError> {
-        let objects = self.call(0, || self.bucket.list(CLUSTERS)).await?;
+        let objects = self.list_at(CLUSTERS).await?;
         Ok(objects.iter().filter_map(|object| kafka_uuid::decode(object.name.rsplit('/').next()?)).collect())
     }
 

@@ -116,8 +116,8 @@ impl ObjectEncoder {
         self.buffer.len()
     }
 
-    pub fn take_part(&mut self) -> Bytes {
-        let rest = self.buffer.split_off(self.buffer.len().min(PART_BYTES));
+    pub fn take_part(&mut self, max_bytes: usize) -> Bytes {
+        let rest = self.buffer.split_off(self.buffer.len().min(max_bytes));
         std::mem::replace(&mut self.buffer, rest).into()
     }
 

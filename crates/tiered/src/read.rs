@@ -10,12 +10,12 @@ use common::metrics::TopicCount;
 use common::types::Offset;
 use std::ops::Range;
 use std::sync::Arc;
-use storage::batch::batches;
+use storage::batch::{BatchHeader, batches};
 use storage::index::{AbortedTxn, collect_aborted};
 use storage::log::{TimestampedOffset, first_record};
 
 const READ_AHEAD_SEGMENTS: usize = 16;
-/// The blocks that one request reads ahead. Stores serve larger ranges more cheaply, and charge for each request.
+/// The most blocks that one request reads ahead. Larger ranges cost less CPU time, and stores charge by request.
 const RUN_BLOCKS: usize = 8;
 
 pub struct RemoteView<'a> {
@@ -111,7 +111,7 @@ impl RemoteView<'_> {
 
     fn read_ahead(&self, offsets: Range<Offset>) {
         let cache = &self.log.store.cache;
-        let window = cache.read_ahead_bytes(&self.log.prefix);
+        let window = cache.read_ahead_bytes(&self.log.prefix, self.log.store.fetch_limit.rate());
         let mut ahead = 0;
         for segment in self.head.within(offsets.clone()).iter().take(READ_AHEAD_SEGMENTS) {
             if ahead >= window {
@@ -122,21 +122,29 @@ impl RemoteView<'_> {
                 continue;
             };
             let mut blocks = blocks_from(&footer, offsets.start);
-            while let Some(block) = blocks.first().filter(|_| ahead < window) {
-                let (run, place) = run_of(&footer, block);
-                let is_whole = cache.contains(key(segment, &run))
-                    || (place == 0
-                        && 2 * Section::span(&run).1 as usize <= window
-                        && !cache.contains(key(segment, &run[..1])));
-                let (wanted, new) = if is_whole {
-                    (&run[..], &run[place..])
-                } else {
-                    (&run[place..=place], &run[place..=place])
+            while let Some(first) = blocks.first().filter(|_| ahead < window) {
+                let run = match cache.range_at(segment.id, first.section.at) {
+                    Some((_, at, len)) => blocks_within(blocks, at, len),
+                    None => self.request_run(segment, blocks, window / 2),
                 };
-                let _ = self.sections(segment, wanted, Need::Soon);
-                (ahead, blocks) = (ahead + Section::span(new).1 as usize, &blocks[new.len()..]);
+                ahead += run.iter().map(|block| block.section.len as usize).sum::<usize>();
+                blocks = &blocks[run.len().max(1)..];
             }
         }
+    }
+
+    /// Requests the first block, together with the following ones that fit and that the cache lacks.
+    fn request_run<'b>(&self, segment: &RemoteSegment, blocks: &'b [Block], max_bytes: usize) -> &'b [Block] {
+        let mut run = vec![blocks[0].section];
+        for Block { section, .. } in blocks.iter().take(RUN_BLOCKS).skip(1) {
+            let is_full = Section::span(&run).1 as usize + section.len as usize > max_bytes;
+            if is_full || self.log.store.cache.range_at(segment.id, section.at).is_some() {
+                break;
+            }
+            run.push(*section);
+        }
+        let _ = self.sections(segment, &run, Need::Soon);
+        &blocks[..run.len()]
     }
 
     fn footer(&self, segment: &RemoteSegment, need: Need) -> Result<Arc<Footer>, RemoteMiss> {
@@ -147,16 +155,14 @@ impl RemoteView<'_> {
     }
 
     fn block(&self, segment: &RemoteSegment, footer: &Footer, block: &Block) -> Result<Bytes, RemoteMiss> {
-        let (run, place) = run_of(footer, block);
-        let (sections, before) = if self.log.store.cache.contains(key(segment, &run)) {
-            (&run[..], Section::span(&run[..place]).1 as usize)
-        } else {
-            (&run[place..=place], 0)
-        };
-        let Content::Blocks(bytes) = self.sections(segment, sections, Need::Now)? else {
+        let own = block.section;
+        let (_, at, len) = self.log.store.cache.range_at(segment.id, own.at).unwrap_or(key(segment, &[own]));
+        let run: Vec<_> = blocks_within(&footer.blocks, at, len).iter().map(|block| block.section).collect();
+        let before = (own.at - at) as usize;
+        let Content::Blocks(bytes) = self.sections(segment, &run, Need::Now)? else {
             return Err(RemoteMiss::Failed);
         };
-        Ok(bytes.slice(before..before + run[place].len as usize))
+        Ok(bytes.slice(before..before + own.len as usize))
     }
 
     fn sections(
@@ -180,28 +186,28 @@ fn key(segment: &RemoteSegment, sections: &[Section]) -> CacheKey {
     (segment.id, at, len)
 }
 
-/// The blocks that are read ahead together with this one, and its place among them.
-fn run_of(footer: &Footer, block: &Block) -> (Vec<Section>, usize) {
-    let nth = footer.blocks.element_offset(block).unwrap_or_default();
-    let run = footer.blocks[nth - nth % RUN_BLOCKS..].iter().take(RUN_BLOCKS);
-    (run.map(|block| block.section).collect(), nth % RUN_BLOCKS)
+/// The blocks that begin in a range of their object.
+fn blocks_within(blocks: &[Block], at: u64, len: u32) -> &[Block] {
+    let count_before = |position: u64| blocks.partition_point(|block| block.section.at < position);
+    &blocks[count_before(at)..count_before(at + u64::from(len))]
 }
 
 fn download(log: Arc<RemoteLog>, segment: RemoteSegment, sections: Vec<Section>) -> Download {
     Box::pin(async move {
         log.counters.add(TopicCount::RemoteFetchRequests, 1);
+        let (at, len) = Section::span(&sections);
         let content = if sections == [segment.footer] {
             log.load_footer(&segment).await.map(|footer| Content::Footer(Arc::new(footer)))
         } else {
+            log.store.fetch_limit.admit(len as usize).await;
             log.store.get_sections(&log.object_name(segment.id), &sections).await.map(Content::Blocks)
         };
-        let (at, len) = Section::span(&sections);
         match content {
             Ok(_) => log.counters.add(TopicCount::RemoteFetchBytes, len.into()),
             Err(_) => log.counters.add(TopicCount::RemoteFetchErrors, 1),
         }
         // After a failed run, readers request its blocks one by one.
-        if sections.len() == 1 {
+        if sections.len() == 1 || content.is_ok() {
             log.record_download(&segment, at, content.as_ref().err().cloned());
         }
         content
@@ -214,13 +220,15 @@ fn blocks_from(footer: &Footer, offset: Offset) -> &[Block] {
 
 /// The bytes of the wanted batches of a block, and the offset after them.
 fn select(
-    block: &Bytes,
+    block: &[u8],
     offsets: Range<Offset>,
     max_bytes: usize,
 ) -> Result<Option<(Range<usize>, Offset)>, RemoteMiss> {
-    let (mut range, mut end_offset) = (0..0, None);
-    for batch in batches(block) {
-        let header = batch.map_err(|_| RemoteMiss::Failed)?.header;
+    let (mut range, mut end_offset) = (0..0_usize, None);
+    while range.end < block.len() {
+        let rest = &block[range.end..];
+        let header = BatchHeader::parse(rest).ok().filter(|header| header.size() <= rest.len());
+        let header = header.ok_or(RemoteMiss::Failed)?;
         if header.base_offset >= offsets.end || (!range.is_empty() && range.len() + header.size() > max_bytes)
         {
             break;

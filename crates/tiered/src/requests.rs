@@ -195,3 +195,96 @@ impl State {
         Some(self.last_write(path)? + WRITE_SPACING)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::deletion::ObjectDeletion;
+    use crate::store::RemoteStore;
+    use common::seam::bucket::{Bucket, PutCondition};
+    use common::testing::{BucketFault, BucketRequest, MemoryBucket};
+    use common::types::Uuid;
+    use config::BrokerConfig;
+    use futures_util::future::{join, join_all};
+    use std::sync::Arc;
+
+    fn store_with(faults: &[BucketFault], one_in: u32) -> (MemoryBucket, Arc<RemoteStore>) {
+        let bucket = MemoryBucket::default();
+        bucket.set_faults(faults, one_in);
+        let store = RemoteStore::new(Arc::new(bucket.clone()), BrokerConfig::default().remote_storage);
+        store.set_id(Uuid::max());
+        (bucket, store)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn throttling_is_reported_while_requests_wait_for_its_end() {
+        let (bucket, store) = store_with(&[BucketFault::Throttled], 1);
+        let recovery = async {
+            sleep(2 * TOLERATED).await;
+            assert!(store.outage().is_some() && bucket.requests() < 15);
+            assert_eq!(store.request_limit(), 4);
+            bucket.heal();
+        };
+        assert_eq!(join(store.put("a", "a".into(), PutCondition::IfAbsent), recovery).await.0, Ok(()));
+        join_all((0..MAX_WEIGHT).map(|_| store.get("a"))).await;
+        assert_eq!((store.outage(), store.request_limit()), (None, MAX_PARALLEL_REQUESTS));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_denied_deletion_is_reported_without_a_retry_or_a_failure() {
+        let (bucket, store) = store_with(&[BucketFault::Denied(BucketRequest::Delete)], 1);
+        assert_eq!(store.try_delete(ObjectDeletion::StoreCheck, "checks/a").await, Ok(false));
+        sleep(TOLERATED).await;
+        assert!(store.deletion_failure.lasting().is_some());
+        assert_eq!((bucket.requests(), store.outage()), (1, None));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_conditional_write_recognises_its_own_earlier_attempt() {
+        let (bucket, store) = store_with(&[BucketFault::LateWrite], 1);
+        let create = || store.put("a", "a".into(), PutCondition::IfAbsent);
+        let delivery = async {
+            sleep(2 * MemoryBucket::LATENCY).await;
+            bucket.heal();
+            bucket.deliver_late_writes();
+        };
+        assert_eq!(join(create(), delivery).await.0, Ok(()));
+        assert!(matches!(create().await, Err(TierError::Bucket(BucketError::Conflict(_)))));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn writes_of_one_name_are_spaced_only_if_the_store_requires_it() {
+        for (faults, seconds, requests) in [(vec![], 0, 5), (vec![BucketFault::OneWritePerSecond], 4, 6)] {
+            let ((bucket, store), begun) = (store_with(&faults, 1), Instant::now());
+            for _ in 0..5 {
+                store.put("a", "a".into(), PutCondition::Always).await.unwrap();
+            }
+            assert_eq!((begun.elapsed().as_secs(), bucket.requests()), (seconds, requests));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn parts_are_retried_singly() {
+        let (bucket, store) = store_with(&[], 1);
+        let mut upload = bucket.begin_upload("a").await.unwrap();
+        bucket.set_faults(&[BucketFault::Throttled], 2);
+        for part in 0..20_u8 {
+            store.put_part(upload.as_mut(), vec![part].into()).await.unwrap();
+        }
+        bucket.heal();
+        upload.complete().await.unwrap();
+        assert_eq!(bucket.objects()["a"], Vec::from_iter(0..20_u8));
+        assert!(bucket.requests_of(BucketRequest::Part) > 20);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_long_listing_survives_throttling() {
+        let (bucket, store) = store_with(&[], 1);
+        for nth in 0..2500 {
+            store.put(&format!("a/{nth}"), "ab".into(), PutCondition::Always).await.unwrap();
+        }
+        bucket.set_faults(&[BucketFault::Throttled], 2);
+        let listed = store.list_objects("a").await.unwrap();
+        assert_eq!(listed.iter().map(|object| object.size).sum::<u64>(), 5000);
+    }
+}

@@ -5,6 +5,7 @@ use crate::cache::{DownloadCache, Downloads};
 use crate::encoding::decode;
 use crate::error::{TierError, TierFailure};
 use crate::object::{SCAN_BUFFER_BYTES, Section, UPLOAD_BUFFER_BYTES};
+use crate::rate_limit::TransferLimit;
 use crate::requests::{MAX_PARALLEL_REQUESTS, Requests, Retries};
 use crate::{backups, buckets};
 use bytes::Bytes;
@@ -20,8 +21,9 @@ use std::sync::{Arc, OnceLock};
 use storage::kafka_uuid;
 use tokio::sync::Semaphore;
 
-/// The timeout of a listing allows for this size.
+/// A directory is listed as one page, whose timeout allows for this size.
 const LISTING_BYTES: usize = 64 << 20;
+const LISTING_PAGE_BYTES: usize = 4 << 20;
 /// The share of the upload half that is reserved for scans.
 const SCAN_DIVISOR: usize = 6;
 /// The downloads after which a missing or corrupt section counts as lost.
@@ -39,6 +41,8 @@ pub struct RemoteStore {
     /// A permit for each scan buffer. A task that needs both takes the upload buffer first.
     pub(crate) scans: Arc<Semaphore>,
     pub(crate) requests: Arc<Requests>,
+    pub copy_limit: TransferLimit,
+    pub fetch_limit: TransferLimit,
     /// A store that refuses deletions still serves all other purposes.
     pub deletion_failure: TierFailure,
     /// The last [check](RemoteStore::check) has passed. Otherwise the objects of partitions are only read.
@@ -80,10 +84,18 @@ impl RemoteStore {
             uploads: Semaphore::new(uploads.clamp(1, MAX_PARALLEL_REQUESTS / 2)),
             scans: Arc::new(Semaphore::new(scans)),
             requests: Arc::default(),
+            copy_limit: TransferLimit::new(settings.copy_bytes_per_second),
+            fetch_limit: TransferLimit::new(settings.fetch_bytes_per_second),
             deletion_failure: TierFailure::default(),
             is_writable: AtomicBool::new(false),
             settings,
         }
+    }
+
+    /// Applies the dynamic settings, also to running transfers.
+    pub fn set_rates(&self, settings: &RemoteStorageSettings) {
+        self.copy_limit.set_rate(settings.copy_bytes_per_second);
+        self.fetch_limit.set_rate(settings.fetch_bytes_per_second);
     }
 
     /// Only the first call has an effect.
@@ -242,12 +254,30 @@ impl RemoteStore {
     }
 
     pub(crate) async fn list_objects(&self, prefix: &str) -> Result<Vec<ListedObject>, TierError> {
-        let path = self.path(prefix)?;
-        let objects = self.call(LISTING_BYTES, || self.bucket.list(&path)).await?;
+        let objects = self.list_at(&self.path(prefix)?).await?;
         let relative = |object: ListedObject| {
             Some(ListedObject { name: object.name.split_once('/')?.1.to_owned(), ..object })
         };
         Ok(objects.into_iter().filter_map(relative).collect())
+    }
+
+    pub(crate) async fn list_at(&self, path: &str) -> Result<Vec<ListedObject>, TierError> {
+        let is_directory = self.settings.url.as_ref().is_some_and(|url| url.starts_with("file:"));
+        let bytes = if is_directory { LISTING_BYTES } else { LISTING_PAGE_BYTES };
+        let (mut objects, mut next) = (vec![], None::<String>);
+        loop {
+            let page = self.call(bytes, || self.bucket.list(path, next.clone())).await?;
+            objects.extend(page.objects);
+            match page.next {
+                None => return Ok(objects),
+                token if token == next => {
+                    return Err(
+                        BucketError::Failed("the object store repeats a page of a listing".into()).into()
+                    );
+                }
+                token => next = token,
+            }
+        }
     }
 }
 

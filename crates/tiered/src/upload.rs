@@ -17,6 +17,11 @@ use storage::log::{LogReader, ReadError, StoredRange, marker_of};
 use storage::producers::Producers;
 use tokio::sync::SemaphorePermit;
 
+/// A part is sent at full speed, so under a rate limit it has the smallest size that stores accept.
+const LIMITED_PART_BYTES: usize = 5 << 20;
+/// Under a rate limit, an upload pauses after reading at least this much.
+const LIMITED_STEP_BYTES: usize = 256 << 10;
+
 /// Fails once the upload is no longer wanted.
 pub(crate) type Guard<'a> = &'a (dyn Fn() -> Result<(), TierError> + Sync);
 
@@ -26,6 +31,9 @@ pub(crate) struct NewObject<'a> {
     id: ObjectId,
     pub encoder: ObjectEncoder,
     multipart: Option<Box<dyn MultipartUpload>>,
+    part_bytes: usize,
+    /// The buffered bytes that have passed the rate limit.
+    admitted: usize,
     _buffer: Option<SemaphorePermit<'a>>,
 }
 
@@ -42,12 +50,31 @@ impl<'a> NewObject<'a> {
         let _buffer = log.store.uploads.acquire().await.ok();
         log.counters.add(TopicCount::RemoteCopyRequests, 1);
         let id = ObjectId { start, epoch, random: random() };
-        NewObject { log, id, encoder: ObjectEncoder::default(), multipart: None, _buffer }
+        let part_bytes = if log.store.copy_limit.rate().is_some() { LIMITED_PART_BYTES } else { PART_BYTES };
+        NewObject {
+            log,
+            id,
+            encoder: ObjectEncoder::default(),
+            multipart: None,
+            part_bytes,
+            admitted: 0,
+            _buffer,
+        }
     }
 
+    /// The size up to which the buffer is filled before the next [`NewObject::send_full_parts`].
+    fn next_fill(&self) -> usize {
+        match self.log.store.copy_limit.rate() {
+            Some(_) => self.part_bytes.min(self.admitted + LIMITED_STEP_BYTES),
+            None => self.part_bytes,
+        }
+    }
+
+    /// Also waits for the rate limit.
     pub async fn send_full_parts(&mut self) -> Result<(), TierError> {
         let store = &self.log.store;
-        while self.encoder.buffered() > PART_BYTES {
+        store.copy_limit.admit(self.encoder.buffered() - self.admitted).await;
+        while self.encoder.buffered() > self.part_bytes {
             let multipart = match &mut self.multipart {
                 Some(multipart) => multipart,
                 none => {
@@ -55,8 +82,9 @@ impl<'a> NewObject<'a> {
                     none.insert(store.call(0, || store.bucket.begin_upload(&path)).await?)
                 }
             };
-            store.put_part(multipart.as_mut(), self.encoder.take_part()).await?;
+            store.put_part(multipart.as_mut(), self.encoder.take_part(self.part_bytes)).await?;
         }
+        self.admitted = self.encoder.buffered();
         Ok(())
     }
 
@@ -76,7 +104,7 @@ impl<'a> NewObject<'a> {
     async fn complete(&mut self, end: ObjectEnd) -> Result<RemoteSegment, TierError> {
         let segment = self.encoder.finish(self.id, end.offset, end.aborted, end.producers, Clock::wall());
         self.send_full_parts().await?;
-        let (store, rest) = (&self.log.store, self.encoder.take_part());
+        let (store, rest) = (&self.log.store, self.encoder.take_part(self.part_bytes));
         match &mut self.multipart {
             Some(multipart) => {
                 store.put_part(multipart.as_mut(), rest).await?;
@@ -90,7 +118,11 @@ impl<'a> NewObject<'a> {
 }
 
 impl RemoteStore {
-    async fn put_part(&self, upload: &mut dyn MultipartUpload, part: Bytes) -> Result<(), TierError> {
+    pub(crate) async fn put_part(
+        &self,
+        upload: &mut dyn MultipartUpload,
+        part: Bytes,
+    ) -> Result<(), TierError> {
         let mut retries = Retries::default();
         while let Err(error) = self.requests.attempt(part.len(), upload.put_part(part.clone())).await {
             retries.after(error).await?;
@@ -116,9 +148,13 @@ struct Source {
 }
 
 impl Source {
-    /// Encodes a full part, or all remaining batches. Blocks.
-    fn fill(mut self, mut encoder: ObjectEncoder) -> Result<(Source, ObjectEncoder), ReadError> {
-        while !self.unread.is_empty() && encoder.buffered() <= PART_BYTES {
+    /// Encodes batches until none remain, or the buffer exceeds `bytes`. Blocks.
+    fn fill(
+        mut self,
+        mut encoder: ObjectEncoder,
+        bytes: usize,
+    ) -> Result<(Source, ObjectEncoder), ReadError> {
+        while !self.unread.is_empty() && encoder.buffered() <= bytes {
             let StoredRange { end, batches } = self.log.read_stored(self.unread.clone())?;
             for batch in batches.ok_or_else(|| ReadError::Damaged("it awaits its repair".into()))? {
                 if let Some(producers) =
@@ -140,8 +176,8 @@ impl Source {
     async fn send(mut self, object: &mut NewObject<'_>, guard: Guard<'_>) -> Result<ObjectEnd, TierError> {
         let Range { start, end } = self.unread;
         while !self.unread.is_empty() {
-            let encoder = std::mem::take(&mut object.encoder);
-            let filled = seam::background(move || self.fill(encoder)).await;
+            let (encoder, bytes) = (std::mem::take(&mut object.encoder), object.next_fill());
+            let filled = seam::background(move || self.fill(encoder, bytes)).await;
             guard()?;
             (self, object.encoder) = filled.map_err(local)?.map_err(local)?;
             object.send_full_parts().await?;

@@ -2,13 +2,13 @@
 
 use super::logs::by_reason;
 use super::topics::{TOPIC, each, traffic};
-use super::{Metric, counter, gauge};
+use super::{Kind, Metric, counter, gauge, row};
 use crate::monitoring::names::MetricName;
 use crate::monitoring::observation::Observation;
 use crate::monitoring::page::Samples;
 use common::metrics::TopicCount;
 use replication::partition::replica::TierUsage;
-use tiered::ObjectDeletion;
+use tiered::{ObjectDeletion, StoreRetry};
 
 fn usage(at: &Observation, out: &mut Samples<'_>, value: fn(&TierUsage) -> u64) {
     out.gauge(&[], at.tiered_topics.values().map(value).sum::<u64>());
@@ -79,4 +79,31 @@ pub(super) const METRICS: &[Metric] = &[
         |_, out| by_reason(out, ObjectDeletion::counts()),
     )
     .by(&["reason"]),
+    counter(
+        MetricName::Plain("drave_object_store_retries_total"),
+        "Repeated requests to the object store.",
+        |_, out| by_reason(out, StoreRetry::counts()),
+    )
+    .by(&["reason"]),
+    gauge(
+        MetricName::Plain("drave_object_store_request_limit"),
+        "Requests that may run at once. Below 64 while the object store throttles.",
+        |at, out| {
+            if let Some(store) = &at.object_store {
+                out.gauge(&[], store.request_limit());
+            }
+        },
+    ),
+    row(
+        MetricName::Plain("drave_object_store_rate_limited_seconds_total"),
+        Kind::Counter,
+        "Time during which uploads (copy) or downloads (fetch) have waited for their rate limit.",
+        |at, out| {
+            if let Some(store) = &at.object_store {
+                out.gauge(&["copy"], store.copy_limit.waited().as_secs_f64());
+                out.gauge(&["fetch"], store.fetch_limit.waited().as_secs_f64());
+            }
+        },
+    )
+    .by(&["direction"]),
 ];

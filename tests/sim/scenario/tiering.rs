@@ -29,7 +29,7 @@ const FAULTS: [(&[BucketFault], u32); 5] = [
     (&[Rejected], 1),
     (&[Stalled], 50),
     (&[LostResponse, LateWrite], 3),
-    (&[Rejected, FlippedBit, Truncated, Hidden, Stale], 3),
+    (&[Rejected, Throttled, FlippedBit, Truncated, Hidden, Stale], 3),
 ];
 
 pub fn run(seed: u64) -> Outcome {

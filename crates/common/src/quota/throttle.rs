@@ -8,8 +8,8 @@ use storage::sync::Mutex;
 
 /// Traffic that never waits must not block waiting traffic for hours.
 const LIMITS: BucketLimits = BucketLimits { burst: 1.0, max_debt: 10.0 };
-/// A longer burst at the start of a move would delay producers.
-const BALANCER_LIMITS: BucketLimits = BucketLimits { burst: 0.1, ..LIMITS };
+/// A longer burst at the start of a move or an upload would delay producers.
+const SMOOTH_LIMITS: BucketLimits = BucketLimits { burst: 0.1, ..LIMITS };
 
 /// The throttles of this broker as leader and as follower.
 #[derive(Debug)]
@@ -26,8 +26,7 @@ pub struct Throttle(Mutex<TokenBucket>);
 
 impl Default for Throttles {
     fn default() -> Throttles {
-        let balancer = Throttle(Mutex::new(TokenBucket::new(BALANCER_LIMITS, None, Mono::default())));
-        Throttles { leader: Throttle::default(), follower: Throttle::default(), balancer }
+        Throttles { leader: Throttle::default(), follower: Throttle::default(), balancer: Throttle::smooth() }
     }
 }
 
@@ -39,6 +38,16 @@ impl Default for Throttle {
 }
 
 impl Throttle {
+    /// No limit yet, and only short bursts once there is one.
+    pub fn smooth() -> Throttle {
+        Throttle(Mutex::new(TokenBucket::new(SMOOTH_LIMITS, None, Mono::default())))
+    }
+
+    /// Bytes per second. `None` for no limit.
+    pub fn rate(&self) -> Option<f64> {
+        self.0.lock().rate()
+    }
+
     /// Sets the rate in bytes per second. `i64::MAX` means no limit, as in Kafka.
     pub fn set_rate(&self, rate: i64, now: Mono) {
         let rate = (rate < i64::MAX).then(|| rate.max(0) as f64);

@@ -36,6 +36,13 @@ pub struct ListedObject {
     pub modified: Wall,
 }
 
+#[derive(Debug)]
+pub struct ListingPage {
+    pub objects: Vec<ListedObject>,
+    /// The token of the next page, unless this is the last one.
+    pub next: Option<String>,
+}
+
 /// Identifies one content of an object. GCS compares generations, and other stores ETags.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ObjectVersion {
@@ -67,8 +74,8 @@ pub trait Bucket: Send + Sync {
     async fn size(&self, name: &str) -> BucketResult<u64>;
     async fn put(&self, name: &str, bytes: Bytes, condition: PutCondition) -> BucketResult<()>;
     async fn begin_upload(&self, name: &str) -> BucketResult<Box<dyn MultipartUpload>>;
-    /// The objects whose names begin with `prefix` and a slash, in any order.
-    async fn list(&self, prefix: &str) -> BucketResult<Vec<ListedObject>>;
+    /// The objects whose names begin with `prefix` and a slash, in any order. The first `page` is `None`.
+    async fn list(&self, prefix: &str, page: Option<String>) -> BucketResult<ListingPage>;
     /// Copies an object that never changes to a new name, within the store. Returns when the copy is complete.
     async fn copy(&self, from: &str, to: &str) -> BucketResult<()>;
     async fn delete(&self, name: &str) -> BucketResult<()>;

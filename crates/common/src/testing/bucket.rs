@@ -2,7 +2,8 @@
 
 use crate::seam::Clock;
 use crate::seam::bucket::{
-    Bucket, BucketError, BucketResult, ListedObject, MultipartUpload, ObjectVersion, PutCondition,
+    Bucket, BucketError, BucketResult, ListedObject, ListingPage, MultipartUpload, ObjectVersion,
+    PutCondition,
 };
 use crate::types::Wall;
 use async_trait::async_trait;
@@ -53,6 +54,8 @@ pub enum BucketRequest {
     List,
     Delete,
 }
+
+const PAGE_OBJECTS: usize = 1000;
 
 type Object = (Bytes, ObjectVersion);
 
@@ -220,11 +223,14 @@ impl Bucket for MemoryBucket {
         Ok(Box::new(Upload { bucket: self.clone(), name: name.into(), parts: vec![] }))
     }
 
-    async fn list(&self, prefix: &str) -> BucketResult<Vec<ListedObject>> {
+    async fn list(&self, prefix: &str, page: Option<String>) -> BucketResult<ListingPage> {
         let (fault, prefix) = (self.request(BucketRequest::List).await?, format!("{prefix}/"));
         let state = self.0.lock();
-        let found = state.objects.range(prefix.clone()..).take_while(|(name, _)| name.starts_with(&prefix));
+        let first = page.unwrap_or_else(|| prefix.clone());
+        let mut found = state.objects.range(first..).take_while(|(name, _)| name.starts_with(&prefix));
         let mut listed: Vec<_> = found
+            .by_ref()
+            .take(PAGE_OBJECTS)
             .map(|(name, (bytes, _))| ListedObject {
                 name: name.clone(),
                 size: bytes.len() as u64,
@@ -234,7 +240,8 @@ impl Bucket for MemoryBucket {
         if fault == Some(BucketFault::Truncated) {
             listed.truncate(listed.len() / 2);
         }
-        Ok(listed)
+        let next = found.next().map(|(name, _)| name.clone());
+        Ok(ListingPage { objects: listed, next })
     }
 
     async fn copy(&self, from: &str, to: &str) -> BucketResult<()> {

@@ -74,17 +74,9 @@ pub(super) const KEYS: &[Key] = &[
     long("remote.log.index.file.cache.total.size.bytes").default("1073741824").at_least(1).cluster_wide(),
     long("remote.log.index.file.cache.ttl.ms").default("900000").at_least(-1).internal(),
     int("remote.log.manager.copier.thread.pool.size").default("10").at_least(1).cluster_wide(),
-    long("remote.log.manager.copy.max.bytes.per.second")
-        .default("9223372036854775807")
-        .at_least(1)
-        .cluster_wide(),
     int("remote.log.manager.copy.quota.window.num").default("11").at_least(1),
     int("remote.log.manager.copy.quota.window.size.seconds").default("1").at_least(1),
     int("remote.log.manager.expiration.thread.pool.size").default("10").at_least(1).cluster_wide(),
-    long("remote.log.manager.fetch.max.bytes.per.second")
-        .default("9223372036854775807")
-        .at_least(1)
-        .cluster_wide(),
     int("remote.log.manager.fetch.quota.window.num").default("11").at_least(1),
     int("remote.log.manager.fetch.quota.window.size.seconds").default("1").at_least(1),
     int("remote.log.manager.follower.thread.pool.size").default("2").at_least(1).cluster_wide(),

@@ -20,6 +20,16 @@ settings! {
         buffer_bytes: usize = long("drave.remote.storage.buffer.bytes").default("134217728").at_least(50_331_648),
         /// How long a deleted segment remains in the object store.
         delete_delay: Duration = long("drave.remote.storage.delete.delay.ms").default("3600000").at_least(0),
+        /// The rate at which each broker may upload records to the object store.
+        copy_bytes_per_second: i64 = long("remote.log.manager.copy.max.bytes.per.second")
+            .default("9223372036854775807")
+            .at_least(1)
+            .cluster_wide(),
+        /// The rate at which each broker may download records from the object store for clients.
+        fetch_bytes_per_second: i64 = long("remote.log.manager.fetch.max.bytes.per.second")
+            .default("9223372036854775807")
+            .at_least(1)
+            .cluster_wide(),
         /// How often each tiered partition checks for segments to upload or delete.
         task_interval: Duration = long("remote.log.manager.task.interval.ms").default("30000").at_least(1),
         /// Whether new topics are created with remote.storage.enable=true unless they set it, so that backups include

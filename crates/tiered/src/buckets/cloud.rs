@@ -4,11 +4,12 @@ use super::connector::CopyPending;
 use async_trait::async_trait;
 use bytes::Bytes;
 use common::seam::bucket::{
-    Bucket, BucketError, BucketResult, ListedObject, MultipartUpload, ObjectVersion, PutCondition,
+    Bucket, BucketError, BucketResult, ListedObject, ListingPage, MultipartUpload, ObjectVersion,
+    PutCondition,
 };
 use common::types::Wall;
-use futures_util::TryStreamExt;
 use object_store::client::{HttpError, HttpErrorKind};
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
 use object_store::{Error, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, RetryError, UpdateVersion};
@@ -22,9 +23,9 @@ const COPY_POLL_INTERVAL: Duration = Duration::from_millis(500);
 const TRANSIENT_CODES: [&str; 5] =
     ["InternalError", "ServiceUnavailable", "RequestTimeout", "ExpiredToken", "TokenRefreshRequired"];
 
-pub(super) trait CloudStore: ObjectStore + MultipartStore {}
+pub(super) trait CloudStore: ObjectStore + MultipartStore + PaginatedListStore {}
 
-impl<T: ObjectStore + MultipartStore> CloudStore for T {}
+impl<T: ObjectStore + MultipartStore + PaginatedListStore> CloudStore for T {}
 
 pub(super) struct CloudBucket {
     pub store: Arc<dyn CloudStore>,
@@ -85,18 +86,18 @@ impl Bucket for CloudBucket {
         Ok(Box::new(CloudUpload { store: self.store.clone(), path, id, parts: vec![] }))
     }
 
-    async fn list(&self, prefix: &str) -> BucketResult<Vec<ListedObject>> {
+    async fn list(&self, prefix: &str, page: Option<String>) -> BucketResult<ListingPage> {
         let relative = |found: ObjectMeta| {
             let name: Path = found.location.prefix_match(&self.prefix).into_iter().flatten().collect();
             let modified = Wall::from_unix_ms(found.last_modified.timestamp_millis());
             ListedObject { name: name.into(), size: found.size, modified }
         };
-        self.store
-            .list(Some(&self.path(prefix)))
-            .map_ok(relative)
-            .map_err(convert_for_bucket)
-            .try_collect::<Vec<ListedObject>>()
-            .await
+        let prefix = format!("{}/", self.path(prefix));
+        let options = PaginatedListOptions { page_token: page, ..PaginatedListOptions::default() };
+        let found = self.store.list_paginated(Some(&prefix), options).await.map_err(convert_for_bucket)?;
+        // Azure ends with an empty token.
+        let next = found.page_token.filter(|token| !token.is_empty());
+        Ok(ListingPage { objects: found.result.objects.into_iter().map(relative).collect(), next })
     }
 
     async fn copy(&self, from: &str, to: &str) -> BucketResult<()> {

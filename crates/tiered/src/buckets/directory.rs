@@ -6,7 +6,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use common::seam;
 use common::seam::bucket::{
-    Bucket, BucketError, BucketResult, ListedObject, MultipartUpload, ObjectVersion, PutCondition,
+    Bucket, BucketError, BucketResult, ListedObject, ListingPage, MultipartUpload, ObjectVersion,
+    PutCondition,
 };
 use common::types::Wall;
 use std::collections::BTreeSet;
@@ -129,9 +130,9 @@ impl Bucket for DirectoryBucket {
         Ok(Box::new(self.create(name).await?))
     }
 
-    async fn list(&self, prefix: &str) -> BucketResult<Vec<ListedObject>> {
+    async fn list(&self, prefix: &str, _page: Option<String>) -> BucketResult<ListingPage> {
         let owned = prefix.to_owned();
-        self.run(prefix, move |path| list(path, &owned)).await
+        Ok(ListingPage { objects: self.run(prefix, move |path| list(path, &owned)).await?, next: None })
     }
 
     async fn copy(&self, from: &str, to: &str) -> BucketResult<()> {
@@ -267,7 +268,9 @@ mod tests {
             assert_eq!(winners, stored[1..]);
             condition = PutCondition::IfUnchanged(version);
         }
-        assert!(bucket.list("a").await.unwrap().iter().all(|object| !object.name.ends_with(".tmp")));
+        assert!(
+            bucket.list("a", None).await.unwrap().objects.iter().all(|object| !object.name.ends_with(".tmp"))
+        );
     }
 
     #[tokio::test]
@@ -280,7 +283,7 @@ mod tests {
         }
         let bucket = DirectoryBucket::new(dir.path().into());
         bucket.put("a/head", "abc".into(), PutCondition::Always).await.unwrap();
-        let listed = bucket.list("a").await.unwrap();
+        let listed = bucket.list("a", None).await.unwrap().objects;
         let found: BTreeSet<_> = listed.iter().map(|object| (object.name.as_str(), object.size)).collect();
         assert_eq!(found, BTreeSet::from([("a/head", 3), ("a/head.2.tmp", 0), ("a/old", 0)]));
     }

@@ -3,6 +3,7 @@
 mod cloud;
 mod connector;
 mod directory;
+mod signing;
 
 use crate::error::TierError;
 use cloud::{CloudBucket, CloudStore};
@@ -15,6 +16,7 @@ use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::path::Path;
 use object_store::{ClientConfigKey, RetryConfig};
+use signing::YieldingCrypto;
 use std::fmt::Display;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -34,8 +36,8 @@ pub(crate) fn open(url: &str, settings: &RemoteStorageSettings) -> Result<Arc<dy
     }
     // The three builders have the same methods, but no common trait.
     macro_rules! build {
-        ($builder:ty) => {{
-            let builder = <$builder>::from_env()
+        ($builder:expr) => {{
+            let builder = $builder
                 .with_url(url.as_str())
                 .with_http_connector(StoreConnector { allows_metadata: settings.uses_instance_credentials })
                 // `RemoteStore` retries. The library would report the success of a conditional write as a conflict.
@@ -46,9 +48,9 @@ pub(crate) fn open(url: &str, settings: &RemoteStorageSettings) -> Result<Arc<dy
         }};
     }
     let store: Arc<dyn CloudStore> = match url.scheme() {
-        "s3" => build!(AmazonS3Builder),
-        "gs" => build!(GoogleCloudStorageBuilder),
-        "az" => build!(MicrosoftAzureBuilder),
+        "s3" => build!(AmazonS3Builder::from_env().with_crypto_provider(Arc::new(YieldingCrypto))),
+        "gs" => build!(GoogleCloudStorageBuilder::from_env()),
+        "az" => build!(MicrosoftAzureBuilder::from_env()),
         "file" if settings.options.is_some() => {
             return Err(invalid("options", "a directory takes no options"));
         }

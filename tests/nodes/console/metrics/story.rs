@@ -74,6 +74,8 @@ const UNCHANGED: &[&str] = &[
     "drave_scrub_last_pass_timestamp_seconds",
     // Need an object store: see `metrics::tiering`.
     "drave_object_deletions_total",
+    "drave_object_store_request_limit",
+    "drave_object_store_rate_limited_seconds_total",
     "drave_backup_last_complete_timestamp_seconds",
     "kafka_server_brokertopicmetrics_remotecopyrequests_total",
     "kafka_server_brokertopicmetrics_remotecopyerrors_total",
@@ -85,6 +87,8 @@ const UNCHANGED: &[&str] = &[
     "kafka_server_brokertopicmetrics_remotecopylagbytes",
     "kafka_server_brokertopicmetrics_remotecopylagsegments",
     "kafka_server_brokertopicmetrics_remotelogsizebytes",
+    // Needs an object store with transient failures.
+    "drave_object_store_retries_total",
     // Needs an object store that lists objects, but refuses to delete them.
     "kafka_server_brokertopicmetrics_remotedeleteerrors_total",
     // Need a topic with `drave.queue.groups`: see `full_queue`.

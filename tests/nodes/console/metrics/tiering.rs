@@ -16,6 +16,7 @@ fn metrics_show_uploads_an_outage_downloads_and_deletions() {
         node.set("drave.remote.storage.url", &format!("file://{}", dir.path().display()));
         node.set("drave.remote.storage.delete.delay.ms", "0");
         node.set("remote.log.manager.task.interval.ms", "200");
+        node.set("remote.log.manager.copy.max.bytes.per.second", "200");
         node.set("log.retention.check.interval.ms", "1000");
     }
     monitored.cluster.begin();
@@ -28,6 +29,8 @@ fn metrics_show_uploads_an_outage_downloads_and_deletions() {
     place(&user.address, "t", &[1], &settings);
     user.run("drave", &["produce", "t"], "a\n").ok();
     await_positive(&["copyrequests_total", "copybytes_total", "logsizebytes"]);
+    monitored.until(r#"drave_object_store_rate_limited_seconds_total{direction="copy"}"#, |time| time > 0.0);
+    monitored.until("drave_object_store_request_limit", |limit| limit > 0.0);
     wait_until("the record leaves the disk", || {
         user.drave("disk --output json").out.contains(r#""size_bytes":0"#)
     });
