@@ -5,6 +5,7 @@ use super::configs::requester;
 use super::context::{Context, Node};
 use crate::services::backup::steps::BackupStep;
 use crate::services::leaders::leader_calls::{from_json, to_json};
+use crate::services::tiering::backup_broker;
 use bytes::Bytes;
 use common::types::ErrorCode;
 use metadata::change::Operation;
@@ -30,6 +31,11 @@ pub(super) async fn serve(cx: Context<Node>, tag: i32, field: &[u8]) -> Result<B
                 Some(_) => jobs.start(operation, requester(&cx))?,
                 None => ended("backups require an object store: set drave.remote.storage.url on all nodes"),
             }
+        }
+        BackupRequest::FindBroker => {
+            cx.authorize(Operation::Alter, Resource::Cluster)?;
+            let broker = backup_broker(&services.broker.metadata.image()).map(|id| id.0);
+            BackupReport { is_done: true, broker, ..BackupReport::default() }
         }
         // The restored ACLs may take the permission from the user who has started the job.
         BackupRequest::Poll { job } => jobs

@@ -118,7 +118,7 @@ pub fn spawn(
         seam::spawn(balancer::move_between_directories(services.clone(), dirs.clone())),
         // Other clusters, and the object store.
         seam::spawn(mirror::run(services.clone())),
-        seam::spawn(tiering::run(services.clone())),
+        seam::spawn(tiering::run(services.clone(), incarnation)),
         // The schema registry.
         seam::spawn(services.schemas.clone().follow()),
         // Queues and share groups.
@@ -151,6 +151,7 @@ impl BrokerTasks {
             join_all(self.cancellable).await;
             // No role change can start another one now.
             self.services.cancel_leader_tasks();
+            tiering::release_lease(&self.services).await;
             join_all(self.graceful).await;
         };
         timeout(STOP_TIMEOUT, stopped).await

@@ -3,6 +3,10 @@
 //!
 //! All of it shares one thread, so that signing and encrypting large requests does not delay clients.
 
+mod ownership;
+
+pub use ownership::{backup_broker, release_lease};
+
 use super::topics::configs;
 use super::{LocalBroker, Services, backup};
 use common::seam;
@@ -10,37 +14,37 @@ use common::types::{BrokerId, LeaderEpoch, TopicPartition, Uuid};
 use config::may_have_remote_segments;
 use futures_util::future::join5;
 use metadata::MetadataImage;
-use metadata::controller::RenewStoreToken;
-use metadata::features::has_format_4;
 use replication::partition::replica::{Replica, TierUsage};
 use replication::partition::tiering::{PeerDisks, TieringTask};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use storage::kafka_uuid;
 use storage::sync::Mutex;
 use tiered::{Downloads, RemoteStore, TierError, TierFailure};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of task intervals between two looks for the deletions that a restart has interrupted.
 const DELETION_INTERVALS: u32 = 10;
-/// The number of task intervals after which a snapshot of a running broker has an outdated token.
-const RENEWAL_INTERVALS: u32 = 10;
-/// The number of partitions by which a broker recognises its store.
-const SAMPLED_PARTITIONS: usize = 10;
 
 #[derive(Default)]
 pub struct Tiering {
     pub store: Option<Arc<RemoteStore>>,
-    pub check_failure: TierFailure,
+    /// Of this process. Set before any task runs.
+    incarnation: OnceLock<Uuid>,
+    check_failure: TierFailure,
+    announcement_failure: TierFailure,
+    /// This broker has access to the store, and another one has not.
+    pub sharing_failure: TierFailure,
     pub deletion_failure: TierFailure,
     /// Topics that were deleted for good, and are not yet marked in the store.
     deleted: Mutex<BTreeSet<Uuid>>,
     has_deletions: Notify,
     has_changes: Notify,
+    has_lease_news: Notify,
+    pub(super) was_taken_over: Notify,
 }
 
 impl Tiering {
@@ -50,6 +54,11 @@ impl Tiering {
 
     pub fn downloads(&self) -> Option<Downloads> {
         self.store.as_ref().map(|store| store.downloads())
+    }
+
+    /// The reason why this broker cannot write to the store, unless it may still be transient.
+    pub fn store_failure(&self) -> Option<TierError> {
+        self.check_failure.lasting().or_else(|| self.announcement_failure.lasting()).map(|(error, _)| error)
     }
 
     /// Roles or topic settings have changed.
@@ -85,13 +94,14 @@ impl LocalBroker {
     }
 }
 
-pub async fn run(services: Arc<Services>) {
+pub async fn run(services: Arc<Services>, incarnation: Uuid) {
     let Some(store) = services.tiering.store.clone() else { return };
+    services.tiering.incarnation.get_or_init(|| incarnation);
     let all = async move {
         let (services, store) = (&*services, &store);
         join5(
             store.run_downloads(),
-            check_store(services, store),
+            ownership::run(services, store),
             run_replicas(services, store),
             delete_topics(services, store),
             backup::run(services, store),
@@ -108,70 +118,6 @@ fn alive_brokers(image: &MetadataImage) -> Vec<BrokerId> {
 /// The broker that works for the whole cluster. For a moment, two may believe that they are it.
 pub(super) fn lowest_broker(image: &MetadataImage) -> Option<BrokerId> {
     alive_brokers(image).into_iter().min()
-}
-
-async fn next_token(broker: &LocalBroker, stored: Option<Uuid>) -> Result<Option<Uuid>, TierError> {
-    broker.metadata.submit(RenewStoreToken { broker: broker.id, stored }).await.map_err(TierError::Controller)
-}
-
-async fn register(broker: &LocalBroker, store: &RemoteStore) -> Result<(), TierError> {
-    if broker.metadata.image().store_id().is_none() {
-        next_token(broker, None).await?;
-    }
-    store.set_id(broker.metadata.image().store_id().ok_or(TierError::Unchecked)?);
-    let mut replicas = broker.tiered_replicas();
-    replicas.retain(|replica| replica.local_log_start() > replica.published_offsets().log_start);
-    let sample: Vec<_> = replicas.iter().take(SAMPLED_PARTITIONS).map(|replica| replica.id()).collect();
-    store.check_has_any(&sample).await?;
-    store.renew_token(broker.id, |stored| next_token(broker, stored)).await?;
-    store.register(broker.id).await
-}
-
-async fn check_store(services: &Services, store: &RemoteStore) {
-    let Services { broker, tiering, .. } = services;
-    broker.replicas.caught_up(1).await;
-    // An error means that the node is stopping.
-    let _ = broker.metadata.watch().wait_for(|image| has_format_4(image)).await;
-    let mut backoff = CHECK_INTERVAL;
-    loop {
-        let failed = match register(broker, store).await {
-            Ok(()) => watch_store(services, store).await,
-            failed => failed,
-        };
-        tiering.check_failure.record(&failed);
-        // A later pass could succeed by luck: in some stores only the race fails, and only sometimes.
-        if failed == Err(TierError::IgnoresConditions) {
-            return;
-        }
-        sleep(backoff).await;
-        backoff = (2 * backoff).min(store.settings.task_interval).max(CHECK_INTERVAL);
-    }
-}
-
-/// Repeats the check whenever the set of brokers changes, until a copy of the cluster has taken the store.
-async fn watch_store(
-    Services { broker, tiering, .. }: &Services,
-    store: &RemoteStore,
-) -> Result<(), TierError> {
-    let id = broker.metadata.image().store_id().map(kafka_uuid::encode);
-    tracing::info!(url = store.settings.url.as_deref(), store_id = id, "connected to the object store");
-    let (mut checked, mut renewed) = (None, Instant::now());
-    loop {
-        let brokers = alive_brokers(&broker.metadata.image());
-        if checked.as_ref() != Some(&brokers) {
-            let outcome = store.check(&brokers).await;
-            tiering.check_failure.record(&outcome);
-            checked = outcome.ok().map(|()| brokers);
-        }
-        if renewed.elapsed() >= store.settings.task_interval.saturating_mul(RENEWAL_INTERVALS) {
-            match store.renew_token(broker.id, |stored| next_token(broker, stored)).await {
-                taken @ Err(TierError::OtherCluster(_)) => return taken,
-                // Uploads and backups report an outage.
-                _ => renewed = Instant::now(),
-            }
-        }
-        sleep(CHECK_INTERVAL).await;
-    }
 }
 
 async fn run_replicas(Services { broker, brokers, tiering, .. }: &Services, store: &Arc<RemoteStore>) {
@@ -232,7 +178,7 @@ async fn delete_topics_once(
         tiering.deleted.lock().remove(&topic);
     }
     let image = broker.metadata.image();
-    if lowest_broker(&image) != Some(broker.id) {
+    if backup_broker(&image) != Some(broker.id) {
         return Ok(());
     }
     store.delete_marked_topics(|topic| image.topics.is_kept(topic)).await

@@ -7,6 +7,7 @@ pub mod mirror;
 pub mod problems;
 pub mod quota;
 pub mod seam;
+pub mod store_lease;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod timing;

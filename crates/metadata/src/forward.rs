@@ -128,6 +128,7 @@ commands! {
     38, 1, AdvanceBalancer;
     39, 1, EditMirror;
     40, 1, EndElectionWaits;
+    41, 1, RecordLeaseEvent;
 }
 
 pub(super) fn encode_request<C: Command>(command: &C) -> Bytes {

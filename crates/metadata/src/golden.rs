@@ -5,6 +5,8 @@
 //! new version of a change go to a new file; existing files never change. `private-messages.txt` has the messages
 //! between nodes.
 
+mod tiering;
+
 use super::change::*;
 use super::image::*;
 use super::release_0_1::assert_readable;
@@ -332,28 +334,6 @@ fn an_activated_acl_keeps_its_bytes() {
     assert_eq!(Change::decode(&mut &pinned[..]), Ok(activated_acl()));
 }
 
-fn object_store() -> [Change; 2] {
-    let [a, b] = [8, 9].map(|byte| Uuid::from_bytes([byte; 16]));
-    [
-        Change::StoreTokenSet(StoreToken { store_id: a, broker: BrokerId(1), current: b, previous: None }),
-        Change::TopicOriginSet(TopicOrigin {
-            topic: a,
-            source: b,
-            offsets: vec![1..2, 3..4],
-            backup_time: 7,
-        }),
-    ]
-}
-
-#[test]
-fn changes_for_the_object_store_keep_their_bytes() {
-    let pinned = [
-        [&[0, 26, 1, 0, 0, 0, 36, 16][..], &[8; 16], &[2, 16], &[9; 16], &[0]].concat(),
-        [&[0, 27, 1, 0, 0, 0, 40, 16][..], &[8; 16], &[16], &[9; 16], &[2, 2, 4, 6, 8, 14]].concat(),
-    ];
-    assert_eq!(pinned.map(|bytes| Change::decode(&mut &bytes[..])), object_store().map(Ok));
-}
-
 fn balancer() -> Change {
     let (id, [one, two]) = (Uuid::from_bytes([8; 16]), [1, 2].map(BrokerId));
     let (copies, reason) =
@@ -464,9 +444,9 @@ fn the_newest_version_of_every_change_is_pinned() {
         .iter()
         .flatten()
         .chain([&missed_commit(), &Change::UncleanElection(ELECTION), &recovering_partition(), &balancer()])
-        .chain(&object_store())
+        .chain(&tiering::object_store())
         .chain(&mirrors())
-        .chain([&activated_acl()])
+        .chain([&activated_acl(), &tiering::store_lease()])
     {
         let (kind, version) = kind(change);
         let newest: &mut u8 = kinds.entry(kind).or_default();

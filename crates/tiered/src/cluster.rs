@@ -8,7 +8,7 @@ use bytes::Bytes;
 use common::seam::bucket::{BucketError, PutCondition};
 use common::types::{BrokerId, TopicPartition, Uuid};
 use futures_util::future::join;
-use std::sync::atomic::Ordering;
+use std::time::Duration;
 use storage::kafka_uuid;
 
 const CLUSTERS: &str = "clusters";
@@ -31,6 +31,11 @@ impl RemoteStore {
         let tested = self.test_conditions(&name).await;
         self.try_delete(ObjectDeletion::StoreCheck, &name).await?;
         tested?;
+        self.announce().await
+    }
+
+    /// Lets restores find this cluster.
+    pub async fn announce(&self) -> Result<(), TierError> {
         let root = self.root()?;
         self.put_at(&format!("{CLUSTERS}/{root}"), root.to_owned().into(), PutCondition::Always).await
     }
@@ -55,7 +60,7 @@ impl RemoteStore {
         let name = format!("{NODES}/{me}");
         let (stored, version) = self.get_decoded(&name).await?.unzip();
         let Some(token) = next(stored).await? else {
-            self.is_writable.store(false, Ordering::Relaxed);
+            self.forbid_writes();
             return Err(TierError::OtherCluster(self.path(&name)?));
         };
         self.put(&name, encode(&token), version.map_or(PutCondition::IfAbsent, PutCondition::IfUnchanged))
@@ -91,16 +96,16 @@ impl RemoteStore {
         }
     }
 
-    /// Allows writes if all these brokers have registered. Any other could not read the uploaded records.
+    /// Without a lease, allows writes if all these brokers have a token. Any other could not read the uploaded records.
     pub async fn check(&self, brokers: &[BrokerId]) -> Result<(), TierError> {
         let registered = self.list(NODES).await?;
-        let missing = brokers.iter().find(|id| !registered.contains(&format!("{NODES}/{id}")));
-        self.is_writable.store(missing.is_none(), Ordering::Relaxed);
-        missing.map_or(Ok(()), |id| Err(TierError::NotShared(*id)))
-    }
-
-    pub fn check_writable(&self) -> Result<(), TierError> {
-        self.is_writable.load(Ordering::Relaxed).then_some(()).ok_or(TierError::Unchecked)
+        if let Some(missing) = brokers.iter().find(|id| !registered.contains(&format!("{NODES}/{id}"))) {
+            self.forbid_writes();
+            return Err(TierError::NotShared(*missing));
+        }
+        self.allow_writes(Duration::MAX);
+        self.set_shared(true);
+        Ok(())
     }
 }
 
@@ -152,6 +157,7 @@ mod tests {
         let bucket = MemoryBucket::default();
         let (store, topics) = (store(&bucket), [1, 2, 3].map(Uuid::from_u128));
         let heads = topics.map(|topic| format!("{}/0/head", topic_prefix(topic)));
+        store.check(&[]).await.unwrap();
         for head in &heads {
             store.put(head, Bytes::new(), PutCondition::Always).await.unwrap();
         }

@@ -37,6 +37,12 @@ common::counted_reasons! {
     }
 }
 
+impl ObjectDeletion {
+    fn needs_lease(self) -> bool {
+        !matches!(self, ObjectDeletion::StoreCheck)
+    }
+}
+
 impl RemoteStore {
     #[expect(clippy::disallowed_methods, reason = "deletes objects for all other code")]
     pub(crate) async fn delete(&self, reason: ObjectDeletion, name: &str) -> Result<(), TierError> {
@@ -44,7 +50,8 @@ impl RemoteStore {
         loop {
             // The right to delete can end between two attempts.
             self.check_guards(reason, name)?;
-            match if_found(self.requests.attempt(0, self.bucket.delete(&path)).await) {
+            let request = self.unless_expired(reason.needs_lease(), self.bucket.delete(&path));
+            match if_found(self.requests.attempt(0, request).await) {
                 Ok(Some(())) => break,
                 Ok(None) => return Ok(()),
                 Err(error) => retries.after(error).await?,
@@ -67,12 +74,15 @@ impl RemoteStore {
 
     /// Each reason covers only its own kind of object.
     fn check_guards(&self, reason: ObjectDeletion, name: &str) -> Result<(), TierError> {
+        if reason.needs_lease() {
+            self.check_writable()?;
+        }
         let is_in = |directory| name.split('/').next() == Some(directory);
         let is_covered = match reason {
             ObjectDeletion::UnusedSegment => is_in(TOPICS) && ObjectId::parse(name).is_some(),
             ObjectDeletion::TopicDeleted => is_in(TOPICS) || is_in(DELETED),
-            ObjectDeletion::OldBackup => self.check_writable().map(|()| is_in(BACKUPS))?,
-            ObjectDeletion::RestoreEnded => self.check_writable().map(|()| is_in(RESTORES))?,
+            ObjectDeletion::OldBackup => is_in(BACKUPS),
+            ObjectDeletion::RestoreEnded => is_in(RESTORES),
             ObjectDeletion::StoreCheck => is_in(CHECKS),
         };
         is_covered.then_some(()).ok_or_else(|| TierError::NotDeletable(name.to_owned()))
@@ -80,6 +90,7 @@ impl RemoteStore {
 
     /// Only topics with this mark are deleted. One that is merely unknown may be missing from restored metadata.
     pub async fn mark_deleted(&self, topic: Uuid) -> Result<(), TierError> {
+        self.check_writable()?;
         let id = kafka_uuid::encode(topic);
         self.put(&format!("{DELETED}/{id}"), Bytes::from(id), PutCondition::Always).await
     }

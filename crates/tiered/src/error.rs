@@ -24,13 +24,17 @@ pub enum TierError {
     IgnoresConditions,
     #[error("a copy of this cluster, or a later state of it, has written the object {0}")]
     OtherCluster(String),
+    #[error("its log directories are copied or new, and no broker with the lease is running")]
+    CopiedDirectories,
+    #[error("the lease of an earlier process, or of another cluster, expires in {} s", .0.as_secs() + 1)]
+    AwaitsLease(Duration),
     #[error("the controller is unavailable: {0}")]
     Controller(ErrorCode),
     #[error("{0}")]
     Compaction(String),
     #[error("broker {0} does not use the same object store")]
     NotShared(BrokerId),
-    #[error("the check of the object store has not passed")]
+    #[error("the broker lacks the lease on the object store, or has not checked the store yet")]
     Unchecked,
     #[error("it lacks the records that this broker has uploaded")]
     OtherStore,

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //!   clusters/<store id>                  announces a cluster; the id is random, and stored in its metadata
-//!   <store id>/nodes/<id>                a token that shows that this broker uses the store, and no copy of it
+//!   <store id>/owner                     the lease, without which a cluster only reads
+//!             /nodes/<id>                a broker's token, which stands in for the lease below `drave.version` 7
 //!             /topics/<topic id>/<partition>/head      the list of segments; changes only by conditional writes
 //!                                           /<offset>-<leader epoch>-<random>      batches, producer state, footer
 //!             /deleted/<topic id>        the objects of this topic are to be deleted
@@ -35,7 +36,9 @@ mod encoding;
 mod error;
 mod head;
 mod head_writer;
+mod lease;
 mod object;
+mod permit;
 mod rate_limit;
 mod read;
 mod reattach;
@@ -53,6 +56,7 @@ pub use encoding::{StoredFields, VersionedObject};
 pub use error::{RemoteMiss, TierError, TierFailure};
 pub use head::{PartitionHead, RemoteSegment};
 pub use head_writer::HeadWriter;
+pub use lease::{LeaseKeeper, LeaseMetadata};
 pub use rate_limit::TransferLimit;
 pub use read::{RemoteBatches, RemoteView};
 pub use remote_log::RemoteLog;

@@ -5,6 +5,7 @@ use crate::cache::{DownloadCache, Downloads};
 use crate::encoding::decode;
 use crate::error::{TierError, TierFailure};
 use crate::object::{SCAN_BUFFER_BYTES, Section, UPLOAD_BUFFER_BYTES};
+use crate::permit::StorePermit;
 use crate::rate_limit::TransferLimit;
 use crate::requests::{MAX_PARALLEL_REQUESTS, Requests, Retries};
 use crate::{backups, buckets};
@@ -16,9 +17,9 @@ use common::types::Uuid;
 use config::RemoteStorageSettings;
 use serde::de::DeserializeOwned;
 use std::fmt;
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use storage::kafka_uuid;
+use storage::sync::Mutex;
 use tokio::sync::Semaphore;
 
 /// A directory is listed as one page, whose timeout allows for this size.
@@ -45,8 +46,7 @@ pub struct RemoteStore {
     pub fetch_limit: TransferLimit,
     /// A store that refuses deletions still serves all other purposes.
     pub deletion_failure: TierFailure,
-    /// The last [check](RemoteStore::check) has passed. Otherwise the objects of partitions are only read.
-    pub(crate) is_writable: AtomicBool,
+    pub(crate) permit: Mutex<StorePermit>,
     pub settings: RemoteStorageSettings,
 }
 
@@ -87,7 +87,7 @@ impl RemoteStore {
             copy_limit: TransferLimit::new(settings.copy_bytes_per_second),
             fetch_limit: TransferLimit::new(settings.fetch_bytes_per_second),
             deletion_failure: TierFailure::default(),
-            is_writable: AtomicBool::new(false),
+            permit: Mutex::default(),
             settings,
         }
     }
@@ -108,6 +108,14 @@ impl RemoteStore {
         let other = RemoteStore::with_own_buffers(self.bucket.clone(), self.settings.clone());
         other.set_id(id);
         Arc::new(RemoteStore { scans: self.scans.clone(), requests: self.requests.clone(), ..other })
+    }
+
+    /// The same objects, for requests that must not queue behind transfers.
+    pub(crate) fn with_own_queue(&self) -> RemoteStore {
+        RemoteStore {
+            root: self.root.clone(),
+            ..RemoteStore::with_own_buffers(self.bucket.clone(), self.settings.clone())
+        }
     }
 
     pub(crate) fn root(&self) -> Result<&str, TierError> {
@@ -221,9 +229,10 @@ impl RemoteStore {
         bytes: Bytes,
         condition: PutCondition,
     ) -> Result<(), TierError> {
-        let mut retries = Retries::default();
+        let (mut retries, has_lease) = (Retries::default(), self.check_writable().is_ok());
         loop {
-            let write = self.bucket.put(path, bytes.clone(), condition.clone());
+            let write =
+                self.unless_expired(has_lease, self.bucket.put(path, bytes.clone(), condition.clone()));
             let Err(mut error) = self.requests.attempt_write(path, bytes.len(), write).await else {
                 return Ok(());
             };

@@ -65,8 +65,17 @@ pub(super) const METRICS: &[Metric] = &[
     })
     .by(TOPIC),
     gauge(
+        MetricName::Plain("drave_object_store_writable"),
+        "1 while this broker holds the lease on the object store, and 0 while it may only read.",
+        |at, out| {
+            if let Some(store) = &at.object_store {
+                out.gauge(&[], u8::from(store.check_writable().is_ok()));
+            }
+        },
+    ),
+    gauge(
         MetricName::Plain("drave_backup_last_complete_timestamp_seconds"),
-        "The start of the last complete backup. Reported by the running broker with the lowest id.",
+        "The start of the last complete backup. Reported by the broker that takes the backups.",
         |at, out| {
             if let Some(time) = at.last_backup {
                 out.gauge(&[], time.unix_ms() / 1000);

@@ -13,13 +13,14 @@ const NO_UPLOADS: &str = "segments of tiered topics stay on disk until total ret
 
 pub(super) fn store(node: &BrokerContext) -> Vec<Problem> {
     let tiering = &node.services.tiering;
-    let unusable = tiering.check_failure.lasting().map(|(error, _)| error);
-    let unusable = unusable.or_else(|| tiering.store.as_ref()?.outage()).map(|error| {
-        Problem::new(
-            format!("node {} cannot use the object store: {error}{}", node.id, backlog(node)),
-            NO_UPLOADS,
-            remedy(&error),
-        )
+    let unusable = tiering.store_failure().map(|error| {
+        let summary = format!("node {} cannot use the object store: {error}{}", node.id, backlog(node));
+        let problem = Problem::new(summary, NO_UPLOADS, remedy(&error));
+        if matches!(error, TierError::AwaitsLease(_)) { problem.warning() } else { problem }
+    });
+    let unshared = tiering.sharing_failure.lasting().map(|(error, _)| {
+        let summary = format!("node {} keeps uploaded segments on disk: {error}", node.id);
+        Problem::new(summary, "its uploads continue, but local retention frees no space", remedy(&error))
     });
     let undeleted = tiering.deletion_failure.lasting().filter(|(error, _)| *error != TierError::Unchecked);
     let undeleted = undeleted.or_else(|| tiering.store.as_ref()?.deletion_failure.lasting());
@@ -27,7 +28,7 @@ pub(super) fn store(node: &BrokerContext) -> Vec<Problem> {
         let summary = format!("the object store cannot be cleaned up: {error}");
         Problem::new(summary, "deleted records and old backups remain in it", remedy(&error)).warning()
     });
-    unusable.or(undeleted).into_iter().collect()
+    unusable.or(unshared).or(undeleted).into_iter().collect()
 }
 
 pub(super) fn backups(node: &BrokerContext) -> Vec<Problem> {
@@ -35,7 +36,11 @@ pub(super) fn backups(node: &BrokerContext) -> Vec<Problem> {
     let (health, settings) =
         (node.services.backups.health.lock().clone(), &node.services.broker.config.remote_storage);
     let failed = health.failure.map(|summary| {
-        Problem::new(summary, LOSS, "fix the cause, and confirm it with `drave backup create`")
+        Problem::new(
+            summary,
+            LOSS,
+            "run `drave backup create` for the details, and again after fixing the cause",
+        )
     });
     let running = health.running_since.map(|since| since.elapsed());
     let slow = running.filter(|time| *time > settings.backup_interval.max(MIN_SLOW_BACKUP)).map(|time| {
@@ -133,8 +138,15 @@ fn remedy(error: &TierError) -> &'static str {
             "use a store that supports If-Match and If-None-Match, and restart the broker"
         }
         TierError::OtherCluster(_) => {
-            "stop this cluster if it is a copy; if it replaces the original, run `drave backup restore` on empty nodes \
-             instead, or delete that object"
+            "a copy may go on reading; if this cluster replaces the other one, run `drave backup restore` on empty \
+             nodes, or `drave backup take-over`"
+        }
+        TierError::CopiedDirectories => {
+            "start a broker that has its original directories; if there is none and this cluster replaces the \
+             original, run `drave backup take-over`"
+        }
+        TierError::AwaitsLease(_) => {
+            "wait: uploads and backups resume unless another cluster renews the lease"
         }
         TierError::Controller(_) => "check the controller quorum",
         TierError::Compaction(_) => "copy the topic to a new one with `drave topic copy`",
@@ -142,7 +154,8 @@ fn remedy(error: &TierError) -> &'static str {
             "correct drave.remote.storage.url, or copy all objects of the earlier store there"
         }
         TierError::NotShared(_) => {
-            "set the same drave.remote.storage.url on all nodes; a directory must be on a shared file system"
+            "set the same drave.remote.storage.url and valid credentials on all nodes, and start that broker if it \
+             is down; a directory must be on a shared file system"
         }
         TierError::Fenced(_) => {
             "check that this broker reaches the controller, and that no copy of the cluster runs"

@@ -75,7 +75,11 @@ pub(super) async fn create(
             health.last_complete = Some(Wall::from_unix_ms(backup.time));
             None
         }
-        Ok(backup) => Some(format!("the last backup is incomplete: {}", backup.gaps[0])),
+        Ok(backup) => {
+            // The problem is also shown to users who may not describe the topics before the colon.
+            let (_, why) = backup.gaps[0].split_once(": ").unwrap_or_default();
+            Some(format!("the last backup is incomplete: {why}"))
+        }
         Err(error) => Some(format!("the last backup has failed: {error}")),
     };
     outcome

@@ -1,13 +1,12 @@
 //! The operations that `drave backup` starts and polls. They continue if the command is interrupted.
 
 use super::contents::ClusterBackup;
-use super::error::{BackupError, BackupResult, patiently};
+use super::error::BackupResult;
+use super::store_access::{await_store, take_over};
 use super::{BackupContext, create, restore};
 use common::types::{ErrorCode, Uuid};
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use metadata::features::has_format_4;
 use metadata::principals::ConfigRequester;
-use std::future::ready;
 use std::sync::Arc;
 use storage::kafka_uuid;
 use storage::sync::Mutex;
@@ -112,6 +111,7 @@ impl Job {
     async fn run(self: Arc<Job>, cx: BackupContext<'_>) {
         let outcome = match &self.operation {
             BackupOperation::List => self.list(cx).await,
+            BackupOperation::TakeOver => take_over(cx, &self).await,
             BackupOperation::Create => self.create(cx).await,
             BackupOperation::Restore(options) => restore::restore(cx, &self, options).await,
         };
@@ -139,7 +139,7 @@ impl Job {
     }
 
     async fn create(&self, cx: BackupContext<'_>) -> BackupResult<()> {
-        let id = await_store(cx).await?;
+        let id = await_store(cx, self).await?;
         let backup = create::create(cx, &|progress| self.set_progress(progress)).await?;
         self.describe(cx, id, &backup);
         self.report.lock().failures = backup.gaps;
@@ -154,18 +154,4 @@ impl Job {
         }
         report.backups.push(summary);
     }
-}
-
-/// Waits until a new cluster has checked its store. Returns its store id.
-pub(super) async fn await_store(cx: BackupContext<'_>) -> BackupResult<Uuid> {
-    let metadata = &cx.services.broker.metadata;
-    if !has_format_4(&metadata.image()) {
-        let why =
-            "backups require drave.version 6: once all nodes run this release, run `drave feature upgrade`";
-        return Err(BackupError::Refused(why.into()));
-    }
-    let id = patiently(|| ready(cx.store.check_writable())).await.ok().and(metadata.image().store_id());
-    id.ok_or_else(|| {
-        BackupError::Refused("the cluster cannot use its object store: see `drave status`".into())
-    })
 }

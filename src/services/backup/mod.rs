@@ -10,11 +10,12 @@ pub(super) mod error;
 mod jobs;
 mod restore;
 pub mod steps;
+mod store_access;
 
 pub use jobs::BackupJobs;
 
 use super::Services;
-use super::tiering::lowest_broker;
+use super::tiering::backup_broker;
 use common::seam::Clock;
 use common::types::{TopicPartition, Wall};
 use contents::ClusterBackup;
@@ -67,12 +68,12 @@ async fn back_up_periodically(cx: BackupContext<'_>) {
     let mut due = None;
     loop {
         sleep_until(broker.clock.next_tick(CHECK_INTERVAL)).await;
-        if lowest_broker(&broker.metadata.image()) != Some(broker.id) {
+        if backup_broker(&broker.metadata.image()) != Some(broker.id) {
             (*backups.health.lock(), due) = Default::default();
         } else if settings.backup_interval.is_zero() || cx.store.check_writable().is_err() {
             continue;
         } else if due.is_none() {
-            due = Some(broker.clock.mono().plus(take_over(cx).await));
+            due = Some(broker.clock.mono().plus(continue_schedule(cx).await));
         } else if due <= Some(broker.clock.mono()) {
             let begun = broker.clock.mono();
             let is_complete = create::create(cx, &|_| {}).await.is_ok_and(|backup| backup.gaps.is_empty());
@@ -83,7 +84,7 @@ async fn back_up_periodically(cx: BackupContext<'_>) {
 }
 
 /// Continues the schedule of the previous broker. Returns the time until the next backup.
-async fn take_over(cx: BackupContext<'_>) -> Duration {
+async fn continue_schedule(cx: BackupContext<'_>) -> Duration {
     let latest = cx.store.latest_backup::<ClusterBackup>().await.ok().flatten();
     let Some(time) =
         latest.filter(|backup| backup.gaps.is_empty()).map(|backup| Wall::from_unix_ms(backup.time))

@@ -169,7 +169,8 @@ fn a_cluster_from_an_old_copy_of_the_disks_does_not_write_to_the_store() {
         broker.restart();
     }
     await_problem(&user, "a copy of this cluster, or a later state of it");
-    std::fs::remove_dir_all(cluster_dir(dir.path()).join("nodes")).unwrap();
+    assert!(user.drave("backup take-over").err.contains("--yes"));
+    user.drave("backup take-over --yes").ok();
     user.drave("backup create").ok();
 }
 

@@ -67,18 +67,19 @@ fn the_documented_topic_is_consumed_shared_restored_and_deleted() {
 
 #[test]
 #[ignore = "slow"]
-fn a_directory_that_the_nodes_do_not_share_is_refused() {
+fn only_one_node_uses_a_directory_that_the_nodes_do_not_share() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(2, &settings(&format!("file://{}/{{id}}", dir.path().display()), ""));
     let user = User::of(&cluster.bootstrap());
-    // The node that is ready first passes the check alone, and repeats it when the other one has joined.
     for other in [1, 2] {
         await_problem(&user, &format!("broker {other} does not use the same object store"));
     }
-    user.drave(CREATE).ok();
-    // A backup asks all leaders to upload at once.
-    user.drave("backup create").failed();
-    assert!(["1", "2"].iter().all(|node| !cluster_dir(&dir.path().join(node)).join("topics").exists()));
+    let has_lease = |node: &str| {
+        let mut clusters = dir.path().join(node).read_dir().into_iter().flatten().flatten();
+        clusters.any(|cluster| cluster.path().join("owner").exists())
+    };
+    assert_ne!(has_lease("1"), has_lease("2"));
+    user.drave("backup create").ok();
 }
 
 #[test]

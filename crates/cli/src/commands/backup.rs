@@ -1,5 +1,7 @@
 //! `drave backup`. A broker does the work, so the command needs no access to the object store.
 
+mod take_over;
+
 use crate::operations::target::ClusterArgs;
 use crate::terminal::error::CommandError;
 use crate::terminal::local_time::local_text;
@@ -36,6 +38,8 @@ enum BackupAction {
     Create,
     /// Restores a whole backup into an empty cluster, or one topic into any cluster
     Restore(RestoreArgs),
+    /// Lets a cluster that was started from copied disks write to the object store, in place of the original
+    TakeOver(take_over::TakeOverArgs),
 }
 
 #[derive(Clone, Debug, Args)]
@@ -80,6 +84,7 @@ impl BackupArgs {
                 screen.announce("Back up the cluster now?")?;
                 (BackupOperation::Create, "the backup is incomplete")
             }
+            BackupAction::TakeOver(args) => return args.take_over(cluster, screen).await,
             BackupAction::Restore(args) => return args.restore(cluster, screen).await,
         };
         let report = run_job(cluster, screen, operation.clone()).await?;
@@ -150,13 +155,20 @@ impl RestoreArgs {
     }
 }
 
-/// The broker with the lowest id also takes the periodic backups.
+/// The broker that takes the periodic backups. In release 0.4.0, it is always the one with the lowest id.
+async fn find_broker(cluster: &mut ClusterClient) -> i32 {
+    let lowest = cluster.brokers.keys().copied().min().unwrap_or_default();
+    let found =
+        cluster.backup_report(lowest, &BackupRequest::FindBroker).await.ok().and_then(|report| report.broker);
+    found.filter(|id| cluster.brokers.contains_key(id)).unwrap_or(lowest)
+}
+
 async fn run_job(
     cluster: &mut ClusterClient,
     screen: &Screen,
     operation: BackupOperation,
 ) -> Result<BackupReport, CommandError> {
-    let node = cluster.brokers.keys().copied().min().unwrap_or_default();
+    let node = find_broker(cluster).await;
     let mut report = match cluster.backup_report(node, &BackupRequest::Start(operation)).await {
         Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
             return Err(CommandError::from(error)

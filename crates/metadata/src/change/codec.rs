@@ -105,6 +105,7 @@ kinds! {
     31, 1, PartitionMirrorSet;
     32, 1, AclActivated;
     33, 1, UncleanElection;
+    34, 1, StoreLeaseChanged;
 }
 
 /// Kind and version of a partition for which `is_at_rest` holds. The six lists at the end of version 4 are omitted.

@@ -29,6 +29,7 @@ pub use partition::{BackupRecovery, LogEnd, LogEndReport, PartitionImage, Replic
 pub use quota::{ClientQuota, ClientQuotaRemoved};
 pub use token::{DelegationToken, DelegationTokenRemoved};
 
+use common::store_lease::StoreLease;
 use common::types::{BrokerId, LeaderEpoch, Uuid};
 use serde::{Deserialize, Serialize};
 
@@ -91,6 +92,7 @@ pub enum Change {
     PartitionMirrorSet(PartitionMirrorSet),
     /// A partition of the topic has got a leader that was not eligible, and may lack acknowledged records.
     UncleanElection(UncleanElection),
+    StoreLeaseChanged(Box<StoreLease>),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -3,6 +3,7 @@
 use super::draft::Draft;
 use super::isr_policy::default_min_insync;
 use super::leadership::{settle_replicas_of, settle_started};
+use super::object_store::edit_lease;
 use super::{Command, Decision, Inputs, backup_recovery, check_epoch, releases, restore_topics};
 use crate::MetadataImage;
 use crate::change::*;
@@ -137,6 +138,9 @@ impl Command for RegisterBroker {
         if !restored.is_empty() {
             backup_recovery::skip_producer_ids(&mut draft);
         }
+        let is_original = self.copied_directories.is_empty()
+            && previous.is_some_and(|previous| self.shares_a_directory(previous));
+        draft.add(edit_lease(image, |lease| lease.register(self.id, is_original)));
         let unclean = self.unclean(registered);
         settle_started(&mut draft, self.id, &unclean, &restored, inputs);
         restore_topics::distrust_replicas(&mut draft, self.id, &unclean, &restored);

@@ -1,10 +1,11 @@
-//! The tokens of brokers in the object store, and the creation of topics whose records are there already.
+//! The tokens and the lease for the object store, and the creation of topics whose records are there already.
 
 use super::{ApiError, Command, CreateTopics, Decision, Inputs, ItemResult, NewTopic};
 use crate::change::{Change, StoreToken, TopicOrigin};
-use crate::features::has_format_4;
+use crate::features::{has_format_4, has_format_5};
 use crate::image::MetadataImage;
 use crate::principals::ConfigRequester;
+use common::store_lease::{LeaseEvent, StoreLease};
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, Uuid};
 use serde::{Deserialize, Serialize};
 
@@ -34,6 +35,27 @@ impl Command for RenewStoreToken {
         let token = StoreToken { store_id, broker: self.broker, current, previous: self.stored };
         Ok((vec![Change::StoreTokenSet(token)], Some(current)))
     }
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RecordLeaseEvent(pub LeaseEvent);
+
+impl Command for RecordLeaseEvent {
+    type Answer = ();
+
+    fn decide(&self, image: &MetadataImage, _: &mut Inputs<'_>) -> Decision<()> {
+        if !has_format_5(image) {
+            return Err(ErrorCode::UnsupportedVersion);
+        }
+        let registered = image.brokers.iter().map(|broker| (broker.id, broker.incarnation)).collect();
+        Ok((edit_lease(image, |lease| lease.apply(self.0, &registered)), ()))
+    }
+}
+
+pub(super) fn edit_lease(image: &MetadataImage, edit: impl FnOnce(&mut StoreLease)) -> Vec<Change> {
+    let mut lease = StoreLease::clone(&image.store_lease);
+    edit(&mut lease);
+    if lease == *image.store_lease { vec![] } else { vec![Change::StoreLeaseChanged(Box::new(lease))] }
 }
 
 /// Creates a topic with the id under which its records have been copied. May be repeated.

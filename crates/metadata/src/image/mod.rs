@@ -30,6 +30,7 @@ pub use super::change::{
 
 use super::change::{BalancerState, DRAVE_VERSION, MirrorDefinition, MirrorSet, StoreToken};
 use common::quota::QuotaRules;
+use common::store_lease::StoreLease;
 use common::types::{BrokerId, TopicPartition, Uuid};
 use config::Overrides;
 use rpds::RedBlackTreeMapSync;
@@ -59,6 +60,7 @@ pub struct MetadataImage {
     pub quotas: Arc<QuotaRules>,
     pub tokens: TokensImage,
     pub store_tokens: RedBlackTreeMapSync<BrokerId, StoreToken>,
+    pub store_lease: Arc<StoreLease>,
     pub balancer: Arc<BalancerState>,
     pub mirrors: RedBlackTreeMapSync<String, Arc<MirrorDefinition>>,
 }

@@ -96,6 +96,8 @@ impl MetadataImage {
         let ids = Change::ProducerIdsAllocated(ProducerIdsAllocated { next: self.next_producer_id });
         let features = self.features.iter().map(|(name, level)| Change::feature_level(name, *level));
         let tokens = self.store_tokens.values().cloned().map(Change::StoreTokenSet);
+        let lease = (self.store_lease != Default::default())
+            .then(|| Change::StoreLeaseChanged(Box::new((*self.store_lease).clone())));
         let balancer =
             (self.balancer != Default::default()).then(|| Change::BalancerChanged((*self.balancer).clone()));
         let mirrors = self.mirrors.iter().map(|(name, definition)| {
@@ -110,6 +112,7 @@ impl MetadataImage {
             .chain([ids])
             .chain(features)
             .chain(tokens)
+            .chain(lease)
             .chain(balancer)
             .chain(mirrors)
     }

@@ -366,7 +366,8 @@ impl TieringTask {
     }
 
     fn awaited(&self) -> Range<Offset> {
-        let end = if self.replica.is_tiered() { *self.tier.due_end.lock() } else { 0 };
+        let may_remove = self.replica.is_tiered() && self.tier.log.store.allows_local_removal();
+        let end = if may_remove { *self.tier.due_end.lock() } else { 0 };
         self.replica.verified_end().max(self.replica.local_log_start())..end
     }
 

@@ -8,7 +8,11 @@ use std::ops::Range;
 #[serde(rename_all = "snake_case")]
 pub enum BackupRequest {
     Start(BackupOperation),
-    Poll { job: Uuid },
+    Poll {
+        job: Uuid,
+    },
+    /// Asks which broker should run jobs. Release 0.4.0 rejects it.
+    FindBroker,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,6 +21,7 @@ pub enum BackupOperation {
     List,
     Create,
     Restore(RestoreOptions),
+    TakeOver,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +51,9 @@ pub struct BackupReport {
     pub failures: Vec<String>,
     /// The reason why the job has ended early.
     pub error: Option<String>,
+    /// The response to [`BackupRequest::FindBroker`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub broker: Option<i32>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

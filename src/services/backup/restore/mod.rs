@@ -16,7 +16,8 @@ pub(super) use copy::expire_copies;
 use super::contents::{ClusterBackup, SavedCredentials, TopicBackup};
 use super::create::create;
 use super::error::{BackupError, BackupResult, patiently};
-use super::jobs::{Job, await_store};
+use super::jobs::Job;
+use super::store_access::{await_store, await_store_id};
 use super::{BackupContext, abridged};
 use crate::services::topics::metadata_wait::catch_up;
 use common::types::Uuid;
@@ -57,12 +58,8 @@ pub(super) async fn restore(cx: BackupContext<'_>, job: &Job, options: &RestoreO
         );
     }
     let metadata = &cx.services.broker.metadata;
-    let known = metadata.image().store_id();
-    let own = match known {
-        // A plan needs only read access.
-        Some(id) if options.is_dry_run => id,
-        _ => await_store(cx).await?,
-    };
+    // A plan needs only read access.
+    let own = if options.is_dry_run { await_store_id(cx).await? } else { await_store(cx, job).await? };
     patiently(|| catch_up(metadata)).await?;
     let (id, backup) = choose_backup(cx, own, options).await?;
     job.report.lock().backups.push(backup.summary(id, &metadata.image()));

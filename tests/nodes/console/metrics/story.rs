@@ -73,6 +73,7 @@ const UNCHANGED: &[&str] = &[
     "drave_scrub_bytes_total",
     "drave_scrub_last_pass_timestamp_seconds",
     // Need an object store: see `metrics::tiering`.
+    "drave_object_store_writable",
     "drave_object_deletions_total",
     "drave_object_store_request_limit",
     "drave_object_store_rate_limited_seconds_total",

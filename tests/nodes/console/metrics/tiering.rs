@@ -47,6 +47,7 @@ fn metrics_show_uploads_an_outage_downloads_and_deletions() {
     monitored.until(&series("copylagbytes"), |value| value == 0.0);
     wait_until("all records are read", || user.drave("consume t --from start --exit").out == "a\nb\n");
     user.drave("backup create").ok();
+    monitored.until("drave_object_store_writable", |value| value > 0.0);
     monitored.until("drave_backup_last_complete_timestamp_seconds", |time| time > 0.0);
     user.drave("topic empty t --yes").ok();
     await_positive(&["fetchrequests_total", "fetchbytes_total", "deleterequests_total"]);

@@ -156,6 +156,7 @@ pub(super) fn change(change: &Change, before: &MetadataImage, after: &MetadataIm
                 moves.chain(state.draining.iter().map(|id| format!(", draining {id}"))).collect();
             format!("balancer {}{details}", if state.is_paused { "paused" } else { "running" })
         }
+        Change::StoreLeaseChanged(_) => "store lease".into(),
         Change::StoreTokenSet(token) => format!("store token of broker {}", token.broker),
         Change::TopicOriginSet(origin) => format!("restored offsets {:?}", origin.offsets),
         Change::UncleanElection(election) => format!("unclean election at {}", election.index),

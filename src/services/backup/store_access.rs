@@ -1,0 +1,64 @@
+//! The waits of jobs for the object store, and `drave backup take-over`.
+
+use super::BackupContext;
+use super::error::{BackupError, BackupResult, FAILOVER_TIME, RETRY_INTERVAL, patiently};
+use super::jobs::Job;
+use common::types::Uuid;
+use metadata::features::{has_format_4, has_format_5};
+use std::future::ready;
+use std::time::Duration;
+use tiered::TierError;
+use tokio::time::{Instant, sleep};
+
+/// Longer than any wait for a lease that nobody renews.
+const MAX_LEASE_WAIT: Duration = Duration::from_secs(150);
+
+/// Waits until a new cluster has its store id, which needs no access to the store.
+pub(super) async fn await_store_id(cx: BackupContext<'_>) -> BackupResult<Uuid> {
+    let metadata = &cx.services.broker.metadata;
+    if !has_format_4(&metadata.image()) {
+        let why =
+            "backups require drave.version 6: once all nodes run this release, run `drave feature upgrade`";
+        return Err(BackupError::Refused(why.into()));
+    }
+    patiently(|| ready(metadata.image().store_id().ok_or(TierError::Unchecked))).await
+}
+
+/// Waits until this broker may write. Returns the store id.
+pub(super) async fn await_store(cx: BackupContext<'_>, job: &Job) -> BackupResult<Uuid> {
+    let (id, begun) = (await_store_id(cx).await?, Instant::now());
+    let mut deadline = begun + FAILOVER_TIME;
+    while cx.store.check_writable().is_err() {
+        let error = cx.services.tiering.store_failure().unwrap_or(TierError::Unchecked);
+        if matches!(error, TierError::AwaitsLease(_)) && begun.elapsed() < MAX_LEASE_WAIT {
+            job.set_progress(error.to_string());
+            deadline = Instant::now() + FAILOVER_TIME;
+        }
+        if Instant::now() >= deadline {
+            let why = format!("the cluster cannot use its object store: {error}; see `drave status`");
+            return Err(BackupError::Refused(why));
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+    Ok(id)
+}
+
+pub(super) async fn take_over(cx: BackupContext<'_>, job: &Job) -> BackupResult<()> {
+    let image = cx.services.broker.metadata.image();
+    if !has_format_5(&image) {
+        let why = "a takeover requires drave.version 7: once all nodes run this release, run `drave feature upgrade`";
+        return Err(BackupError::Refused(why.into()));
+    }
+    let lease = &image.store_lease;
+    let is_held =
+        cx.store.check_writable().is_ok() || lease.with_access.iter().any(|id| image.brokers.is_alive(*id));
+    if is_held && !lease.is_lost {
+        job.warn("this cluster holds the lease already; nothing was changed".into());
+        return Ok(());
+    }
+    patiently(|| cx.store.take_over(cx.services)).await?;
+    tracing::warn!(user = ?job.user.principal, "took over the object store; other clusters with this store id can only read it");
+    cx.services.tiering.was_taken_over.notify_one();
+    job.set_progress("waiting for the previous lease to expire".into());
+    await_store(cx, job).await.map(drop)
+}

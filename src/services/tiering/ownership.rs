@@ -1,0 +1,203 @@
+//! Obtains this broker's right to write to the object store: by its token, and from `drave.version` 7 by the lease.
+
+use super::{CHECK_INTERVAL, alive_brokers, lowest_broker};
+use crate::services::{LocalBroker, Services};
+use common::store_lease::{LeaseEvent, StoreLease};
+use common::types::{BrokerId, Uuid};
+use futures_util::future::join3;
+use metadata::MetadataImage;
+use metadata::controller::{RecordLeaseEvent, RenewStoreToken};
+use metadata::features::{has_format_4, has_format_5};
+use replication::partition::tiering::TieringTask;
+use std::sync::Arc;
+use std::time::Duration;
+use storage::kafka_uuid;
+use tiered::{LeaseKeeper, LeaseMetadata, RemoteStore, TierError};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+/// The number of task intervals between two renewals of the token, and of the announcement.
+const RENEWAL_INTERVALS: u32 = 10;
+/// The number of partitions by which a broker recognises its store.
+const SAMPLED_PARTITIONS: usize = 10;
+/// The longest delay of a shutdown.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl LeaseMetadata for Services {
+    fn identity(&self) -> (BrokerId, Uuid) {
+        (self.broker.id, self.tiering.incarnation.get().copied().unwrap_or_default())
+    }
+
+    fn lease(&self) -> Arc<StoreLease> {
+        self.broker.metadata.image().store_lease.clone()
+    }
+
+    async fn record(&self, event: LeaseEvent) -> Result<(), TierError> {
+        self.broker.metadata.submit(RecordLeaseEvent(event)).await.map_err(TierError::Controller)
+    }
+}
+
+/// The broker that takes the backups and cleans up the store. For a moment, two may believe that they are it.
+pub fn backup_broker(image: &MetadataImage) -> Option<BrokerId> {
+    let mut with_access = image.store_lease.with_access.iter().copied();
+    with_access.find(|id| image.brokers.is_alive(*id)).or_else(|| lowest_broker(image))
+}
+
+/// Call this after the tasks have stopped. Only a sole broker knows that no other one still writes.
+pub async fn release_lease(services: &Services) {
+    let image = services.broker.metadata.image();
+    let is_sole = has_format_5(&image) && image.brokers.iter().count() == 1;
+    let Some(store) = services.tiering.store.as_ref().filter(|_| is_sole) else { return };
+    if !matches!(
+        timeout(RELEASE_TIMEOUT, store.release(services)).await,
+        Ok(Ok(()) | Err(TierError::Unchecked))
+    ) {
+        tracing::info!(
+            "the lease on the object store was not released; after a restart, uploads wait for it to expire"
+        );
+    }
+}
+
+pub(super) async fn run(services: &Services, store: &Arc<RemoteStore>) {
+    services.broker.replicas.caught_up(1).await;
+    // An error means that the node is stopping.
+    let _ = services.broker.metadata.watch().wait_for(|image| has_format_4(image)).await;
+    join3(keep_writable(services, store), share_access(services, store), renew_announcement(services, store))
+        .await;
+}
+
+async fn keep_writable(services: &Services, store: &RemoteStore) {
+    let mut backoff = CHECK_INTERVAL;
+    loop {
+        let failed = connect(services, store).await;
+        services.tiering.check_failure.record(&failed);
+        // A later pass could succeed by luck: in some stores only the race fails, and only sometimes.
+        if failed == Err(TierError::IgnoresConditions) {
+            return;
+        }
+        let _ = timeout(backoff, services.tiering.was_taken_over.notified()).await;
+        backoff = (2 * backoff).min(store.settings.task_interval).max(CHECK_INTERVAL);
+    }
+}
+
+async fn next_token(broker: &LocalBroker, stored: Option<Uuid>) -> Result<Option<Uuid>, TierError> {
+    broker.metadata.submit(RenewStoreToken { broker: broker.id, stored }).await.map_err(TierError::Controller)
+}
+
+async fn renew_token(broker: &LocalBroker, store: &RemoteStore) -> Result<(), TierError> {
+    store.renew_token(broker.id, |stored| next_token(broker, stored)).await
+}
+
+/// Returns only with an error.
+async fn connect(services: &Services, store: &RemoteStore) -> Result<(), TierError> {
+    let broker = &services.broker;
+    if broker.metadata.image().store_id().is_none() {
+        next_token(broker, None).await?;
+    }
+    let id = broker.metadata.image().store_id().ok_or(TierError::Unchecked)?;
+    store.set_id(id);
+    let mut replicas = broker.tiered_replicas();
+    replicas.retain(|replica| replica.local_log_start() > replica.published_offsets().log_start);
+    let sample: Vec<_> = replicas.iter().take(SAMPLED_PARTITIONS).map(|replica| replica.id()).collect();
+    store.check_has_any(&sample).await?;
+    // The tokens also decide which cluster gets the first lease.
+    if services.lease().stamps.is_empty() {
+        renew_token(broker, store).await?;
+    }
+    let store_id = kafka_uuid::encode(id);
+    tracing::info!(url = store.settings.url.as_deref(), store_id, "using the object store");
+    if !has_format_5(&broker.metadata.image()) {
+        store.register(broker.id).await?;
+        keep_token(services, store).await?;
+    }
+    keep_lease(services, store).await
+}
+
+/// Repeats the check whenever the set of brokers changes, until the upgrade is finalised or a copy has taken the store.
+async fn keep_token(
+    Services { broker, tiering, .. }: &Services,
+    store: &RemoteStore,
+) -> Result<(), TierError> {
+    let (mut checked, mut renewed) = (None, Instant::now());
+    loop {
+        let brokers = alive_brokers(&broker.metadata.image());
+        if checked.as_ref() != Some(&brokers) {
+            let outcome = store.check(&brokers).await;
+            tiering.check_failure.record(&outcome);
+            checked = outcome.ok().map(|()| brokers);
+        }
+        // The last renewal shuts out the snapshots that know nothing of the lease.
+        let is_last = has_format_5(&broker.metadata.image());
+        if is_last || renewed.elapsed() >= store.settings.task_interval.saturating_mul(RENEWAL_INTERVALS) {
+            match renew_token(broker, store).await {
+                taken @ Err(TierError::OtherCluster(_)) => return taken,
+                Ok(()) if is_last => return Ok(()),
+                // Uploads and backups report an outage.
+                _ => renewed = Instant::now(),
+            }
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+async fn keep_lease(services: &Services, store: &RemoteStore) -> Result<(), TierError> {
+    let (tiering, mut keeper) = (&services.tiering, LeaseKeeper::new(store, services));
+    loop {
+        let outcome = keeper.step().await;
+        let pause = match outcome {
+            Ok(()) => keeper.interval(),
+            Err(TierError::IgnoresConditions) => return outcome,
+            Err(_) => CHECK_INTERVAL,
+        };
+        tiering.check_failure.record(&outcome);
+        tiering.has_lease_news.notify_one();
+        sleep(pause).await;
+    }
+}
+
+/// Exchanges with the other brokers who has access, and wakes the replicas when they may do more than before.
+async fn share_access(services: &Services, store: &Arc<RemoteStore>) {
+    let (Services { broker, tiering, .. }, mut before) = (services, (false, false));
+    loop {
+        if has_format_5(&broker.metadata.image()) {
+            // The keeper reports an unavailable controller.
+            let _ = report_access(services, store).await;
+            let image = broker.metadata.image();
+            let missing =
+                alive_brokers(&image).into_iter().find(|id| !image.store_lease.with_access.contains(id));
+            store.set_shared(missing.is_none());
+            let missing = missing.filter(|_| image.store_lease.with_access.contains(&broker.id));
+            tiering.sharing_failure.record(&missing.map_or(Ok(()), |id| Err(TierError::NotShared(id))));
+        }
+        let now = (store.check_writable().is_ok(), store.allows_local_removal());
+        if now > before {
+            broker.tiered_replicas().iter().for_each(|replica| TieringTask::wake(replica, store));
+        }
+        before = now;
+        let _ = timeout_at(broker.clock.next_tick(CHECK_INTERVAL), tiering.has_lease_news.notified()).await;
+    }
+}
+
+async fn report_access(services: &Services, store: &RemoteStore) -> Result<(), TierError> {
+    let (image, (broker, me)) = (services.broker.metadata.image(), services.identity());
+    let StoreLease { members, with_access, .. } = &*image.store_lease;
+    let has_newcomer = image.brokers.iter().any(|other| !members.contains(&other.incarnation));
+    if has_newcomer && members.contains(&me) {
+        services.record(LeaseEvent::Admitted { by: me }).await?;
+    }
+    let has_access = store.check_writable().is_ok() && services.tiering.store_failure().is_none();
+    if has_access != with_access.contains(&broker) {
+        services.record(LeaseEvent::Access { broker, has_access }).await?;
+    }
+    Ok(())
+}
+
+/// Also proves that a broker can still write while others renew the lease.
+async fn renew_announcement(services: &Services, store: &RemoteStore) {
+    let (interval, mut outcome) = (store.settings.task_interval.max(CHECK_INTERVAL), Ok::<_, TierError>(()));
+    loop {
+        sleep(if outcome.is_ok() { interval.saturating_mul(RENEWAL_INTERVALS) } else { CHECK_INTERVAL })
+            .await;
+        outcome = if store.check_writable().is_ok() { store.announce().await } else { Ok(()) };
+        services.tiering.announcement_failure.record(&outcome);
+    }
+}
