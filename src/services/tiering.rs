@@ -14,6 +14,7 @@ use common::types::{BrokerId, LeaderEpoch, TopicPartition, Uuid};
 use config::may_have_remote_segments;
 use futures_util::future::join5;
 use metadata::MetadataImage;
+use metadata::image::ConfigResource;
 use replication::partition::replica::{Replica, TierUsage};
 use replication::partition::tiering::{PeerDisks, TieringTask};
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,6 +67,11 @@ impl Tiering {
         self.has_changes.notify_one();
     }
 
+    /// Backups need fewer objects of deleted topics.
+    pub(super) fn pins_released(&self) {
+        self.has_deletions.notify_one();
+    }
+
     pub(super) fn topics_deleted(&self, topics: impl Iterator<Item = Uuid>) {
         if self.store.is_some() {
             self.deleted.lock().extend(topics);
@@ -78,7 +84,16 @@ impl LocalBroker {
     /// The replicas whose topics use the object store, or have used it.
     pub fn tiered_replicas(&self) -> Vec<Arc<Replica>> {
         let image = self.metadata.image();
-        image.partitions_with(may_have_remote_segments).filter_map(|at| self.replicas.get(at).ok()).collect()
+        let mut partitions = Vec::from_iter(image.partitions_with(may_have_remote_segments));
+        for topic in image.backups.formerly_tiered.iter().filter_map(|id| image.topics.by_id(*id)) {
+            if !may_have_remote_segments(&configs::overrides(&image, &ConfigResource::topic(&topic.name))) {
+                partitions.extend(
+                    (0..topic.partition_count())
+                        .map(|partition| TopicPartition { topic: topic.id, partition }),
+                );
+            }
+        }
+        partitions.into_iter().filter_map(|at| self.replicas.get(at).ok()).collect()
     }
 
     /// The sums over the partitions that this broker leads, by topic.
@@ -97,6 +112,8 @@ impl LocalBroker {
 pub async fn run(services: Arc<Services>, incarnation: Uuid) {
     let Some(store) = services.tiering.store.clone() else { return };
     services.tiering.incarnation.get_or_init(|| incarnation);
+    let metadata = services.broker.metadata.clone();
+    store.set_catalog(move || metadata.image().known_backups());
     let all = async move {
         let (services, store) = (&*services, &store);
         join5(
@@ -152,7 +169,7 @@ async fn run_replicas(Services { broker, brokers, tiering, .. }: &Services, stor
     }
 }
 
-async fn delete_topics(services: &Services, store: &RemoteStore) {
+async fn delete_topics(services: &Services, store: &Arc<RemoteStore>) {
     let (tiering, interval) = (&services.tiering, store.settings.task_interval);
     loop {
         let outcome = delete_topics_once(services, store).await;
@@ -167,10 +184,8 @@ async fn delete_topics(services: &Services, store: &RemoteStore) {
 }
 
 /// Every broker marks the topics, in case the others stop first. One deletes their objects.
-async fn delete_topics_once(
-    Services { broker, tiering, .. }: &Services,
-    store: &RemoteStore,
-) -> Result<(), TierError> {
+async fn delete_topics_once(services: &Services, store: &Arc<RemoteStore>) -> Result<(), TierError> {
+    let Services { broker, tiering, .. } = services;
     store.check_writable()?;
     let deleted = tiering.deleted.lock().clone();
     for topic in deleted {
@@ -181,5 +196,5 @@ async fn delete_topics_once(
     if backup_broker(&image) != Some(broker.id) {
         return Ok(());
     }
-    store.delete_marked_topics(|topic| image.topics.is_kept(topic)).await
+    backup::prune_deleted_topics(services, store).await
 }

@@ -129,6 +129,7 @@ commands! {
     39, 1, EditMirror;
     40, 1, EndElectionWaits;
     41, 1, RecordLeaseEvent;
+    42, 1, RecordBackupEvent;
 }
 
 pub(super) fn encode_request<C: Command>(command: &C) -> Bytes {

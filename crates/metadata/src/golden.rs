@@ -446,7 +446,7 @@ fn the_newest_version_of_every_change_is_pinned() {
         .chain([&missed_commit(), &Change::UncleanElection(ELECTION), &recovering_partition(), &balancer()])
         .chain(&tiering::object_store())
         .chain(&mirrors())
-        .chain([&activated_acl(), &tiering::store_lease()])
+        .chain([&activated_acl(), &tiering::store_lease(), &tiering::backups()])
     {
         let (kind, version) = kind(change);
         let newest: &mut u8 = kinds.entry(kind).or_default();

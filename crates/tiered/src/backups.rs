@@ -6,15 +6,16 @@ use crate::error::TierError;
 use crate::store::RemoteStore;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey};
 use aws_lc_rs::hmac;
+use common::backup_catalog::{BackupErasure, KEPT_UNPINNED};
 use common::seam::Clock;
-use common::seam::bucket::{BucketError, PutCondition};
+use common::seam::bucket::PutCondition;
 use config::RemoteStorageSettings;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use storage::kafka_uuid;
 
 pub(crate) const BACKUPS: &str = "backups";
-/// The earlier ones are a fallback for a corrupt object.
-const KEPT_BACKUPS: usize = 3;
+pub(crate) const ERASURES: &str = "erasures";
 /// The key is not stretched, so it must not be a password that people choose.
 const MIN_KEY_CHARACTERS: usize = 32;
 
@@ -28,13 +29,23 @@ pub(crate) fn check_key(settings: &RemoteStorageSettings) -> Result<(), TierErro
     )))
 }
 
-fn backup_name(number: u64) -> String {
+fn erasure_name(BackupErasure { topic, through, before }: BackupErasure) -> String {
+    format!("{ERASURES}/{through}.{before}.{}", kafka_uuid::encode(topic))
+}
+
+fn parse_erasure(name: &str) -> Option<BackupErasure> {
+    let mut parts = name.rsplit('/').next()?.splitn(3, '.');
+    let (through, before) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+    Some(BackupErasure { topic: kafka_uuid::decode(parts.next()?)?, through, before })
+}
+
+pub(crate) fn backup_name(number: u64) -> String {
     format!("{BACKUPS}/{number:020}")
 }
 
 impl RemoteStore {
     /// In ascending order.
-    async fn backup_numbers(&self) -> Result<Vec<u64>, TierError> {
+    pub async fn backup_numbers(&self) -> Result<Vec<u64>, TierError> {
         let names = self.list(BACKUPS).await?;
         let mut numbers: Vec<u64> =
             names.iter().filter_map(|name| name.rsplit('/').next()?.parse().ok()).collect();
@@ -42,30 +53,59 @@ impl RemoteStore {
         Ok(numbers)
     }
 
-    pub async fn latest_backup<T: VersionedObject>(&self) -> Result<Option<T>, TierError> {
-        let Some(name) = self.backup_numbers().await?.pop().map(backup_name) else { return Ok(None) };
-        let (bytes, _) = self.get(&name).await?.ok_or(BucketError::NotFound(self.path(&name)?))?;
-        let backup = StoredFields::of(&bytes).and_then(T::from_stored);
-        backup.map(Some).ok_or(TierError::Corrupt(self.path(&name)?))
+    pub async fn load_backup<T: VersionedObject>(&self, number: u64) -> Result<T, TierError> {
+        let path = self.path(&backup_name(number))?;
+        let (bytes, _) = self.get_at(&path).await?;
+        StoredFields::of(&bytes).and_then(T::from_stored).ok_or(TierError::Corrupt(path))
     }
 
-    /// Deletes old backups once the new one has been read back.
-    pub async fn add_backup(&self, backup: &impl VersionedObject) -> Result<(), TierError> {
+    /// The order survives either a clock that is set back or a `last` that is outdated.
+    pub fn backup_number_after(last: u64) -> u64 {
+        last.saturating_add(1).max(Clock::wall().unix_ms().unsigned_abs())
+    }
+
+    /// Succeeds once it has been read back.
+    pub async fn put_backup(&self, number: u64, backup: &impl VersionedObject) -> Result<(), TierError> {
         self.check_writable()?;
-        let (bytes, earlier) = (backup.to_stored(), self.backup_numbers().await?);
-        // The order survives either a clock that is set back or an incomplete listing.
-        let next = earlier.last().map_or(0, |last| last.saturating_add(1));
-        let name = backup_name(next.max(Clock::wall().unix_ms().unsigned_abs()));
+        let (name, bytes) = (backup_name(number), backup.to_stored());
         let response = self.put(&name, bytes.clone(), PutCondition::IfAbsent).await;
         if self.get(&name).await?.is_none_or(|(stored, _)| stored != bytes) {
             return response.and(Err(TierError::Corrupt(self.path(&name)?)));
         }
-        for number in earlier.into_iter().rev().skip(KEPT_BACKUPS - 1) {
-            if !self.try_delete(ObjectDeletion::OldBackup, &backup_name(number)).await? {
+        Ok(())
+    }
+
+    /// Below `drave.version` 7, a new backup replaces the oldest one. Returns its number.
+    pub async fn add_backup(&self, backup: &impl VersionedObject) -> Result<u64, TierError> {
+        let earlier = self.backup_numbers().await?;
+        let number = RemoteStore::backup_number_after(earlier.last().copied().unwrap_or(0));
+        self.put_backup(number, backup).await?;
+        for old in earlier.into_iter().rev().skip(KEPT_UNPINNED - 1) {
+            if !self.try_delete(ObjectDeletion::OldBackup, &backup_name(old)).await? {
                 break;
             }
         }
-        Ok(())
+        Ok(number)
+    }
+
+    pub async fn delete_backup(&self, number: u64) -> Result<(), TierError> {
+        self.delete(ObjectDeletion::OldBackup, &backup_name(number)).await
+    }
+
+    pub async fn erasures(&self) -> Result<Vec<BackupErasure>, TierError> {
+        Ok(self.list(ERASURES).await?.iter().filter_map(|name| parse_erasure(name)).collect())
+    }
+
+    pub async fn add_erasure(&self, erasure: BackupErasure) -> Result<(), TierError> {
+        self.check_writable()?;
+        let path = self.path(&erasure_name(erasure))?;
+        self.put_at(&path, encode(&erasure), PutCondition::Always).await?;
+        self.get_at(&path).await.map(drop)
+    }
+
+    /// No backup to which it applies may remain.
+    pub async fn delete_erasure(&self, erasure: BackupErasure) -> Result<(), TierError> {
+        self.delete(ObjectDeletion::OldBackup, &erasure_name(erasure)).await
     }
 
     fn cipher(&self) -> Option<RandomizedNonceKey> {
@@ -124,7 +164,37 @@ mod tests {
         }
         bucket.set_faults(&[BucketFault::DroppedWrite], 1);
         assert!(store.add_backup(&5_u8).await.is_err());
-        assert_eq!((store.latest_backup().await, bucket.objects().len()), (Ok(Some(4_u8)), KEPT_BACKUPS));
+        let numbers = store.backup_numbers().await.unwrap();
+        assert_eq!((store.load_backup(numbers[2]).await, numbers.len()), (Ok(4_u8), KEPT_UNPINNED));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_hold_lasts_until_it_is_released_or_lapses_and_needs_its_backup() {
+        let bucket = MemoryBucket::default();
+        let (store, reader) = (with_key(&bucket, None), with_key(&bucket, None));
+        store.check(&[]).await.and(store.put_backup(7, &0_u8).await).unwrap();
+        let hold = crate::RestoreHold::acquire(&reader, 7).await.unwrap();
+        store.delete_backup(7).await.unwrap();
+        assert!(store.held_backups(Clock::wall()).await.unwrap().contains(&7));
+        hold.release().await.unwrap();
+        assert!(bucket.objects().is_empty());
+        assert!(crate::RestoreHold::acquire(&reader, 7).await.is_err());
+        let later = Clock::wall().plus(std::time::Duration::from_secs(7200));
+        assert!(store.held_backups(later).await.unwrap().is_empty() && bucket.objects().is_empty());
+    }
+
+    proptest::proptest! {
+        #![proptest_config(proptest::test_runner::Config {
+            rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+            ..Default::default()
+        })]
+
+        #[test]
+        fn an_erasure_is_read_from_its_name_but_not_from_a_temporary_file(topic: u128, through: u64, before: i64) {
+            let erasure = BackupErasure { topic: Uuid::from_u128(topic), through, before };
+            let name = erasure_name(erasure);
+            assert_eq!((parse_erasure(&name), parse_erasure(&format!("{name}.tmp"))), (Some(erasure), None));
+        }
     }
 
     #[test]

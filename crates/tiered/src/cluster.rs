@@ -11,7 +11,7 @@ use futures_util::future::join;
 use std::time::Duration;
 use storage::kafka_uuid;
 
-const CLUSTERS: &str = "clusters";
+pub(crate) const CLUSTERS: &str = "clusters";
 const NODES: &str = "nodes";
 pub(crate) const CHECKS: &str = "checks";
 pub(crate) const TOPICS: &str = "topics";
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_marked_topics_that_the_cluster_lacks_are_deleted() {
+    async fn pruning_a_marked_topic_leaves_the_others() {
         let bucket = MemoryBucket::default();
         let (store, topics) = (store(&bucket), [1, 2, 3].map(Uuid::from_u128));
         let heads = topics.map(|topic| format!("{}/0/head", topic_prefix(topic)));
@@ -164,7 +164,8 @@ mod tests {
         for topic in &topics[1..] {
             store.mark_deleted(*topic).await.unwrap();
         }
-        store.delete_marked_topics(|topic| topic == topics[1]).await.unwrap();
+        assert_eq!(store.marked_topics().await.unwrap(), topics[1..]);
+        store.prune_marked_topic(topics[2], &Default::default()).await.unwrap();
         assert_eq!(
             heads.map(|head| bucket.objects().contains_key(&store.path(&head).unwrap())),
             [true, true, false]

@@ -1,9 +1,13 @@
 //! Every deletion of an object. `clippy.toml` bans `Bucket::delete` everywhere else.
 
-use crate::backups::BACKUPS;
+use crate::backups::{BACKUPS, ERASURES};
 use crate::cluster::{CHECKS, TOPICS, topic_prefix};
 use crate::error::TierError;
+use crate::hold::HOLDS;
+use crate::manifest::{KeptManifest, ManifestId};
 use crate::object::ObjectId;
+use crate::pinned_objects::PinnedObjects;
+use crate::pins::HeadPins;
 use crate::remote_log::RemoteLog;
 use crate::requests::Retries;
 use crate::store::{RemoteStore, if_found};
@@ -13,7 +17,7 @@ use common::metrics::TopicCount;
 use common::seam::bucket::PutCondition;
 use common::types::Uuid;
 use futures_util::future::try_join_all;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use storage::kafka_uuid;
 use tokio::time::Instant;
 
@@ -25,13 +29,15 @@ const MAX_DELETES_PER_PASS: usize = 200;
 common::counted_reasons! {
     /// The reason to delete an object.
     ObjectDeletion {
-        /// No head can name the segment again.
+        /// No head can name the segment again, and no backup needs it.
         UnusedSegment = "unused_segment",
         TopicDeleted = "topic_deleted",
-        /// Enough newer backups have been read back.
+        /// A backup that has expired or was deleted, its manifests, and its erasures.
         OldBackup = "old_backup",
         /// The state of a copy that has become a topic, or is abandoned.
         RestoreEnded = "restore_ended",
+        /// A restore has finished reading a backup, or has stopped renewing its hold.
+        HoldEnded = "hold_ended",
         /// The object with which a broker has tested conditional writes.
         StoreCheck = "store_check",
     }
@@ -39,18 +45,28 @@ common::counted_reasons! {
 
 impl ObjectDeletion {
     fn needs_lease(self) -> bool {
-        !matches!(self, ObjectDeletion::StoreCheck)
+        !matches!(self, ObjectDeletion::StoreCheck | ObjectDeletion::HoldEnded)
     }
 }
 
 impl RemoteStore {
-    #[expect(clippy::disallowed_methods, reason = "deletes objects for all other code")]
     pub(crate) async fn delete(&self, reason: ObjectDeletion, name: &str) -> Result<(), TierError> {
-        let (path, mut retries) = (self.path(name)?, Retries::default());
+        self.delete_at(reason, name, &self.path(name)?).await
+    }
+
+    /// `name` is `path` without the cluster's directory, if the object is in it.
+    #[expect(clippy::disallowed_methods, reason = "deletes objects for all other code")]
+    pub(crate) async fn delete_at(
+        &self,
+        reason: ObjectDeletion,
+        name: &str,
+        path: &str,
+    ) -> Result<(), TierError> {
+        let mut retries = Retries::default();
         loop {
             // The right to delete can end between two attempts.
             self.check_guards(reason, name)?;
-            let request = self.unless_expired(reason.needs_lease(), self.bucket.delete(&path));
+            let request = self.unless_expired(reason.needs_lease(), self.bucket.delete(path));
             match if_found(self.requests.attempt(0, request).await) {
                 Ok(Some(())) => break,
                 Ok(None) => return Ok(()),
@@ -81,7 +97,10 @@ impl RemoteStore {
         let is_covered = match reason {
             ObjectDeletion::UnusedSegment => is_in(TOPICS) && ObjectId::parse(name).is_some(),
             ObjectDeletion::TopicDeleted => is_in(TOPICS) || is_in(DELETED),
-            ObjectDeletion::OldBackup => is_in(BACKUPS),
+            ObjectDeletion::OldBackup => {
+                is_in(BACKUPS) || is_in(ERASURES) || ManifestId::parse(name).is_some()
+            }
+            ObjectDeletion::HoldEnded => is_in(HOLDS),
             ObjectDeletion::RestoreEnded => is_in(RESTORES),
             ObjectDeletion::StoreCheck => is_in(CHECKS),
         };
@@ -95,36 +114,69 @@ impl RemoteStore {
         self.put(&format!("{DELETED}/{id}"), Bytes::from(id), PutCondition::Always).await
     }
 
-    /// Deletes the objects of the marked topics. A mark remains until a later call finds none, in case of late uploads.
-    pub async fn delete_marked_topics(&self, is_kept: impl Fn(Uuid) -> bool) -> Result<(), TierError> {
-        for mark in self.list(DELETED).await? {
-            let topic = mark.rsplit('/').next().and_then(kafka_uuid::decode);
-            let Some(topic) = topic.filter(|topic| !is_kept(*topic)) else { continue };
-            let names = self.list(&topic_prefix(topic)).await?;
-            for some in names.chunks(PARALLEL_DELETES) {
-                try_join_all(some.iter().map(|name| self.delete(ObjectDeletion::TopicDeleted, name))).await?;
-            }
-            if names.is_empty() {
-                self.delete(ObjectDeletion::TopicDeleted, &mark).await?;
-            }
+    pub async fn marked_topics(&self) -> Result<Vec<Uuid>, TierError> {
+        let marks = self.list(DELETED).await?;
+        Ok(marks.iter().filter_map(|mark| kafka_uuid::decode(mark.rsplit('/').next()?)).collect())
+    }
+
+    /// Deletes the objects of a marked topic that these manifests do not need, and returns the size of the others.
+    /// The mark remains until a later call finds no object, in case of late uploads.
+    pub async fn prune_marked_topic(
+        &self,
+        topic: Uuid,
+        kept: &BTreeSet<KeptManifest>,
+    ) -> Result<u64, TierError> {
+        let mut needed = BTreeMap::<String, u64>::new();
+        for manifest in kept {
+            needed.insert(manifest.manifest.id.name(manifest.at), manifest.manifest.len.into());
+            needed.extend(self.segments_of(manifest).await?);
         }
-        Ok(())
+        let mut names = self.list(&topic_prefix(topic)).await?;
+        if names.is_empty() && kept.is_empty() {
+            self.delete(ObjectDeletion::TopicDeleted, &format!("{DELETED}/{}", kafka_uuid::encode(topic)))
+                .await?;
+        }
+        names.retain(|name| !needed.contains_key(name));
+        for some in names.chunks(PARALLEL_DELETES) {
+            try_join_all(some.iter().map(|name| self.delete(ObjectDeletion::TopicDeleted, name))).await?;
+        }
+        Ok(needed.values().sum())
     }
 }
 
-/// The objects that no head can name again, with the time at which they were found.
+/// The objects of a partition that only pins can keep: its manifests, and the segments that no head can name again.
 #[derive(Default)]
-pub struct UnusedObjects(pub(crate) BTreeMap<String, Instant>);
+pub struct UnusedObjects {
+    /// With the time at which they were found.
+    pub(crate) found: BTreeMap<String, Instant>,
+    pinned: PinnedObjects,
+}
 
 impl UnusedObjects {
+    /// The size of the segments that only backups keep, as of the last sweep.
+    pub fn pinned_bytes(&self) -> u64 {
+        self.found.keys().filter_map(|name| self.pinned.segment_bytes(name)).sum()
+    }
+
     /// The delay lets readers with an older head finish.
-    pub(crate) async fn delete_due(&mut self, log: &RemoteLog) -> Result<(), TierError> {
-        let (store, counters, unused) = (&log.store, &log.counters, &mut self.0);
-        let due = unused.iter().filter(|(_, since)| since.elapsed() >= store.settings.delete_delay);
+    pub(crate) async fn delete_due(&mut self, log: &RemoteLog, pins: &HeadPins) -> Result<(), TierError> {
+        let (store, counters, unused, pinned) =
+            (&log.store, &log.counters, &mut self.found, &mut self.pinned);
+        pinned.update(log, pins);
+        let has_segments = unused.keys().any(|name| ObjectId::parse(name).is_some());
+        if has_segments {
+            let outcome = pinned.read_manifests(log).await;
+            log.manifest_failure.record(&outcome);
+        }
+        let due = unused
+            .iter()
+            .filter(|(name, since)| since.elapsed() >= store.settings.delete_delay && !pinned.contains(name));
         let due: Vec<String> = due.take(MAX_DELETES_PER_PASS).map(|(name, _)| name.clone()).collect();
         for name in due {
             counters.add(TopicCount::RemoteDeleteRequests, 1);
-            if !store.try_delete(ObjectDeletion::UnusedSegment, &name).await? {
+            let reason =
+                ManifestId::parse(&name).map_or(ObjectDeletion::UnusedSegment, |_| ObjectDeletion::OldBackup);
+            if !store.try_delete(reason, &name).await? {
                 counters.add(TopicCount::RemoteDeleteErrors, 1);
                 break;
             }
@@ -149,7 +201,7 @@ mod tests {
         store.set_id(Uuid::max());
         store.check(&[]).await.unwrap();
         store.put(head, "head".into(), PutCondition::Always).await.unwrap();
-        for reason in [UnusedSegment, OldBackup, RestoreEnded, StoreCheck] {
+        for reason in [UnusedSegment, OldBackup, RestoreEnded, HoldEnded, StoreCheck] {
             assert_eq!(store.delete(reason, head).await, Err(TierError::NotDeletable(head.into())));
         }
         let before = ObjectDeletion::counts()["topic_deleted"];

@@ -1,10 +1,12 @@
 //! The list of a partition's remote segments, without I/O.
 
-use crate::encoding;
+use crate::encoding::{StoredFields, VersionedObject};
 use crate::object::{ObjectId, PART_BYTES, Section};
+use crate::pins::HeadPins;
 use bytes::Bytes;
-use common::types::{LeaderEpoch, Offset, Wall};
+use common::types::{LeaderEpoch, Offset, Uuid, Wall};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::ops::Range;
 use storage::epochs::{EpochCache, EpochEntry};
 use storage::log::SegmentExtent;
@@ -37,6 +39,38 @@ pub struct PartitionHead {
     epochs: Vec<EpochEntry>,
     /// The records below this offset are compacted.
     pub compacted_end: Offset,
+    #[serde(skip)]
+    pub(crate) extension: HeadExtension,
+}
+
+/// Follows the other fields in format 2. Only takeovers and backups from `drave.version` 7 fill it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct HeadExtension {
+    /// See [`crate::RemoteStore::owner`].
+    pub owner: Option<Uuid>,
+    /// The objects of later leader epochs that a previous owner has written, as opposed to a later leader.
+    pub foreign: BTreeSet<ObjectId>,
+    pub pins: HeadPins,
+}
+
+impl VersionedObject for PartitionHead {
+    fn to_stored(&self) -> Bytes {
+        if self.extension == HeadExtension::default() {
+            StoredFields::encode(1, self)
+        } else {
+            StoredFields::encode(2, &(self, &self.extension))
+        }
+    }
+
+    fn from_stored(fields: StoredFields<'_>) -> Option<PartitionHead> {
+        match fields.version {
+            1 => fields.decode(),
+            2 => fields
+                .decode::<(PartitionHead, _)>()
+                .map(|(base, extension)| PartitionHead { extension, ..base }),
+            _ => None,
+        }
+    }
 }
 
 impl RemoteSegment {
@@ -47,6 +81,10 @@ impl RemoteSegment {
     /// The name of its object, beside the head.
     pub fn name(&self) -> String {
         self.id.to_string()
+    }
+
+    pub(crate) fn object_bytes(&self) -> u64 {
+        self.footer.at.saturating_add(self.footer.len.into())
     }
 
     /// Replaces the system clock's time of the upload, from which records without timestamps age.
@@ -66,17 +104,21 @@ impl RemoteSegment {
 
 impl PartitionHead {
     pub fn encode(&self) -> Bytes {
-        encoding::encode(self)
+        self.to_stored()
     }
 
     pub fn decode(bytes: &[u8]) -> Option<PartitionHead> {
-        let mut head: PartitionHead = encoding::decode(bytes)?;
+        let mut head = PartitionHead::from_stored(StoredFields::of(bytes)?)?;
         head.segments.shrink_to_fit();
         let is_valid = head.log_start >= 0
             && head.segments.first().is_none_or(|first| first.offsets().contains(&head.log_start))
             && head.segments.is_sorted_by(|a, b| a.end == b.id.start && a.end < b.end)
             && EpochCache::from_entries(head.epochs.clone()).is_ok();
         is_valid.then_some(head)
+    }
+
+    pub fn owner(&self) -> Option<Uuid> {
+        self.extension.owner
     }
 
     /// The first offset that is not uploaded.
@@ -114,6 +156,7 @@ impl PartitionHead {
 
     /// Removes the records from `end` on. Uploads continue there, or at `local_start` if that is below all segments.
     pub(crate) fn detach_from(&mut self, end: Offset, local_start: Offset) {
+        self.extension.pins.diverge_from(end);
         let kept = self.within(self.log_start..end).len();
         self.detached.extend(self.segments.drain(kept..));
         if let Some(last) = self.segments.last_mut().filter(|last| last.end > end) {
@@ -149,6 +192,8 @@ impl PartitionHead {
         let mut next = self.clone();
         next.segments.retain(|segment| segment.end <= start);
         next.segments.extend(tail);
+        // The new segments may lack the tombstones for the values in any manifest.
+        next.extension.pins.diverge_from(0);
         next.compacted_end = next.compacted_end.min(start);
         next
     }
@@ -187,7 +232,6 @@ impl PartitionHead {
 mod tests {
     use super::*;
     use proptest::prelude::*;
-    use std::collections::BTreeSet;
 
     /// The history of a log whose records have these epochs.
     fn history(records: &[i32]) -> EpochCache {
@@ -230,12 +274,12 @@ mod tests {
             let objects = BTreeSet::from_iter(head.objects());
             head.detach_from(head.matching_end(&history(&own), own.len() as Offset), 0);
             prop_assert_eq!((head.end(), BTreeSet::from_iter(head.objects())), (shared.len() as Offset, objects));
-            prop_assert_eq!(PartitionHead::decode(&encoding::encode(&head)), Some(head));
+            prop_assert_eq!(PartitionHead::decode(&head.encode()), Some(head));
         }
 
         #[test]
         fn arbitrary_fields_with_a_valid_crc_cause_no_panic(fields in prop::array::uniform32(0..4_u8)) {
-            if let Some(head) = PartitionHead::decode(&encoding::encode(&fields)) {
+            if let Some(head) = PartitionHead::decode(&crate::encoding::encode(&fields)) {
                 prop_assert!(head.within(0..head.matching_end(&history(&[0, 1]), 2)).len() <= head.segments.len());
             }
         }
@@ -254,7 +298,7 @@ mod tests {
 
     #[test]
     fn the_stored_form_is_stable_and_reveals_every_flipped_bit() {
-        let bytes = encoding::encode(&head(&[1, 2]));
+        let bytes = head(&[1, 2]).encode();
         assert_eq!(
             bytes[..bytes.len() - 4],
             [1, 0, 0, 0, 1, 0, 2, 7, 4, 172, 2, 10, 12, 172, 2, 20, 9, 0, 2, 2, 0, 4, 2, 0]

@@ -3,7 +3,9 @@
 use crate::deletion::UnusedObjects;
 use crate::error::TierError;
 use crate::head::{PartitionHead, RemoteSegment};
+use crate::manifest::{ManifestId, ManifestRef};
 use crate::object::ObjectId;
+use crate::pins::HeadPins;
 use crate::remote_log::RemoteLog;
 use common::seam::bucket::{ObjectVersion, PutCondition};
 use common::types::{LeaderEpoch, Offset};
@@ -19,7 +21,12 @@ pub struct HeadWriter {
     head: Arc<PartitionHead>,
     version: ObjectVersion,
     /// The objects that neither the head nor [`UnusedObjects`] names. `None` if only a listing can find them.
-    dropped: Option<Vec<ObjectId>>,
+    dropped: Option<Vec<String>>,
+}
+
+/// Of a segment or a manifest.
+fn object_id(name: &str) -> Option<ObjectId> {
+    ObjectId::parse(name).or_else(|| ManifestId::parse(name).map(|manifest| manifest.0))
 }
 
 impl HeadWriter {
@@ -30,8 +37,7 @@ impl HeadWriter {
         epoch: LeaderEpoch,
         local: &LogView,
     ) -> Result<HeadWriter, TierError> {
-        let (head, version) = stored.unzip();
-        let head = head.unwrap_or_default();
+        let (head, version) = HeadWriter::or_empty(log, stored).await?;
         let next = HeadWriter::successor(log, &head, epoch, local).await?;
         HeadWriter::replace(log, &head, version, next, local).await
     }
@@ -45,12 +51,17 @@ impl HeadWriter {
         (local, reader): (&LogView, &LogReader),
         on_lost: impl Fn(Range<Offset>) -> Reported,
     ) -> Result<HeadWriter, TierError> {
-        let (head, version) = stored.unzip();
-        let (head, local_start) = (head.unwrap_or_default(), local.local_log_start_offset());
+        let (head, version) = HeadWriter::or_empty(log, stored).await?;
+        let (local_start, is_foreign) = (local.local_log_start_offset(), head.owner() != log.store.owner());
         let mut next = HeadWriter::successor(log, &head, epoch, local).await?;
+        if is_foreign && local.log_start_offset < next.log_start {
+            // The other cluster has deleted records that were only in the store.
+            on_lost(local.log_start_offset..next.log_start).await;
+        }
         // An outdated copy of the store has a gap too, but no later leader has written other records in its place.
         let is_older = |offset| local.epochs.epoch_at(offset).is_some_and(|own| own < head.leader_epoch);
-        let is_overwritten = head.matching_end(&local.epochs, local.log_end_offset) < head.end()
+        let is_overwritten = !is_foreign
+            && head.matching_end(&local.epochs, local.log_end_offset) < head.end()
             && is_older(next.end())
             && is_older(local_start - 1);
         while is_overwritten && next.end() < local_start {
@@ -60,6 +71,23 @@ impl HeadWriter {
         HeadWriter::replace(log, &head, version, next, local).await
     }
 
+    /// The loss of a head must not release the pins of earlier backups.
+    async fn or_empty(
+        log: &RemoteLog,
+        stored: Option<(Arc<PartitionHead>, ObjectVersion)>,
+    ) -> Result<(Arc<PartitionHead>, Option<ObjectVersion>), TierError> {
+        if let Some((head, version)) = stored {
+            return Ok((head, Some(version)));
+        }
+        let mut head = PartitionHead::default();
+        if log.store.catalog().is_none_or(|catalog| catalog.last_number > 0) {
+            let names = log.store.list(&log.prefix).await?;
+            let parse = |name: &String| ManifestId::parse(name).filter(|id| id.name(log.id) == *name);
+            head.extension.pins = HeadPins::recovered(&Vec::from_iter(names.iter().filter_map(parse)));
+        }
+        Ok((Arc::new(head), None))
+    }
+
     /// The head with only the records of the leader in `epoch`.
     async fn successor(
         log: &RemoteLog,
@@ -67,11 +95,22 @@ impl HeadWriter {
         epoch: LeaderEpoch,
         local: &LogView,
     ) -> Result<PartitionHead, TierError> {
-        let matching_end = log.publish(head, local);
-        if head.leader_epoch > epoch {
+        let mut matching_end = log.publish(head, local);
+        // The owner is known only under the lease.
+        log.store.check_writable()?;
+        let (mut next, owner) = (PartitionHead::clone(head), log.store.owner());
+        if head.owner() != owner {
+            // Both clusters have continued the same epochs, so these prove nothing about the records on disk.
+            matching_end = matching_end.min(local.local_log_start_offset());
+            let names = log.store.list(&log.prefix).await?;
+            next.extension.foreign = names.iter().filter_map(|name| object_id(name)).collect();
+            next.extension.owner = owner;
+            next.extension.pins.current = None;
+            next.extension.pins.diverge_from(0);
+        } else if head.leader_epoch > epoch {
             return Err(TierError::Fenced(head.leader_epoch));
         }
-        let mut next = PartitionHead::clone(head);
+        next.extension.foreign.retain(|id| id.epoch > epoch);
         next.leader_epoch = epoch;
         next.detach_from(matching_end, local.local_log_start_offset());
         next.follow(local.log_start_offset, &local.epochs);
@@ -91,6 +130,7 @@ impl HeadWriter {
             return Err(TierError::Gap(next.end()..local.local_log_start_offset()));
         }
         next.follow(local.log_start_offset, &local.epochs);
+        next.close_outdated_pin(head, log.store.catalog().as_deref());
         let matching_end = head.matching_end(&local.epochs, local.log_end_offset);
         let condition = version.map_or(PutCondition::IfAbsent, PutCondition::IfUnchanged);
         let writer = HeadWriter::write(log.clone(), next, condition, local).await?;
@@ -139,6 +179,30 @@ impl HeadWriter {
         self.commit(next, tail, local).await
     }
 
+    /// Pins the head's records for the running backup `number`. Sends no request if they have a manifest already.
+    pub async fn pin(mut self, number: u64, local: &LogView) -> Result<(HeadWriter, ManifestRef), TierError> {
+        if let Some(current) = self.head.extension.pins.current {
+            return Ok((self, current));
+        }
+        let manifest = self.log.store.add_manifest(self.log.id, &self.head, number).await?;
+        if let Some(dropped) = &mut self.dropped {
+            dropped.push(manifest.id.name(self.log.id));
+        }
+        let mut next = PartitionHead::clone(&self.head);
+        next.extension.pins.add(manifest, self.log.store.catalog().as_deref());
+        Ok((self.commit(next, &[], local).await?, manifest))
+    }
+
+    /// Writes the head again, even if its object is lost, and makes the next backup write a new manifest.
+    pub async fn rewrite(self, local: &LogView) -> Result<HeadWriter, TierError> {
+        let mut next = PartitionHead::clone(&self.head);
+        next.extension.pins.current = None;
+        if self.log.load_head().await?.is_some() {
+            return self.commit(next, &[], local).await;
+        }
+        HeadWriter::write(self.log, next, PutCondition::IfAbsent, local).await
+    }
+
     async fn commit(
         mut self,
         mut next: PartitionHead,
@@ -146,11 +210,11 @@ impl HeadWriter {
         local: &LogView,
     ) -> Result<HeadWriter, TierError> {
         next.follow(local.log_start_offset, &local.epochs);
+        next.close_outdated_pin(&self.head, self.log.store.catalog().as_deref());
         if let Some(dropped) = &mut self.dropped {
             let used: BTreeSet<ObjectId> = next.objects().collect();
-            dropped.extend(
-                self.head.objects().chain(added.iter().map(|added| added.id)).filter(|id| !used.contains(id)),
-            );
+            let known = self.head.objects().chain(added.iter().map(|added| added.id));
+            dropped.extend(known.filter(|id| !used.contains(id)).map(|id| self.log.object_name(id)));
         }
         let written =
             HeadWriter::write(self.log, next, PutCondition::IfUnchanged(self.version), local).await?;
@@ -168,22 +232,25 @@ impl HeadWriter {
         Ok(HeadWriter { log, head, version, dropped: None })
     }
 
-    /// Deletes dropped segments and the remains of failed uploads. Must not run during an upload.
+    /// Deletes dropped segments and the remains of failed uploads, unless pinned. Must not run during an upload.
     ///
     /// Later heads add only objects of later epochs, so this is safe even if the leader has been deposed.
     pub async fn sweep(&mut self, objects: &mut UnusedObjects) -> Result<(), TierError> {
-        let (store, unused) = (&self.log.store, &mut objects.0);
+        self.log.check_owner(&self.head)?;
+        let (store, unused) = (&self.log.store, &mut objects.found);
         if let Some(dropped) = &mut self.dropped {
-            unused.extend(dropped.drain(..).map(|id| (self.log.object_name(id), Instant::now())));
+            unused.extend(dropped.drain(..).map(|name| (name, Instant::now())));
         } else {
             let used: BTreeSet<ObjectId> = self.head.objects().collect();
-            let is_unused = |id: ObjectId| id.epoch <= self.head.leader_epoch && !used.contains(&id);
+            let (epoch, foreign) = (self.head.leader_epoch, &self.head.extension.foreign);
+            let is_unused =
+                |id: ObjectId| (id.epoch <= epoch || foreign.contains(&id)) && !used.contains(&id);
             let names = store.list(&self.log.prefix).await?.into_iter();
-            let found = names.filter(|name| ObjectId::parse(name).is_some_and(is_unused));
+            let found = names.filter(|name| object_id(name).is_some_and(is_unused));
             let since = |name: &String| unused.get(name).copied().unwrap_or_else(Instant::now);
             *unused = found.map(|name| (name.clone(), since(&name))).collect();
             self.dropped = Some(vec![]);
         }
-        objects.delete_due(&self.log).await
+        objects.delete_due(&self.log, &self.head.extension.pins).await
     }
 }

@@ -2,13 +2,16 @@
 //!
 //! ```text
 //!   clusters/<store id>                  announces a cluster; the id is random, and stored in its metadata
+//!   holds/<store id>/<number>-<random>   a restore, in any cluster, is reading this backup
 //!   <store id>/owner                     the lease, without which a cluster only reads
 //!             /nodes/<id>                a broker's token, which stands in for the lease below `drave.version` 7
 //!             /topics/<topic id>/<partition>/head      the list of segments; changes only by conditional writes
 //!                                           /<offset>-<leader epoch>-<random>      batches, producer state, footer
+//!                                           /manifest-<number>-<leader epoch>-<random>      a head, as backed up
 //!             /deleted/<topic id>        the objects of this topic are to be deleted
 //!             /restores/<topic id>       a restore is copying objects for this future topic
-//!             /backups/<number>          metadata and the progress of groups
+//!             /backups/<number>          metadata, the progress of groups, and the manifest of each partition
+//!             /erasures/<number>.<offset>.<topic id>      records that the backups up to this one have given up
 //! ```
 //! These rules keep acknowledged records safe:
 //!
@@ -23,6 +26,17 @@
 //!    reattaches the detached records of its own history that it no longer has on disk.
 //! 7. A tombstone or transaction marker outlives every copy of its records. Its retention begins once it has left all
 //!    disks, and a log that has already removed some never continues the uploads of another version.
+//! 8. `head` names its owner. After a takeover, a leader keeps only the part of a foreign head that it lacks on disk.
+//!
+//! These rules keep backups restorable, from `drave.version` 7:
+//!
+//! 1. A backup uses a manifest only once `head` pins it. A manifest names only segments of the current `head`, so
+//!    neither a leader's own sweep nor that of a deposed one can race with it.
+//! 2. A pin covers a range of backup numbers, which stays open until the log changes. Idle partitions write nothing.
+//! 3. An object is deleted only if the metadata proves that no backup in these ranges needs it. An unknown number or
+//!    an unreadable manifest keeps it.
+//! 4. A restore writes its hold and then reads the backup. Expiry deletes the backup and then reads the holds.
+//! 5. An erasure is in the store before it releases any object.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 
@@ -31,14 +45,19 @@ mod buckets;
 mod cache;
 mod cluster;
 mod compact;
+mod comparison;
 mod deletion;
 mod encoding;
 mod error;
 mod head;
 mod head_writer;
+mod hold;
 mod lease;
+mod manifest;
 mod object;
 mod permit;
+mod pinned_objects;
+mod pins;
 mod rate_limit;
 mod read;
 mod reattach;
@@ -51,12 +70,15 @@ mod upload;
 
 pub use cache::Downloads;
 pub use compact::{CompactionPolicy, RemoteCompaction};
+pub use comparison::{IntactManifests, ObjectFault, StoreComparison};
 pub use deletion::{ObjectDeletion, UnusedObjects};
 pub use encoding::{StoredFields, VersionedObject};
 pub use error::{RemoteMiss, TierError, TierFailure};
 pub use head::{PartitionHead, RemoteSegment};
 pub use head_writer::HeadWriter;
+pub use hold::RestoreHold;
 pub use lease::{LeaseKeeper, LeaseMetadata};
+pub use manifest::{KeptManifest, ManifestRef, PinnedLog};
 pub use rate_limit::TransferLimit;
 pub use read::{RemoteBatches, RemoteView};
 pub use remote_log::RemoteLog;

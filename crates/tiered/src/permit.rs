@@ -4,7 +4,7 @@ use crate::error::TierError;
 use crate::store::RemoteStore;
 use common::seam::Clock;
 use common::seam::bucket::{BucketError, BucketResult};
-use common::types::Wall;
+use common::types::{Uuid, Wall};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -13,11 +13,21 @@ pub(crate) struct StorePermit {
     /// The start by both clocks, and the duration. The monotonic clock stands still while a machine is suspended.
     term: Option<(Instant, Wall, Duration)>,
     is_shared: bool,
+    owner: Option<Uuid>,
 }
 
 impl RemoteStore {
     pub(crate) fn allow_writes(&self, duration: Duration) {
         self.permit.lock().term = Some((Instant::now(), Clock::wall(), duration));
+    }
+
+    /// Tells this cluster's heads from those of its copies: the id of its last takeover.
+    pub fn owner(&self) -> Option<Uuid> {
+        self.permit.lock().owner
+    }
+
+    pub fn set_owner(&self, owner: Option<Uuid>) {
+        self.permit.lock().owner = owner;
     }
 
     pub(crate) fn forbid_writes(&self) {

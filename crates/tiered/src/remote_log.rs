@@ -28,6 +28,7 @@ const MAX_HEAD_AGE: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub struct RemoteLog {
     pub store: Arc<RemoteStore>,
+    pub(crate) id: TopicPartition,
     pub(crate) prefix: String,
     pub(crate) counters: Arc<TopicCounters>,
     /// The last known head, the offset up to which it matches the local log, and the time at which it was read.
@@ -35,6 +36,8 @@ pub struct RemoteLog {
     /// The failure of the task that maintains this state.
     pub failure: TierFailure,
     pub compaction_failure: TierFailure,
+    /// An unreadable manifest keeps all unused segments.
+    pub manifest_failure: TierFailure,
     /// The end of the last round of compaction that this process has completed.
     pub(crate) compacted_here: Mutex<Offset>,
     read_failure: Mutex<Option<FailedRead>>,
@@ -56,11 +59,13 @@ impl RemoteLog {
         let (known, failure, compaction_failure, compacted_here, read_failure) = Default::default();
         Arc::new(RemoteLog {
             store,
+            id,
             prefix,
             counters,
             known,
             failure,
             compaction_failure,
+            manifest_failure: TierFailure::default(),
             compacted_here,
             read_failure,
         })
@@ -86,12 +91,18 @@ impl RemoteLog {
         condition: PutCondition,
     ) -> Result<(Arc<PartitionHead>, ObjectVersion), TierError> {
         self.store.check_writable()?;
+        self.check_owner(&next)?;
         next.nonce = random();
         let response = self.store.put(&self.head_name(), next.encode(), condition).await;
         match self.load_head().await?.filter(|(head, _)| head.nonce == next.nonce) {
             Some(written) => Ok(written),
             None => response.and(Err(BucketError::Conflict(self.head_name()).into())),
         }
+    }
+
+    /// Fails if the head stems from before a takeover.
+    pub(crate) fn check_owner(&self, head: &PartitionHead) -> Result<(), TierError> {
+        if head.owner() == self.store.owner() { Ok(()) } else { Err(TierError::Unchecked) }
     }
 
     /// Lets reads use the head. Returns the offset up to which it matches the local log.

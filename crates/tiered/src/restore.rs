@@ -1,7 +1,7 @@
 //! Copies the remote log of a partition to a new topic. The source is only read.
 
 use crate::error::TierError;
-use crate::head::{PartitionHead, RemoteSegment};
+use crate::head::{HeadExtension, PartitionHead, RemoteSegment};
 use crate::object::ObjectId;
 use crate::remote_log::RemoteLog;
 use crate::upload::{NewObject, ObjectEnd};
@@ -139,7 +139,8 @@ impl PartitionRestore {
 
 impl RemoteLog {
     /// The copy must be [sealed](crate::TopicCopy::seal), so that an existing head stems from the same plan.
-    pub async fn add_restored_head(&self, head: PartitionHead) -> Result<(), TierError> {
+    pub async fn add_restored_head(&self, mut head: PartitionHead) -> Result<(), TierError> {
+        head.extension = HeadExtension { owner: self.store.owner(), ..HeadExtension::default() };
         if self.load_head().await?.is_none() {
             self.write_head(head, PutCondition::IfAbsent).await?;
         }

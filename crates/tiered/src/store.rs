@@ -10,6 +10,7 @@ use crate::rate_limit::TransferLimit;
 use crate::requests::{MAX_PARALLEL_REQUESTS, Requests, Retries};
 use crate::{backups, buckets};
 use bytes::Bytes;
+use common::backup_catalog::BackupCatalog;
 use common::seam::bucket::{
     self, Bucket, BucketError, BucketResult, ListedObject, ObjectVersion, PutCondition,
 };
@@ -30,10 +31,13 @@ const SCAN_DIVISOR: usize = 6;
 /// The downloads after which a missing or corrupt section counts as lost.
 const SECTION_DOWNLOADS: usize = 3;
 
+type CatalogSource = Box<dyn Fn() -> Option<Arc<BackupCatalog>> + Send + Sync>;
+
 pub struct RemoteStore {
     pub(crate) bucket: Arc<dyn Bucket>,
     /// The directory of the cluster's objects. Unknown until the metadata has a store id.
     root: OnceLock<String>,
+    catalog: OnceLock<CatalogSource>,
     /// One permit, because each compaction needs an offset map.
     pub compactions: Arc<Semaphore>,
     pub(crate) cache: DownloadCache,
@@ -79,6 +83,7 @@ impl RemoteStore {
         RemoteStore {
             bucket,
             root: OnceLock::new(),
+            catalog: OnceLock::new(),
             compactions: Arc::new(Semaphore::new(1)),
             cache: DownloadCache::new(half),
             uploads: Semaphore::new(uploads.clamp(1, MAX_PARALLEL_REQUESTS / 2)),
@@ -101,6 +106,20 @@ impl RemoteStore {
     /// Only the first call has an effect.
     pub fn set_id(&self, id: Uuid) {
         self.root.get_or_init(|| kafka_uuid::encode(id));
+    }
+
+    /// The result of `source` must be at least as recent as the roles of the replicas. Only the first call counts.
+    pub fn set_catalog(&self, source: impl Fn() -> Option<Arc<BackupCatalog>> + Send + Sync + 'static) {
+        let _ = self.catalog.set(Box::new(source));
+    }
+
+    /// `None` while the store may have backups that the metadata lacks.
+    pub(crate) fn catalog(&self) -> Option<Arc<BackupCatalog>> {
+        self.catalog.get().map_or_else(|| Some(Arc::default()), |source| source())
+    }
+
+    pub fn is_backup_running(&self, number: u64) -> bool {
+        self.catalog().is_some_and(|catalog| catalog.is_running(number))
     }
 
     /// The objects of another cluster with the same URL. They are only read.

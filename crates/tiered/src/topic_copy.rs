@@ -221,7 +221,9 @@ mod tests {
             store.put(&head, "head".into(), PutCondition::Always).await.unwrap();
             let later = Wall::from_unix_ms(Clock::wall().unix_ms() + days * 86_400_000);
             store.expire_copy(copy.topic, was_created, later).await.unwrap();
-            store.delete_marked_topics(|_| false).await.unwrap();
+            for topic in store.marked_topics().await.unwrap() {
+                store.prune_marked_topic(topic, &Default::default()).await.unwrap();
+            }
             assert_eq!(store.get(&head).await.unwrap().is_some(), is_kept);
             assert_eq!(copy.seal().await.is_ok(), days == 2);
         }

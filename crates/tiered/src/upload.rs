@@ -183,7 +183,7 @@ impl Source {
             object.send_full_parts().await?;
         }
         // A queue deletes records all the time.
-        let aborted = move || self.log.aborted_transactions(start.max(self.log.view().log_start_offset), end);
+        let aborted = move || self.log.stored_aborted(start, end);
         let aborted = seam::run_blocking(aborted).await.map_err(local)?;
         guard().map(|()| ObjectEnd { offset: end, aborted, producers: self.producers })
     }

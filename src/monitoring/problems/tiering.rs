@@ -24,6 +24,7 @@ pub(super) fn store(node: &BrokerContext) -> Vec<Problem> {
     });
     let undeleted = tiering.deletion_failure.lasting().filter(|(error, _)| *error != TierError::Unchecked);
     let undeleted = undeleted.or_else(|| tiering.store.as_ref()?.deletion_failure.lasting());
+    let undeleted = undeleted.or_else(|| node.services.backups.cleanup_failure.lasting());
     let undeleted = undeleted.map(|(error, _)| {
         let summary = format!("the object store cannot be cleaned up: {error}");
         Problem::new(summary, "deleted records and old backups remain in it", remedy(&error)).warning()
@@ -66,6 +67,7 @@ pub(super) fn topics(node: &BrokerContext) -> Vec<Problem> {
             failed_task(node.id, &replica, &backlog),
             failed_read(node.id, &replica),
             failed_compaction(&replica),
+            unreadable_manifest(&replica),
         ]
         .into_iter()
         .flatten()
@@ -111,6 +113,14 @@ fn failed_compaction(replica: &Replica) -> Option<Problem> {
         replica.remote_log()?.compaction_failure.lasting().filter(|_| replica.published_offsets().leads)?;
     let summary = format!("compaction of {} in the object store has failed: {error}", replica.name());
     Some(Problem::new(summary, "replaced and deleted values remain readable", remedy(&error)))
+}
+
+fn unreadable_manifest(replica: &Replica) -> Option<Problem> {
+    let (error, _) =
+        replica.remote_log()?.manifest_failure.lasting().filter(|_| replica.published_offsets().leads)?;
+    let summary = format!("a backup of {} cannot be read: {error}", replica.name());
+    let consequence = "the partition's deleted records remain in the object store until that backup expires";
+    Some(Problem::new(summary, consequence, remedy(&error)).warning())
 }
 
 fn failed_read(node: BrokerId, replica: &Replica) -> Option<Problem> {

@@ -6,7 +6,8 @@ use super::abridged;
 use super::access::SavedAccess;
 use crate::services::topics::configs;
 use bytes::Bytes;
-use common::types::{LeaderEpoch, LoadedShareState, SharePartitionKey, Uuid};
+use common::backup_catalog::{BackupErasure, BackupRecord};
+use common::types::{LeaderEpoch, LoadedShareState, Offset, SharePartitionKey, TopicPartition, Uuid};
 use config::{
     BrokerConfig, Layers, Overrides, Scope, has_internal_name, is_sensitive, is_tiered, is_uploaded, keys,
 };
@@ -18,8 +19,10 @@ use metadata::image::{ConfigResource, ResourceKind, TopicImage};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use storage::kafka_uuid;
-use tiered::{PartitionHead, RemoteStore, StoredFields, VersionedObject};
-use transport::wire::backup::BackupSummary;
+use tiered::{
+    KeptManifest, ManifestRef, PartitionHead, RemoteStore, StoredFields, TierError, VersionedObject,
+};
+use transport::wire::backup::{BackupDetails, BackupSummary};
 
 pub(super) const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
 
@@ -47,6 +50,9 @@ pub(super) struct ClusterBackup {
     /// `None` in format 1, which is written below `drave.version` 7.
     #[serde(skip)]
     pub extension: Option<BackupExtension>,
+    /// From the name of its object.
+    #[serde(skip)]
+    pub number: u64,
 }
 
 /// Its settings are those of the broker that took the backup.
@@ -57,6 +63,18 @@ pub(super) struct BackupExtension {
     /// The effective values of the broker settings that topics and groups inherit.
     pub defaults: Overrides,
     pub access: SavedAccess,
+    pub record: BackupRecord,
+    /// Lacks the partitions that are not tiered, or that no backup has reached yet.
+    pub manifests: BTreeMap<TopicPartition, SavedManifest>,
+    /// The size of the records that only backups kept at that time.
+    pub backup_only_bytes: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct SavedManifest {
+    pub manifest: ManifestRef,
+    /// The number of this backup, or of an earlier one if the partition was unavailable.
+    pub pinned_for: u64,
 }
 
 impl VersionedObject for ClusterBackup {
@@ -87,6 +105,7 @@ impl BackupExtension {
             activated_acls: image.acls.activated().collect(),
             defaults: saved_defaults(&config.layers_with(&all, &own)),
             access: SavedAccess::of(config),
+            ..BackupExtension::default()
         })
     }
 }
@@ -113,7 +132,7 @@ pub(super) struct PartitionBackup {
     pub complete_until: Option<i64>,
     /// Their end offset.
     pub end: i64,
-    /// For schedule topics and queues. A later head may lack records whose copies in other topics are not uploaded.
+    /// For schedule topics and queues in format 1. A later head may lack records whose copies are not uploaded.
     pub head: Option<PartitionHead>,
 }
 
@@ -125,6 +144,50 @@ pub(super) struct SavedCredentials {
 }
 
 impl ClusterBackup {
+    pub async fn load(store: &RemoteStore, number: u64) -> Result<ClusterBackup, TierError> {
+        Ok(ClusterBackup { number, ..store.load_backup::<ClusterBackup>(number).await? })
+    }
+
+    pub async fn latest(store: &RemoteStore) -> Result<Option<ClusterBackup>, TierError> {
+        let Some(number) = store.backup_numbers().await?.pop() else { return Ok(None) };
+        ClusterBackup::load(store, number).await.map(Some)
+    }
+
+    pub fn record(&self) -> BackupRecord {
+        match &self.extension {
+            Some(extension) => extension.record.clone(),
+            None => {
+                BackupRecord { time: self.time, is_complete: self.gaps.is_empty(), ..BackupRecord::default() }
+            }
+        }
+    }
+
+    pub fn manifest(&self, at: TopicPartition) -> Option<SavedManifest> {
+        self.extension.as_ref()?.manifests.get(&at).copied()
+    }
+
+    pub fn manifests(&self) -> impl Iterator<Item = (TopicPartition, SavedManifest)> {
+        self.extension.iter().flat_map(|extension| &extension.manifests).map(|(at, saved)| (*at, *saved))
+    }
+
+    /// Omits the topics that are wholly erased. `erased_end` is like [`BackupErasure::end`].
+    pub fn kept_manifests(&self, erased_end: impl Fn(Uuid, u64) -> Offset) -> Vec<KeptManifest> {
+        let kept = self.manifests().map(|(at, SavedManifest { manifest, pinned_for })| KeptManifest {
+            at,
+            manifest,
+            from: erased_end(at.topic, pinned_for),
+        });
+        kept.filter(|kept| kept.from < Offset::MAX).collect()
+    }
+
+    pub fn erased_topics(&self, erasures: &[BackupErasure]) -> Vec<String> {
+        let erased = self.manifests().filter(|(at, saved)| {
+            BackupErasure::end(erasures.iter().copied(), at.topic, saved.pinned_for) > saved.manifest.start
+        });
+        let names = erased.filter_map(|(at, _)| Some(self.topics.get(&at.topic)?.name.clone()));
+        BTreeSet::from_iter(names).into_iter().collect()
+    }
+
     /// The partitions are as in the `previous` backup.
     pub fn add_metadata(&mut self, image: &MetadataImage, store: &RemoteStore, previous: &ClusterBackup) {
         self.cluster_id = image.cluster_id.clone().unwrap_or_default();
@@ -175,22 +238,40 @@ impl ClusterBackup {
         let consumers = self.offsets.iter().flatten().map(|(group, _)| group);
         let groups: BTreeSet<_> =
             consumers.chain(self.share_states.iter().flatten().map(|(key, _)| &key.group)).collect();
+        let (is_own, extension) = (image.store_id() == Some(store_id), self.extension.as_ref());
+        let known = image.backups.backups.get(&self.number).filter(|_| is_own);
+        let record = known.map_or_else(|| self.record(), |(_, record)| record.clone());
+        let details = BackupDetails {
+            number: self.number,
+            is_pinned: record.is_pinned,
+            bytes: extension.map(|_| self.manifests().map(|(_, saved)| saved.manifest.bytes).sum()),
+            backup_only_bytes: extension.map(|extension| extension.backup_only_bytes),
+            verified_at: record.verified_at,
+            uncovered_topics: self.uncovered_topics(),
+            ..BackupDetails::default()
+        };
         BackupSummary {
             store_id: kafka_uuid::encode(store_id),
             cluster_id: self.cluster_id.clone(),
-            is_own: image.store_id() == Some(store_id),
+            is_own,
             time: self.time,
             topics: self.topics.len(),
             groups: groups.len(),
             is_complete: self.gaps.is_empty(),
+            details: Some(details),
         }
+    }
+
+    fn uncovered_topics(&self) -> Vec<String> {
+        let excluded = self.topics.values().filter(|topic| !is_uploaded(&topic.configs));
+        let mut names: Vec<_> = excluded.map(|topic| topic.name.clone()).collect();
+        names.sort();
+        names
     }
 
     /// The data that the cluster's settings keep out of its backups.
     pub fn exclusions(&self) -> Vec<String> {
-        let excluded = self.topics.values().filter(|topic| !is_uploaded(&topic.configs));
-        let mut names: Vec<_> = excluded.map(|topic| topic.name.clone()).collect();
-        names.sort();
+        let names = self.uncovered_topics();
         let records = (!names.is_empty()).then(|| {
             format!(
                 "backups lack the records of {}: set remote.storage.enable=true, without remote.log.copy.disable",

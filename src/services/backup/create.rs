@@ -1,28 +1,31 @@
 //! Takes a backup.
 //!
 //! ```text
-//!   progress of groups ─► metadata ─► upload schedule topics ─► queues ─► other topics ─► schemas ─► write the backup
+//!   begin ─► reserve the logs ─► progress of groups ─► metadata
+//!         ─► upload and pin schedule topics ─► queues ─► other topics ─► schemas ─► verify ─► seal ─► write
 //! ```
 //! In this order, a record that the backup shows as processed, delivered or dead-lettered has its result in the store.
 //! A part that is unavailable keeps its state from the previous backup, and does not stop the others.
 
-use super::contents::{BackupExtension, ClusterBackup, TopicBackup};
-use super::error::{BackupError, BackupResult, FAILOVER_TIME, RETRY_INTERVAL, patiently};
-use super::steps::{BackupStep, UploadProgress};
-use super::{BackupContext, abridged};
+mod pinning;
+
+use super::contents::{ClusterBackup, TopicBackup};
+use super::error::{BackupResult, FAILOVER_TIME, RETRY_INTERVAL, patiently};
+use super::steps::{BackupStep, UploadProgress, ask_leaders};
+use super::{BackupContext, abridged, catalog};
 use crate::services::topics::metadata_wait::catch_up;
+use common::backup_catalog::RunningBackup;
 use common::seam::Clock;
-use common::types::{ErrorCode, Offset, TopicPartition, Wall};
-use config::{is_queue, is_uploaded, schedule_target};
+use common::types::{LeaderEpoch, Offset, TopicPartition, Wall};
+use config::{is_queue, is_tiered, is_uploaded, schedule_target};
 use futures_util::future::join_all;
 use metadata::MetadataImage;
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use schema::registry::SCHEMAS_TOPIC;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::time::Duration;
-use tiered::{PartitionHead, TierError};
+use tiered::{PartitionHead, PinnedLog, TierError};
 use tokio::time::{Instant, sleep};
 
 /// The default `transaction.timeout.ms`, and the time until the coordinator notices it.
@@ -30,7 +33,15 @@ const TRANSACTION_TIME: Duration = Duration::from_secs(75);
 /// For one segment. Uploads that hang fail much earlier.
 const UPLOAD_TIME: Duration = Duration::from_secs(600);
 
-type OnProgress<'a> = &'a (dyn Fn(String) + Sync);
+pub(super) type OnBackupProgress<'a> = &'a (dyn Fn(String) + Sync);
+type Pending = BTreeMap<TopicPartition, Option<UploadProgress>>;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum BackupCause {
+    Periodic,
+    /// It is always verified, and remains for the whole retention.
+    Manual,
+}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
@@ -41,33 +52,40 @@ enum Phase {
 }
 
 impl Phase {
-    fn of(TopicBackup { name, configs, .. }: &TopicBackup) -> Option<Phase> {
-        is_uploaded(configs).then(|| match schedule_target(configs) {
+    fn of(TopicBackup { name, configs, .. }: &TopicBackup) -> Phase {
+        match schedule_target(configs) {
             Some(_) => Phase::Schedules,
             None if is_queue(configs) => Phase::Queues,
             None if name == SCHEMAS_TOPIC => Phase::Schemas,
             None => Phase::Others,
-        })
+        }
     }
 }
 
 struct NewBackup<'a> {
     cx: BackupContext<'a>,
+    on_progress: OnBackupProgress<'a>,
+    /// `None` below `drave.version` 7.
+    running: Option<RunningBackup>,
     backup: ClusterBackup,
+    previous: ClusterBackup,
+    /// The log start offsets before the progress of groups was read.
+    reserved: BTreeMap<TopicPartition, Offset>,
+    pinned: BTreeMap<TopicPartition, PinnedLog>,
     /// The names of partitions, by reason.
     gaps: BTreeMap<String, Vec<String>>,
 }
 
 pub(super) async fn create(
     cx: BackupContext<'_>,
-    on_progress: OnProgress<'_>,
+    cause: BackupCause,
+    on_progress: OnBackupProgress<'_>,
 ) -> BackupResult<ClusterBackup> {
     let backups = &cx.services.backups;
     on_progress("waiting for the running backup".into());
     let _only = backups.creating.lock().await;
     backups.health.lock().running_since = Some(Instant::now());
-    let outcome =
-        NewBackup { cx, backup: ClusterBackup::default(), gaps: BTreeMap::new() }.take(on_progress).await;
+    let outcome = begin_and_take(cx, cause, on_progress).await;
     let mut health = backups.health.lock();
     health.running_since = None;
     health.failure = match &outcome {
@@ -85,16 +103,32 @@ pub(super) async fn create(
     outcome
 }
 
+async fn begin_and_take(
+    cx: BackupContext<'_>,
+    cause: BackupCause,
+    on_progress: OnBackupProgress<'_>,
+) -> BackupResult<ClusterBackup> {
+    let running = catalog::begin(cx, on_progress).await?;
+    let (backup, previous, reserved, pinned, gaps) = Default::default();
+    let outcome =
+        NewBackup { cx, on_progress, running, backup, previous, reserved, pinned, gaps }.take(cause).await;
+    if outcome.is_err() {
+        // The cleanup repeats this.
+        let _ = catalog::abandon_orphan(cx).await;
+    }
+    outcome
+}
+
 impl NewBackup<'_> {
-    async fn take(mut self, on_progress: OnProgress<'_>) -> BackupResult<ClusterBackup> {
+    async fn take(mut self, cause: BackupCause) -> BackupResult<ClusterBackup> {
         let (store, metadata) = (self.cx.store, &self.cx.services.broker.metadata);
-        on_progress("reading the progress of groups".into());
-        let previous: ClusterBackup = match store.latest_backup().await {
+        (self.on_progress)("reading the progress of groups".into());
+        let previous = match ClusterBackup::latest(store).await {
             Err(TierError::Corrupt(_)) => ClusterBackup::default(),
             found => found?.unwrap_or_default(),
         };
         self.backup.time = Clock::wall().unix_ms();
-        patiently(|| catch_up(metadata)).await?;
+        self.reserve().await;
         self.backup.offsets = self
             .read_all(OFFSETS_TOPIC, |partition| BackupStep::ReadOffsets { partition }, &previous.offsets)
             .await;
@@ -108,14 +142,30 @@ impl NewBackup<'_> {
         patiently(|| catch_up(metadata)).await?;
         let image = metadata.image();
         self.backup.add_metadata(&image, store, &previous);
-        self.backup.extension = BackupExtension::of(&self.cx.services.broker.config, &image);
+        self.previous = previous;
         for phase in [Phase::Schedules, Phase::Queues, Phase::Others, Phase::Schemas] {
-            self.upload(phase, on_progress).await?;
+            let mut partitions = self.covered(&image);
+            partitions.retain(|at| self.backup.topics.get(&at.topic).map(Phase::of) == Some(phase));
+            self.upload(partitions, false).await?;
         }
+        match self.running {
+            Some(running) => self.commit(running, cause, &image).await?,
+            None => {
+                self.describe_gaps();
+                self.backup.number = store.add_backup(&self.backup).await?;
+            }
+        }
+        Ok(self.backup)
+    }
+
+    /// A topic whose uploads are suspended still has earlier ones to pin.
+    fn covered(&self, image: &MetadataImage) -> Vec<TopicPartition> {
+        image.partitions_with(|own| is_uploaded(own) || (self.running.is_some() && is_tiered(own))).collect()
+    }
+
+    fn describe_gaps(&mut self) {
         self.backup.gaps =
             self.gaps.iter().map(|(why, names)| format!("{}: {why}", abridged(names))).collect();
-        store.add_backup(&self.backup).await?;
-        Ok(self.backup)
     }
 
     /// Asks the leader of each partition of a coordinator's topic.
@@ -144,26 +194,27 @@ impl NewBackup<'_> {
     }
 
     /// Waits until the leaders have uploaded the records that they have now, or have stopped making progress.
-    async fn upload(&mut self, phase: Phase, on_progress: OnProgress<'_>) -> BackupResult<()> {
-        let mut pending = BTreeMap::<TopicPartition, Option<UploadProgress>>::new();
-        for (&topic, saved) in self.backup.topics.iter().filter(|(_, topic)| Phase::of(topic) == Some(phase))
-        {
-            pending.extend(
-                (0..saved.partitions.len() as i32)
-                    .map(|partition| (TopicPartition { topic, partition }, None)),
-            );
-        }
+    async fn upload(&mut self, partitions: Vec<TopicPartition>, repairs: bool) -> BackupResult<()> {
+        let mut pending: Pending = partitions.into_iter().map(|at| (at, None)).collect();
         let mut last_progress = Instant::now();
         while !pending.is_empty() {
-            on_progress(format!("waiting for the uploads of {} partitions", pending.len()));
-            for (at, outcome) in self.ask_leaders(&pending).await {
+            (self.on_progress)(self.describe_wait(&pending));
+            let asked = Vec::from_iter(pending.keys().copied());
+            let step = |led| self.upload_step(led, &pending, repairs);
+            let outcomes = ask_leaders::<UploadProgress>(self.cx.services, asked, step).await;
+            for (at, outcome) in outcomes {
                 let before = pending.remove(&at).flatten();
-                if let Ok(UploadProgress { goal, remote, .. }) = &outcome {
-                    if before.as_ref().is_none_or(|before| before.remote.end < remote.end) {
+                if let Ok(UploadProgress { goal, remote, pinned, .. }) = &outcome {
+                    if pinned.is_some() || before.as_ref().is_none_or(|before| before.remote.end < remote.end)
+                    {
                         last_progress = Instant::now();
                     }
-                    if remote.start >= goal.start && remote.end >= goal.end {
-                        self.complete(at, goal, phase).await?;
+                    if let Some(pinned) = pinned {
+                        self.pinned.insert(at, *pinned);
+                        continue;
+                    }
+                    if self.running.is_none() && remote.start >= goal.start && remote.end >= goal.end {
+                        self.complete_without_manifest(at, goal.end).await?;
                         continue;
                     }
                 }
@@ -172,58 +223,69 @@ impl NewBackup<'_> {
                     None => _ = pending.insert(at, outcome.ok().or(before)),
                 }
             }
+            let image = self.cx.services.broker.metadata.image();
+            if self.running.is_some_and(|running| !image.backups.is_running(running.number)) {
+                return Err(catalog::superseded());
+            }
             // A topic may have been deleted or reconfigured meanwhile.
-            let uploaded: Vec<_> =
-                self.cx.services.broker.metadata.image().partitions_with(is_uploaded).collect();
-            pending = uploaded.into_iter().filter_map(|at| pending.remove_entry(&at)).collect();
+            pending = self.covered(&image).into_iter().filter_map(|at| pending.remove_entry(&at)).collect();
             sleep(RETRY_INTERVAL).await;
         }
         Ok(())
     }
 
-    async fn ask_leaders(
+    fn upload_step(
         &self,
-        pending: &BTreeMap<TopicPartition, Option<UploadProgress>>,
-    ) -> Vec<(TopicPartition, BackupResult<UploadProgress>)> {
-        let (services, mut by_leader) = (self.cx.services, BTreeMap::<_, Vec<_>>::new());
-        let leader_of = |image: &MetadataImage, at| image.topics.partition(at)?.leader;
-        let image = services.broker.metadata.image();
-        for (&at, known) in pending {
-            by_leader
-                .entry(leader_of(&image, at))
-                .or_default()
-                .push((at, known.clone().map(|known| known.goal)));
+        led: Vec<(TopicPartition, LeaderEpoch)>,
+        pending: &Pending,
+        repairs: bool,
+    ) -> BackupStep {
+        let goal = |at: TopicPartition| pending.get(&at).cloned().flatten().map(|known| known.goal);
+        match self.running {
+            Some(RunningBackup { number, .. }) => {
+                let partitions = led.into_iter().map(|(at, epoch)| (at, epoch, goal(at))).collect();
+                BackupStep::Pin { number, repairs, partitions }
+            }
+            None => BackupStep::Upload(led.into_iter().map(|(at, _)| (at, goal(at))).collect()),
         }
-        let ask = |partitions: Vec<(TopicPartition, _)>| async move {
-            let first = partitions[0].0;
-            let outcomes: BackupResult<Vec<Result<UploadProgress, ErrorCode>>> =
-                BackupStep::Upload(partitions.clone()).send(services, |image| leader_of(image, first)).await;
-            let outcome = |nth: usize| {
-                let all = outcomes.as_ref().map_err(BackupError::clone)?;
-                Ok(all.get(nth).cloned().ok_or(ErrorCode::UnknownServerError)??)
-            };
-            Vec::from_iter(partitions.iter().enumerate().map(|(nth, (at, _))| (*at, outcome(nth))))
-        };
-        join_all(by_leader.into_values().map(ask)).await.concat()
     }
 
-    async fn complete(&mut self, at: TopicPartition, goal: &Range<Offset>, phase: Phase) -> BackupResult<()> {
+    fn describe_wait(&self, pending: &Pending) -> String {
+        let blocked =
+            pending.iter().filter(|(_, known)| known.as_ref().is_some_and(|known| known.awaits_commit));
+        let blocked = Vec::from_iter(blocked.map(|(at, _)| self.name(*at)));
+        if blocked.is_empty() {
+            return format!("waiting for the uploads of {} partitions", pending.len());
+        }
+        format!("waiting for an open transaction, or for replication, in {}", abridged(&blocked))
+    }
+
+    fn name(&self, at: TopicPartition) -> String {
+        format!(
+            "{}-{}",
+            self.backup.topics.get(&at.topic).map_or("", |topic| topic.name.as_str()),
+            at.partition
+        )
+    }
+
+    async fn complete_without_manifest(&mut self, at: TopicPartition, end: Offset) -> BackupResult<()> {
         let Some(topic) = self.backup.topics.get_mut(&at.topic) else { return Ok(()) };
+        let phase = Phase::of(topic);
         let saved = &mut topic.partitions[at.partition as usize];
-        (saved.complete_until, saved.end, saved.head) = (Some(self.backup.time), goal.end, None);
+        (saved.complete_until, saved.end, saved.head) = (Some(self.backup.time), end, None);
         if matches!(phase, Phase::Schedules | Phase::Queues) {
             let stored = self.cx.remote_log(self.cx.store, &topic.name, at).load_head().await?;
-            saved.head =
-                stored.map(|(head, _)| PartitionHead::clone(&head)).filter(|head| head.end() >= goal.end);
+            saved.head = stored.map(|(head, _)| PartitionHead::clone(&head)).filter(|head| head.end() >= end);
         }
         Ok(())
     }
 
     fn add_gap(&mut self, at: TopicPartition, why: String) {
+        let name = self.name(at);
         let Some(topic) = self.backup.topics.get_mut(&at.topic) else { return };
         // The latest head has more records than that of an earlier backup.
         topic.partitions[at.partition as usize].head = None;
-        self.gaps.entry(why).or_default().push(format!("{}-{}", topic.name, at.partition));
+        self.gaps.entry(why).or_default().push(name);
     }
 }
 

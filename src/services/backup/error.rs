@@ -25,6 +25,10 @@ pub enum BackupError {
 
 pub type BackupResult<T> = Result<T, BackupError>;
 
+pub(super) fn refuse<T>(why: impl Into<String>) -> BackupResult<T> {
+    Err(BackupError::Refused(why.into()))
+}
+
 impl From<ErrorCode> for BackupError {
     fn from(code: ErrorCode) -> BackupError {
         match code {

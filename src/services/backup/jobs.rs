@@ -1,15 +1,18 @@
 //! The operations that `drave backup` starts and polls. They continue if the command is interrupted.
 
 use super::contents::ClusterBackup;
-use super::error::BackupResult;
+use super::create::BackupCause;
+use super::error::{BackupResult, refuse};
 use super::store_access::{await_store, take_over};
-use super::{BackupContext, create, restore};
+use super::{BackupContext, create, erasure, restore};
+use common::seam::bucket::BucketError;
 use common::types::{ErrorCode, Uuid};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use metadata::principals::ConfigRequester;
 use std::sync::Arc;
 use storage::kafka_uuid;
 use storage::sync::Mutex;
+use tiered::TierError;
 use tokio::sync::Notify;
 use transport::wire::backup::{BackupOperation, BackupReport};
 
@@ -110,7 +113,13 @@ impl Job {
 
     async fn run(self: Arc<Job>, cx: BackupContext<'_>) {
         let outcome = match &self.operation {
-            BackupOperation::List => self.list(cx).await,
+            BackupOperation::List => self.list(cx, 1).await,
+            BackupOperation::ListAll => self.list(cx, usize::MAX).await,
+            BackupOperation::Verify(_) => refuse("this broker verifies backups only when it takes them"),
+            BackupOperation::Delete { backup, is_dry_run } => {
+                erasure::delete(cx, &self, *backup, *is_dry_run).await
+            }
+            BackupOperation::Erase(options) => erasure::erase(cx, &self, options).await,
             BackupOperation::TakeOver => take_over(cx, &self).await,
             BackupOperation::Create => self.create(cx).await,
             BackupOperation::Restore(options) => restore::restore(cx, &self, options).await,
@@ -123,16 +132,46 @@ impl Job {
         }
     }
 
-    async fn list(&self, cx: BackupContext<'_>) -> BackupResult<()> {
-        for id in cx.store.clusters().await? {
-            let found = cx.store.of_cluster(id).latest_backup().await.map_err(Into::into);
-            if let Some(backup) = self.check(&kafka_uuid::encode(id), found).flatten() {
-                self.describe(cx, id, &backup);
-                let id = kafka_uuid::encode(id);
+    /// Reports the latest `count` backups of each cluster.
+    async fn list(&self, cx: BackupContext<'_>, count: usize) -> BackupResult<()> {
+        let mut clusters = cx.store.clusters().await?;
+        let unannounced =
+            cx.services.broker.metadata.image().store_id().filter(|own| !clusters.contains(own));
+        clusters.extend(unannounced);
+        for id in clusters {
+            self.check(&kafka_uuid::encode(id), self.list_cluster(cx, id, count).await);
+        }
+        Ok(())
+    }
+
+    async fn list_cluster(&self, cx: BackupContext<'_>, id: Uuid, count: usize) -> BackupResult<()> {
+        let (store, name) = (cx.store.of_cluster(id), kafka_uuid::encode(id));
+        let (numbers, erasures) = (store.backup_numbers().await?, store.erasures().await?);
+        let (image, expiry_times) = (cx.services.broker.metadata.image(), cx.expiry_times());
+        let (is_own, count) = (image.store_id() == Some(id), count.min(numbers.len()));
+        for (nth, number) in numbers.into_iter().rev().take(count).enumerate() {
+            self.set_progress(format!("reading backup {} of {count} of {name}", nth + 1));
+            let loaded = match ClusterBackup::load(&store, number).await {
+                // It has expired since the listing.
+                Err(TierError::Bucket(BucketError::NotFound(_))) if nth > 0 => continue,
+                Err(error) if !error.is_lost_object() => return Err(error.into()),
+                loaded => loaded,
+            };
+            let Some(backup) = self.check(&name, loaded.map_err(Into::into)) else { continue };
+            let mut summary = backup.summary(id, &image);
+            if let Some(details) = &mut summary.details {
+                details.expires_at = expiry_times.get(&number).copied().filter(|_| is_own);
+                details.erased_topics = backup.erased_topics(&erasures);
+            }
+            self.report.lock().backups.push(summary);
+            if nth == 0 {
+                if is_own {
+                    self.report.lock().warnings.extend(backup.exclusions());
+                }
                 backup
                     .gaps
                     .iter()
-                    .for_each(|gap| self.warn(format!("the backup of {id} is incomplete: {gap}")));
+                    .for_each(|gap| self.warn(format!("the backup of {name} is incomplete: {gap}")));
             }
         }
         Ok(())
@@ -140,18 +179,11 @@ impl Job {
 
     async fn create(&self, cx: BackupContext<'_>) -> BackupResult<()> {
         let id = await_store(cx, self).await?;
-        let backup = create::create(cx, &|progress| self.set_progress(progress)).await?;
-        self.describe(cx, id, &backup);
-        self.report.lock().failures = backup.gaps;
+        let backup = create::create(cx, BackupCause::Manual, &|progress| self.set_progress(progress)).await?;
+        let mut report = self.report.lock();
+        report.backups.push(backup.summary(id, &cx.services.broker.metadata.image()));
+        report.warnings.extend(backup.exclusions());
+        report.failures = backup.gaps;
         Ok(())
-    }
-
-    fn describe(&self, cx: BackupContext<'_>, id: Uuid, backup: &ClusterBackup) {
-        let (summary, mut report) =
-            (backup.summary(id, &cx.services.broker.metadata.image()), self.report.lock());
-        if summary.is_own {
-            report.warnings.extend(backup.exclusions());
-        }
-        report.backups.push(summary);
     }
 }

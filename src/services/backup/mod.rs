@@ -1,17 +1,21 @@
 //! Backups of the cluster in its object store, and restores from them.
 //!
-//! A backup is one object with the metadata and the progress of groups, beside the remote logs of the tiered topics. A
+//! A backup is one object with the metadata, the progress of groups, and a manifest for each tiered partition. A
 //! restore copies the remote logs to new topics, so it never changes the backup or disturbs a cluster that still runs.
 
 mod access;
+mod catalog;
 mod contents;
 mod create;
+mod deleted_topics;
+mod erasure;
 pub(super) mod error;
 mod jobs;
 mod restore;
 pub mod steps;
 mod store_access;
 
+pub(super) use deleted_topics::prune_deleted_topics;
 pub use jobs::BackupJobs;
 
 use super::Services;
@@ -19,11 +23,13 @@ use super::tiering::backup_broker;
 use common::seam::Clock;
 use common::types::{TopicPartition, Wall};
 use contents::ClusterBackup;
-use futures_util::future::join3;
+use create::BackupCause;
+use deleted_topics::PrunedTopics;
+use futures_util::future::join4;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::sync::Mutex;
-use tiered::{RemoteLog, RemoteStore};
+use tiered::{IntactManifests, RemoteLog, RemoteStore, TierFailure};
 use tokio::time::{Instant, sleep_until};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -33,6 +39,12 @@ pub struct Backups {
     pub jobs: BackupJobs,
     /// Empty unless this broker is responsible for the backups.
     pub health: Mutex<BackupHealth>,
+    /// Of expiry and erasure.
+    pub cleanup_failure: TierFailure,
+    deleted_topics: PrunedTopics,
+    intact: Mutex<IntactManifests>,
+    /// Keeps a backup from being adopted while it is being removed.
+    cataloguing: tokio::sync::Mutex<()>,
     creating: tokio::sync::Mutex<()>,
     restoring: tokio::sync::Mutex<()>,
 }
@@ -60,7 +72,13 @@ impl BackupContext<'_> {
 
 pub(super) async fn run(services: &Services, store: &Arc<RemoteStore>) {
     let cx = BackupContext { services, store };
-    join3(services.backups.jobs.run(cx), restore::expire_copies(cx), back_up_periodically(cx)).await;
+    join4(
+        services.backups.jobs.run(cx),
+        catalog::clean_up(cx),
+        restore::expire_copies(cx),
+        back_up_periodically(cx),
+    )
+    .await;
 }
 
 async fn back_up_periodically(cx: BackupContext<'_>) {
@@ -76,7 +94,9 @@ async fn back_up_periodically(cx: BackupContext<'_>) {
             due = Some(broker.clock.mono().plus(continue_schedule(cx).await));
         } else if due <= Some(broker.clock.mono()) {
             let begun = broker.clock.mono();
-            let is_complete = create::create(cx, &|_| {}).await.is_ok_and(|backup| backup.gaps.is_empty());
+            let is_complete = create::create(cx, BackupCause::Periodic, &|_| {})
+                .await
+                .is_ok_and(|backup| backup.gaps.is_empty());
             let retry = settings.backup_interval.min(settings.task_interval);
             due = Some(begun.plus(if is_complete { settings.backup_interval } else { retry }));
         }
@@ -85,7 +105,7 @@ async fn back_up_periodically(cx: BackupContext<'_>) {
 
 /// Continues the schedule of the previous broker. Returns the time until the next backup.
 async fn continue_schedule(cx: BackupContext<'_>) -> Duration {
-    let latest = cx.store.latest_backup::<ClusterBackup>().await.ok().flatten();
+    let latest = ClusterBackup::latest(cx.store).await.ok().flatten();
     let Some(time) =
         latest.filter(|backup| backup.gaps.is_empty()).map(|backup| Wall::from_unix_ms(backup.time))
     else {

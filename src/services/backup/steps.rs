@@ -5,18 +5,22 @@ use crate::services::Services;
 use crate::services::leaders::leader_calls::{exchange_field, to_json};
 use crate::services::topics::auto_create;
 use bytes::Bytes;
-use common::types::{BrokerId, ErrorCode, Offset, TopicPartition};
+use common::types::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use coordinator::group::backup::SavedOffset;
 use coordinator::group::command::CommitReply;
 use coordinator::group::machine::GroupMachine;
 use coordinator::group::share::command::AlterShareOffsets;
+use futures_util::future::join_all;
 use metadata::MetadataImage;
 use metadata::controller::OFFSETS_TOPIC;
 use peer::{LeaderCallError, LeaderRoute};
+use replication::partition::replica::PinRequest;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
+use tiered::PinnedLog;
 use transport::wire::tagged::BACKUP_STEP;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -32,6 +36,17 @@ pub enum BackupStep {
     },
     /// Each partition with the goal of the previous response, if any.
     Upload(Vec<(TopicPartition, Option<Range<Offset>>)>),
+    /// From `drave.version` 7. Returns the offset from which each log is reserved.
+    Reserve {
+        number: u64,
+        partitions: Vec<TopicPartition>,
+    },
+    /// Replaces `Upload` from `drave.version` 7.
+    Pin {
+        number: u64,
+        repairs: bool,
+        partitions: Vec<(TopicPartition, LeaderEpoch, Option<Range<Offset>>)>,
+    },
     HasMembers {
         group: String,
     },
@@ -57,6 +72,8 @@ pub(super) struct UploadProgress {
     /// The reason why waiting will not help soon.
     pub failure: Option<String>,
     pub awaits_commit: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pinned: Option<PinnedLog>,
 }
 
 impl BackupStep {
@@ -98,6 +115,14 @@ impl BackupStep {
             BackupStep::Upload(partitions) => Ok(to_json(Vec::from_iter(
                 partitions.into_iter().map(|(at, goal)| upload(services, at, goal)),
             ))),
+            BackupStep::Reserve { number, partitions } => {
+                let reserve = |at| services.broker.replicas.get(at)?.reserve_for_backup(number);
+                Ok(to_json(Vec::from_iter(partitions.into_iter().map(reserve))))
+            }
+            BackupStep::Pin { number, repairs, partitions } => {
+                let pin = |(at, epoch, goal)| pin(services, at, goal, PinRequest { number, repairs, epoch });
+                Ok(to_json(Vec::from_iter(partitions.into_iter().map(pin))))
+            }
             BackupStep::HasMembers { group } => {
                 groups.query(&group, |machine| machine.has_members(&group)).await.map(to_json)
             }
@@ -146,6 +171,53 @@ fn upload(
     let [goal, remote] = replica.request_upload(goal)?;
     let failure =
         replica.remote_log().and_then(|log| log.failure.lasting()).map(|(error, _)| error.to_string());
-    let awaits_commit = replica.published_offsets().last_stable <= remote.end;
-    Ok(UploadProgress { goal, remote, failure, awaits_commit })
+    let awaits_commit = replica.published_offsets().last_stable <= remote.end && remote.end < goal.end;
+    Ok(UploadProgress { goal, remote, failure, awaits_commit, pinned: None })
+}
+
+fn pin(
+    services: &Services,
+    at: TopicPartition,
+    goal: Option<Range<Offset>>,
+    request: PinRequest,
+) -> Result<UploadProgress, ErrorCode> {
+    let progress = upload(services, at, goal)?;
+    let pinned = services.broker.replicas.get(at)?.request_pin(request, progress.goal.end)?;
+    Ok(UploadProgress { pinned, ..progress })
+}
+
+/// Sends one step to each leader. `step` receives that broker's partitions with their leader epochs.
+pub(super) async fn ask_leaders<T: DeserializeOwned + Clone>(
+    services: &Services,
+    partitions: Vec<TopicPartition>,
+    step: impl Fn(Vec<(TopicPartition, LeaderEpoch)>) -> BackupStep,
+) -> Vec<(TopicPartition, BackupResult<T>)> {
+    let (image, mut by_leader) = (services.broker.metadata.image(), BTreeMap::<_, Vec<_>>::new());
+    for at in partitions {
+        let (leader, epoch) = image
+            .topics
+            .partition(at)
+            .map_or((None, LeaderEpoch::NONE), |known| (known.leader, known.leader_epoch));
+        by_leader.entry(leader).or_default().push((at, epoch));
+    }
+    let mut calls = vec![];
+    for led in by_leader.into_values() {
+        calls.push(ask_leader::<T>(services, step(led.clone()), led));
+    }
+    join_all(calls).await.concat()
+}
+
+async fn ask_leader<T: DeserializeOwned + Clone>(
+    services: &Services,
+    step: BackupStep,
+    led: Vec<(TopicPartition, LeaderEpoch)>,
+) -> Vec<(TopicPartition, BackupResult<T>)> {
+    let first = led[0].0;
+    let outcomes: BackupResult<Vec<Result<T, ErrorCode>>> =
+        step.send(services, |image| image.topics.partition(first)?.leader).await;
+    let outcome = |nth: usize| -> BackupResult<T> {
+        let all = outcomes.as_ref().map_err(BackupError::clone)?;
+        Ok(all.get(nth).cloned().ok_or(ErrorCode::UnknownServerError)??)
+    };
+    led.iter().enumerate().map(|(nth, (at, _))| (*at, outcome(nth))).collect()
 }

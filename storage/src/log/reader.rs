@@ -116,6 +116,11 @@ impl LogReader {
         })
     }
 
+    /// Like [`Self::aborted_transactions`], for the batches that are still on disk, even below the log start offset.
+    pub fn stored_aborted(&self, from: Offset, below: Offset) -> Result<Vec<AbortedTxn>, ReadError> {
+        self.with_view(|view| Ok(view.aborted_transactions(from.max(view.segments[0].base_offset()), below)?))
+    }
+
     /// Like [`Self::read`], with the aborted transactions that the batches may belong to. Both come from one view:
     /// compaction removes them together.
     pub fn read_with_aborted(

@@ -59,9 +59,11 @@ fn the_documented_topic_is_consumed_shared_restored_and_deleted() {
 
     let topics = cluster_dir(dir.path()).join("topics");
     assert!(topics.is_dir());
-    broker.set("drave.topic.restore.ms", "0");
     broker.restart();
-    user.drave("topic delete events --yes").ok();
+    user.drave("backup create").ok();
+    for topic in ["copy", "events"] {
+        user.drave(&format!("topic delete {topic} --now --yes")).ok();
+    }
     wait_until("the objects are deleted", || topics.read_dir().unwrap().count() == 0);
 }
 

@@ -112,6 +112,7 @@ impl RestoreArgs {
             configs,
             omits_credentials: without_credentials,
             is_dry_run: true,
+            ..RestoreOptions::default()
         };
         let plan = run_job(cluster, screen, BackupOperation::Restore(options.clone())).await?;
         let mut warned = BTreeSet::new();

@@ -38,6 +38,13 @@ settings! {
         /// How often the cluster is backed up to the object store. Each backup also uploads the active segments of
         /// tiered topics, so this bounds the age of records that are only on disk. 0 disables periodic backups.
         backup_interval: Duration = long("drave.backup.interval.ms").default("300000").at_least(0),
+        /// How long backups remain, with their records, even if those are deleted from their topics. -1 means one day,
+        /// except in a cluster that has used its object store below drave.version 7, whose backups then keep no deleted
+        /// records.
+        backup_retention: Option<Duration> = long("drave.backup.retention.ms")
+            .default("-1")
+            .at_least(-1)
+            .cluster_wide(),
         /// A random text of at least 32 characters with which backups encrypt SCRAM credentials and passwords. Without
         /// it, backups omit them. Must be the same on all brokers.
         backup_key: Option<Secret> = password("drave.backup.encryption.key"),

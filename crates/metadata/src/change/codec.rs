@@ -106,6 +106,7 @@ kinds! {
     32, 1, AclActivated;
     33, 1, UncleanElection;
     34, 1, StoreLeaseChanged;
+    35, 1, BackupsChanged;
 }
 
 /// Kind and version of a partition for which `is_at_rest` holds. The six lists at the end of version 4 are omitted.

@@ -29,6 +29,7 @@ pub use partition::{BackupRecovery, LogEnd, LogEndReport, PartitionImage, Replic
 pub use quota::{ClientQuota, ClientQuotaRemoved};
 pub use token::{DelegationToken, DelegationTokenRemoved};
 
+use common::backup_catalog::BackupCatalog;
 use common::store_lease::StoreLease;
 use common::types::{BrokerId, LeaderEpoch, Uuid};
 use serde::{Deserialize, Serialize};
@@ -93,6 +94,7 @@ pub enum Change {
     /// A partition of the topic has got a leader that was not eligible, and may lack acknowledged records.
     UncleanElection(UncleanElection),
     StoreLeaseChanged(Box<StoreLease>),
+    BackupsChanged(Box<BackupCatalog>),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

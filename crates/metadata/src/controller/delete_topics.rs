@@ -2,6 +2,7 @@
 //! for some time (`restore_topics`).
 
 use super::draft::{Draft, distinct};
+use super::object_store::erase_deleted;
 use super::{ApiError, Command, Decision, Inputs, ItemResult, Policy, check_epoch};
 use crate::change::{Change, ConfigRemoved, DeletionBegun, DeletionConfirmed, TopicDeleted};
 use crate::features;
@@ -50,7 +51,12 @@ impl Command for DeleteTopics {
                 answer(requested, image, outcome)
             })
             .collect();
-        Ok((draft.into_changes(), answers))
+        let mut changes = draft.into_changes();
+        if self.is_final {
+            let erased = erase_deleted(image, &changes, inputs.now.wall);
+            changes.extend(erased);
+        }
+        Ok((changes, answers))
     }
 }
 

@@ -70,7 +70,7 @@ pub use mirrors::{EditMirror, MirrorEdit};
 pub use missed_commits::RecordMissedCommit;
 pub use missing_logs::{LogsMissing, MissingLog};
 pub use names::{is_reserved, topic_name_error};
-pub use object_store::{CreateFromBackup, RecordLeaseEvent, RenewStoreToken};
+pub use object_store::{CreateFromBackup, RecordBackupEvent, RecordLeaseEvent, RenewStoreToken};
 pub use producer_ids::{AllocateProducerIds, ProducerIds};
 pub use reassignments::{AlterReassignments, Reassignment};
 pub use releases::{ConfirmReleases, Released};

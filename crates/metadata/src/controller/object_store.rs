@@ -1,12 +1,13 @@
-//! The tokens and the lease for the object store, and the creation of topics whose records are there already.
+//! The tokens, the lease and the backups in the object store, and the creation of topics whose records are there.
 
 use super::{ApiError, Command, CreateTopics, Decision, Inputs, ItemResult, NewTopic};
 use crate::change::{Change, StoreToken, TopicOrigin};
 use crate::features::{has_format_4, has_format_5};
 use crate::image::MetadataImage;
 use crate::principals::ConfigRequester;
+use common::backup_catalog::{BackupCatalog, BackupErasure, BackupEvent};
 use common::store_lease::{LeaseEvent, StoreLease};
-use common::types::{BrokerId, ErrorCode, LeaderEpoch, Uuid};
+use common::types::{BrokerId, ErrorCode, LeaderEpoch, Offset, Uuid, Wall};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -33,7 +34,11 @@ impl Command for RenewStoreToken {
         let (store_id, current) =
             (image.store_id().unwrap_or_else(&mut inputs.fresh_id), (inputs.fresh_id)());
         let token = StoreToken { store_id, broker: self.broker, current, previous: self.stored };
-        Ok((vec![Change::StoreTokenSet(token)], Some(current)))
+        let mut changes = vec![Change::StoreTokenSet(token)];
+        if image.store_id().is_none() && has_format_5(image) {
+            changes.extend(edit_backups(image, |catalog| catalog.pins_by_default = true));
+        }
+        Ok((changes, Some(current)))
     }
 }
 
@@ -56,6 +61,46 @@ pub(super) fn edit_lease(image: &MetadataImage, edit: impl FnOnce(&mut StoreLeas
     let mut lease = StoreLease::clone(&image.store_lease);
     edit(&mut lease);
     if lease == *image.store_lease { vec![] } else { vec![Change::StoreLeaseChanged(Box::new(lease))] }
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RecordBackupEvent(pub BackupEvent);
+
+impl Command for RecordBackupEvent {
+    type Answer = ();
+
+    fn decide(&self, image: &MetadataImage, _: &mut Inputs<'_>) -> Decision<()> {
+        if !has_format_5(image) {
+            return Err(ErrorCode::UnsupportedVersion);
+        }
+        let change = edit_backups(image, |catalog| {
+            catalog.apply(self.0.clone());
+            catalog.formerly_tiered.retain(|topic| image.topics.is_kept(*topic));
+        });
+        Ok((Vec::from_iter(change), ()))
+    }
+}
+
+fn edit_backups(image: &MetadataImage, edit: impl FnOnce(&mut BackupCatalog)) -> Option<Change> {
+    let mut catalog = BackupCatalog::clone(&image.backups);
+    edit(&mut catalog);
+    (catalog != *image.backups).then(|| Change::BackupsChanged(Box::new(catalog)))
+}
+
+/// Erases the topics that `changes` delete from all backups. Their settings do not prove that they were never tiered.
+pub(super) fn erase_deleted(image: &MetadataImage, changes: &[Change], now: Wall) -> Option<Change> {
+    if image.backups.last_number == 0 {
+        return None;
+    }
+    // Numbers follow the clock, so this also covers the backups that are not adopted yet.
+    let through = image.backups.last_number.max(now.unix_ms().unsigned_abs());
+    edit_backups(image, |catalog| {
+        for change in changes {
+            if let Change::TopicDeleted(deleted) = change {
+                catalog.add_erasure(BackupErasure { topic: deleted.id, through, before: Offset::MAX }, false);
+            }
+        }
+    })
 }
 
 /// Creates a topic with the id under which its records have been copied. May be repeated.
@@ -128,6 +173,18 @@ mod tests {
             RenewStoreToken { broker: BrokerId(1), stored }.decide(image, &mut inputs).unwrap();
         image.apply_all(&changes).unwrap();
         next
+    }
+
+    #[test]
+    fn only_a_cluster_without_earlier_backups_pins_by_default() {
+        for level in [6, 7] {
+            let mut image = MetadataImage::default();
+            image.apply_all(&[Change::feature_level(DRAVE_VERSION, level)]).unwrap();
+            let first = renew(&mut image, None);
+            image.apply_all(&[Change::feature_level(DRAVE_VERSION, 7)]).unwrap();
+            renew(&mut image, first);
+            assert_eq!(image.backups.pins_by_default, level == 7);
+        }
     }
 
     #[test]

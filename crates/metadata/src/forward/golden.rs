@@ -274,6 +274,7 @@ fn the_report_of_lost_tails_keeps_its_bytes() {
 fn commands_for_the_object_store_keep_their_bytes() {
     let event = common::store_lease::LeaseEvent::Admitted { by: TOPIC };
     pin("record_lease_event", RecordLeaseEvent(event), ());
+    pin("record_backup_event", RecordBackupEvent(common::backup_catalog::BackupEvent::Stored(5)), ());
     pin("renew_store_token", RenewStoreToken { broker: BrokerId(1), stored: Some(TOPIC) }, None);
     let origin = TopicOrigin { topic: TOPIC, source: DIRECTORY, offsets: vec![1..2, 3..4], backup_time: 7 };
     let (topic, leader_epoch) = (NewTopic::default(), LeaderEpoch(5));

@@ -1,6 +1,7 @@
 //! The changes for the object store, byte for byte.
 
 use super::*;
+use common::backup_catalog::{BackupCatalog, BackupErasure, BackupRecord, BackupStage, RunningBackup};
 use common::store_lease::{LeaseStamp, StoreLease};
 
 pub(super) fn object_store() -> [Change; 2] {
@@ -41,4 +42,28 @@ pub(super) fn store_lease() -> Change {
 fn the_store_lease_keeps_its_bytes() {
     let pinned = [&[0, 34, 1, 0, 0, 0, 43, 1, 5, 16][..], &[8; 16], &[1, 16], &[8; 16], &[1, 2, 1, 4, 1, 0]];
     assert_eq!(Change::decode(&mut &pinned.concat()[..]), Ok(store_lease()));
+}
+
+pub(super) fn backups() -> Change {
+    let record = BackupRecord { time: 3, is_pinned: true, inherited: [4].into(), ..BackupRecord::default() };
+    Change::BackupsChanged(Box::new(BackupCatalog {
+        last_number: 9,
+        running: Some(RunningBackup { number: 9, broker: BrokerId(1), is_pinned: true }),
+        backups: [(5, (BackupStage::Stored, record))].into(),
+        erasures: [(BackupErasure { topic: Uuid::from_bytes([8; 16]), through: 5, before: 7 }, true)].into(),
+        pins_by_default: true,
+        ..BackupCatalog::default()
+    }))
+}
+
+#[test]
+fn the_backup_catalog_keeps_its_bytes() {
+    let pinned = [
+        &[0, 35, 1, 0, 0, 0, 39, 9, 1, 9, 2, 1][..],
+        &[1, 5, 1, 6, 0, 1, 0, 1, 4, 0],
+        &[1, 16],
+        &[8; 16],
+        &[5, 14, 1, 0, 0, 1],
+    ];
+    assert_eq!(Change::decode(&mut &pinned.concat()[..]), Ok(backups()));
 }

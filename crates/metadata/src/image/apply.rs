@@ -86,6 +86,7 @@ impl MetadataImage {
             Change::StoreTokenSet(token) => self.store_tokens.insert_mut(token.broker, token.clone()),
             Change::TopicOriginSet(origin) => return self.topics.set_origin(origin),
             Change::StoreLeaseChanged(lease) => self.store_lease = Arc::new((**lease).clone()),
+            Change::BackupsChanged(catalog) => self.backups = Arc::new((**catalog).clone()),
             Change::BalancerChanged(state) => self.balancer = Arc::new(state.clone()),
             Change::MirrorSet(set) => self.set_mirror(set),
             Change::TopicMirrorSet(set) => return self.topics.set_mirror(set),

@@ -29,6 +29,7 @@ pub use super::change::{
 };
 
 use super::change::{BalancerState, DRAVE_VERSION, MirrorDefinition, MirrorSet, StoreToken};
+use common::backup_catalog::BackupCatalog;
 use common::quota::QuotaRules;
 use common::store_lease::StoreLease;
 use common::types::{BrokerId, TopicPartition, Uuid};
@@ -61,6 +62,7 @@ pub struct MetadataImage {
     pub tokens: TokensImage,
     pub store_tokens: RedBlackTreeMapSync<BrokerId, StoreToken>,
     pub store_lease: Arc<StoreLease>,
+    pub backups: Arc<BackupCatalog>,
     pub balancer: Arc<BalancerState>,
     pub mirrors: RedBlackTreeMapSync<String, Arc<MirrorDefinition>>,
 }
@@ -87,6 +89,11 @@ impl MetadataImage {
     /// The name of the cluster's directory in the object store. `None` until a broker with a store has started.
     pub fn store_id(&self) -> Option<Uuid> {
         self.store_tokens.values().next().map(|token| token.store_id)
+    }
+
+    /// `None` after a takeover, until the backups of the other cluster are adopted.
+    pub fn known_backups(&self) -> Option<Arc<BackupCatalog>> {
+        (self.backups.takeover == self.store_lease.takeover).then(|| self.backups.clone())
     }
 
     /// The partitions of the topics whose own settings are `wanted`.

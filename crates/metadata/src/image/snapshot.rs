@@ -98,6 +98,8 @@ impl MetadataImage {
         let tokens = self.store_tokens.values().cloned().map(Change::StoreTokenSet);
         let lease = (self.store_lease != Default::default())
             .then(|| Change::StoreLeaseChanged(Box::new((*self.store_lease).clone())));
+        let backups = (self.backups != Default::default())
+            .then(|| Change::BackupsChanged(Box::new((*self.backups).clone())));
         let balancer =
             (self.balancer != Default::default()).then(|| Change::BalancerChanged((*self.balancer).clone()));
         let mirrors = self.mirrors.iter().map(|(name, definition)| {
@@ -113,6 +115,7 @@ impl MetadataImage {
             .chain(features)
             .chain(tokens)
             .chain(lease)
+            .chain(backups)
             .chain(balancer)
             .chain(mirrors)
     }

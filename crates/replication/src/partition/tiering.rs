@@ -1,13 +1,14 @@
 //! The task of one tiered replica. The package `tiered` states the safety rules.
 //!
 //! ```text
-//!   leader     claim the head ─► adopt the log start ─► upload ─► verify ─► delete unused objects ─► compact
+//!   leader     claim the head ─► adopt the log start ─► upload ─► verify ─► pin ─► delete unused objects ─► compact
 //!   follower   read the head ─► skip the records that the leader no longer has ─► verify
 //! ```
 //! Only the segments that local retention is about to remove are verified. An idle partition sends no requests.
 
 mod download;
 mod followers;
+mod pin;
 mod replace;
 
 pub use followers::{FollowerDisks, PeerDisks};
@@ -19,7 +20,7 @@ use super::replica::{FetchedAt, Replica, ReplicaTier, Truncation};
 use super::table::PartitionTable;
 use super::truncation::truncate;
 use common::seam::{self, Clock};
-use common::types::{LeaderEpoch, Mono, Offset};
+use common::types::{LeaderEpoch, Mono, Offset, Uuid};
 use replace::StagedTail;
 use std::ops::Range;
 use std::sync::Arc;
@@ -43,6 +44,8 @@ pub struct TieringTask {
     table: Arc<PartitionTable>,
     followers: Arc<dyn FollowerDisks>,
     clock: Clock,
+    /// See [`RemoteStore::owner`]. A takeover invalidates all that the task knows about the store.
+    owner: Option<Uuid>,
     writer: Option<HeadWriter>,
     staged: Option<StagedTail>,
     unused: UnusedObjects,
@@ -69,6 +72,7 @@ impl TieringTask {
             table,
             followers,
             clock,
+            owner: store.owner(),
             writer: None,
             staged: None,
             unused: UnusedObjects::default(),
@@ -118,6 +122,11 @@ impl TieringTask {
     }
 
     pub(super) async fn step(&mut self) -> Result<(), TierError> {
+        let owner = self.tier.log.store.owner();
+        if std::mem::replace(&mut self.owner, owner) != owner {
+            (self.writer, self.staged, self.unused) = Default::default();
+            *self.tier.verified.lock() = Default::default();
+        }
         let offsets = self.replica.published_offsets();
         let epoch = offsets.leader_epoch;
         let writer = self.writer.take().filter(|writer| writer.head().leader_epoch == epoch);
@@ -134,7 +143,7 @@ impl TieringTask {
 
     /// The log of the leader in `epoch`. A new role is published before any truncation.
     fn led_log(&self, epoch: LeaderEpoch) -> Result<Arc<LogView>, TierError> {
-        let view = self.replica.reader().view();
+        let view = self.replica.view_for_upload();
         self.replica.check_leader(epoch).map(|()| view).map_err(|_| TierError::RoleChanged)
     }
 
@@ -176,6 +185,7 @@ impl TieringTask {
             }
         }
         writer = self.upload_for_backup(writer, &local).await?;
+        writer = self.pin_for_backup(writer).await?;
         // No head names these objects, so the sweep deletes them.
         self.staged = None;
         let swept = writer.sweep(&mut self.unused).await;
@@ -186,7 +196,7 @@ impl TieringTask {
     async fn report_loss(&self, offsets: Range<Offset>) {
         tracing::warn!(
             partition = %self.replica.name(), from = offsets.start, end = offsets.end,
-            "after an unclean election, committed records are neither on disk nor in the object store; consumers skip them"
+            "after an unclean election or a takeover, committed records are neither on disk nor in the object store; consumers skip them"
         );
         let loss = DataLoss { partition: self.replica.id(), offsets, time: self.clock.now().wall };
         let (table, replica) = (self.table.clone(), self.replica.clone());
@@ -295,19 +305,15 @@ impl TieringTask {
     async fn verify_or_replace(&mut self, mut writer: HeadWriter) -> Result<HeadWriter, TierError> {
         let head = writer.head().clone();
         for (segment, end) in self.to_verify(&head, head.end()) {
-            let offsets = segment.offsets().start.max(head.log_start)..segment.end;
-            let can_upload = self.replica.uploads()
-                && offsets.start >= self.replica.local_log_start().max(head.compacted_end)
-                && offsets.end.max(self.replica.indivisible_end())
-                    <= self.replica.published_offsets().last_stable;
-            match self.verify(&segment, end, head.leader_epoch).await {
-                Err(error) if error.is_lost_object() && can_upload => {
+            let verified = self.verify(&segment, end, head.leader_epoch).await;
+            match (verified, self.replaceable(&head, &segment)) {
+                (Err(error), Some(offsets)) if error.is_lost_object() => {
                     writer = self.upload_again(writer, offsets).await.map_err(|_| error.clone())?;
                     tracing::warn!(partition = %self.replica.name(), %error, "uploaded a segment again");
                     self.tier.has_work.notify_one();
                     break;
                 }
-                verified => verified?,
+                (verified, _) => verified?,
             }
         }
         Ok(writer)
@@ -329,7 +335,9 @@ impl TieringTask {
             return Ok(());
         }
         let stored = log.load_head().await?;
-        let is_claimed = stored.as_ref().is_some_and(|(head, _)| head.leader_epoch == epoch);
+        // A broker without the lease does not know the owner. It removes no segment, but may have to skip records.
+        let is_own = |head: &PartitionHead| head.owner() == self.owner || log.store.check_writable().is_err();
+        let is_claimed = stored.as_ref().is_some_and(|(head, _)| head.leader_epoch == epoch && is_own(head));
         let (head, _) = stored.unwrap_or_default();
         if let Some((position, offset)) = skip.filter(|_| is_claimed) {
             self.skip(&head, position, offset).await?;

@@ -1,8 +1,10 @@
 //! The messages of `drave backup`: JSON in [`super::tagged::BACKUP`]. Times are in milliseconds since the epoch.
+//!
+//! Release 0.4.0 rejects later operations and restore options, so an option is sent only if it is used.
 
 use common::types::{Offset, Uuid};
 use serde::{Deserialize, Serialize};
-use std::ops::Range;
+use std::ops::{Not, Range};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -18,10 +20,41 @@ pub enum BackupRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BackupOperation {
+    /// The latest backup of each cluster.
     List,
     Create,
     Restore(RestoreOptions),
     TakeOver,
+    ListAll,
+    Verify(BackupVerifyOptions),
+    /// Deletes a backup of this cluster.
+    Delete {
+        backup: u64,
+        is_dry_run: bool,
+    },
+    Erase(EraseOptions),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct BackupVerifyOptions {
+    /// The store id of the cluster.
+    pub from: Option<String>,
+    /// `None` for the latest one.
+    pub backup: Option<u64>,
+    /// Reads all records, not only the footers.
+    pub is_deep: bool,
+}
+
+/// Removes records from the existing backups of this cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct EraseOptions {
+    /// Includes the deleted topics of this name. With `before`, only the latest topic is meant.
+    pub topic: String,
+    /// In each partition. `None` for all records.
+    pub before: Option<Offset>,
+    pub is_dry_run: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +69,18 @@ pub struct RestoreOptions {
     pub configs: Vec<(String, String)>,
     pub omits_credentials: bool,
     pub is_dry_run: bool,
+    /// Restores exactly the backup with this number.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<u64>,
+    /// Restores exactly the last backup up to this time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at: Option<i64>,
+    /// Takes the records that the store has now, instead of those of the backup.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub is_live: bool,
+    /// Restores the rest of a partition that lacks backed-up records.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub accepts_loss: bool,
 }
 
 /// Only the first three fields are set until the job is done.
@@ -54,6 +99,19 @@ pub struct BackupReport {
     /// The response to [`BackupRequest::FindBroker`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub broker: Option<i32>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub verified: Vec<VerifiedTopic>,
+}
+
+/// The report's failures describe the faults.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VerifiedTopic {
+    pub topic: String,
+    pub partitions: usize,
+    pub objects: usize,
+    pub bytes: u64,
+    pub faults: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,6 +123,28 @@ pub struct BackupSummary {
     pub topics: usize,
     pub groups: usize,
     pub is_complete: bool,
+    /// `None` from release 0.4.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub details: Option<BackupDetails>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BackupDetails {
+    pub number: u64,
+    /// It keeps its records when they are deleted from their topics.
+    pub is_pinned: bool,
+    /// The size of its records, most of which backups share. Unknown below `drave.version` 7.
+    pub bytes: Option<u64>,
+    /// The size of the records that only backups kept when it was taken.
+    pub backup_only_bytes: Option<u64>,
+    /// `None` until a later backup replaces it, and for other clusters.
+    pub expires_at: Option<i64>,
+    pub verified_at: Option<i64>,
+    /// The topics whose records it lacks because they are not uploaded.
+    pub uncovered_topics: Vec<String>,
+    /// The topics whose records were erased from it, wholly or in part. Only in lists.
+    pub erased_topics: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,4 +156,21 @@ pub struct RestoredPartition {
     /// It contains all records that were acknowledged before this time.
     pub complete_until: Option<i64>,
     pub last_record: Option<i64>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_without_later_fields_are_those_of_the_first_release_with_backups() {
+        let options = concat!(
+            r#"{"from":null,"topic":null,"new_name":null,"replicas":null,"configs":[],"#,
+            r#""omits_credentials":false,"is_dry_run":false}"#
+        );
+        assert_eq!(serde_json::to_string(&RestoreOptions::default()).unwrap(), options);
+        assert_eq!(serde_json::from_str::<RestoreOptions>(options).unwrap(), RestoreOptions::default());
+        let summary = r#"{"store_id":"a","cluster_id":"b","is_own":true,"time":1,"topics":2,"groups":3,"is_complete":true}"#;
+        assert_eq!(serde_json::from_str::<BackupSummary>(summary).unwrap().details, None);
+    }
 }

@@ -14,8 +14,8 @@ mod topics;
 pub(super) use copy::expire_copies;
 
 use super::contents::{ClusterBackup, SavedCredentials, TopicBackup};
-use super::create::create;
-use super::error::{BackupError, BackupResult, patiently};
+use super::create::{BackupCause, create};
+use super::error::{BackupResult, patiently, refuse};
 use super::jobs::Job;
 use super::store_access::{await_store, await_store_id};
 use super::{BackupContext, abridged};
@@ -43,11 +43,10 @@ struct Restore<'a> {
     defaults: RestoreDefaults,
 }
 
-fn refuse<T>(why: impl Into<String>) -> BackupResult<T> {
-    Err(BackupError::Refused(why.into()))
-}
-
 pub(super) async fn restore(cx: BackupContext<'_>, job: &Job, options: &RestoreOptions) -> BackupResult<()> {
+    if options.backup.is_some() || options.at.is_some() || options.is_live || options.accepts_loss {
+        return refuse("this broker restores only the latest backup");
+    }
     let only = (!options.is_dry_run).then(|| cx.services.backups.restoring.try_lock());
     if let Some(Err(_)) = only {
         return refuse("another restore is running: repeat its command to follow it");
@@ -91,7 +90,7 @@ async fn choose_backup(
     };
     for id in clusters {
         let is_chosen = id != own || options.from.is_some() || options.topic.is_some();
-        if is_chosen && let Some(backup) = cx.store.of_cluster(id).latest_backup::<ClusterBackup>().await? {
+        if is_chosen && let Some(backup) = ClusterBackup::latest(&cx.store.of_cluster(id)).await? {
             let is_eligible = match &options.topic {
                 Some(name) => backup.topics.values().any(|topic| topic.name == *name),
                 None => options.from.is_some() || !backup.topics.is_empty(),
@@ -147,7 +146,7 @@ impl Restore<'_> {
         }
         if credentials.is_some() {
             // The operator may delete the source next, and this cluster's last backup is that of its empty state.
-            let own = create(self.cx, &|progress| {
+            let own = create(self.cx, BackupCause::Manual, &|progress| {
                 self.job.set_progress(format!("backing up this cluster: {progress}"))
             })
             .await;

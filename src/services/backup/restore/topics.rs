@@ -5,7 +5,9 @@ use crate::services::backup::contents::{PartitionBackup, TopicBackup};
 use crate::services::backup::error::BackupResult;
 use common::seam::Clock;
 use common::types::{TopicPartition, Uuid};
-use config::{Overrides, SCHEDULE_TARGET, TopicPolicy, is_schedule_paused, is_tiered, schedule_target};
+use config::{
+    Overrides, SCHEDULE_TARGET, TopicPolicy, is_queue, is_schedule_paused, is_tiered, schedule_target,
+};
 use futures_util::future::try_join_all;
 use metadata::change::TopicOrigin;
 use metadata::controller::{CreateFromBackup, NewTopic};
@@ -54,7 +56,12 @@ impl Restore<'_> {
         let (log, name) =
             (self.cx.remote_log(&self.source, &topic.name, at), format!("{}-{}", topic.name, at.partition));
         let PartitionBackup { end, head: saved_head, .. } = &topic.partitions[at.partition as usize];
-        if let Some(head) = saved_head {
+        let is_fixed = is_queue(&topic.configs) || schedule_target(&topic.configs).is_some();
+        let saved_head = match self.backup.manifest(at).filter(|_| is_fixed) {
+            Some(saved) => Some(self.source.load_manifest(at, &saved.manifest).await?),
+            None => saved_head.clone(),
+        };
+        if let Some(head) = &saved_head {
             match PartitionRestore::plan(log.clone(), Arc::new(head.clone())).await {
                 Err(error) if error.is_lost_object() => {}
                 planned => return Ok(planned?),

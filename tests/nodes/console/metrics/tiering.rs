@@ -50,6 +50,9 @@ fn metrics_show_uploads_an_outage_downloads_and_deletions() {
     monitored.until("drave_object_store_writable", |value| value > 0.0);
     monitored.until("drave_backup_last_complete_timestamp_seconds", |time| time > 0.0);
     user.drave("topic empty t --yes").ok();
+    // The earlier backups keep the records until they expire.
+    user.drave("config set node default drave.backup.retention.ms=0").ok();
+    user.drave("backup create").ok();
     await_positive(&["fetchrequests_total", "fetchbytes_total", "deleterequests_total"]);
     monitored.until(r#"drave_object_deletions_total{reason="unused_segment"}"#, |count| count > 0.0);
     monitored.until(&series("logsizebytes"), |value| value == 0.0);

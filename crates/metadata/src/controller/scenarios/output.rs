@@ -157,6 +157,7 @@ pub(super) fn change(change: &Change, before: &MetadataImage, after: &MetadataIm
             format!("balancer {}{details}", if state.is_paused { "paused" } else { "running" })
         }
         Change::StoreLeaseChanged(_) => "store lease".into(),
+        Change::BackupsChanged(_) => "backups".into(),
         Change::StoreTokenSet(token) => format!("store token of broker {}", token.broker),
         Change::TopicOriginSet(origin) => format!("restored offsets {:?}", origin.offsets),
         Change::UncleanElection(election) => format!("unclean election at {}", election.index),

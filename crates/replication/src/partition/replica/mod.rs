@@ -6,6 +6,7 @@
 //! ```
 
 mod append;
+mod backup;
 mod batches;
 mod compaction;
 mod damage;
@@ -35,6 +36,7 @@ mod transactions;
 mod unsent;
 
 pub use append::{Acks, AppendOutcome, LeaderAppend};
+pub use backup::PinRequest;
 pub use batches::BatchSelection;
 pub(super) use deletion::Truncation;
 pub use faults::LogFault;

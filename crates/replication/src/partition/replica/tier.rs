@@ -1,5 +1,6 @@
 //! The replica's side of tiered storage: the state that it shares with `partition::tiering`, and total retention.
 
+use super::backup::ReplicaBackup;
 use super::deletion::DeletionReason;
 use super::{FetchedAt, Replica};
 use crate::partition::changes::BackgroundTask;
@@ -37,6 +38,7 @@ pub(in crate::partition) struct ReplicaTier {
     pub skip: Mutex<Option<(FetchedAt, Offset)>>,
     /// A backup waits for the upload of the records below this offset, even from the active segment.
     pub backup_end: Mutex<Offset>,
+    pub(super) backup: Mutex<ReplicaBackup>,
     pub has_work: Notify,
 }
 
@@ -120,6 +122,7 @@ impl Replica {
                 verified: Mutex::default(),
                 skip: Mutex::default(),
                 backup_end: Mutex::default(),
+                backup: Mutex::default(),
                 has_work: Notify::new(),
             })
         };

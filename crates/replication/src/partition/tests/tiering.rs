@@ -2,6 +2,7 @@
 
 mod backup;
 mod compaction;
+mod pins;
 mod reattach;
 
 use super::fetch::{Follower, act, ask, values};

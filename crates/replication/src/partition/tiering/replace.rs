@@ -35,6 +35,17 @@ impl TieringTask {
         head.upload_start(&(local.start.max(self.replica.indivisible_end())..local.end), is_sealed)
     }
 
+    /// The offsets of a segment, if they can be uploaded again.
+    pub(super) fn replaceable(&self, head: &PartitionHead, segment: &RemoteSegment) -> Option<Range<Offset>> {
+        let offsets = segment.offsets().start.max(head.log_start)..segment.end;
+        let can_upload = self.replica.uploads()
+            && offsets.start
+                >= self.replica.view_for_upload().local_log_start_offset().max(head.compacted_end)
+            && offsets.end.max(self.replica.indivisible_end())
+                <= self.replica.published_offsets().last_stable;
+        can_upload.then_some(offsets)
+    }
+
     /// Replaces a lost object. In a compacted log, the later ones may lack the tombstones for this replica's values.
     pub(super) async fn upload_again(
         &mut self,

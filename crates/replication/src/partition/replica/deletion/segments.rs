@@ -17,9 +17,9 @@ impl Replica {
         if self.check_guards(&inner, LogDeletion::in_any_epoch(DeletionReason::RetentionTime)).is_err() {
             return Ok(Retained { log_start_offset: old_start, ..Retained::default() });
         }
-        let high_watermark = inner.state.high_watermark();
+        let removable_end = inner.state.high_watermark().min(self.first_needed_by_backup());
         let uploaded_end = self.verified_end().min(inner.offsets().last_stable);
-        let retained = inner.log.retain_uploaded(now, high_watermark, uploaded_end);
+        let retained = inner.log.retain_uploaded(now, removable_end, uploaded_end);
         if let Some(tier) = self.tier.get().filter(|_| self.is_tiered()) {
             *tier.due_end.lock() = inner.log.removal_due_end(now).unwrap_or(0);
         }
