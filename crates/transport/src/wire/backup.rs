@@ -44,6 +44,8 @@ pub struct BackupVerifyOptions {
     pub backup: Option<u64>,
     /// Reads all records, not only the footers.
     pub is_deep: bool,
+    /// Verifies every backup of the cluster.
+    pub is_all: bool,
 }
 
 /// Removes records from the existing backups of this cluster.
