@@ -16,6 +16,8 @@ const HOUR_MS: i64 = 3_600_000;
 const MAX_RECENT: usize = 120;
 /// The number of unpinned backups that never expire. The earlier ones are a fallback for a corrupt object.
 pub const KEPT_UNPINNED: usize = 3;
+/// Bounds the size of the catalog.
+pub const MAX_CORRUPT: usize = 10_000;
 
 /// Part of the metadata from `drave.version` 7.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +34,10 @@ pub struct BackupCatalog {
     pub takeover: Option<Uuid>,
     /// The cluster has never used its store below `drave.version` 7, so nobody relies on earlier deletion times.
     pub pins_by_default: bool,
+    /// The backups that have failed their last verification.
+    pub damaged: BTreeSet<u64>,
+    /// The objects with the right size but wrong contents, by the random part of their names.
+    pub corrupt: BTreeSet<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,6 +108,12 @@ pub enum BackupEvent {
     Erased(Vec<BackupErasure>),
     /// The store no longer has these erasures.
     ErasuresEnded(Vec<BackupErasure>),
+    Damaged(u64),
+    /// Updates [`BackupCatalog::corrupt`].
+    ObjectsChecked {
+        corrupt: Vec<u64>,
+        intact: Vec<u64>,
+    },
 }
 
 impl BackupErasure {
@@ -127,6 +139,10 @@ impl BackupCatalog {
                     && record.inherited.iter().all(|earlier| self.is_used(*earlier, *earlier))
                 {
                     self.running = None;
+                    if record.verified_at.is_some() && self.damaged.is_empty() {
+                        // No head names these objects any longer.
+                        self.corrupt.clear();
+                    }
                     self.backups.insert(number, (BackupStage::Sealed, record));
                     self.formerly_tiered.extend(untiered);
                 }
@@ -141,9 +157,28 @@ impl BackupCatalog {
                 self.takeover = takeover;
             }
             BackupEvent::Verified { number, time } => {
+                self.damaged.remove(&number);
                 self.backups.entry(number).and_modify(|(_, record)| record.verified_at = Some(time));
             }
+            BackupEvent::Damaged(number) => {
+                if let Some((BackupStage::Stored, record)) = self.backups.get_mut(&number) {
+                    record.verified_at = None;
+                    self.damaged.insert(number);
+                }
+            }
+            BackupEvent::ObjectsChecked { corrupt, intact } => {
+                intact.iter().for_each(|object| _ = self.corrupt.remove(object));
+                let known = std::mem::take(&mut self.corrupt).into_iter();
+                let new = BTreeSet::from_iter(corrupt);
+                self.corrupt = new
+                    .iter()
+                    .copied()
+                    .chain(known.filter(|old| !new.contains(old)))
+                    .take(MAX_CORRUPT)
+                    .collect();
+            }
             BackupEvent::Removed(number) => {
+                self.damaged.remove(&number);
                 self.backups.entry(number).and_modify(|(stage, _)| *stage = BackupStage::Removed);
             }
             BackupEvent::Released(numbers) => {
@@ -233,6 +268,9 @@ impl BackupCatalog {
         let retention = i64::try_from(retention.as_millis()).unwrap_or(i64::MAX);
         let latest = self.stored().next().map_or(0, |(number, _)| number);
         let complete = self.stored().find(|(_, record)| record.is_complete).map(|(number, _)| number);
+        let intact =
+            self.stored().find(|(number, record)| record.is_complete && !self.damaged.contains(number));
+        let kept = [Some(latest), complete, intact.map(|(number, _)| number)];
         // The first backup of each hour, preferably a complete and pinned one.
         let mut hourly = BTreeMap::new();
         for (number, record) in self.stored() {
@@ -243,7 +281,7 @@ impl BackupCatalog {
         let unwritten = self.backups.range(..latest).filter(|(_, (stage, _))| *stage == BackupStage::Sealed);
         let mut times = BTreeMap::from_iter(unwritten.map(|(number, (_, record))| (*number, record.time)));
         for (nth, (number, record)) in self.stored().enumerate() {
-            if number == latest || Some(number) == complete || (!record.is_pinned && nth < KEPT_UNPINNED) {
+            if kept.contains(&Some(number)) || (!record.is_pinned && nth < KEPT_UNPINNED) {
                 continue;
             }
             let lifetime = if record.is_manual || hourly[&(record.time / HOUR_MS)].2 == number {
@@ -279,6 +317,20 @@ mod tests {
         catalog.apply(begun(number));
         catalog.apply(BackupEvent::Sealed { number, record, untiered: vec![] });
         catalog.apply(BackupEvent::Stored(number));
+    }
+
+    #[test]
+    fn a_damaged_backup_keeps_its_predecessor_and_is_known_until_it_is_removed() {
+        let mut catalog = BackupCatalog::default();
+        add(&mut catalog, 1, complete());
+        add(&mut catalog, 2, complete());
+        catalog.apply(BackupEvent::Damaged(2));
+        catalog.apply(BackupEvent::ObjectsChecked { corrupt: vec![7], intact: vec![] });
+        assert!(catalog.expiry_times(Duration::ZERO).is_empty());
+        catalog.apply(BackupEvent::Removed(2));
+        assert_eq!((catalog.damaged.len(), catalog.corrupt.len()), (0, 1));
+        add(&mut catalog, 3, BackupRecord { verified_at: Some(3), ..complete() });
+        assert!(catalog.corrupt.is_empty());
     }
 
     #[test]

@@ -4,11 +4,12 @@ use crate::cluster::{CLUSTERS, TOPICS, partition_prefix};
 use crate::error::TierError;
 use crate::head::{PartitionHead, RemoteSegment};
 use crate::manifest::KeptManifest;
+use crate::object::ObjectId;
 use crate::remote_log::RemoteLog;
 use crate::store::{RemoteStore, if_found};
 use common::types::TopicPartition;
 use futures_util::future::try_join_all;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 const PARALLEL_MANIFESTS: usize = 16;
@@ -39,7 +40,11 @@ pub struct StoreComparison {
 /// The manifests that the last comparison has found intact, each with a hash of its partition's listing. While that
 /// stays the same, the manifest is not read again.
 #[derive(Default)]
-pub struct IntactManifests(BTreeMap<KeptManifest, u64>);
+pub struct IntactManifests {
+    hashes: BTreeMap<KeptManifest, u64>,
+    /// As in the catalog at that time.
+    corrupt: BTreeSet<u64>,
+}
 
 fn listing_hash(listing: &Listing, at: TopicPartition) -> u64 {
     let (prefix, mut hasher) = (partition_prefix(at) + "/", DefaultHasher::new());
@@ -61,14 +66,18 @@ impl RemoteStore {
         let is_announced = if_found(self.get_at(&announcement).await)?.is_some();
         let mut found = StoreComparison { is_announced, ..StoreComparison::default() };
         let listing = self.listing(TOPICS).await?;
-        let known = std::mem::take(intact);
+        let mut known = std::mem::take(intact);
+        intact.corrupt = self.catalog().map(|catalog| catalog.corrupt.clone()).unwrap_or_default();
+        if known.corrupt != intact.corrupt {
+            known.hashes.clear();
+        }
         for (nth, some) in manifests.chunks(PARALLEL_MANIFESTS).enumerate() {
             on_progress(nth * PARALLEL_MANIFESTS);
             let outcomes =
                 try_join_all(some.iter().map(|kept| self.faults_of(kept, &listing, &known))).await?;
             for (kept, faults) in some.iter().zip(outcomes) {
                 if faults.is_empty() {
-                    intact.0.insert(*kept, listing_hash(&listing, kept.at));
+                    intact.hashes.insert(*kept, listing_hash(&listing, kept.at));
                 } else {
                     found.faults.entry(kept.at).or_default().extend(faults);
                 }
@@ -97,16 +106,20 @@ impl RemoteStore {
         if_found(self.call(0, || self.bucket.size(&path)).await)
     }
 
-    async fn fault_of(
+    pub(crate) async fn fault_of(
         &self,
         name: String,
         expected: u64,
         listing: &Listing,
     ) -> Result<Option<ObjectFault>, TierError> {
         let size = self.size_of(&name, listing).await?;
+        let is_corrupt = ObjectId::parse(&name)
+            .zip(self.catalog())
+            .is_some_and(|(id, catalog)| catalog.corrupt.contains(&id.random));
         let name = self.path(&name)?;
         Ok(match size {
             None => Some(ObjectFault::Missing(name)),
+            Some(_) if is_corrupt => Some(ObjectFault::Corrupt(name)),
             Some(found) => (found != expected).then_some(ObjectFault::WrongSize { name, found, expected }),
         })
     }
@@ -121,7 +134,7 @@ impl RemoteStore {
         if let Some(fault) = self.fault_of(name.clone(), kept.manifest.len.into(), listing).await? {
             return Ok(vec![fault]);
         }
-        if known.0.get(kept) == Some(&listing_hash(listing, kept.at)) {
+        if known.hashes.get(kept) == Some(&listing_hash(listing, kept.at)) {
             return Ok(vec![]);
         }
         let segments = match self.segments_of(kept).await {
@@ -137,7 +150,7 @@ impl RemoteStore {
 }
 
 impl RemoteLog {
-    /// The segments whose objects are missing, or have another size.
+    /// The segments whose objects are missing, have another size, or are known to be corrupt.
     pub async fn lost_segments(&self, head: &PartitionHead) -> Result<Vec<RemoteSegment>, TierError> {
         let (listing, mut lost) = (self.store.listing(&self.prefix).await?, vec![]);
         for segment in &head.segments {

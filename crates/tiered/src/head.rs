@@ -212,6 +212,11 @@ impl PartitionHead {
         self.segments.iter().rev().take_while(is_replaced).last().map_or(self.end(), start)
     }
 
+    /// Removes the records below `start`. The end stays.
+    pub(crate) fn raise_start(&mut self, start: Offset) {
+        self.follow(start.min(self.end()), &EpochCache::default());
+    }
+
     /// Adopts the log start offset and the newer epochs of the leader's log.
     pub(crate) fn follow(&mut self, log_start: Offset, own: &EpochCache) {
         self.log_start = self.log_start.max(log_start);

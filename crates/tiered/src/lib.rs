@@ -43,6 +43,7 @@
 mod backups;
 mod buckets;
 mod cache;
+mod check;
 mod cluster;
 mod compact;
 mod comparison;
@@ -64,11 +65,13 @@ mod reattach;
 mod remote_log;
 mod requests;
 mod restore;
+mod restore_point;
 mod store;
 mod topic_copy;
 mod upload;
 
 pub use cache::Downloads;
+pub use check::ObjectCheck;
 pub use compact::{CompactionPolicy, RemoteCompaction};
 pub use comparison::{IntactManifests, ObjectFault, StoreComparison};
 pub use deletion::{ObjectDeletion, UnusedObjects};
@@ -84,5 +87,6 @@ pub use read::{RemoteBatches, RemoteView};
 pub use remote_log::RemoteLog;
 pub use requests::StoreRetry;
 pub use restore::PartitionRestore;
+pub use restore_point::{FoundRecords, RestoreCaveat, RestoreExtent, RestoreLoss, RestorePoint};
 pub use store::RemoteStore;
 pub use topic_copy::TopicCopy;

@@ -185,7 +185,8 @@ impl RemoteLog {
             let found: Result<Vec<_>, _> =
                 batches(&self.store.get_sections(&name, &[block.section]).await?).collect();
             let mut found = found.map_err(|_| TierError::Corrupt(name))?;
-            found.retain(|batch| batch.header.base_offset < segment.end);
+            // If the segment was cut inside a batch, the next one has that batch too.
+            found.retain(|batch| batch.header.last_offset() < segment.end);
             Ok(found)
         };
         let buffer = self.store.scans.acquire().await;

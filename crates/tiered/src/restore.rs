@@ -6,7 +6,7 @@ use crate::object::ObjectId;
 use crate::remote_log::RemoteLog;
 use crate::upload::{NewObject, ObjectEnd};
 use aws_lc_rs::digest::{SHA256, digest};
-use common::seam::bucket::{BucketError, PutCondition};
+use common::seam::bucket::PutCondition;
 use common::types::{LeaderEpoch, Offset};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use std::collections::BTreeSet;
@@ -24,22 +24,29 @@ pub struct PartitionRestore {
     /// The transactions without a marker in the source. The copy ends with an abort marker for each.
     pub aborted: Vec<AbortedTxn>,
     markers: Vec<RawBatch>,
+    /// The segments that are empty in the copy.
+    pub(crate) lost: BTreeSet<ObjectId>,
     /// The latest activity of a producer that has ended a transaction, in milliseconds since the epoch.
     pub last_transaction: Option<i64>,
 }
 
 impl PartitionRestore {
-    /// Fails if an object is missing.
+    /// The copy lacks the `lost` segments: it is shorter, or has a gap in its offsets.
     pub async fn plan(
         source: Arc<RemoteLog>,
-        head: Arc<PartitionHead>,
+        head: &PartitionHead,
+        lost: &[RemoteSegment],
     ) -> Result<PartitionRestore, TierError> {
-        let stored = BTreeSet::from_iter(source.store.list(&source.prefix).await?);
-        let mut names = head.segments.iter().map(|segment| source.object_name(segment.id));
-        if let Some(name) = names.find(|name| !stored.contains(name)) {
-            return Err(BucketError::NotFound(source.store.path(&name)?).into());
+        let (mut head, lost) = (head.clone(), BTreeSet::from_iter(lost.iter().map(|segment| segment.id)));
+        let mut intact = head.segments.clone();
+        intact.retain(|segment| !lost.contains(&segment.id));
+        head.raise_start(intact.first().map_or(Offset::MAX, |first| first.id.start));
+        if let Some(last) = intact.last() {
+            head.detach_from(last.end, head.log_start);
         }
-        let mut producers = source.start_at(&head, head.end()).await?.producers;
+        let mut readable = head.clone();
+        readable.segments = intact;
+        let mut producers = source.start_at(&readable, head.end()).await?.producers;
         let ended = producers.iter().filter(|(_, state)| state.coordinator_epoch.known().is_some());
         let last_transaction = ended.map(|(_, state)| state.last_timestamp).max();
         let open = producers.iter().filter(|(_, state)| state.txn_first_offset.is_some());
@@ -53,7 +60,7 @@ impl PartitionRestore {
             aborted.extend(producers.apply(&marker.header, Some(abort)));
             markers.push(RawBatch { header: marker.header, bytes: marker.to_bytes() });
         }
-        Ok(PartitionRestore { source, head, aborted, markers, last_transaction })
+        Ok(PartitionRestore { source, head: Arc::new(head), aborted, markers, lost, last_transaction })
     }
 
     /// The offsets of the copy.
@@ -94,6 +101,13 @@ impl PartitionRestore {
         present: &BTreeSet<String>,
     ) -> Result<RemoteSegment, TierError> {
         target.store.check_writable()?;
+        if self.lost.contains(&segment.id) {
+            let object = NewObject::begin(target, segment.id.start, self.head.leader_epoch).await;
+            let empty = object
+                .finish(Ok(ObjectEnd { offset: segment.end, aborted: vec![], producers: None }))
+                .await?;
+            return Ok(RemoteSegment { uploaded_at: segment.newest(), ..empty });
+        }
         if self.aborted.iter().any(|txn| txn.first_offset < segment.end) {
             let mut object = NewObject::begin(target, segment.id.start, self.head.leader_epoch).await;
             let end = self.add_aborts(segment, &mut object).await;

@@ -73,7 +73,9 @@ impl<'a> TopicCopy<'a> {
         was_created: impl Fn(Uuid) -> bool,
     ) -> Result<TopicCopy<'a>, TierError> {
         let logs = Vec::from_iter(
-            plans.iter().map(|plan| (plan.head.leader_epoch, plan.offsets(), &plan.head.segments)),
+            plans
+                .iter()
+                .map(|plan| (plan.head.leader_epoch, plan.offsets(), &plan.head.segments, &plan.lost)),
         );
         let sealed = Stage::Sealed(digest(&SHA256, &encode(&(settings, logs))).as_ref().to_vec());
         for topic in store.unfinished_copies().await? {

@@ -20,7 +20,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use storage::kafka_uuid;
 use tiered::{
-    KeptManifest, ManifestRef, PartitionHead, RemoteStore, StoredFields, TierError, VersionedObject,
+    KeptManifest, ManifestRef, PartitionHead, RemoteStore, RestoreExtent, RestorePoint, StoredFields,
+    TierError, VersionedObject,
 };
 use transport::wire::backup::{BackupDetails, BackupSummary};
 
@@ -168,6 +169,28 @@ impl ClusterBackup {
 
     pub fn manifests(&self) -> impl Iterator<Item = (TopicPartition, SavedManifest)> {
         self.extension.iter().flat_map(|extension| &extension.manifests).map(|(at, saved)| (*at, *saved))
+    }
+
+    /// `at` must be a partition of this backup.
+    pub fn restore_point(
+        &self,
+        at: TopicPartition,
+        erasures: &[BackupErasure],
+        extent: RestoreExtent,
+    ) -> RestorePoint {
+        let (partition, saved) =
+            (&self.topics[&at.topic].partitions[at.partition as usize], self.manifest(at));
+        let number = saved.map_or(self.number, |saved| saved.pinned_for);
+        // Format 1 does not know the end of a partition whose uploads were suspended.
+        let lacks_end = self.extension.is_none() && partition.complete_until.is_none();
+        RestorePoint {
+            manifest: saved.map(|saved| saved.manifest),
+            head: partition.head.clone(),
+            end: saved.map_or(partition.end, |saved| saved.manifest.end),
+            is_pinned: self.record().is_pinned,
+            erased_end: BackupErasure::end(erasures.iter().copied(), at.topic, number),
+            extent: if lacks_end { RestoreExtent::Live } else { extent },
+        }
     }
 
     /// Omits the topics that are wholly erased. `erased_end` is like [`BackupErasure::end`].

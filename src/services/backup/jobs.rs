@@ -2,9 +2,9 @@
 
 use super::contents::ClusterBackup;
 use super::create::BackupCause;
-use super::error::{BackupResult, refuse};
+use super::error::{BackupResult, RETRY_INTERVAL};
 use super::store_access::{await_store, take_over};
-use super::{BackupContext, create, erasure, restore};
+use super::{BackupContext, create, erasure, restore, verify};
 use common::seam::bucket::BucketError;
 use common::types::{ErrorCode, Uuid};
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -12,8 +12,9 @@ use metadata::principals::ConfigRequester;
 use std::sync::Arc;
 use storage::kafka_uuid;
 use storage::sync::Mutex;
-use tiered::TierError;
+use tiered::{ObjectCheck, TierError};
 use tokio::sync::Notify;
+use tokio::time::timeout;
 use transport::wire::backup::{BackupOperation, BackupReport};
 
 /// Including the finished ones, whose reports remain until their room is needed.
@@ -102,6 +103,17 @@ impl Job {
         self.report.lock().progress = progress;
     }
 
+    /// Shows the progress of `check` during `work`.
+    pub async fn checking<T>(&self, label: &str, check: &ObjectCheck, work: impl Future<Output = T>) -> T {
+        let mut work = std::pin::pin!(work);
+        loop {
+            self.set_progress(format!("{label}: {}", check.progress()));
+            if let Ok(outcome) = timeout(RETRY_INTERVAL, &mut work).await {
+                return outcome;
+            }
+        }
+    }
+
     pub fn warn(&self, warning: String) {
         self.report.lock().warnings.push(warning);
     }
@@ -115,7 +127,7 @@ impl Job {
         let outcome = match &self.operation {
             BackupOperation::List => self.list(cx, 1).await,
             BackupOperation::ListAll => self.list(cx, usize::MAX).await,
-            BackupOperation::Verify(_) => refuse("this broker verifies backups only when it takes them"),
+            BackupOperation::Verify(options) => verify::verify(cx, &self, options).await,
             BackupOperation::Delete { backup, is_dry_run } => {
                 erasure::delete(cx, &self, *backup, *is_dry_run).await
             }
@@ -134,11 +146,7 @@ impl Job {
 
     /// Reports the latest `count` backups of each cluster.
     async fn list(&self, cx: BackupContext<'_>, count: usize) -> BackupResult<()> {
-        let mut clusters = cx.store.clusters().await?;
-        let unannounced =
-            cx.services.broker.metadata.image().store_id().filter(|own| !clusters.contains(own));
-        clusters.extend(unannounced);
-        for id in clusters {
+        for id in cx.clusters(None).await? {
             self.check(&kafka_uuid::encode(id), self.list_cluster(cx, id, count).await);
         }
         Ok(())

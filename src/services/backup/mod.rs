@@ -14,25 +14,29 @@ mod jobs;
 mod restore;
 pub mod steps;
 mod store_access;
+mod verify;
 
 pub(super) use deleted_topics::prune_deleted_topics;
 pub use jobs::BackupJobs;
 
 use super::Services;
 use super::tiering::backup_broker;
+use common::backup_catalog::BackupErasure;
 use common::seam::Clock;
-use common::types::{TopicPartition, Wall};
+use common::types::{TopicPartition, Uuid, Wall};
 use contents::ClusterBackup;
 use create::BackupCause;
 use deleted_topics::PrunedTopics;
 use futures_util::future::join4;
 use std::sync::Arc;
 use std::time::Duration;
+use storage::kafka_uuid;
 use storage::sync::Mutex;
-use tiered::{IntactManifests, RemoteLog, RemoteStore, TierFailure};
+use tiered::{FoundRecords, IntactManifests, RemoteLog, RemoteStore, TierError, TierFailure};
 use tokio::time::{Instant, sleep_until};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const PARALLEL_PARTITIONS: usize = 8;
 
 #[derive(Default)]
 pub struct Backups {
@@ -65,6 +69,35 @@ struct BackupContext<'a> {
 }
 
 impl BackupContext<'_> {
+    /// The store ids that `--from` admits. A lifecycle rule may have deleted an announcement.
+    async fn clusters(&self, from: Option<&str>) -> Result<Vec<Uuid>, TierError> {
+        if let Some(from) = from {
+            return Ok(Vec::from_iter(kafka_uuid::decode(from)));
+        }
+        let mut clusters = self.store.clusters().await?;
+        let unannounced =
+            self.services.broker.metadata.image().store_id().filter(|own| !clusters.contains(own));
+        clusters.extend(unannounced);
+        Ok(clusters)
+    }
+
+    fn place(&self, from: Option<&str>) -> String {
+        match from {
+            Some(from) => format!("with store id {from}"),
+            None => format!("in {}", self.store.settings.url.as_deref().unwrap_or_default()),
+        }
+    }
+
+    /// Includes those that this cluster has decided, but not stored yet.
+    async fn erasures_of(&self, store_id: Uuid) -> Result<Vec<BackupErasure>, TierError> {
+        let mut erasures = self.store.of_cluster(store_id).erasures().await?;
+        let image = self.services.broker.metadata.image();
+        if image.store_id() == Some(store_id) {
+            erasures.extend(image.backups.erasures.keys().copied());
+        }
+        Ok(erasures)
+    }
+
     fn remote_log(&self, store: &Arc<RemoteStore>, topic: &str, at: TopicPartition) -> Arc<RemoteLog> {
         RemoteLog::new(store.clone(), at, self.services.broker.replicas.traffic().of(topic))
     }
@@ -113,6 +146,11 @@ async fn continue_schedule(cx: BackupContext<'_>) -> Duration {
     };
     cx.services.backups.health.lock().last_complete = Some(time);
     cx.store.settings.backup_interval.saturating_sub(Clock::wall().since(time))
+}
+
+fn describe_losses(partition: &str, found: &FoundRecords) -> Option<String> {
+    let losses = Vec::from_iter(found.losses.iter().map(ToString::to_string));
+    (!losses.is_empty()).then(|| format!("{partition}: {}", abridged(&losses)))
 }
 
 /// `a, b, c and 7 more`

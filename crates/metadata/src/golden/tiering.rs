@@ -59,11 +59,11 @@ pub(super) fn backups() -> Change {
 #[test]
 fn the_backup_catalog_keeps_its_bytes() {
     let pinned = [
-        &[0, 35, 1, 0, 0, 0, 39, 9, 1, 9, 2, 1][..],
+        &[0, 35, 1, 0, 0, 0, 41, 9, 1, 9, 2, 1][..],
         &[1, 5, 1, 6, 0, 1, 0, 1, 4, 0],
         &[1, 16],
         &[8; 16],
-        &[5, 14, 1, 0, 0, 1],
+        &[5, 14, 1, 0, 0, 1, 0, 0],
     ];
     assert_eq!(Change::decode(&mut &pinned.concat()[..]), Ok(backups()));
 }

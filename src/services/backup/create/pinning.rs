@@ -91,7 +91,10 @@ impl NewBackup<'_> {
         let last =
             recent.filter(|(_, record)| record.verified_at.is_some()).map(|(_, record)| record.time).max();
         let next = Clock::wall().plus(self.cx.store.settings.backup_interval);
-        self.cx.services.backups.health.lock().failure.is_some()
+        let catalog = self.cx.catalog();
+        !catalog.damaged.is_empty()
+            || !catalog.corrupt.is_empty()
+            || self.cx.services.backups.health.lock().failure.is_some()
             || last.is_none_or(|last| next.since(Wall::from_unix_ms(last)) >= VERIFICATION_INTERVAL)
     }
 

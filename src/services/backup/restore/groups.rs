@@ -6,7 +6,7 @@ use crate::services::backup::error::{BackupResult, patiently};
 use crate::services::backup::steps::BackupStep;
 use common::types::{
     ErrorCode, GivenUpRange, LoadedShareState, Offset, RedriveSource, SharePartitionKey, ShareState,
-    ShareStateChange, TopicPartition,
+    ShareStateChange, TopicPartition, Uuid,
 };
 use coordinator::group::backup::SavedOffset;
 use futures_util::future::join_all;
@@ -15,6 +15,7 @@ use metadata::image::{ConfigResource, ResourceKind};
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use tiered::PartitionRestore;
 
 const PARALLEL_GROUPS: usize = 16;
 /// With the longest metadata, they still fit into one batch.
@@ -55,6 +56,33 @@ impl Restore<'_> {
             "the members of these groups would start without their offsets, so stop them first: {}",
             abridged(&active)
         ))
+    }
+
+    /// Names the groups whose saved progress lies below the restored records.
+    pub(super) fn warn_of_skipped_offsets(&self, source: Uuid, name: &str, plans: &[PartitionRestore]) {
+        if self.options.new_name.is_some() {
+            return;
+        }
+        let consumers =
+            self.backup.offsets.iter().flatten().flat_map(|(group, offsets)| {
+                offsets.iter().map(move |saved| (group, saved.at, saved.offset))
+            });
+        let shared = self
+            .backup
+            .share_states
+            .iter()
+            .flatten()
+            .filter_map(|(key, saved)| Some((&key.group, key.partition, saved.state.start_offset?)));
+        for (group, at, offset) in consumers.chain(shared).filter(|(_, at, _)| at.topic == source) {
+            let start = plans.get(at.partition as usize).map_or(0, |plan| plan.offsets().start);
+            if (0..start).contains(&offset) {
+                self.job.warn(format!(
+                    "group {group} skips offsets {offset} to {} of {name}-{}, which are not restored",
+                    start - 1,
+                    at.partition
+                ));
+            }
+        }
     }
 
     fn is_chosen(&self, at: TopicPartition) -> bool {

@@ -4,6 +4,7 @@
 //!   cluster settings, users, ACLs, quotas ─► copy and create topics, schedule topics last ─► groups ─► backup
 //! ```
 
+mod choice;
 mod copy;
 mod defaults;
 mod groups;
@@ -18,8 +19,9 @@ use super::create::{BackupCause, create};
 use super::error::{BackupResult, patiently, refuse};
 use super::jobs::Job;
 use super::store_access::{await_store, await_store_id};
-use super::{BackupContext, abridged};
+use super::{BackupContext, PARALLEL_PARTITIONS, abridged};
 use crate::services::topics::metadata_wait::catch_up;
+use choice::{ChosenBackup, choose_backup};
 use common::types::Uuid;
 use config::{REMOTE_STORAGE, has_internal_name, schedule_target};
 use defaults::RestoreDefaults;
@@ -29,24 +31,20 @@ use metadata::image::TopicImage;
 use schema::registry::SCHEMAS_TOPIC;
 use std::sync::Arc;
 use storage::kafka_uuid;
-use tiered::RemoteStore;
+use tiered::{RemoteStore, RestoreHold};
 use transport::wire::backup::RestoreOptions;
-
-const PARALLEL_PARTITIONS: usize = 8;
 
 struct Restore<'a> {
     cx: BackupContext<'a>,
     job: &'a Job,
     options: &'a RestoreOptions,
+    source_id: Uuid,
     source: Arc<RemoteStore>,
     backup: ClusterBackup,
     defaults: RestoreDefaults,
 }
 
 pub(super) async fn restore(cx: BackupContext<'_>, job: &Job, options: &RestoreOptions) -> BackupResult<()> {
-    if options.backup.is_some() || options.at.is_some() || options.is_live || options.accepts_loss {
-        return refuse("this broker restores only the latest backup");
-    }
     let only = (!options.is_dry_run).then(|| cx.services.backups.restoring.try_lock());
     if let Some(Err(_)) = only {
         return refuse("another restore is running: repeat its command to follow it");
@@ -60,7 +58,16 @@ pub(super) async fn restore(cx: BackupContext<'_>, job: &Job, options: &RestoreO
     // A plan needs only read access.
     let own = if options.is_dry_run { await_store_id(cx).await? } else { await_store(cx, job).await? };
     patiently(|| catch_up(metadata)).await?;
-    let (id, backup) = choose_backup(cx, own, options).await?;
+    let ChosenBackup { store_id: id, backup, is_earlier } = choose_backup(cx, own, options).await?;
+    if is_earlier {
+        job.warn(format!("the topic was deleted; backup {} is the last one that contains it", backup.number));
+    }
+    if !backup.record().is_pinned && (options.backup.is_some() || options.at.is_some()) {
+        job.warn(format!(
+            "backup {} is unpinned, so it may lack records that were deleted after it",
+            backup.number
+        ));
+    }
     job.report.lock().backups.push(backup.summary(id, &metadata.image()));
     backup.gaps.iter().for_each(|gap| job.warn(format!("the backup is incomplete: {gap}")));
     let is_foreign_topic = id != own && options.topic.as_ref().is_some_and(|name| name != SCHEMAS_TOPIC);
@@ -73,50 +80,39 @@ pub(super) async fn restore(cx: BackupContext<'_>, job: &Job, options: &RestoreO
     }
     let defaults =
         RestoreDefaults::new(&backup, &cx.services.broker.config, &metadata.image(), options.topic.is_none());
-    Restore { cx, job, options, source: cx.store.of_cluster(id), backup, defaults }.run().await
-}
-
-/// Without `--from`, only one backup may be eligible.
-async fn choose_backup(
-    cx: BackupContext<'_>,
-    own: Uuid,
-    options: &RestoreOptions,
-) -> BackupResult<(Uuid, ClusterBackup)> {
-    let mut found = vec![];
-    let clusters = match &options.from {
-        // A lifecycle rule may have deleted its announcement.
-        Some(from) => Vec::from_iter(kafka_uuid::decode(from)),
-        None => cx.store.clusters().await?,
-    };
-    for id in clusters {
-        let is_chosen = id != own || options.from.is_some() || options.topic.is_some();
-        if is_chosen && let Some(backup) = ClusterBackup::latest(&cx.store.of_cluster(id)).await? {
-            let is_eligible = match &options.topic {
-                Some(name) => backup.topics.values().any(|topic| topic.name == *name),
-                None => options.from.is_some() || !backup.topics.is_empty(),
-            };
-            found.extend(is_eligible.then_some((id, backup)));
-        }
-    }
-    let place = match &options.from {
-        Some(from) => format!("with store id {from}"),
-        None => format!("in {}", cx.store.settings.url.as_deref().unwrap_or_default()),
-    };
-    match (found.len(), &options.topic) {
-        (1, _) => Ok(found.remove(0)),
-        (0, Some(topic)) => {
-            refuse(format!("no backup {place} contains topic {topic}: see `drave backup list`"))
-        }
-        (0, None) => {
-            refuse(format!("there is no backup of another cluster {place}: see `drave backup list`"))
-        }
-        (count, _) => {
-            refuse(format!("{count} clusters have backups: choose one from `drave backup list` with --from"))
-        }
-    }
+    let restore =
+        Restore { cx, job, options, source_id: id, source: cx.store.of_cluster(id), backup, defaults };
+    if options.is_dry_run { restore.run().await } else { restore.run_with_hold().await }
 }
 
 impl Restore<'_> {
+    async fn run_with_hold(&self) -> BackupResult<()> {
+        let number = self.backup.number;
+        let hold = match RestoreHold::acquire(&self.source, number).await {
+            Ok(hold) => hold,
+            Err(error) if error.is_lost_object() => {
+                return refuse(format!("backup {number} no longer exists: see `drave backup list --all`"));
+            }
+            // Credentials for release 0.4.0 need not cover `holds/`.
+            Err(error) => {
+                self.job
+                    .warn(format!("cannot keep backup {number} from expiring during the restore: {error}"));
+                return self.run().await;
+            }
+        };
+        let outcome = tokio::select! {
+            biased;
+            outcome = self.run() => outcome,
+            never = hold.keep_alive() => match never {},
+        };
+        // After a partial restore the hold stays for the next run. It lapses by itself.
+        let is_partial = !self.job.report.lock().failures.is_empty();
+        if !is_partial {
+            let _ = hold.release().await;
+        }
+        outcome
+    }
+
     async fn run(&self) -> BackupResult<()> {
         let RestoreOptions { topic, is_dry_run, .. } = self.options;
         let credentials = topic.is_none().then(|| self.check_cluster()).transpose()?;
@@ -206,8 +202,8 @@ impl Restore<'_> {
             .any(|origin| origin.backup_time != backup.time)
         {
             return refuse(
-                "this cluster contains topics from an earlier backup of the original, and mixing two backups could skip \
-                 records: use an empty cluster, or restore single topics with --topic",
+                "this cluster contains topics from another backup of the original, and mixing two backups could skip \
+                 records: choose that one with --backup, use an empty cluster, or restore single topics with --topic",
             );
         }
         if !backup.omitted.is_empty() {

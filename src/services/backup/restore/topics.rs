@@ -1,10 +1,12 @@
 //! Restores one topic. Its objects are copied first, so it appears with all its records or not at all.
 
 use super::{PARALLEL_PARTITIONS, Restore, refuse};
-use crate::services::backup::contents::{PartitionBackup, TopicBackup};
+use crate::services::backup::contents::TopicBackup;
+use crate::services::backup::describe_losses;
 use crate::services::backup::error::BackupResult;
+use common::backup_catalog::BackupErasure;
 use common::seam::Clock;
-use common::types::{TopicPartition, Uuid};
+use common::types::{Offset, TopicPartition, Uuid};
 use config::{
     Overrides, SCHEDULE_TARGET, TopicPolicy, is_queue, is_schedule_paused, is_tiered, schedule_target,
 };
@@ -12,9 +14,9 @@ use futures_util::future::try_join_all;
 use metadata::change::TopicOrigin;
 use metadata::controller::{CreateFromBackup, NewTopic};
 use metadata::principals;
-use std::sync::Arc;
+use std::collections::BTreeSet;
 use storage::kafka_uuid;
-use tiered::PartitionRestore;
+use tiered::{FoundRecords, ObjectCheck, PartitionRestore, RestoreExtent};
 use transport::wire::backup::RestoredPartition;
 
 impl Restore<'_> {
@@ -32,13 +34,12 @@ impl Restore<'_> {
         if self.metadata().image().topics.by_name(name).is_some() {
             return refuse(format!("topic {name} exists: choose another name with --as"));
         }
-        self.job.set_progress(format!("checking {label}"));
-        let mut plans = vec![];
-        for some in Vec::from_iter(0..saved.partitions.len() as i32).chunks(PARALLEL_PARTITIONS) {
-            let planned =
-                some.iter().map(|&partition| self.plan(saved, TopicPartition { topic: source, partition }));
-            plans.extend(try_join_all(planned).await?);
-        }
+        // The store copies objects unread, so only this check notices a changed byte.
+        let check = ObjectCheck::new(!self.options.is_dry_run, BTreeSet::new());
+        let planned =
+            self.job.checking(&format!("checking {label}"), &check, self.plan(source, saved, &check)).await?;
+        let (plans, found): (Vec<_>, Vec<_>) = planned.into_iter().unzip();
+        self.report_differences(saved, &found)?;
         let command = self.creation(name, source, saved, &plans);
         self.submit(command.clone()).await??;
         let settings = command.topic.overrides();
@@ -47,42 +48,74 @@ impl Restore<'_> {
             let user = &self.job.user.principal;
             tracing::info!(?user, topic = name, source = %saved.name, "restored a topic from a backup");
         }
-        self.report(name, saved, &plans);
+        self.warn_of_skipped_offsets(source, name, &plans);
+        self.report(name, saved, &plans, &found);
         self.check_retention(name, &settings, &plans);
         Ok(())
     }
 
-    async fn plan(&self, topic: &TopicBackup, at: TopicPartition) -> BackupResult<PartitionRestore> {
-        let (log, name) =
-            (self.cx.remote_log(&self.source, &topic.name, at), format!("{}-{}", topic.name, at.partition));
-        let PartitionBackup { end, head: saved_head, .. } = &topic.partitions[at.partition as usize];
-        let is_fixed = is_queue(&topic.configs) || schedule_target(&topic.configs).is_some();
-        let saved_head = match self.backup.manifest(at).filter(|_| is_fixed) {
-            Some(saved) => Some(self.source.load_manifest(at, &saved.manifest).await?),
-            None => saved_head.clone(),
-        };
-        if let Some(head) = &saved_head {
-            match PartitionRestore::plan(log.clone(), Arc::new(head.clone())).await {
-                Err(error) if error.is_lost_object() => {}
-                planned => return Ok(planned?),
-            }
+    async fn plan(
+        &self,
+        source: Uuid,
+        saved: &TopicBackup,
+        check: &ObjectCheck,
+    ) -> BackupResult<Vec<(PartitionRestore, FoundRecords)>> {
+        let (erasures, number) = (self.cx.erasures_of(self.source_id).await?, self.backup.number);
+        if self.options.topic.is_some()
+            && BackupErasure::end(erasures.iter().copied(), source, number) == Offset::MAX
+        {
+            return refuse(format!("its records were erased from backup {number}"));
         }
-        let stored = log.load_head().await?.filter(|_| is_tiered(&topic.configs));
-        if stored.is_none() && *end > 0 {
-            return refuse(format!(
-                "the object store lacks {name}; the topic may have been deleted after the backup"
-            ));
+        let mut plans = vec![];
+        for some in Vec::from_iter(0..saved.partitions.len() as i32).chunks(PARALLEL_PARTITIONS) {
+            let planned = some.iter().map(|&partition| {
+                self.plan_partition(saved, TopicPartition { topic: source, partition }, &erasures, check)
+            });
+            plans.extend(try_join_all(planned).await?);
         }
-        let (head, _) = stored.unwrap_or_default();
-        if head.end() < *end {
-            self.job.warn(format!("{name} has lost the offsets from {} on after the backup", head.end()));
+        Ok(plans)
+    }
+
+    async fn plan_partition(
+        &self,
+        topic: &TopicBackup,
+        at: TopicPartition,
+        erasures: &[BackupErasure],
+        check: &ObjectCheck,
+    ) -> BackupResult<(PartitionRestore, FoundRecords)> {
+        let log = self.cx.remote_log(&self.source, &topic.name, at);
+        let point = self.backup.restore_point(at, erasures, self.extent(topic));
+        let found =
+            if is_tiered(&topic.configs) { point.find(&log, check).await? } else { FoundRecords::default() };
+        let plan = PartitionRestore::plan(log, &found.head, &found.lost).await?;
+        Ok((plan, found))
+    }
+
+    fn extent(&self, topic: &TopicBackup) -> RestoreExtent {
+        if self.options.backup.is_some() || self.options.at.is_some() {
+            RestoreExtent::Exact
+        } else if is_queue(&topic.configs) || schedule_target(&topic.configs).is_some() {
+            // A later head may lack records whose copies are not uploaded.
+            RestoreExtent::Saved
+        } else if self.options.is_live {
+            RestoreExtent::Live
+        } else {
+            RestoreExtent::Continued
         }
-        let plan = PartitionRestore::plan(log, head).await?;
-        if saved_head.is_some() {
-            self.job
-                .warn(format!("{name} lacks the records that were delivered or finished after the backup"));
+    }
+
+    /// Even an accepted loss is a failure, so that no script takes the result for the whole backup.
+    fn report_differences(&self, saved: &TopicBackup, partitions: &[FoundRecords]) -> BackupResult<()> {
+        let mut report = self.job.report.lock();
+        for (partition, found) in partitions.iter().enumerate() {
+            let name = format!("{}-{partition}", saved.name);
+            report.warnings.extend(found.caveats.iter().map(|caveat| format!("{name}: {caveat}")));
+            report.failures.extend(describe_losses(&name, found));
         }
-        Ok(plan)
+        if self.options.accepts_loss || partitions.iter().all(|found| found.losses.is_empty()) {
+            return Ok(());
+        }
+        refuse("it lacks backed-up records: choose another backup, or restore the rest with --accept-loss")
     }
 
     /// The settings of the new topic, without the original's defaults.
@@ -140,7 +173,7 @@ impl Restore<'_> {
         }
     }
 
-    fn report(&self, name: &str, saved: &TopicBackup, plans: &[PartitionRestore]) {
+    fn report(&self, name: &str, saved: &TopicBackup, plans: &[PartitionRestore], found: &[FoundRecords]) {
         if !is_tiered(&saved.configs) {
             self.job.warn(format!("topic {name} is empty, because it did not use tiered storage"));
         }
@@ -160,7 +193,7 @@ impl Restore<'_> {
                 partition,
                 offsets: plan.offsets(),
                 bytes: plan.bytes(),
-                complete_until: saved.complete_until.filter(|_| plan.head.end() >= saved.end),
+                complete_until: saved.complete_until.filter(|_| found[partition].is_complete()),
                 last_record: plan.times().map(|(_, last)| last),
             });
         }

@@ -17,7 +17,7 @@ impl Node {
         let source = self.replica.remote_log().unwrap();
         let (head, _) = source.load_head().await.unwrap().unwrap();
         let (plan, store_id) =
-            (PartitionRestore::plan(source.clone(), head).await.unwrap(), Uuid::from_u128(1));
+            (PartitionRestore::plan(source.clone(), &head, &[]).await.unwrap(), Uuid::from_u128(1));
         let target = RemoteLog::new(
             store(bucket, store_id).await,
             self.replica.id(),
@@ -101,7 +101,7 @@ async fn a_repeated_copy_adds_only_the_missing_segments() {
         let source = original.replica.remote_log().unwrap();
         let (head, _) = source.load_head().await.unwrap().unwrap();
         let (plan, replaced) =
-            (PartitionRestore::plan(source.clone(), head).await.unwrap(), bucket.replaced());
+            (PartitionRestore::plan(source.clone(), &head, &[]).await.unwrap(), bucket.replaced());
         copies.push(plan.copy_to(&target, &|_| {}).await.unwrap());
         assert_eq!(bucket.replaced(), replaced);
     }

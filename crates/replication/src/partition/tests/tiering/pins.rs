@@ -1,5 +1,7 @@
 //! Backups that own their records, and heads after a takeover.
 
+mod restore_points;
+
 use super::*;
 use crate::partition::replica::PinRequest;
 use common::backup_catalog::{BackupCatalog, BackupErasure, BackupEvent, BackupRecord, RunningBackup};
