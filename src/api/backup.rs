@@ -3,13 +3,14 @@
 use super::authorizer::Resource;
 use super::configs::requester;
 use super::context::{Context, Node};
+use crate::services::Services;
 use crate::services::backup::steps::BackupStep;
 use crate::services::leaders::leader_calls::{from_json, to_json};
 use crate::services::tiering::backup_broker;
 use bytes::Bytes;
 use common::types::ErrorCode;
 use metadata::change::Operation;
-use transport::wire::backup::{BackupReport, BackupRequest};
+use transport::wire::backup::{BackupOverview, BackupReport, BackupRequest};
 use transport::wire::tagged;
 
 /// For requests that are parsed before they are authorized.
@@ -32,6 +33,7 @@ pub(super) async fn serve(cx: Context<Node>, tag: i32, field: &[u8]) -> Result<B
                 None => ended("backups require an object store: set drave.remote.storage.url on all nodes"),
             }
         }
+        BackupRequest::Overview => return Ok(to_json(visible_overview(&cx, services))),
         BackupRequest::FindBroker => {
             cx.authorize(Operation::Alter, Resource::Cluster)?;
             let broker = backup_broker(&services.broker.metadata.image()).map(|id| id.0);
@@ -43,6 +45,18 @@ pub(super) async fn serve(cx: Context<Node>, tag: i32, field: &[u8]) -> Result<B
             .unwrap_or_else(|| ended("the node has restarted: run the command again")),
     };
     Ok(to_json(report))
+}
+
+fn visible_overview(cx: &Context<Node>, services: &Services) -> Option<BackupOverview> {
+    let image = services.broker.metadata.image();
+    if !cx.may(&image, Operation::Describe, Resource::Cluster) {
+        return None;
+    }
+    let mut overview = services.backup_overview()?;
+    let all = overview.uncovered_topics.len();
+    overview.uncovered_topics.retain(|name| cx.may(&image, Operation::Describe, Resource::Topic(name)));
+    overview.hidden_topics = all - overview.uncovered_topics.len();
+    Some(overview)
 }
 
 fn ended(why: &str) -> BackupReport {

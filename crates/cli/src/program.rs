@@ -57,7 +57,7 @@ pub enum ProgramCommand {
     Check(commands::check::CheckArgs),
     /// Shows the free space in each log directory, and the largest topics
     Disk(commands::disk::DiskArgs),
-    /// Lists and creates backups in the object store, and restores a cluster or a topic from them
+    /// Creates, verifies and deletes backups in the object store, and restores a cluster or a topic from them
     Backup(commands::backup::BackupArgs),
     /// Shows, pauses and resumes automatic balancing
     Balancer(commands::balancer::BalancerArgs),

@@ -9,9 +9,14 @@ use kafka_protocol::messages::DescribeClusterRequest;
 use placement::report::{BalancerReport, BalancerRequest};
 use schema::registry::{RegistryRequest, RegistryResponse};
 use serde::de::DeserializeOwned;
-use transport::wire::backup::{BackupReport, BackupRequest};
+use std::time::Duration;
+use tokio::time::timeout;
+use transport::wire::backup::{BackupOverview, BackupReport, BackupRequest};
 use transport::wire::integrity::{CheckReport, IntegrityRequest, IntegrityResponse, UnrepairedDamage};
 use transport::wire::tagged;
+
+/// The overview only adds to the output of a command, so a silent broker must not hold it up.
+const OVERVIEW_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl ClusterClient {
     /// Starts or polls a check.
@@ -59,6 +64,22 @@ impl ClusterClient {
         let field = serde_json::to_vec(request).unwrap_or_default().into();
         serde_json::from_slice(&self.exchange_field(node, tagged::BACKUP, field).await?)
             .map_err(|_| malformed(node))
+    }
+
+    /// `None` without an object store or the permission, and for Kafka and earlier releases.
+    pub async fn backup_overview(&mut self) -> Option<BackupOverview> {
+        let first = self.backup_overview_at(Destination::Any).await?;
+        let Some(node) = first.ask_broker else { return Some(first) };
+        self.backup_overview_at(Destination::Broker(node)).await
+    }
+
+    async fn backup_overview_at(&mut self, destination: Destination) -> Option<BackupOverview> {
+        let field = serde_json::to_vec(&BackupRequest::Overview).ok()?;
+        let request =
+            DescribeClusterRequest::default().with_unknown_tagged_field(tagged::BACKUP, field.into());
+        let response =
+            timeout(OVERVIEW_TIMEOUT, self.call(destination, i16::MAX, &request)).await.ok()?.ok()?;
+        serde_json::from_slice(response.unknown_tagged_fields.get(&tagged::BACKUP)?).ok()
     }
 
     /// Asks the broker that runs the balancer.

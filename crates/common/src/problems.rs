@@ -124,6 +124,29 @@ pub fn shell_word(name: &str) -> String {
     if is_plain { name.to_owned() } else { format!("'{}'", name.replace('\'', r"'\''")) }
 }
 
+/// `a, b, c and 7 more`
+pub fn abridged(names: &[String]) -> String {
+    const SHOWN: usize = 10;
+    match names.split_at_checked(SHOWN) {
+        Some((shown, rest @ [_, ..])) => format!("{} and {} more", shown.join(", "), rest.len()),
+        _ => names.join(", "),
+    }
+}
+
+/// The warning that accompanies a backup without the records of these topics.
+pub fn coverage_warning(topics: &[String]) -> Option<String> {
+    let topic = match topics {
+        [] => return None,
+        [only] if !only.starts_with('-') => shell_word(only),
+        _ => "<topic>".to_owned(),
+    };
+    Some(format!(
+        "backups lack the records of {}: to include them from now on, run `drave topic set {topic} \
+         remote.storage.enable=true remote.log.copy.disable=false`",
+        abridged(topics)
+    ))
+}
+
 /// Node ids as commands take them.
 pub fn id_list(ids: &[BrokerId]) -> String {
     ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")

@@ -7,6 +7,7 @@ use super::access::SavedAccess;
 use crate::services::topics::configs;
 use bytes::Bytes;
 use common::backup_catalog::{BackupErasure, BackupRecord};
+use common::problems::coverage_warning;
 use common::types::{LeaderEpoch, LoadedShareState, Offset, SharePartitionKey, TopicPartition, Uuid};
 use config::{
     BrokerConfig, Layers, Overrides, Scope, has_internal_name, is_sensitive, is_tiered, is_uploaded, keys,
@@ -285,7 +286,7 @@ impl ClusterBackup {
         }
     }
 
-    fn uncovered_topics(&self) -> Vec<String> {
+    pub fn uncovered_topics(&self) -> Vec<String> {
         let excluded = self.topics.values().filter(|topic| !is_uploaded(&topic.configs));
         let mut names: Vec<_> = excluded.map(|topic| topic.name.clone()).collect();
         names.sort();
@@ -294,13 +295,7 @@ impl ClusterBackup {
 
     /// The data that the cluster's settings keep out of its backups.
     pub fn exclusions(&self) -> Vec<String> {
-        let names = self.uncovered_topics();
-        let records = (!names.is_empty()).then(|| {
-            format!(
-                "backups lack the records of {}: set remote.storage.enable=true, without remote.log.copy.disable",
-                abridged(&names)
-            )
-        });
+        let records = coverage_warning(&self.uncovered_topics());
         let credentials = (self.credentials.is_none() && !self.credential_names.is_empty()).then(|| {
             format!(
                 "backups lack the credentials of {}: set drave.backup.encryption.key",

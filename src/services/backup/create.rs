@@ -16,7 +16,7 @@ use super::{BackupContext, abridged, catalog};
 use crate::services::topics::metadata_wait::catch_up;
 use common::backup_catalog::RunningBackup;
 use common::seam::Clock;
-use common::types::{LeaderEpoch, Offset, TopicPartition, Wall};
+use common::types::{LeaderEpoch, Offset, TopicPartition};
 use config::{is_queue, is_tiered, is_uploaded, schedule_target};
 use futures_util::future::join_all;
 use metadata::MetadataImage;
@@ -90,7 +90,7 @@ pub(super) async fn create(
     health.running_since = None;
     health.failure = match &outcome {
         Ok(backup) if backup.gaps.is_empty() => {
-            health.last_complete = Some(Wall::from_unix_ms(backup.time));
+            health.set_complete(backup);
             None
         }
         Ok(backup) => {

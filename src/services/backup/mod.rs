@@ -11,11 +11,13 @@ mod deleted_topics;
 mod erasure;
 pub(super) mod error;
 mod jobs;
+pub mod overview;
 mod restore;
 pub mod steps;
 mod store_access;
 mod verify;
 
+pub(super) use common::problems::abridged;
 pub(super) use deleted_topics::prune_deleted_topics;
 pub use jobs::BackupJobs;
 
@@ -56,6 +58,9 @@ pub struct Backups {
 #[derive(Clone, Debug, Default)]
 pub struct BackupHealth {
     pub last_complete: Option<Wall>,
+    /// As of the last complete backup, like `backup_only_bytes`.
+    uncovered_topics: Vec<String>,
+    backup_only_bytes: Option<u64>,
     /// The reason why the last backup has failed or is incomplete.
     pub failure: Option<String>,
     pub running_since: Option<Instant>,
@@ -139,25 +144,13 @@ async fn back_up_periodically(cx: BackupContext<'_>) {
 /// Continues the schedule of the previous broker. Returns the time until the next backup.
 async fn continue_schedule(cx: BackupContext<'_>) -> Duration {
     let latest = ClusterBackup::latest(cx.store).await.ok().flatten();
-    let Some(time) =
-        latest.filter(|backup| backup.gaps.is_empty()).map(|backup| Wall::from_unix_ms(backup.time))
-    else {
-        return Duration::ZERO;
-    };
-    cx.services.backups.health.lock().last_complete = Some(time);
+    let Some(backup) = latest.filter(|backup| backup.gaps.is_empty()) else { return Duration::ZERO };
+    cx.services.backups.health.lock().set_complete(&backup);
+    let time = Wall::from_unix_ms(backup.time);
     cx.store.settings.backup_interval.saturating_sub(Clock::wall().since(time))
 }
 
 fn describe_losses(partition: &str, found: &FoundRecords) -> Option<String> {
     let losses = Vec::from_iter(found.losses.iter().map(ToString::to_string));
     (!losses.is_empty()).then(|| format!("{partition}: {}", abridged(&losses)))
-}
-
-/// `a, b, c and 7 more`
-pub(super) fn abridged(names: &[String]) -> String {
-    const SHOWN: usize = 10;
-    match names.split_at_checked(SHOWN) {
-        Some((shown, rest @ [_, ..])) => format!("{} and {} more", shown.join(", "), rest.len()),
-        _ => names.join(", "),
-    }
 }

@@ -1,23 +1,31 @@
 //! `drave backup`. A broker does the work, so the command needs no access to the object store.
 
+mod erasure;
+mod tables;
 mod take_over;
 
+use crate::operations::position::Position;
 use crate::operations::target::ClusterArgs;
 use crate::terminal::error::CommandError;
-use crate::terminal::local_time::local_text;
 use crate::terminal::output::{Table, visible};
 use crate::terminal::progress::Progress;
 use crate::terminal::screen::Screen;
 use crate::terminal::setting::setting;
 use clap::{Args, Subcommand};
 use client::ClusterClient;
+use common::problems::{abridged, coverage_warning};
 use common::types::ErrorCode;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use tables::{backup_name, backup_table, partition_table, restore_points, verified_table};
 use tokio::time::{Instant, sleep};
-use transport::wire::backup::{BackupOperation, BackupReport, BackupRequest, RestoreOptions};
+use transport::wire::backup::{
+    BackupOperation, BackupReport, BackupRequest, BackupVerifyOptions, RestoreOptions,
+};
 
+const TIMES: &str = "a local time such as \"yesterday 14:00\", a time with a zone such as 2026-12-21T14:00Z, 2h for \
+                     two hours ago, or @1700000000000 for a timestamp in ms";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Shorter operations show no progress.
 const QUIET_TIME: Duration = Duration::from_secs(2);
@@ -33,11 +41,31 @@ pub struct BackupArgs {
 #[derive(Clone, Debug, Subcommand)]
 enum BackupAction {
     /// Lists the latest backup of each cluster that has used the object store
-    List,
+    List {
+        /// Lists all backups that can be restored, with their numbers
+        #[arg(long)]
+        all: bool,
+    },
     /// Backs up the cluster now, including the newest records of tiered topics
     Create,
     /// Restores a whole backup into an empty cluster, or one topic into any cluster
     Restore(RestoreArgs),
+    /// Checks that the object store has all records of a backup. Exits with status 1 if it finds a fault
+    Verify {
+        /// The cluster whose backup is checked, as `drave backup list` shows it
+        #[arg(long, value_name = "store id", allow_hyphen_values = true)]
+        from: Option<String>,
+        /// The backup, as `drave backup list --all` shows it. Defaults to the latest
+        #[arg(long, value_name = "number")]
+        backup: Option<u64>,
+        /// Downloads and checks all records, not only the index of each object
+        #[arg(long)]
+        deep: bool,
+    },
+    /// Deletes a backup of this cluster, and the records that only it keeps
+    Delete(erasure::BackupDeleteArgs),
+    /// Removes the records of a topic from all backups of this cluster
+    Erase(erasure::BackupEraseArgs),
     /// Lets a cluster that was started from copied disks write to the object store, in place of the original
     TakeOver(take_over::TakeOverArgs),
 }
@@ -47,6 +75,18 @@ struct RestoreArgs {
     /// The cluster whose backup is restored, as `drave backup list` shows it. Required if there are several
     #[arg(long, value_name = "store id", allow_hyphen_values = true)]
     from: Option<String>,
+    /// Restores exactly this backup from `drave backup list --all`, without later records
+    #[arg(long, value_name = "number", conflicts_with_all = ["at", "live"])]
+    backup: Option<u64>,
+    /// Restores exactly the last backup up to this time, such as "yesterday 14:00", 2026-12-21T14:00Z or 2h
+    #[arg(long, value_name = "time", value_parser = restore_time, conflicts_with = "live")]
+    at: Option<i64>,
+    /// Restores the records that the topics have in the object store now, instead of those of the backup
+    #[arg(long)]
+    live: bool,
+    /// Restores what remains of partitions that lack backed-up records
+    #[arg(long)]
+    accept_loss: bool,
     /// Restores only this topic, and the progress of its groups
     #[arg(long, value_name = "topic")]
     topic: Option<String>,
@@ -78,41 +118,74 @@ impl BackupArgs {
     }
 
     pub async fn perform(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
-        let (operation, failed) = match self.action {
-            BackupAction::List => (BackupOperation::List, "some backups cannot be read"),
+        match self.action {
+            BackupAction::List { all } => list(cluster, screen, all).await,
             BackupAction::Create => {
                 screen.announce("Back up the cluster now?")?;
-                (BackupOperation::Create, "the backup is incomplete")
+                let report = run_job(cluster, screen, BackupOperation::Create).await?;
+                let table = backup_table(&report, screen);
+                show(screen, &report, table)?;
+                check(screen, &report, "the backup is incomplete")
             }
-            BackupAction::TakeOver(args) => return args.take_over(cluster, screen).await,
-            BackupAction::Restore(args) => return args.restore(cluster, screen).await,
-        };
-        let report = run_job(cluster, screen, operation.clone()).await?;
-        let mut table = backup_table(&report);
-        if let (Screen::Page(_), BackupOperation::List) = (&screen, operation) {
-            let notes = report.error.into_iter().chain(report.failures).chain(report.warnings);
-            notes.for_each(|note| table.add_heading(note));
-            return Ok(screen.show(table)?);
+            BackupAction::Verify { from, backup, deep } => {
+                verify(cluster, screen, BackupVerifyOptions { from, backup, is_deep: deep }).await
+            }
+            BackupAction::Delete(args) => args.delete(cluster, screen).await,
+            BackupAction::Erase(args) => args.erase(cluster, screen).await,
+            BackupAction::TakeOver(args) => args.take_over(cluster, screen).await,
+            BackupAction::Restore(args) => args.restore(cluster, screen).await,
         }
-        show(screen, &report, table)?;
-        check(&report, failed)
     }
+}
+
+async fn list(cluster: &mut ClusterClient, screen: &mut Screen, all: bool) -> Result<(), CommandError> {
+    let operation = if all { BackupOperation::ListAll } else { BackupOperation::List };
+    let report = run_job(cluster, screen, operation).await?;
+    let mut table = if all { restore_points(&report, screen) } else { backup_table(&report, screen) };
+    if matches!(screen, Screen::Page(_)) {
+        let notes = report.error.into_iter().chain(report.failures).chain(report.warnings);
+        notes.for_each(|note| table.add_heading(note));
+        return Ok(screen.show(table)?);
+    }
+    show(screen, &report, table)?;
+    check(screen, &report, "some backups cannot be read")
+}
+
+async fn verify(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    options: BackupVerifyOptions,
+) -> Result<(), CommandError> {
+    let scope = if options.is_deep { "" } else { "; --deep also reads the records" };
+    let report = run_job(cluster, screen, BackupOperation::Verify(options)).await?;
+    show(screen, &report, verified_table(&report))?;
+    check(
+        screen,
+        &report,
+        "the backup cannot be restored completely; take a new one with `drave backup create`",
+    )?;
+    for backup in &report.backups {
+        screen.tell(format!("no faults found in {}{scope}", backup_name(backup)))?;
+    }
+    Ok(())
 }
 
 impl RestoreArgs {
     async fn restore(self, cluster: &mut ClusterClient, screen: &mut Screen) -> Result<(), CommandError> {
         screen.need_terminal()?;
-        let RestoreArgs { from, topic, new_name, replicas, configs, without_credentials, dry_run, yes } =
-            self;
+        let (dry_run, yes) = (self.dry_run, self.yes);
         let mut options = RestoreOptions {
-            from,
-            topic,
-            new_name,
-            replicas,
-            configs,
-            omits_credentials: without_credentials,
+            from: self.from,
+            topic: self.topic,
+            new_name: self.new_name,
+            replicas: self.replicas,
+            configs: self.configs,
+            omits_credentials: self.without_credentials,
             is_dry_run: true,
-            ..RestoreOptions::default()
+            backup: self.backup,
+            at: self.at,
+            is_live: self.live,
+            accepts_loss: self.accept_loss,
         };
         let plan = run_job(cluster, screen, BackupOperation::Restore(options.clone())).await?;
         let mut warned = BTreeSet::new();
@@ -123,7 +196,7 @@ impl RestoreArgs {
         } else {
             show(screen, &plan, partition_table(&plan))?;
             if dry_run || plan.partitions.is_empty() {
-                check(&plan, "the backup cannot be restored completely")?;
+                check(screen, &plan, "the backup cannot be restored completely")?;
             }
             if dry_run {
                 return Ok(());
@@ -144,13 +217,14 @@ impl RestoreArgs {
         })?;
         report.warnings.retain(|line| !warned.contains(line));
         show(screen, &report, partition_table(&report))?;
-        check(&report, "the restore is incomplete; fix the causes, and repeat the command to continue")?;
+        let failed = if self.accept_loss {
+            "the restore lacks the parts named above"
+        } else {
+            "the restore is incomplete; fix the causes, and repeat the command to continue"
+        };
+        check(screen, &report, failed)?;
         for backup in &report.backups {
-            screen.tell(format!(
-                "restored the backup that cluster {} took at {}",
-                backup.store_id,
-                local_text(backup.time)
-            ))?;
+            screen.tell(format!("restored {}", backup_name(backup)))?;
         }
         Ok(())
     }
@@ -169,11 +243,21 @@ async fn run_job(
     screen: &Screen,
     operation: BackupOperation,
 ) -> Result<BackupReport, CommandError> {
-    let node = find_broker(cluster).await;
+    let (node, is_new) = (find_broker(cluster).await, needs_new_broker(&operation));
+    let shows_coverage = match &operation {
+        BackupOperation::Restore(options) => options.topic.is_none(),
+        BackupOperation::Delete { .. } | BackupOperation::Erase(_) => false,
+        _ => true,
+    };
     let mut report = match cluster.backup_report(node, &BackupRequest::Start(operation)).await {
         Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
             return Err(CommandError::from(error)
                 .with_advice("backups require the Alter permission on the cluster".into()));
+        }
+        Err(error) if is_new && error.code() == Some(ErrorCode::InvalidRequest) => {
+            return Err(CommandError::Refused(format!(
+                "this command or option requires release 0.5.0 or later on all nodes: upgrade node {node}"
+            )));
         }
         started => started?,
     };
@@ -186,6 +270,10 @@ async fn run_job(
         report = cluster.backup_report(node, &BackupRequest::Poll { job: report.job }).await?;
     }
     progress.map_or(Ok(()), Progress::end)?;
+    report.backups.sort_by_key(|backup| Reverse(backup.time));
+    if shows_coverage {
+        add_coverage(&mut report);
+    }
     Ok(report)
 }
 
@@ -197,52 +285,81 @@ fn show(screen: &mut Screen, report: &BackupReport, table: Table) -> Result<(), 
     Ok(report.warnings.iter().chain(&report.failures).try_for_each(|line| screen.warn(visible(line)))?)
 }
 
-fn check(report: &BackupReport, failed: &str) -> Result<(), CommandError> {
-    if report.failures.is_empty() { Ok(()) } else { Err(CommandError::Refused(failed.into())) }
+fn check(screen: &Screen, report: &BackupReport, failed: &str) -> Result<(), CommandError> {
+    match screen {
+        _ if report.failures.is_empty() => Ok(()),
+        Screen::Terminal(_) => Err(CommandError::Refused(failed.into())),
+        // A page shows nothing but the error.
+        Screen::Page(_) => Err(CommandError::Refused(format!("{failed}: {}", abridged(&report.failures)))),
+    }
 }
 
-fn backup_table(report: &BackupReport) -> Table {
-    let mut table =
-        Table::new(&["store_id", "cluster_id", "this_cluster", "time", "topics", "groups", "complete"]);
-    let mut backups = report.backups.clone();
-    backups.sort_by_key(|backup| Reverse(backup.time));
-    for backup in backups {
-        table.push([
-            backup.store_id.into(),
-            backup.cluster_id.into(),
-            backup.is_own.into(),
-            local_text(backup.time).into(),
-            backup.topics.into(),
-            backup.groups.into(),
-            backup.is_complete.into(),
-        ]);
+/// Adds the topics that the latest reported backup of each cluster lacks, unless the broker has done so.
+fn add_coverage(report: &mut BackupReport) {
+    let mut clusters = BTreeSet::new();
+    for backup in report.backups.iter().filter(|backup| clusters.insert(backup.store_id.clone())) {
+        let warning = backup.details.as_ref().and_then(|details| coverage_warning(&details.uncovered_topics));
+        match warning {
+            Some(line) if !backup.is_own => {
+                report.warnings.push(format!("cluster {}: {line}", backup.store_id))
+            }
+            Some(line) if !report.warnings.contains(&line) => report.warnings.push(line),
+            _ => {}
+        }
     }
-    table
 }
 
-fn partition_table(report: &BackupReport) -> Table {
-    let mut table = Table::new(&[
-        "topic",
-        "partition",
-        "start_offset",
-        "end_offset",
-        "size_bytes",
-        "complete_until",
-        "last_record",
-    ]);
-    for backup in &report.backups {
-        table.add_heading(format!("backup of {}, taken at {}", backup.store_id, local_text(backup.time)));
+/// Release 0.4.0 rejects such an operation as an invalid request.
+fn needs_new_broker(operation: &BackupOperation) -> bool {
+    match operation {
+        BackupOperation::List | BackupOperation::Create => false,
+        BackupOperation::Restore(options) => {
+            options.backup.is_some() || options.at.is_some() || options.is_live || options.accepts_loss
+        }
+        _ => true,
     }
-    for row in &report.partitions {
-        table.push([
-            row.topic.clone().into(),
-            row.partition.into(),
-            row.offsets.start.into(),
-            row.offsets.end.into(),
-            row.bytes.into(),
-            row.complete_until.map(local_text).into(),
-            row.last_record.map(local_text).into(),
-        ]);
+}
+
+fn restore_time(text: &str) -> Result<i64, String> {
+    match text.parse::<Position>().ok() {
+        // Lists omit the milliseconds, and a listed time must select its own backup.
+        Some(Position::Time(ms)) if !text.contains(['@', '.', ',']) => Ok(ms + 999),
+        position => position.and_then(Position::time).ok_or_else(|| format!("expected {TIMES}")),
     }
-    table
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::terminal::local_time::local_text;
+    use transport::wire::backup::{BackupDetails, BackupSummary};
+
+    #[test]
+    fn a_listed_time_selects_its_backup_and_a_number_is_no_time() {
+        assert_eq!(restore_time(&local_text(1_700_000_000_250)), Ok(1_700_000_000_999));
+        assert_eq!(restore_time("@1700000000000"), Ok(1_700_000_000_000));
+        for text in ["1700000000000", "latest", "-10", ""] {
+            assert!(restore_time(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn the_uncovered_topics_of_each_cluster_are_named_once() {
+        let topics = vec!["cache".to_owned()];
+        let backup = |id: &str| BackupSummary {
+            store_id: id.into(),
+            cluster_id: id.into(),
+            is_own: id == "own",
+            time: 0,
+            topics: 1,
+            groups: 0,
+            is_complete: true,
+            details: Some(BackupDetails { uncovered_topics: topics.clone(), ..BackupDetails::default() }),
+        };
+        let line = coverage_warning(&topics).unwrap();
+        let backups = ["own", "other", "other"].map(backup).to_vec();
+        let mut report = BackupReport { backups, warnings: vec![line.clone()], ..BackupReport::default() };
+        add_coverage(&mut report);
+        assert_eq!(report.warnings, [line.clone(), format!("cluster other: {line}")]);
+    }
 }

@@ -86,6 +86,12 @@ impl DiskArgs {
                 table.push([name, size, age, retention, uploaded, waiting]);
             }
         }
+        if let Some(size) = cluster.backup_overview().await.and_then(|overview| overview.backup_only_bytes) {
+            table.add_heading(format!(
+                "object store: {} held only by backups, as of the last one",
+                bytes(size)
+            ));
+        }
         screen.show(table)?;
         if silent.is_empty() {
             return Ok(());

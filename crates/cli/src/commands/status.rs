@@ -2,10 +2,12 @@
 
 mod delays;
 
+use crate::operations::backups::status_lines;
 use crate::operations::health::{StatusRow, problems, survey, table};
 use crate::operations::target::ClusterArgs;
 use crate::terminal::duration::parse_duration;
 use crate::terminal::error::CommandError;
+use crate::terminal::output::visible;
 use crate::terminal::screen::Screen;
 use clap::Args;
 use client::ClusterClient;
@@ -65,6 +67,11 @@ impl StatusArgs {
     }
 
     async fn find_problems(&self) -> Result<(Vec<StatusRow>, Vec<String>), CommandError> {
-        Ok(survey(&mut self.cluster.connect().await?).await?)
+        let mut cluster = self.cluster.connect().await?;
+        let (found, mut tiers) = survey(&mut cluster).await?;
+        if let Some(overview) = cluster.backup_overview().await {
+            tiers.extend(status_lines(&overview).iter().map(|line| visible(line)));
+        }
+        Ok((found, tiers))
     }
 }

@@ -4,6 +4,7 @@ mod copy;
 mod restore;
 mod waiting;
 
+use crate::operations::backups::deletion_note;
 use crate::operations::completion::topic_names;
 use crate::operations::reassignment::rebalance::set_replication_factor;
 use crate::operations::settings::SettingChanges;
@@ -113,7 +114,7 @@ enum TopicAction {
     Delete {
         #[arg(required = true, add = ArgValueCompleter::new(topic_names))]
         topics: Vec<String>,
-        /// Deletes permanently and frees the disk space immediately. Also works on previously deleted topics
+        /// Deletes permanently, even from backups, and frees the disk space immediately. Also works on deleted topics
         #[arg(long)]
         now: bool,
         /// Skips the confirmation prompt
@@ -228,6 +229,11 @@ async fn confirm_deletion(
     }
     if screen.wants_plan() && !now {
         screen.tell(RESTORE_HINT.into())?;
+    }
+    if let Some(note) =
+        cluster.backup_overview().await.and_then(|overview| deletion_note(&overview, topics, now))
+    {
+        screen.warn(note)?;
     }
     screen.confirm("Delete these topics and their records?", yes)
 }

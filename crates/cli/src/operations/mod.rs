@@ -1,6 +1,7 @@
 //! Work on a cluster that several commands, or a command and one of Kafka's tools, have in common.
 
 pub mod acls;
+pub mod backups;
 pub mod balance;
 pub mod balancer;
 pub mod completion;

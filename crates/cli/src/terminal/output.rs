@@ -81,23 +81,29 @@ pub struct Table {
     facts: Map<String, Value>,
     columns: &'static [&'static str],
     rows: Vec<Vec<Value>>,
-    has_remark: bool,
+    /// The number of columns at the end that are remarks.
+    remarks: usize,
 }
 
 impl Table {
     pub fn new(columns: &'static [&'static str]) -> Table {
-        Table { heading: vec![], facts: Map::new(), columns, rows: vec![], has_remark: false }
+        Table { heading: vec![], facts: Map::new(), columns, rows: vec![], remarks: 0 }
     }
 
     /// The last column is a remark. People see it if any row has one. Tabs omit it, because scripts rely on their last
     /// field.
     pub fn with_remark(columns: &'static [&'static str]) -> Table {
-        Table { has_remark: true, ..Table::new(columns) }
+        Table::with_remarks(columns, 1)
     }
 
-    /// The table without its remarks, if `format` omits them.
+    /// Like [`Table::with_remark`], for several columns.
+    pub fn with_remarks(columns: &'static [&'static str], remarks: usize) -> Table {
+        Table { remarks, ..Table::new(columns) }
+    }
+
+    /// The table without its last remark, if `format` omits it.
     fn without_remark(&self, format: OutputFormat) -> Option<Table> {
-        let (_, columns) = self.columns.split_last().filter(|_| self.has_remark)?;
+        let (_, columns) = self.columns.split_last().filter(|_| self.remarks > 0)?;
         let is_omitted = match format {
             OutputFormat::Table => self.rows.iter().all(|row| row[columns.len()].is_null()),
             OutputFormat::Tabs => true,
@@ -108,7 +114,7 @@ impl Table {
             heading: self.heading.clone(),
             facts: self.facts.clone(),
             rows: rows.collect(),
-            ..Table::new(columns)
+            ..Table::with_remarks(columns, self.remarks - 1)
         })
     }
 

@@ -15,6 +15,25 @@ pub enum BackupRequest {
     },
     /// Asks which broker should run jobs. Release 0.4.0 rejects it.
     FindBroker,
+    /// The response is a [`BackupOverview`], or null without a store or the permission. Release 0.4.0 rejects it.
+    Overview,
+}
+
+/// The state of the backups, as a broker knows it without reading the object store.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BackupOverview {
+    /// Another broker takes the backups, and knows more.
+    pub ask_broker: Option<i32>,
+    pub last_complete: Option<i64>,
+    pub verified_at: Option<i64>,
+    pub keeps_deleted_records: bool,
+    /// As of the last complete backup.
+    pub backup_only_bytes: Option<u64>,
+    /// The topics that are not uploaded, or were not at the last complete backup.
+    pub uncovered_topics: Vec<String>,
+    /// Further such topics, which the user may not describe.
+    pub hidden_topics: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

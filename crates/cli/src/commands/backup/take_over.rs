@@ -6,7 +6,6 @@ use crate::terminal::output::visible;
 use crate::terminal::screen::Screen;
 use clap::Args;
 use client::ClusterClient;
-use common::types::ErrorCode;
 use transport::wire::backup::BackupOperation;
 
 const QUESTION: &str = "The cluster from whose disks this one was copied will stop its uploads and backups, and can lose \
@@ -28,14 +27,7 @@ impl TakeOverArgs {
         screen.need_terminal()?;
         screen.confirm(QUESTION, self.yes)?;
         screen.on_interrupt("the takeover continues; follow it with `drave status`");
-        let report = match run_job(cluster, screen, BackupOperation::TakeOver).await {
-            Err(CommandError::Client(error)) if error.code() == Some(ErrorCode::InvalidRequest) => {
-                return Err(CommandError::Refused(
-                    "a takeover requires release 0.5.0 or later on all nodes".into(),
-                ));
-            }
-            report => report?,
-        };
+        let report = run_job(cluster, screen, BackupOperation::TakeOver).await?;
         if let Some(error) = &report.error {
             return Err(CommandError::Refused(visible(error)));
         }
