@@ -3,12 +3,15 @@ import org.apache.kafka.common.serialization.Serdes;
 import org.apache.kafka.streams.KafkaStreams;
 import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.StreamsConfig;
+import org.apache.kafka.streams.kstream.KStream;
 import org.apache.kafka.streams.kstream.Produced;
+import org.apache.kafka.streams.kstream.Repartitioned;
 
 /**
  * Counts the records of each key in the topic {@code words}, exactly once, and writes every new count to {@code counts}.
  *
- * <p>Arguments: bootstrap servers, group protocol, state directory.
+ * <p>Arguments: bootstrap servers, group protocol, state directory. With {@code -Drepartition=true}, the records pass
+ * through a repartition topic. With {@code -Dclose=true}, SIGTERM closes the application cleanly.
  */
 public final class CountWords {
     public static void main(String[] args) throws InterruptedException {
@@ -26,13 +29,20 @@ public final class CountWords {
             config.put(StreamsConfig.consumerPrefix("session.timeout.ms"), 6000);
         }
         StreamsBuilder builder = new StreamsBuilder();
-        builder.<String, String>stream("words")
-            .groupByKey()
+        KStream<String, String> words = builder.stream("words");
+        if (Boolean.getBoolean("repartition")) {
+            config.put(StreamsConfig.REPARTITION_PURGE_INTERVAL_MS_CONFIG, 100);
+            words = words.repartition(Repartitioned.as("shuffled"));
+        }
+        words.groupByKey()
             .count()
             .toStream()
             .mapValues(String::valueOf)
             .to("counts", Produced.with(Serdes.String(), Serdes.String()));
         KafkaStreams streams = new KafkaStreams(builder.build(), config);
+        if (Boolean.getBoolean("close")) {
+            Runtime.getRuntime().addShutdownHook(new Thread(streams::close));
+        }
         streams.start();
         Thread.currentThread().join();
     }

@@ -11,6 +11,7 @@ pub mod leaders;
 pub mod logs;
 pub mod progress;
 pub mod reminders;
+pub mod restore_points;
 pub mod share_states;
 pub mod shares;
 pub mod shown;

@@ -1,6 +1,7 @@
 //! Scenarios. Each starts a cluster with clients, causes one kind of trouble, and checks that the cluster
 //! recovers.
 
+mod backups;
 mod balancing;
 mod combined;
 mod damaged_files;
@@ -85,7 +86,7 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 25] = [
+pub const SCENARIOS: [Scenario; 26] = [
     ("trouble", trouble::run),
     ("swarm", swarm::run),
     ("combined", combined::run),
@@ -103,6 +104,7 @@ pub const SCENARIOS: [Scenario; 25] = [
     ("damaged_files", damaged_files::run),
     ("tiering", tiering::run),
     ("unclean_tiering", tiering::run_unclean),
+    ("backups", backups::run),
     ("balancing", balancing::run),
     ("schemas", schemas::run),
     ("mirroring", mirroring::run),

@@ -38,9 +38,17 @@ impl S3Server {
 
     /// The value of `drave.remote.storage.options`.
     pub fn options(&self) -> String {
+        S3Server::options_for(&self.endpoint())
+    }
+
+    pub fn endpoint(&self) -> String {
+        self.address(0)
+    }
+
+    /// The options for a server or its proxy.
+    pub fn options_for(endpoint: &str) -> String {
         format!(
-            "endpoint=http://{},allow_http=true,region=us-east-1,access_key_id={KEY},secret_access_key={SECRET}",
-            self.address(0)
+            "endpoint=http://{endpoint},allow_http=true,region=us-east-1,access_key_id={KEY},secret_access_key={SECRET}"
         )
     }
 

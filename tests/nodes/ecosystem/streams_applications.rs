@@ -75,9 +75,23 @@ pub fn tell(program: Option<&'static Path>, protocol: &'static str) {
 
 /// Starts an instance of the application with this state directory.
 pub fn count_words(bootstrap: &str, protocol: &str, state: &Path) -> Running {
-    let mut command = java_program("CountWords", &[]);
+    count_words_with(&[], bootstrap, protocol, state)
+}
+
+pub fn count_words_with(jvm_options: &[&str], bootstrap: &str, protocol: &str, state: &Path) -> Running {
+    let mut command = java_program("CountWords", jvm_options);
     command.arg(bootstrap).arg(protocol).arg(state);
     Running::start(&mut command, &state.with_extension("log"))
+}
+
+/// The committed counts of each key. Some may be missing while a leader is replaced.
+pub fn committed_counts(user: &User) -> BTreeMap<String, Vec<usize>> {
+    let mut counts: BTreeMap<String, Vec<usize>> = BTreeMap::new();
+    let read = user.drave(r"consume counts --from start --exit --committed --format %k=%v\n");
+    for (key, count) in read.out.lines().filter_map(|line| line.split_once('=')) {
+        counts.entry(key.to_owned()).or_default().push(count.parse().unwrap());
+    }
+    counts
 }
 
 struct Story {
@@ -118,7 +132,7 @@ impl Story {
             // Reading all counts takes CPU time from the application.
             let end = self.cluster.ask("the end of the counts", |wire| wire.end("counts"));
             if end >= self.written as i64 {
-                counts = self.counts();
+                counts = committed_counts(&self.user);
             }
             counts.values().map(Vec::len).sum::<usize>() >= self.written
         });
@@ -127,16 +141,6 @@ impl Story {
             let found = &counts[&format!("key-{key}")];
             assert!(found.iter().copied().eq(1..=expected), "key-{key}: {} counts", found.len());
         }
-    }
-
-    /// The committed counts of each key. Some may be missing while a leader is replaced.
-    fn counts(&self) -> BTreeMap<String, Vec<usize>> {
-        let mut counts: BTreeMap<String, Vec<usize>> = BTreeMap::new();
-        let read = self.user.drave(r"consume counts --from start --exit --committed --format %k=%v\n");
-        for (key, count) in read.out.lines().filter_map(|line| line.split_once('=')) {
-            counts.entry(key.to_owned()).or_default().push(count.parse().unwrap());
-        }
-        counts
     }
 
     /// Kills a node while the application counts, and starts it again afterwards.

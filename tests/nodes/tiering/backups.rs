@@ -1,6 +1,6 @@
 //! Backups in the object store, and restores after the loss of all nodes.
 
-use crate::fixtures::object_store::{await_problem, cluster_dir, settings};
+use crate::fixtures::object_store::{ALL_TOPICS, await_problem, cluster_dir, settings};
 use crate::fixtures::settings::ACLS;
 use crate::fixtures::user::{User, shell};
 use crate::support::broker::Broker;
@@ -9,7 +9,6 @@ use crate::support::process::{Running, wait_until};
 use crate::support::s3::S3Server;
 
 const KEY: (&str, &str) = ("drave.backup.encryption.key", "0123456789abcdef0123456789abcdef");
-const ALL_TOPICS: (&str, &str) = ("drave.remote.storage.new.topics.enable", "true");
 const FILL: &str = "
     drave topic create orders jobs reminders
     drave topic create later --config drave.schedule.target=reminders --config drave.schedule.paused=true

@@ -1,4 +1,6 @@
 //! Tiered storage and backups.
 
 mod backups;
+mod restore_points;
+mod streams_backups;
 mod tiered_storage;

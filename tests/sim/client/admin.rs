@@ -93,7 +93,7 @@ pub async fn try_restore(client: &Client, topic: &str) -> io::Result<()> {
     }
 }
 
-pub(super) async fn try_delete(client: &Client, topic: &str) -> io::Result<()> {
+pub async fn try_delete(client: &Client, topic: &str) -> io::Result<()> {
     let names = vec![TopicName(text(topic))];
     let request = DeleteTopicsRequest::default().with_topic_names(names).with_timeout_ms(3_000);
     let answer = client.any_broker().await?.call(DELETE, &request).await?;

@@ -1,6 +1,6 @@
 //! The commands of `drave`, run against the simulated cluster.
 
-use super::{Client, PORT};
+use super::{Client, PORT, RETRY_INTERVAL};
 use crate::net::address;
 use crate::setup::PLAIN_MODULE;
 use cli::{ClusterClient, CommandError, ConsoleCommand};
@@ -8,6 +8,8 @@ use common::mirror::{MirrorChangeRequest, MirrorCreation, MirrorOptions, MirrorR
 use config::{ClientConfig, Overrides};
 use serde_json::{Value, json};
 use std::io;
+use tokio::time::sleep;
+use transport::wire::backup::{BackupOperation, BackupReport, BackupRequest};
 
 /// Runs the words after `drave`, and returns the output as the console gets it.
 pub async fn run(client: &Client, line: &str) -> Result<Value, CommandError> {
@@ -33,6 +35,25 @@ pub async fn create_mirror(client: &Client, name: &str, source: &Client) -> Resu
     };
     connect(client).await?.mirror(&request).await?;
     Ok(())
+}
+
+/// Runs a job of `drave backup`, and fails if any part does. The console cannot restore.
+pub async fn backup_job(client: &Client, operation: BackupOperation) -> io::Result<BackupReport> {
+    let report = follow_job(client, operation).await.map_err(|error| io::Error::other(error.to_string()))?;
+    let failure = report.error.as_ref().or(report.failures.first()).cloned();
+    failure.map_or(Ok(report), |failure| Err(io::Error::other(failure)))
+}
+
+async fn follow_job(client: &Client, operation: BackupOperation) -> Result<BackupReport, CommandError> {
+    let mut cluster = connect(client).await?;
+    let lowest = cluster.brokers.keys().copied().min().unwrap_or_default();
+    let node = cluster.backup_report(lowest, &BackupRequest::FindBroker).await?.broker.unwrap_or(lowest);
+    let mut report = cluster.backup_report(node, &BackupRequest::Start(operation)).await?;
+    while !report.is_done {
+        sleep(RETRY_INTERVAL).await;
+        report = cluster.backup_report(node, &BackupRequest::Poll { job: report.job }).await?;
+    }
+    Ok(report)
 }
 
 async fn connect(client: &Client) -> Result<ClusterClient, CommandError> {

@@ -6,7 +6,7 @@ mod mirror;
 mod plan;
 
 use super::combined::background::BackgroundJobs;
-use super::{Cluster, Outcome, schemas, tiering, wait_until_healthy};
+use super::{Cluster, Outcome, backups, schemas, tiering, wait_until_healthy};
 use crate::client::{Client, command};
 use crate::invariants::tiers::Tiers;
 use crate::nemesis::Nemesis;
@@ -43,6 +43,9 @@ pub fn run(seed: u64) -> Outcome {
         (cluster, jobs) = (started.0, Some(started.1));
     }
     clients::start(&mut cluster, &client, &plan);
+    // A wrong date lets backups expire.
+    let keeps_backups = plan.has(Feature::Tiering) && plan.has_right_clocks();
+    let backed_up = keeps_backups.then(|| backups::add_emptied_topic(&mut cluster.world, &client));
     let mirror = plan.has(Feature::Mirror).then(|| Mirror::start(seed, &mut cluster.world, &client));
 
     disturb_and_heal(&mut cluster, &client, &plan, mirror.as_ref());
@@ -62,6 +65,9 @@ pub fn run(seed: u64) -> Outcome {
         if plan.has(Feature::MirrorTransitions) {
             mirror.fail_over_and_back(&mut cluster.world);
         }
+    }
+    if let Some(topic) = backed_up {
+        topic.check(&mut cluster.world, &client);
     }
     outcome
 }

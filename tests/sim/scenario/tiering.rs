@@ -9,6 +9,7 @@ use crate::nemesis::Nemesis;
 use crate::setup::Setup;
 use crate::world::World;
 use common::testing::BucketFault::{self, *};
+use common::types::TopicPartition;
 use storage::disk::fault::Rng;
 
 /// Times in ms.
@@ -71,7 +72,8 @@ pub fn vary_store_faults(world: &mut World) {
         let (faults, one_in) = FAULTS[world.rng.below(FAULTS.len())];
         BUCKET.with(|bucket| {
             bucket.set_faults(faults, one_in);
-            bucket.deliver_late_writes();
+            // Their modification times must come from a simulated clock.
+            world.as_client(|| bucket.deliver_late_writes());
         });
     }
 }
@@ -115,9 +117,7 @@ pub fn run_unclean(seed: u64) -> Outcome {
         upload(&mut world, 2);
         wait_until_healthy(&mut world);
         let (id, _) = world.replicas().pop_first().expect("one partition");
-        let (leader, _) = world.leader(id).expect("a leader");
-        let has_replica = |at| world.view(at).is_some_and(|view| view.replicas.get(id).is_ok());
-        let follower = (0..3).find(|at| *at != leader && has_replica(*at)).expect("two replicas");
+        let (leader, follower) = leader_and_follower(&world, id);
         world.kill(follower);
         upload(&mut world, 3);
         world.kill(leader);
@@ -128,6 +128,14 @@ pub fn run_unclean(seed: u64) -> Outcome {
     }
     world.compare_logs();
     Outcome { counts: world.history.counts(), trace: world.trace.sum(), simulated_ms: world.now() }
+}
+
+/// The places of a partition with two replicas on three nodes.
+pub fn leader_and_follower(world: &World, id: TopicPartition) -> (usize, usize) {
+    let (leader, _) = world.leader(id).expect("a leader");
+    let has_replica = |at| world.view(at).is_some_and(|view| view.replicas.get(id).is_ok());
+    let follower = (0..3).find(|at| *at != leader && has_replica(*at)).expect("two replicas");
+    (leader, follower)
 }
 
 /// With a local retention of 0 bytes, even the active segment leaves the disk.

@@ -1,0 +1,98 @@
+//! After any later operation except erasure and expiry, each retained backup restores the same records and offsets.
+
+use super::logs::map_records;
+use crate::client::command::backup_job;
+use crate::client::committed_reader::{committed_batches, fetch};
+use crate::client::wire::checked;
+use crate::client::{Client, consumer};
+use crate::world::World;
+use kafka_protocol::ResponseError;
+use std::io;
+use transport::wire::backup::{BackupOperation, RestoreOptions};
+
+/// A restore may still meet the effects of a fault that has ended.
+const RETRIES: usize = 2;
+
+/// Offset, timestamp, key and value.
+type ConsumedRecord = (i64, i64, [Option<Vec<u8>>; 2]);
+
+/// A topic with one partition, as a consumer saw it at the time of a backup.
+pub struct BackedUpTopic {
+    pub name: &'static str,
+    store_id: String,
+    backup: u64,
+    end: i64,
+    records: Vec<ConsumedRecord>,
+}
+
+/// Takes a complete backup. These topics must start at offset 0, and must not change meanwhile.
+pub fn back_up(world: &mut World, client: &Client, topics: &[&'static str]) -> Vec<BackedUpTopic> {
+    let mut report = world.complete(client.until_done(|| backup_job(client, BackupOperation::Create)));
+    let summary = report.backups.remove(0);
+    let backup = summary.details.expect("the details of a backup").number;
+    let mut saved = vec![];
+    for &name in topics {
+        let (end, records) = world.complete(client.until_done(|| read(client, name)));
+        assert!(!records.is_empty(), "{name} has no records to back up");
+        saved.push(BackedUpTopic { name, store_id: summary.store_id.clone(), backup, end, records });
+    }
+    saved
+}
+
+impl BackedUpTopic {
+    pub fn check(&self, world: &mut World, client: &Client) {
+        if let Some(violation) = self.violation(world, client) {
+            panic!("backup {} of {}: {violation}", self.backup, self.name);
+        }
+    }
+
+    /// Restores the topic under a new name, and consumes it.
+    pub fn violation(&self, world: &mut World, client: &Client) -> Option<String> {
+        let copy = format!("{}-{}", self.name, world.now());
+        let operation = BackupOperation::Restore(RestoreOptions {
+            from: Some(self.store_id.clone()),
+            backup: Some(self.backup),
+            topic: Some(self.name.into()),
+            new_name: Some(copy.clone()),
+            ..RestoreOptions::default()
+        });
+        let mut restore = || world.complete(backup_job(client, operation.clone()));
+        let mut outcome = restore();
+        for _ in 0..RETRIES {
+            outcome = outcome.or_else(|_| restore());
+        }
+        if let Err(error) = outcome {
+            return Some(format!("the restore fails: {error}"));
+        }
+        let (end, records) = world.complete(client.until_done(|| read(client, &copy)));
+        let (found, expected) = ((end, &records), (self.end, &self.records));
+        (found != expected).then(|| format!("restored {found:?} instead of {expected:?}"))
+    }
+
+    /// Waits until the topic itself lacks a record of the backup.
+    pub async fn await_loss(&self, client: &Client) {
+        while client.until_done(|| read(client, self.name)).await.1.starts_with(&self.records) {
+            client.pause(500).await;
+        }
+    }
+}
+
+/// The end offset, and the records from offset 0 on. There are none if the log starts later.
+async fn read(client: &Client, topic: &str) -> io::Result<(i64, Vec<ConsumedRecord>)> {
+    let end = consumer::end(client, topic, 0).await?;
+    let (mut leader, epoch) = client.leader(topic, 0).await?;
+    let (mut records, mut position) = (vec![], 0);
+    while position < end {
+        let found = fetch(&mut leader, topic, 0, position, epoch).await?;
+        if found.error_code == ResponseError::OffsetOutOfRange.code() {
+            break;
+        }
+        checked(found.error_code)?;
+        for batch in committed_batches(&found, &mut position) {
+            records.extend(map_records(&batch, |it| {
+                (it.offset, it.timestamp, [it.key, it.value].map(|part| part.map(<[u8]>::to_vec)))
+            }));
+        }
+    }
+    Ok((end, records))
+}
