@@ -81,6 +81,12 @@ groups:
         for: 10m
         annotations:
           summary: "Mirror {{ $labels.mirror }} is {{ $value | humanizeDuration }} behind: a failover would lose these records"
+      # Raise the threshold if drave.backup.interval.ms is above 20 minutes, or 0.
+      - alert: BackupOverdue
+        expr: time() - max(drave_backup_last_complete_timestamp_seconds) > 3600
+        for: 10m
+        annotations:
+          summary: "The last complete backup is {{ $value | humanizeDuration }} old: `drave backup create` takes one or gives the reason"
       - alert: FileDescriptorsLow
         expr: process_open_fds{job="drave"} / process_max_fds{job="drave"} > 0.8
         for: 5m

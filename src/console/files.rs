@@ -24,6 +24,7 @@ const FILES: &[PageFile] = &[
     PageFile { path: "icon.svg", kind: "image/svg+xml", text: include_str!("page/icon.svg") },
     PageFile { path: "access.js", kind: SCRIPT, text: include_str!("page/access.js") },
     PageFile { path: "api.js", kind: SCRIPT, text: include_str!("page/api.js") },
+    PageFile { path: "backups.js", kind: SCRIPT, text: include_str!("page/backups.js") },
     PageFile { path: "changes.js", kind: SCRIPT, text: include_str!("page/changes.js") },
     PageFile { path: "chart.js", kind: SCRIPT, text: include_str!("page/chart.js") },
     PageFile { path: "conditions.js", kind: SCRIPT, text: include_str!("page/conditions.js") },

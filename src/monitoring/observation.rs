@@ -25,6 +25,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use storage::dirs::DirHandle;
 use tiered::RemoteStore;
+use transport::wire::backup::BackupOverview;
 
 /// The state of a node, with its number in Kafka's metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,7 +101,8 @@ pub struct Observation {
     pub schema_registry: Option<RegistryStatus>,
     pub tiered_topics: BTreeMap<Arc<str>, TierUsage>,
     pub object_store: Option<Arc<RemoteStore>>,
-    pub last_backup: Option<Wall>,
+    /// `None` unless this broker takes the backups.
+    pub backups: Option<BackupOverview>,
     /// The running moves of the balancer, its planned ones, and their bytes to copy.
     pub balancing: (usize, usize, u64),
     /// The number of problems by kind and severity.
@@ -220,7 +222,9 @@ impl Observation {
             mirrors: broker.map_or(vec![], |broker| mirror::observe(&broker.services)),
             balancing: broker.map(|broker| broker.services.balancer.lock().work_left()).unwrap_or_default(),
             object_store: broker.and_then(|broker| broker.services.tiering.store.clone()),
-            last_backup: broker.and_then(|broker| broker.services.backups.health.lock().last_complete),
+            backups: broker
+                .filter(|broker| broker.services.takes_backups())
+                .and_then(|broker| broker.services.backup_overview()),
             tiered_topics: broker.map(|broker| broker.services.broker.tier_usage()).unwrap_or_default(),
             waiting_clients: broker.map_or(vec![], |broker| broker.quotas.waiting()),
             fetch_sessions: broker

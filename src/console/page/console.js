@@ -2,6 +2,7 @@
 
 import { access } from "./access.js";
 import { attempt, call, leavePage, permissions } from "./api.js";
+import { backups } from "./backups.js";
 import { button, element, field, notice, values } from "./dom.js";
 import { group } from "./group.js";
 import { groups } from "./groups.js";
@@ -22,6 +23,7 @@ const PAGES = {
   subjects: [subjectList, subject],
   nodes: [nodeList, node],
   mirrors: [mirrorList, mirror],
+  backups: [backups],
   access: [access],
 };
 
@@ -124,6 +126,7 @@ async function start() {
     const may = await permissions();
     user.append(session.login === "key" ? "" : session.user.replace("User:", ""), end);
     navigation.querySelector("[href='#/access']").hidden = !may.cluster("Describe") && !may.cluster("DescribeConfigs");
+    navigation.querySelector("[href='#/backups']").hidden = !may.cluster("Alter");
     navigation.hidden = false;
     await show();
   });

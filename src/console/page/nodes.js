@@ -74,15 +74,6 @@ export async function nodeList(view) {
       balancing(may.cluster("Alter")),
     );
   }
-  if (may.cluster("Alter")) {
-    view.append(
-      section(
-        "Backups",
-        commandTable(["backup", "list"], { empty: "No backups.", interval: DISK_INTERVAL }),
-        actions(changeButton("Back up now", ["backup", "create"])),
-      ),
-    );
-  }
   keepCurrent(table, async () => {
     const { nodes, node, controller } = await call("cluster");
     const roles = (id) => [id === controller && "controller", id === node && "this console"].filter(Boolean);

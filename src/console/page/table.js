@@ -151,8 +151,8 @@ export function resultTable(result, { buttons, without = [], ...options } = {}) 
   return table;
 }
 
-/** The output of a command, kept current. `headings` selects the lines to show above its table. */
-export function commandTable(words, { headings = ({ heading }) => heading, interval, ...options } = {}) {
+/** The output of a command, kept current. `headings` selects the lines above its table. `updated` gets each result. */
+export function commandTable(words, { headings = ({ heading }) => heading, updated, interval, ...options } = {}) {
   const [facts, place] = [element("div"), element("div", {}, loading())];
   const part = element("div", {}, facts, place);
   let shape = null;
@@ -161,6 +161,7 @@ export function commandTable(words, { headings = ({ heading }) => heading, inter
       lines,
       tables: [result],
     } = await run(words);
+    updated?.(result);
     replace(facts, ...headings(result).map((line) => note(line)));
     // The values decide which columns are numbers.
     const rows = named(result);

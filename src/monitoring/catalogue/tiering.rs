@@ -9,10 +9,17 @@ use crate::monitoring::page::Samples;
 use common::metrics::TopicCount;
 use replication::partition::replica::TierUsage;
 use tiered::{ObjectDeletion, StoreRetry};
+use transport::wire::backup::BackupOverview;
 
 fn usage(at: &Observation, out: &mut Samples<'_>, value: fn(&TierUsage) -> u64) {
     out.gauge(&[], at.tiered_topics.values().map(value).sum::<u64>());
     at.tiered_topics.iter().for_each(|(topic, usage)| out.gauge(&[topic], value(usage)));
+}
+
+fn backups(at: &Observation, out: &mut Samples<'_>, value: fn(&BackupOverview) -> Option<i64>) {
+    if let Some(value) = at.backups.as_ref().and_then(value) {
+        out.gauge(&[], value);
+    }
 }
 
 pub(super) const METRICS: &[Metric] = &[
@@ -76,11 +83,22 @@ pub(super) const METRICS: &[Metric] = &[
     gauge(
         MetricName::Plain("drave_backup_last_complete_timestamp_seconds"),
         "The start of the last complete backup. Reported by the broker that takes the backups.",
-        |at, out| {
-            if let Some(time) = at.last_backup {
-                out.gauge(&[], time.unix_ms() / 1000);
-            }
-        },
+        |at, out| backups(at, out, |all| Some(all.last_complete? / 1000)),
+    ),
+    gauge(
+        MetricName::Plain("drave_backup_uncovered_topics"),
+        "Topics whose records the backups lack. `drave status` names them.",
+        |at, out| backups(at, out, |all| Some(all.uncovered_topics.len() as i64)),
+    ),
+    gauge(
+        MetricName::Plain("drave_backup_last_verified_timestamp_seconds"),
+        "The last verification that has found all objects of a backup.",
+        |at, out| backups(at, out, |all| Some(all.verified_at? / 1000)),
+    ),
+    gauge(
+        MetricName::Plain("drave_backup_only_bytes"),
+        "Bytes of records that only backups hold, as of the last complete one.",
+        |at, out| backups(at, out, |all| Some(all.backup_only_bytes? as i64)),
     ),
     counter(
         MetricName::Plain("drave_object_deletions_total"),

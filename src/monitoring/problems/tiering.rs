@@ -2,13 +2,16 @@
 
 use crate::api::BrokerContext;
 use common::problems::Problem;
+use common::seam::Clock;
 use common::types::{BrokerId, Offset};
+use metadata::features::has_format_5;
 use replication::partition::replica::Replica;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tiered::TierError;
 
 const MIN_SLOW_BACKUP: Duration = Duration::from_secs(90);
+const MIN_OVERDUE_BACKUP: Duration = Duration::from_secs(15 * 60);
 const NO_UPLOADS: &str = "segments of tiered topics stay on disk until total retention deletes them";
 
 pub(super) fn store(node: &BrokerContext) -> Vec<Problem> {
@@ -49,6 +52,37 @@ pub(super) fn backups(node: &BrokerContext) -> Vec<Problem> {
         Problem::new(summary, LOSS, "see the upload lag in `drave disk`; raise drave.remote.storage.buffer.bytes for more parallel uploads").warning()
     });
     failed.or(slow).into_iter().collect()
+}
+
+/// Only warnings: a cluster that was stopped for a while, or has just been upgraded, is healthy.
+pub(super) fn backup_policy(node: &BrokerContext) -> Vec<Problem> {
+    let (services, broker) = (&node.services, &node.services.broker);
+    let Some(time) = services.last_complete_backup().filter(|_| services.takes_backups()) else {
+        return vec![];
+    };
+    let (age, retention) = (Clock::wall().since(time), broker.backup_retention());
+    let overdue = is_overdue(age, broker.config.remote_storage.backup_interval, retention).then(|| {
+        Problem::new(
+            format!("a backup is overdue: the last complete one is {} min old", age.as_secs() / 60),
+            "a restore can lose all later changes, and that backup does not expire until another one is complete",
+            "run `drave backup create`, and check drave.backup.interval.ms",
+        )
+    });
+    let unpinned = (retention.is_none() && has_format_5(&broker.metadata.image())).then(|| {
+        Problem::new(
+            "backups have no retention",
+            "records that are deleted from a topic, even by mistake, also leave its backups",
+            "run `drave config set node default drave.backup.retention.ms=1d`; deleted records then remain that \
+             much longer in the object store",
+        )
+    });
+    overdue.into_iter().chain(unpinned).map(Problem::warning).collect()
+}
+
+/// Without periodic backups, one is due when the last one has outlived its retention.
+fn is_overdue(age: Duration, interval: Duration, retention: Option<Duration>) -> bool {
+    let limit = if interval.is_zero() { retention } else { Some(interval.saturating_mul(3)) };
+    limit.is_some_and(|limit| age > limit.max(MIN_OVERDUE_BACKUP))
 }
 
 /// The first problem of each kind in each topic: an outage affects all partitions alike.
@@ -176,5 +210,20 @@ fn remedy(error: &TierError) -> &'static str {
         _ => {
             "check the object store, the network, and the credentials and their permissions; the broker retries"
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_is_overdue_after_three_intervals_or_else_after_its_retention() {
+        let minutes = |count: u64| Duration::from_secs(count * 60);
+        for (interval, retention, limit) in [(1, None, 15), (60, Some(5), 180), (0, Some(600), 600)] {
+            let at = |age| is_overdue(minutes(age), minutes(interval), retention.map(minutes));
+            assert_eq!([limit, limit + 1].map(at), [false, true], "{interval}");
+        }
+        assert!(!is_overdue(Duration::MAX, Duration::ZERO, None));
     }
 }

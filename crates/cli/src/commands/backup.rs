@@ -156,6 +156,7 @@ async fn verify(
     screen: &mut Screen,
     options: BackupVerifyOptions,
 ) -> Result<(), CommandError> {
+    screen.announce("Compare the backup with the object store?")?;
     let scope = if options.is_deep { "" } else { "; --deep also reads the records" };
     let report = run_job(cluster, screen, BackupOperation::Verify(options)).await?;
     show(screen, &report, verified_table(&report))?;

@@ -193,7 +193,8 @@ fn prometheus_accepts_the_metrics_and_answers_the_queries_of_the_dashboard() {
     let dashboard = std::fs::read_to_string(format!("{DOCS}/monitoring/dashboard.json")).unwrap();
     let exprs =
         dashboard.lines().filter_map(|line| line.trim().strip_prefix(r#""expr": ""#)?.strip_suffix(r#"","#));
-    for expr in exprs {
+    // This cluster has no object store.
+    for expr in exprs.filter(|expr| !expr.contains("drave_backup_")) {
         let expr = expr.replace("\\\"", "\"").replace("$__rate_interval", "10s");
         wait_until(&expr, || {
             // Rates need it.

@@ -49,7 +49,16 @@ fn metrics_show_uploads_an_outage_downloads_and_deletions() {
     user.drave("backup create").ok();
     monitored.until("drave_object_store_writable", |value| value > 0.0);
     monitored.until("drave_backup_last_complete_timestamp_seconds", |time| time > 0.0);
+    monitored.until("drave_backup_last_verified_timestamp_seconds", |time| time > 0.0);
+    user.drave("topic create cache -p 1").ok();
+    monitored.until("drave_backup_uncovered_topics", |count| count == 1.0);
+    assert!(user.drave("status").err.contains("drave topic set cache remote.storage.enable=true"));
     user.drave("topic empty t --yes").ok();
+    wait_until("only backups hold the records", || {
+        user.drave("backup create").ok();
+        monitored.sum("/metrics", "drave_backup_only_bytes") > 0.0
+    });
+    assert!(user.drave("disk --output table").ok().contains("held only by backups"));
     // The earlier backups keep the records until they expire.
     user.drave("config set node default drave.backup.retention.ms=0").ok();
     user.drave("backup create").ok();

@@ -1,5 +1,6 @@
 //! The pages of the console in a browser: each task that people have every day.
 
+mod backups;
 mod changes;
 mod lists;
 mod records;

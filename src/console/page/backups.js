@@ -1,0 +1,50 @@
+// The state of the backups, and the restore points.
+
+import { permissions } from "./api.js";
+import { changeButton } from "./changes.js";
+import { element, figures, note, notice, pageHead, replace, section, withCode } from "./dom.js";
+import { count, duration, plural, size } from "./format.js";
+import { commandTable } from "./table.js";
+
+/** Milliseconds. Each update reads all backups from the object store. */
+const INTERVAL = 120_000;
+
+const COMMANDS =
+  "To restore one: `drave backup restore --backup NUMBER`. To check all its records too: `drave backup verify --deep --backup NUMBER`.";
+
+function keyFigures(latest) {
+  if (latest === null) {
+    return notice("No complete backup of this cluster was found.");
+  }
+  const { ageMs, verifiedAgeMs, topics, uncovered, bytes, backupOnlyBytes } = latest;
+  return figures(
+    ["Last complete backup", `${duration(ageMs)} ago`],
+    ["Coverage", `${count(topics - uncovered)} of ${plural(topics, "topic")}`, "with their records"],
+    ["Size", size(bytes), backupOnlyBytes !== null && `${size(backupOnlyBytes)} held only by backups`],
+    ["Last verification", verifiedAgeMs === null ? "none" : `${duration(verifiedAgeMs)} ago`],
+  );
+}
+
+function verifyButton(row) {
+  return [changeButton("Verify", ["backup", "verify", `--from=${row.store_id}`, `--backup=${row.number}`])];
+}
+
+export async function backups(view) {
+  if (!(await permissions()).cluster("Alter")) {
+    return view.append(pageHead("Backups"), note("Viewing backups requires the Alter permission on the cluster."));
+  }
+  const summary = element("div");
+  const points = commandTable(["backup", "list", "--all"], {
+    empty: "No backups.",
+    interval: INTERVAL,
+    buttons: verifyButton,
+    headings: () => [],
+    updated: ({ facts, heading }) =>
+      replace(summary, keyFigures(facts.latest), ...heading.map((line) => notice(...withCode(line)))),
+  });
+  view.append(
+    pageHead("Backups", changeButton("Back up now", ["backup", "create"])),
+    summary,
+    section("Restore points", points, note(...withCode(COMMANDS))),
+  );
+}
