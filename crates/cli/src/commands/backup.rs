@@ -58,6 +58,9 @@ enum BackupAction {
         /// The backup, as `drave backup list --all` shows it. Defaults to the latest
         #[arg(long, value_name = "number")]
         backup: Option<u64>,
+        /// Checks every backup of the cluster
+        #[arg(long, conflicts_with = "backup")]
+        all: bool,
         /// Downloads and checks all records, not only the index of each object
         #[arg(long)]
         deep: bool,
@@ -127,8 +130,9 @@ impl BackupArgs {
                 show(screen, &report, table)?;
                 check(screen, &report, "the backup is incomplete")
             }
-            BackupAction::Verify { from, backup, deep } => {
-                verify(cluster, screen, BackupVerifyOptions { from, backup, is_deep: deep }).await
+            BackupAction::Verify { from, backup, all, deep } => {
+                verify(cluster, screen, BackupVerifyOptions { from, backup, is_deep: deep, is_all: all })
+                    .await
             }
             BackupAction::Delete(args) => args.delete(cluster, screen).await,
             BackupAction::Erase(args) => args.erase(cluster, screen).await,
