@@ -70,6 +70,7 @@ const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     ("tiered_storage", tiering::store),
     ("tiered_storage", tiering::topics),
     ("backup", tiering::backups),
+    ("backup", tiering::damaged_backups),
     ("backup", tiering::backup_policy),
 ];
 

@@ -79,6 +79,21 @@ pub(super) fn backup_policy(node: &BrokerContext) -> Vec<Problem> {
     overdue.into_iter().chain(unpinned).map(Problem::warning).collect()
 }
 
+/// Only a warning once a later backup is intact.
+pub(super) fn damaged_backups(node: &BrokerContext) -> Vec<Problem> {
+    let catalog = node.services.broker.metadata.image().backups.clone();
+    let Some(&last) = catalog.damaged.last().filter(|_| node.services.takes_backups()) else { return vec![] };
+    let problem = Problem::new(
+        format!("backup {last} has failed its verification"),
+        "a restore from it may lack records",
+        format!("run `drave backup create`; `drave backup verify --backup {last}` names the faults"),
+    );
+    let is_replaced = catalog
+        .stored()
+        .any(|(number, record)| number > last && record.is_complete && record.verified_at.is_some());
+    vec![if is_replaced { problem.warning() } else { problem }]
+}
+
 /// Without periodic backups, one is due when the last one has outlived its retention.
 fn is_overdue(age: Duration, interval: Duration, retention: Option<Duration>) -> bool {
     let limit = if interval.is_zero() { retention } else { Some(interval.saturating_mul(3)) };
