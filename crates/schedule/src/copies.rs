@@ -76,8 +76,6 @@ impl RecordCopies {
             batch,
             count: 0,
         };
-        let expected_bytes = first(waiting).map_or(0, PendingRecord::size).saturating_mul(waiting.len());
-        copies.batch.reserve(expected_bytes.min(MAX_COPY_BYTES));
         // If a leader of release 0.3.0 repeats the batch, it adds the scheduling headers, and the batch must still fit.
         let mut reserved = HEADER_LEN;
         for (at, record) in waiting {

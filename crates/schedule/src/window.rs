@@ -49,19 +49,7 @@ impl RecordWindow {
     }
 
     pub fn missing(&self, wanted: &[DueRecord]) -> Vec<DueRecord> {
-        let mut missing = Vec::with_capacity(wanted.len());
-        let (mut rest, mut unseen) = (wanted.iter(), self.records.len());
-        while unseen > 0
-            && let Some(at) = rest.next()
-        {
-            if self.records.contains_key(&at.offset) {
-                unseen -= 1;
-            } else {
-                missing.push(*at);
-            }
-        }
-        missing.extend_from_slice(rest.as_slice());
-        missing
+        wanted.iter().copied().filter(|at| !self.records.contains_key(&at.offset)).collect()
     }
 
     /// Adds the contents of the first missing records.
@@ -79,9 +67,7 @@ impl RecordWindow {
     /// Keeps only the first wanted records, until they take `max_bytes`.
     pub fn keep(&mut self, wanted: &[DueRecord], max_bytes: usize) {
         let mut previous = std::mem::take(self).records;
-        // The few records that are left of a window are usually the first of the next one.
-        let left = previous.len();
-        for (offset, record) in wanted.iter().filter_map(|at| previous.remove_entry(&at.offset)).take(left) {
+        for (offset, record) in wanted.iter().filter_map(|at| previous.remove_entry(&at.offset)) {
             if self.bytes < max_bytes {
                 self.insert(offset, record);
             }

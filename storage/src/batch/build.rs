@@ -105,11 +105,6 @@ impl BatchBuilder {
         self.records.len()
     }
 
-    /// Allocates memory for this many further bytes of records.
-    pub fn reserve(&mut self, bytes: usize) {
-        self.records.reserve(bytes);
-    }
-
     /// Adds a record at the next offset. `timestamp` is in milliseconds since the epoch.
     pub fn push(&mut self, timestamp: i64, key: Option<&[u8]>, value: Option<&[u8]>, headers: &[Header<'_>]) {
         self.push_at(self.last_delta + 1, timestamp, key, value, headers.iter().copied());
