@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 /// The time without a round after which a disk is idle.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// An idle disk receives only urgent rounds for this time.
-const START_DELAY: Duration = Duration::from_secs(1);
+const START_DELAY: Duration = Duration::from_secs(4);
 /// How often a busy disk is checked for a full window.
 const BUSY_INTERVAL: Duration = Duration::from_millis(20);
 /// The time for admitted writers to use their room, before it is given to others.
