@@ -36,6 +36,8 @@ pub trait LeaseMetadata: Sync {
     /// The broker's id and incarnation.
     fn identity(&self) -> (BrokerId, Uuid);
     fn lease(&self) -> Arc<StoreLease>;
+    /// The broker with this incarnation, unless it has stopped or restarted.
+    fn running_broker(&self, incarnation: Uuid) -> Option<BrokerId>;
     /// Afterwards, [`LeaseMetadata::lease`] includes this event and all earlier ones.
     fn record(&self, event: LeaseEvent) -> impl Future<Output = Result<(), TierError>> + Send;
 }
@@ -192,8 +194,11 @@ impl<'a, M: LeaseMetadata> LeaseKeeper<'a, M> {
             .take()
             .filter(|quiet| quiet.state == state)
             .map_or_else(Instant::now, |quiet| quiet.since);
-        if !is_current && let Some(other) = lease.with_access.iter().find(|other| **other != id) {
-            return Err(TierError::NotShared(*other));
+        // During an outage of the right store no broker has access, but the last writer still uses that store.
+        let last_writer = lease.last_stamp().and_then(|stamp| self.metadata.running_broker(stamp.writer));
+        let mut users = lease.with_access.iter().copied().chain(last_writer);
+        if !is_current && let Some(other) = users.find(|other| *other != id) {
+            return Err(TierError::NotShared(other));
         }
         if lease.unproven.contains(&id) {
             return Err(TierError::CopiedDirectories);

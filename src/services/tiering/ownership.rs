@@ -31,6 +31,11 @@ impl LeaseMetadata for Services {
         self.broker.metadata.image().store_lease.clone()
     }
 
+    fn running_broker(&self, incarnation: Uuid) -> Option<BrokerId> {
+        let image = self.broker.metadata.image();
+        image.brokers.alive().find(|broker| broker.incarnation == incarnation).map(|broker| broker.id)
+    }
+
     async fn record(&self, event: LeaseEvent) -> Result<(), TierError> {
         self.broker.metadata.submit(RecordLeaseEvent(event)).await.map_err(TierError::Controller)
     }

@@ -67,6 +67,10 @@ impl LeaseMetadata for Node<'_> {
         Arc::new(self.cluster.lease.lock().clone())
     }
 
+    fn running_broker(&self, incarnation: Uuid) -> Option<BrokerId> {
+        self.cluster.registered.lock().iter().find(|(_, known)| **known == incarnation).map(|(id, _)| *id)
+    }
+
     async fn record(&self, event: LeaseEvent) -> Result<(), TierError> {
         self.cluster.lease.lock().apply(event, &self.cluster.registered.lock());
         Ok(())
@@ -164,11 +168,15 @@ async fn a_moved_node_of_a_live_cluster_writes_at_once_and_outlasts_the_others()
 async fn a_broker_with_another_store_does_not_acquire_the_lease_there() {
     let (cluster, other) = (Cluster::default(), MemoryBucket::default());
     let (astray, first) = (cluster.start_with(2, &other), cluster.start_holder().await);
-    first.record(LeaseEvent::Access { broker: BrokerId(1), has_access: true }).await.unwrap();
-    assert_eq!(
-        run(&[&astray], || other.objects().is_empty()).await,
-        [Err(TierError::NotShared(BrokerId(1)))]
-    );
+    for has_access in [true, false] {
+        first.record(LeaseEvent::Access { broker: BrokerId(1), has_access }).await.unwrap();
+        assert_eq!(
+            run(&[&astray], || other.objects().is_empty()).await,
+            [Err(TierError::NotShared(BrokerId(1)))]
+        );
+    }
+    cluster.start_with(1, &other);
+    assert_eq!(run(&[&astray], || true).await, [Ok(())], "all brokers have changed their store");
 }
 
 #[tokio::test(start_paused = true)]
