@@ -1,7 +1,7 @@
 //! Takes a backup.
 //!
 //! ```text
-//!   begin ─► reserve the logs ─► progress of groups ─► metadata
+//!   begin ─► reserve the logs ─► progress of groups ─► markers of commits ─► metadata
 //!         ─► upload and pin schedule topics ─► queues ─► other topics ─► schemas ─► verify ─► seal ─► write
 //! ```
 //! In this order, a record that the backup shows as processed, delivered or dead-lettered has its result in the store.
@@ -20,7 +20,7 @@ use common::types::{LeaderEpoch, Offset, TopicPartition};
 use config::{is_queue, is_tiered, is_uploaded, schedule_target};
 use futures_util::future::join_all;
 use metadata::MetadataImage;
-use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
+use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use schema::registry::SCHEMAS_TOPIC;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
@@ -139,6 +139,11 @@ impl NewBackup<'_> {
                 &previous.share_states,
             )
             .await;
+        if self.running.is_some() {
+            // The saved progress may stem from a transaction whose output has no marker yet. A restore would abort it.
+            self.read_all::<()>(TRANSACTIONS_TOPIC, |partition| BackupStep::AwaitMarkers { partition }, &[])
+                .await;
+        }
         patiently(|| catch_up(metadata)).await?;
         let image = metadata.image();
         self.backup.add_metadata(&image, store, &previous);

@@ -1,6 +1,6 @@
 //! The steps of backups, restores and mirrors that run on coordinators and partition leaders. They travel as JSON.
 
-use super::error::{BackupError, BackupResult, patiently};
+use super::error::{BackupError, BackupResult, RETRY_INTERVAL, patiently};
 use crate::services::Services;
 use crate::services::leaders::leader_calls::{exchange_field, to_json};
 use crate::services::topics::auto_create;
@@ -17,10 +17,11 @@ use peer::{LeaderCallError, LeaderRoute};
 use replication::partition::replica::PinRequest;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 use tiered::PinnedLog;
+use tokio::time::{Instant, sleep};
 use transport::wire::tagged::BACKUP_STEP;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -46,6 +47,10 @@ pub enum BackupStep {
         number: u64,
         repairs: bool,
         partitions: Vec<(TopicPartition, LeaderEpoch, Option<Range<Offset>>)>,
+    },
+    /// From `drave.version` 7. For a partition of `__transaction_state`.
+    AwaitMarkers {
+        partition: i32,
     },
     HasMembers {
         group: String,
@@ -123,6 +128,9 @@ impl BackupStep {
                 let pin = |(at, epoch, goal)| pin(services, at, goal, PinRequest { number, repairs, epoch });
                 Ok(to_json(Vec::from_iter(partitions.into_iter().map(pin))))
             }
+            BackupStep::AwaitMarkers { partition } => {
+                await_markers(|| services.transactions.committing(partition)).await.map(to_json)
+            }
             BackupStep::HasMembers { group } => {
                 groups.query(&group, |machine| machine.has_members(&group)).await.map(to_json)
             }
@@ -156,6 +164,23 @@ impl BackupStep {
             }
         }
     }
+}
+
+/// Waits only for the transactions that are committing now.
+async fn await_markers<T: Ord, F: Future<Output = Result<BTreeSet<T>, ErrorCode>>>(
+    committing: impl Fn() -> F,
+) -> Result<(), ErrorCode> {
+    let deadline = Instant::now() + TIMEOUT / 2;
+    let mut awaited = committing().await?;
+    while !awaited.is_empty() {
+        if Instant::now() >= deadline {
+            return Err(ErrorCode::RequestTimedOut);
+        }
+        sleep(RETRY_INTERVAL).await;
+        let current = committing().await?;
+        awaited.retain(|transaction| current.contains(transaction));
+    }
+    Ok(())
 }
 
 fn check_committed(reply: CommitReply) -> Result<(), ErrorCode> {
@@ -220,4 +245,19 @@ async fn ask_leader<T: DeserializeOwned + Clone>(
         Ok(all.get(nth).cloned().ok_or(ErrorCode::UnknownServerError)??)
     };
     led.iter().enumerate().map(|(nth, (at, _))| (*at, outcome(nth))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::future::ready;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_backup_waits_for_the_markers_of_earlier_commits_only() {
+        let start = Instant::now();
+        let one_per_second = || ready(Ok(BTreeSet::from([start.elapsed().as_secs()])));
+        assert_eq!((await_markers(one_per_second).await, start.elapsed().as_secs()), (Ok(()), 1));
+        let stuck = || ready(Ok(BTreeSet::from([0])));
+        assert_eq!(await_markers(stuck).await, Err(ErrorCode::RequestTimedOut));
+    }
 }

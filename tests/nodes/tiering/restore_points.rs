@@ -109,6 +109,22 @@ fn a_deleted_topic_is_restored_as_it_was_at_a_time() {
 }
 
 #[test]
+fn a_later_backup_neither_passes_for_restored_nor_hides_an_earlier_one() {
+    let site = Site::start(this_build(), &[]);
+    site.fill("orders");
+    back_up(&site.user);
+    let earlier = format!("--at @{}", UNIX_EPOCH.elapsed().unwrap().as_millis());
+    site.user.drave("backup restore --topic orders --as old --yes").ok();
+    let later = back_up(&site.user);
+    let again = site.user.drave(&format!("backup restore --topic orders --as old --backup {later} --yes"));
+    assert!(again.err.contains("restored from another backup"), "{again}");
+
+    let (latest, _) = files(&cluster_dir(site.store.path()).join("backups")).pop_last().unwrap();
+    fs::write(latest, "corrupt").unwrap();
+    assert_eq!(site.restore("orders", &earlier), RECORDS);
+}
+
+#[test]
 fn erased_records_are_not_restored_and_leave_the_store() {
     let site = Site::start(this_build(), &[]);
     site.fill("orders");

@@ -3,14 +3,14 @@
 use super::command::*;
 use super::config::TransactionConfig;
 use super::machine::TransactionMachine;
-use super::record::TransactionRecord;
+use super::record::{TransactionRecord, TransactionStatus};
 use crate::group::hash;
 use crate::group::machine::MetadataSource;
 use crate::log::ShardLog;
 use crate::machine::StepOutput;
 use crate::runtime::CoordinatorRuntime;
 use common::seam::Clock;
-use common::types::{ErrorCode, LeaderEpoch, ProducerIdAndEpoch};
+use common::types::{ErrorCode, LeaderEpoch, Now, ProducerIdAndEpoch, Wall};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -126,6 +126,19 @@ impl TransactionCoordinator {
     pub async fn list(&self, list: ListTransactions) -> Result<Vec<ListedTransaction>, ErrorCode> {
         self.shards.check_complete()?;
         Ok(self.shards.query_all(|machine, now| machine.list(&list, now.wall)).await?.concat())
+    }
+
+    /// The committed transactions that still lack markers: each transactional id with the time of its commit.
+    pub async fn committing(&self, partition: i32) -> Result<BTreeSet<(String, Wall)>, ErrorCode> {
+        let list =
+            ListTransactions { statuses: [TransactionStatus::PrepareCommit].into(), ..Default::default() };
+        let find = |machine: &mut TransactionMachine, ticket, now: Now| {
+            let listed = machine.list(&list, now.wall).into_iter();
+            let found =
+                listed.filter_map(|it| machine.record(&it.id).map(|record| (it.id.clone(), record.updated)));
+            StepOutput::reply(ticket, BTreeSet::from_iter(found))
+        };
+        self.shards.execute(partition, find).await
     }
 
     /// See [`TransactionMachine::await_ending`].

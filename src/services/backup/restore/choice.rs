@@ -71,6 +71,8 @@ async fn eligible(
     for number in numbers.into_iter().rev() {
         let backup = match ClusterBackup::load(store, number).await {
             Err(TierError::Bucket(BucketError::NotFound(_))) => continue,
+            // Numbers follow the clock, so this one began too late.
+            Err(TierError::Corrupt(_)) if options.at.is_some_and(|at| number as i64 > at) => continue,
             loaded => loaded?,
         };
         if options.at.is_some_and(|at| backup.time > at) {

@@ -8,7 +8,8 @@ use common::backup_catalog::BackupErasure;
 use common::seam::Clock;
 use common::types::{Offset, TopicPartition, Uuid};
 use config::{
-    Overrides, SCHEDULE_TARGET, TopicPolicy, is_queue, is_schedule_paused, is_tiered, schedule_target,
+    Overrides, SCHEDULE_TARGET, TopicPolicy, is_queue, is_schedule_paused, is_tiered, is_uploaded,
+    schedule_target,
 };
 use futures_util::future::try_join_all;
 use metadata::change::TopicOrigin;
@@ -27,7 +28,13 @@ impl Restore<'_> {
         label: &str,
     ) -> BackupResult<()> {
         let name = self.name_of(saved);
-        if self.restored(source).is_some() {
+        if let Some(topic) = self.restored(source) {
+            let is_other = topic.origin.as_ref().is_some_and(|origin| origin.backup_time != self.backup.time);
+            if is_other && self.extent(saved) == RestoreExtent::Exact {
+                return refuse(format!(
+                    "topic {name} was restored from another backup: choose another name with --as"
+                ));
+            }
             self.job.warn(format!("topic {name} has been restored already, and remains unchanged"));
             return Ok(());
         }
@@ -64,7 +71,9 @@ impl Restore<'_> {
         if self.options.topic.is_some()
             && BackupErasure::end(erasures.iter().copied(), source, number) == Offset::MAX
         {
-            return refuse(format!("its records were erased from backup {number}"));
+            return refuse(format!(
+                "its records were erased from backup {number}; an earlier topic of this name requires --backup or --at"
+            ));
         }
         let mut plans = vec![];
         for some in Vec::from_iter(0..saved.partitions.len() as i32).chunks(PARALLEL_PARTITIONS) {
@@ -176,6 +185,11 @@ impl Restore<'_> {
     fn report(&self, name: &str, saved: &TopicBackup, plans: &[PartitionRestore], found: &[FoundRecords]) {
         if !is_tiered(&saved.configs) {
             self.job.warn(format!("topic {name} is empty, because it did not use tiered storage"));
+        }
+        let is_older =
+            saved.partitions.iter().any(|partition| partition.complete_until != Some(self.backup.time));
+        if is_older && is_uploaded(&saved.configs) && self.backup.gaps.is_empty() {
+            self.job.warn(format!("topic {name} may lack its latest records, because it was deleted or stopped uploading during the backup"));
         }
         if plans.iter().any(|plan| plan.last_transaction >= Some(self.backup.time)) {
             self.job.warn(format!("topic {name} contains transactions from after the backup began; other partitions may lack their parts"));
