@@ -8,6 +8,7 @@
 //!             /topics/<topic id>/<partition>/head      the list of segments; changes only by conditional writes
 //!                                           /<offset>-<leader epoch>-<random>      batches, producer state, footer
 //!                                           /manifest-<number>-<leader epoch>-<random>      a head, as backed up
+//!             /topics/<topic id>/losses  the backed-up records that a restored topic lacks
 //!             /deleted/<topic id>        the objects of this topic are to be deleted
 //!             /restores/<topic id>       a restore is copying objects for this future topic
 //!             /backups/<number>          metadata, the progress of groups, and the manifest of each partition

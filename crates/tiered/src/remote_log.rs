@@ -262,3 +262,50 @@ impl RemoteLog {
         Some((recent.error.clone(), recent.end))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::upload::{NewObject, ObjectEnd};
+    use common::metrics::TopicTraffic;
+    use common::testing::MemoryBucket;
+    use common::types::Uuid;
+    use config::BrokerConfig;
+    use futures_util::TryStreamExt;
+    use storage::batch::BatchBuilder;
+    use storage::compress::Compression;
+
+    /// Uploads two batches of two records each.
+    async fn upload(log: &RemoteLog, start: Offset, base_offsets: [Offset; 2]) -> RemoteSegment {
+        let mut object = NewObject::begin(log, start, LeaderEpoch(0)).await;
+        for base_offset in base_offsets {
+            let mut builder = BatchBuilder::new(Compression::NONE);
+            (0..2).for_each(|time| builder.push(time, None, None, &[]));
+            let mut batch = builder.finish().unwrap();
+            batch.assign(base_offset, LeaderEpoch(0));
+            object.encoder.push(&RawBatch { header: batch.header, bytes: batch.to_bytes() });
+        }
+        let end = ObjectEnd { offset: base_offsets[1] + 2, aborted: vec![], producers: None };
+        object.finish(Ok(end)).await.unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_batch_that_straddles_two_segments_is_scanned_once() {
+        let store =
+            RemoteStore::new(Arc::new(MemoryBucket::default()), BrokerConfig::default().remote_storage);
+        store.set_id(Uuid::max());
+        store.check(&[]).await.unwrap();
+        let at = TopicPartition { topic: Uuid::max(), partition: 0 };
+        let log = RemoteLog::new(store, at, TopicTraffic::default().of("orders"));
+        // After DeleteRecords up to offset 3, an upload begins there, and a restore joins it to the backup.
+        let backed_up = RemoteSegment { end: 3, ..upload(&log, 0, [0, 2]).await };
+        let later = upload(&log, 3, [2, 4]).await;
+
+        let mut base_offsets = vec![];
+        for segment in [backed_up, later] {
+            let scanned = log.download(segment).await.unwrap().try_concat().await.unwrap();
+            base_offsets.extend(scanned.iter().map(|batch| batch.header.base_offset));
+        }
+        assert_eq!(base_offsets, [0, 2, 4]);
+    }
+}

@@ -65,6 +65,9 @@ pub enum RestoreLoss {
     List(ObjectFault),
     #[error("offsets {} to {} are no longer in the object store", .0.start, .0.end - 1)]
     Tail(Range<Offset>),
+    /// The topic's current records stand in for those of the backup.
+    #[error("the backup is unpinned, and has lost the records that the topic has deleted or compacted since")]
+    Unpinned,
 }
 
 #[derive(Debug, Default)]
@@ -98,6 +101,13 @@ impl RestorePoint {
         Ok(found)
     }
 
+    /// Whether a copy with these offsets spans all that this restore would yield from the backup.
+    pub fn is_within(&self, copy: &Range<Offset>) -> bool {
+        let start = self.start().filter(|_| self.extent != RestoreExtent::Live);
+        let needed = start.unwrap_or(copy.start).max(self.erased_end)..self.end;
+        needed.is_empty() || (copy.start <= needed.start && needed.end <= copy.end)
+    }
+
     fn start(&self) -> Option<Offset> {
         self.manifest.map(|manifest| manifest.start).or(self.head.as_ref().map(|head| head.log_start))
     }
@@ -129,8 +139,11 @@ impl RestorePoint {
         let may_differ = !self.is_pinned
             && self.extent != RestoreExtent::Exact
             && !live.caveats.iter().any(|caveat| matches!(caveat, RestoreCaveat::Replaced(_)));
-        if live.is_complete() || (may_differ && live.losses.is_empty()) {
+        if live.is_complete() {
             return Ok(live);
+        }
+        if may_differ && live.losses.is_empty() {
+            return Ok(FoundRecords { losses: vec![RestoreLoss::Unpinned], ..live });
         }
         if saved_head.is_some() {
             return Ok(own);

@@ -6,6 +6,7 @@
 //! A copied segment is named after its immutable source, so runs with different plans can share segments. They cannot
 //! share heads: a conditional write of the object `restores/<topic id>` first seals the copy for one plan.
 
+use crate::cluster::topic_prefix;
 use crate::deletion::ObjectDeletion;
 use crate::encoding::encode;
 use crate::error::TierError;
@@ -54,6 +55,10 @@ impl CopyState {
 
 fn state_name(topic: Uuid) -> String {
     format!("{RESTORES}/{}", kafka_uuid::encode(topic))
+}
+
+fn losses_name(topic: Uuid) -> String {
+    format!("{}/losses", topic_prefix(topic))
 }
 
 pub struct TopicCopy<'a> {
@@ -111,6 +116,12 @@ impl<'a> TopicCopy<'a> {
         self.renew(Some(self.sealed.clone())).await
     }
 
+    /// Keeps the description of the records that the sealed copy lacks, for as long as its topic exists.
+    pub async fn record_losses(&self, losses: &str) -> Result<(), TierError> {
+        self.store.check_writable()?;
+        self.store.put(&losses_name(self.topic), encode(&losses), PutCondition::Always).await
+    }
+
     /// The topic exists, and owns the objects.
     pub async fn finish(self) -> Result<(), TierError> {
         self.store.delete(ObjectDeletion::RestoreEnded, &state_name(self.topic)).await
@@ -129,6 +140,11 @@ impl<'a> TopicCopy<'a> {
 }
 
 impl RemoteStore {
+    /// See [`TopicCopy::record_losses`].
+    pub async fn restore_losses(&self, topic: Uuid) -> Result<Option<String>, TierError> {
+        Ok(self.get_decoded::<String>(&losses_name(topic)).await?.map(|(losses, _)| losses))
+    }
+
     /// The ids of their topics.
     pub async fn unfinished_copies(&self) -> Result<Vec<Uuid>, TierError> {
         let names = self.list(RESTORES).await?;
@@ -177,7 +193,6 @@ impl RemoteStore {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::topic_prefix;
     use common::testing::MemoryBucket;
     use config::BrokerConfig;
     use std::sync::Arc;

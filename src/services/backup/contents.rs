@@ -27,6 +27,9 @@ use tiered::{
 use transport::wire::backup::{BackupDetails, BackupSummary};
 
 pub(super) const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
+/// The warning for format 1.
+pub(super) const UNKNOWN_START: &str = "backed-up records may have been deleted since; a backup from below \
+                                        drave.version 7 does not know where its partitions began";
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct ClusterBackup {

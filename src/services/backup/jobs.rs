@@ -172,6 +172,11 @@ impl Job {
                 details.erased_topics = backup.erased_topics(&erasures);
             }
             self.report.lock().backups.push(summary);
+            if is_own && image.backups.damaged.contains(&number) {
+                self.warn(format!(
+                    "backup {number} has failed its verification: `drave backup verify --backup {number}` names the faults"
+                ));
+            }
             if nth == 0 {
                 if is_own {
                     self.report.lock().warnings.extend(backup.exclusions());

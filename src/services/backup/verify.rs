@@ -1,10 +1,10 @@
 //! `drave backup verify`. It only reads the store, and records the outcome for this cluster's backups in the catalog.
 
-use super::contents::{ClusterBackup, TopicBackup};
+use super::contents::{ClusterBackup, TopicBackup, UNKNOWN_START};
 use super::error::{BackupResult, patiently, refuse};
 use super::jobs::Job;
 use super::{BackupContext, PARALLEL_PARTITIONS, describe_losses};
-use common::backup_catalog::{BackupErasure, BackupEvent, MAX_CORRUPT};
+use common::backup_catalog::{BackupErasure, BackupEvent, BackupStage, MAX_CORRUPT};
 use common::seam::Clock;
 use common::seam::bucket::BucketError;
 use common::types::{Offset, TopicPartition, Uuid};
@@ -95,6 +95,12 @@ async fn choose_cluster(
     let mut found = vec![];
     for id in clusters {
         let mut numbers = cx.store.of_cluster(id).backup_numbers().await?;
+        // Otherwise an earlier backup would pass in place of one whose object is lost.
+        if has_current_catalog(cx, id) {
+            numbers.extend(image.backups.stored().map(|(number, _)| number));
+            numbers.sort_unstable();
+            numbers.dedup();
+        }
         numbers.retain(|number| options.backup.is_none_or(|chosen| chosen == *number));
         if !numbers.is_empty() {
             found.push((id, numbers));
@@ -113,18 +119,31 @@ async fn choose_cluster(
     }
 }
 
+/// Without the lease, another cluster may be expiring the backups.
+fn has_current_catalog(cx: BackupContext<'_>, store_id: Uuid) -> bool {
+    cx.services.broker.metadata.image().store_id() == Some(store_id) && cx.store.check_writable().is_ok()
+}
+
 impl Verification<'_> {
     /// `None` if the backup no longer exists. A hold would need write access.
     async fn backup(&self, number: u64) -> Result<Option<BackupOutcome>, TierError> {
         let mut outcome = BackupOutcome::default();
         let backup = match ClusterBackup::load(&self.source, number).await {
-            Err(TierError::Bucket(BucketError::NotFound(_))) => return Ok(None),
+            Err(TierError::Bucket(BucketError::NotFound(_))) => {
+                // A removal deletes the object before it updates the catalog.
+                let _settled = self.cx.services.backups.cataloguing.lock().await;
+                let is_lost = has_current_catalog(self.cx, self.store_id)
+                    && self.cx.catalog().stage(number) == Some(BackupStage::Stored);
+                outcome.failures.push("its object is missing: check the bucket's lifecycle rules".into());
+                return Ok(is_lost.then_some(outcome));
+            }
             Err(error @ TierError::Corrupt(_)) => {
                 return Ok(Some(BackupOutcome { failures: vec![error.to_string()], ..outcome }));
             }
             loaded => loaded?,
         };
         outcome.warnings.extend(backup.gaps.iter().map(|gap| format!("it is incomplete: {gap}")));
+        outcome.warnings.extend(backup.extension.is_none().then(|| UNKNOWN_START.to_owned()));
         let erasures = self.cx.erasures_of(self.store_id).await?;
         for (id, topic) in &backup.topics {
             if is_tiered(&topic.configs) {

@@ -196,6 +196,35 @@ fn verification_finds_a_changed_byte_and_a_missing_object() {
     fs::remove_file(&segment).unwrap();
     site.user.refused("backup verify", name);
     site.user.refused("backup restore --topic orders --as copy --yes", "orders");
+    assert!(site.user.drave("backup list").err.contains("has failed its verification"));
+    // A repetition reports the same loss.
+    for _ in 0..2 {
+        site.user.refused("backup restore --topic orders --as copy --accept-loss --yes", name);
+    }
+}
+
+#[test]
+fn a_backup_that_replaces_a_lost_object_reports_the_previous_one() {
+    let site = Site::start(this_build(), &[]);
+    site.fill("orders");
+    let first = back_up(&site.user);
+    fs::remove_file(site.segments().pop_first().unwrap().0).unwrap();
+    back_up(&site.user);
+    site.user.await_text("status", &format!("backup {first} has failed its verification"));
+}
+
+#[test]
+fn an_earlier_backup_does_not_pass_for_a_later_one() {
+    let site = Site::start(this_build(), &[]);
+    site.fill("orders");
+    back_up(&site.user);
+    let restore = "backup restore --topic orders --as copy --yes";
+    shell(&site.user, &format!("drave {restore}; drave {restore}; echo 4 | drave produce orders"));
+    let later = back_up(&site.user);
+    site.user.refused(restore, "restored from another backup");
+
+    fs::remove_file(cluster_dir(site.store.path()).join(format!("backups/{later:0>20}"))).unwrap();
+    site.user.refused("backup verify", "its object is missing");
 }
 
 #[test]

@@ -200,7 +200,7 @@ impl RestoreArgs {
             warned.extend(plan.warnings);
         } else {
             show(screen, &plan, partition_table(&plan))?;
-            if dry_run || plan.partitions.is_empty() {
+            if dry_run || (plan.partitions.is_empty() && !self.accept_loss) {
                 check(screen, &plan, "the backup cannot be restored completely")?;
             }
             if dry_run {
@@ -225,11 +225,12 @@ impl RestoreArgs {
         let failed = if self.accept_loss {
             "the restore lacks the parts named above"
         } else {
-            "the restore is incomplete; fix the causes, and repeat the command to continue"
+            "the restore is incomplete; if you can fix the causes, repeat the command to continue"
         };
         check(screen, &report, failed)?;
+        let scope = if self.live { "the current records of the topics in " } else { "" };
         for backup in &report.backups {
-            screen.tell(format!("restored {}", backup_name(backup)))?;
+            screen.tell(format!("restored {scope}{}", backup_name(backup)))?;
         }
         Ok(())
     }

@@ -3,16 +3,16 @@
 use super::{BackupCause, NewBackup};
 use crate::services::backup::catalog;
 use crate::services::backup::contents::{BackupExtension, PartitionBackup, SavedManifest};
-use crate::services::backup::error::{BackupResult, RETRY_INTERVAL};
+use crate::services::backup::error::{BackupResult, RETRY_INTERVAL, patiently};
 use crate::services::backup::steps::{BackupStep, ask_leaders};
-use common::backup_catalog::{BackupRecord, RunningBackup};
+use common::backup_catalog::{BackupEvent, BackupRecord, RunningBackup};
 use common::seam::Clock;
 use common::types::{LeaderEpoch, Offset, TopicPartition, Wall};
 use config::{is_tiered, is_uploaded, schedule_target};
 use metadata::MetadataImage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tiered::KeptManifest;
+use tiered::{IntactManifests, KeptManifest};
 use tokio::time::{Instant, sleep};
 
 /// A partition without a reservation makes the backup incomplete only if it has also deleted records.
@@ -104,6 +104,7 @@ impl NewBackup<'_> {
         if lost.is_empty() {
             return Ok(lost);
         }
+        self.check_previous(&lost).await?;
         for at in &lost {
             // A repair releases the first manifest, even if its answer is lost.
             self.pinned.remove(at);
@@ -122,6 +123,21 @@ impl NewBackup<'_> {
         }
         self.upload(Vec::from_iter(lost), true).await?;
         self.find_lost().await
+    }
+
+    /// A repair helps only the new backup, so the previous one must not go on counting as verified.
+    async fn check_previous(&self, lost: &BTreeSet<TopicPartition>) -> BackupResult<()> {
+        let (catalog, number) = (self.cx.catalog(), self.previous.number);
+        if !self.previous.record().is_pinned || !self.previous.gaps.is_empty() {
+            return Ok(());
+        }
+        let mut manifests = self.previous.kept_manifests(|topic, of| catalog.erased_end(topic, of));
+        manifests.retain(|kept| lost.contains(&kept.at));
+        let found = self.cx.store.compare(&manifests, &mut IntactManifests::default(), &|_| {}).await?;
+        if found.faults.is_empty() {
+            return Ok(());
+        }
+        patiently(|| self.cx.record(BackupEvent::Damaged(number))).await
     }
 
     async fn find_lost(&self) -> BackupResult<BTreeSet<TopicPartition>> {

@@ -25,19 +25,24 @@ impl Restore<'_> {
         &self,
         mut command: CreateFromBackup,
         plans: &[PartitionRestore],
+        losses: Option<&str>,
         label: &str,
     ) -> BackupResult<()> {
         command.validate_only = false;
-        if plans.iter().all(|plan| plan.offsets().end == 0) {
+        if losses.is_none() && plans.iter().all(|plan| plan.offsets().end == 0) {
             return Ok(self.submit(command).await??);
         }
         let (source, name) = (command.origin.source, command.topic.name.as_str());
         let is_taken = |topic| was_created(self.metadata(), topic);
-        let copy = TopicCopy::open(self.cx.store, (source, name), &command.topic, plans, is_taken).await?;
+        let copy = TopicCopy::open(self.cx.store, (source, name), &(&command.topic, losses), plans, is_taken)
+            .await?;
         tokio::select! {
             biased;
             copied = self.fill(&copy, name, plans, label) => copied?,
             lost = copy.keep_alive() => return Err(lost.into()),
+        }
+        if let Some(losses) = losses {
+            copy.record_losses(losses).await?;
         }
         command.origin.topic = copy.topic;
         self.submit(command).await??;

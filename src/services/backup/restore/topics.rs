@@ -1,9 +1,9 @@
 //! Restores one topic. Its objects are copied first, so it appears with all its records or not at all.
 
 use super::{PARALLEL_PARTITIONS, Restore, refuse};
-use crate::services::backup::contents::TopicBackup;
-use crate::services::backup::describe_losses;
+use crate::services::backup::contents::{TopicBackup, UNKNOWN_START};
 use crate::services::backup::error::BackupResult;
+use crate::services::backup::{abridged, describe_losses};
 use common::backup_catalog::BackupErasure;
 use common::seam::Clock;
 use common::types::{Offset, TopicPartition, Uuid};
@@ -17,7 +17,7 @@ use metadata::controller::{CreateFromBackup, NewTopic};
 use metadata::principals;
 use std::collections::BTreeSet;
 use storage::kafka_uuid;
-use tiered::{FoundRecords, ObjectCheck, PartitionRestore, RestoreExtent};
+use tiered::{FoundRecords, ObjectCheck, PartitionRestore, RestoreExtent, RestoreLoss};
 use transport::wire::backup::RestoredPartition;
 
 impl Restore<'_> {
@@ -28,15 +28,9 @@ impl Restore<'_> {
         label: &str,
     ) -> BackupResult<()> {
         let name = self.name_of(saved);
-        if let Some(topic) = self.restored(source) {
-            let is_other = topic.origin.as_ref().is_some_and(|origin| origin.backup_time != self.backup.time);
-            if is_other && self.extent(saved) == RestoreExtent::Exact {
-                return refuse(format!(
-                    "topic {name} was restored from another backup: choose another name with --as"
-                ));
-            }
+        if let Some(origin) = self.restored(source).and_then(|topic| topic.origin.clone()) {
             self.job.warn(format!("topic {name} has been restored already, and remains unchanged"));
-            return Ok(());
+            return self.check_earlier_run(saved, &origin).await;
         }
         if self.metadata().image().topics.by_name(name).is_some() {
             return refuse(format!("topic {name} exists: choose another name with --as"));
@@ -46,12 +40,12 @@ impl Restore<'_> {
         let planned =
             self.job.checking(&format!("checking {label}"), &check, self.plan(source, saved, &check)).await?;
         let (plans, found): (Vec<_>, Vec<_>) = planned.into_iter().unzip();
-        self.report_differences(saved, &found)?;
+        let losses = self.report_differences(saved, &found)?;
         let command = self.creation(name, source, saved, &plans);
         self.submit(command.clone()).await??;
         let settings = command.topic.overrides();
         if !self.options.is_dry_run {
-            self.create(command, &plans, label).await?;
+            self.create(command, &plans, losses.as_deref(), label).await?;
             let user = &self.job.user.principal;
             tracing::info!(?user, topic = name, source = %saved.name, "restored a topic from a backup");
         }
@@ -59,6 +53,25 @@ impl Restore<'_> {
         self.report(name, saved, &plans, &found);
         self.check_retention(name, &settings, &plans);
         Ok(())
+    }
+
+    /// Fails unless the run that created the topic has restored all that this one asks for.
+    async fn check_earlier_run(&self, saved: &TopicBackup, origin: &TopicOrigin) -> BackupResult<()> {
+        const REMEDY: &str =
+            "to restore it again, delete it first, or use --topic with another name for --as";
+        if let Some(losses) = self.cx.store.restore_losses(origin.topic).await? {
+            return refuse(format!("it was restored without some backed-up records ({losses}); {REMEDY}"));
+        }
+        let (erasures, extent) = (self.cx.erasures_of(self.source_id).await?, self.extent(saved));
+        let has_offsets = (0..saved.partitions.len() as i32).all(|partition| {
+            let at = TopicPartition { topic: origin.source, partition };
+            let point = self.backup.restore_point(at, &erasures, extent);
+            origin.offsets_of(partition).is_some_and(|copy| point.is_within(copy))
+        });
+        if has_offsets && (extent != RestoreExtent::Exact || origin.backup_time == self.backup.time) {
+            return Ok(());
+        }
+        refuse(format!("it was restored from another backup, or with --live; {REMEDY}"))
     }
 
     async fn plan(
@@ -113,16 +126,24 @@ impl Restore<'_> {
         }
     }
 
-    /// Even an accepted loss is a failure, so that no script takes the result for the whole backup.
-    fn report_differences(&self, saved: &TopicBackup, partitions: &[FoundRecords]) -> BackupResult<()> {
-        let mut report = self.job.report.lock();
+    /// Even an accepted loss is a failure, so that no script takes the result for the whole backup. Returns a
+    /// summary of the losses.
+    fn report_differences(
+        &self,
+        saved: &TopicBackup,
+        partitions: &[FoundRecords],
+    ) -> BackupResult<Option<String>> {
+        let (mut report, mut lines) = (self.job.report.lock(), Vec::<String>::new());
         for (partition, found) in partitions.iter().enumerate() {
             let name = format!("{}-{partition}", saved.name);
             report.warnings.extend(found.caveats.iter().map(|caveat| format!("{name}: {caveat}")));
-            report.failures.extend(describe_losses(&name, found));
+            lines.extend(describe_losses(&name, found));
         }
-        if self.options.accepts_loss || partitions.iter().all(|found| found.losses.is_empty()) {
-            return Ok(());
+        report.failures.extend_from_slice(&lines);
+        // No other backup has the records that an unpinned one has lost, so there is nothing to choose.
+        let mut losses = partitions.iter().flat_map(|found| &found.losses);
+        if self.options.accepts_loss || losses.all(|loss| *loss == RestoreLoss::Unpinned) {
+            return Ok((!lines.is_empty()).then(|| abridged(&lines)));
         }
         refuse("it lacks backed-up records: choose another backup, or restore the rest with --accept-loss")
     }
@@ -190,6 +211,9 @@ impl Restore<'_> {
             saved.partitions.iter().any(|partition| partition.complete_until != Some(self.backup.time));
         if is_older && is_uploaded(&saved.configs) && self.backup.gaps.is_empty() {
             self.job.warn(format!("topic {name} may lack its latest records, because it was deleted or stopped uploading during the backup"));
+        }
+        if self.backup.extension.is_none() && plans.iter().any(|plan| plan.offsets().start > 0) {
+            self.job.warn(format!("topic {name} does not begin at offset 0: {UNKNOWN_START}"));
         }
         if plans.iter().any(|plan| plan.last_transaction >= Some(self.backup.time)) {
             self.job.warn(format!("topic {name} contains transactions from after the backup began; other partitions may lack their parts"));

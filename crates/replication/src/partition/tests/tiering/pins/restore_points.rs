@@ -1,7 +1,9 @@
 //! The records that a restore or a verification finds for a backup.
 
 use super::*;
-use tiered::{FoundRecords, ObjectCheck, PartitionRestore, RestoreCaveat, RestoreExtent, RestorePoint};
+use tiered::{
+    FoundRecords, ObjectCheck, PartitionRestore, RestoreCaveat, RestoreExtent, RestoreLoss, RestorePoint,
+};
 
 impl BackedUp {
     /// Each segment has two records.
@@ -43,19 +45,23 @@ async fn the_extent_decides_about_later_uploads_and_deletions() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn missing_records_are_lost_unless_they_are_erased_or_unpinned() {
+async fn missing_records_are_lost_unless_they_are_erased() {
     let (mut cluster, point) = BackedUp::with("abcd").await;
     let first = head(&cluster.bucket).segments[0].name();
     cluster.leader.replica.delete_records(2).unwrap();
     cluster.back_up(2).await;
     cluster.lose(&first).await;
     assert_eq!(cluster.find(&point, RestoreExtent::Continued).await.losses.len(), 1);
-    for (point, caveat) in [
-        (RestorePoint { erased_end: 3, ..point.clone() }, RestoreCaveat::Erased(3)),
-        (RestorePoint { is_pinned: false, ..point }, RestoreCaveat::Deleted(0..2)),
+    for (point, losses, caveat) in [
+        (RestorePoint { erased_end: 3, ..point.clone() }, vec![], RestoreCaveat::Erased(3)),
+        (
+            RestorePoint { is_pinned: false, ..point },
+            vec![RestoreLoss::Unpinned],
+            RestoreCaveat::Deleted(0..2),
+        ),
     ] {
         let found = cluster.find(&point, RestoreExtent::Continued).await;
-        assert_eq!((found.losses, found.caveats), (vec![], vec![caveat]));
+        assert_eq!((found.losses, found.caveats), (losses, vec![caveat]));
     }
 }
 
