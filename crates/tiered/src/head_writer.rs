@@ -193,6 +193,11 @@ impl HeadWriter {
         Ok((self.commit(next, &[], local).await?, manifest))
     }
 
+    /// Keeps later backups from pinning the current manifest. Sends no request if there is none.
+    pub async fn close_pin(self, local: &LogView) -> Result<HeadWriter, TierError> {
+        if self.head.extension.pins.current.is_none() { Ok(self) } else { self.rewrite(local).await }
+    }
+
     /// Writes the head again, even if its object is lost, and makes the next backup write a new manifest.
     pub async fn rewrite(self, local: &LogView) -> Result<HeadWriter, TierError> {
         let mut next = PartitionHead::clone(&self.head);

@@ -77,7 +77,7 @@ pub(super) async fn delete(
     tracing::warn!(user = ?job.user.principal, backup = number, "deleted a backup");
     patiently(|| catalog::release(cx)).await?;
     if cx.catalog().stage(number).is_some() {
-        job.warn("its records remain until its restore has ended, or for an hour after a failed one".into());
+        job.warn("its records remain until its restore has ended, or for an hour after a partial one".into());
     }
     Ok(())
 }

@@ -125,6 +125,21 @@ fn a_later_backup_neither_passes_for_restored_nor_hides_an_earlier_one() {
 }
 
 #[test]
+fn neither_a_refused_restore_nor_a_backup_without_the_records_keeps_them() {
+    let site = Site::start(this_build(), &[]);
+    site.fill("orders");
+    let (first, pinned) = (back_up(&site.user), site.objects());
+    site.user.refused("backup restore --topic orders --yes", "exists");
+    site.user.drave("topic set orders remote.storage.enable=false remote.log.delete.on.disable=true").ok();
+    wait_until("the leader closes the pin", || site.objects() != pinned);
+    back_up(&site.user);
+
+    site.user.drave("topic empty orders --yes").ok();
+    site.user.drave(&format!("backup delete {first} --yes")).ok();
+    site.await_no_segments();
+}
+
+#[test]
 fn erased_records_are_not_restored_and_leave_the_store() {
     let site = Site::start(this_build(), &[]);
     site.fill("orders");

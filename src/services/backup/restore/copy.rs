@@ -29,6 +29,7 @@ impl Restore<'_> {
         label: &str,
     ) -> BackupResult<()> {
         command.validate_only = false;
+        self.has_begun_copy.store(true, Ordering::Relaxed);
         if losses.is_none() && plans.iter().all(|plan| plan.offsets().end == 0) {
             return Ok(self.submit(command).await??);
         }

@@ -30,6 +30,7 @@ use metadata::controller::Command;
 use metadata::image::TopicImage;
 use schema::registry::SCHEMAS_TOPIC;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use storage::kafka_uuid;
 use tiered::{RemoteStore, RestoreHold};
 use transport::wire::backup::RestoreOptions;
@@ -42,6 +43,7 @@ struct Restore<'a> {
     source: Arc<RemoteStore>,
     backup: ClusterBackup,
     defaults: RestoreDefaults,
+    has_begun_copy: AtomicBool,
 }
 
 pub(super) async fn restore(cx: BackupContext<'_>, job: &Job, options: &RestoreOptions) -> BackupResult<()> {
@@ -80,8 +82,16 @@ pub(super) async fn restore(cx: BackupContext<'_>, job: &Job, options: &RestoreO
     }
     let defaults =
         RestoreDefaults::new(&backup, &cx.services.broker.config, &metadata.image(), options.topic.is_none());
-    let restore =
-        Restore { cx, job, options, source_id: id, source: cx.store.of_cluster(id), backup, defaults };
+    let restore = Restore {
+        cx,
+        job,
+        options,
+        source_id: id,
+        source: cx.store.of_cluster(id),
+        backup,
+        defaults,
+        has_begun_copy: AtomicBool::new(false),
+    };
     if options.is_dry_run { restore.run().await } else { restore.run_with_hold().await }
 }
 
@@ -106,7 +116,8 @@ impl Restore<'_> {
             never = hold.keep_alive() => match never {},
         };
         // After a partial restore the hold stays for the next run. It lapses by itself.
-        let is_partial = !self.job.report.lock().failures.is_empty();
+        let is_partial =
+            self.has_begun_copy.load(Ordering::Relaxed) && !self.job.report.lock().failures.is_empty();
         if !is_partial {
             let _ = hold.release().await;
         }

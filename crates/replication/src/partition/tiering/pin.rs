@@ -6,6 +6,10 @@ use tiered::{HeadWriter, TierError};
 impl TieringTask {
     pub(super) async fn pin_for_backup(&mut self, mut writer: HeadWriter) -> Result<HeadWriter, TierError> {
         let epoch = writer.head().leader_epoch;
+        if !self.replica.is_tiered() {
+            // Later backups do not contain this partition.
+            return writer.close_pin(&*self.led_log(epoch)?).await;
+        }
         let Some((request, goal)) = self.replica.unanswered_pin(epoch) else { return Ok(writer) };
         if self.replica.uploads() && writer.head().end() < goal {
             return Ok(writer);
