@@ -172,6 +172,14 @@ impl PartitionHead {
         self.compacted_end = self.compacted_end.min(end);
     }
 
+    /// The head without the records from `end` on, if it has the one before, from an epoch up to `epoch`.
+    pub fn cut_at(&self, end: Offset, epoch: LeaderEpoch) -> Option<PartitionHead> {
+        let mut cut = self.clone();
+        cut.detach_from(end, self.log_start);
+        let is_earlier = cut.epochs.last().is_some_and(|last| last.epoch <= epoch);
+        (is_earlier && cut.log_start < end && cut.end() == end).then_some(cut)
+    }
+
     /// Makes the log end with a segment that starts at or below its end. [`PartitionHead::follow`] adds the epochs.
     pub(crate) fn attach(&mut self, segment: RemoteSegment) {
         self.detach_from(segment.id.start.max(self.log_start), self.log_start);

@@ -29,6 +29,13 @@ fn object_id(name: &str) -> Option<ObjectId> {
     ObjectId::parse(name).or_else(|| ManifestId::parse(name).map(|manifest| manifest.0))
 }
 
+/// The first offsets of the log, if they have left the disk and the holder of the lease has deleted them.
+fn deleted_offsets(head: &PartitionHead, local: &LogView) -> Option<Range<Offset>> {
+    let first_stored = if head.segments.is_empty() { Offset::MAX } else { head.log_start };
+    let offsets = local.log_start_offset..first_stored.min(local.local_log_start_offset());
+    (!offsets.is_empty()).then_some(offsets)
+}
+
 impl HeadWriter {
     /// Fences all earlier writers. `local` is the log of the leader in `epoch`.
     pub async fn claim(
@@ -97,7 +104,9 @@ impl HeadWriter {
     ) -> Result<PartitionHead, TierError> {
         let mut matching_end = log.publish(head, local);
         // The owner is known only under the lease.
-        log.store.check_writable()?;
+        log.store
+            .check_writable()
+            .map_err(|error| deleted_offsets(head, local).map_or(error, TierError::Gap))?;
         let (mut next, owner) = (PartitionHead::clone(head), log.store.owner());
         if head.owner() != owner {
             // Both clusters have continued the same epochs, so these prove nothing about the records on disk.

@@ -339,20 +339,44 @@ impl TieringTask {
         let is_own = |head: &PartitionHead| head.owner() == self.owner || log.store.check_writable().is_err();
         let is_claimed = stored.as_ref().is_some_and(|(head, _)| head.leader_epoch == epoch && is_own(head));
         let (head, _) = stored.unwrap_or_default();
-        if let Some((position, offset)) = skip.filter(|_| is_claimed) {
-            self.skip(&head, position, offset).await?;
+        let mut outcome = Ok(());
+        if let Some((position, offset)) = skip {
+            if is_claimed {
+                self.skip(&head, position, offset).await?;
+            } else if let Some(cut) = self.usable_without_claim(&head, position, offset) {
+                self.skip(&cut, position, offset).await?;
+            } else {
+                outcome = Err(TierError::Unclaimed);
+            }
         }
         let matching_end = log.publish(&head, &self.replica.reader().view());
         if known_end() < local_start {
             return Err(TierError::Gap(known_end()..local_start));
         }
         if !is_claimed {
-            return skip.map_or(Ok(()), |_| Err(TierError::Unclaimed));
+            return outcome;
         }
         for (segment, end) in self.to_verify(&head, matching_end) {
             self.verify(&segment, end, epoch).await?;
         }
         Ok(())
+    }
+
+    /// Without the lease no leader claims the head, yet producers may need this follower in the ISR. It takes only what
+    /// the leader itself serves from that head, and its next fetch checks the epoch.
+    fn usable_without_claim(
+        &self,
+        head: &PartitionHead,
+        position: FetchedAt,
+        offset: Offset,
+    ) -> Option<PartitionHead> {
+        let (log, local) = (&self.tier.log, self.replica.reader().view());
+        // Every broker lacks the lease for a moment after its start.
+        let lacks_lease = log.store.check_writable().is_err() && log.failure.lasting().is_some();
+        let own = local.local_log_start_offset()..local.log_end_offset;
+        let loses_nothing = own.is_empty()
+            || (head.log_start <= own.start && head.matching_end(&local.epochs, own.end) >= own.end);
+        head.cut_at(offset, position.epoch).filter(|_| lacks_lease && loses_nothing)
     }
 
     async fn skip(&self, head: &PartitionHead, position: FetchedAt, offset: Offset) -> Result<(), TierError> {

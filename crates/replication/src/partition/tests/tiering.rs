@@ -2,6 +2,7 @@
 
 mod backup;
 mod compaction;
+mod lease;
 mod pins;
 mod reattach;
 
