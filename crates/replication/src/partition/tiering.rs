@@ -90,12 +90,13 @@ impl TieringTask {
 
     /// Runs until the replica leaves the table. May be cancelled at any time.
     pub async fn run(mut self) {
-        if !self.replica.is_log_start_checkpointed() {
-            let (table, replica) = (self.table.clone(), self.replica.clone());
-            seam::run_blocking(move || checkpoint::write_starts(&table, &[replica])).await;
-        }
         let (interval, mut backoff) = (self.tier.log.store.settings.task_interval, Duration::ZERO);
         while self.table.get(self.replica.id()).is_ok_and(|current| Arc::ptr_eq(&current, &self.replica)) {
+            // After a crash, reads below the log start offset of the head would have to wait for the lease.
+            if !self.replica.is_log_start_checkpointed() {
+                let (table, replica) = (self.table.clone(), self.replica.clone());
+                seam::run_blocking(move || checkpoint::write_starts(&table, &[replica])).await;
+            }
             let outcome = self.step().await;
             self.turn = None;
             self.tier.log.failure.record(&outcome);

@@ -119,6 +119,10 @@ pub(in crate::partition) fn skip_restored(
 ) -> Result<Offset, LogError> {
     let old_start = log.log_start_offset();
     let committed = log.skip_restored(restored, now)?;
+    // A crash may have preceded the first checkpoint of the log start offset.
+    if log.log_start_offset() < restored.start && restored.start <= committed {
+        log.advance_log_start(restored.start)?;
+    }
     if log.log_start_offset() > old_start {
         DeletionReason::BackupRestore.count();
     }

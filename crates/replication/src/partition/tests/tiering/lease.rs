@@ -1,6 +1,7 @@
 //! Replicas whose cluster may only read the store.
 
 use super::*;
+use metadata::change::TopicOrigin;
 
 async fn forbid_writes(node: &Node) {
     node.replica.remote_log().unwrap().store.check(&[BrokerId(9)]).await.unwrap_err();
@@ -36,4 +37,17 @@ async fn a_copy_reports_the_remote_records_that_the_original_has_deleted() {
     assert_eq!(copy.task.step().await, Err(TierError::Gap(0..2)));
     copy.replica.delete_records(2).unwrap();
     assert_eq!(copy.consume().await.unwrap(), "cde");
+}
+
+#[test]
+fn a_restored_log_knows_its_start_without_a_checkpoint_or_a_claim() {
+    let (disk, offsets) = (Arc::new(FaultDisk::new(1)), 2..5);
+    let mut image = MetadataImage::clone(&led_by(1, 5, ""));
+    let origin = TopicOrigin { topic: TOPIC, source: Uuid::max(), backup_time: 0, offsets: vec![offsets] };
+    image.apply_all(&[Change::TopicOriginSet(origin)]).unwrap();
+    for _ in 0..2 {
+        let mut life = BrokerProcess::of(1, &disk, &["/data"], || {});
+        life.reconciler.reconcile(Arc::new(image.clone()), NOW);
+        assert_eq!(life.replica(TOPIC).published_offsets().log_start, 2);
+    }
 }
