@@ -32,7 +32,7 @@ pub enum TierError {
     Controller(ErrorCode),
     #[error("{0}")]
     Compaction(String),
-    #[error("broker {0} does not use the same object store")]
+    #[error("broker {0} does not use the same object store, or has no access to it")]
     NotShared(BrokerId),
     #[error("the broker lacks the lease on the object store, or has not checked the store yet")]
     Unchecked,

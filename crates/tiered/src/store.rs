@@ -46,6 +46,7 @@ pub struct RemoteStore {
     /// A permit for each scan buffer. A task that needs both takes the upload buffer first.
     pub(crate) scans: Arc<Semaphore>,
     pub(crate) requests: Arc<Requests>,
+    lease_requests: Arc<Requests>,
     pub copy_limit: TransferLimit,
     pub fetch_limit: TransferLimit,
     /// A store that refuses deletions still serves all other purposes.
@@ -89,6 +90,7 @@ impl RemoteStore {
             uploads: Semaphore::new(uploads.clamp(1, MAX_PARALLEL_REQUESTS / 2)),
             scans: Arc::new(Semaphore::new(scans)),
             requests: Arc::default(),
+            lease_requests: Arc::default(),
             copy_limit: TransferLimit::new(settings.copy_bytes_per_second),
             fetch_limit: TransferLimit::new(settings.fetch_bytes_per_second),
             deletion_failure: TierFailure::default(),
@@ -133,6 +135,7 @@ impl RemoteStore {
     pub(crate) fn with_own_queue(&self) -> RemoteStore {
         RemoteStore {
             root: self.root.clone(),
+            requests: self.lease_requests.clone(),
             ..RemoteStore::with_own_buffers(self.bucket.clone(), self.settings.clone())
         }
     }
@@ -159,6 +162,11 @@ impl RemoteStore {
     /// The latest error, if all attempts have been failing for some seconds. Their retries may go on for longer.
     pub fn outage(&self) -> Option<TierError> {
         self.requests.outage()
+    }
+
+    /// Like [`RemoteStore::outage`], but also for the requests of the lease, which even an idle broker sends.
+    pub fn any_outage(&self) -> Option<TierError> {
+        self.outage().or_else(|| self.lease_requests.outage())
     }
 
     /// The number of requests that may run at once. It falls while the store throttles.

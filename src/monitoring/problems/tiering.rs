@@ -16,7 +16,8 @@ const NO_UPLOADS: &str = "segments of tiered topics stay on disk until total ret
 
 pub(super) fn store(node: &BrokerContext) -> Vec<Problem> {
     let tiering = &node.services.tiering;
-    let unusable = tiering.store_failure().map(|error| {
+    let failure = tiering.store_failure().or_else(|| tiering.store.as_ref()?.any_outage());
+    let unusable = failure.map(|error| {
         let summary = format!("node {} cannot use the object store: {error}{}", node.id, backlog(node));
         let problem = Problem::new(summary, NO_UPLOADS, remedy(&error));
         if matches!(error, TierError::AwaitsLease(_)) { problem.warning() } else { problem }

@@ -58,6 +58,11 @@ pub(super) async fn take_over(cx: BackupContext<'_>, job: &Job) -> BackupResult<
     }
     patiently(|| cx.store.take_over(cx.services)).await?;
     tracing::warn!(user = ?job.user.principal, "took over the object store; other clusters with this store id can only read it");
+    if lease.is_lost {
+        let warning = "another cluster has written to the store since this copy was made: stop it if it still runs. \
+                       Compacted topics may lack keys that it has changed; `drave backup restore --topic` restores them";
+        job.warn(warning.into());
+    }
     cx.services.tiering.was_taken_over.notify_one();
     job.set_progress("waiting for the previous lease to expire".into());
     await_store(cx, job).await.map(drop)

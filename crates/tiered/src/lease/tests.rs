@@ -192,3 +192,15 @@ async fn faults_of_the_store_are_not_mistaken_for_another_cluster() {
     cluster.bucket.heal();
     assert_eq!(run(&[&first, &second], || !first.lease().is_lost).await, [Ok(()), Ok(())]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_throttled_renewal_is_reported_while_its_retries_continue() {
+    let cluster = Cluster::default();
+    let holder = cluster.start_holder().await;
+    cluster.bucket.set_faults(&[BucketFault::Throttled], 1);
+    assert!(tokio::time::timeout(MAX_INTERVAL, holder.keeper().step()).await.is_err());
+    assert!(holder.store.any_outage().is_some());
+    cluster.bucket.heal();
+    holder.keeper().step().await.unwrap();
+    assert_eq!(holder.store.any_outage(), None);
+}
