@@ -486,7 +486,7 @@ const LEVEL_5: &[(u16, u8)] = &[(23, 1), (24, 1)];
 const LEVEL_6: &[(u16, u8)] = &[(7, 4), (25, 1), (26, 1), (27, 1), (28, 1), (29, 1), (30, 1), (31, 1)];
 
 /// The kinds and versions that are written from `drave.version` 7 on.
-const LEVEL_7: &[(u16, u8)] = &[(32, 1), (33, 1)];
+const LEVEL_7: &[(u16, u8)] = &[(32, 1), (33, 1), (34, 1), (35, 1)];
 
 #[test]
 fn every_change_belongs_to_a_level() {
