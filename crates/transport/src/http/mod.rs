@@ -1,11 +1,13 @@
 //! The client for other HTTP servers: identity providers, schema registries, object stores and receivers of metrics.
 
+mod buffers;
 mod pool;
 #[cfg(test)]
 mod tests;
 
 use crate::tls::{ClientTls, HandshakeError, TlsError};
 use base64::prelude::{BASE64_STANDARD, Engine};
+use buffers::BodyBuffers;
 use bytes::Bytes;
 use config::Secret;
 use config::security::StoreSettings;
@@ -76,6 +78,7 @@ pub struct HttpClient {
     authorization: Option<HeaderValue>,
     limits: HttpLimits,
     pool: HttpPool,
+    buffers: BodyBuffers,
 }
 
 impl HttpClient {
@@ -91,7 +94,13 @@ impl HttpClient {
             "http" => None,
             _ => return Err(HttpError::Scheme),
         };
-        Ok(HttpClient { base, authorization: None, limits, pool: HttpPool::new(tls) })
+        Ok(HttpClient {
+            base,
+            authorization: None,
+            limits,
+            pool: HttpPool::new(tls),
+            buffers: BodyBuffers::default(),
+        })
     }
 
     /// The login is not sent to other servers to which this one redirects.
@@ -171,7 +180,7 @@ impl HttpClient {
     async fn exchange(&self, url: &Url, request: Request<Full<Bytes>>) -> Result<Response<Bytes>, HttpError> {
         let (connection, response) = self.pool.send(url, request).await?;
         let (head, body) = response.into_parts();
-        match read_body(Limited::new(body, self.limits.max_response_bytes)).await {
+        match read_body(Limited::new(body, self.limits.max_response_bytes), &self.buffers).await {
             Ok(body) => {
                 self.pool.keep(connection);
                 Ok(Response::from_parts(head, body))
@@ -190,12 +199,15 @@ fn with_headers(request: request::Builder, headers: &[(&str, &str)]) -> request:
 }
 
 /// Copies each frame at once, so that the connection reuses its buffer, and a large body is in memory only once.
-async fn read_body<B: Body<Data = Bytes> + Unpin>(mut body: B) -> Result<Bytes, B::Error> {
-    let mut bytes = Vec::with_capacity(body.size_hint().lower() as usize);
+async fn read_body<B: Body<Data = Bytes> + Unpin>(
+    mut body: B,
+    buffers: &BodyBuffers,
+) -> Result<Bytes, B::Error> {
+    let mut bytes = buffers.take(body.size_hint().lower() as usize);
     while let Some(frame) = body.frame().await {
         bytes.extend_from_slice(&frame?.into_data().unwrap_or_default());
     }
-    Ok(bytes.into())
+    Ok(buffers.share(bytes))
 }
 
 impl fmt::Display for HttpClient {
