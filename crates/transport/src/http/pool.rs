@@ -24,6 +24,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_IDLE_TIME: Duration = Duration::from_secs(30);
 /// Enough for the parallel downloads from an object store.
 const MAX_IDLE_CONNECTIONS: usize = 32;
+/// Received bytes are copied once more, and should still be in the CPU cache then. Also limits response headers.
+const READ_BUFFER_BYTES: usize = 128 << 10;
 
 #[derive(Debug)]
 pub(super) struct HttpPool {
@@ -86,7 +88,11 @@ impl HttpPool {
             None => Stream::Plain(socket),
         };
         // Otherwise the connection copies each body, and keeps a buffer of that size.
-        let (sender, connection) = http1::Builder::new().writev(true).handshake(TokioIo::new(stream)).await?;
+        let (sender, connection) = http1::Builder::new()
+            .writev(true)
+            .max_buf_size(READ_BUFFER_BYTES)
+            .handshake(TokioIo::new(stream))
+            .await?;
         let mut task = JoinSet::new();
         task.spawn(connection);
         Ok(PooledConnection { server, sender, _task: task })
