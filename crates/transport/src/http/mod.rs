@@ -4,6 +4,7 @@ mod buffers;
 mod pool;
 #[cfg(test)]
 mod tests;
+mod yielding;
 
 use crate::tls::{ClientTls, HandshakeError, TlsError};
 use base64::prelude::{BASE64_STANDARD, Engine};

@@ -1,6 +1,7 @@
 //! Opens HTTP connections, and keeps a few for later requests.
 
 use super::HttpError;
+use super::yielding::YieldingStream;
 use crate::resolver::RESOLVER;
 use crate::tls::{ClientTls, Stream};
 use bytes::Bytes;
@@ -83,10 +84,10 @@ impl HttpPool {
     async fn open(&self, server: HostPort) -> Result<PooledConnection, HttpError> {
         let socket = connect(&server).await?;
         socket.set_nodelay(true)?;
-        let stream = match &self.tls {
+        let stream = YieldingStream(match &self.tls {
             Some(tls) => tls.connect(&server.host, socket).await?,
             None => Stream::Plain(socket),
-        };
+        });
         // Otherwise the connection copies each body, and keeps a buffer of that size.
         let (sender, connection) = http1::Builder::new()
             .writev(true)
