@@ -30,7 +30,7 @@ pub struct RemoteLog {
     pub store: Arc<RemoteStore>,
     pub(crate) id: TopicPartition,
     pub(crate) prefix: String,
-    pub(crate) counters: Arc<TopicCounters>,
+    pub counters: Arc<TopicCounters>,
     /// The last known head, the offset up to which it matches the local log, and the time at which it was read.
     known: Mutex<Option<(Arc<PartitionHead>, Offset, Instant)>>,
     /// The failure of the task that maintains this state.

@@ -19,6 +19,7 @@ use super::deletion::DeletionReason;
 use super::replica::{FetchedAt, Replica, ReplicaTier, Truncation};
 use super::table::PartitionTable;
 use super::truncation::truncate;
+use common::metrics::TopicCount;
 use common::seam::{self, Clock};
 use common::types::{LeaderEpoch, Mono, Offset, Uuid};
 use replace::StagedTail;
@@ -148,18 +149,32 @@ impl TieringTask {
         self.replica.check_leader(epoch).map(|()| view).map_err(|_| TierError::RoleChanged)
     }
 
+    /// `None` if the partition has nothing in the store, and is not tiered.
+    async fn claim(&self, epoch: LeaderEpoch) -> Result<Option<HeadWriter>, TierError> {
+        let stored = self.tier.log.load_head().await?;
+        if stored.is_none() && !self.replica.is_tiered() {
+            return Ok(None);
+        }
+        let local = (&*self.led_log(epoch)?, self.replica.reader());
+        let on_lost = |offsets| self.report_loss(offsets);
+        HeadWriter::claim_despite_loss(&self.tier.log, stored, epoch, local, on_lost).await.map(Some)
+    }
+
+    /// In an outage, each attempt to upload a segment ends at the claim.
+    fn count_failed_claim(&self, error: &TierError) {
+        let is_of_store = matches!(error, TierError::Bucket(_) | TierError::Timeout(_));
+        if is_of_store && self.replica.tier_usage().lag_segments > 0 {
+            self.tier.log.counters.add(TopicCount::RemoteCopyRequests, 1);
+            self.tier.log.counters.add(TopicCount::RemoteCopyErrors, 1);
+        }
+    }
+
     async fn lead(&mut self, writer: Option<HeadWriter>, epoch: LeaderEpoch) -> Result<(), TierError> {
-        let mut writer = match writer {
-            Some(writer) => writer,
-            None => match self.tier.log.load_head().await? {
-                None if !self.replica.is_tiered() => return Ok(()),
-                stored => {
-                    let local = (&*self.led_log(epoch)?, self.replica.reader());
-                    let on_lost = |offsets| self.report_loss(offsets);
-                    HeadWriter::claim_despite_loss(&self.tier.log, stored, epoch, local, on_lost).await?
-                }
-            },
+        let writer = match writer {
+            None => self.claim(epoch).await.inspect_err(|error| self.count_failed_claim(error))?,
+            claimed => claimed,
         };
+        let Some(mut writer) = writer else { return Ok(()) };
         let (replica, log_start) = (self.replica.clone(), writer.head().log_start);
         let local = self.led_log(epoch)?;
         if local.log_start_offset < log_start {

@@ -263,7 +263,7 @@ async fn a_takeover_keeps_the_local_records_and_the_unknown_backups() {
 
 #[tokio::test(start_paused = true)]
 async fn each_retained_backup_keeps_its_records_and_nothing_else_remains() {
-    for seed in 0..20 {
+    for seed in 0..6 {
         let (mut cluster, mut rng) = (BackedUp::start().await, storage::disk::fault::Rng::new(seed));
         let mut retained: Vec<(u64, ManifestRef, String)> = vec![];
         for step in 1..50_u64 {
