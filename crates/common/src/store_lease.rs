@@ -28,8 +28,8 @@ pub struct StoreLease {
     pub with_access: BTreeSet<BrokerId>,
     /// Another cluster has renewed the lease. Only a takeover resets this.
     pub is_lost: bool,
-    /// The id of the last takeover. Another cluster may have made any write before it.
-    pub takeover: Option<Uuid>,
+    /// The ids of this cluster's takeovers, oldest first. Another cluster may have made any write before the last.
+    pub takeovers: Vec<Uuid>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,9 +88,10 @@ impl StoreLease {
             LeaseEvent::Access { broker, has_access: true } => _ = self.with_access.insert(broker),
             LeaseEvent::Access { broker, has_access: false } => _ = self.with_access.remove(&broker),
             LeaseEvent::TakenOver(stamp) => {
-                let takeover = Some(stamp.writer);
-                if self.takeover != takeover && self.stamps.contains(&stamp) {
-                    *self = StoreLease { stamps: vec![stamp], takeover, ..StoreLease::default() };
+                if !self.takeovers.contains(&stamp.writer) && self.stamps.contains(&stamp) {
+                    let mut takeovers = std::mem::take(&mut self.takeovers);
+                    takeovers.push(stamp.writer);
+                    *self = StoreLease { stamps: vec![stamp], takeovers, ..StoreLease::default() };
                 }
             }
         }

@@ -50,6 +50,8 @@ pub enum TierError {
     Gap(Range<Offset>),
     #[error("the object store has another record at offset {0} than this replica")]
     Diverged(Offset),
+    #[error("from offset {0} on, the object store has the records of another copy of this cluster")]
+    Replaced(Offset),
     #[error("the local log is unavailable: {0}")]
     Local(String),
     #[error("refused to delete the object {0}: this is a bug, please report it")]

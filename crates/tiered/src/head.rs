@@ -1,6 +1,7 @@
 //! The list of a partition's remote segments, without I/O.
 
 use crate::encoding::{StoredFields, VersionedObject};
+use crate::fork::OwnerFork;
 use crate::object::{ObjectId, PART_BYTES, Section};
 use crate::pins::HeadPins;
 use bytes::Bytes;
@@ -51,6 +52,7 @@ pub(crate) struct HeadExtension {
     /// The objects of later leader epochs that a previous owner has written, as opposed to a later leader.
     pub foreign: BTreeSet<ObjectId>,
     pub pins: HeadPins,
+    pub forks: Vec<OwnerFork>,
 }
 
 impl VersionedObject for PartitionHead {

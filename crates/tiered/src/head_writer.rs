@@ -73,7 +73,7 @@ impl HeadWriter {
             && is_older(local_start - 1);
         while is_overwritten && next.end() < local_start {
             on_lost(log.skip_lost(&mut next, local, reader.clone()).await?).await;
-            log.reattach(&mut next, local).await?;
+            log.reattach(&mut next, local, None).await?;
         }
         HeadWriter::replace(log, &head, version, next, local).await
     }
@@ -103,17 +103,19 @@ impl HeadWriter {
         local: &LogView,
     ) -> Result<PartitionHead, TierError> {
         let mut matching_end = log.publish(head, local);
-        // The owner is known only under the lease.
-        log.store
-            .check_writable()
-            .map_err(|error| deleted_offsets(head, local).map_or(error, TierError::Gap))?;
+        if let Err(error) = log.store.check_writable() {
+            return Err(match deleted_offsets(head, local) {
+                Some(offsets) => TierError::Gap(offsets),
+                None => log.check_not_replaced(head, local).err().unwrap_or(error),
+            });
+        }
         let (mut next, owner) = (PartitionHead::clone(head), log.store.owner());
         if head.owner() != owner {
             // Both clusters have continued the same epochs, so these prove nothing about the records on disk.
             matching_end = matching_end.min(local.local_log_start_offset());
             let names = log.store.list(&log.prefix).await?;
             next.extension.foreign = names.iter().filter_map(|name| object_id(name)).collect();
-            next.extension.owner = owner;
+            next.change_owner(owner, matching_end);
             next.extension.pins.current = None;
             next.extension.pins.diverge_from(0);
         } else if head.leader_epoch > epoch {
@@ -123,7 +125,8 @@ impl HeadWriter {
         next.leader_epoch = epoch;
         next.detach_from(matching_end, local.local_log_start_offset());
         next.follow(local.log_start_offset, &local.epochs);
-        log.reattach(&mut next, local).await?;
+        let fork = head.fork_of(&log.store.takeovers());
+        log.reattach(&mut next, local, fork).await?;
         Ok(next)
     }
 

@@ -138,7 +138,7 @@ impl<'a, M: LeaseMetadata> LeaseKeeper<'a, M> {
             self.store.register(id).await?;
             self.has_checked_store = true;
         }
-        self.store.set_owner(lease.takeover);
+        self.store.set_takeovers(&lease.takeovers);
         if continues && own.is_some_and(|owner| self.follow_renewal(owner, begun)) {
             return Ok(());
         }

@@ -51,6 +51,7 @@ mod comparison;
 mod deletion;
 mod encoding;
 mod error;
+mod fork;
 mod head;
 mod head_writer;
 mod hold;

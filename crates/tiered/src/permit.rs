@@ -13,7 +13,7 @@ pub(crate) struct StorePermit {
     /// The start by both clocks, and the duration. The monotonic clock stands still while a machine is suspended.
     term: Option<(Instant, Wall, Duration)>,
     is_shared: bool,
-    owner: Option<Uuid>,
+    takeovers: Vec<Uuid>,
 }
 
 impl RemoteStore {
@@ -23,11 +23,15 @@ impl RemoteStore {
 
     /// Tells this cluster's heads from those of its copies: the id of its last takeover.
     pub fn owner(&self) -> Option<Uuid> {
-        self.permit.lock().owner
+        self.permit.lock().takeovers.last().copied()
     }
 
-    pub fn set_owner(&self, owner: Option<Uuid>) {
-        self.permit.lock().owner = owner;
+    pub(crate) fn takeovers(&self) -> Vec<Uuid> {
+        self.permit.lock().takeovers.clone()
+    }
+
+    pub fn set_takeovers(&self, takeovers: &[Uuid]) {
+        self.permit.lock().takeovers = takeovers.to_vec();
     }
 
     pub(crate) fn forbid_writes(&self) {

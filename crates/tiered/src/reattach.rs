@@ -4,6 +4,7 @@
 //! Its epoch history tells which of the detached records are its own.
 
 use crate::error::TierError;
+use crate::fork::OwnerFork;
 use crate::head::{PartitionHead, RemoteSegment};
 use crate::remote_log::RemoteLog;
 use crate::upload::{NewObject, ObjectEnd};
@@ -15,10 +16,16 @@ use storage::batch::RawBatch;
 use storage::log::{LogReader, LogView};
 
 impl RemoteLog {
-    /// Extends `head` towards the local log, until no object has the next record.
-    pub(crate) async fn reattach(&self, head: &mut PartitionHead, local: &LogView) -> Result<(), TierError> {
+    /// Extends `head` towards the local log, until no object has the next record. If another cluster has had the
+    /// head, epochs prove nothing, and only the objects of `fork` count.
+    pub(crate) async fn reattach(
+        &self,
+        head: &mut PartitionHead,
+        local: &LogView,
+        fork: Option<&OwnerFork>,
+    ) -> Result<(), TierError> {
         while head.end() < local.local_log_start_offset()
-            && let Some(segment) = self.find_own(head, head.end(), local).await?
+            && let Some(segment) = self.find_own(head, head.end(), local, fork).await?
         {
             head.attach(segment);
         }
@@ -35,7 +42,7 @@ impl RemoteLog {
     ) -> Result<Range<Offset>, TierError> {
         let (start, mut end) = (head.end(), local.local_log_start_offset());
         for offset in head.detached.iter().map(|segment| segment.id.start).collect::<Vec<_>>() {
-            if start < offset && offset < end && self.find_own(head, offset, local).await?.is_some() {
+            if start < offset && offset < end && self.find_own(head, offset, local, None).await?.is_some() {
                 end = offset;
             }
         }
@@ -54,11 +61,13 @@ impl RemoteLog {
         head: &PartitionHead,
         offset: Offset,
         local: &LogView,
+        fork: Option<&OwnerFork>,
     ) -> Result<Option<RemoteSegment>, TierError> {
         let mut outcome = Ok(None);
         // Release 0.4.0 shortens a segment without listing the rest of its object as detached.
         for segment in head.detached.iter().chain(head.segments.last()) {
-            if !(segment.id.start..=segment.end).contains(&offset) {
+            let is_foreign = fork.is_some_and(|fork| !fork.objects.contains(&segment.id));
+            if is_foreign || !(segment.id.start..=segment.end).contains(&offset) {
                 continue;
             }
             match self.own_end(*segment, offset, local).await {

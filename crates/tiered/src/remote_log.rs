@@ -107,7 +107,7 @@ impl RemoteLog {
 
     /// Lets reads use the head. Returns the offset up to which it matches the local log.
     pub fn publish(&self, head: &Arc<PartitionHead>, local: &LogView) -> Offset {
-        let end = head.matching_end(&local.epochs, local.log_end_offset);
+        let end = self.matching_end(head, local);
         *self.known.lock() = Some((head.clone(), end, Instant::now()));
         self.read_failure.lock().take_if(|failed| head.objects().all(|id| id != failed.place.0));
         end

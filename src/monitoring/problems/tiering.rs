@@ -154,6 +154,11 @@ fn failed_task(node: BrokerId, replica: &Replica, backlog: &str) -> Option<Probl
             "consumers stop at these offsets, and uploads have stopped",
             loss_remedy(replica, offsets.end),
         )),
+        TierError::Replaced(_) => Some(Problem::new(
+            summary,
+            "consumers of its remote records receive KAFKA_STORAGE_ERROR and retry",
+            "move the clients to the cluster with the lease, or stop that cluster and run `drave backup take-over`",
+        )),
         _ => Some(Problem::new(summary, NO_UPLOADS, remedy(&error))),
     }
 }

@@ -99,6 +99,8 @@ async fn connect(services: &Services, store: &RemoteStore) -> Result<(), TierErr
         next_token(broker, None).await?;
     }
     let id = broker.metadata.image().store_id().ok_or(TierError::Unchecked)?;
+    // Even without the lease, reads must recognise this cluster's heads.
+    store.set_takeovers(&services.lease().takeovers);
     store.set_id(id);
     let mut replicas = broker.tiered_replicas();
     replicas.retain(|replica| replica.local_log_start() > replica.published_offsets().log_start);

@@ -34,7 +34,7 @@ pub(super) fn store_lease() -> Change {
         unproven: [BrokerId(1)].into(),
         with_access: [BrokerId(2)].into(),
         is_lost: true,
-        takeover: None,
+        takeovers: vec![],
     }))
 }
 

@@ -93,7 +93,7 @@ impl MetadataImage {
 
     /// `None` after a takeover, until the backups of the other cluster are adopted.
     pub fn known_backups(&self) -> Option<Arc<BackupCatalog>> {
-        (self.backups.takeover == self.store_lease.takeover).then(|| self.backups.clone())
+        (self.backups.takeover == self.store_lease.takeovers.last().copied()).then(|| self.backups.clone())
     }
 
     /// The partitions of the topics whose own settings are `wanted`.

@@ -91,12 +91,16 @@ impl TieringTask {
 
     /// Runs until the replica leaves the table. May be cancelled at any time.
     pub async fn run(mut self) {
+        if !self.replica.is_log_start_checkpointed() {
+            let (table, replica) = (self.table.clone(), self.replica.clone());
+            seam::run_blocking(move || checkpoint::write_starts(&table, &[replica])).await;
+        }
         let (interval, mut backoff) = (self.tier.log.store.settings.task_interval, Duration::ZERO);
         while self.table.get(self.replica.id()).is_ok_and(|current| Arc::ptr_eq(&current, &self.replica)) {
             // After a crash, reads below the log start offset of the head would have to wait for the lease.
             if !self.replica.is_log_start_checkpointed() {
-                let (table, replica) = (self.table.clone(), self.replica.clone());
-                seam::run_blocking(move || checkpoint::write_starts(&table, &[replica])).await;
+                // Retention writes one checkpoint for all logs of a directory.
+                self.replica.request_local_retention();
             }
             let outcome = self.step().await;
             self.turn = None;
@@ -351,8 +355,8 @@ impl TieringTask {
             return Ok(());
         }
         let stored = log.load_head().await?;
-        // A broker without the lease does not know the owner. It removes no segment, but may have to skip records.
-        let is_own = |head: &PartitionHead| head.owner() == self.owner || log.store.check_writable().is_err();
+        // Without the lease, an equal epoch and owner may still be those of another cluster.
+        let is_own = |head: &PartitionHead| head.owner() == self.owner && log.store.check_writable().is_ok();
         let is_claimed = stored.as_ref().is_some_and(|(head, _)| head.leader_epoch == epoch && is_own(head));
         let (head, _) = stored.unwrap_or_default();
         let mut outcome = Ok(());
@@ -367,6 +371,7 @@ impl TieringTask {
         }
         let matching_end = log.publish(&head, &self.replica.reader().view());
         if known_end() < local_start {
+            log.check_not_replaced(&head, &local)?;
             return Err(TierError::Gap(known_end()..local_start));
         }
         if !is_claimed {
@@ -392,7 +397,8 @@ impl TieringTask {
         let own = local.local_log_start_offset()..local.log_end_offset;
         let loses_nothing = own.is_empty()
             || (head.log_start <= own.start && head.matching_end(&local.epochs, own.end) >= own.end);
-        head.cut_at(offset, position.epoch).filter(|_| lacks_lease && loses_nothing)
+        let is_own = offset <= log.fork_offset(head);
+        head.cut_at(offset, position.epoch).filter(|_| lacks_lease && loses_nothing && is_own)
     }
 
     async fn skip(&self, head: &PartitionHead, position: FetchedAt, offset: Offset) -> Result<(), TierError> {

@@ -151,7 +151,7 @@ async fn a_takeover_waits_until_a_paused_original_has_stopped_writing() {
     copy.store.take_over(&copy).await.unwrap();
     assert_eq!(run(&[&copy], || !(original.writes() && copy.writes())).await, [Ok(())]);
     assert!(matches!(original.keeper().step().await, Err(TierError::OtherCluster(_))));
-    assert_ne!(original.lease().takeover, copy.lease().takeover);
+    assert_ne!(original.lease().takeovers, copy.lease().takeovers);
 }
 
 #[tokio::test(start_paused = true)]

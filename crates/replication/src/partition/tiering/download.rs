@@ -24,7 +24,7 @@ impl TieringTask {
             // This replica has yet to learn of a deletion.
             return Ok(());
         }
-        let matching_end = head.matching_end(&local.epochs, local.log_end_offset);
+        let matching_end = self.tier.log.matching_end(&head, &local);
         if matching_end < missing.end {
             return Err(TierError::Gap(matching_end..missing.end));
         }

@@ -1,6 +1,7 @@
 //! Replicas whose cluster may only read the store.
 
 use super::*;
+use crate::partition::replica::FetchedAt;
 use metadata::change::TopicOrigin;
 
 async fn forbid_writes(node: &Node) {
@@ -37,6 +38,54 @@ async fn a_copy_reports_the_remote_records_that_the_original_has_deleted() {
     assert_eq!(copy.task.step().await, Err(TierError::Gap(0..2)));
     copy.replica.delete_records(2).unwrap();
     assert_eq!(copy.consume().await.unwrap(), "cde");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_of_a_copy_keeps_the_records_that_the_original_has_deleted() {
+    let (_, mut original, mut follower) = pair().await;
+    original.produce("ab");
+    follower.catch_up(&original).await;
+    original.produce("cdef");
+    original.replica.delete_records(2).unwrap();
+    original.tier().await.unwrap();
+    forbid_writes(&follower).await;
+    follower.replica.remote_log().unwrap().failure.record(&Err(TierError::Unclaimed));
+    sleep(HOUR).await;
+    follower.replica.skip_remote_records(FetchedAt { epoch: LeaderEpoch(0), offset: 2 }, 4);
+    assert_eq!(
+        (follower.task.step().await, follower.replica.local_log_start()),
+        (Err(TierError::Unclaimed), 0)
+    );
+}
+
+async fn take_over(node: &mut Node, ids: &[u128]) {
+    let store = node.replica.remote_log().unwrap().store.clone();
+    store.set_takeovers(&Vec::from_iter(ids.iter().copied().map(Uuid::from_u128)));
+    store.check(&[]).await.unwrap();
+    node.tier().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn clusters_that_take_the_store_in_turn_serve_only_their_own_records() {
+    let bucket = MemoryBucket::default();
+    let (mut original, mut copy) = (Node::start(1, &bucket).await, Node::start(1, &bucket).await);
+    original.produce("abcd");
+    assert_eq!(original.tier().await, Ok(4));
+    copy.produce("abxy");
+    take_over(&mut copy, &[1]).await;
+
+    forbid_writes(&original).await;
+    original.learn(1, 1, "");
+    let outcome = original.task.step().await;
+    assert_eq!(outcome, Err(TierError::Replaced(0)));
+    original.replica.remote_log().unwrap().failure.record(&outcome);
+    sleep(HOUR).await;
+    assert_eq!(original.consume().await, Err(ErrorCode::KafkaStorageError));
+
+    take_over(&mut original, &[2]).await;
+    assert_eq!(original.consume().await.unwrap(), "abcd");
+    take_over(&mut copy, &[1, 3, 4]).await;
+    assert_eq!(copy.consume().await.unwrap(), "abxy");
 }
 
 #[test]

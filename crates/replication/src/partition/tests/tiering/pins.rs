@@ -253,7 +253,7 @@ async fn a_takeover_keeps_the_local_records_and_the_unknown_backups() {
     let manifest = original.back_up(1).await;
     original.leader.replica.delete_records(4).unwrap();
     original.sweep().await;
-    copy.replica.remote_log().unwrap().store.set_owner(Some(Uuid::max()));
+    copy.replica.remote_log().unwrap().store.set_takeovers(&[Uuid::max()]);
     for _ in 0..2 {
         assert_eq!((copy.tier().await, copy.consume().await.unwrap()), (Ok(4), "abxy".into()));
         sleep(HOUR).await;
