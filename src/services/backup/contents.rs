@@ -44,7 +44,7 @@ pub(super) struct ClusterBackup {
     /// Encrypted [`SavedCredentials`]. `None` without a key.
     pub credentials: Option<Vec<u8>>,
     pub credential_names: Vec<String>,
-    /// Other metadata, which is valid only in the original cluster.
+    /// Metadata that is valid only in the original cluster, and topics that were deleted during the backup.
     pub omitted: Vec<String>,
     /// By partition of `__consumer_offsets`.
     pub offsets: Vec<Vec<(String, Vec<SavedOffset>)>>,

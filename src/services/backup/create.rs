@@ -233,10 +233,27 @@ impl NewBackup<'_> {
                 return Err(catalog::superseded());
             }
             // A topic may have been deleted or reconfigured meanwhile.
-            pending = self.covered(&image).into_iter().filter_map(|at| pending.remove_entry(&at)).collect();
+            let mut left = std::mem::take(&mut pending);
+            pending.extend(self.covered(&image).into_iter().filter_map(|at| left.remove_entry(&at)));
+            if !left.is_empty() {
+                self.omit_deleted_topics(&image);
+            }
+            for at in left.into_keys() {
+                self.add_gap(at, "uploads were disabled during the backup".into());
+            }
             sleep(RETRY_INTERVAL).await;
         }
         Ok(())
+    }
+
+    /// Omits finished ones too: a schedule topic must not remain without the target that was deleted with it.
+    fn omit_deleted_topics(&mut self, image: &MetadataImage) {
+        let deleted = self.backup.topics.extract_if(.., |id, _| image.topics.by_id(*id).is_none());
+        let names = Vec::from_iter(deleted.map(|(_, topic)| topic.name));
+        if !names.is_empty() {
+            self.backup.omitted.push(format!("topics deleted during the backup ({})", abridged(&names)));
+        }
+        self.pinned.retain(|at, _| self.backup.topics.contains_key(&at.topic));
     }
 
     fn upload_step(
@@ -285,6 +302,7 @@ impl NewBackup<'_> {
         Ok(())
     }
 
+    /// Ignores an omitted topic.
     fn add_gap(&mut self, at: TopicPartition, why: String) {
         let name = self.name(at);
         let Some(topic) = self.backup.topics.get_mut(&at.topic) else { return };

@@ -14,7 +14,7 @@ use metadata::features::has_format_5;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use storage::sync::Mutex;
-use tiered::{ManifestRef, ObjectCheck, RemoteStore, RestoreExtent, TierError};
+use tiered::{ManifestRef, ObjectCheck, RemoteStore, RestoreExtent, RestoreLoss, TierError};
 use transport::wire::backup::{BackupVerifyOptions, VerifiedTopic};
 
 /// The failures, and the warnings, that are described for each backup.
@@ -39,6 +39,8 @@ struct PartitionOutcome {
     bytes: u64,
     faults: usize,
     failure: Option<String>,
+    /// Its failure is only that an unpinned backup has not outlasted a deletion.
+    is_outdated: bool,
     warnings: Vec<String>,
 }
 
@@ -46,6 +48,8 @@ struct PartitionOutcome {
 struct BackupOutcome {
     topics: Vec<VerifiedTopic>,
     failures: Vec<String>,
+    /// How many of the failures are those of outdated partitions.
+    outdated: usize,
     warnings: Vec<String>,
 }
 
@@ -182,6 +186,7 @@ impl Verification<'_> {
                 row.bytes += found.bytes;
                 row.faults += found.faults;
                 outcome.failures.extend(found.failure);
+                outcome.outdated += usize::from(found.is_outdated);
                 outcome.warnings.extend(found.warnings);
             }
         }
@@ -204,12 +209,15 @@ impl Verification<'_> {
         }
         let found = point.find(&self.cx.remote_log(&self.source, topic, at), &self.check).await?;
         let name = format!("{topic}-{}", at.partition);
+        let is_deleted = self.cx.services.broker.metadata.image().topics.by_id(at.topic).is_none();
         let outcome = PartitionOutcome {
             of,
             objects: found.head.segments.len(),
             bytes: found.head.segments.iter().map(|segment| segment.bytes).sum(),
             faults: found.losses.len(),
             failure: describe_losses(&name, &found),
+            is_outdated: !point.is_pinned
+                && found.losses.iter().any(|loss| is_deleted || *loss == RestoreLoss::Unpinned),
             warnings: found.caveats.iter().map(|caveat| format!("{name}: {caveat}")).collect(),
         };
         self.previous.lock().insert(at, outcome.clone());
@@ -218,15 +226,17 @@ impl Verification<'_> {
 
     async fn conclude(&self, number: u64, outcome: BackupOutcome) {
         let verdict = match outcome.failures.first() {
-            None => BackupEvent::Verified { number, time: Clock::wall().unix_ms() },
+            None => Some(BackupEvent::Verified { number, time: Clock::wall().unix_ms() }),
+            // Routine deletions are not a problem of the cluster.
+            Some(_) if outcome.outdated == outcome.failures.len() => None,
             Some(first) => {
                 tracing::warn!(backup = number, %first, "a backup has failed its verification");
-                BackupEvent::Damaged(number)
+                Some(BackupEvent::Damaged(number))
             }
         };
         self.report(number, outcome);
         if self.is_recorded {
-            for event in [verdict, self.check.to_event()] {
+            for event in verdict.into_iter().chain([self.check.to_event()]) {
                 let recorded = patiently(|| self.cx.record(event.clone())).await;
                 self.job.check("recording the verification", recorded);
             }

@@ -5,6 +5,7 @@ use crate::fixtures::object_store::{
 };
 use crate::fixtures::releases::releases;
 use crate::fixtures::settings::ACLS;
+use crate::fixtures::transaction_requests::Producer;
 use crate::fixtures::user::{User, shell};
 use crate::support::broker::this_build;
 use crate::support::cluster::{BOTH, Cluster};
@@ -106,6 +107,27 @@ fn a_deleted_topic_is_restored_as_it_was_at_a_time() {
     assert_eq!(site.restore("orders", &format!("--at @{time}")), RECORDS);
     assert_eq!(site.restore("orders", &format!("--backup {second}")), "1\n2\n3\n4\n");
     site.user.refused("backup restore --topic orders --at 1h --yes", "no backup");
+}
+
+#[test]
+fn a_topic_that_is_deleted_before_its_upload_is_absent_from_the_backup() {
+    let site = Site::start(this_build(), &[]);
+    site.fill("orders");
+    back_up(&site.user);
+    site.fill("other");
+    // The open transaction holds up the upload.
+    let mut wire = Wire::connect(&site.user.address);
+    assert_eq!(Producer::start(&mut wire, "open").produce(12, "orders", 0), 0);
+    let user = &site.user;
+    let second = std::thread::scope(|scope| {
+        let running = scope.spawn(|| back_up(user));
+        wait_until("the other topic is uploaded", || site.segments().len() > 1);
+        user.drave("topic delete orders --yes").ok();
+        running.join().unwrap()
+    });
+
+    user.refused(&format!("backup restore --topic orders --backup {second} --yes"), "contains topic orders");
+    assert_eq!(site.restore("orders", ""), RECORDS);
 }
 
 #[test]
@@ -296,6 +318,8 @@ fn an_upgraded_cluster_keeps_deleted_records_only_once_it_has_a_retention() {
     site.user.drave("topic delete new --yes").ok();
     site.await_no_segments();
     site.user.await_text("status", "drave.backup.retention.ms");
+    site.user.refused("backup verify", "unpinned");
+    assert!(!site.user.drave("backup list").err.contains("has failed its verification"));
 
     site.user.drave("config set node default drave.backup.retention.ms=1d --yes").ok();
     shell(&site.user, "seq 3 | drave produce old");

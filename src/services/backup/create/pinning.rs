@@ -53,7 +53,10 @@ impl NewBackup<'_> {
         let mut manifests = self.inherited_manifests(image);
         for (at, pinned) in self.pinned.clone() {
             manifests.insert(at, SavedManifest { manifest: pinned.manifest, pinned_for: running.number });
-            let is_cut = pinned.manifest.start > self.start_before(at, image) && !pinned.starts_by_retention;
+            // An unpinned backup does not promise to outlast deletions.
+            let is_cut = running.is_pinned
+                && pinned.manifest.start > self.start_before(at, image)
+                && !pinned.starts_by_retention;
             let gap = if lost.contains(&at) {
                 Some("the object store has lost records that the leader cannot upload again")
             } else {
@@ -168,8 +171,9 @@ impl NewBackup<'_> {
     /// The manifests of the previous backup that can stand in for unavailable partitions.
     fn inherited_manifests(&self, image: &MetadataImage) -> BTreeMap<TopicPartition, SavedManifest> {
         let catalog = self.cx.services.broker.metadata.image().backups.clone();
-        let earlier =
-            self.covered(image).into_iter().filter_map(|at| Some((at, self.previous.manifest(at)?)));
+        let included =
+            self.covered(image).into_iter().filter(|at| self.backup.topics.contains_key(&at.topic));
+        let earlier = included.filter_map(|at| Some((at, self.previous.manifest(at)?)));
         earlier.filter(|(_, saved)| catalog.is_used(saved.pinned_for, saved.pinned_for)).collect()
     }
 

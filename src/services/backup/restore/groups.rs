@@ -72,7 +72,7 @@ impl Restore<'_> {
             .share_states
             .iter()
             .flatten()
-            .filter_map(|(key, saved)| Some((&key.group, key.partition, saved.state.start_offset?)));
+            .filter_map(|(key, saved)| Some((&key.group, key.partition, saved.state.finished_end()?)));
         for (group, at, offset) in consumers.chain(shared).filter(|(_, at, _)| at.topic == source) {
             let start = plans.get(at.partition as usize).map_or(0, |plan| plan.offsets().start);
             if (0..start).contains(&offset) {

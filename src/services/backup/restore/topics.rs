@@ -207,6 +207,7 @@ impl Restore<'_> {
         if !is_tiered(&saved.configs) {
             self.job.warn(format!("topic {name} is empty, because it did not use tiered storage"));
         }
+        // Release 0.4.0 called such a backup complete.
         let is_older =
             saved.partitions.iter().any(|partition| partition.complete_until != Some(self.backup.time));
         if is_older && is_uploaded(&saved.configs) && self.backup.gaps.is_empty() {
