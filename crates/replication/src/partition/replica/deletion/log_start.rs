@@ -118,11 +118,12 @@ pub(in crate::partition) fn skip_restored(
     now: Now,
 ) -> Result<Offset, LogError> {
     let old_start = log.log_start_offset();
-    let committed = log.skip_restored(restored, now)?;
-    // A crash may have preceded the first checkpoint of the log start offset.
-    if log.log_start_offset() < restored.start && restored.start <= committed {
+    // A crash may have preceded the first checkpoint of the log start offset. If it has interrupted the skip, the log
+    // must count as empty again.
+    if old_start < restored.start && restored.start <= log.local_log_start_offset() {
         log.advance_log_start(restored.start)?;
     }
+    let committed = log.skip_restored(restored, now)?;
     if log.log_start_offset() > old_start {
         DeletionReason::BackupRestore.count();
     }

@@ -89,14 +89,17 @@ async fn clusters_that_take_the_store_in_turn_serve_only_their_own_records() {
 }
 
 #[test]
-fn a_restored_log_knows_its_start_without_a_checkpoint_or_a_claim() {
-    let (disk, offsets) = (Arc::new(FaultDisk::new(1)), 2..5);
-    let mut image = MetadataImage::clone(&led_by(1, 5, ""));
-    let origin = TopicOrigin { topic: TOPIC, source: Uuid::max(), backup_time: 0, offsets: vec![offsets] };
-    image.apply_all(&[Change::TopicOriginSet(origin)]).unwrap();
-    for _ in 0..2 {
+fn a_restored_log_knows_its_offsets_without_a_checkpoint_or_a_claim() {
+    let disk = Arc::new(FaultDisk::new(1));
+    // The first process gets only as far as the start of the restored records.
+    for end in [2, 5, 5] {
+        let (mut image, offsets) = (MetadataImage::clone(&led_by(1, 5, "")), 2..end);
+        let origin =
+            TopicOrigin { topic: TOPIC, source: Uuid::max(), backup_time: 0, offsets: vec![offsets] };
+        image.apply_all(&[Change::TopicOriginSet(origin)]).unwrap();
         let mut life = BrokerProcess::of(1, &disk, &["/data"], || {});
-        life.reconciler.reconcile(Arc::new(image.clone()), NOW);
-        assert_eq!(life.replica(TOPIC).published_offsets().log_start, 2);
+        life.reconciler.reconcile(Arc::new(image), NOW);
+        let found = life.replica(TOPIC).published_offsets();
+        assert_eq!((found.log_start, found.log_end), (2, end));
     }
 }
