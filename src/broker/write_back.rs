@@ -14,8 +14,9 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 /// The time without a round after which a disk is idle.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
-/// An idle disk receives only urgent rounds for this time.
-const START_DELAY: Duration = Duration::from_secs(4);
+/// An idle disk receives only urgent rounds for this time. With more, a load just below its bandwidth uses up the
+/// budget for bursts, and saturates it.
+const START_DELAY: Duration = Duration::from_secs(1);
 /// How often a busy disk is checked for a full window.
 const BUSY_INTERVAL: Duration = Duration::from_millis(20);
 /// The time for admitted writers to use their room, before it is given to others.
