@@ -159,3 +159,27 @@ fn a_later_epoch_within_the_log_of_the_last_leader_has_diverged() {
     let end = |offset| LogEnd { last_epoch: Some(LeaderEpoch(0)), offset };
     assert_eq!([4, 5, 6].map(|offset| replica.divergence_from(end(offset))), [None, None, Some(end(5))]);
 }
+
+#[test]
+fn a_truncation_for_an_earlier_leader_waits_for_the_running_one() {
+    let disk = Arc::new(FaultDisk::new(1));
+    let mut life = follower(&disk);
+    life.reconciler.reconcile(truth(2, 1, &[2]).image(1), NOW);
+    let replica = life.replica(TOPIC);
+    let begin = |epoch, to| {
+        let (table, replica) = (life.table.clone(), replica.clone());
+        let asked = FetchedAt { epoch: LeaderEpoch(epoch), offset: 5 };
+        std::thread::spawn(move || truncate_by_epoch(&table, &replica, asked, LeaderEpoch(0), to, NOW))
+    };
+    let checkpoints = life.table.checkpoints(replica.dir().id());
+    let slow_checkpoint = checkpoints.lock();
+    let running = begin(1, 3);
+    while replica.marked().recovery_point > 3 && !running.is_finished() {
+        std::thread::yield_now();
+    }
+    assert!(replica.truncating.try_lock().is_none(), "another truncation could raise the recovery point");
+    let outdated = begin(0, 4);
+    drop(slow_checkpoint);
+    assert_eq!(running.join().unwrap(), Ok(3));
+    assert!(outdated.join().unwrap().is_err());
+}
