@@ -1,5 +1,5 @@
-//! Saves the indexes and the producer state of the active segment as it grows, so that recovery after a crash need not
-//! read the segment from its start.
+//! Saves the indexes and the producer state of the active segment as it grows, so that recovery after a crash and a
+//! truncation need not read the segment from its start.
 //!
 //! ```text
 //!   entry:  CRC │ length │ fixed fields │ new offset, time and transaction index entries │ producer snapshot

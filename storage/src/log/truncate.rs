@@ -22,7 +22,8 @@ use crate::time::Now;
 
 use super::active::Active;
 use super::error::LogError;
-use super::recover::{Durability, rebuild, replay, resume, snapshots_in};
+use super::recover::{Durability, rebuild, replay, replay_onto, resume, snapshots_in};
+use super::resume_point::ResumePoint;
 use super::roll::new_segment;
 use super::truncated::{LogTail, TailPart};
 use super::writer::LogWriter;
@@ -175,6 +176,7 @@ impl LogWriter {
 
     /// Removes the segments from the nth on and starts an empty one at `offset`, the new log end offset.
     pub(super) fn start_segment_at(&mut self, offset: Offset, nth: usize, now: Now) -> Result<(), LogError> {
+        let point = self.resume_point_before(offset, nth);
         if_exists(self.shared.dir.remove_file(RESUME_POINTS))?;
         let marker = if nth == 0 { self.mark_local_start(offset)? } else { None };
         self.remove_segments_from(nth, now)?;
@@ -187,7 +189,7 @@ impl LogWriter {
         self.purged_end = self.purged_end.min(Some(offset));
         self.pending.invalidate_running();
         self.forget_epochs(|epochs| epochs.truncate_from_end(offset));
-        self.restore_producers_at(offset)?;
+        self.restore_producers_at(offset, point)?;
         self.shared.dir.sync()?;
         if let Some(marker) = marker {
             self.shared.dir.remove_file(&marker)?;
@@ -195,6 +197,15 @@ impl LogWriter {
         }
         self.pending.names_changed();
         Ok(())
+    }
+
+    /// The last resume point of the segment before the nth, which ends at `end`. Known damage needs a full replay.
+    fn resume_point_before(&self, end: Offset, nth: usize) -> Option<ResumePoint> {
+        let segment = self.segments.get(nth.checked_sub(1)?)?;
+        if self.lacks_producer_state || segment.needs_repair() {
+            return None;
+        }
+        ResumePoint::find(segment, &Expected::new(segment, segment.len(), end, self.epochs.clone()), end)
     }
 
     fn remove_segments_from(&mut self, nth: usize, now: Now) -> Result<(), LogError> {
@@ -208,12 +219,23 @@ impl LogWriter {
     }
 
     /// Restores the producer state at `offset`. Snapshots above it contain truncated batches and are removed.
-    pub(super) fn restore_producers_at(&mut self, offset: Offset) -> Result<(), LogError> {
+    pub(super) fn restore_producers_at(
+        &mut self,
+        offset: Offset,
+        point: Option<ResumePoint>,
+    ) -> Result<(), LogError> {
         let (late, snapshots): (Vec<Offset>, Vec<Offset>) =
             self.snapshots()?.into_iter().partition(|at| *at > offset);
         self.drop_snapshots(late)?;
         self.snapshot_at = snapshots.last().copied();
-        let replayed = replay(&self.shared.dir, &snapshots, &self.segments, offset, offset)?;
+        let (dir, segments) = (&self.shared.dir, &self.segments);
+        let replayed = match point.filter(|point| Some(point.end_offset()) > self.snapshot_at) {
+            Some(mut point) => {
+                point.producers.complete_from(&self.producers);
+                replay_onto(point.producers, dir, &snapshots, segments, offset)?
+            }
+            None => replay(dir, &snapshots, segments, offset, offset)?,
+        };
         (self.producers, self.lacks_producer_state) = (replayed.producers, !replayed.is_complete);
         if self.segments.iter().any(|segment| segment.needs_repair()) {
             self.shared.dir.report(DamageEvent::NeedsRepair);

@@ -42,7 +42,7 @@ use super::{LogConfig, LogEnv, Offset};
 pub use cut::ReplicaCheckpoint;
 pub use listing::stored_segments;
 pub(super) use listing::{Listing, MARKER_FILE};
-pub(super) use replay::{ReplayedProducers, can_replay, read_snapshot, replay, snapshots_in};
+pub(super) use replay::{ReplayedProducers, can_replay, read_snapshot, replay, replay_onto, snapshots_in};
 pub(super) use scan::{Durability, ScannedSegment, rebuild, resume};
 
 /// The state of the log according to the broker's checkpoints.
@@ -419,7 +419,7 @@ impl Load<'_> {
         self.remove_unused_resume_points()?;
         let (dir, segments, end) = (&self.dir, &self.segments, self.log_end_offset);
         let replayed = match self.resume_point.take() {
-            Some(point) => replay::replay_onto(point.producers, dir, &snapshots, segments, end)?,
+            Some(point) => replay_onto(point.producers, dir, &snapshots, segments, end)?,
             None => replay(dir, &snapshots, segments, newest, end)?,
         };
         self.close_segments()?;

@@ -3,7 +3,9 @@
 use std::fs;
 
 use storage::batch::Outcome::Abort;
-use storage::log::{LogCheckpoint, LogConfig, RESUME_POINTS};
+use storage::epochs::LeaderEpoch;
+use storage::log::{Append, LogCheckpoint, LogConfig, RESUME_POINTS};
+use storage::producers::AppendOrigin;
 use storage::time::Wall;
 
 use super::fixture::*;
@@ -54,6 +56,41 @@ fn batches_before_the_resume_point_are_verified_by_their_first_read() {
         let log = fixture.open(LogCheckpoint { recovery_point: 10, ..CRASHED });
         assert_eq!((log.log_end_offset(), log.view().needs_repair()), (12, false));
         assert!(log.reader().read(0, 12, 1000, true).is_err());
+    }
+}
+
+#[test]
+fn a_truncation_restores_the_producers_without_the_batches_before_the_resume_point() {
+    for end in 6..12 {
+        let (resumed, scanned) = (crashed_log(), crashed_log());
+        flip(&resumed.dir.join(LOG), 70);
+        fs::remove_file(scanned.dir.join(RESUME_POINTS)).unwrap();
+        let [resumed, scanned] = [resumed, scanned].map(|fixture| {
+            let mut log = fixture.open(LogCheckpoint { recovery_point: 12, ..CRASHED });
+            assert_eq!(log.truncate_to(end, at(0)).unwrap(), end);
+            assert!(!log.view().needs_repair(), "{end}");
+            log.producers().encode_snapshot()
+        });
+        assert_eq!(resumed, scanned, "{end}");
+    }
+}
+
+#[test]
+fn a_truncation_keeps_the_retries_and_unreplicated_markers_before_the_resume_point() {
+    let fixture = Fixture::new(LogConfig { resume_interval_bytes: 1, segment_bytes: 1 << 20, ..small() });
+    let mut log = fixture.open(CLEAN);
+    append(&mut log, from_producer(8, 0, true), 1);
+    end_txn(&mut log, 8, Abort);
+    for sequence in 0..5 {
+        append(&mut log, from_producer(7, sequence, false), 1);
+        sync(&mut log);
+    }
+    log.truncate_to(6, at(0)).unwrap();
+    assert_eq!(log.producers().first_unstable(), Some(0));
+    for sequence in 0..5 {
+        let mut retry = from_producer(7, sequence, false);
+        let result = log.append(&mut retry, AppendOrigin::Client, LeaderEpoch(2), at(0)).unwrap();
+        assert_eq!(matches!(result, Append::Duplicate(_)), sequence < 4, "{sequence}");
     }
 }
 
