@@ -1,11 +1,12 @@
 //! Tells a cluster's remote records from those of its copies, which continue the same offsets and leader epochs.
 
 use crate::error::TierError;
-use crate::head::PartitionHead;
+use crate::head::{PartitionHead, RemoteSegment};
 use crate::object::ObjectId;
 use crate::remote_log::RemoteLog;
 use common::types::{Offset, Uuid};
 use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use storage::epochs::EpochCache;
 use storage::log::LogView;
@@ -16,14 +17,16 @@ pub(crate) struct OwnerFork {
     owner: Option<Uuid>,
     /// From this offset on, the head has the records of later owners.
     end: Offset,
-    /// The objects that the takeover has detached. They continue the earlier owner's log.
-    pub objects: BTreeSet<ObjectId>,
+    /// The objects that the takeover or the earlier owner has detached. They continue that owner's log.
+    objects: BTreeSet<ObjectId>,
 }
 
 impl PartitionHead {
     /// The new owner is about to detach the records from `end` on.
     pub(crate) fn change_owner(&mut self, owner: Option<Uuid>, end: Offset) {
-        let objects = self.within(end..Offset::MAX).iter().map(|segment| segment.id).collect();
+        let unassigned = self.detached.iter().filter(|segment| self.first_fork_with(segment).is_none());
+        let objects =
+            self.within(end..Offset::MAX).iter().chain(unassigned).map(|segment| segment.id).collect();
         let previous = std::mem::replace(&mut self.extension.owner, owner);
         for fork in &mut self.extension.forks {
             fork.end = fork.end.min(end);
@@ -31,8 +34,30 @@ impl PartitionHead {
         self.extension.forks.push(OwnerFork { owner: previous, end, objects });
     }
 
+    fn first_fork_with(&self, segment: &RemoteSegment) -> Option<usize> {
+        self.extension.forks.iter().position(|fork| fork.objects.contains(&segment.id))
+    }
+
+    /// The segments that can continue the log of the cluster with these takeovers, each with the generation of its
+    /// owner, latest first. An ancestor may have written on after it was copied, so later generations take precedence.
+    pub(crate) fn attachable(&self, takeovers: &[Uuid]) -> Vec<(usize, RemoteSegment)> {
+        let own_forks =
+            self.extension.forks.iter().filter(|fork| fork.owner.is_none_or(|id| takeovers.contains(&id)));
+        let with_generation = |segment: &RemoteSegment| match self.first_fork_with(segment) {
+            None => Some((usize::MAX, *segment)),
+            Some(nth) => {
+                own_forks.clone().any(|fork| fork.objects.contains(&segment.id)).then_some((nth, *segment))
+            }
+        };
+        // Release 0.4.0 shortens a segment without listing the rest of its object as detached.
+        let mut found: Vec<_> =
+            self.detached.iter().chain(self.segments.last()).filter_map(with_generation).collect();
+        found.sort_by_key(|(generation, _)| Reverse(*generation));
+        found
+    }
+
     /// `None` unless another cluster has taken the head from the one with these takeovers.
-    pub(crate) fn fork_of(&self, takeovers: &[Uuid]) -> Option<&OwnerFork> {
+    fn fork_of(&self, takeovers: &[Uuid]) -> Option<&OwnerFork> {
         let identities = takeovers.iter().rev().copied().map(Some).chain([None]);
         identities
             .take_while(|own| *own != self.owner())

@@ -73,7 +73,7 @@ impl HeadWriter {
             && is_older(local_start - 1);
         while is_overwritten && next.end() < local_start {
             on_lost(log.skip_lost(&mut next, local, reader.clone()).await?).await;
-            log.reattach(&mut next, local, None).await?;
+            log.reattach(&mut next, local).await?;
         }
         HeadWriter::replace(log, &head, version, next, local).await
     }
@@ -125,8 +125,7 @@ impl HeadWriter {
         next.leader_epoch = epoch;
         next.detach_from(matching_end, local.local_log_start_offset());
         next.follow(local.log_start_offset, &local.epochs);
-        let fork = head.fork_of(&log.store.takeovers());
-        log.reattach(&mut next, local, fork).await?;
+        log.reattach(&mut next, local).await?;
         Ok(next)
     }
 

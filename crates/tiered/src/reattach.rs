@@ -4,7 +4,6 @@
 //! Its epoch history tells which of the detached records are its own.
 
 use crate::error::TierError;
-use crate::fork::OwnerFork;
 use crate::head::{PartitionHead, RemoteSegment};
 use crate::remote_log::RemoteLog;
 use crate::upload::{NewObject, ObjectEnd};
@@ -16,16 +15,10 @@ use storage::batch::RawBatch;
 use storage::log::{LogReader, LogView};
 
 impl RemoteLog {
-    /// Extends `head` towards the local log, until no object has the next record. If another cluster has had the
-    /// head, epochs prove nothing, and only the objects of `fork` count.
-    pub(crate) async fn reattach(
-        &self,
-        head: &mut PartitionHead,
-        local: &LogView,
-        fork: Option<&OwnerFork>,
-    ) -> Result<(), TierError> {
+    /// Extends `head` towards the local log, until no object has the next record.
+    pub(crate) async fn reattach(&self, head: &mut PartitionHead, local: &LogView) -> Result<(), TierError> {
         while head.end() < local.local_log_start_offset()
-            && let Some(segment) = self.find_own(head, head.end(), local, fork).await?
+            && let Some(segment) = self.find_own(head, head.end(), local).await?
         {
             head.attach(segment);
         }
@@ -42,7 +35,7 @@ impl RemoteLog {
     ) -> Result<Range<Offset>, TierError> {
         let (start, mut end) = (head.end(), local.local_log_start_offset());
         for offset in head.detached.iter().map(|segment| segment.id.start).collect::<Vec<_>>() {
-            if start < offset && offset < end && self.find_own(head, offset, local, None).await?.is_some() {
+            if start < offset && offset < end && self.find_own(head, offset, local).await?.is_some() {
                 end = offset;
             }
         }
@@ -61,25 +54,24 @@ impl RemoteLog {
         head: &PartitionHead,
         offset: Offset,
         local: &LogView,
-        fork: Option<&OwnerFork>,
     ) -> Result<Option<RemoteSegment>, TierError> {
-        let mut outcome = Ok(None);
-        // Release 0.4.0 shortens a segment without listing the rest of its object as detached.
-        for segment in head.detached.iter().chain(head.segments.last()) {
-            let is_foreign = fork.is_some_and(|fork| !fork.objects.contains(&segment.id));
-            if is_foreign || !(segment.id.start..=segment.end).contains(&offset) {
+        let (all, mut lost_generation) = (head.attachable(&self.store.takeovers()), None);
+        for &(generation, segment) in &all {
+            if Some(generation) < lost_generation || !(segment.id.start..=segment.end).contains(&offset) {
                 continue;
             }
-            match self.own_end(*segment, offset, local).await {
-                Ok(end) if end > offset => return Ok(Some(RemoteSegment { end, ..*segment })),
-                // The object may yet be restored, so this is no proof of a loss.
-                Err(error) if error.is_lost_object() => {
-                    outcome = Err(TierError::Gap(head.end()..local.local_log_start_offset()));
+            match self.own_end(segment, offset, local).await {
+                Ok(end) if end > offset => {
+                    let later = all.iter().take_while(|(other, _)| *other > generation);
+                    let starts = later.map(|(_, other)| other.id.start).filter(|start| *start > offset);
+                    return Ok(Some(RemoteSegment { end: starts.fold(end, Offset::min), ..segment }));
                 }
+                // The object may yet be restored, so this is no proof of a loss.
+                Err(error) if error.is_lost_object() => lost_generation = Some(generation),
                 other => _ = other?,
             }
         }
-        outcome
+        lost_generation.map_or(Ok(None), |_| Err(TierError::Gap(head.end()..local.local_log_start_offset())))
     }
 
     /// The offset, between `from` and the local log, up to which the object has the leader's records. They are a prefix

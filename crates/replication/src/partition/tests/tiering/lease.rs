@@ -88,6 +88,23 @@ async fn clusters_that_take_the_store_in_turn_serve_only_their_own_records() {
     assert_eq!(copy.consume().await.unwrap(), "abxy");
 }
 
+#[tokio::test(start_paused = true)]
+async fn unclean_elections_after_a_takeover_bring_back_no_records_of_the_original() {
+    let (bucket, mut copy, mut lagging) = pair().await;
+    let mut original = Node::start(1, &bucket).await;
+    original.produce("abcd");
+    assert_eq!(original.tier().await, Ok(4));
+    copy.produce("ab");
+    lagging.catch_up(&copy).await;
+    copy.produce("xy");
+    take_over(&mut copy, &[1]).await;
+
+    lagging.learn(2, 1, "");
+    take_over(&mut lagging, &[1]).await;
+    copy.learn(1, 2, "");
+    assert_eq!((copy.tier().await, copy.consume().await), (Ok(4), Ok("abxy".into())));
+}
+
 #[test]
 fn a_restored_log_knows_its_offsets_without_a_checkpoint_or_a_claim() {
     let disk = Arc::new(FaultDisk::new(1));
