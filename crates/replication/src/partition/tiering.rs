@@ -364,6 +364,10 @@ impl TieringTask {
             if is_claimed {
                 self.skip(&head, position, offset).await?;
             } else if let Some(cut) = self.usable_without_claim(&head, position, offset) {
+                for segment in cut.within(local_start..local.log_end_offset) {
+                    let last = segment.end.min(local.log_end_offset) - 1;
+                    log.verify(segment, self.replica.reader().clone(), last).await?;
+                }
                 self.skip(&cut, position, offset).await?;
             } else {
                 outcome = Err(TierError::Unclaimed);

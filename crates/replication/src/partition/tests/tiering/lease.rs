@@ -11,7 +11,9 @@ async fn forbid_writes(node: &Node) {
 #[tokio::test(start_paused = true)]
 async fn a_follower_catches_up_although_no_leader_can_claim_the_head() {
     let (_, mut leader, mut follower) = pair().await;
-    leader.produce("abcd");
+    leader.produce("a");
+    follower.catch_up(&leader).await;
+    leader.produce("bcd");
     assert_eq!(leader.tier().await, Ok(4));
     for node in [&mut leader, &mut follower] {
         forbid_writes(node).await;
@@ -56,6 +58,22 @@ async fn a_follower_of_a_copy_keeps_the_records_that_the_original_has_deleted() 
         (follower.task.step().await, follower.replica.local_log_start()),
         (Err(TierError::Unclaimed), 0)
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_of_a_copy_keeps_the_records_that_differ_in_the_store() {
+    let (bucket, copy, mut follower) = pair().await;
+    copy.produce("xy");
+    follower.catch_up(&copy).await;
+    let mut original = Node::start(1, &bucket).await;
+    original.produce("abcd");
+    original.tier().await.unwrap();
+    forbid_writes(&follower).await;
+    follower.replica.remote_log().unwrap().failure.record(&Err(TierError::Unclaimed));
+    sleep(HOUR).await;
+    follower.replica.skip_remote_records(FetchedAt { epoch: LeaderEpoch(0), offset: 2 }, 4);
+    assert!(matches!(follower.task.step().await, Err(TierError::Diverged(_))));
+    assert_eq!(follower.replica.local_log_start(), 0);
 }
 
 async fn take_over(node: &mut Node, ids: &[u128]) {
