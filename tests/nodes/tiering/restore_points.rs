@@ -52,7 +52,7 @@ impl Site {
 
     /// Returns the records of the topic in the chosen backup.
     fn restore(&self, topic: &str, choice: &str) -> String {
-        self.user.drave(&format!("backup restore --topic {topic} --as copy {choice} --yes")).ok();
+        self.user.drave(format!("backup restore --topic {topic} --as copy --yes {choice}").trim_end()).ok();
         let records = self.user.drave("consume copy --from start --exit").ok();
         self.user.drave("topic delete copy --now --yes").ok();
         records
