@@ -64,6 +64,7 @@ const REMOTE: &[(&str, i32)] = &[
     ("drave backup delete 1 --yes", 1),
     ("drave backup erase --topic t --yes", 1),
     ("drave backup restore --yes", 1),
+    ("drave backup take-over --yes", 1),
     ("drave balancer status", 0),
     ("drave balancer plan", 0),
     ("drave balancer moves", 0),
