@@ -11,7 +11,6 @@
 //! While records are all that there is to handle, the leader sends them as a `stream`.
 
 mod disk_turns;
-mod disk_work;
 mod durability;
 mod log_update;
 mod stream;
@@ -26,7 +25,7 @@ use crate::partition::changes::{ChangeNotifier, Interest, Subscription};
 use crate::partition::replica::{FetchPosition, FetchedAt, Replica};
 use common::seam;
 use common::types::{BrokerId, ErrorCode, FetchOrder, LeaderEpoch, PartitionTurn, TopicPartition};
-use disk_work::DiskWork;
+use log_update::truncations::RunningTruncation;
 use peer::FetchProgress;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -90,8 +89,8 @@ pub(super) struct Fetcher<L: LeaderConnections> {
     start_interval: Duration,
     /// When the leader was last told that partitions wait for the disk.
     disk_reported_at: Option<Instant>,
-    /// It outlasts a change of the leader epoch.
-    disk_work: BTreeMap<TopicPartition, DiskWork>,
+    /// They outlast a change of the leader epoch.
+    truncations: BTreeMap<TopicPartition, RunningTruncation>,
 }
 
 struct FollowedPartition {
@@ -141,7 +140,7 @@ impl<L: LeaderConnections> Fetcher<L> {
             next_stream: None,
             start_interval: Duration::ZERO,
             disk_reported_at: None,
-            disk_work: BTreeMap::new(),
+            truncations: BTreeMap::new(),
         }
     }
 
@@ -253,12 +252,12 @@ impl<L: LeaderConnections> Fetcher<L> {
 
     /// Updates the fetch positions of all partitions that may have changed.
     async fn update_session(&mut self) {
-        self.finish_disk_work();
+        self.finish_truncations();
         let known = std::mem::take(&mut self.to_check);
         let dirty = self.notifier.take_dirty();
         let dirty = dirty.iter().filter_map(|number| self.numbers.get(number));
         let mut to_check: Vec<_> = dirty.filter(|id| !known.contains(id)).chain(&known).copied().collect();
-        for id in to_check.extract_if(.., |id| self.disk_work.contains_key(id)) {
+        for id in to_check.extract_if(.., |id| self.truncations.contains_key(id)) {
             self.to_check.insert(id);
             self.session.remove(id);
         }
@@ -267,7 +266,7 @@ impl<L: LeaderConnections> Fetcher<L> {
         let (throttles, now) = (self.context.table.throttles(), self.context.clock.mono());
         let [manual, automatic] = [&throttles.follower, &throttles.balancer]
             .map(|throttle| throttle.wait(now, self.context.settings.fetch_backoff_max));
-        let mut waits_for_disk = !self.disk_work.is_empty();
+        let mut waits_for_disk = !self.truncations.is_empty();
         for id in to_check {
             let Some(followed) = self.partitions.get_mut(&id) else { continue };
             let delay = if followed.replica.is_balancer_copy() { automatic } else { manual };

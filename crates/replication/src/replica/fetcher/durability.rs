@@ -9,13 +9,11 @@ use common::types::TopicPartition;
 use futures_util::FutureExt;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::timeout;
 
 /// An fsync takes seconds on a busy disk, and a follower that waits for it would leave the ISR. After this time,
 /// replication continues, and a later request reports the log start offsets.
 const MAX_CHECKPOINT_WAIT: Duration = Duration::from_millis(50);
-/// The same for the records of a topic with `flush.messages=1`. Continuing without them ends a stream.
-const MAX_SYNC_WAIT: Duration = Duration::from_millis(500);
 
 impl<L: LeaderConnections> Fetcher<L> {
     /// The positions of the partitions show what has failed or is still in progress.
@@ -27,7 +25,7 @@ impl<L: LeaderConnections> Fetcher<L> {
             let Ok(position) = followed.replica.position(followed.epoch) else { continue };
             if !position.may_acknowledge {
                 let replica = followed.replica.clone();
-                syncs.push((replica.id(), seam::blocking(move || replica.sync())));
+                syncs.push(seam::blocking(move || _ = replica.sync()));
             }
             if !position.is_log_start_checkpointed {
                 log_starts.push(followed.replica.clone());
@@ -36,11 +34,8 @@ impl<L: LeaderConnections> Fetcher<L> {
         if !log_starts.is_empty() {
             self.checkpoint_log_starts(log_starts).await;
         }
-        let deadline = Instant::now() + MAX_SYNC_WAIT;
-        for (id, mut sync) in syncs {
-            if timeout_at(deadline, &mut sync).await.is_err() {
-                self.disk_work.insert(id, sync);
-            }
+        for sync in syncs {
+            let _ = sync.await;
         }
     }
 

@@ -87,37 +87,6 @@ impl LeaderConnection for FirstPartitionLeader {
     }
 }
 
-/// Adds a second partition, which shares the fetcher of the first.
-fn with_neighbour(truth: &DecidedPartition, index: usize) -> Arc<MetadataImage> {
-    let mut image = (*truth.image(index)).clone();
-    let first = image.topics.by_id(TOPIC).unwrap().partition(0).unwrap();
-    let partition = PartitionImage { index: 1, ..PartitionImage::clone(first) };
-    image.apply_all(&[Change::PartitionChanged(PartitionChanged { topic: TOPIC, partition })]).unwrap();
-    Arc::new(image)
-}
-
-#[tokio::test]
-async fn a_slow_fsync_delays_only_the_acknowledgement_of_its_partition() {
-    let truth = DecidedPartition { flush: true, ..truth(1, 0, &[1, 2]) };
-    let life = broker(1, std::slice::from_ref(&truth));
-    let leader = FirstPartitionLeader(lead(&life).0, Arc::default());
-    leader.0.replica.append_as_coordinator(batch("a"), None, LeaderEpoch(0), NOW).unwrap();
-    let disk = Arc::new(FaultDisk::new(2));
-    let mut follower = BrokerProcess::of(2, &disk, &["/data"], || {});
-    follower.reconciler.reconcile(with_neighbour(&truth, 0), NOW);
-    let fetched_at = FetchedAt { epoch: LeaderEpoch(0), offset: 0 };
-    let (mut stored, offsets) = (batch("a"), LeaderOffsets { high_watermark: 0, log_start: 0 });
-    stored.assign(0, LeaderEpoch(0));
-    follower.replica(TOPIC).append_fetched(fetched_at, &stored.to_bytes(), offsets, NOW).unwrap();
-    let hang = disk.hang("/data/orders-0");
-    let _fetchers = follow_by(leader.clone(), Arc::default(), leader.0.clock, 2, &mut follower);
-    until(|| leader.1.load(Ordering::Relaxed)).await;
-    let committed = || leader.0.replica.published_offsets().high_watermark;
-    assert_eq!(committed(), 0);
-    drop(hang);
-    until(|| committed() == 1).await;
-}
-
 #[tokio::test]
 async fn a_slow_truncation_does_not_stop_the_fetches_of_other_partitions() {
     let disk = Arc::new(FaultDisk::new(2));
@@ -127,7 +96,11 @@ async fn a_slow_truncation_does_not_stop_the_fetches_of_other_partitions() {
     let life = broker(1, &[truth(1, 1, &[1, 3])]);
     let leader = FirstPartitionLeader(lead(&life).0, Arc::default());
     leader.0.replica.append_as_coordinator(batch("a"), None, LeaderEpoch(1), NOW).unwrap();
-    follower.reconciler.reconcile(with_neighbour(&truth(1, 1, &[1, 3]), 1), NOW);
+    let mut image = (*truth(1, 1, &[1, 3]).image(1)).clone();
+    let first = image.topics.by_id(TOPIC).unwrap().partition(0).unwrap();
+    let partition = PartitionImage { index: 1, ..PartitionImage::clone(first) };
+    image.apply_all(&[Change::PartitionChanged(PartitionChanged { topic: TOPIC, partition })]).unwrap();
+    follower.reconciler.reconcile(Arc::new(image), NOW);
     let hang = disk.hang("/data/orders-0");
     let _fetchers = follow_by(leader.clone(), Arc::default(), leader.0.clock, 2, &mut follower);
     until(|| leader.1.load(Ordering::Relaxed)).await;
