@@ -1,14 +1,14 @@
 //! A mirror beside MirrorMaker 2 and Kafka's consumer. The source is one node of Kafka, the destination one of Drave.
 
 use super::tiered::until;
-use super::{Bound, DRAVE, Goal, Run, Scale, Work, absolute, repair};
+use super::{Bound, Goal, Run, Scale, Work, absolute, repair};
 use crate::load::closed::{self, Produce};
 use crate::load::open::{self, Rate};
 use crate::load::wire::accepted;
 use crate::load::{batch, consume, topics};
 use crate::measure;
 use crate::record::Found;
-use crate::system::{Kind, Process, Programs, System, said_by};
+use crate::system::{Build, Kind, Process, Programs, System, said_by};
 use anyhow::{Context, Result};
 use std::io::{self, BufReader, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -18,7 +18,9 @@ use std::time::{Duration, Instant};
 
 pub const ROW: u8 = 25;
 
-pub const WORKS: &[Work] = &[Work {
+pub const WORKS: &[Work] = &[COMPARED, STEADY];
+
+const COMPARED: Work = Work {
     id: "mirror",
     row: ROW,
     title: "mirror 8 partitions with records of 1 KiB; the lag is that of one partition at 20,000 records/s",
@@ -40,7 +42,17 @@ pub const WORKS: &[Work] = &[Work {
         Goal { figure: "delayed ÷ consumer", bound: Bound::AtLeast(0.7), of: None },
     ],
     run: Run::Alone(measure),
-}];
+};
+
+/// The mirror's own figures take a fraction of the time, and suffice to compare builds.
+const STEADY: Work = Work {
+    id: "mirror-steady",
+    row: ROW,
+    title: "mirror the same records, without MirrorMaker and without a backlog",
+    columns: &["CPU s/GB", "lag p99 ms"],
+    goals: &[],
+    run: Run::Alone(measure_steady),
+};
 
 const PARTITIONS: usize = 8;
 /// Records of 1 KiB in each batch.
@@ -50,32 +62,46 @@ const DELAYED_LISTENER: &str = "127.0.0.1:29740";
 
 struct Bench<'a> {
     programs: &'a Programs,
+    /// The destination's build.
+    build: &'a Build,
     scale: &'a Scale,
     source: System,
 }
 
+/// Releases before 0.4.0 have no mirrors, and get no figures.
+fn with_mirrors(kind: &Kind) -> Result<Option<&Build>> {
+    let Kind::Drave(build) = kind else { return Ok(None) };
+    let help = said_by(Command::new(&build.program).arg("--help"), Stdio::null())?;
+    Ok(help.lines().any(|line| line.trim_start().starts_with("mirror ")).then_some(build))
+}
+
+fn measure_steady(programs: &Programs, kind: &Kind, scale: &Scale) -> Result<Found> {
+    let Some(build) = with_mirrors(kind)? else { return Ok(Found::default()) };
+    let bench = Bench { programs, build, scale, source: repair::start(programs, &Kind::Kafka, 1, &[])? };
+    let (cpu, lag) = bench.follow_with_mirror()?;
+    Ok(Found::default().with("CPU s/GB", cpu).with("lag p99 ms", lag))
+}
+
 fn measure(programs: &Programs, kind: &Kind, scale: &Scale) -> Result<Found> {
-    if kind.name() != DRAVE {
-        return Ok(Found::default());
-    }
+    let Some(build) = with_mirrors(kind)? else { return Ok(Found::default()) };
     let (proxy, plain) = (start_proxy()?, "PLAINTEXT://127.0.0.1:29700");
     let listeners = [
         ("listeners", &*format!("{plain},CONTROLLER://127.0.0.1:29801,DELAYED://{DELAYED_LISTENER}")),
         ("advertised.listeners", &format!("{plain},DELAYED://{proxy}")),
         ("listener.security.protocol.map", "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,DELAYED:PLAINTEXT"),
     ];
-    let bench = Bench { programs, scale, source: repair::start(programs, &Kind::Kafka, 1, &listeners)? };
+    let bench =
+        Bench { programs, build, scale, source: repair::start(programs, &Kind::Kafka, 1, &listeners)? };
     let backlog = bench.create("old", PARTITIONS)?;
     let records = bench.fill(&backlog, scale.bytes)?;
     rustix::fs::sync();
     bench.consume(bench.source.address(), records)?;
     let (rate, ratio) = bench.catch_up(bench.source.address(), &backlog, records)?;
     let (delayed, delayed_ratio) = bench.catch_up(&proxy, &backlog, records)?;
-    let (cpu, lag) =
-        bench.follow("own", |to| bench.create_mirror(to, bench.source.address(), "own.*").map(|()| None))?;
+    let (cpu, lag) = bench.follow_with_mirror()?;
     let (maker_cpu, maker_lag) = bench.follow("maker", |to| bench.start_mirror_maker(to).map(Some))?;
     let figures = [cpu, maker_cpu, cpu / maker_cpu, lag, maker_lag, rate, ratio, delayed, delayed_ratio];
-    Ok(WORKS[0]
+    Ok(COMPARED
         .columns
         .iter()
         .zip(figures)
@@ -84,7 +110,7 @@ fn measure(programs: &Programs, kind: &Kind, scale: &Scale) -> Result<Found> {
 
 impl Bench<'_> {
     fn destination(&self) -> Result<System> {
-        repair::start(self.programs, &Kind::Drave(self.programs.drave.clone()), 1, &[])
+        repair::start(self.programs, &Kind::Drave(self.build.clone()), 1, &[])
     }
 
     /// Topics with one partition each.
@@ -116,7 +142,7 @@ impl Bench<'_> {
     }
 
     fn command(&self, at: &System, words: &str) -> Result<()> {
-        let mut command = Command::new(&self.programs.drave.program);
+        let mut command = Command::new(&self.build.program);
         said_by(command.args(words.split(' ')).args(["--bootstrap", at.address()]), Stdio::null()).map(drop)
     }
 
@@ -158,6 +184,10 @@ impl Bench<'_> {
         self.await_copy(&to, names)?;
         let rate = (records as i64 - early) as f64 / begun.elapsed().as_secs_f64();
         Ok((rate * 1024.0 / 1e6, rate / plain))
+    }
+
+    fn follow_with_mirror(&self) -> Result<(f64, f64)> {
+        self.follow("own", |to| self.create_mirror(to, self.source.address(), "own.*").map(|()| None))
     }
 
     /// Returns the CPU seconds per GB of the destination and the started process after a warm-up, and the lag.
