@@ -62,7 +62,7 @@ impl Connector {
 
     pub async fn open(&self, id: i32, address: &HostPort) -> io::Result<OpenLink> {
         let Dialed { stream, expires } = match self {
-            Connector::Network(dialer) => dialer.dial(address).await?,
+            Connector::Network(dialer) => dialer.dial_any_broker(address).await?,
             Connector::Process(host) if host.id() == id => {
                 return Ok(OpenLink { link: Link::Process(host.clone()), expires: None });
             }

@@ -43,6 +43,14 @@ pub struct Dialers {
     pub to_controllers: Dialer,
 }
 
+/// The other end of a connection.
+#[derive(Clone, Copy)]
+enum RemoteKind {
+    /// The versions of a login are known, which saves a round trip.
+    Node,
+    AnyBroker,
+}
+
 /// An open connection.
 #[derive(Debug)]
 pub struct Dialed {
@@ -108,6 +116,15 @@ impl Dialer {
 
     /// Connects to the node at `address`, and logs in.
     pub async fn dial(&self, address: &HostPort) -> io::Result<Dialed> {
+        self.open(address, RemoteKind::Node).await
+    }
+
+    /// Connects to a broker that need not be Drave, and logs in with versions that it supports.
+    pub async fn dial_any_broker(&self, address: &HostPort) -> io::Result<Dialed> {
+        self.open(address, RemoteKind::AnyBroker).await
+    }
+
+    async fn open(&self, address: &HostPort, remote: RemoteKind) -> io::Result<Dialed> {
         let socket = connect(address).await?;
         let security = self.security.load_full();
         let Some(ClientSecurity { tls, login }) = security.as_deref() else {
@@ -119,7 +136,7 @@ impl Dialer {
         };
         let lifetime = match login {
             None => None,
-            Some(exchange) => log_in(&mut stream, exchange).await?,
+            Some(exchange) => log_in(&mut stream, exchange, remote).await?,
         };
         let expires = lifetime.map(|lifetime| Instant::now() + lifetime.mul_f64(USED_LIFETIME));
         Ok(Dialed { stream, expires })
@@ -146,15 +163,26 @@ pub async fn connect(address: &HostPort) -> io::Result<TcpStream> {
 }
 
 /// Returns the lifetime of the login, if it is limited.
-async fn log_in(stream: &mut Stream, exchange: &ClientExchange) -> io::Result<Option<Duration>> {
+async fn log_in(
+    stream: &mut Stream,
+    exchange: &ClientExchange,
+    remote: RemoteKind,
+) -> io::Result<Option<Duration>> {
+    let version = match remote {
+        RemoteKind::Node => sasl_login::AUTHENTICATE_VERSION,
+        RemoteKind::AnyBroker => {
+            let answer = call(stream, &sasl_login::versions()).await?;
+            sasl_login::read_versions(answer).map_err(io::Error::other)?
+        }
+    };
     let mut login = exchange.begin();
     let answer = call(stream, &sasl_login::handshake(exchange.mechanism().name())).await?;
     sasl_login::read_handshake(answer).map_err(io::Error::other)?;
     let mut received = LoginAnswer::default();
     let mut lifetime = None;
     while let Some(token) = login.next(&received.token).map_err(io::Error::other)? {
-        let answer = call(stream, &sasl_login::authenticate(token)).await?;
-        received = sasl_login::read_authenticate(answer).map_err(io::Error::other)?;
+        let answer = call(stream, &sasl_login::authenticate(token, version)).await?;
+        received = sasl_login::read_authenticate(answer, version).map_err(io::Error::other)?;
         lifetime = received.lifetime;
     }
     Ok(lifetime)
