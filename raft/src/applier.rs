@@ -9,8 +9,10 @@ use openraft::EntryPayload;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot};
 use parking_lot::Mutex;
 use storage::disk::{DiskErrorKind, classify_error};
+use tokio::sync::watch;
 
 use crate::codec::malformed;
+use crate::eraser::DroppedSecrets;
 use crate::machine::{FrozenState, LogPosition, StateMachine};
 use crate::settings::DiskExecutor;
 use crate::snapshot::{Data, Snapshots, Stored};
@@ -26,12 +28,23 @@ pub(crate) struct Applier {
     membership: StoredMembership,
     snapshots: Arc<Snapshots>,
     executor: DiskExecutor,
+    dropped: watch::Sender<DroppedSecrets>,
 }
 
 impl Applier {
     pub fn new(machine: Box<dyn StateMachine>, snapshots: Arc<Snapshots>, executor: DiskExecutor) -> Applier {
-        let membership = StoredMembership::default();
-        Applier { machine: Mutex::new(machine), applied: None, membership, snapshots, executor }
+        let (membership, dropped) = Default::default();
+        Applier { machine: Mutex::new(machine), applied: None, membership, snapshots, executor, dropped }
+    }
+
+    pub fn dropped_secrets(&self) -> watch::Receiver<DroppedSecrets> {
+        self.dropped.subscribe()
+    }
+
+    fn note_dropped_secret(&mut self, index: u64) {
+        if self.machine.get_mut().has_dropped_secret() {
+            self.dropped.send_modify(|dropped| dropped.dropped_at = Some(index));
+        }
     }
 
     fn apply_one(&mut self, entry: Entry) -> io::Result<Bytes> {
@@ -44,7 +57,9 @@ impl Applier {
             }
             EntryPayload::Normal(command) => {
                 let machine = self.machine.get_mut();
-                catch_panic(|| machine.apply(at(log_id), &command.0))?
+                let answer = catch_panic(|| machine.apply(at(log_id), &command.0))?;
+                self.note_dropped_secret(log_id.index);
+                answer
             }
         };
         self.applied = Some(log_id);
@@ -112,6 +127,10 @@ impl RaftStateMachine<Types> for Applier {
         let machine = self.machine.get_mut();
         let restored = catch_panic(|| machine.restore(position, &bytes))?;
         restored.map_err(|e| malformed(format!("the snapshot up to {position:?} cannot be read: {e}")))?;
+        self.note_dropped_secret(position.index);
+        if let Some(filter) = self.machine.get_mut().dropped_secrets() {
+            self.dropped.send_modify(|dropped| dropped.restored = Some((position.index, filter)));
+        }
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         Ok(())

@@ -22,6 +22,7 @@ mod candidates;
 mod codec;
 mod damage;
 mod elections;
+mod eraser;
 mod gaps;
 #[cfg(test)]
 mod golden;
@@ -48,7 +49,7 @@ mod voters;
 
 pub use gaps::MessageGaps;
 pub use heartbeats::LeaderHeartbeats;
-pub use machine::{FrozenState, LogPosition, RestoreError, StateMachine};
+pub use machine::{CommandFilter, FrozenState, LogPosition, RestoreError, StateMachine};
 pub use quorum::{Committed, InitializeError, MAX_COMMAND, ProposeError, Quorum, StartError};
 pub use settings::{DiskExecutor, DiskPace, QuorumSettings};
 pub use status::{QuorumState, QuorumStatus};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt};
 use openraft::errors::{self, ClientWriteError, Fatal, ForwardReason, RaftError};
-use openraft::{Config, LinearizerOption, ReadPolicy, SnapshotPolicy};
+use openraft::{Config, LinearizerOption, ReadPolicy};
 use storage::disk::Disk;
 use storage::log::Finding;
 use tokio::sync::watch;
@@ -17,6 +17,7 @@ use tokio::time::{sleep, timeout};
 use crate::applier::{Applier, at};
 use crate::candidates::Candidates;
 use crate::elections::{ForcedElections, elect_after_start};
+use crate::eraser::SecretEraser;
 use crate::heartbeats::LeaderHeartbeats;
 use crate::machine::{LogPosition, StateMachine};
 use crate::network::{Addresses, PeerNetwork};
@@ -24,7 +25,7 @@ use crate::receiver::{Incoming, handle, leads};
 use crate::round_trips::RoundTrips;
 use crate::runtime::spawn;
 use crate::scrubber::WalScrubber;
-use crate::settings::QuorumSettings;
+use crate::settings::{QuorumSettings, openraft_config};
 use crate::snapshot::Snapshots;
 use crate::status::{QuorumState, QuorumStatus};
 use crate::store::Store;
@@ -47,6 +48,7 @@ pub struct Quorum {
     pub(crate) raft: openraft::Raft<Types, Applier>,
     store: Store,
     scrubber: Arc<WalScrubber>,
+    eraser: Arc<SecretEraser>,
     incoming: Arc<Incoming>,
     network: PeerNetwork,
     pub(crate) addresses: Addresses,
@@ -133,11 +135,12 @@ impl Quorum {
         machine: Box<dyn StateMachine>,
         transport: Arc<dyn Transport>,
     ) -> Result<Quorum, StartError> {
-        let config = config(&settings).validate().map_err(|e| StartError::Settings(e.to_string()))?;
+        let config =
+            openraft_config(&settings).validate().map_err(|e| StartError::Settings(e.to_string()))?;
         let (store, snapshots) = open(disk, &settings).await?;
         let config = Arc::new(Config { enable_elect: !store.is_repairing(), ..config });
         let applier = Applier::new(machine, snapshots.clone(), settings.executor.clone());
-        let addresses = Addresses::default();
+        let (dropped, addresses) = (applier.dropped_secrets(), Addresses::default());
         let candidates = Candidates::default();
         let incoming = Arc::new(Incoming::new(candidates.clone(), store.clone(), settings.clone()));
         let network = PeerNetwork {
@@ -173,6 +176,8 @@ impl Quorum {
         let executor = settings.executor.clone();
         let scrubber = Arc::new(WalScrubber::new(raft.clone(), store.clone(), snapshots, executor));
         spawn(scrubber.clone().run(network.failed_read.clone(), status.clone()));
+        let eraser = Arc::new(SecretEraser::new(raft.clone(), store.clone(), settings.executor.clone()));
+        spawn(eraser.clone().run(dropped, status.clone()));
         let caught_up = CaughtUp::default();
         let supervisor = Supervisor::new(
             raft.clone(),
@@ -185,7 +190,7 @@ impl Quorum {
         );
         spawn(supervisor.run());
         let change = Arc::default();
-        Ok(Quorum { raft, store, incoming, scrubber, network, addresses, caught_up, change, status })
+        Ok(Quorum { raft, store, incoming, scrubber, eraser, network, addresses, caught_up, change, status })
     }
 
     /// Nothing was ever written to this member's log.
@@ -207,6 +212,11 @@ impl Quorum {
     /// Why the last check of the files, or its repair, failed.
     pub fn file_failure(&self) -> Option<String> {
         self.scrubber.failure.lock().clone()
+    }
+
+    /// Why the files still contain a secret that the state machine has dropped.
+    pub fn erasure_failure(&self) -> Option<String> {
+        self.eraser.failure.lock().clone()
     }
 
     /// Makes these members (id and address) the voters of a new quorum. Call it on one of them, and only if all of them
@@ -423,31 +433,5 @@ pub(crate) fn propose_error(e: RaftError<Types, ClientWriteError<Types>>) -> Pro
         // The entry was truncated here, but a later leader may have it.
         RaftError::APIError(_) => ProposeError::Unknown,
         RaftError::Fatal(Fatal::StorageError(_) | Fatal::Panicked | Fatal::Stopped) => ProposeError::Stopped,
-    }
-}
-
-fn config(settings: &QuorumSettings) -> Config {
-    let millis = |time: Duration| time.as_millis() as u64;
-    Config {
-        cluster_name: "drave".into(),
-        heartbeat_interval: millis(settings.heartbeat),
-        election_timeout_min: millis(settings.election_min),
-        election_timeout_max: millis(settings.election_max),
-        enable_pre_vote: Some(true),
-        // A leader that restarts may have lost entries that it had sent but not synced. In the same term it would write
-        // others at their positions. In a new term it cannot.
-        enable_leader_restore: Some(false),
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(settings.snapshot_entries),
-        max_in_snapshot_log_to_keep: settings.keep_entries,
-        // A follower gets log entries as long as the leader has them, and a snapshot after that.
-        replication_lag_threshold: settings.keep_entries.saturating_add(settings.snapshot_entries),
-        install_snapshot_timeout: 60_000,
-        // The disk of a member may be restored from a backup. Its log is then shorter than what it has acknowledged,
-        // and the leader has to send the rest again. `Candidates` prevents the loss of committed entries if that member
-        // votes before it has caught up. One case is not covered: there is no leader, and the members with the newest
-        // entries do not respond within three seconds of its start. Then the others may elect a leader that lacks those
-        // entries.
-        allow_log_reversion: Some(true),
-        ..Config::default()
     }
 }

@@ -8,6 +8,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use openraft::{Config, SnapshotPolicy};
+
 /// Runs blocking disk work.
 #[derive(Clone, Debug, Default)]
 pub enum DiskExecutor {
@@ -113,5 +115,31 @@ impl QuorumSettings {
     /// The shortest time from the last heartbeat until a voter replaces the leader without the agreement of others.
     pub fn election_timeout(&self) -> Duration {
         self.election_max + self.election_min
+    }
+}
+
+pub(crate) fn openraft_config(settings: &QuorumSettings) -> Config {
+    let millis = |time: Duration| time.as_millis() as u64;
+    Config {
+        cluster_name: "drave".into(),
+        heartbeat_interval: millis(settings.heartbeat),
+        election_timeout_min: millis(settings.election_min),
+        election_timeout_max: millis(settings.election_max),
+        enable_pre_vote: Some(true),
+        // A leader that restarts may have lost entries that it had sent but not synced. In the same term it would write
+        // others at their positions. In a new term it cannot.
+        enable_leader_restore: Some(false),
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(settings.snapshot_entries),
+        max_in_snapshot_log_to_keep: settings.keep_entries,
+        // A follower gets log entries as long as the leader has them, and a snapshot after that.
+        replication_lag_threshold: settings.keep_entries.saturating_add(settings.snapshot_entries),
+        install_snapshot_timeout: 60_000,
+        // The disk of a member may be restored from a backup. Its log is then shorter than what it has acknowledged,
+        // and the leader has to send the rest again. `Candidates` prevents the loss of committed entries if that member
+        // votes before it has caught up. One case is not covered: there is no leader, and the members with the newest
+        // entries do not respond within three seconds of its start. Then the others may elect a leader that lacks those
+        // entries.
+        allow_log_reversion: Some(true),
+        ..Config::default()
     }
 }

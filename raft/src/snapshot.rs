@@ -19,6 +19,7 @@ use tokio::sync::watch;
 
 use crate::codec::{Coded, decode, malformed};
 use crate::damage::{ReadFrom, damaged, finding, read_error, read_file};
+use crate::store::create_private;
 use crate::types::SnapshotMeta;
 
 const MAGIC: &[u8; 4] = b"DSNP";
@@ -136,7 +137,7 @@ impl Snapshots {
         let name = name(&meta);
         let temporary = self.dir.join(format!("{name}{TEMPORARY}"));
         let final_name = format!("{name}{SUFFIX}");
-        let stored = store(self.disk.open(&temporary, Open::Create)?, &meta, fill);
+        let stored = store(create_private(&*self.disk, &temporary)?, &meta, fill);
         let data = stored.inspect_err(|_| {
             // Frees the space of a full disk. The first error is the one to report.
             let _ = self.disk.remove(&temporary);

@@ -10,6 +10,7 @@ mod check;
 mod mark;
 mod record;
 mod recover;
+mod secrets;
 mod startup;
 mod state;
 #[cfg(test)]
@@ -34,6 +35,7 @@ pub(crate) use self::record::WalRecord;
 #[cfg(test)]
 pub(crate) use self::record::{Head, WalFrame, frame};
 use self::recover::ReplayedWal;
+pub(crate) use self::secrets::create_private;
 pub(crate) use self::startup::open;
 pub use self::startup::{REPAIR_GUARD, check_files, log_owner};
 use self::state::WalState;

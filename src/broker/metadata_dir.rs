@@ -35,7 +35,9 @@ pub async fn lock(components: &BrokerComponents) -> Result<MetadataLocks, Metada
 }
 
 fn protect_secrets(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-    disk.make_private(&dir.join(METADATA_DIR)).and(storage::dirs::protect_formatted_users(disk, dir))
+    let log = dir.join(METADATA_DIR);
+    disk.make_private(&log).and(storage::dirs::protect_formatted_users(disk, dir))?;
+    disk.list(&log)?.iter().try_for_each(|entry| disk.make_private(&log.join(&entry.name)))
 }
 
 /// The directory of the metadata log, and `metadata.log.dir` itself unless it is a log directory, which is locked

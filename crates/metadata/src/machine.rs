@@ -1,11 +1,12 @@
 //! The state machine of the quorum: it applies entries and publishes images.
 
 use super::features::unsupported_level;
+use super::secrets::{drops_secret, has_dropped_secret};
 use super::{MetadataEntry, MetadataImage};
 use crate::image::{MetadataPosition, SupportedFeature};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use raft::{FrozenState, LogPosition, RestoreError, StateMachine};
+use raft::{CommandFilter, FrozenState, LogPosition, RestoreError, StateMachine};
 use std::io;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -24,6 +25,8 @@ pub struct MetadataMachine {
     failure: watch::Sender<Option<String>>,
     /// The feature levels of this node. `None` if it supports all.
     supported: Option<Vec<SupportedFeature>>,
+    /// Of the last entry or snapshot.
+    has_dropped_secret: bool,
 }
 
 /// Read access to the machine's images.
@@ -43,7 +46,9 @@ impl MetadataMachine {
         let (failure, failure_receiver) = watch::channel(None);
         let published =
             PublishedImages { images: images.clone(), newest: newest_receiver, failure: failure_receiver };
-        (MetadataMachine { image, images, newest, failure, supported: None }, published)
+        let machine =
+            MetadataMachine { image, images, newest, failure, supported: None, has_dropped_secret: false };
+        (machine, published)
     }
 
     /// The machine of a node that stops once the cluster has finalised a level that it does not support.
@@ -61,6 +66,7 @@ impl MetadataMachine {
     }
 
     fn publish(&mut self, image: MetadataImage) {
+        self.has_dropped_secret = drops_secret(&self.image, &image);
         self.image = Arc::new(image);
         self.images.store(self.image.clone());
         self.newest.send_replace(self.image.clone());
@@ -87,6 +93,7 @@ impl MetadataMachine {
             tracing::info!("metadata entry {} has no effect: {stale}", at.index);
         }
         self.publish(image);
+        self.has_dropped_secret |= has_dropped_secret(&entry, &self.image);
         Ok(effect.is_ok())
     }
 }
@@ -124,6 +131,18 @@ impl StateMachine for MetadataMachine {
         self.check_levels(&image).map_err(RestoreError)?;
         self.publish(image);
         Ok(())
+    }
+
+    fn has_dropped_secret(&self) -> bool {
+        self.has_dropped_secret && !self.has_failed()
+    }
+
+    fn dropped_secrets(&self) -> Option<CommandFilter> {
+        // Only the mirrors, because the filter outlives the image.
+        let image = MetadataImage { mirrors: self.image.mirrors.clone(), ..MetadataImage::default() };
+        Some(Arc::new(move |command| {
+            MetadataEntry::decode(command).is_ok_and(|entry| has_dropped_secret(&entry, &image))
+        }))
     }
 }
 

@@ -161,7 +161,7 @@ impl QuorumAdmin {
         self.client.addressees.wrong.problems(me)
     }
 
-    /// Damage of this node's metadata log that is not repaired yet.
+    /// Damage of this node's metadata log that is not repaired yet, and credentials that are not erased yet.
     pub fn file_problems(&self) -> Vec<Problem> {
         let repairing = self.quorum.is_repairing().then(|| {
             Problem::new(
@@ -177,7 +177,14 @@ impl QuorumAdmin {
                 "keep the node running, and check the disk and the free space of metadata.log.dir",
             )
         });
-        repairing.into_iter().chain(failed).collect()
+        let unerased = self.quorum.erasure_failure().map(|why| {
+            Problem::new(
+                format!("old credentials of a mirror were not erased from the metadata log: {why}"),
+                "they remain in this node's files until a retry succeeds",
+                "check the disk and the free space of metadata.log.dir",
+            )
+        });
+        repairing.into_iter().chain(failed).chain(unerased).collect()
     }
 
     /// Asks the members of the quorum for their features, except for observers that are registered as brokers. Other

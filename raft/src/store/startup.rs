@@ -19,7 +19,8 @@ use super::Store;
 use super::mark::{Mark, MarkFile, Slot};
 use super::record::{Head, WalRecord, intact_frames};
 use super::recover::{self, ReplayedWal};
-use super::wal::{Layout, Wal, path};
+use super::secrets::remove_with_suffix;
+use super::wal::{Layout, REPLACEMENT, Wal, path};
 use crate::codec::malformed;
 use crate::damage::{ReadFrom, damaged, finding, read_file};
 use crate::settings::QuorumSettings;
@@ -29,7 +30,7 @@ use crate::types::{LogId, Vote};
 /// The file that keeps a member out of elections until it has fetched its log again.
 pub const REPAIR_GUARD: &str = "repair.guard";
 /// The suffix of the files that the last repair has replaced.
-const DAMAGED_SUFFIX: &str = ".damaged";
+pub(super) const DAMAGED_SUFFIX: &str = ".damaged";
 
 /// Opens or creates the log and the snapshots. Blocks on the disk.
 pub(crate) fn open(disk: Arc<dyn Disk>, settings: &QuorumSettings) -> io::Result<(Store, Snapshots)> {
@@ -42,6 +43,8 @@ pub(crate) fn open(disk: Arc<dyn Disk>, settings: &QuorumSettings) -> io::Result
             read(&*disk, settings)?
         }
     };
+    // An interrupted rewrite leaves a copy of the commands.
+    remove_with_suffix(&*disk, dir, REPLACEMENT)?;
     let store = Store::start(disk.clone(), settings, log, has_guard(&*disk, dir)?)?;
     Ok((store, Snapshots::open(disk, dir, snapshot)?))
 }
@@ -118,9 +121,7 @@ fn reset(disk: &Arc<dyn Disk>, settings: &QuorumSettings, found: &Finding) -> io
     // Not committed: this member may have been the leader.
     let vote = last.map_or(Vote::new(0, node_id), |id| Vote::new(id.term, id.voted_for));
     if !is_repeated {
-        for entry in disk.list(dir)?.iter().filter(|entry| entry.name.ends_with(DAMAGED_SUFFIX)) {
-            disk.remove(&dir.join(&entry.name))?;
-        }
+        remove_with_suffix(&**disk, dir, DAMAGED_SUFFIX)?;
     }
     replace_file(&**disk, &dir.join(REPAIR_GUARD), format!("{damage}\n").as_bytes())?;
     let mark_file = MarkFile::create(&**disk, dir, Mark { vote: Some(vote), ..mark })?;

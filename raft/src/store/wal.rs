@@ -11,17 +11,18 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use storage::disk::{Disk, File, MAX_RESERVED_WRITE, Open, out_of_descriptors};
+use storage::disk::{Disk, File, MAX_RESERVED_WRITE, out_of_descriptors};
 
 use super::mark::{Mark, MarkFile};
 use super::record::{Head, WalRecord, frame};
+use super::secrets::create_private;
 use crate::codec::weight;
 use crate::settings::QuorumSettings;
 
 /// Approximate bytes of entries in one frame. Larger batches are split.
 const MAX_FRAME: u64 = 16 << 20;
 /// The file that replaces all others, until it is complete.
-const REPLACEMENT: &str = "wal.tmp";
+pub(super) const REPLACEMENT: &str = "wal.tmp";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct WalFile {
@@ -157,7 +158,7 @@ impl Wal {
         // The recovery of every release ignores the files before a gap in the numbers.
         layout.add_file(self.layout.last_number() + 2);
         let temporary = self.dir.join(REPLACEMENT);
-        let file = self.disk.open(&temporary, Open::Create)?;
+        let file = create_private(&*self.disk, &temporary)?;
         file.set_len(0)?;
         let written = split(&records).into_iter().try_for_each(|part| layout.append(&*file, part));
         if written.is_err() {
@@ -196,7 +197,7 @@ impl Wal {
     fn start_file(&mut self) -> io::Result<()> {
         let number = self.layout.last_number() + 1;
         let path = path(&self.dir, number);
-        let file = self.disk.open(&path, Open::Create)?;
+        let file = create_private(&*self.disk, &path)?;
         if let Err(e) = self.disk.sync_dir(&self.dir) {
             self.disk.remove(&path)?;
             return Err(e);

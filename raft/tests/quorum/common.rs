@@ -6,10 +6,14 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use raft::{
-    DiskExecutor, FrozenState, LogPosition, NoPeers, Quorum, QuorumSettings, QuorumStatus, RestoreError,
-    StartError, StateMachine,
+    CommandFilter, DiskExecutor, FrozenState, LogPosition, NoPeers, Quorum, QuorumSettings, QuorumStatus,
+    RestoreError, StartError, StateMachine,
 };
 use storage::disk::Disk;
+
+pub const SECRET: &str = "opensesame";
+/// The command that removes [`SECRET`] from the recorded ones.
+pub const FORGET: &str = "forget";
 
 type Entries = Vec<(LogPosition, Vec<u8>)>;
 
@@ -17,6 +21,10 @@ type Entries = Vec<(LogPosition, Vec<u8>)>;
 #[derive(Clone, Default)]
 pub struct Recorder {
     pub entries: Arc<Mutex<Entries>>,
+    /// It reports no dropped secrets, like earlier releases.
+    pub erases_nothing: bool,
+    /// No command was applied since the last snapshot was restored.
+    pub is_restored: bool,
 }
 
 impl Recorder {
@@ -28,7 +36,11 @@ impl Recorder {
 impl StateMachine for Recorder {
     fn apply(&mut self, at: LogPosition, command: &[u8]) -> Bytes {
         assert_ne!(command, b"panic", "a command to panic");
+        self.is_restored = false;
         let mut entries = self.entries.lock().unwrap();
+        if command == FORGET.as_bytes() {
+            entries.retain(|(_, command)| command != SECRET.as_bytes());
+        }
         entries.push((at, command.to_vec()));
         Bytes::from(entries.len().to_string())
     }
@@ -56,7 +68,20 @@ impl StateMachine for Recorder {
             bytes = &rest[len..];
         }
         *self.entries.lock().unwrap() = entries;
+        self.is_restored = true;
         Ok(())
+    }
+
+    fn has_dropped_secret(&self) -> bool {
+        let is_forget = |(_, command): &(_, Vec<u8>)| command == FORGET.as_bytes();
+        !self.erases_nothing
+            && !self.is_restored
+            && self.entries.lock().unwrap().last().is_some_and(is_forget)
+    }
+
+    fn dropped_secrets(&self) -> Option<CommandFilter> {
+        let is_dropped = !self.erases_nothing && !self.commands().contains(&SECRET.into());
+        Some(Arc::new(move |command| is_dropped && command == SECRET.as_bytes()))
     }
 }
 

@@ -6,6 +6,7 @@ mod far_apart;
 mod keep_alives;
 mod net;
 mod restored;
+mod secrets;
 mod single;
 mod three;
 mod unreachable;

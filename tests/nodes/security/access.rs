@@ -131,9 +131,13 @@ fn other_users_cannot_enter_the_metadata_directory() {
     let dir = broker.data().join("drave-metadata");
     let mode = || fs::metadata(&dir).unwrap().permissions().mode() & 0o777;
     assert_eq!(mode() & 0o007, 0);
+    let log = fs::File::open(dir.join("00000000000000000001.wal")).unwrap();
+    let log_mode = || log.metadata().unwrap().permissions().mode() & 0o777;
+    assert_eq!(log_mode() & 0o007, 0);
     fs::set_permissions(&dir, fs::Permissions::from_mode(0o755)).unwrap();
+    log.set_permissions(fs::Permissions::from_mode(0o644)).unwrap();
     broker.restart();
-    assert_eq!(mode(), 0o750);
+    assert_eq!((mode(), log_mode()), (0o750, 0o640));
 }
 
 #[test]
