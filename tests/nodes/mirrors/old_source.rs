@@ -46,6 +46,13 @@ fn forward(mut client: TcpStream, address: &str) -> io::Result<()> {
     }
 }
 
+pub(super) fn start_proxy(listener: TcpListener, address: String) {
+    let address: &str = address.leak();
+    thread::spawn(move || {
+        listener.incoming().flatten().for_each(|client| drop(thread::spawn(move || forward(client, address))))
+    });
+}
+
 #[test]
 #[ignore = "slow"]
 fn a_source_without_topic_ids_and_divergence_checks_is_mirrored() {
@@ -54,10 +61,7 @@ fn a_source_without_topic_ids_and_divergence_checks_is_mirrored() {
     let mut source = Broker::start(
         &[&SMALL[..], &[("advertised.listeners", &format!("PLAINTEXT://{}", old.address))]].concat(),
     );
-    let address: &str = source.address().leak();
-    thread::spawn(move || {
-        listener.incoming().flatten().for_each(|client| drop(thread::spawn(move || forward(client, address))))
-    });
+    start_proxy(listener, source.address());
     ["t", "orders"].iter().for_each(|topic| _ = old.drave(&format!("topic create {topic} -p 1 -r 1")).ok());
     old.write("orders", 0..2);
     old.values("orders --group readers");

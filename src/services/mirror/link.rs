@@ -1,0 +1,218 @@
+//! Connects to a mirror's source: at its bootstrap addresses, or else at the brokers that it has listed before.
+
+use super::{Mirror, MirrorError, MirrorResult};
+use client::{ClientError, ClusterClient};
+use common::mirror::MirrorSource;
+use config::{ClientConfig, HostPort};
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use metadata::MetadataImage;
+use metadata::change::MirrorDefinition;
+use metadata::controller::MirrorEdit;
+use metadata::features::has_format_5;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// The time that an address has before the next one is tried too.
+const HEAD_START: Duration = Duration::from_millis(500);
+/// Bounds the time until a source counts as unreachable.
+const MAX_BROKERS: usize = 20;
+
+/// The source's brokers as this broker has seen them. Below `drave.version` 7, nothing else remembers them.
+#[derive(Default)]
+pub(super) struct SeenBrokers {
+    bootstrap: String,
+    cluster: String,
+    addresses: Vec<HostPort>,
+}
+
+impl SeenBrokers {
+    fn belong_to(&self, definition: &MirrorDefinition) -> bool {
+        self.bootstrap == definition.source.bootstrap() && self.cluster == definition.source_cluster
+    }
+}
+
+impl Mirror {
+    /// Reuses `known`, or connects to the source.
+    pub(super) async fn connect(&self, known: Option<ClusterClient>) -> MirrorResult<ClusterClient> {
+        let definition = self.definition()?;
+        let source = match known.filter(|source| source.cluster_id == definition.source_cluster) {
+            Some(source) => source,
+            None => self.connect_with(&definition, &definition.source).await?,
+        };
+        self.note_brokers(&definition, &source);
+        Ok(source)
+    }
+
+    /// Connects to the cluster of `definition` with these client settings. With another bootstrap address, their
+    /// credentials do not go to the known brokers.
+    pub(super) async fn connect_with(
+        &self,
+        definition: &MirrorDefinition,
+        settings: &MirrorSource,
+    ) -> MirrorResult<ClusterClient> {
+        let ClientConfig { bootstrap: mut addresses, security } = settings.config()?;
+        if settings.bootstrap() == definition.source.bootstrap() {
+            extend_distinct(&mut addresses, self.known_brokers(definition));
+        }
+        let attempts = addresses.into_iter().map(|address| {
+            let config = ClientConfig { bootstrap: vec![address], security: security.clone() };
+            async move {
+                let source = ClusterClient::connect(&config).await?;
+                check_cluster(definition, &source).map(|()| source)
+            }
+        });
+        first_success(Vec::from_iter(attempts)).await.map_err(main_cause)
+    }
+
+    /// Stores the source's brokers, so that the mirror finds them after a restart.
+    pub(super) async fn remember_brokers(&self, source: &ClusterClient) -> MirrorResult<()> {
+        let image = self.image();
+        let brokers = updated(&stored_brokers(&image, &self.name), listed_brokers(source));
+        let Some(brokers) = brokers.filter(|_| has_format_5(&image)) else { return Ok(()) };
+        let (cluster, brokers) =
+            (source.cluster_id.clone(), brokers.iter().map(HostPort::to_string).collect());
+        self.edit_all(vec![MirrorEdit::RememberBrokers { cluster, brokers }]).await
+    }
+
+    fn note_brokers(&self, definition: &MirrorDefinition, source: &ClusterClient) {
+        let mut all = self.services.mirrors.seen_brokers.lock();
+        let seen = all.get(&self.name).filter(|seen| seen.belong_to(definition));
+        if let Some(addresses) = updated(seen.map_or(&[], |seen| &seen.addresses), listed_brokers(source)) {
+            let (bootstrap, cluster) =
+                (definition.source.bootstrap().into(), definition.source_cluster.clone());
+            all.insert(self.name.clone(), SeenBrokers { bootstrap, cluster, addresses });
+        }
+    }
+
+    fn known_brokers(&self, definition: &MirrorDefinition) -> Vec<HostPort> {
+        let (image, mut known) = (self.image(), vec![]);
+        let is_same_source = |present: &MirrorDefinition| {
+            present.source.bootstrap() == definition.source.bootstrap()
+                && present.source_cluster == definition.source_cluster
+        };
+        if image.mirrors.get(&self.name).is_some_and(|present| is_same_source(present)) {
+            known = stored_brokers(&image, &self.name);
+        }
+        let all = self.services.mirrors.seen_brokers.lock();
+        let seen = all.get(&self.name).filter(|seen| seen.belong_to(definition));
+        extend_distinct(&mut known, seen.into_iter().flat_map(|seen| seen.addresses.clone()));
+        known
+    }
+}
+
+pub(super) fn check_cluster(definition: &MirrorDefinition, source: &ClusterClient) -> MirrorResult<()> {
+    let (found, expected) = (&source.cluster_id, &definition.source_cluster);
+    if found == expected {
+        return Ok(());
+    }
+    Err(format!("the source's address leads to cluster {found}, but the mirror follows cluster {expected}")
+        .into())
+}
+
+fn stored_brokers(image: &MetadataImage, mirror: &str) -> Vec<HostPort> {
+    let stored = image.mirror_memory(mirror).into_iter().flat_map(|memory| &memory.brokers);
+    stored.filter_map(|address| HostPort::parse(address)).collect()
+}
+
+fn listed_brokers(source: &ClusterClient) -> impl Iterator<Item = &HostPort> + Clone {
+    source.brokers.values().map(|broker| &broker.address).take(MAX_BROKERS)
+}
+
+/// The list that replaces `known`, if a broker is new. A source does not list a broker that is down, so a known one
+/// stays until a new one takes its place.
+fn updated<'a>(
+    known: &[HostPort],
+    listed: impl Iterator<Item = &'a HostPort> + Clone,
+) -> Option<Vec<HostPort>> {
+    if listed.clone().all(|address| known.contains(address)) {
+        return None;
+    }
+    let mut brokers = Vec::from_iter(listed.cloned());
+    let count = brokers.len().max(known.len());
+    extend_distinct(&mut brokers, known.iter().cloned());
+    brokers.truncate(count);
+    Some(brokers)
+}
+
+fn extend_distinct(addresses: &mut Vec<HostPort>, more: impl IntoIterator<Item = HostPort>) {
+    for address in more {
+        if !addresses.contains(&address) {
+            addresses.push(address);
+        }
+    }
+}
+
+/// Starts each attempt once another has failed, or the last one has had its [`HEAD_START`]. The errors are in the order
+/// of the attempts.
+async fn first_success<T, E>(attempts: Vec<impl Future<Output = Result<T, E>>>) -> Result<T, Vec<E>> {
+    let (mut waiting, mut running, mut errors) =
+        (attempts.into_iter().enumerate(), FuturesUnordered::new(), vec![]);
+    loop {
+        running.extend(waiting.next().map(|(nth, attempt)| async move { (nth, attempt.await) }));
+        match timeout(HEAD_START, running.next()).await {
+            Ok(Some((_, Ok(success)))) => return Ok(success),
+            Ok(Some((nth, Err(error)))) => errors.push((nth, error)),
+            Ok(None) => break,
+            Err(_) => {}
+        }
+    }
+    errors.sort_by_key(|(nth, _)| *nth);
+    Err(errors.into_iter().map(|(_, error)| error).collect())
+}
+
+/// A broker that has responded says more about the source than one that is down.
+fn main_cause(errors: Vec<MirrorError>) -> MirrorError {
+    use ClientError::{Closed, NotListening, Unreachable};
+    let is_down = |error: &MirrorError| {
+        matches!(error, MirrorError::Source(Closed { .. } | NotListening { .. } | Unreachable { .. }))
+    };
+    let cause = errors.into_iter().min_by_key(is_down);
+    cause.unwrap_or_else(|| "the source has no address: set one with --from-bootstrap".to_owned().into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::time::{Instant, sleep};
+
+    fn brokers(ports: &[u16]) -> Vec<HostPort> {
+        ports.iter().map(|port| HostPort { host: "source".into(), port: *port }).collect()
+    }
+
+    #[test]
+    fn a_broker_is_remembered_until_a_new_one_takes_its_place() {
+        let after = |known: &[u16], listed: &[u16]| updated(&brokers(known), brokers(listed).iter());
+        assert_eq!(after(&[], &[1, 2]), Some(brokers(&[1, 2])));
+        assert_eq!(after(&[1, 2, 3], &[2]), None);
+        assert_eq!(after(&[1, 2, 3], &[]), None);
+        assert_eq!(after(&[1, 2, 3], &[2, 3, 4]), Some(brokers(&[2, 3, 4])));
+        assert_eq!(after(&[1, 2, 3], &[3, 4]), Some(brokers(&[3, 4, 1])));
+    }
+
+    /// Each attempt ends after its milliseconds. Returns the outcome and its time.
+    async fn race(attempts: &[(u64, Result<char, char>)]) -> (Result<char, Vec<char>>, u128) {
+        let begun = Instant::now();
+        let attempts = attempts.iter().map(|(ms, outcome)| async move {
+            sleep(Duration::from_millis(*ms)).await;
+            *outcome
+        });
+        (first_success(Vec::from_iter(attempts)).await, begun.elapsed().as_millis())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_address_that_fails_or_hangs_gives_way_to_the_next() {
+        assert_eq!(race(&[(400, Ok('a')), (0, Ok('b'))]).await, (Ok('a'), 400));
+        assert_eq!(race(&[(10, Err('a')), (10, Ok('b'))]).await, (Ok('b'), 20));
+        assert_eq!(race(&[(60_000, Err('a')), (10, Ok('b'))]).await, (Ok('b'), 510));
+        assert_eq!(race(&[(3000, Ok('a')), (10, Err('b'))]).await, (Ok('a'), 3000));
+        assert_eq!(race(&[(3000, Err('a')), (10, Err('b'))]).await, (Err(vec!['a', 'b']), 3000));
+    }
+
+    #[test]
+    fn a_refused_login_is_reported_rather_than_a_stopped_broker() {
+        let stopped = |address: &str| ClientError::NotListening { address: address.into() }.into();
+        let refused = ClientError::Login { address: "b:1".into(), why: "wrong password".into() }.into();
+        assert!(main_cause(vec![stopped("a:1"), refused]).to_string().contains("wrong password"));
+        assert!(main_cause(vec![stopped("a:1"), stopped("b:1")]).to_string().contains("a:1"));
+    }
+}
