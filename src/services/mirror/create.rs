@@ -1,18 +1,20 @@
 //! Plans and creates a mirror.
 
 use super::acls::read_acls;
-use super::failback::Tails;
+use super::compare::ComparisonScope;
+use super::discard::ForkedTopic;
+use super::failback::{SourceCopies, read_copies};
+use super::selection::note_unmatched;
 use super::supervisor::SyncFindings;
 use super::topics::{SourceTopics, read_settings};
 use super::{Mirror, MirrorResult, item_error, source_error};
-use client::{ClusterClient, NamedPartition, OffsetAt};
+use client::{ClusterClient, OffsetAt};
 use common::mirror::*;
-use common::types::{BrokerId, ErrorCode, Offset, TopicPartition, whole_match};
+use common::types::{BrokerId, ErrorCode};
 use metadata::change::MirrorDefinition;
 use metadata::controller::MirrorEdit;
 use metadata::principals::ConfigRequester;
 use schema::registry::SCHEMAS_TOPIC;
-use std::collections::BTreeMap;
 
 const MAX_NAME_BYTES: usize = 100;
 
@@ -27,13 +29,13 @@ impl Mirror {
         self.check_name(is_failback).and(self.check_options(&options))?;
         let (mut client, mut findings) =
             (ClusterClient::connect(&source.config()?).await?, SyncFindings::default());
-        let topics = self.survey(&mut client, &options, &mut findings).await?;
-        let rejoined = self.find_rejoined(&mut client, &topics, &owner, is_failback, &mut findings).await?;
-        let starts = client.source_offsets(&topics, OffsetAt::Start).await?;
-        let ends = client.source_offsets(&topics, OffsetAt::End).await?;
-        let renewed = self.find_incomplete(&mut client, &topics, &rejoined, &ends, &mut findings).await?;
-        let tails = self.tails(&rejoined, &renewed, &mut findings).await?;
-        report.plan = self.plan(&topics, &starts, &ends, &tails);
+        let all = client.source_topics(None).await?;
+        self.check_is_other_cluster(&client)?;
+        let copies = read_copies(&mut client, is_failback).await?;
+        let topics = self.select_at_source(&all, &options, is_failback.then_some(&copies), &mut findings)?;
+        survey(&mut client, &topics, &options, &mut findings).await?;
+        let forked = self.find_forked(&topics, copies, &owner, is_failback, &mut findings);
+        let scope = self.plan(&mut client, topics, &options, &forked, &mut findings, report).await?;
         (report.notes, report.errors) = (findings.notes(), findings.errors());
         let Some(confirmed) = confirmed.filter(|_| report.errors.is_empty()) else { return Ok(()) };
         let (promoted_topics, copied_acls) = Default::default();
@@ -51,11 +53,13 @@ impl Mirror {
         let old = self.definition().ok().filter(|_| is_failback).map(|old| Box::new((*old).clone()));
         let _switchover = self.services.mirrors.switchover.lock().await;
         self.edit_all(vec![MirrorEdit::Define { old, new: Some(Box::new(new)) }]).await?;
-        if let Err(error) = self.fail_back(&rejoined, &renewed, confirmed).await {
-            self.edit_all(self.cancellations()).await?;
-            return Err(error);
+        self.remember_brokers(&client).await?;
+        if !forked.is_empty() {
+            let outcome = self.fail_back(&mut client, &all, &scope, &forked, confirmed).await;
+            self.edit_all(self.cancellations()).await.and(outcome)?;
         }
-        self.sync_topics(&mut client, &topics, &mut findings).await?;
+        let outcome = self.follow_settings(&mut client, &all, &mut findings).await;
+        findings.ended(outcome);
         report.errors.extend(
             findings
                 .errors()
@@ -90,15 +94,8 @@ impl Mirror {
         Ok(())
     }
 
-    /// Returns the selected topics, and checks the permissions at the source.
-    async fn survey(
-        &self,
-        source: &mut ClusterClient,
-        options: &MirrorOptions,
-        findings: &mut SyncFindings,
-    ) -> MirrorResult<SourceTopics> {
-        let (mut topics, names, image) =
-            (source.source_topics(None).await?, options.topics.compile()?, self.image());
+    fn check_is_other_cluster(&self, source: &ClusterClient) -> Result<(), String> {
+        let image = self.image();
         let is_own = |id: i32, host: &str, port: u16| {
             let own = image.brokers.get(BrokerId(id));
             own.is_some_and(|own| own.listeners.iter().any(|it| it.host == host && it.port == port))
@@ -106,75 +103,102 @@ impl Mirror {
         if source.brokers.values().any(|it| is_own(it.id, &it.address.host, it.address.port)) {
             return Err(
                 "the source advertises the addresses of this cluster: check --from-bootstrap and --bootstrap"
-                    .to_owned()
                     .into(),
             );
         }
-        if topics.get(SCHEMAS_TOPIC).is_some_and(|topic| !self.is_selected(&names, SCHEMAS_TOPIC, topic)) {
+        Ok(())
+    }
+
+    /// Records need their schemas, so a failback, which has `copies`, includes a `_schemas` that was promoted with them.
+    fn select_at_source(
+        &self,
+        all: &SourceTopics,
+        options: &MirrorOptions,
+        copies: Option<&SourceCopies>,
+        findings: &mut SyncFindings,
+    ) -> MirrorResult<SourceTopics> {
+        let (mut topics, names, image) = (all.clone(), options.topics.compile()?, self.image());
+        let copy = image.topics.by_name(SCHEMAS_TOPIC).and_then(|own| copies?.get(&own.id));
+        let returns_schemas =
+            copy.is_some_and(|it| it.link.state.is_writable()) && !names.excludes(SCHEMAS_TOPIC);
+        topics.retain(|name, topic| {
+            self.is_selected(&names, name, topic) || name == SCHEMAS_TOPIC && returns_schemas
+        });
+        if all.contains_key(SCHEMAS_TOPIC) && !topics.contains_key(SCHEMAS_TOPIC) {
             findings.note("this topic does not follow, so the records' schema ids are valid only in the source's registry".into(), SCHEMAS_TOPIC);
         }
-        topics.retain(|name, topic| self.is_selected(&names, name, topic));
-        let all = options.topics.include.is_empty().then_some(".*");
-        for pattern in options.topics.include.iter().map(String::as_str).chain(all) {
-            if whole_match(pattern).is_ok_and(|pattern| !topics.keys().any(|name| pattern.is_match(name))) {
-                findings.note(
-                    "this pattern selects no topic that the mirror's user may describe".into(),
-                    pattern,
-                );
-            }
+        if topics.is_empty() && options.topics.include.is_empty() {
+            findings.note("this pattern selects no topic that the mirror's user may describe".into(), ".*");
         }
-        for (name, _) in topics.iter().filter(|(_, topic)| !topic.may_read) {
-            findings.topic_failed(name, source_error(ErrorCode::TopicAuthorizationFailed, "Read"));
-        }
-        read_settings(source, &topics, findings).await?;
-        let groups = source.source_groups(&options.groups.compile()?, false).await?;
-        for group in &groups {
-            match &group.offsets {
-                Ok(offsets) if !offsets.keys().any(|(name, _)| topics.contains_key(name)) => {}
-                Ok(_) => findings.note("the offsets of these groups follow".into(), &group.listed.group),
-                Err(error) => findings.group_failed(&group.listed.group, item_error(error, "Describe")),
-            }
-        }
-        if groups.is_empty() {
-            findings.note(
-                "none found; the source hides those that the mirror's user may not describe".into(),
-                "groups",
-            );
-        }
-        if options.copies_acls {
-            read_acls(source).await?;
-        }
+        let visible = all.iter().filter(|(_, topic)| !topic.is_internal).map(|(name, _)| name.clone());
+        note_unmatched("topic", &options.topics, &Vec::from_iter(visible), findings);
         Ok(topics)
     }
 
-    fn plan(
+    /// Returns the scope of the `forked` topics.
+    async fn plan(
         &self,
-        topics: &SourceTopics,
-        starts: &BTreeMap<NamedPartition, Offset>,
-        ends: &BTreeMap<NamedPartition, Offset>,
-        tails: &Tails,
-    ) -> Vec<PlannedCopy> {
-        let (image, mut plan) = (self.image(), vec![]);
-        for (name, topic) in topics {
-            let mut planned = PlannedCopy {
-                topic: name.clone(),
-                partitions: topic.leaders.len(),
-                to_copy: 0,
-                to_discard: 0,
-            };
-            for partition in 0..topic.leaders.len() as i32 {
-                let tail = image
-                    .topics
-                    .by_name(name)
-                    .and_then(|it| tails.get(&TopicPartition { topic: it.id, partition }));
-                let [start, end] =
-                    [starts, ends].map(|all| all.get(&(name.clone(), partition)).copied().unwrap_or(0));
-                let tail = tail.cloned().unwrap_or_default();
-                planned.to_copy += (end - start.max(tail.start)).max(0);
-                planned.to_discard += tail.end - tail.start;
-            }
-            plan.push(planned);
+        source: &mut ClusterClient,
+        mut topics: SourceTopics,
+        options: &MirrorOptions,
+        forked: &[ForkedTopic],
+        findings: &mut SyncFindings,
+        report: &mut MirrorReport,
+    ) -> MirrorResult<ComparisonScope> {
+        let shared = forked.iter().filter_map(|it| topics.remove_entry(&it.local.name));
+        let mut scope = ComparisonScope::new(options, shared.collect())?;
+        report.differences = self.principal_warnings(source, &topics, options).await?;
+        if !forked.is_empty() {
+            let plan;
+            (scope, plan) = self.plan_return(source, scope, forked, findings).await?;
+            let text = "the source's records, settings, ACLs and offsets replace the listed ones here. If this cluster has kept serving, as in a drill, run drave mirror rejoin at the source instead";
+            findings.note(text.into(), "failback");
+            report.differences.extend(plan.differences);
+            report.plan = plan.topics;
         }
-        plan
+        let starts = source.source_offsets(&topics, OffsetAt::Start).await?;
+        let ends = source.source_offsets(&topics, OffsetAt::End).await?;
+        for (topic, found) in topics {
+            let own = ends.range((topic.clone(), 0)..(topic.clone(), i32::MAX));
+            let to_copy = own.map(|(place, end)| (end - starts.get(place).unwrap_or(&0)).max(0)).sum();
+            report.plan.push(PlannedCopy { topic, partitions: found.leaders.len(), to_copy, to_discard: 0 });
+        }
+        report.plan.sort_by(|a, b| a.topic.cmp(&b.topic));
+        report.differences.sort();
+        report.differences.dedup();
+        Ok(scope)
     }
+}
+
+/// Checks the permissions at the source, and lists the groups that follow.
+async fn survey(
+    source: &mut ClusterClient,
+    topics: &SourceTopics,
+    options: &MirrorOptions,
+    findings: &mut SyncFindings,
+) -> MirrorResult<()> {
+    for (name, _) in topics.iter().filter(|(_, topic)| !topic.may_read) {
+        findings.topic_failed(name, source_error(ErrorCode::TopicAuthorizationFailed, "Read"));
+    }
+    read_settings(source, topics, findings).await?;
+    let groups = source.source_groups(&options.groups.compile()?, false).await?;
+    for group in &groups {
+        match &group.offsets {
+            Ok(offsets) if !offsets.keys().any(|(name, _)| topics.contains_key(name)) => {}
+            Ok(_) => findings.note("the offsets of these groups follow".into(), &group.listed.group),
+            Err(error) => findings.group_failed(&group.listed.group, item_error(error, "Describe")),
+        }
+    }
+    if groups.is_empty() {
+        findings.note(
+            "none found; the source hides those that the mirror's user may not describe".into(),
+            "groups",
+        );
+    }
+    let listed = Vec::from_iter(source.groups().await?.into_iter().map(|it| it.group));
+    note_unmatched("group", &options.groups, &listed, findings);
+    if options.copies_acls {
+        read_acls(source).await?;
+    }
+    Ok(())
 }

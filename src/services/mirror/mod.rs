@@ -1,34 +1,52 @@
 //! Mirrors: copies of another cluster's topics with the same offsets.
 //!
 //! ```text
-//!   broker with the lowest id:  supervisor ─► topics, settings, ACLs, the offsets of groups
+//!   broker with the lowest id:  supervisor ─► ACLs, topics, settings, the progress of groups, a comparison
 //!   every broker:               router ─► a fetcher for each source broker ─► a cursor for each partition that it leads
 //! ```
 
 mod acls;
+mod compare;
 mod create;
 mod cursor;
+mod deep;
+mod discard;
 mod failback;
+mod failover;
+mod fence;
 mod fetcher;
+mod gaps;
 mod groups;
+mod link;
+mod logs;
+mod merge;
 mod problems;
 mod promote;
+mod rejoin;
 mod report;
 mod requests;
 mod router;
+mod schemas;
+mod selection;
+mod settings;
+mod source_log;
 mod status;
 mod supervisor;
 mod topics;
+mod verify;
 
+pub use deep::serve_records;
 pub use problems::problems;
 pub use report::{ObservedMirror, local_positions, observe};
 pub use requests::serve;
+
+use link::check_cluster;
 
 use super::Services;
 use super::access::acls::{RecentDenials, log_refusal, refusal};
 use super::backup::error::BackupError;
 use super::tiering::lowest_broker;
-use client::{ClientError, ClusterClient};
+use client::ClientError;
 use common::mirror::MirrorSource;
 use common::types::{ErrorCode, TopicPartition};
 use metadata::MetadataImage;
@@ -54,9 +72,14 @@ pub struct Mirrors {
     /// By mirror, on the broker that supervises them.
     findings: Mutex<BTreeMap<String, supervisor::SyncFindings>>,
     /// Held while offsets are compared and written, so that an older pass cannot undo that of a promotion.
-    written: tokio::sync::Mutex<groups::GroupPositions>,
-    /// Held during a promotion or a failback.
+    progress: tokio::sync::Mutex<groups::ProgressMemory>,
+    settings: settings::SettingsPasses,
+    /// Held during a transition.
     switchover: tokio::sync::Mutex<()>,
+    /// By mirror.
+    seen_brokers: Mutex<BTreeMap<String, link::SeenBrokers>>,
+    /// By mirror, if its source has a `_schemas` that is not mirrored.
+    registries: Mutex<BTreeMap<String, schemas::SourceRegistry>>,
     denials: Mutex<RecentDenials>,
 }
 
@@ -107,7 +130,9 @@ pub async fn run(services: Arc<Services>) {
         let basis = |definition: &Arc<MirrorDefinition>| (definition.source.clone(), supervises);
         running.retain(|name, (known, _)| image.mirrors.get(name).map(basis).as_ref() == Some(known));
         services.mirrors.findings.lock().retain(|name, _| running.contains_key(name));
+        services.mirrors.registries.lock().retain(|name, _| running.contains_key(name));
         services.mirrors.partitions.lock().retain(|_, copied| image.mirrors.contains_key(&copied.mirror));
+        services.mirrors.seen_brokers.lock().retain(|name, _| image.mirrors.contains_key(name));
         for (name, definition) in &image.mirrors {
             running.entry(name.clone()).or_insert_with(|| {
                 let (mirror, mut tasks) =
@@ -130,6 +155,10 @@ impl Mirror {
         self.services.broker.metadata.image()
     }
 
+    fn now_ms(&self) -> i64 {
+        self.services.broker.clock.now().wall.unix_ms()
+    }
+
     fn definition(&self) -> MirrorResult<Arc<MirrorDefinition>> {
         Ok(self
             .image()
@@ -137,16 +166,6 @@ impl Mirror {
             .get(&self.name)
             .cloned()
             .ok_or_else(|| format!("mirror {} does not exist", self.name))?)
-    }
-
-    /// Reuses `known`, or connects to the source.
-    async fn connect(&self, known: Option<ClusterClient>) -> MirrorResult<ClusterClient> {
-        let definition = self.definition()?;
-        let source = match known {
-            Some(source) => source,
-            None => ClusterClient::connect(&definition.source.config()?).await?,
-        };
-        check_cluster(&definition, &source).map(|()| source)
     }
 
     async fn edit(&self, edits: Vec<MirrorEdit>) -> MirrorResult<Vec<ItemResult<()>>> {
@@ -200,15 +219,6 @@ impl Mirror {
         }
         Ok(())
     }
-}
-
-fn check_cluster(definition: &MirrorDefinition, source: &ClusterClient) -> MirrorResult<()> {
-    let (found, expected) = (&source.cluster_id, &definition.source_cluster);
-    if found == expected {
-        return Ok(());
-    }
-    Err(format!("the source's address leads to cluster {found}, but the mirror follows cluster {expected}")
-        .into())
 }
 
 /// Names the missing permission, if that is the cause.

@@ -38,6 +38,7 @@ pub fn problems(services: &Services) -> Vec<Problem> {
     for (name, definition) in &image.mirrors {
         let findings = services.mirrors.findings.lock().get(name).cloned().unwrap_or_default();
         found.extend(late_records(&image, name, &findings));
+        found.extend(late_topics(&image, name, &findings));
         match (definition.has_ended, definition.is_paused) {
             (true, _) => {}
             (_, true) => found.push(
@@ -95,7 +96,7 @@ fn stranded(
         }
         MirrorState::Following => return None,
         _ => (
-            "a promotion or failback was interrupted",
+            "a promotion, failback or rejoin was interrupted",
             format!("repeat the command, or undo it: `drave mirror resume {mirror}`"),
         ),
     };
@@ -134,18 +135,34 @@ fn sync_problems(mirror: &str, findings: &SyncFindings) -> Vec<Problem> {
 pub(super) fn late_records(image: &MetadataImage, mirror: &str, findings: &SyncFindings) -> Vec<Problem> {
     let problems = findings.late_records.iter().filter_map(|(topic, records)| {
         let state = image.topics.by_name(topic)?.mirror.as_ref()?.state;
-        let last_step = match state {
-            MirrorState::Promoted => format!("run `drave mirror delete {mirror}`"),
-            _ => format!("run drave mirror create --failback there, or `drave mirror delete {mirror}` here"),
-        };
         let problem = Problem::new(
             format!("topic {topic} is {}, but its source contains {records} later records", state.name()),
             "consumers of this cluster do not receive them",
-            format!(
-                "stop the source's producers and schedules, save the records that you need, then {last_step}"
-            ),
+            late_remedy(mirror, state == MirrorState::Promoted),
         );
         Some(if state == MirrorState::Promoted { problem } else { problem.warning() }.topic(topic))
     });
     problems.collect()
+}
+
+pub(super) fn late_topics(image: &MetadataImage, mirror: &str, findings: &SyncFindings) -> Option<Problem> {
+    let names = Some(&findings.late_topics).filter(|names| !names.is_empty())?;
+    let is_promoted =
+        image.topics.mirrored_by(mirror).iter().all(|(_, link)| link.state == MirrorState::Promoted);
+    let summary =
+        format!("mirror {mirror} has ended, but topic {} exists only at its source", abridged(names));
+    let problem = Problem::new(
+        summary,
+        "consumers of this cluster do not receive its records",
+        late_remedy(mirror, is_promoted),
+    );
+    let problem = names.iter().fold(problem.key(mirror), |problem, name| problem.topic(name));
+    Some(if is_promoted { problem } else { problem.warning() })
+}
+
+fn late_remedy(mirror: &str, is_promoted: bool) -> String {
+    let last_step = if is_promoted { "" } else { "run drave mirror create --failback there, or " };
+    format!(
+        "to stay here, stop the source's producers and schedules, save the records that you need, then {last_step}run `drave mirror delete {mirror}` here; to follow the source again, as after a drill, run `drave mirror rejoin {mirror}`"
+    )
 }

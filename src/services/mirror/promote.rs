@@ -1,32 +1,32 @@
 //! Makes mirrored topics writable.
 //!
 //! ```text
-//!   compare with the source ─► stop appending ─► copy the offsets ─► compare again ─► writable
+//!   compare ─► wait ─► compare ─► stop appending ─► copy the final state ─► compare ─► writable
 //! ```
-//! Until the last step, a failure returns the topics to the mirror. A failover skips all steps that need the source.
+//! Until the last step, a failure returns the topics to the mirror.
 
+use super::compare::{ClusterState, Comparison, chosen_topics};
 use super::report::gather;
-use super::router::leader;
 use super::supervisor::SyncFindings;
-use super::topics::SourceTopics;
-use super::{Mirror, MirrorResult, item_error};
-use client::{ClusterClient, NamedPartition, OffsetAt, SourceGroup};
+use super::{Mirror, MirrorResult};
+use client::ClusterClient;
 use common::mirror::*;
-use common::types::{Offset, TopicPartition, whole_match};
+use common::types::{Uuid, whole_match};
 use config::{is_schedule_paused, schedule_target};
 use metadata::controller::{MirrorEdit, OFFSETS_TOPIC};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The source must not grow for this long. A new topic's first fetch takes less time.
+/// The source must not change for this long. A new topic's first fetch takes less time.
 const QUIET_TIME: Duration = Duration::from_secs(2);
 
-/// The source at the start of a promotion.
-struct Baseline {
+struct Promotion<'a> {
+    mirror: &'a Mirror,
     source: ClusterClient,
-    topics: SourceTopics,
-    ends: BTreeMap<NamedPartition, Offset>,
+    chosen: NameMatcher,
+    /// The source at the start.
+    earlier: ClusterState,
 }
 
 impl Mirror {
@@ -35,216 +35,93 @@ impl Mirror {
         request: MirrorPromotion,
         report: &mut MirrorReport,
     ) -> MirrorResult<()> {
-        let names = NamePatterns { include: request.topics.clone(), exclude: vec![] }.compile()?;
-        let (mut findings, mut baseline) = (SyncFindings::default(), None);
-        if !request.is_failover {
-            baseline = Some(self.baseline(&names, &mut findings).await?);
-            sleep(QUIET_TIME).await;
+        let mut promotion = Promotion::begin(self, chosen_topics(&request.topics)?).await?;
+        sleep(QUIET_TIME).await;
+        report.topics = self.select(&request.topics).await?;
+        promotion.check(MirrorState::Following, report).await?;
+        if !request.is_confirmed || !report.errors.is_empty() {
+            return Ok(());
         }
-        report.topics = self.select(&request.topics, &names).await?;
-        if let Some(baseline) = &mut baseline {
-            let written = self.services.mirrors.written.lock().await.clone();
-            let groups = self.check_groups(baseline, &mut findings).await?;
-            if !request.is_confirmed {
-                // The plan names the groups whose offsets do not follow.
-                self.sync_groups(&groups, &baseline.topics, &written, MirrorState::Following, &mut findings)
-                    .await?;
-            }
-            baseline.compare(&mut report.topics, &mut findings).await?;
-            self.check_starts(baseline, &report.topics, &mut findings).await?;
-            self.check_schedules(&names, &mut findings);
-        }
-        if request.is_confirmed && findings.errors().is_empty() {
-            let _switchover = self.services.mirrors.switchover.lock().await;
-            let outcome = self.switch(baseline, &mut report.topics, &mut findings).await;
-            self.edit_all(self.cancellations()).await?;
-            outcome?;
-            if request.topics.is_empty() && findings.errors().is_empty() {
-                self.end().await?;
-            }
-        }
-        (report.notes, report.errors) = (findings.notes(), findings.errors());
-        Ok(())
+        let _switchover = self.services.mirrors.switchover.lock().await;
+        let outcome = async {
+            self.stop_appending(report).await?;
+            promotion.check(MirrorState::Promoting, report).await?;
+            self.make_writable(MirrorState::Promoted, report).await
+        };
+        let outcome = outcome.await;
+        self.conclude(outcome, &request, report).await
     }
 
-    async fn select(&self, patterns: &[String], names: &NameMatcher) -> MirrorResult<Vec<MirroredTopic>> {
-        let mut topics = gather(&self.services, Some(&self.name)).await;
-        let is_unused = |pattern: &&String| {
-            whole_match(pattern).is_ok_and(|it| !topics.iter().any(|topic| it.is_match(&topic.name)))
-        };
-        if let Some(pattern) = patterns.iter().find(is_unused) {
-            return Err(format!("no topic of mirror {} matches {pattern}", self.name).into());
-        }
+    /// The read-only topics that match `patterns`.
+    pub(super) async fn select(&self, patterns: &[String]) -> MirrorResult<Vec<MirroredTopic>> {
+        let (mut topics, chosen) = (gather(&self.services, Some(&self.name)).await, chosen_topics(patterns)?);
+        self.check_patterns(patterns, &Vec::from_iter(topics.iter().map(|topic| &topic.name)))?;
         topics.retain(|it| {
-            names.matches(&it.name)
+            chosen.matches(&it.name)
                 && matches!(it.link.state, MirrorState::Following | MirrorState::Promoting)
         });
         Ok(topics)
     }
 
-    async fn baseline(&self, names: &NameMatcher, findings: &mut SyncFindings) -> MirrorResult<Baseline> {
-        let unreachable = |error| format!("{error}; if the source is lost, use drave mirror failover");
-        let mut source = self.connect(None).await.map_err(unreachable)?;
-        let (mut topics, definition) = (source.source_topics(None).await?, self.definition()?);
-        if definition.is_paused && !definition.has_ended {
-            return Err(format!("the mirror is paused: run drave mirror resume {}", self.name).into());
-        }
-        if topics.get(OFFSETS_TOPIC).is_some_and(|topic| topic.leaders.contains(&None)) {
-            findings.topic_failed(OFFSETS_TOPIC, "it is offline at the source, which hides groups".into());
-        }
-        topics.retain(|name, _| names.matches(name));
-        if !definition.has_ended {
-            self.sync_topics(&mut source, &topics, findings).await?;
-        }
-        let image = self.image();
-        let own = image.topics.mirrored_by(&self.name).into_iter().filter(|(topic, _)| topic.is_read_only());
-        let own = BTreeSet::from_iter(own.map(|(topic, _)| &topic.name));
-        topics.retain(|name, _| own.contains(name));
-        let ends = source.source_offsets(&topics, OffsetAt::End).await?;
-        Ok(Baseline { source, topics, ends })
+    pub(super) fn check_patterns(&self, patterns: &[String], names: &[&String]) -> Result<(), String> {
+        let is_unused = |pattern: &&String| {
+            whole_match(pattern).is_ok_and(|it| !names.iter().any(|name| it.is_match(name)))
+        };
+        patterns
+            .iter()
+            .find(is_unused)
+            .map_or(Ok(()), |pattern| Err(format!("no topic of mirror {} matches {pattern}", self.name)))
     }
 
-    async fn check_groups(
-        &self,
-        baseline: &mut Baseline,
-        findings: &mut SyncFindings,
-    ) -> MirrorResult<Vec<SourceGroup>> {
-        let mut groups =
-            baseline.source.source_groups(&self.definition()?.options.groups.compile()?, true).await?;
-        for name in
-            groups.iter().filter(|it| it.listed.is_share() && it.offsets.is_ok()).map(|it| &it.listed.group)
-        {
-            if let count @ 1.. = baseline.source.finished_beyond_start(name, &baseline.ends).await? {
-                let text = format!(
-                    "up to {count} finished records are delivered again, unless it drains its topics before the promotion"
-                );
-                findings.note(text, &format!("warning: share group {name}"));
-            }
-        }
-        for group in &groups {
-            if let Err(error) = &group.offsets {
-                findings.group_failed(&group.listed.group, item_error(error, "Describe"));
-            } else if baseline
-                .source
-                .topics_in_use(group)
-                .await?
-                .iter()
-                .any(|name| baseline.topics.contains_key(name))
-            {
-                findings.group_failed(&group.listed.group, "it has members at the source; stop them".into());
-            }
-        }
-        groups.retain(|group| group.offsets.is_ok());
-        Ok(groups)
-    }
-
-    async fn check_starts(
-        &self,
-        baseline: &mut Baseline,
-        topics: &[MirroredTopic],
-        findings: &mut SyncFindings,
-    ) -> MirrorResult<()> {
-        let mut starts = BTreeMap::new();
-        for topic in topics {
-            starts
-                .extend(topic.positions.iter().map(|(index, log)| ((topic.name.clone(), *index), log.start)));
-        }
-        for (name, index) in
-            self.missing_starts(&mut baseline.source, &baseline.topics, starts, findings).await?
-        {
-            let why = "its retention here has deleted records that the source keeps; delete the topic here to copy it again, or fail over";
-            findings.topic_failed(&format!("{name}-{index}"), why.into());
-        }
+    /// Replaces the positions in `report` by the final ones.
+    pub(super) async fn stop_appending(&self, report: &mut MirrorReport) -> MirrorResult<()> {
+        let ids = ids(&report.topics);
+        self.edit_all(ids.iter().map(|id| MirrorEdit::BeginPromotion { topic: *id }).collect()).await?;
+        report.topics = self.settled(&ids).await?;
         Ok(())
     }
 
-    /// While the source delivers, a schedule without its target would repeat records, and the target alone miss them.
-    fn check_schedules(&self, promoted: &NameMatcher, findings: &mut SyncFindings) {
-        for (topic, link) in
-            self.image().topics.mirrored_by(&self.name).into_iter().filter(|(it, _)| it.is_read_only())
-        {
-            let is_paused = is_schedule_paused(&link.settings);
-            match schedule_target(&link.settings) {
-                Some(target) if !is_paused && (promoted.matches(target) || promoted.matches(&topic.name)) => {
-                    findings.topic_failed(
-                        &topic.name,
-                        "this schedule still delivers at the source; set drave.schedule.paused=true there"
-                            .into(),
-                    );
-                }
-                Some(_) if promoted.matches(&topic.name) => {
-                    findings.note(
-                        "once it is promoted, resume the schedule with drave.schedule.paused=false".into(),
-                        &topic.name,
-                    );
-                }
-                _ => {}
-            }
-        }
-    }
-
-    async fn switch(
+    /// Does nothing if `report` contains an error.
+    pub(super) async fn make_writable(
         &self,
-        baseline: Option<Baseline>,
-        topics: &mut Vec<MirroredTopic>,
-        findings: &mut SyncFindings,
+        state: MirrorState,
+        report: &mut MirrorReport,
     ) -> MirrorResult<()> {
-        let ids = BTreeSet::from_iter(topics.iter().map(|topic| topic.id));
-        self.edit_all(ids.iter().map(|id| MirrorEdit::BeginPromotion { topic: *id }).collect()).await?;
-        *topics = self.settled(&ids).await?;
-        let state = if baseline.is_some() { MirrorState::Promoted } else { MirrorState::FailedOver };
-        match baseline {
-            Some(mut baseline) => {
-                let written = self.services.mirrors.written.lock().await.clone();
-                let groups = self.check_groups(&mut baseline, findings).await?;
-                self.sync_groups(&groups, &baseline.topics, &written, MirrorState::Promoting, findings)
-                    .await?;
-                self.sync_group_settings(&mut baseline.source, &groups, findings).await?;
-                self.sync_acls(&mut baseline.source).await?;
-                baseline.compare(topics, findings).await?;
-            }
-            None => self.clamp_for_failover(topics, findings).await,
-        }
-        if !findings.errors().is_empty() {
+        if !report.errors.is_empty() {
             return Ok(());
         }
         let end = |it: &MirrorPosition| {
             (MirrorEnd { offset: it.end, last_marker_at: it.last_marker_at }, it.leader_epoch)
         };
-        let edits = Vec::from_iter(topics.iter().map(|it| MirrorEdit::Promote {
+        let edits = Vec::from_iter(report.topics.iter().map(|it| MirrorEdit::Promote {
             topic: it.id,
             state,
             ends: it.positions.values().map(end).collect(),
         }));
-        for (topic, outcome) in topics.iter_mut().zip(self.edit(edits).await?) {
+        for (topic, outcome) in report.topics.iter_mut().zip(self.edit(edits).await?) {
             match outcome {
                 Ok(()) => topic.link.state = state,
-                Err(error) => findings.topic_failed(&topic.name, error.message),
+                Err(error) => report.errors.push(format!("{}: {}", topic.name, error.message)),
             }
         }
         // Producers treat the error of a read-only topic as final, so the leaders must know before the user does.
-        if let Err(error) = self.settled(&ids).await {
-            findings.note(error.to_string(), "warning");
+        if let Err(error) = self.settled(&ids(&report.topics)).await {
+            report.notes.push(format!("warning: {error}"));
         }
         Ok(())
     }
 
-    /// An unavailable coordinator must not prevent a failover.
-    async fn clamp_for_failover(&self, topics: &[MirroredTopic], findings: &mut SyncFindings) {
-        let (mut ranges, mut failures) = (BTreeMap::new(), SyncFindings::default());
-        for MirroredTopic { id, positions, .. } in topics {
-            ranges.extend(
-                positions.iter().map(|(index, log)| {
-                    (TopicPartition { topic: *id, partition: *index }, log.start..log.end)
-                }),
-            );
+    /// Returns the topics that have not become writable to the mirror, or else ends it.
+    pub(super) async fn conclude(
+        &self,
+        outcome: MirrorResult<()>,
+        request: &MirrorPromotion,
+        report: &MirrorReport,
+    ) -> MirrorResult<()> {
+        self.edit_all(self.cancellations()).await.and(outcome)?;
+        if !request.topics.is_empty() || !report.errors.is_empty() {
+            return Ok(());
         }
-        let outcome = self.clamp_groups(&ranges, false, &mut failures).await;
-        failures.failure = outcome.err().map(|error| format!("the offsets of groups are unchecked: {error}"));
-        failures.errors().into_iter().for_each(|why| findings.note(why, "warning"));
-    }
-
-    async fn end(&self) -> MirrorResult<()> {
         // A topic that was restored can outlive its mirror.
         if self.definition().is_ok() {
             self.redefine(|it| it.has_ended = true).await?;
@@ -258,40 +135,128 @@ impl Mirror {
     }
 }
 
-impl Baseline {
-    async fn compare(
-        &mut self,
-        topics: &mut [MirroredTopic],
-        findings: &mut SyncFindings,
-    ) -> MirrorResult<()> {
-        let ends = self.source.source_offsets(&self.topics, OffsetAt::End).await?;
-        for MirroredTopic { name, link, partition_count, positions, .. } in topics {
-            for index in 0..*partition_count {
-                let [before, end] = [&self.ends, &ends].map(|all| all.get(&(name.clone(), index)).copied());
-                positions.entry(index).and_modify(|position| position.source_end = end);
-                let checked = leader(self.topics.get(name), link, index)
-                    .and_then(|_| check_complete(positions.get(&index), before));
-                checked.unwrap_or_else(|why| findings.topic_failed(&format!("{name}-{index}"), why));
+impl Promotion<'_> {
+    async fn begin(mirror: &Mirror, chosen: NameMatcher) -> MirrorResult<Promotion<'_>> {
+        let unreachable = |error| format!("{error}; if the source is lost, use drave mirror failover");
+        let (definition, mut source) =
+            (mirror.definition()?, mirror.connect(None).await.map_err(unreachable)?);
+        if definition.is_paused && !definition.has_ended {
+            return Err(format!("the mirror is paused: run drave mirror resume {}", mirror.name).into());
+        }
+        let all = source.source_topics(None).await?;
+        if all.get(OFFSETS_TOPIC).is_some_and(|topic| topic.leaders.contains(&None)) {
+            return Err(format!("{OFFSETS_TOPIC} is offline at the source, which hides groups").into());
+        }
+        if !definition.has_ended {
+            // `check` repeats this, and reports its failures.
+            _ = mirror.follow_settings(&mut source, &all, &mut SyncFindings::default()).await;
+        }
+        let earlier = mirror.compare_following(&mut source, &chosen).await?.source;
+        Ok(Promotion { mirror, source, chosen, earlier })
+    }
+
+    /// Removes the differences that the mirror can, and reports the others. The topics are in this `state`.
+    async fn check(&mut self, state: MirrorState, report: &mut MirrorReport) -> MirrorResult<()> {
+        let (mut following, mut findings) = (SyncFindings::default(), SyncFindings::default());
+        let all = self.source.source_topics(None).await?;
+        let outcome = self.mirror.follow(&mut self.source, &all, state, &mut following).await;
+        following.ended(outcome);
+        let comparison = self.mirror.compare_following(&mut self.source, &self.chosen).await?;
+        self.check_source_is_idle(&comparison, &mut findings);
+        self.check_schedules(&mut findings);
+        for name in
+            comparison.scope.topics.keys().filter(|name| !report.topics.iter().any(|it| it.name == **name))
+        {
+            findings.topic_failed(name, "it has appeared meanwhile; repeat the command".into());
+        }
+        for it in comparison.differences.iter().filter(|it| blocks(it, state)) {
+            findings.topic_failed(&it.subject, it.detail.clone());
+        }
+        for topic in &mut report.topics {
+            let ends = comparison.source.logs.topics.get(&topic.name);
+            for (index, log) in &mut topic.positions {
+                log.source_end = ends.and_then(|it| it.partition(*index as usize)).map(|it| it.end);
             }
         }
+        (report.notes, report.errors) = (findings.notes(), findings.errors());
+        if report.errors.is_empty() {
+            report.notes.extend(following.errors().iter().map(|why| format!("warning: {why}")));
+        } else {
+            report.errors.extend(following.errors());
+        }
+        (report.differences, report.acls_age_ms) = (comparison.differences, self.mirror.acls_age_ms());
         Ok(())
+    }
+
+    /// A comparison with a source that is still in use would be outdated at once.
+    fn check_source_is_idle(&self, Comparison { source, .. }: &Comparison, findings: &mut SyncFindings) {
+        for (partition, why) in source.logs.moving_partitions(&self.earlier.logs) {
+            findings.topic_failed(&partition, why.into());
+        }
+        for (group, why) in source.progress.active_groups(&self.earlier.progress) {
+            findings.group_failed(&group, why);
+        }
+    }
+
+    /// While the source delivers, a schedule without its target would repeat records, and the target alone miss them.
+    fn check_schedules(&self, findings: &mut SyncFindings) {
+        let (image, chosen) = (self.mirror.image(), &self.chosen);
+        for (topic, link) in
+            image.topics.mirrored_by(&self.mirror.name).into_iter().filter(|(it, _)| it.is_read_only())
+        {
+            let is_paused = is_schedule_paused(&link.settings);
+            match schedule_target(&link.settings) {
+                Some(target) if !is_paused && (chosen.matches(target) || chosen.matches(&topic.name)) => {
+                    let why =
+                        "this schedule still delivers at the source; set drave.schedule.paused=true there";
+                    findings.topic_failed(&topic.name, why.into());
+                }
+                Some(_) if chosen.matches(&topic.name) => {
+                    let text = "once it is promoted, resume the schedule with drave.schedule.paused=false";
+                    findings.note(text.into(), &topic.name);
+                }
+                _ => {}
+            }
+        }
     }
 }
 
-fn check_complete(position: Option<&MirrorPosition>, earlier_end: Option<Offset>) -> Result<(), String> {
-    let position = position.ok_or("it has no leader here")?;
-    position.stopped_by.clone().map_or(Ok(()), Err)?;
-    let why = match earlier_end.zip(position.source_end) {
-        None => "it is unavailable at the source",
-        Some((earlier, end)) if earlier != end => "the source is still growing; stop its producers",
-        Some((_, end)) if position.end < end => {
-            "records have yet to arrive; wait until drave mirror show reports no lag"
+/// A plan does not list lag as a lasting difference, so none may be left in the end. Before that, only the final copy
+/// of the groups' progress can still remove some.
+fn blocks(difference: &MirrorDifference, state: MirrorState) -> bool {
+    let is_progress = matches!(difference.kind, DifferenceKind::Offset | DifferenceKind::ShareState);
+    match (difference.is_lag, state) {
+        (false, _) => difference.blocks_promotion(),
+        (true, MirrorState::Promoting) => difference.effect != DifferenceEffect::Warning,
+        (true, _) => difference.blocks_promotion() && !is_progress,
+    }
+}
+
+fn ids(topics: &[MirroredTopic]) -> BTreeSet<Uuid> {
+    topics.iter().map(|topic| topic.id).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use DifferenceEffect::*;
+    use DifferenceKind::{Acl, Offset, Records, ShareState, TopicSetting, User};
+
+    #[test]
+    fn only_harmful_differences_and_unfinished_copies_block_a_promotion() {
+        for (effect, kind, is_lag, expected) in [
+            (LosesRecords, Records, true, [true, true]),
+            (SkipsRecords, ShareState, false, [true, true]),
+            (ExposesRecords, Acl, false, [true, true]),
+            (RepeatsRecords, Offset, true, [false, true]),
+            (RepeatsRecords, Offset, false, [false, false]),
+            (ChangesBehaviour, TopicSetting, false, [false, false]),
+            (Warning, User, false, [false, false]),
+        ] {
+            let difference = MirrorDifference::new(effect, kind, "", "").lag_if(is_lag);
+            let found =
+                [MirrorState::Following, MirrorState::Promoting].map(|state| blocks(&difference, state));
+            assert_eq!(found, expected, "{difference:?}");
         }
-        Some((_, end)) if position.end > end => "the source ends before this copy",
-        _ if !position.open_transactions.is_empty() => {
-            "a transaction is open; wait until it ends at the source, or, if the mirror has missed its marker, delete the topic here"
-        }
-        _ => return Ok(()),
-    };
-    Err(why.into())
+    }
 }

@@ -7,6 +7,7 @@ use common::mirror::{MirrorPosition, MirroredTopic};
 use common::types::{BrokerId, TopicPartition, Uuid};
 use futures_util::future::join_all;
 use metadata::MetadataImage;
+use metadata::principals::without_principals;
 use peer::LeaderRoute;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -107,8 +108,9 @@ pub(super) async fn positions(services: &Services, topics: &BTreeSet<Uuid>) -> M
 /// The topics of one mirror or of all, without positions.
 pub(super) fn linked_topics(image: &MetadataImage, mirror: Option<&str>) -> Vec<MirroredTopic> {
     let topics = image.topics.iter().filter_map(|topic| {
-        let link =
+        let mut link =
             topic.mirror.as_deref().filter(|link| mirror.is_none_or(|name| link.mirror == name))?.clone();
+        link.settings = without_principals(&link.settings);
         let (name, partition_count) = (topic.name.clone(), topic.partition_count());
         Some(MirroredTopic { name, id: topic.id, link, partition_count, positions: BTreeMap::new() })
     });

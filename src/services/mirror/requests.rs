@@ -1,11 +1,11 @@
 //! Serves the requests of `drave mirror`.
 
 use super::acls::read_acls;
-use super::problems::late_records;
+use super::problems::{late_records, late_topics};
 use super::report::{gather, linked_topics};
-use super::{Mirror, MirrorResult, check_cluster};
+use super::{Mirror, MirrorResult};
 use crate::services::Services;
-use client::ClusterClient;
+use crate::services::backup::abridged;
 use common::mirror::*;
 use metadata::controller::MirrorEdit;
 use metadata::features::has_format_4;
@@ -23,21 +23,30 @@ pub async fn serve(services: &Arc<Services>, request: MirrorRequest, user: Confi
         is_paused: it.is_paused,
         has_ended: it.has_ended,
     }));
+    let mirror = |name| Mirror { services: services.clone(), name };
     match request {
         MirrorRequest::Describe => report.topics = linked_topics(&image, None),
         MirrorRequest::Show(name) => {
             report.topics = gather(services, name.as_deref()).await;
             let name = name.unwrap_or_default();
-            let findings = services.mirrors.findings.lock().get(&name).cloned().unwrap_or_default();
+            let findings = mirror(name.clone()).findings();
             report.notes = [findings.errors(), findings.notes()].concat();
-            report
-                .notes
-                .extend(late_records(&image, &name, &findings).into_iter().map(|problem| problem.summary));
+            let late = late_records(&image, &name, &findings)
+                .into_iter()
+                .chain(late_topics(&image, &name, &findings));
+            report.notes.extend(late.map(|problem| problem.summary));
+        }
+        MirrorRequest::Verify(name) => {
+            let outcome = mirror(name).verify(&mut report).await;
+            report.errors.extend(outcome.err().map(|error| error.to_string()));
+        }
+        MirrorRequest::CompareRecords { name, from } => {
+            let outcome = mirror(name).compare_records(from, &mut report).await;
+            report.errors.extend(outcome.err().map(|error| error.to_string()));
         }
         MirrorRequest::Change { name, order: request } => {
             tracing::info!(mirror = ?name, ?request, principal = ?user.principal, "a mirror has received a request");
-            let outcome =
-                Mirror { services: services.clone(), name }.change(*request, user, &mut report).await;
+            let outcome = mirror(name).change(*request, user, &mut report).await;
             report.errors.extend(outcome.err().map(|error| error.to_string()));
         }
     }
@@ -58,14 +67,15 @@ impl Mirror {
         }
         match request {
             MirrorChangeRequest::Create(creation) => self.create(creation, user, report).await,
+            MirrorChangeRequest::Promote(request) if request.is_failover => {
+                self.fail_over(request, report).await
+            }
             MirrorChangeRequest::Promote(promotion) => self.promote(promotion, report).await,
             MirrorChangeRequest::Set { source, options } => self.set(source, options, user).await,
             MirrorChangeRequest::Pause => self.check_running()?.redefine(|it| it.is_paused = true).await,
-            MirrorChangeRequest::Resume => {
-                let _switchover = self.services.mirrors.switchover.lock().await;
-                self.edit_all(self.cancellations()).await?;
-                self.check_running()?.redefine(|it| it.is_paused = false).await
-            }
+            MirrorChangeRequest::Resume => self.resume(report).await,
+            MirrorChangeRequest::PlanSet(options) => self.plan_set(&options, report).await,
+            MirrorChangeRequest::Rejoin(rejoin) => self.rejoin(rejoin, &user, report).await,
             MirrorChangeRequest::Delete => {
                 let old = Some(Box::new((*self.definition()?).clone()));
                 self.edit_all(vec![MirrorEdit::Define { old, new: None }]).await
@@ -73,18 +83,37 @@ impl Mirror {
         }
     }
 
+    async fn resume(&self, report: &mut MirrorReport) -> MirrorResult<()> {
+        let _switchover = self.services.mirrors.switchover.lock().await;
+        let cancellations = self.cancellations();
+        let is_undo = !cancellations.is_empty();
+        self.edit_all(cancellations).await?;
+        let definition = self.definition()?;
+        if !definition.promoted_topics.is_empty() {
+            let names = abridged(&Vec::from_iter(definition.promoted_topics.iter().cloned()));
+            report.notes.push(format!(
+                "{names}: promoted topics follow again only after drave mirror rejoin {}",
+                self.name
+            ));
+        }
+        if is_undo && definition.has_ended {
+            return Ok(());
+        }
+        self.check_running()?.redefine(|it| it.is_paused = false).await
+    }
+
     fn check_running(&self) -> MirrorResult<&Mirror> {
         let name = &self.name;
         if self.definition()?.has_ended {
             return Err(format!(
-                "mirror {name} has ended, because its topics are writable: run drave mirror delete {name}"
+                "mirror {name} has ended, because its topics are writable. To follow the source again, run drave mirror rejoin {name}; to stay here, run drave mirror delete {name}, or let the source fail back"
             )
             .into());
         }
         Ok(self)
     }
 
-    /// The edits that undo unfinished promotions and failbacks.
+    /// The edits that undo unfinished promotions, failbacks and rejoins.
     pub(super) fn cancellations(&self) -> Vec<MirrorEdit> {
         let image = self.image();
         let edits =
@@ -105,14 +134,18 @@ impl Mirror {
         let definition = self.definition()?;
         self.check_options(&options)?;
         let source = source.unwrap_or_else(|| definition.source.clone());
+        let mut connected = None;
         if source != definition.source || options.copies_acls && !definition.options.copies_acls {
-            let mut client = ClusterClient::connect(&source.config()?).await?;
-            check_cluster(&definition, &client)?;
+            let client = connected.insert(self.connect_with(&definition, &source).await?);
             if options.copies_acls {
-                read_acls(&mut client).await?;
+                read_acls(client).await?;
             }
         }
-        self.redefine(|it| (it.source, it.options, it.owner) = (source, options, user)).await
+        self.redefine(|it| (it.source, it.options, it.owner) = (source, options, user)).await?;
+        match connected {
+            Some(client) => self.remember_brokers(&client).await,
+            None => Ok(()),
+        }
     }
 
     pub(super) fn check_options(&self, options: &MirrorOptions) -> Result<(), String> {

@@ -4,14 +4,19 @@ use super::topics::SourceTopics;
 use super::{Mirror, MirrorResult, check_cluster};
 use crate::services::backup::abridged;
 use client::{ClusterClient, OffsetAt};
-use common::mirror::{MirrorRequest, MirrorState};
+use common::mirror::{MirrorComparison, MirrorRequest, MirrorState};
+use common::types::Uuid;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// Between these limits, a source with many topics is asked for a fifth of the time.
 const MIN_PAUSE: Duration = Duration::from_secs(3);
 const MAX_PAUSE: Duration = Duration::from_secs(20);
+
+/// Between comparisons, unless the source's topics or the errors change.
+const MIN_COMPARISON_PAUSE: Duration = Duration::from_secs(15);
 
 /// The outcome of a pass. Names are listed by the text that applies to them.
 #[derive(Clone, Default)]
@@ -24,6 +29,9 @@ pub(super) struct SyncFindings {
     pub failing_since: Option<Instant>,
     /// By promoted topic: the records that only the source has.
     pub late_records: BTreeMap<String, i64>,
+    /// The selected topics that the source has created after the mirror ended.
+    pub late_topics: Vec<String>,
+    pub comparison: Option<Arc<MirrorComparison>>,
     notes: BTreeMap<String, Vec<String>>,
 }
 
@@ -34,6 +42,10 @@ impl SyncFindings {
 
     pub fn group_failed(&mut self, name: &str, why: String) {
         self.groups.entry(why).or_default().push(name.into());
+    }
+
+    pub fn ended(&mut self, outcome: MirrorResult<()>) {
+        self.failure = outcome.err().map(|error| error.to_string());
     }
 
     pub fn note(&mut self, text: String, subject: &str) {
@@ -51,50 +63,109 @@ impl SyncFindings {
         [lines("", &self.topics), lines("group ", &self.groups), Vec::from_iter(self.failure.clone())]
             .concat()
     }
+
+    pub fn check(&self) -> Result<(), String> {
+        let errors = self.errors();
+        if errors.is_empty() { Ok(()) } else { Err(errors.join("; ")) }
+    }
 }
 
 fn lines(kind: &str, found: &BTreeMap<String, Vec<String>>) -> Vec<String> {
     found.iter().map(|(text, names)| format!("{kind}{}: {text}", abridged(names))).collect()
 }
 
+struct MirrorSupervisor {
+    mirror: Mirror,
+    source: Option<ClusterClient>,
+    next_comparison: Instant,
+    /// The source's topic ids and the errors at the last comparison.
+    compared: (Vec<Uuid>, Vec<String>),
+}
+
 pub(super) async fn run(mirror: Mirror) {
-    let (mut source, mut last) = (None, SyncFindings::default());
+    let mut supervisor = MirrorSupervisor {
+        mirror: mirror.clone(),
+        source: None,
+        next_comparison: Instant::now(),
+        compared: Default::default(),
+    };
     loop {
-        let (mut findings, begun) =
-            (SyncFindings { late_records: last.late_records, ..Default::default() }, Instant::now());
-        findings.failure =
-            mirror.supervise(&mut source, &mut findings).await.err().map(|error| error.to_string());
-        findings.failing_since = last.failing_since.or(Some(begun)).filter(|_| !findings.errors().is_empty());
-        mirror.services.mirrors.findings.lock().insert(mirror.name.clone(), findings.clone());
+        let (SyncFindings { late_records, late_topics, comparison, failing_since, .. }, begun) =
+            (mirror.findings(), Instant::now());
+        let mut findings = SyncFindings { late_records, late_topics, comparison, ..Default::default() };
+        let outcome = supervisor.supervise(&mut findings).await;
+        findings.ended(outcome);
+        findings.failing_since = failing_since.or(Some(begun)).filter(|_| !findings.errors().is_empty());
         let pause = if findings.failure.is_none() { 4 * begun.elapsed() } else { MIN_PAUSE };
-        last = findings;
+        mirror.services.mirrors.findings.lock().insert(mirror.name.clone(), findings);
         sleep(pause.clamp(MIN_PAUSE, MAX_PAUSE)).await;
     }
 }
 
-impl Mirror {
-    async fn supervise(
-        &self,
-        known: &mut Option<ClusterClient>,
-        findings: &mut SyncFindings,
-    ) -> MirrorResult<()> {
-        let (definition, mut source) = (self.definition()?, self.connect(known.take()).await?);
+impl MirrorSupervisor {
+    async fn supervise(&mut self, findings: &mut SyncFindings) -> MirrorResult<()> {
+        let mirror = &self.mirror;
+        let (definition, mut source) = (mirror.definition()?, mirror.connect(self.source.take()).await?);
         let topics = source.source_topics(None).await?;
         check_cluster(&definition, &source)?;
-        if !definition.is_paused && !definition.has_ended {
-            self.sync_topics(&mut source, &topics, findings).await?;
-            let written = self.services.mirrors.written.lock().await.clone();
-            let groups = source.source_groups(&definition.options.groups.compile()?, false).await?;
-            self.sync_groups(&groups, &topics, &written, MirrorState::Following, findings).await?;
-            self.sync_group_settings(&mut source, &groups, findings).await?;
-            self.sync_acls(&mut source).await?;
+        mirror.remember_brokers(&source).await?;
+        // A mirror that fails to follow needs its comparison most.
+        let followed = mirror.follow(&mut source, &topics, MirrorState::Following, findings).await;
+        let (basis, begun) =
+            ((topics.values().map(|topic| topic.id).collect(), findings.errors()), Instant::now());
+        if !definition.has_ended && (begun >= self.next_comparison || basis != self.compared) {
+            findings.comparison = Some(Arc::new(mirror.record_comparison(&mut source).await?));
+            (self.compared, self.next_comparison) =
+                (basis, begun + MIN_COMPARISON_PAUSE.max(20 * begun.elapsed()));
         }
-        self.find_late_records(&mut source, topics, findings).await?;
-        *known = Some(source);
+        followed?;
+        mirror.find_late_topics(&topics, findings)?;
+        mirror.find_late_records(&mut source, topics, findings).await?;
+        self.source = Some(source);
+        Ok(())
+    }
+}
+
+impl Mirror {
+    /// The outcome of the supervisor's last pass.
+    pub(super) fn findings(&self) -> SyncFindings {
+        self.services.mirrors.findings.lock().get(&self.name).cloned().unwrap_or_default()
+    }
+
+    /// Copies protection before topics, and the progress in the topics of this `state` last.
+    pub(super) async fn follow(
+        &self,
+        source: &mut ClusterClient,
+        topics: &SourceTopics,
+        state: MirrorState,
+        findings: &mut SyncFindings,
+    ) -> MirrorResult<()> {
+        let definition = self.definition()?;
+        if definition.is_paused || definition.has_ended {
+            return Ok(());
+        }
+        let settings = self.follow_settings(source, topics, findings).await;
+        self.follow_progress(source, topics, state, findings).await.and(settings)
+    }
+
+    fn find_late_topics(&self, topics: &SourceTopics, findings: &mut SyncFindings) -> MirrorResult<()> {
+        let (definition, image) = (self.definition()?, self.image());
+        let names = definition.options.topics.compile()?;
+        findings.late_topics.clear();
+        for (name, topic) in topics.iter().filter(|(name, _)| image.topics.by_name(name).is_none()) {
+            if definition.promoted_topics.contains(name) {
+                findings.note(
+                    "it was promoted and then deleted here; drave mirror rejoin copies it again".into(),
+                    name,
+                );
+            } else if definition.has_ended && self.is_selected(&names, name, topic) {
+                findings.late_topics.push(name.clone());
+            }
+        }
         Ok(())
     }
 
-    async fn find_late_records(
+    pub(super) async fn find_late_records(
         &self,
         source: &mut ClusterClient,
         mut topics: SourceTopics,

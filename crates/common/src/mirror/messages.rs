@@ -1,6 +1,6 @@
 //! The messages between `drave mirror` and a broker, and between brokers. They travel as JSON.
 
-use super::{MirrorOptions, MirrorSource, TopicMirror};
+use super::{MirrorDifference, MirrorOptions, MirrorSource, TopicMirror};
 use crate::types::{LeaderEpoch, Offset, Uuid};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -17,6 +17,10 @@ pub enum MirrorRequest {
         /// The field's name is part of the JSON format.
         order: Box<MirrorChangeRequest>,
     },
+    /// Compares a mirror with its source, and changes nothing.
+    Verify(String),
+    /// Compares a bounded number of records.
+    CompareRecords { name: String, from: RecordPosition },
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -32,6 +36,24 @@ pub enum MirrorChangeRequest {
     Resume,
     Promote(MirrorPromotion),
     Delete,
+    /// Describes the effect of `Set` with these options, and changes nothing.
+    PlanSet(MirrorOptions),
+    Rejoin(MirrorRejoin),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct MirrorRejoin {
+    /// Patterns. Empty for all topics.
+    pub topics: Vec<String>,
+    /// The number of records that the user has agreed to discard. `None` requests only the plan.
+    pub confirmed: Option<i64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RecordPosition {
+    pub topic: String,
+    pub partition: i32,
+    pub offset: Offset,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -60,6 +82,14 @@ pub struct MirrorReport {
     pub notes: Vec<String>,
     /// The reasons why a request has failed.
     pub errors: Vec<String>,
+    /// The worst comes first.
+    pub differences: Vec<MirrorDifference>,
+    /// The age of `differences` if the source did not respond, so that they come from an earlier comparison.
+    pub comparison_age_ms: Option<u64>,
+    /// The time since the ACLs last followed, if they no longer do.
+    pub acls_age_ms: Option<u64>,
+    /// The offset at which `CompareRecords` continues. `None` at the end of the partition.
+    pub next_offset: Option<Offset>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -100,6 +130,12 @@ pub struct MirrorPosition {
     pub open_transactions: Vec<(i64, Offset)>,
     /// The first offset of each leader epoch.
     pub epochs: Vec<(LeaderEpoch, Offset)>,
+    /// The bytes of the log, including remote segments.
+    pub size: u64,
+    /// This cluster's cleaner has removed records, even if compaction is off again.
+    pub is_compacted: bool,
+    /// The first offset that this cluster's `retention.ms` still obliges it to keep, by the guarded clock.
+    pub retained_from: Option<Offset>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -1,0 +1,103 @@
+//! The one comparison of everything that clients can observe in the two clusters. `verify` prints it, and every
+//! transition builds its plan from it.
+
+use super::acls::AccessState;
+use super::groups::ProgressState;
+use super::logs::LogState;
+use super::schemas::SchemaState;
+use super::settings::SettingsState;
+use super::topics::SourceTopics;
+use super::{Mirror, MirrorResult, check_cluster};
+use client::ClusterClient;
+use common::mirror::{MirrorDifference, MirrorOptions, NameMatcher, NamePatterns};
+
+pub(super) type Differences = Vec<MirrorDifference>;
+
+pub(super) struct ComparisonScope {
+    /// Not read from the definition, because a failback is planned before its mirror exists.
+    pub options: MirrorOptions,
+    pub group_names: NameMatcher,
+    /// The compared topics, which exist in both clusters, as the source describes them.
+    pub topics: SourceTopics,
+}
+
+pub(super) struct ClusterState {
+    pub logs: LogState,
+    pub settings: SettingsState,
+    pub access: AccessState,
+    pub progress: ProgressState,
+    pub schemas: SchemaState,
+}
+
+pub(super) struct Comparison {
+    pub scope: ComparisonScope,
+    pub source: ClusterState,
+    pub local: ClusterState,
+    /// The worst comes first.
+    pub differences: Differences,
+}
+
+impl ComparisonScope {
+    pub fn new(options: &MirrorOptions, topics: SourceTopics) -> Result<ComparisonScope, String> {
+        let group_names = options.groups.compile()?;
+        Ok(ComparisonScope { options: options.clone(), group_names, topics })
+    }
+}
+
+/// Selects the topics of a command with `--topic`, or all.
+pub(super) fn chosen_topics(patterns: &[String]) -> Result<NameMatcher, String> {
+    NamePatterns { include: patterns.to_vec(), exclude: vec![] }.compile()
+}
+
+impl Mirror {
+    /// Compares the `chosen` ones of the mirror's read-only topics, and lists those that only one cluster contains.
+    pub(super) async fn compare_following(
+        &self,
+        source: &mut ClusterClient,
+        chosen: &NameMatcher,
+    ) -> MirrorResult<Comparison> {
+        let (definition, mut all) = (self.definition()?, source.source_topics(None).await?);
+        check_cluster(&definition, source)?;
+        all.retain(|name, _| chosen.matches(name));
+        let (shared, unshared) = self.pair_topics(&definition, all, chosen)?;
+        let mut comparison = self.compare(source, ComparisonScope::new(&definition.options, shared)?).await?;
+        comparison.differences.extend(unshared);
+        comparison.differences.sort();
+        Ok(comparison)
+    }
+
+    /// Reads this cluster first, so that whatever changes in between appears as lag.
+    pub(super) async fn compare(
+        &self,
+        source: &mut ClusterClient,
+        scope: ComparisonScope,
+    ) -> MirrorResult<Comparison> {
+        let local = ClusterState {
+            progress: ProgressState::of_local(self, &scope).await?,
+            logs: LogState::of_local(self, &scope).await,
+            settings: SettingsState::of_local(self, &scope).await?,
+            access: AccessState::of_local(self, &scope).await?,
+            schemas: SchemaState::of_local(self, &scope).await?,
+        };
+        let source = ClusterState {
+            logs: LogState::of_source(self, source, &scope, &local.logs).await?,
+            settings: SettingsState::of_source(self, source, &scope).await?,
+            access: AccessState::of_source(self, source, &scope).await?,
+            progress: ProgressState::of_source(self, source, &scope).await?,
+            schemas: SchemaState::of_source(self, source, &scope).await?,
+        };
+        Ok(Comparison { differences: differences(&source, &local, &scope), scope, source, local })
+    }
+}
+
+/// Names every field, so that a new kind of state does not compile until it is compared.
+fn differences(source: &ClusterState, local: &ClusterState, scope: &ComparisonScope) -> Differences {
+    let (ClusterState { logs, settings, access, progress, schemas }, mut found) = (source, vec![]);
+    LogState::compare(logs, &local.logs, &mut found);
+    SettingsState::compare(settings, &local.settings, scope, &mut found);
+    AccessState::compare(access, &local.access, scope, &mut found);
+    ProgressState::compare(progress, &local.progress, scope, &mut found);
+    SchemaState::compare(schemas, &local.schemas, scope, &mut found);
+    found.sort();
+    found
+}

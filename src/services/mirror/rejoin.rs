@@ -1,0 +1,131 @@
+//! Ends a drill: promoted topics discard their own records and offsets, and follow their source again.
+
+use super::compare::{ComparisonScope, chosen_topics};
+use super::discard::ForkedTopic;
+use super::supervisor::SyncFindings;
+use super::topics::{SourceTopics, TOPIC_OPERATIONS};
+use super::{Mirror, MirrorResult};
+use client::{ClusterClient, SourceTopic};
+use common::mirror::*;
+use metadata::change::{AclResourceType, Operation};
+use metadata::controller::MirrorEdit;
+use metadata::features::has_format_5;
+use metadata::principals::ConfigRequester;
+
+impl Mirror {
+    pub(super) async fn rejoin(
+        &self,
+        request: MirrorRejoin,
+        user: &ConfigRequester,
+        report: &mut MirrorReport,
+    ) -> MirrorResult<()> {
+        if !has_format_5(&self.image()) {
+            return Err(
+                "rejoin requires drave.version 7: once all nodes run this release, run drave feature upgrade"
+                    .to_owned()
+                    .into(),
+            );
+        }
+        let (definition, chosen, image) = (self.definition()?, chosen_topics(&request.topics)?, self.image());
+        let linked = image.topics.mirrored_by(&self.name).into_iter().map(|(topic, _)| &topic.name);
+        self.check_patterns(&request.topics, &Vec::from_iter(linked.chain(&definition.promoted_topics)))?;
+        let (mut source, mut findings) = (self.connect(None).await?, SyncFindings::default());
+        let all = source.source_topics(None).await?;
+        let forked = self.find_promoted(&mut source, &all, &chosen, user, &mut findings).await;
+        let topics = forked.iter().map(|it| (it.local.name.clone(), all[&it.local.name].clone()));
+        let scope = ComparisonScope::new(&definition.options, topics.collect())?;
+        let (scope, plan) = self.plan_return(&mut source, scope, &forked, &mut findings).await?;
+        for name in
+            all.keys().filter(|name| chosen.matches(name) && definition.promoted_topics.contains(*name))
+        {
+            if image.topics.by_name(name).is_none() {
+                findings.note("it was deleted here, and is copied again".into(), name);
+            }
+        }
+        if !forked.is_empty() {
+            let text = "their offsets here are replaced by those of the source; settings and ACLs that you changed here stay";
+            findings.note(text.into(), "groups");
+        }
+        (report.plan, report.differences) = (plan.topics, plan.differences);
+        (report.notes, report.errors) = (findings.notes(), findings.errors());
+        let Some(confirmed) = request.confirmed.filter(|_| report.errors.is_empty()) else { return Ok(()) };
+        let _switchover = self.services.mirrors.switchover.lock().await;
+        let outcome = async {
+            let writable = forked.iter().filter(|it| !it.local.is_read_only());
+            self.edit_all(writable.map(|it| MirrorEdit::BeginRejoin { topic: it.local.id }).collect())
+                .await?;
+            let plan = self.prepare_return(&mut source, &scope, &forked, confirmed).await?;
+            self.redefine(|it| {
+                it.promoted_topics.retain(|name| !chosen.matches(name));
+                (it.has_ended, it.is_paused) = (false, false);
+            })
+            .await?;
+            self.follow_settings(&mut source, &all, &mut findings).await?;
+            self.edit_all(
+                plan.ends.into_iter().map(|(topic, ends)| MirrorEdit::Rejoin { topic, ends }).collect(),
+            )
+            .await
+        };
+        let outcome = outcome.await;
+        self.edit_all(self.cancellations()).await.and(outcome)
+    }
+
+    /// The `chosen` topics that were promoted here, also those of an interrupted rejoin.
+    async fn find_promoted(
+        &self,
+        source: &mut ClusterClient,
+        all: &SourceTopics,
+        chosen: &NameMatcher,
+        user: &ConfigRequester,
+        findings: &mut SyncFindings,
+    ) -> Vec<ForkedTopic> {
+        let copies = source.mirror(&MirrorRequest::Describe).await.unwrap_or_default().topics;
+        let (image, operations, mut found) =
+            (self.image(), [TOPIC_OPERATIONS, &[Operation::Delete]].concat(), vec![]);
+        for (local, link) in image.topics.mirrored_by(&self.name) {
+            if !chosen.matches(&local.name) || link.partition(0).promotion.is_none() {
+                continue;
+            }
+            let copy = copies.iter().map(|copy| &copy.link).find(|copy| copy.source_topic == local.id);
+            let checked =
+                self.authorize(user, &operations, AclResourceType::Topic, &local.name).and_then(|()| {
+                    check_source(link, local.partition_count(), all.get(&local.name), copy)
+                        .map_err(String::from)
+                });
+            match checked {
+                Ok(()) => {
+                    found.push(ForkedTopic { local: local.clone(), link: (**link).clone(), is_copy: true })
+                }
+                Err(why) => findings.topic_failed(&local.name, why),
+            }
+        }
+        found
+    }
+}
+
+/// `copy` is the source's link to this topic, if it has ever followed it.
+fn check_source(
+    link: &TopicMirror,
+    partitions: i32,
+    source: Option<&SourceTopic>,
+    copy: Option<&TopicMirror>,
+) -> Result<(), &'static str> {
+    match (source.filter(|topic| topic.error.is_none()), copy) {
+        (None, _) => {
+            Err("the source no longer contains it; delete it here, or choose the other topics with --topic")
+        }
+        (Some(topic), _) if link.is_replaced_by(topic.id) => {
+            Err("the source topic was created again; delete it here to copy the new one")
+        }
+        (_, Some(copy)) if !copy.state.is_writable() => {
+            Err("the source has failed back, and follows this cluster; promote it there first")
+        }
+        (_, Some(copy)) if copy.since > link.since => {
+            Err("the source has followed this cluster since; use drave mirror create --failback here")
+        }
+        (Some(topic), _) if topic.leaders.len() < partitions as usize => {
+            Err("it has more partitions here; delete it here to copy it again")
+        }
+        _ => Ok(()),
+    }
+}
