@@ -103,8 +103,7 @@ fn applications_move_without_a_lost_or_repeated_record() {
     await_growth(&new, "orders");
     producer.terminate();
     let total = numbers(&producer).pop().unwrap_or_else(|| panic!("{}", producer.said()));
-    let promote = || new.drave("mirror promote m --yes");
-    poll(|| promote().status.success().then_some(())).unwrap_or_else(|| _ = promote().ok());
+    new.await_success("mirror promote m --yes");
 
     for topic in
         ["orders", "payments", "payments --committed", "words", "counts", "counts --committed", "deleted"]

@@ -117,7 +117,7 @@ fn settings_of_this_release_wait_for_the_last_upgrade() {
 }
 
 /// Restarts a node with `program`.
-fn replace(cluster: &mut Cluster, node: i32, program: &Path) {
+pub(super) fn replace(cluster: &mut Cluster, node: i32, program: &Path) {
     stop(cluster, node, program);
     cluster.node(node).restart();
 }
