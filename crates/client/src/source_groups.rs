@@ -5,7 +5,7 @@ use super::groups::{CoordinatedGroup, DEAD, OFFSET_FETCH, id, subject};
 use super::{ClientError, OffsetAt};
 use common::mirror::NameMatcher;
 use common::types::NamedPartition;
-use common::types::Offset;
+use common::types::{ErrorCode, Offset};
 use kafka_protocol::messages::OffsetFetchRequest;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::protocol::Request;
@@ -54,15 +54,57 @@ impl ClusterClient {
         names: &NameMatcher,
         require_stable: bool,
     ) -> Result<Vec<SourceGroup>, ClientError> {
-        let (mut by_coordinator, mut found) = (BTreeMap::<_, Vec<_>>::new(), vec![]);
+        let (mut consumers, mut found) = (vec![], vec![]);
         for listed in self.groups().await? {
             match (names.matches(&listed.group), listed.is_share()) {
                 (true, true) => {
                     found.push(SourceGroup { offsets: self.start_offsets(&listed.group).await, listed })
                 }
-                (true, false) => by_coordinator.entry(listed.coordinator).or_default().push(listed),
+                (true, false) => consumers.push(listed),
                 (false, _) => {}
             }
+        }
+        found.extend(self.committed_offsets(consumers, require_stable).await?);
+        Ok(found)
+    }
+
+    /// Asks the coordinator of a group that no broker has listed. An answer without offsets proves that it is gone.
+    pub async fn unlisted_group(&mut self, group: &str, is_share: bool) -> SourceGroup {
+        let mut listed = CoordinatedGroup {
+            group: group.into(),
+            state: DEAD.into(),
+            coordinator: -1,
+            protocol: String::new(),
+            kind: if is_share { "share" } else { "" }.into(),
+        };
+        let offsets = match self.read_unlisted(&mut listed).await {
+            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(BTreeMap::new()),
+            offsets => offsets,
+        };
+        SourceGroup { listed, offsets }
+    }
+
+    async fn read_unlisted(&mut self, listed: &mut CoordinatedGroup) -> Offsets {
+        listed.coordinator = self.coordinator_id(&listed.group).await?;
+        if listed.is_share() {
+            return self.start_offsets(&listed.group).await;
+        }
+        match self.committed_offsets(vec![listed.clone()], false).await?.pop() {
+            Some(found) => found.offsets,
+            None => ClientError::check(&subject(&listed.group), ErrorCode::NotCoordinator.code(), None)
+                .map(|()| BTreeMap::new()),
+        }
+    }
+
+    /// For groups other than share groups.
+    pub async fn committed_offsets(
+        &mut self,
+        groups: Vec<CoordinatedGroup>,
+        require_stable: bool,
+    ) -> Result<Vec<SourceGroup>, ClientError> {
+        let (mut by_coordinator, mut found) = (BTreeMap::<_, Vec<_>>::new(), vec![]);
+        for listed in groups {
+            by_coordinator.entry(listed.coordinator).or_default().push(listed);
         }
         for (coordinator, groups) in by_coordinator {
             for some in groups.chunks(GROUPS_PER_REQUEST) {
@@ -122,6 +164,7 @@ impl ClusterClient {
     }
 
     /// The finished records beyond a share group's start offsets, in partitions that end at `ends`.
+    #[deprecated = "use `share_backlogs`"]
     pub async fn finished_beyond_start(
         &mut self,
         group: &str,

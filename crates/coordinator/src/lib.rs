@@ -13,6 +13,7 @@ pub mod codec;
 pub mod group;
 pub mod log;
 pub mod machine;
+pub mod mirrored;
 pub mod replica_log;
 pub mod runtime;
 mod shard;

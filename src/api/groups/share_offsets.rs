@@ -12,11 +12,12 @@ use crate::api::metadata::topic_name;
 use crate::api::request_merge::{first_of_each, merged};
 use crate::api::topics::by_name;
 use crate::api::{Api, ApiReply, Handled};
-use crate::services::share_groups::share_offsets::{Summaries, UNKNOWN, ends, lag, summaries};
+use crate::services::share_groups::share_offsets::{Summaries, UNKNOWN, counts, ends, lag, summaries};
 use common::types::{ErrorCode, Offset, ShareStateSummary, TopicPartition, Uuid};
 use coordinator::group::groups::GroupCoordinator;
 use coordinator::group::share::command::*;
 use coordinator::group::share::states::ShareGroupStates;
+use coordinator::share::counts::ShareCounts;
 use futures_util::future::join_all;
 use indexmap::IndexMap;
 use kafka_protocol::protocol::StrBytes;
@@ -37,6 +38,7 @@ use transport::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseTopic,
 };
 use transport::messages::*;
+use transport::wire::tagged::{SHARE_COUNTS, encode_numbers};
 
 impl Api for DescribeShareGroupOffsetsRequest {
     async fn handle(self, cx: Context) -> Handled<DescribeShareGroupOffsetsResponse> {
@@ -107,7 +109,11 @@ async fn describe(
     };
     let summaries = summaries(&cx.node.services, &id, &states, partitions_of(&topics)).await;
     let ends = ends(&cx.node.services, &summaries).await;
-    let topics = topics.into_iter().map(|topic| topic_response(topic, &summaries, &ends));
+    let counted =
+        summaries.keys().copied().filter(|_| group.unknown_tagged_fields.contains_key(&SHARE_COUNTS));
+    let counted = Vec::from_iter(counted);
+    let counts = counts(&cx.node.services, &id, counted).await;
+    let topics = topics.into_iter().map(|topic| topic_response(topic, &summaries, &ends, &counts));
     DescribeShareGroupOffsetsResponseGroup::default().with_group_id(id).with_topics(topics.collect())
 }
 
@@ -149,12 +155,18 @@ fn topic_response(
     topic: ListedTopic,
     summaries: &Summaries,
     ends: &BTreeMap<TopicPartition, Offset>,
+    counts: &BTreeMap<TopicPartition, ShareCounts>,
 ) -> DescribeShareGroupOffsetsResponseTopic {
     let partition = |partition: i32| {
         let at = TopicPartition { topic: topic.id, partition };
-        let response = DescribeShareGroupOffsetsResponsePartition::default()
+        let mut response = DescribeShareGroupOffsetsResponsePartition::default()
             .with_partition_index(partition)
             .with_start_offset(UNKNOWN);
+        if let Some(&ShareCounts { redriven, attempted, given_up }) = counts.get(&at) {
+            response
+                .unknown_tagged_fields
+                .insert(SHARE_COUNTS, encode_numbers([redriven, attempted, given_up]));
+        }
         match topic.error.map(Err).or_else(|| summaries.get(&at).copied()) {
             None => response,
             Some(Err(code)) => response.with_error_code(code.code()),

@@ -5,14 +5,15 @@ use crate::services::Services;
 use crate::services::leaders::leader_calls::{exchange_field, to_json};
 use crate::services::topics::auto_create;
 use bytes::Bytes;
-use common::types::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicPartition};
+use common::types::{BrokerId, ErrorCode, LeaderEpoch, Offset, SharePartitionKey, TopicPartition};
 use coordinator::group::backup::SavedOffset;
 use coordinator::group::command::CommitReply;
 use coordinator::group::machine::GroupMachine;
 use coordinator::group::share::command::AlterShareOffsets;
+use coordinator::mirrored::LastCopy;
 use futures_util::future::join_all;
 use metadata::MetadataImage;
-use metadata::controller::OFFSETS_TOPIC;
+use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use peer::{LeaderCallError, LeaderRoute};
 use replication::partition::replica::PinRequest;
 use serde::de::DeserializeOwned;
@@ -68,6 +69,21 @@ pub enum BackupStep {
         group: String,
         starts: Vec<(TopicPartition, Option<Offset>)>,
     },
+    /// From `drave.version` 7.
+    Mirror(MirrorStep),
+}
+
+/// The steps for the progress of groups in mirrored topics.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MirrorStep {
+    ReadOffsets { partition: i32 },
+    ReadShareStarts { partition: i32 },
+    CopyOffsets { group: String, offsets: Vec<SavedOffset> },
+    RemoveOffsets { group: String, partitions: Vec<TopicPartition> },
+    RememberOffsets { group: String, copies: Vec<(TopicPartition, Option<LastCopy>)> },
+    RememberShareStart { key: SharePartitionKey, last_copy: Option<LastCopy> },
+    CountShareRecords { key: SharePartitionKey, log_start: Offset },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,6 +124,16 @@ impl BackupStep {
             self.clone().send(services, |image| image.topics.coordinator_of(OFFSETS_TOPIC, group)).await
         })
         .await
+    }
+
+    /// Makes one attempt.
+    pub async fn ask_share_coordinator<T: DeserializeOwned>(
+        self,
+        services: &Services,
+        key: &SharePartitionKey,
+    ) -> BackupResult<T> {
+        let key = key.to_string();
+        self.send(services, |image| image.topics.coordinator_of(SHARE_STATE_TOPIC, &key)).await
     }
 
     pub async fn perform(self, services: &Services) -> Result<Bytes, ErrorCode> {
@@ -161,6 +187,39 @@ impl BackupStep {
                     .execute(&group, |machine, ticket, now| machine.alter_share_offsets(alter, ticket, now))
                     .await?
                     .map(to_json)
+            }
+            BackupStep::Mirror(step) => step.perform(services).await,
+        }
+    }
+}
+
+impl MirrorStep {
+    async fn perform(self, services: &Services) -> Result<Bytes, ErrorCode> {
+        let (groups, shares) = (&services.groups, &services.share_coordinator);
+        match self {
+            MirrorStep::ReadOffsets { partition } => groups.stored_positions(partition).await.map(to_json),
+            MirrorStep::ReadShareStarts { partition } => {
+                shares.stored_positions(partition).await.map(to_json)
+            }
+            MirrorStep::CopyOffsets { group, offsets } => {
+                let topics = groups.execute(&group, |machine, ticket, now| {
+                    machine.copy_offsets(&group, offsets, ticket, now)
+                });
+                check_committed(topics.await?).map(to_json)
+            }
+            MirrorStep::RemoveOffsets { group, partitions } => groups
+                .execute(&group, |machine, ticket, _| machine.remove_copies(&group, partitions, ticket))
+                .await?
+                .map(to_json),
+            MirrorStep::RememberOffsets { group, copies } => groups
+                .execute(&group, |machine, ticket, _| machine.remember_copies(&group, copies, ticket))
+                .await
+                .map(to_json),
+            MirrorStep::RememberShareStart { key, last_copy } => {
+                shares.remember_copy(key, last_copy).await.map(to_json)
+            }
+            MirrorStep::CountShareRecords { key, log_start } => {
+                shares.counts(key, log_start).await.map(to_json)
             }
         }
     }

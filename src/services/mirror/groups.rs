@@ -1,308 +1,267 @@
-//! Lets committed offsets, the start offsets of share groups, and group settings follow the source.
+//! Lets committed offsets and the start offsets of share groups follow the source.
+//!
+//! ```text
+//!   read the offsets ─► read the source's ends ─► wait for these records ─► merge with the local offsets ─► write
+//! ```
+//! An offset vouches for the output of the records before it, in any topic. So it never arrives before that output.
+
+mod arrival;
+mod compare;
+mod plan;
+mod state;
+mod store;
+
+pub(super) use state::ProgressState;
 
 use super::report::gather;
 use super::supervisor::SyncFindings;
 use super::topics::SourceTopics;
 use super::{Mirror, MirrorResult, item_error};
-use crate::services::backup::error::{BackupError, BackupResult, patiently};
-use crate::services::backup::steps::BackupStep;
-use crate::services::topics::configs;
-use client::{ClusterClient, ConfigOwner, SourceGroup};
-use common::mirror::MirrorState;
-use common::types::{LoadedShareState, Offset, SharePartitionKey, TopicPartition, Uuid};
-use config::{Scope, validate};
-use coordinator::group::backup::SavedOffset;
-use futures_util::future::{join_all, try_join_all};
+use crate::services::backup::error::BackupError;
+use arrival::Checkpoint;
+use client::{ClusterClient, SourceGroup};
+use common::mirror::{MirrorState, MirroredTopic};
+use common::types::{Offset, TopicPartition, Uuid};
+use coordinator::mirrored::LastCopy;
 use metadata::change::{AclResourceType, Operation};
-use metadata::controller::{
-    AlterConfigs, ConfigOperation, KeyChange, OFFSETS_TOPIC, ResourceChanges, SHARE_STATE_TOPIC,
+use metadata::features::has_format_5;
+use plan::{
+    GroupPosition, LocalPositions, LogRanges, Plan, PositionChange, PositionChanges, PositionKey,
+    SafeOffsets, SourceProgress,
 };
-use metadata::image::ConfigResource;
-use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-const PARALLEL_GROUPS: usize = 16;
-/// With the longest metadata, they still fit into one batch.
-const OFFSETS_PER_COMMIT: usize = 100;
+/// The topics of one mirror, by name.
+type Copies = BTreeMap<String, MirroredTopic>;
 
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct PositionKey {
-    group: String,
-    is_share: bool,
-    at: TopicPartition,
+/// Kept by the broker that supervises the mirrors.
+#[derive(Default)]
+pub(super) struct ProgressMemory {
+    /// Below `drave.version` 7, the coordinators do not store them.
+    last_copies: BTreeMap<PositionKey, LastCopy>,
+    /// By mirror: the oldest offsets whose records have yet to arrive.
+    waiting: BTreeMap<String, Checkpoint>,
 }
 
-/// Each offset with its metadata.
-pub(super) type GroupPositions = BTreeMap<PositionKey, (Offset, String)>;
-
 impl Mirror {
-    /// Copies the offsets in the topics of this `state`. `earlier` are the written ones from before `groups` were read.
-    pub(super) async fn sync_groups(
+    /// Copies the progress in the topics of this `state`. `all` are the topics whose settings have just followed.
+    pub(super) async fn follow_progress(
         &self,
-        groups: &[SourceGroup],
-        topics: &SourceTopics,
-        earlier: &GroupPositions,
+        source: &mut ClusterClient,
+        all: &SourceTopics,
         state: MirrorState,
         findings: &mut SyncFindings,
     ) -> MirrorResult<()> {
-        let mut written = self.services.mirrors.written.lock().await;
-        let mut wanted = self.wanted_positions(groups, topics, state, findings).await?;
-        if wanted.is_empty() {
+        self.store_last_copies().await;
+        let names = self.definition()?.options.groups.compile()?;
+        let mut groups = source.source_groups(&names, state == MirrorState::Promoting).await?;
+        let local = match self.local_positions().await {
+            Err(_) if groups.is_empty() => return Ok(()),
+            local => local?,
+        };
+        let copies = self.copies().await;
+        let logs = followed_logs(&copies, all, state);
+        // A listing omits the groups of an offline coordinator, and those that the user may not describe.
+        for (group, is_share) in
+            unlisted(&groups, &local, &logs).into_iter().filter(|it| names.matches(&it.0))
+        {
+            groups.push(source.unlisted_group(&group, is_share).await);
+        }
+        let progress = self.source_progress(&groups, &copies, &logs, findings)?;
+        arrival::note_stopped(&copies, &progress, findings);
+        let plan = Plan::new(&progress, &progress.positions, &local, &logs);
+        if plan.changes.is_empty() {
+            self.services.mirrors.progress.lock().await.waiting.remove(&self.name);
+            note_kept(plan.kept, findings);
             return Ok(());
         }
-        let (local, mut changes) = (self.local_positions().await?, wanted.clone());
-        let offset = |all: &GroupPositions, key: &PositionKey| all.get(key).map(|(offset, _)| *offset);
-        changes.retain(|key, new| {
-            local.get(key) != Some(new)
-                && replaces(new.0, offset(&local, key), offset(earlier, key).or(offset(&written, key)))
-        });
-        let failed = self.write_positions(&changes).await;
-        let is_kept =
-            |key: &&PositionKey| !changes.contains_key(key) && offset(&local, key) != offset(&wanted, key);
-        let mut kept = BTreeSet::from_iter(wanted.keys().filter(is_kept).map(|key| key.group.clone()));
-        wanted.retain(|key, _| !failed.contains_key(&key.group));
-        for (group, error) in failed {
+        // A topic can be new since `all`, or deleted with its offsets.
+        let listed = source.source_topics(None).await?;
+        let checkpoint = self.checkpoint(source, &listed, progress.positions.clone()).await?;
+        let safe = match state {
+            MirrorState::Promoting => self.final_offsets(checkpoint, all, findings).await,
+            _ => self.safe_offsets(checkpoint, all, findings).await,
+        };
+        self.merge_progress(&progress, &safe, &listed, state, findings).await
+    }
+
+    async fn copies(&self) -> Copies {
+        gather(&self.services, Some(&self.name)).await.into_iter().map(|it| (it.name.clone(), it)).collect()
+    }
+
+    fn source_progress(
+        &self,
+        groups: &[SourceGroup],
+        copies: &Copies,
+        logs: &LogRanges,
+        findings: &mut SyncFindings,
+    ) -> MirrorResult<SourceProgress> {
+        let (definition, mut progress) = (self.definition()?, SourceProgress::default());
+        for SourceGroup { listed, offsets } in groups {
+            let (group, is_share) = (&listed.group, listed.is_share());
+            let offsets = match offsets {
+                Ok(offsets) => offsets,
+                Err(error) => {
+                    findings.group_failed(group, item_error(error, "Describe"));
+                    continue;
+                }
+            };
+            let positions =
+                Vec::from_iter(offsets.iter().filter_map(|((topic, partition), (offset, metadata))| {
+                    let at = TopicPartition { topic: copies.get(topic)?.id, partition: *partition };
+                    let position = GroupPosition { offset: *offset, metadata: metadata.clone() };
+                    logs.contains_key(&at)
+                        .then(|| (PositionKey { group: group.clone(), is_share, at }, position))
+                }));
+            if !positions.is_empty()
+                && let Err(why) =
+                    self.authorize(&definition.owner, &[Operation::Read], AclResourceType::Group, group)
+            {
+                findings.group_failed(group, why);
+                continue;
+            }
+            progress.positions.extend(positions);
+            progress.complete.insert((group.clone(), is_share));
+        }
+        Ok(progress)
+    }
+
+    async fn merge_progress(
+        &self,
+        progress: &SourceProgress,
+        safe: &SafeOffsets,
+        topics: &SourceTopics,
+        state: MirrorState,
+        findings: &mut SyncFindings,
+    ) -> MirrorResult<()> {
+        let mut memory = self.services.mirrors.progress.lock().await;
+        // The states are read under the lock, so that an older pass cannot undo that of a promotion.
+        let logs = followed_logs(&self.copies().await, topics, state);
+        let local = memory.complete(self.stored_positions().await?);
+        let Plan { mut changes, mut kept } = Plan::new(progress, safe, &local, &logs);
+        self.check_removals(&mut changes)?;
+        for (group, error) in self.write_changes(&changes, &mut memory).await {
             match error {
-                BackupError::Refused(_) if state == MirrorState::Promoting => findings.group_failed(
-                    &group,
-                    "it is in use here, so its final offsets cannot be stored; stop its members here".into(),
-                ),
+                BackupError::Refused(_)
+                    if state == MirrorState::Promoting && copies_any(&changes, &group) =>
+                {
+                    let why =
+                        "it is in use here, so its final offsets cannot be stored; stop its members here";
+                    findings.group_failed(&group, why.into());
+                }
                 BackupError::Refused(_) => _ = kept.insert(group),
                 error => findings.group_failed(&group, format!("its offsets cannot be stored: {error}")),
             }
         }
-        for group in kept {
-            findings.note(
-                "it is in use here, and keeps its own offsets; compare them with drave group show".into(),
-                &format!("group {group}"),
-            );
+        // The members here keep the offsets that the source has deleted.
+        changes.retain(|key, change| {
+            *change == PositionChange::Remove && kept.contains(&key.group) && !local[key].is_superseded()
+        });
+        changes.values_mut().for_each(|change| *change = PositionChange::Remember(None));
+        for (group, error) in self.write_changes(&changes, &mut memory).await {
+            findings.group_failed(&group, format!("its offsets cannot be stored: {error}"));
         }
-        let image = self.image();
-        written.extend(wanted);
-        written.retain(|key, _| image.topics.by_id(key.at.topic).is_some_and(|topic| topic.is_read_only()));
+        note_kept(kept, findings);
         Ok(())
     }
 
-    /// Stays within the copied records: outside the log, `auto.offset.reset` would skip or repeat records.
-    async fn wanted_positions(
-        &self,
-        groups: &[SourceGroup],
-        topics: &SourceTopics,
-        state: MirrorState,
-        findings: &mut SyncFindings,
-    ) -> MirrorResult<GroupPositions> {
-        let mut copies = gather(&self.services, Some(&self.name)).await;
-        copies.retain(|it| {
-            it.link.state == state
-                && topics.get(&it.name).is_some_and(|found| !it.link.is_replaced_by(found.id))
-        });
-        let copies = BTreeMap::from_iter(copies.iter().map(|topic| (&topic.name, topic)));
-        let (definition, mut wanted) = (self.definition()?, GroupPositions::new());
-        for SourceGroup { listed, offsets } in groups {
-            let position = |((topic, partition), (offset, metadata)): (&(String, i32), &(Offset, String))| {
-                let copy =
-                    copies.get(topic).filter(|it| it.link.partition(*partition).diverged_at.is_none())?;
-                let (log, at) = (
-                    copy.positions.get(partition)?,
-                    TopicPartition { topic: copy.id, partition: *partition },
-                );
-                let key = PositionKey { group: listed.group.clone(), is_share: listed.is_share(), at };
-                Some((key, (log.end.min(*offset).max(log.start), metadata.clone())))
-            };
-            let positions = Vec::from_iter(offsets.iter().flatten().filter_map(position));
-            if positions.is_empty() && offsets.is_ok() {
-                continue;
-            }
-            match (
-                offsets,
-                self.authorize(&definition.owner, &[Operation::Read], AclResourceType::Group, &listed.group),
-            ) {
-                (Err(error), _) => findings.group_failed(&listed.group, item_error(error, "Describe")),
-                (_, Err(why)) => findings.group_failed(&listed.group, why),
-                _ => wanted.extend(positions),
+    /// An offset that cannot be removed becomes the group's own, and the comparison lists it.
+    fn check_removals(&self, changes: &mut PositionChanges) -> MirrorResult<()> {
+        let (definition, can_remove) = (self.definition()?, has_format_5(&self.image()));
+        for (key, change) in changes.iter_mut().filter(|(_, change)| **change == PositionChange::Remove) {
+            let owner = &definition.owner;
+            if !can_remove
+                || self.authorize(owner, &[Operation::Delete], AclResourceType::Group, &key.group).is_err()
+            {
+                *change = PositionChange::Remember(None);
             }
         }
-        Ok(wanted)
+        Ok(())
     }
 
     /// Moves the local groups into these ranges. With `resets_shares`, share groups also forget their deliveries.
+    /// Without it, as in a failover, superseded progress returns to its safe offset.
     pub(super) async fn clamp_groups(
         &self,
-        ranges: &BTreeMap<TopicPartition, Range<Offset>>,
+        ranges: &LogRanges,
         resets_shares: bool,
         findings: &mut SyncFindings,
     ) -> MirrorResult<()> {
-        let _writing = self.services.mirrors.written.lock().await;
-        let mut changes = self.local_positions().await?;
-        changes.retain(|key, (offset, _)| {
-            let Some(range) = ranges.get(&key.at) else { return false };
-            let clamped = range.end.min(*offset).max(range.start);
-            std::mem::replace(offset, clamped) != clamped || key.is_share && resets_shares
-        });
-        for (group, error) in self.write_positions(&changes).await {
+        let mut memory = self.services.mirrors.progress.lock().await;
+        let changes = plan::clamped(memory.complete(self.stored_positions().await?), ranges, resets_shares);
+        for (group, error) in self.write_changes(&changes, &mut memory).await {
             findings.group_failed(&group, format!("its offsets cannot be moved into the log: {error}"));
         }
         Ok(())
     }
 
-    /// Lets the source overwrite the present offsets in these topics.
+    /// Lets the source's progress replace the present one in these topics.
     pub(super) async fn adopt_groups(&self, topics: &BTreeSet<Uuid>) -> MirrorResult<()> {
-        let local = self.local_positions().await?;
-        self.services
-            .mirrors
-            .written
-            .lock()
-            .await
-            .extend(local.into_iter().filter(|(key, _)| topics.contains(&key.at.topic)));
-        Ok(())
-    }
-
-    async fn local_positions(&self) -> BackupResult<GroupPositions> {
-        let mut found = GroupPositions::new();
-        let committed = self.read_all::<(String, Vec<SavedOffset>)>(OFFSETS_TOPIC, |partition| {
-            BackupStep::ReadOffsets { partition }
-        });
-        for (group, offsets) in committed.await? {
-            let key = |at| PositionKey { group: group.clone(), is_share: false, at };
-            found.extend(offsets.into_iter().map(|saved| (key(saved.at), (saved.offset, saved.metadata))));
-        }
-        let shared = self.read_all(SHARE_STATE_TOPIC, |partition| BackupStep::ReadShareStates { partition });
-        for (SharePartitionKey { group, partition: at }, LoadedShareState { state, .. }) in shared.await? {
-            found.extend(
-                state
-                    .finished_end()
-                    .map(|start| (PositionKey { group, is_share: true, at }, (start, String::new()))),
-            );
-        }
-        Ok(found)
-    }
-
-    async fn read_all<T: DeserializeOwned>(
-        &self,
-        topic: &str,
-        step: fn(i32) -> BackupStep,
-    ) -> BackupResult<Vec<T>> {
-        let count = self.image().topics.by_name(topic).map_or(0, |found| found.partition_count());
-        let reads = (0..count).map(|index| {
-            patiently(move || {
-                step(index).send::<Vec<T>>(&self.services, move |image| {
-                    image.topics.by_name(topic)?.partition(index)?.leader
-                })
-            })
-        });
-        Ok(try_join_all(reads).await?.into_iter().flatten().collect())
-    }
-
-    /// Returns the errors by group. A group with members is `Refused`.
-    async fn write_positions(&self, positions: &GroupPositions) -> BTreeMap<String, BackupError> {
-        let (mut groups, mut failed) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
-        for (PositionKey { group, is_share, at }, (offset, metadata)) in positions.clone() {
-            groups.entry((group, is_share)).or_default().push(SavedOffset { at, offset, metadata });
-        }
-        for some in Vec::from_iter(groups).chunks(PARALLEL_GROUPS) {
-            let writes = Vec::from_iter(
-                some.iter().map(|((group, is_share), offsets)| self.write_group(group, *is_share, offsets)),
-            );
-            let outcomes = some.iter().zip(join_all(writes).await);
-            failed.extend(
-                outcomes.filter_map(|(((group, _), _), outcome)| Some((group.clone(), outcome.err()?))),
-            );
-        }
-        failed
-    }
-
-    async fn write_group(&self, group: &str, is_share: bool, offsets: &[SavedOffset]) -> BackupResult<()> {
-        for some in offsets.chunks(OFFSETS_PER_COMMIT) {
-            let step = if is_share {
-                BackupStep::CreateShareStates {
-                    group: group.into(),
-                    starts: some.iter().map(|it| (it.at, Some(it.offset))).collect(),
-                }
-            } else {
-                BackupStep::SetOffsets { group: group.into(), offsets: some.to_vec() }
-            };
-            step.ask_coordinator::<()>(&self.services, group).await?;
-        }
-        Ok(())
-    }
-
-    /// For share groups, streams groups and the groups of queues, whose settings decide what happens to records.
-    pub(super) async fn sync_group_settings(
-        &self,
-        source: &mut ClusterClient,
-        groups: &[SourceGroup],
-        findings: &mut SyncFindings,
-    ) -> MirrorResult<()> {
-        let (image, owner, mut resources) = (self.image(), self.definition()?.owner.clone(), vec![]);
-        for (name, described) in
-            source.each_config(ConfigOwner::Group, &self.configured_groups(groups)?).await?
-        {
-            let resource = ConfigResource::group(&name);
-            let (present, mut changes) = (configs::overrides(&image, &resource), vec![]);
-            let described = described
-                .inspect_err(|error| findings.group_failed(&name, item_error(error, "DescribeConfigs")));
-            for config in
-                described.into_iter().flatten().filter(|it| it.source.is_own(ConfigOwner::Group, false))
-            {
-                let (key, value) = (config.name, config.value.unwrap_or_default());
-                if validate(Scope::Group, &key, &value).is_err() {
-                    findings.note(format!("{key}={value} is not copied"), &format!("group {name}"));
-                } else if present.get(&key) != Some(&value) {
-                    changes.push(KeyChange { key, operation: ConfigOperation::Set, value: Some(value) });
-                }
-            }
-            match self.authorize(&owner, &[Operation::AlterConfigs], AclResourceType::Group, &name) {
-                _ if changes.is_empty() => {}
-                Ok(()) => resources.push(ResourceChanges { resource, changes }),
-                Err(why) => findings.group_failed(&name, why),
+        let mut memory = self.services.mirrors.progress.lock().await;
+        let (image, names) = (self.image(), self.definition()?.options.groups.compile()?);
+        let is_rejoin = |at: TopicPartition| {
+            let link = image.topics.by_id(at.topic).and_then(|topic| topic.mirror.as_ref());
+            link.is_some_and(|link| link.partitions.values().any(|it| it.promotion.is_some()))
+        };
+        let mut changes = PositionChanges::new();
+        for (key, local) in memory.complete(self.stored_positions().await?) {
+            if topics.contains(&key.at.topic) && names.matches(&key.group) {
+                let last_copy = local.superseded(is_rejoin(key.at));
+                changes.insert(key, PositionChange::Remember(Some(last_copy)));
             }
         }
-        if !resources.is_empty() {
-            let command = AlterConfigs { resources, validate_only: false, requester: Some(owner) };
-            for (resource, outcome) in self.services.broker.metadata.submit(command).await? {
-                outcome.unwrap_or_else(|error| findings.group_failed(&resource.name, error.message));
+        memory.waiting.remove(&self.name);
+        match self.write_changes(&changes, &mut memory).await.pop_first() {
+            Some((group, error)) => {
+                Err(format!("group {group}: its offsets cannot be replaced: {error}").into())
             }
+            None => Ok(()),
         }
-        Ok(())
     }
+}
 
-    fn configured_groups(&self, groups: &[SourceGroup]) -> MirrorResult<Vec<String>> {
-        let (image, selected) = (self.image(), self.definition()?.options.groups.compile()?);
-        let topics =
-            image.topics.mirrored_by(&self.name).into_iter().filter(|(topic, _)| topic.is_read_only());
-        let topics = BTreeMap::from_iter(
-            topics.map(|(topic, link)| (&topic.name, link.settings.get(config::QUEUE_GROUPS))),
+/// The offsets of the logs that are copies of these topics.
+fn followed_logs(copies: &Copies, topics: &SourceTopics, state: MirrorState) -> LogRanges {
+    let mut logs = LogRanges::new();
+    for MirroredTopic { name, id, link, positions, .. } in copies.values() {
+        let is_copy = topics.get(name).is_some_and(|it| it.error.is_none() && !link.is_replaced_by(it.id));
+        if is_copy && link.state == state {
+            let intact = positions.iter().filter(|(index, _)| link.partition(**index).diverged_at.is_none());
+            logs.extend(
+                intact.map(|(index, log)| {
+                    (TopicPartition { topic: *id, partition: *index }, log.start..log.end)
+                }),
+            );
+        }
+    }
+    logs
+}
+
+/// The groups with a last copy that are not among `listed`, each with whether it is a share group.
+fn unlisted(listed: &[SourceGroup], local: &LocalPositions, logs: &LogRanges) -> BTreeSet<(String, bool)> {
+    let listed = BTreeSet::from_iter(listed.iter().map(|it| (&it.listed.group, it.listed.is_share())));
+    let copied = local.iter().filter(|(key, it)| it.last_copy.is_some() && logs.contains_key(&key.at));
+    copied
+        .filter(|(key, _)| !listed.contains(&(&key.group, key.is_share)))
+        .map(|(key, _)| (key.group.clone(), key.is_share))
+        .collect()
+}
+
+fn copies_any(changes: &PositionChanges, group: &str) -> bool {
+    changes.iter().any(|(key, change)| key.group == group && matches!(change, PositionChange::Copy(_)))
+}
+
+fn note_kept(groups: BTreeSet<String>, findings: &mut SyncFindings) {
+    for group in groups {
+        findings.note(
+            "it is in use here, and keeps its own offsets; compare them with drave group show".into(),
+            &format!("group {group}"),
         );
-        let mut names =
-            BTreeSet::from_iter(topics.values().flatten().flat_map(|list| list.split(',')).map(str::trim));
-        for SourceGroup { listed, offsets } in groups.iter().filter(|it| !it.listed.is_of_consumers()) {
-            let is_mirrored = offsets.iter().flatten().any(|((topic, _), _)| topics.contains_key(topic));
-            names.extend(is_mirrored.then_some(listed.group.as_str()));
-        }
-        Ok(names
-            .into_iter()
-            .filter(|name| !name.is_empty() && selected.matches(name))
-            .map(String::from)
-            .collect())
     }
 }
 
-/// A group that has moved here already must keep its progress, also while its members restart.
-fn replaces(source: Offset, local: Option<Offset>, written: Option<Offset>) -> bool {
-    local.is_none() || local == written || Some(source) > local && Some(source) != written
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_mirrors_own_offsets_are_moved_back() {
-        assert!(replaces(5, None, Some(5)), "expired here");
-        assert!(replaces(3, Some(5), Some(5)), "reset at the source");
-        assert!(replaces(9, Some(5), None), "after a restart");
-        assert!(!replaces(5, Some(9), Some(5)) && !replaces(5, Some(9), None), "consumed here");
-        assert!(!replaces(5, Some(0), Some(5)), "reset here");
-    }
+/// Outside the log, `auto.offset.reset` would skip or repeat records.
+fn within(offset: Offset, log: &Range<Offset>) -> Offset {
+    offset.min(log.end).max(log.start)
 }

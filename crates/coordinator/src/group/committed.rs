@@ -43,6 +43,7 @@ impl GroupMachine {
         let mut outcomes = Vec::with_capacity(topics.len());
         for CommitTopic { name, id, partitions } in topics {
             let mut outcome = TopicResult { name: name.clone(), partitions: Vec::new() };
+            let is_mirrored = image.topics.by_id(id).is_some_and(|topic| topic.mirror.is_some());
             for offset in partitions {
                 let at = TopicPartition { topic: id, partition: offset.partition };
                 let stale =
@@ -64,9 +65,10 @@ impl GroupMachine {
                         offset.leader_epoch.known().is_none() && image.configs.is_queue_of(&name, &group);
                     let observed_epoch =
                         needs_epoch.then(|| Some(image.topics.partition(at)?.leader_epoch)).flatten();
+                    let last_copy = is_mirrored.then(|| self.last_copy(&group, at)).flatten();
                     events.push(event(
                         key,
-                        OffsetCommit { observed_epoch, ..committed(offset, id, retention, now) },
+                        OffsetCommit { observed_epoch, last_copy, ..committed(offset, id, retention, now) },
                     ));
                 }
             }
@@ -224,6 +226,7 @@ fn committed(offset: CommitPartition, topic_id: Uuid, retention: Option<Duration
         committed_at: now.wall,
         expires_at: retention.map(|retention| now.wall.plus(retention)),
         topic_id,
+        last_copy: None,
     }
 }
 

@@ -9,6 +9,7 @@ use super::memory::MemoryRefusals;
 use super::share::command::{ShareStateOutcome, ShareStateWork};
 use crate::log::ShardLog;
 use crate::machine::{StepOutput, Ticket};
+use crate::mirrored::StoredPosition;
 use crate::runtime::CoordinatorRuntime;
 use common::problems::Problem;
 use common::seam::Clock;
@@ -231,6 +232,13 @@ impl GroupCoordinator {
     pub async fn saved_offsets(&self, partition: i32) -> Result<Vec<(String, Vec<SavedOffset>)>, ErrorCode> {
         self.shards
             .execute(partition, |machine, ticket, _| StepOutput::reply(ticket, machine.saved_offsets()))
+            .await
+    }
+
+    /// The same, with the last copies of mirrors.
+    pub async fn stored_positions(&self, partition: i32) -> Result<Vec<StoredPosition>, ErrorCode> {
+        self.shards
+            .execute(partition, |machine, ticket, _| StepOutput::reply(ticket, machine.stored_positions()))
             .await
     }
 }

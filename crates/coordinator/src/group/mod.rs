@@ -18,6 +18,7 @@ pub mod hash;
 pub mod history;
 pub mod machine;
 mod memory;
+mod mirrored;
 mod offsets;
 pub mod records;
 pub mod share;

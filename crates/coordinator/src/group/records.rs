@@ -15,6 +15,7 @@ use super::share::records::ShareGroupChange;
 use super::streams::records::StreamsGroupChange;
 use crate::codec::{self, SchemaReader, SchemaWrite};
 use crate::machine::{CoordinatorRecord, Replayed};
+use crate::mirrored::LastCopy;
 use bytes::{BufMut, Bytes, BytesMut};
 use common::types::{LeaderEpoch, Uuid, Wall};
 
@@ -79,6 +80,8 @@ pub struct OffsetCommit {
     pub expires_at: Option<Wall>,
     /// Nil if unknown.
     pub topic_id: Uuid,
+    /// Only in a topic that is or was mirrored.
+    pub last_copy: Option<LastCopy>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -236,9 +239,9 @@ impl OffsetCommit {
         let epoch = self
             .observed_epoch
             .map(|epoch| (Self::OBSERVED_EPOCH, Bytes::copy_from_slice(&epoch.0.to_be_bytes())));
-        match (topic_id, epoch) {
-            (Some(topic_id), Some(epoch)) => out.numbered_tags(&[topic_id, epoch]),
-            (topic_id, epoch) => out.numbered_tags(topic_id.or(epoch).as_slice()),
+        match [topic_id, epoch, self.last_copy.map(LastCopy::encode)] {
+            [topic_id, None, None] => out.numbered_tags(topic_id.as_slice()),
+            tags => out.numbered_tags(&Vec::from_iter(tags.into_iter().flatten())),
         }
     }
 
@@ -255,10 +258,11 @@ impl OffsetCommit {
         } else {
             None
         };
-        let (mut topic_id, mut observed_epoch) = (Uuid::nil(), None);
+        let (mut topic_id, mut observed_epoch, mut last_copy) = (Uuid::nil(), None, None);
         value.tags(|tag, bytes| match tag {
             0 => topic_id = codec::uuid(bytes).unwrap_or_default(),
             Self::OBSERVED_EPOCH => observed_epoch = SchemaReader::new(bytes.clone()).i32().map(LeaderEpoch),
+            LastCopy::TAG => last_copy = LastCopy::decode(bytes),
             _ => {}
         })?;
         Some(OffsetCommit {
@@ -269,6 +273,7 @@ impl OffsetCommit {
             committed_at,
             expires_at,
             topic_id,
+            last_copy,
         })
     }
 }

@@ -1,10 +1,12 @@
 //! The interface of the share coordinator for the rest of the broker.
 
 use super::config::ShareStateConfig;
+use super::counts::ShareCounts;
 use super::machine::{ShareStateMachine, ShareStateStep};
 use crate::group::hash;
 use crate::log::ShardLog;
 use crate::machine::{StepOutput, Ticket};
+use crate::mirrored::{LastCopy, StoredPosition};
 use crate::runtime::CoordinatorRuntime;
 use common::seam::Clock;
 use common::types::{
@@ -141,6 +143,25 @@ impl ShareCoordinator {
         partition: i32,
     ) -> Result<Vec<(SharePartitionKey, LoadedShareState)>, ErrorCode> {
         self.query(partition, ShareStateMachine::states).await
+    }
+
+    /// Only their start offsets, with the last copies of mirrors.
+    pub async fn stored_positions(&self, partition: i32) -> Result<Vec<StoredPosition>, ErrorCode> {
+        self.query(partition, ShareStateMachine::stored_positions).await
+    }
+
+    /// Stores a mirror's last copy. Succeeds if there is no state.
+    pub async fn remember_copy(
+        &self,
+        key: SharePartitionKey,
+        last_copy: Option<LastCopy>,
+    ) -> Result<(), ErrorCode> {
+        self.run(key, |machine, key, now| machine.remember_copy(key, last_copy, now)).await
+    }
+
+    /// For a partition whose log begins at `log_start`.
+    pub async fn counts(&self, key: SharePartitionKey, log_start: Offset) -> Result<ShareCounts, ErrorCode> {
+        self.run(key, |machine, key, _| Ok((machine.counts(&key, log_start), vec![]))).await
     }
 
     /// The lowest offset of a log partition that any key still needs. A task deletes the records below it.

@@ -1,10 +1,12 @@
 //! The state machine of one `__share_group_state` partition.
 
 use super::config::ShareStateConfig;
+use super::counts::ShareCounts;
 use super::record::{ShareStateEvent, ShareStateSnapshot, ShareStateUpdate, UNKNOWN_COUNT};
 use super::{batches, history};
 use crate::group::records::STRING_MAX_BYTES;
 use crate::machine::{CoordinatorMachine, CoordinatorRecord, Replayed, StepOutput};
+use crate::mirrored::{LastCopy, StoredPosition};
 use common::types::{
     ErrorCode, GivenUpIndex, GivenUpRange, LeaderEpoch, LoadedShareState, Mono, Now, Offset, QueueProgress,
     ShareHistory, SharePartitionKey, ShareState, ShareStateChange, ShareStateSummary, StoredDeliveryState,
@@ -92,7 +94,8 @@ impl ShareStateMachine {
             let given_up = history.map_or_else(unknown, |history| history.given_up);
             history = Some(ShareHistory { seek_epoch, given_up });
         }
-        let snapshot = ShareStateSnapshot { epoch, state, history, created: now, written: now };
+        let last_copy = stored.and_then(|stored| stored.last_copy).filter(|_| start_offset.is_some());
+        let snapshot = ShareStateSnapshot { epoch, state, history, last_copy, created: now, written: now };
         Ok(((), self.events(ShareStateEvent::Snapshot(key, snapshot), now)))
     }
 
@@ -193,6 +196,40 @@ impl ShareStateMachine {
             Some((key.clone(), LoadedShareState { state, history }))
         };
         self.snapshots.values().filter_map(state).collect()
+    }
+
+    /// The first unfinished record of each share partition that has a start offset.
+    pub fn stored_positions(&self) -> Vec<StoredPosition> {
+        let position = |key: &SharePartitionKey| {
+            let ShareStateSnapshot { state, last_copy, .. } = &self.partitions.get(key)?.snapshot;
+            Some(StoredPosition {
+                group: key.group.clone(),
+                at: key.partition,
+                offset: state.finished_end()?,
+                metadata: String::new(),
+                last_copy: *last_copy,
+            })
+        };
+        self.snapshots.values().filter_map(position).collect()
+    }
+
+    /// Changes nothing else, so the partition's leader can go on writing.
+    pub fn remember_copy(
+        &self,
+        key: SharePartitionKey,
+        last_copy: Option<LastCopy>,
+        now: Wall,
+    ) -> ShareStateStep<()> {
+        let Some(stored) = self.partitions.get(&key) else { return Ok(((), vec![])) };
+        let snapshot = ShareStateSnapshot { last_copy, ..stored.next_snapshot(now) };
+        Ok(((), self.events(ShareStateEvent::Snapshot(key, snapshot), now)))
+    }
+
+    pub fn counts(&self, key: &SharePartitionKey, log_start: Offset) -> ShareCounts {
+        self.partitions
+            .get(key)
+            .map(|stored| ShareCounts::of(&stored.snapshot, log_start))
+            .unwrap_or_default()
     }
 
     pub fn keys(&self) -> Vec<SharePartitionKey> {

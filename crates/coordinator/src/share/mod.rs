@@ -10,6 +10,7 @@
 mod batches;
 pub mod config;
 pub mod coordinator;
+pub mod counts;
 mod history;
 pub mod machine;
 pub mod record;

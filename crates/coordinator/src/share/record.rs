@@ -6,6 +6,7 @@
 use super::{batches, history};
 use crate::codec::{SchemaReader, SchemaWrite};
 use crate::machine::CoordinatorRecord;
+use crate::mirrored::LastCopy;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use common::types::{
     GivenUpRange, LeaderEpoch, Offset, ShareHistory, SharePartitionKey, ShareState, ShareStateBatch,
@@ -40,6 +41,8 @@ pub struct ShareStateSnapshot {
     pub epoch: i32,
     pub state: ShareState,
     pub history: Option<ShareHistory>,
+    /// Only in a topic that is or was mirrored.
+    pub last_copy: Option<LastCopy>,
     pub created: Wall,
     /// Later than `created` in a copy, which is made so that older records can be deleted.
     pub written: Wall,
@@ -131,7 +134,7 @@ fn encode_key(kind: i16, key: &SharePartitionKey) -> Bytes {
 }
 
 fn encode_snapshot(snapshot: &ShareStateSnapshot) -> Bytes {
-    let ShareStateSnapshot { epoch, state, history, created, written } = snapshot;
+    let ShareStateSnapshot { epoch, state, history, last_copy, created, written } = snapshot;
     let mut out = BytesMut::with_capacity(64 + BATCH_BYTES * state.batches.len());
     out.put_i16(VALUE_VERSION);
     out.put_i32(*epoch);
@@ -144,7 +147,7 @@ fn encode_snapshot(snapshot: &ShareStateSnapshot) -> Bytes {
     let history = history
         .as_ref()
         .map(|known| history::encode(known.seek_epoch, known.given_up.within(0, Offset::MAX)));
-    encode_tags(state.delivery_complete_count, history, &mut out);
+    encode_tags(state.delivery_complete_count, history, *last_copy, &mut out);
     out.freeze()
 }
 
@@ -157,7 +160,7 @@ fn encode_update(update: &ShareStateUpdate) -> Bytes {
     encode_batches(&update.batches, &mut out);
     let history =
         (!update.given_up.is_empty()).then(|| history::encode(None, update.given_up.iter().copied()));
-    encode_tags(update.delivery_complete_count, history, &mut out);
+    encode_tags(update.delivery_complete_count, history, None, &mut out);
     out.freeze()
 }
 
@@ -173,10 +176,11 @@ fn encode_batches(batches: &[ShareStateBatch], out: &mut BytesMut) {
 }
 
 /// The tagged fields of a value. A default is left out.
-fn encode_tags(count: i32, history: Option<Bytes>, out: &mut BytesMut) {
+fn encode_tags(count: i32, history: Option<Bytes>, last_copy: Option<LastCopy>, out: &mut BytesMut) {
     let count = (count != UNKNOWN_COUNT).then(|| Bytes::copy_from_slice(&count.to_be_bytes()));
     let fields = [(DELIVERY_COMPLETE_COUNT, count), (HISTORY, history)];
-    out.numbered_tags(&fields.into_iter().filter_map(|(tag, value)| Some((tag, value?))).collect::<Vec<_>>());
+    let fields = fields.into_iter().filter_map(|(tag, value)| Some((tag, value?)));
+    out.numbered_tags(&Vec::from_iter(fields.chain(last_copy.map(LastCopy::encode))));
 }
 
 fn decode_snapshot(mut value: SchemaReader) -> Option<ShareStateSnapshot> {
@@ -187,9 +191,9 @@ fn decode_snapshot(mut value: SchemaReader) -> Option<ShareStateSnapshot> {
     let created = Wall::from_unix_ms(value.i64()?);
     let written = Wall::from_unix_ms(value.i64()?);
     let batches = decode_batches(&mut value)?;
-    let (delivery_complete_count, history) = decode_tags(&mut value)?;
+    let (delivery_complete_count, history, last_copy) = decode_tags(&mut value)?;
     let state = ShareState { state_epoch, leader_epoch, start_offset, delivery_complete_count, batches };
-    let mut snapshot = ShareStateSnapshot { epoch, state, history: None, created, written };
+    let mut snapshot = ShareStateSnapshot { epoch, state, history: None, last_copy, created, written };
     if let Some(bytes) = history {
         let (seek_epoch, given_up) = history::decode(&bytes)?;
         snapshot.history = Some(ShareHistory { seek_epoch, ..ShareHistory::default() });
@@ -203,7 +207,7 @@ fn decode_update(mut value: SchemaReader) -> Option<ShareStateUpdate> {
     let leader_epoch = LeaderEpoch(value.i32()?);
     let start_offset = decode_start_offset(&mut value)?;
     let batches = decode_batches(&mut value)?;
-    let (delivery_complete_count, history) = decode_tags(&mut value)?;
+    let (delivery_complete_count, history, _) = decode_tags(&mut value)?;
     let given_up = match history {
         Some(bytes) => history::decode(&bytes)?.1,
         None => vec![],
@@ -239,12 +243,13 @@ fn decode_batches(value: &mut SchemaReader) -> Option<Vec<ShareStateBatch>> {
     Some(batches)
 }
 
-fn decode_tags(value: &mut SchemaReader) -> Option<(i32, Option<Bytes>)> {
-    let (mut count, mut history) = (UNKNOWN_COUNT, None);
+fn decode_tags(value: &mut SchemaReader) -> Option<(i32, Option<Bytes>, Option<LastCopy>)> {
+    let (mut count, mut history, mut last_copy) = (UNKNOWN_COUNT, None, None);
     value.tags(|tag, bytes| match tag {
         DELIVERY_COMPLETE_COUNT => count = (&bytes[..]).try_get_i32().unwrap_or(UNKNOWN_COUNT),
         HISTORY => history = Some(bytes.clone()),
+        LastCopy::TAG => last_copy = LastCopy::decode(bytes),
         _ => {}
     })?;
-    Some((count, history))
+    Some((count, history, last_copy))
 }

@@ -340,6 +340,7 @@ fn earlier_commit() -> CoordinatorRecord {
     let now = Clock::wall();
     let commit = OffsetCommit {
         observed_epoch: None,
+        last_copy: None,
         offset: 7,
         leader_epoch: LeaderEpoch::NONE,
         metadata: String::new(),

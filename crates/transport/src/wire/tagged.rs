@@ -85,6 +85,8 @@ pub const SCHEMA_REQUEST: i32 = 10_011;
 pub const SCHEMA_CHANGE: i32 = 10_012;
 /// Likewise, for a broker to read `_schemas` from its leader.
 pub const SCHEMA_LOG: i32 = 10_013;
+/// Likewise, for a broker to read a mirrored partition from its leader, to compare it with the source.
+pub const MIRROR_RECORDS: i32 = 10_014;
 /// Likewise, for a broker to have the partitions of a transaction synced, or to ask a coordinator about its producers.
 pub const TRANSACTION: i32 = 10_020;
 
@@ -104,6 +106,14 @@ pub const GIVEN_UP: i32 = 10_001;
 
 /// A field of a partition in a follower's Fetch and in its response. See [`super::compacted_copy`].
 pub const COMPACTED_COPY: i32 = 10_000;
+
+/// A field of a group in DescribeShareGroupOffsets, empty in a request. In the response, each partition has it: the
+/// numbers of redriven records below the log start offset, of waiting records with a failed delivery, and of
+/// dead-lettered records that can return.
+pub const SHARE_COUNTS: i32 = 10_000;
+
+/// A field of a topic or group in DescribeConfigs, empty in a request. The response has its stored principals in JSON.
+pub const PRINCIPALS: i32 = 10_000;
 
 /// A field of DeleteTopics: the topics cannot be restored.
 pub const FINAL: i32 = 10_000;

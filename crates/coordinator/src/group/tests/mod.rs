@@ -7,6 +7,7 @@ mod driver;
 mod golden;
 mod large_group;
 mod memory;
+mod mirrored;
 mod renewals;
 mod runner;
 mod scenarios;

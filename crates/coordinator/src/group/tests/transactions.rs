@@ -22,6 +22,7 @@ impl Log {
         let key = OffsetKey { group: "g".to_owned(), topic: "t".to_owned(), partition: 0 };
         let value = OffsetCommit {
             observed_epoch: None,
+            last_copy: None,
             offset,
             leader_epoch: LeaderEpoch::NONE,
             metadata: String::new(),

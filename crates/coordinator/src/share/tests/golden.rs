@@ -28,6 +28,7 @@ fn events() -> [(&'static str, ShareStateEvent); 5] {
     };
     let initialised = ShareStateSnapshot {
         history: None,
+        last_copy: None,
         epoch: 0,
         state: ShareState {
             state_epoch: 3,
@@ -63,6 +64,7 @@ fn events() -> [(&'static str, ShareStateEvent); 5] {
     batches.push(batch(17, 17, StoredDeliveryState::Archived, 5));
     let snapshot = ShareStateSnapshot {
         history: None,
+        last_copy: None,
         epoch: 1,
         state: ShareState {
             state_epoch: 3,

@@ -1,6 +1,8 @@
 //! The records that a group has given up, and the leader epoch to which its offsets refer.
 
 use super::driver::{Driver, batch, key};
+use crate::mirrored::LastCopy;
+use crate::share::counts::ShareCounts;
 use common::testing::START;
 use common::types::*;
 
@@ -33,4 +35,38 @@ fn a_seek_without_an_epoch_does_not_refer_to_that_of_the_last_leader() {
     driver.read("g", 2).unwrap();
     driver.initialize("g", 2, Some(50)).unwrap();
     assert_eq!(driver.machine.progress(&key("g"), 0).unwrap().epoch, None);
+}
+
+#[test]
+fn redriven_records_below_the_log_start_are_counted_until_they_end() {
+    let mut driver = Driver::new(500);
+    driver.initialize("g", 1, Some(2)).unwrap();
+    let batches =
+        vec![batch(4, 7, StoredDeliveryState::Archived, 1), batch(11, 12, StoredDeliveryState::Available, 2)];
+    let state = ShareState { batches, ..driver.read("g", 0).unwrap() };
+    let source = Some(RedriveSource::Copy { at: key("g").partition, shift: 0, epoch: LeaderEpoch(0) });
+    let change = ShareStateChange {
+        state,
+        replaces: true,
+        given_up: vec![GivenUpRange { first: 0, last: 10, source }],
+    };
+    driver.finish(driver.machine.write(key("g"), change, START.wall)).unwrap();
+    let counts = ShareCounts { redriven: 4, attempted: 2, given_up: 6 };
+    assert_eq!(driver.machine.counts(&key("g"), 10), counts);
+    assert_eq!(driver.machine.counts(&key("g"), 0), ShareCounts { redriven: 0, ..counts });
+}
+
+#[test]
+fn the_last_copy_of_a_mirror_survives_deliveries_seeks_and_restarts() {
+    let (mut driver, copied) = (Driver::new(0), Some(LastCopy::Copied(3)));
+    driver.initialize("g", 1, Some(3)).unwrap();
+    driver.finish(driver.machine.remember_copy(key("g"), copied, START.wall)).unwrap();
+    let state = ShareState { start_offset: Some(5), ..driver.read("g", 0).unwrap() };
+    driver.write("g", state).unwrap();
+    driver.initialize("g", 2, Some(1)).unwrap();
+    let stored = driver.load_from(0).stored_positions().remove(0);
+    assert_eq!((stored.offset, stored.last_copy), (1, copied));
+    driver.initialize("g", 3, None).unwrap();
+    driver.initialize("g", 4, Some(3)).unwrap();
+    assert_eq!(driver.machine.stored_positions()[0].last_copy, None, "the copy was removed");
 }

@@ -1,0 +1,94 @@
+//! The progress of groups.
+
+use super::node;
+use crate::fixtures::balancer::fill;
+use crate::fixtures::user::User;
+use crate::support::process::wait_until;
+
+fn await_offset(user: &User, group: &str, topic: &str, offset: i64) {
+    user.await_text(&format!("group show {group}"), &format!("{topic}\t0\t{offset}\t"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_offset_waits_for_the_records_of_other_topics() {
+    let ((_source, old), (_destination, new)) = (node(), node());
+    old.drave("topic create orders -p 1").ok();
+    old.write("orders", 0..3);
+    new.follow(&old);
+    new.await_copy(&old, "orders");
+    new.drave("mirror set m --throttle 1KiB").ok();
+    fill(&old, "invoices", 1, &[3]);
+    old.values("orders --group billing");
+    await_offset(&new, "billing", "orders", 0);
+    new.await_text("mirror show m -o json", "the offsets of groups wait for these partitions");
+    await_offset(&new, "billing", "orders", 0);
+    new.drave("mirror set m --throttle none").ok();
+    await_offset(&new, "billing", "orders", 3);
+    assert_eq!(new.records("invoices"), old.records("invoices"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn resets_and_deletions_follow_after_a_restart_unless_the_group_has_moved() {
+    let ((_source, old), (mut destination, new)) = (node(), node());
+    old.drave("topic create t -p 1").ok();
+    old.write("t", 0..4);
+    old.drave("config set group workers share.auto.offset.reset=earliest").ok();
+    old.drave("consume t --share workers --exit").ok();
+    ["reset", "deleted", "moved"].iter().for_each(|group| _ = old.values(&format!("t --group {group}")));
+    new.follow(&old);
+    ["reset", "deleted", "moved", "workers"].iter().for_each(|group| await_offset(&new, group, "t", 4));
+    new.drave("group seek moved --to 2 --yes").ok();
+    new.await_text("mirror show m -o json", "group moved: it is in use here");
+    destination.kill9();
+    for command in ["seek reset --to 1", "seek workers --to 3", "delete deleted", "delete moved"] {
+        old.drave(&format!("group {command} --yes")).ok();
+    }
+    destination.restart();
+    await_offset(&new, "reset", "t", 1);
+    wait_until("the deletion follows", || !new.drave("group show deleted").out.contains("t\t0\t4"));
+    new.drave("mirror promote m --yes").ok();
+    assert_eq!(new.values("t --group moved"), "2 3");
+    assert_eq!(new.drave("consume t --share workers --exit").ok(), "3\n");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_promotion_waits_for_redriven_jobs() {
+    let ((_source, old), (_destination, new)) = (node(), node());
+    for command in [
+        "topic create dlq.jobs -p 1 -c errors.deadletterqueue.group.enable=true",
+        "config set group workers errors.deadletterqueue.topic.name=dlq.jobs drave.share.ttl.ms=1",
+        "topic create jobs -p 1 -c drave.queue.groups=workers",
+    ] {
+        old.drave(command).ok();
+    }
+    old.write("jobs", 0..3);
+    wait_until("the jobs expire", || old.drave("consume jobs --share workers --exit").ok().is_empty());
+    wait_until("the queue deletes its jobs", || old.values("jobs").is_empty());
+    old.drave("config set group workers --reset drave.share.ttl.ms").ok();
+    new.follow(&old);
+    new.await_text("mirror verify m -o json", "3 dead-lettered records can be redriven only at the source");
+    old.drave("group redrive workers").ok();
+    new.refused("mirror promote m --yes", "workers: 3 redriven records wait at the source");
+    assert_eq!(old.drave("consume jobs --share workers --exit").ok(), "0\n1\n2\n");
+    new.drave("mirror promote m --yes").ok();
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_rejoin_discards_the_progress_of_a_drill() {
+    let ((_source, old), (_destination, new)) = (node(), node());
+    old.drave("topic create t -p 1").ok();
+    old.write("t", 0..2);
+    old.values("t --group readers");
+    old.write("t", 2..4);
+    new.follow(&old);
+    await_offset(&new, "readers", "t", 2);
+    new.drave("mirror failover m --yes").ok();
+    assert_eq!([new.values("t --group readers"), new.values("t --group drill")], ["2 3", "0 1 2 3"]);
+    new.drave("mirror rejoin m --yes").ok();
+    await_offset(&new, "readers", "t", 2);
+    wait_until("the drill's group is removed", || !new.drave("group show drill").out.contains("t\t0\t4"));
+}
