@@ -40,7 +40,7 @@ async fn answer_field(cx: Context<Node>, tag: i32, field: &[u8]) -> DescribeClus
         tagged::BACKUP | tagged::BACKUP_STEP => {
             backup::serve(cx, tag, field).await.map_err(|code| (code, None))
         }
-        tagged::MIRROR | tagged::MIRROR_POSITIONS => {
+        tagged::MIRROR | tagged::MIRROR_POSITIONS | tagged::MIRROR_RECORDS => {
             mirrors::serve(cx, tag, field).await.map_err(|code| (code, balancer::explain(code)))
         }
         tagged::SCHEMA_REQUEST..=tagged::SCHEMA_LOG => {
@@ -65,7 +65,7 @@ impl Api<Node> for DescribeClusterRequest {
             return Box::pin(super::transactions::serve_broker_call(cx, field)).await;
         }
         if let Some((tag, field)) =
-            self.unknown_tagged_fields.range(tagged::BACKUP..=tagged::SCHEMA_LOG).next()
+            self.unknown_tagged_fields.range(tagged::BACKUP..=tagged::MIRROR_RECORDS).next()
         {
             return Ok(ApiReply::Now(Box::pin(answer_field(cx, *tag, field)).await));
         }

@@ -1,4 +1,4 @@
-//! Mirrors: DescribeCluster with the field [`tagged::MIRROR`] or [`tagged::MIRROR_POSITIONS`].
+//! Mirrors: DescribeCluster with the field [`tagged::MIRROR`], or with a request of another broker.
 
 use super::authorizer::Resource;
 use super::configs::requester;
@@ -20,12 +20,16 @@ pub(super) async fn serve(cx: Context<Node>, tag: i32, field: &[u8]) -> Result<B
         cx.authorize(Operation::ClusterAction, Resource::Cluster)?;
         return Ok(to_json(mirror::local_positions(&node.services, &from_json(field)?)));
     }
+    if tag == tagged::MIRROR_RECORDS {
+        cx.authorize(Operation::ClusterAction, Resource::Cluster)?;
+        return mirror::serve_records(&node.services, field).await;
+    }
     cx.authorize(Operation::Describe, Resource::Cluster)?;
     if field.len() > MAX_REQUEST_BYTES {
         return Err(ErrorCode::MessageTooLarge);
     }
     let request = from_json(field)?;
-    if matches!(request, MirrorRequest::Change { .. }) {
+    if !matches!(request, MirrorRequest::Describe | MirrorRequest::Show(_)) {
         cx.authorize(Operation::Alter, Resource::Cluster)?;
     }
     Ok(to_json(mirror::serve(&node.services, request, requester(&cx)).await))

@@ -3,11 +3,12 @@
 //! Two checks keep different histories apart. The source compares the leader epoch of the last copied batch with its
 //! log (KIP-595, from Kafka 2.7 on). And after every interruption, the last batch is fetched again and compared.
 
+use super::gaps;
 use super::router::SourceRoute;
 use super::status::GRACE_TIME;
-use super::{Mirror, source_error};
+use super::{Mirror, MirrorResult, source_error};
 use crate::services::topics::configs;
-use client::{SourceBatches, SourceFetch};
+use client::{ClusterClient, SourceBatches, SourceFetch};
 use common::mirror::{MirrorEvent, PartitionMirror};
 use common::types::{ErrorCode, LeaderEpoch, Now, Offset, PartitionTurn, Wall, millis};
 use config::{TopicConfig, TopicPolicy};
@@ -66,6 +67,10 @@ pub(super) enum CopyFailure {
     OldFormat(i8),
     #[error("the source sends unreadable records: {0}")]
     Malformed(BatchError),
+    #[error(
+        "the source may have removed the marker of the transaction at offset {0}; delete the topic here to copy it again"
+    )]
+    Undecided(Offset),
 }
 
 impl CopyFailure {
@@ -74,7 +79,8 @@ impl CopyFailure {
             CopyFailure::Source(ErrorCode::TopicAuthorizationFailed)
             | CopyFailure::Local(ErrorCode::CorruptMessage)
             | CopyFailure::OldFormat(_)
-            | CopyFailure::Malformed(_) => Duration::ZERO,
+            | CopyFailure::Malformed(_)
+            | CopyFailure::Undecided(_) => Duration::ZERO,
             _ => GRACE_TIME,
         }
     }
@@ -139,10 +145,15 @@ impl MirrorCursor {
             return Ok(());
         }
         let link = self.mirror.image().topics.by_id(at.topic).and_then(|topic| topic.mirror.clone());
-        self.stored = link.ok_or(ErrorCode::UnknownTopicId)?.partition(at.partition);
+        let link = link.ok_or(ErrorCode::UnknownTopicId)?;
+        self.stored = link.partition(at.partition);
         let last = self.replica().header_before(position.offset)?;
         let written_at = Wall::from_unix_ms(last.map_or(0, |header| header.max_timestamp));
-        self.route.partition.status.lock().complete_until(written_at.min(self.now().wall));
+        let intact_at = intact_at(&self.stored, link.since, written_at, self.replica().last_written());
+        let mut status = self.route.partition.status.lock();
+        status.complete_until(written_at.min(self.now().wall));
+        status.intact_until(intact_at);
+        drop(status);
         (self.position, self.next) = (position, last.map_or(NextFetch::Continue, NextFetch::Compare));
         self.uncommitted.clear();
         Ok(())
@@ -182,20 +193,51 @@ impl MirrorCursor {
         }
         let epoch = batches.last().and_then(|last| last.header.partition_leader_epoch.known());
         events.extend(epoch.filter(|_| epoch > self.stored.source_epoch).map(MirrorEvent::SourceEpoch));
-        events.extend(self.may_miss_tombstones(&batches).then_some(MirrorEvent::MissedTombstones));
+        events.extend(self.may_miss_tombstones(&batches, log_start).then_some(MirrorEvent::MissedTombstones));
         Ok((ReceivedBatches { batches, log_start, high_watermark }, events))
     }
 
-    fn may_miss_tombstones(&self, batches: &[Prepared]) -> bool {
+    /// Gaps prove compaction, also if the source has enabled it since its settings were last copied.
+    fn may_miss_tombstones(&self, batches: &[Prepared], log_start: Offset) -> bool {
         let records: i64 = batches.iter().map(|batch| i64::from(batch.header.count)).sum();
-        let has_gaps =
-            batches.last().is_some_and(|last| self.position.offset + records < last.header.next_offset());
-        if !has_gaps || self.stored.may_lack_tombstones || self.replica().size() == 0 {
+        let has_gaps = batches.first().zip(batches.last()).is_some_and(|(first, last)| {
+            let from = first.header.base_offset.min(log_start.max(self.position.offset));
+            from + records < last.header.next_offset()
+        });
+        let (offsets, status) = (self.replica().published_offsets(), &self.route.partition.status);
+        if offsets.log_start == offsets.log_end {
+            // A tombstone begins to age only once the records that it deletes are gone.
+            status.lock().intact_until(self.now().wall);
             return false;
         }
-        let (settings, lag) =
-            (self.settings(), self.route.partition.status.lock().behind_for(self.now().wall));
-        settings.cleanup.compact && lag > millis(settings.delete_retention_ms)
+        if !has_gaps || self.stored.may_lack_tombstones {
+            return false;
+        }
+        let (exposure, image) = (status.lock().exposed_for(self.now().wall), self.mirror.image());
+        let link = image.topics.by_id(self.replica().id().topic).and_then(|topic| topic.mirror.as_deref());
+        let source =
+            link.map(|link| TopicConfig::resolve(&self.mirror.services.broker.config, &link.settings));
+        source.is_some_and(|it| exposure > millis(it.delete_retention_ms))
+    }
+
+    /// Keeps the received markers from deciding transactions whose own markers are gone. See [`gaps`].
+    pub async fn settle_transactions(
+        &self,
+        source: &mut ClusterClient,
+        broker: i32,
+        received: &mut ReceivedBatches,
+    ) -> MirrorResult<Result<(), CopyFailure>> {
+        let end = self.position.offset;
+        // `Replica::skip_lost` aborts the transactions before deleted records.
+        let skips = matches!(self.next, NextFetch::ResumeAt(start) if start > end);
+        if self.position == UNKNOWN || skips || !gaps::may_lack_markers(end, &received.batches) {
+            return Ok(Ok(()));
+        }
+        let from = SourceFetch { offset: received.log_start, last_epoch: None, ..self.request() };
+        let compacted =
+            gaps::find_compacted(source, broker, from, self.replica().undecided_transactions()).await?;
+        let settled = compacted.and_then(|compacted| gaps::with_aborts(end, compacted, &received.batches));
+        Ok(settled.map(|batches| received.batches = batches))
     }
 
     /// The fetch offset is not in the source's log, which begins at `start`.
@@ -212,7 +254,10 @@ impl MirrorCursor {
             self.replica().start_mirror_at(epoch, start, self.now()).map_err(CopyFailure::Local)?;
             self.position.offset = start;
         }
-        let is_lost = start > self.position.offset && !self.deletes_finished_records();
+        // A restart repeats the truncation of a failback if the log is empty, so the records may have been copied.
+        let is_rewound = self.replica().published_offsets().log_start == end
+            && self.stored.truncation.is_some_and(|(kept, _)| kept == end);
+        let is_lost = start > self.position.offset && !is_rewound && !self.deletes_finished_records();
         Ok(is_lost.then(|| MirrorEvent::Lost(self.retained_gap().unwrap_or(end)..start)))
     }
 
@@ -241,10 +286,32 @@ impl MirrorCursor {
             return Ok(());
         }
         let now = self.now();
+        self.skip_deleted(&received, now)?;
         self.write(&received, now).map_err(CopyFailure::Local)?;
         let mut status = self.route.partition.status.lock();
         status.observe(received.high_watermark, self.position.offset, now.wall);
         status.recover();
+        Ok(())
+    }
+
+    fn skip_deleted(&mut self, received: &ReceivedBatches, now: Now) -> Result<(), CopyFailure> {
+        let NextFetch::ResumeAt(start) = self.next else { return Ok(()) };
+        // The first batch can begin below the log start offset. A full response omits it.
+        let known_end = self.route.partition.status.lock().source_end.map(|(end, _)| end);
+        let resumed = received.batches.first().map(|first| first.header.base_offset.min(start));
+        let resumed = resumed.or(known_end.filter(|end| *end == start));
+        let Some(resumed) = resumed.filter(|offset| *offset > self.position.offset) else { return Ok(()) };
+        // Each abort marker needs one of the skipped offsets.
+        let unmarked = self
+            .replica()
+            .undecided_transactions()
+            .into_iter()
+            .nth((resumed - self.position.offset) as usize);
+        if let Some(transaction) = unmarked.filter(|_| self.retained_gap().is_some()) {
+            return Err(CopyFailure::Undecided(transaction.offsets.start));
+        }
+        self.replica().skip_lost(self.position, resumed, now).map_err(CopyFailure::Local)?;
+        self.position.offset = resumed;
         Ok(())
     }
 
@@ -253,16 +320,6 @@ impl MirrorCursor {
         ReceivedBatches { batches, log_start, .. }: &ReceivedBatches,
         now: Now,
     ) -> Result<(), ErrorCode> {
-        if let NextFetch::ResumeAt(start) = self.next {
-            // The first batch can begin below the log start offset. A full response omits it.
-            let known_end = self.route.partition.status.lock().source_end.map(|(end, _)| end);
-            let resumed = batches.first().map(|first| first.header.base_offset.min(start));
-            let resumed = resumed.or(known_end.filter(|end| *end == start));
-            if let Some(resumed) = resumed.filter(|offset| *offset > self.position.offset) {
-                self.replica().skip_lost(self.position, resumed, now)?;
-                self.position.offset = resumed;
-            }
-        }
         if let Some(last) = batches.last() {
             self.replica().append_mirrored(self.position, batches, now)?;
             (self.position.offset, self.next) = (last.header.next_offset(), NextFetch::Continue);
@@ -275,8 +332,16 @@ impl MirrorCursor {
     }
 }
 
+/// The last time at which a log is known to have lacked no tombstone, for a leader that has not copied it itself.
+/// Producers choose the `timestamp` of the last batch, so it counts only up to the time of its append.
+fn intact_at(stored: &PartitionMirror, linked_at: i64, timestamp: Wall, appended_at: Option<Wall>) -> Wall {
+    let has_older_records = stored.truncation.is_some_and(|(kept, _)| kept > 0);
+    let copy_began = Wall::from_unix_ms(if has_older_records { 0 } else { linked_at });
+    timestamp.min(appended_at.unwrap_or_default()).max(copy_began)
+}
+
 /// An unreadable batch fails only once it is the first one.
-fn complete_batches(records: &bytes::Bytes) -> Result<Vec<Prepared>, CopyFailure> {
+pub(super) fn complete_batches(records: &bytes::Bytes) -> Result<Vec<Prepared>, CopyFailure> {
     let mut found = vec![];
     for batch in batches(records) {
         match batch {
@@ -319,6 +384,22 @@ mod tests {
             assert!(is_same_batch(&own, &builder(remaining).finish_as(&own).unwrap().header));
         }
         assert!(!is_same_batch(&own, &header(&["a", "c"])) && !is_same_batch(&own, &header(&["a"])));
+    }
+
+    #[test]
+    fn neither_a_restart_nor_a_failback_hides_how_long_tombstones_have_aged() {
+        for (case, kept, timestamp, appended_at, expected) in [
+            ("a first copy of old records", None, 1, 60, 50),
+            ("a mirror that kept up", None, 70, 71, 70),
+            ("a timestamp in the future", None, 999, 71, 71),
+            ("records from before a failback", Some(9), 10, 11, 10),
+            ("a failback that copies everything", Some(0), 10, 60, 50),
+        ] {
+            let stored = PartitionMirror { truncation: kept.zip(Some(LeaderEpoch(2))), ..Default::default() };
+            let found =
+                intact_at(&stored, 50, Wall::from_unix_ms(timestamp), Some(Wall::from_unix_ms(appended_at)));
+            assert_eq!(found.unix_ms(), expected, "{case}");
+        }
     }
 
     #[test]

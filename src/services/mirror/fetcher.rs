@@ -145,8 +145,11 @@ impl Fetcher {
         }
         self.record(events).await?;
         if !self.router.mirror.definition()?.is_paused {
-            for (nth, batches) in received {
-                self.cursors[nth].append(batches).unwrap_or_else(|failure| self.fail(nth, failure));
+            for (nth, mut batches) in received {
+                let settled =
+                    self.cursors[nth].settle_transactions(source, self.broker, &mut batches).await?;
+                let appended = settled.and_then(|()| self.cursors[nth].append(batches));
+                appended.unwrap_or_else(|failure| self.fail(nth, failure));
             }
         }
         Ok(())

@@ -1,7 +1,10 @@
 //! The lag of a partition, and the reason why it is not being copied.
 
+use crate::services::Services;
 use client::NamedPartition;
+use common::mirror::MirrorPosition;
 use common::types::{Offset, Wall};
+use metadata::MetadataImage;
 use replication::partition::replica::Replica;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,11 +31,36 @@ pub(super) struct CopyStatus {
     goal: Option<(Offset, Wall)>,
     /// All records that the source contained at this time are here.
     complete_at: Wall,
+    /// No record here had lost a tombstone to the source's cleaner at this time.
+    intact_at: Wall,
     /// With the time from which it is reported.
     failure: Option<(String, Instant)>,
 }
 
+/// The part of a position that the leader's log determines.
+pub(super) fn describe_log(services: &Services, image: &MetadataImage, replica: &Replica) -> MirrorPosition {
+    let (log, clock, at) = (replica.describe_for_mirror(), services.broker.clock, replica.id());
+    let link = image.topics.by_id(at.topic).and_then(|topic| topic.mirror.as_deref());
+    // After an earlier promotion, this replica has forgotten markers that others may have recovered.
+    let rejoined_at =
+        link.filter(|link| link.partition(at.partition).truncation.is_some()).map(|it| it.since);
+    MirrorPosition {
+        last_marker_at: log.last_marker_at.max(rejoined_at.unwrap_or(-1)),
+        retained_from: replica.retained_from(clock.for_expiry(clock.now()).wall),
+        ..log
+    }
+}
+
 impl CopyStatus {
+    pub fn intact_until(&mut self, time: Wall) {
+        self.intact_at = self.intact_at.max(time);
+    }
+
+    /// The time in which the source's cleaner may have aged tombstones that the copy needs.
+    pub fn exposed_for(&self, now: Wall) -> Duration {
+        now.since(self.intact_at)
+    }
+
     pub fn complete_until(&mut self, time: Wall) {
         self.complete_at = self.complete_at.max(time);
     }
@@ -42,18 +70,15 @@ impl CopyStatus {
         for (_, time) in [self.goal, self.source_end].into_iter().flatten().filter(|(end, _)| *end <= own_end)
         {
             self.complete_until(time);
+            self.intact_until(time);
         }
         self.goal = self.goal.filter(|(end, _)| *end > own_end).or(self.source_end);
-    }
-
-    pub fn behind_for(&self, now: Wall) -> Duration {
-        now.since(self.complete_at)
     }
 
     pub fn lag(&self, own_end: Offset, now: Wall) -> Duration {
         let is_current =
             self.source_end.is_some_and(|(end, time)| end <= own_end && now.since(time) < SILENCE);
-        if is_current { Duration::ZERO } else { self.behind_for(now) }
+        if is_current { Duration::ZERO } else { now.since(self.complete_at) }
     }
 
     /// Reports the failure if it lasts for `grace`.

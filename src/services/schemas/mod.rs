@@ -89,6 +89,12 @@ impl SchemaRegistry {
         self.broker.config.monitoring.schema_registry.is_built_in()
     }
 
+    /// The GUID of each schema id.
+    pub async fn ids(&self) -> Result<BTreeMap<i32, Uuid>, ErrorCode> {
+        self.catch_up().await?;
+        Ok(self.replayed.read().await.state.ids().collect())
+    }
+
     pub async fn serve(self: &Arc<Self>, request: UserRequest) -> RegistryResponse {
         let response = self.try_serve(&request).await.unwrap_or_else(Into::into);
         if response.status == FORBIDDEN {

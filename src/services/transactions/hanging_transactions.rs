@@ -117,7 +117,7 @@ fn confirm<T>(
 
 /// All partitions of `__transaction_state` with their leader epochs, by leader. Batches have no transactional id, so
 /// any of them may know a producer.
-fn coordinators(image: &MetadataImage) -> Result<Coordinators, ErrorCode> {
+pub(super) fn coordinators(image: &MetadataImage) -> Result<Coordinators, ErrorCode> {
     let topic = image.topics.by_name(TRANSACTIONS_TOPIC).ok_or(ErrorCode::CoordinatorNotAvailable)?;
     let mut by_leader = BTreeMap::<_, Vec<_>>::new();
     for partition in topic.partitions() {

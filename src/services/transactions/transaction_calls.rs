@@ -1,6 +1,6 @@
 //! Private requests between brokers that keep transactions atomic across power failures and lost state.
 
-use super::hanging_transactions;
+use super::{hanging_transactions, topic_transactions};
 use crate::services::Services;
 use crate::services::leaders::leader_calls::{exchange_field, from_json, to_json};
 use bytes::Bytes;
@@ -27,6 +27,8 @@ pub enum TransactionCall {
     FindProducers { partitions: Vec<(i32, LeaderEpoch)>, producers: BTreeSet<i64> },
     /// Has the coordinator of a transactional id end a producer epoch.
     Fence { id: String, producer_id: i64, epoch: i16 },
+    /// Has the leader of some `__transaction_state` partitions abort the open transactions that include these topics.
+    AbortInTopics { partitions: Vec<(i32, LeaderEpoch)>, topics: BTreeSet<String> },
 }
 
 impl TransactionCall {
@@ -64,6 +66,9 @@ impl TransactionCall {
                 Self::Fence { id, producer_id, epoch } => {
                     let producer = ProducerIdAndEpoch { id: producer_id, epoch };
                     services.transactions.fence(id, producer).await.map(to_json)
+                }
+                Self::AbortInTopics { partitions, topics } => {
+                    topic_transactions::abort_here(services, &partitions, &topics).await.map(to_json)
                 }
             }
         };

@@ -8,6 +8,7 @@ use crate::log::Offset;
 use crate::segment::Segment;
 use crate::segment::scan::ScanError;
 use crate::segment::verify::{Expected, Verifier};
+use crate::time::Wall;
 
 /// The log after one change. Creating a view costs at most one small allocation, regardless of the length of the log.
 #[derive(Clone, Debug)]
@@ -53,6 +54,11 @@ impl LogView {
             return 0;
         }
         (self.segment_of(offset)..self.segments.len()).map(|nth| self.len_of(nth)).sum()
+    }
+
+    /// The time at which the last local record was written to its file. Blocks.
+    pub fn last_written(&self) -> Option<Wall> {
+        self.segments.iter().rev().find(|segment| !segment.is_empty())?.modified().ok()
     }
 
     /// The epoch and end offset for an OffsetsForLeaderEpoch response. `None` if unknown.

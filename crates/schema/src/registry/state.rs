@@ -210,6 +210,11 @@ impl RegistryState {
         }
     }
 
+    /// The ids by which schemas can be looked up, with their GUIDs.
+    pub fn ids(&self) -> impl Iterator<Item = (i32, Uuid)> {
+        self.schemas.iter().map(|(id, schema)| (*id, schema.guid))
+    }
+
     /// The ids and GUIDs of the versions that are not deleted.
     pub fn ids_of<'a>(&'a self, subject: &'a str) -> impl Iterator<Item = (i32, Uuid)> {
         self.live_versions(self.unaliased(subject))

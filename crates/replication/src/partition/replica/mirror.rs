@@ -3,16 +3,48 @@
 //! It stamps them with its own leader epoch, which the CRC does not cover, so replication and clients see one history
 //! of epochs.
 
-use super::{FetchedAt, Inner, Replica};
+use super::{FetchedAt, Inner, Isolation, Replica};
 use bytes::{Bytes, BytesMut};
 use common::metrics::TopicCount;
 use common::mirror::{MirrorEnd, MirrorPosition, MirrorState};
-use common::types::{ErrorCode, LeaderEpoch, Now, Offset};
+use common::types::{ErrorCode, LeaderEpoch, Now, Offset, ProducerIdAndEpoch, Wall};
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
-use storage::batch::{
-    BatchBuilder, BatchHeader, BuildError, EndTxn, HEADER_LEN, Outcome, Prepared, TimestampType,
-};
+use storage::batch::{BatchBuilder, BatchHeader, EndTxn, HEADER_LEN, Outcome, Prepared, TimestampType};
 use storage::compress::Compression;
+
+/// A transaction without a marker in this log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OpenTransaction {
+    pub producer: ProducerIdAndEpoch,
+    /// Spans its batches.
+    pub offsets: Range<Offset>,
+}
+
+/// The first record at or after any of these times, in milliseconds since the epoch.
+#[derive(Clone, Debug)]
+pub(super) struct RetainedRecord {
+    times: RangeInclusive<i64>,
+    offset: Offset,
+    epoch: LeaderEpoch,
+}
+
+impl OpenTransaction {
+    pub fn includes(&self, batch: &BatchHeader) -> bool {
+        batch.producer_id == self.producer.id
+            && !batch.attributes.is_control()
+            && self.offsets.contains(&batch.last_offset())
+    }
+
+    /// A marker for an offset that the source no longer contains.
+    pub fn abort_at(&self, offset: Offset, timestamp: i64) -> Result<Prepared, ErrorCode> {
+        let abort = EndTxn { outcome: Outcome::Abort, coordinator_epoch: LeaderEpoch(0) };
+        let marker = abort.batch(self.producer.id, self.producer.epoch, timestamp);
+        let mut marker = marker.map_err(|_| ErrorCode::UnknownServerError)?;
+        marker.header.base_offset = offset;
+        Ok(marker)
+    }
+}
 
 impl Replica {
     pub fn is_read_only(&self) -> bool {
@@ -51,19 +83,13 @@ impl Replica {
     /// Advances the log to `end`, across records that the source has deleted. The markers of open transactions may be
     /// among them, so these transactions are aborted: a later marker of the same producer must not commit them.
     pub fn skip_lost(self: &Arc<Self>, position: FetchedAt, end: Offset, now: Now) -> Result<(), ErrorCode> {
-        let filler = || -> Result<_, BuildError> {
-            let open = self.producers().into_iter().filter(|(_, state)| state.txn_first_offset.is_some());
-            let (abort, time) =
-                (EndTxn { outcome: Outcome::Abort, coordinator_epoch: LeaderEpoch(0) }, now.wall.unix_ms());
-            let mut batches =
-                open.map(|(id, state)| abort.batch(id, state.epoch, time)).collect::<Result<Vec<_>, _>>()?;
-            let mut empty = BatchBuilder::new(Compression::NONE).finish()?;
-            empty.header.last_offset_delta = 0;
-            empty.set_max_timestamp(TimestampType::CreateTime, time);
-            batches.push(empty);
-            Ok(batches)
-        };
-        let mut batches = filler().map_err(|_| ErrorCode::UnknownServerError)?;
+        let (open, time) = (self.undecided_transactions(), now.wall.unix_ms());
+        let mut batches = open.iter().map(|it| it.abort_at(end, time)).collect::<Result<Vec<_>, _>>()?;
+        let mut empty =
+            BatchBuilder::new(Compression::NONE).finish().map_err(|_| ErrorCode::UnknownServerError)?;
+        empty.header.last_offset_delta = 0;
+        empty.set_max_timestamp(TimestampType::CreateTime, time);
+        batches.push(empty);
         batches.truncate((end - position.offset) as usize);
         batches.iter_mut().rev().zip(1..).for_each(|(batch, nth)| batch.header.base_offset = end - nth);
         self.append_mirrored(position, &batches, now)
@@ -74,8 +100,60 @@ impl Replica {
         if end <= self.local_log_start() { Ok(None) } else { self.first_header(end - 1, end) }
     }
 
+    pub fn undecided_transactions(&self) -> Vec<OpenTransaction> {
+        let inner = self.inner.lock();
+        let open = inner.log.producers().iter().filter_map(|(id, state)| {
+            let end = state.last_batch().map_or(inner.log.log_end_offset(), |last| last.last_offset + 1);
+            let producer = ProducerIdAndEpoch { id, epoch: state.epoch };
+            Some(OpenTransaction { producer, offsets: state.txn_first_offset?..end })
+        });
+        open.collect()
+    }
+
+    /// The time of the last append, by this broker's clock. Blocks.
+    pub fn last_written(&self) -> Option<Wall> {
+        self.reader.view().last_written()
+    }
+
+    /// Whether the cleaner has passed records that the log still spans, in either tier.
+    pub fn has_compacted_records(&self) -> bool {
+        let remote = self.remote_log().and_then(|log| log.view().ok()).map_or(0, |it| it.head.compacted_end);
+        let local = self.inner.lock().log.compacted_end();
+        local.max(remote) > self.published_offsets().log_start
+    }
+
+    /// The first offset that `retention.ms` does not let this log delete at `now`. Reads one block, unless the record
+    /// of the last call is still retained. Remote segments count whole: the leader has deleted the expired ones.
+    pub fn retained_from(&self, now: Wall) -> Option<Offset> {
+        let (settings, offsets) = (self.settings.load(), self.published_offsets());
+        let local_limit = settings.log.retention_ms.filter(|_| settings.log.delete);
+        let limit = settings.tier.as_ref().map_or(local_limit, |tier| tier.retention_ms);
+        let Some(limit) = limit.filter(|_| self.local_log_start() <= offsets.log_start) else {
+            return Some(offsets.log_start);
+        };
+        let (oldest, epoch) = (now.unix_ms().saturating_sub_unsigned(limit).max(0), offsets.leader_epoch);
+        let known = self.first_retained.lock().clone();
+        let known = known.filter(|it| it.epoch == epoch && it.times.contains(&oldest));
+        if let Some(known) = known.filter(|it| it.offset >= offsets.log_start) {
+            return Some(known.offset);
+        }
+        // Records without a timestamp expire by the time of their file.
+        if self.timestamp_at(offsets.log_start).ok()?.is_none_or(|time| time < 0) {
+            return Some(offsets.log_start);
+        }
+        let Some(found) = self.at_time(oldest, Isolation::ReadUncommitted).ok()? else {
+            return Some(offsets.high_watermark);
+        };
+        let (times, offset) = (oldest..=found.timestamp, found.offset);
+        *self.first_retained.lock() = Some(RetainedRecord { times, offset, epoch });
+        Some(offset)
+    }
+
     /// The local part of the position.
     pub fn describe_for_mirror(&self) -> MirrorPosition {
+        let size =
+            self.size() + self.remote_bytes(self.published_offsets().log_start, self.local_log_start());
+        let is_compacted = self.has_compacted_records();
         let inner = self.inner.lock();
         let (offsets, producers) = (inner.offsets(), || inner.log.producers().iter());
         let markers = producers().filter(|(_, state)| state.last_batch().is_none());
@@ -98,6 +176,8 @@ impl Replica {
                 .iter()
                 .map(|entry| (entry.epoch, entry.start_offset))
                 .collect(),
+            size,
+            is_compacted,
             ..MirrorPosition::default()
         }
     }

@@ -42,6 +42,7 @@ pub(super) use deletion::Truncation;
 pub use faults::LogFault;
 pub use follow::{FetchPosition, FetchedAt, LeaderOffsets};
 pub use maintenance::CheckpointValues;
+pub use mirror::OpenTransaction;
 pub use overtaking::RefusedBatches;
 pub use read::{ConsumerRead, FollowerRead, FollowerReadResult, Isolation, ReadPosition, ReadRecords};
 pub use rejected::AppendRejected;
@@ -88,6 +89,8 @@ pub struct Replica {
     /// See `overtaking`.
     refused: OnceLock<Arc<RefusedBatches>>,
     backlog: storage::sync::Mutex<QueueBacklog>,
+    /// See [`Replica::retained_from`].
+    first_retained: storage::sync::Mutex<Option<mirror::RetainedRecord>>,
     /// In a schedule topic: the number of offsets, from 0 on, that are known to have no pending record.
     settled_records: AtomicI64,
     faults: storage::sync::Mutex<Vec<(LogFault, String)>>,
@@ -201,6 +204,7 @@ impl Replica {
             sync_turn: Arc::default(),
             refused: OnceLock::new(),
             backlog: Default::default(),
+            first_retained: Default::default(),
             start_reason: Default::default(),
             truncating: Default::default(),
             faults: Default::default(),

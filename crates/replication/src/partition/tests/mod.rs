@@ -9,6 +9,7 @@ mod full_disk;
 mod groups;
 mod large;
 mod maintenance;
+mod mirrors;
 mod moves;
 mod overtaking;
 mod pair;

@@ -1,0 +1,97 @@
+//! Reads the batches of this cluster at their leader.
+
+use crate::services::Services;
+use crate::services::leaders::leader_calls::{exchange_field, from_json, to_json};
+use bytes::Bytes;
+use common::seam;
+use common::types::{ErrorCode, Offset, TopicPartition};
+use metadata::MetadataImage;
+use peer::LeaderRoute;
+use replication::partition::replica::{BatchSelection, Isolation, Replica};
+use serde::{Deserialize, Serialize};
+use std::ops::Range;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use transport::wire::tagged::MIRROR_RECORDS;
+
+const CHUNK_BYTES: usize = 1 << 20;
+/// Covers an election, or a download from the object store.
+const TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct LocalChunk {
+    /// From the first offset that was read to the last stable offset.
+    pub offsets: Range<Offset>,
+    pub high_watermark: Offset,
+    pub is_compacted: bool,
+    /// The base offsets of the aborted batches.
+    pub aborted: Vec<Offset>,
+    #[serde(skip)]
+    pub batches: Bytes,
+}
+
+/// Serves the request of another broker: a line of JSON, and then the batches.
+pub async fn serve_records(services: &Services, request: &[u8]) -> Result<Bytes, ErrorCode> {
+    let (at, from) = from_json(request)?;
+    let chunk = read_here(services, at, from).await?;
+    Ok([to_json(&chunk), chunk.batches].join(&b'\n').into())
+}
+
+/// Begins at the log start offset if that is above `from`.
+pub(super) async fn read(
+    services: &Services,
+    at: TopicPartition,
+    from: Offset,
+) -> Result<LocalChunk, ErrorCode> {
+    use ErrorCode::*;
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        match read_at_leader(services, at, from).await {
+            Err(OffsetMovedToTieredStorage | OffsetOutOfRange | NotLeaderOrFollower | FencedLeaderEpoch)
+                if Instant::now() < deadline => {}
+            outcome => return outcome,
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+async fn read_at_leader(
+    services: &Services,
+    at: TopicPartition,
+    from: Offset,
+) -> Result<LocalChunk, ErrorCode> {
+    let leader = |image: &MetadataImage| image.topics.partition(at)?.leader;
+    match services.leaders.route(leader).ok_or(ErrorCode::NotLeaderOrFollower)? {
+        LeaderRoute::Local => read_here(services, at, from).await,
+        LeaderRoute::Remote(broker) => {
+            let response = exchange_field(&broker, MIRROR_RECORDS, to_json((at, from)), TIMEOUT).await;
+            let bytes = response.map_err(|_| ErrorCode::NotLeaderOrFollower)??;
+            let len = bytes.iter().position(|byte| *byte == b'\n').ok_or(ErrorCode::CorruptMessage)?;
+            Ok(LocalChunk { batches: bytes.slice(len + 1..), ..from_json(&bytes[..len])? })
+        }
+    }
+}
+
+async fn read_here(services: &Services, at: TopicPartition, from: Offset) -> Result<LocalChunk, ErrorCode> {
+    let replica = services.broker.replicas.get(at)?;
+    seam::run_blocking(move || read_replica(&replica, from)).await
+}
+
+fn read_replica(replica: &Replica, from: Offset) -> Result<LocalChunk, ErrorCode> {
+    let offsets = replica.published_offsets();
+    let (epoch, first) = (offsets.leader_epoch, from.max(offsets.log_start));
+    replica.check_leader(epoch)?;
+    let isolation = Isolation::ReadCommitted;
+    let wanted = BatchSelection { epoch, first, last: Offset::MAX, max_bytes: CHUNK_BYTES, isolation };
+    let found = if first < offsets.last_stable { replica.read_batches(&wanted)? } else { Default::default() };
+    let batches =
+        found.slice.map(|slice| slice.read()).transpose().map_err(|_| ErrorCode::KafkaStorageError)?;
+    Ok(LocalChunk {
+        offsets: first..offsets.last_stable,
+        high_watermark: offsets.high_watermark,
+        is_compacted: replica.is_compacted() || replica.has_compacted_records(),
+        aborted: found.batches.iter().filter(|batch| batch.is_aborted).map(|batch| batch.first).collect(),
+        batches: batches.map(Bytes::from).unwrap_or_default(),
+    })
+}
