@@ -2,10 +2,11 @@
 //!
 //! They are stored among the values of the topic or group, so that they change in the same entry as its settings, and
 //! are deleted and restored with them. Their keys are not in the table of settings: clients can neither set nor
-//! describe them.
+//! describe them as settings. A mirror asks for them with a tagged field.
 
 use crate::features::has_format_4;
 use crate::image::MetadataImage;
+use crate::merge::{MergeStep, merge};
 use config::{Overrides, SCHEDULE_TARGET};
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +21,8 @@ pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 const TARGET_KEYS: [&str; 3] =
     [SCHEDULE_TARGET, DEAD_LETTER_TOPIC, "errors.deadletterqueue.copy.record.enable"];
 pub const TTL: &str = "drave.share.ttl.ms";
+/// The stored form of a principal that a mirror could not learn. Without a type, it is no client's principal.
+const UNKNOWN: &str = "- unknown";
 
 /// The client that changes settings, as ACLs identify it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,8 +72,70 @@ fn is_limited(ttl: &str) -> bool {
 /// The values that clients can see and change.
 pub fn without_principals(values: &Overrides) -> Overrides {
     let mut values = values.clone();
-    values.retain(|key, _| !PRINCIPAL_KEYS.contains(&key.as_str()));
+    values.retain(|key, _| !is_principal_key(key));
     values
+}
+
+pub fn only_principals(values: &Overrides) -> Overrides {
+    PRINCIPAL_KEYS.iter().filter_map(|key| Some((key.to_string(), values.get(*key)?.clone()))).collect()
+}
+
+pub fn is_principal_key(key: &str) -> bool {
+    PRINCIPAL_KEYS.contains(&key)
+}
+
+/// Whether a mirror could not learn a principal. With an authorizer, the copies wait until the target is set again.
+pub fn is_unknown(values: &Overrides) -> bool {
+    PRINCIPAL_KEYS.iter().any(|key| values.get(*key).is_some_and(|text| text == UNKNOWN))
+}
+
+/// Replaces the principals of a source's values with the unknown one.
+pub fn with_unknown_principal(values: &Overrides) -> Overrides {
+    let mut values = without_principals(values);
+    if copy_target(&values).is_some() {
+        values.insert(TARGET_PRINCIPAL.into(), UNKNOWN.into());
+    }
+    values
+}
+
+/// Whether both values cause the same copies.
+pub fn has_same_copies(a: &Overrides, b: &Overrides) -> bool {
+    TARGET_KEYS.iter().chain(&[TTL]).all(|key| a.get(*key) == b.get(*key))
+}
+
+/// The principals of the `merged` settings of a mirrored topic or group. Each setting keeps the principal of the
+/// cluster in which it was chosen, so that neither cluster approves a choice of the other.
+pub(crate) fn mirrored_principals(
+    source: &Overrides,
+    local: &Overrides,
+    last: &Overrides,
+    merged: &Overrides,
+) -> Overrides {
+    if copy_target(merged).is_none() {
+        return Overrides::new();
+    }
+    let follows = |key: &str| merge(source.get(key), local.get(key), last.get(key)) == MergeStep::Follow;
+    let is_shared = |key: &str| merged.get(key) == source.get(key);
+    let target_follows = TARGET_KEYS.into_iter().any(follows)
+        || TARGET_KEYS.into_iter().all(is_shared) && follows(TARGET_PRINCIPAL);
+    let first_of = |values: &Overrides, keys: &[&str]| {
+        keys.iter().find_map(|key| values.get(*key)).map_or_else(|| UNKNOWN.to_owned(), String::clone)
+    };
+    let of_target = if target_follows {
+        Some(first_of(source, &[TARGET_PRINCIPAL]))
+    } else {
+        local.get(TARGET_PRINCIPAL).cloned()
+    };
+    let setters = [TTL_PRINCIPAL, TARGET_PRINCIPAL];
+    let of_ttl = if is_shared(TTL) && (target_follows || follows(TTL) || follows(TTL_PRINCIPAL)) {
+        Some(first_of(source, &setters))
+    } else {
+        setters.iter().find_map(|key| local.get(*key)).cloned()
+    };
+    let is_other = of_ttl != of_target || source.get(TTL_PRINCIPAL) == of_ttl.as_ref();
+    let of_ttl = of_ttl.filter(|_| is_other && merged.get(TTL).is_some_and(|ttl| is_limited(ttl)));
+    let principals = PRINCIPAL_KEYS.into_iter().zip([of_target, of_ttl]);
+    principals.filter_map(|(key, principal)| Some((key.to_owned(), principal?))).collect()
 }
 
 /// Adds the principals to the validated `values` that replace the `stored` ones. `is_set` tells whether the request

@@ -6,6 +6,7 @@ use crate::api::context::{Context, Node};
 use crate::api::reply::message;
 use crate::api::request_merge::first_of_each;
 use crate::api::{Api, ApiReply, Handled};
+use crate::services::leaders::leader_calls::to_json;
 use crate::services::topics::configs::{effective, overrides};
 use common::types::ErrorCode;
 use config::{BrokerConfig, ConfigEntry, ConfigSynonym};
@@ -20,7 +21,9 @@ use metadata::MetadataImage;
 use metadata::change::Operation;
 use metadata::controller::topic_name_error;
 use metadata::image::{ConfigResource, ResourceKind};
+use metadata::principals::only_principals;
 use std::collections::HashSet;
+use transport::wire::tagged;
 
 /// First version of ListConfigResources with all resource types; version 0 lists client metrics only.
 const ALL_TYPES_SINCE: i16 = 1;
@@ -55,7 +58,7 @@ impl Api<Node> for DescribeConfigsRequest {
                 refuse(TOO_MANY_REPEATED)
             } else {
                 match entries(&cx, &image, &broker, requested) {
-                    Ok(entries) => described(&self, requested, entries),
+                    Ok(entries) => with_principals(&image, requested, described(&self, requested, entries)),
                     Err(refusal) => refused(requested, refusal),
                 }
             }
@@ -74,6 +77,20 @@ fn described(
     let is_requested = |entry: &ConfigEntry| keys.as_ref().is_none_or(|keys| keys.contains(&*entry.name));
     let configs = entries.into_iter().filter(is_requested).map(|entry| config(request, entry));
     result_for(requested).with_configs(configs.collect())
+}
+
+/// A mirror asks for the stored principals. They take the same permission as the settings that they belong to.
+fn with_principals(
+    image: &MetadataImage,
+    requested: &DescribeConfigsResource,
+    result: DescribeConfigsResult,
+) -> DescribeConfigsResult {
+    if !requested.unknown_tagged_fields.contains_key(&tagged::PRINCIPALS) {
+        return result;
+    }
+    let Ok(resource) = resource(requested.resource_type, &requested.resource_name) else { return result };
+    result
+        .with_unknown_tagged_field(tagged::PRINCIPALS, to_json(only_principals(&overrides(image, &resource))))
 }
 
 fn config(request: &DescribeConfigsRequest, entry: ConfigEntry) -> DescribeConfigsResourceResult {

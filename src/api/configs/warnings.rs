@@ -21,8 +21,19 @@ fn warnings(image: &MetadataImage, has_authorizer: bool) -> Vec<Problem> {
         found.extend(unsuitable_dead_letter_topic(image, group, values));
     }
     if has_authorizer {
-        let unchecked = image.configs.iter().filter(|(_, values)| principals::is_missing(values));
-        found.extend(unchecked.filter_map(|(resource, _)| missing_principal(image, resource)));
+        for (resource, values) in image.configs.iter() {
+            if principals::is_missing(values) {
+                found.extend(missing_principal(
+                    image,
+                    resource,
+                    "records are copied without an authorization check",
+                ));
+            } else if principals::is_unknown(values) {
+                let consequence =
+                    "no record is copied to it, because a mirror could not learn who configured it";
+                found.extend(missing_principal(image, resource, consequence));
+            }
+        }
     }
     found.into_iter().map(Problem::warning).collect()
 }
@@ -49,13 +60,13 @@ fn unsuitable_dead_letter_topic(image: &MetadataImage, group: &str, values: &Ove
     Some(problem.group(group).topic(topic))
 }
 
-fn missing_principal(image: &MetadataImage, resource: &ConfigResource) -> Option<Problem> {
+fn missing_principal(image: &MetadataImage, resource: &ConfigResource, consequence: &str) -> Option<Problem> {
     let name = &resource.name;
     let first = if features::has_format_4(image) { "" } else { "drave feature upgrade, then " };
     let problem = |subject: &str, key: &str| {
         Problem::new(
             format!("{subject} {name} has no principal"),
-            "records are copied without an authorization check",
+            consequence,
             format!("{first}set {key} again"),
         )
     };

@@ -18,21 +18,23 @@ pub enum CopySetting<'a> {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{principal}, who configured it, has no {operation:?} permission on topic {topic}")]
-pub struct CopyDenied {
-    principal: String,
-    host: String,
-    operation: Operation,
-    topic: String,
-    key: &'static str,
+pub enum CopyDenied {
+    #[error("{principal}, who configured it, has no {operation:?} permission on topic {topic}")]
+    Forbidden { principal: String, host: String, operation: Operation, topic: String, key: &'static str },
+    #[error("a mirror has copied {key} without the principal that configured it")]
+    UnknownPrincipal { key: &'static str },
 }
 
 impl CopyDenied {
     pub fn remedy(&self) -> String {
-        let CopyDenied { principal, host, key, .. } = self;
-        format!(
-            "grant the permission to {principal} from host {host}, or set {key} again as an authorized user"
-        )
+        match self {
+            CopyDenied::Forbidden { principal, host, key, .. } => format!(
+                "grant the permission to {principal} from host {host}, or set {key} again as an authorized user"
+            ),
+            CopyDenied::UnknownPrincipal { key } => {
+                format!("check {key}, and set it again as an authorized user")
+            }
+        }
     }
 }
 
@@ -53,11 +55,20 @@ impl LocalBroker {
             CopySetting::DeadLetters { group } => (ConfigResource::group(group), DEAD_LETTER_TOPIC),
         };
         let Some(values) = image.configs.of(&resource) else { return Ok(()) };
+        if principals::is_unknown(values) {
+            return Err(CopyDenied::UnknownPrincipal { key });
+        }
         for ConfigRequester { principal, host } in principals::stored(values) {
             for (operation, topic) in [(Operation::Read, source), (Operation::Write, target)] {
                 let requester = AclRequester { principal: &principal, host: &host, operation };
                 if acls::refusal(&self.config, image, requester, AclResourceType::Topic, topic).is_some() {
-                    return Err(CopyDenied { principal, host, operation, topic: topic.to_owned(), key });
+                    return Err(CopyDenied::Forbidden {
+                        principal,
+                        host,
+                        operation,
+                        topic: topic.to_owned(),
+                        key,
+                    });
                 }
             }
         }

@@ -1,77 +1,138 @@
 //! Lets the ACLs of mirrored topics and groups, and of transactional ids, follow the source.
 
+mod scope;
+mod state;
+
+pub(super) use state::AccessState;
+
+use super::merge::{MergeStep, merge};
 use super::{Mirror, MirrorResult, item_error};
 use client::{Acl, ClusterClient};
+use metadata::MetadataImage;
 use metadata::change::{
     AclBinding, AclPattern, AclPatternType, AclPermission, AclResourceType, AclRule, Operation,
 };
-use metadata::controller::{AclFilter, AclPatternFilter, CLUSTER_NAME, CreateAcls, DeleteAcls};
+use metadata::controller::{AclFilter, AclPatternFilter, CLUSTER_NAME, CreateAcls, DeleteAcls, MirrorEdit};
 use metadata::features::has_format_5;
+use scope::AclScope;
 use std::collections::BTreeSet;
 
+/// Keeps the entries of the metadata log small.
+const ACLS_PER_COMMAND: usize = 2000;
+
+type Acls = BTreeSet<AclBinding>;
+
+fn is_denial(acl: &AclBinding) -> bool {
+    acl.rule.permission == AclPermission::Deny
+}
+
+fn last_copy(image: &MetadataImage, mirror: &str) -> Acls {
+    image.mirrors.get(mirror).map(|definition| definition.copied_acls.clone()).unwrap_or_default()
+}
+
+/// A denial that was deleted only here counts as never copied, so that it returns.
+fn merge_acl(acl: &AclBinding, source: &Acls, local: &Acls, last: &Acls) -> MergeStep {
+    let last = last.get(acl).filter(|_| local.contains(acl) || !is_denial(acl));
+    merge(source.get(acl), local.get(acl), last)
+}
+
+/// The ACLs to add and those to remove, both here and in the last copy.
+fn changes(scope: &AclScope, source: &Acls, local: &Acls, last: &Acls) -> (Vec<AclBinding>, Vec<AclBinding>) {
+    let changed = source.union(last).filter(|acl| match merge_acl(acl, source, local, last) {
+        _ if !scope.follows(acl, source.contains(*acl)) => false,
+        MergeStep::Follow => true,
+        MergeStep::Equal if source.contains(*acl) => !last.contains(*acl) && scope.is_exclusive(acl),
+        MergeStep::Equal => true,
+        MergeStep::KeepLocal => false,
+    });
+    changed.cloned().partition(|acl| source.contains(acl))
+}
+
 impl Mirror {
-    pub(super) async fn sync_acls(&self, source: &mut ClusterClient) -> MirrorResult<()> {
-        let (definition, metadata) = (self.definition()?, &self.services.broker.metadata);
+    /// `topics` include those that are about to be added. At no time does a client have a permission that it neither
+    /// had before nor has afterwards.
+    pub(super) async fn follow_acls(
+        &self,
+        source: &mut ClusterClient,
+        topics: BTreeSet<String>,
+    ) -> MirrorResult<()> {
+        let definition = self.definition()?;
         if !definition.options.copies_acls {
             return Ok(());
         }
         self.authorize(&definition.owner, &[], AclResourceType::Cluster, CLUSTER_NAME)?;
-        let (all, groups, image) =
-            (read_acls(source).await?, definition.options.groups.compile()?, self.image());
-        let topics = image.topics.mirrored_by(&self.name);
-        // Operators revoke permissions on a promoted topic at the source to fence its clients there.
-        let follows = |acl: &&AclBinding| {
-            let AclPattern { resource, kind, name } = &acl.pattern;
-            let is_prefix = *kind == AclPatternType::Prefixed;
-            let covers = |topic: &str| name == topic || name == "*" || is_prefix && topic.starts_with(name);
-            match resource {
-                AclResourceType::Topic => {
-                    topics.iter().any(|(topic, _)| topic.is_read_only() && covers(&topic.name))
-                }
-                AclResourceType::Group => is_prefix || name == "*" || groups.matches(name),
-                other => *other == AclResourceType::TransactionalId,
-            }
-        };
-        let acls =
-            Vec::from_iter(all.iter().filter(|acl| !image.acls.contains(acl)).filter(follows).cloned());
-        let removed = Vec::from_iter(definition.copied_acls.difference(&all).filter(follows).cloned());
-        if !removed.is_empty() {
-            metadata
-                .submit(DeleteAcls { filters: removed.iter().cloned().map(exact_filter).collect() })
-                .await?;
+        let (theirs, image) = (read_acls(source).await?, self.image());
+        let (local, mut last) = (Acls::from_iter(image.acls.iter()), last_copy(&image, &self.name));
+        if !has_format_5(&image) {
+            // The last copy is then stored first, so an ACL that is missing here may never have been added.
+            last.retain(|acl| local.contains(acl) || !theirs.contains(acl));
         }
-        // Between the two changes, so that an interruption never leaves an ACL that the mirror has forgotten.
-        self.redefine(|it| {
-            it.copied_acls.retain(|acl| !removed.contains(acl));
-            it.copied_acls.extend(acls.clone());
-        })
-        .await?;
-        self.add_acls(source, acls).await
+        let scope = AclScope::of(self, &definition.options, topics, &local)?;
+        let (added, removed) = changes(&scope, &theirs, &local, &last);
+        let (denials, grants): (Vec<_>, Vec<_>) = added.into_iter().partition(is_denial);
+        let (lifted, revoked): (Vec<_>, Vec<_>) = removed.into_iter().partition(is_denial);
+        let (ranges, grants): (Vec<_>, Vec<_>) = grants
+            .into_iter()
+            .partition(|acl| has_format_5(&image) && acl.rule.needs_activation() && !local.contains(acl));
+        self.add_acls(&denials, false).await?;
+        self.add_acls(&grants, false).await?;
+        self.remove_acls(&revoked).await?;
+        self.add_ranges(source, ranges).await?;
+        self.remove_acls(&lifted).await
+    }
+
+    pub(super) async fn adopt_acls(&self, topics: BTreeSet<String>) -> MirrorResult<()> {
+        let (definition, local) = (self.definition()?, Acls::from_iter(self.image().acls.iter()));
+        if !definition.options.copies_acls {
+            return Ok(());
+        }
+        let scope = AclScope::of(self, &definition.options, topics, &local)?;
+        let adopted = Vec::from_iter(local.iter().filter(|acl| scope.adopts(acl)).cloned());
+        self.add_acls(&adopted, false).await?;
+        // A grant that was deleted here must not pass for a local change.
+        self.remove_acls(&Vec::from_iter(definition.copied_acls.difference(&local).cloned())).await
     }
 
     /// A copy is activated only if its original is in effect, and only now: a later upgrade must grant nothing.
-    async fn add_acls(&self, source: &mut ClusterClient, acls: Vec<AclBinding>) -> MirrorResult<()> {
-        let is_possible = has_format_5(&self.image());
-        // Denials must not wait for the source's response.
-        let (ranges, others): (Vec<_>, Vec<_>) =
-            acls.into_iter().partition(|acl| is_possible && acl.rule.needs_activation());
-        self.create_acls(CreateAcls { acls: others, is_new: false }).await?;
+    async fn add_ranges(&self, source: &mut ClusterClient, ranges: Vec<AclBinding>) -> MirrorResult<()> {
         if ranges.is_empty() {
             return Ok(());
         }
-        let in_effect = BTreeSet::from_iter(source.activated_acls().await?.into_iter().filter_map(binding));
-        let (active, inactive) = ranges.into_iter().partition(|acl| in_effect.contains(acl));
-        self.create_acls(CreateAcls { acls: inactive, is_new: false }).await?;
-        self.create_acls(CreateAcls { acls: active, is_new: true }).await
+        let in_effect = Acls::from_iter(source.activated_acls().await?.into_iter().filter_map(binding));
+        let (active, inactive): (Vec<_>, Vec<_>) =
+            ranges.into_iter().partition(|acl| in_effect.contains(acl));
+        self.add_acls(&inactive, false).await?;
+        self.add_acls(&active, true).await
     }
 
-    async fn create_acls(&self, command: CreateAcls) -> MirrorResult<()> {
-        if !command.acls.is_empty() {
-            let outcomes = self.services.broker.metadata.submit(command).await?;
+    /// Below `drave.version` 7, this and the removal take two steps each. Their order ensures that an interruption
+    /// leaves no ACL that the mirror has forgotten.
+    async fn add_acls(&self, acls: &[AclBinding], is_new: bool) -> MirrorResult<()> {
+        for some in acls.chunks(ACLS_PER_COMMAND) {
+            let command = CreateAcls { acls: some.to_vec(), is_new };
+            let outcomes = if has_format_5(&self.image()) {
+                self.edit(vec![MirrorEdit::AddAcls(command)]).await?
+            } else {
+                self.redefine(|it| it.copied_acls.extend(some.iter().cloned())).await?;
+                self.services.broker.metadata.submit(command).await?
+            };
             outcomes
                 .into_iter()
                 .collect::<Result<(), _>>()
                 .map_err(|error| format!("ACLs: {}", error.message))?;
+        }
+        Ok(())
+    }
+
+    async fn remove_acls(&self, acls: &[AclBinding]) -> MirrorResult<()> {
+        for some in acls.chunks(ACLS_PER_COMMAND) {
+            if has_format_5(&self.image()) {
+                self.edit_all(vec![MirrorEdit::RemoveAcls(some.to_vec())]).await?;
+            } else {
+                let filters = some.iter().cloned().map(exact_filter).collect();
+                self.services.broker.metadata.submit(DeleteAcls { filters }).await?;
+                self.redefine(|it| some.iter().for_each(|acl| _ = it.copied_acls.remove(acl))).await?;
+            }
         }
         Ok(())
     }
@@ -106,3 +167,6 @@ fn exact_filter(AclBinding { pattern, rule }: AclBinding) -> AclFilter {
         permission: Some(rule.permission),
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,22 +1,38 @@
 //! Lets new topics, added partitions and topic settings follow the source.
 
+use super::settings::source::SourceSettings;
 use super::supervisor::SyncFindings;
 use super::{Mirror, MirrorResult, item_error, source_error};
-use client::{ClusterClient, ConfigOwner, MirroredSettings, NamedPartition, OffsetAt, SourceTopic};
-use common::mirror::{MirrorState, NameMatcher};
-use common::seam::Clock;
-use common::types::{ErrorCode, Offset};
-use config::{Overrides, TopicConfig, TopicPolicy, has_internal_name};
+use crate::services::topics::configs::overrides;
+use client::{ClusterClient, ConfigOwner, SourceTopic};
+use common::mirror::{MirrorState, NameMatcher, TopicMirror};
+use common::types::ErrorCode;
+use config::{Overrides, has_internal_name};
+use metadata::MetadataImage;
 use metadata::change::{AclResourceType, Operation};
 use metadata::controller::MirrorEdit;
+use metadata::image::ConfigResource;
 use schema::registry::SCHEMAS_TOPIC;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 pub(super) const TOPIC_OPERATIONS: &[Operation] =
     &[Operation::Create, Operation::Write, Operation::AlterConfigs];
-const TOPICS_PER_REQUEST: usize = 500;
 
 pub(super) type SourceTopics = BTreeMap<String, SourceTopic>;
+
+/// Whether the topic's settings follow the source.
+pub(super) fn is_following(link: &TopicMirror) -> bool {
+    matches!(link.state, MirrorState::Following | MirrorState::Promoting)
+}
+
+/// Whether a failback is about to link this local topic, so that the local state will be the last copy.
+pub(super) fn awaits_failback(image: &MetadataImage, mirror: &str, name: &str) -> bool {
+    let has_last_copy = |link: &TopicMirror| {
+        let was_promoted = link.partitions.values().any(|it| it.promotion.is_some());
+        link.mirror == mirror && image.mirrors.contains_key(mirror) && (is_following(link) || was_promoted)
+    };
+    image.topics.by_name(name).is_some_and(|topic| !topic.mirror.as_deref().is_some_and(has_last_copy))
+}
 
 /// Omits the topics whose settings cannot be read: this cluster's defaults could delete their records.
 pub(super) async fn read_settings(
@@ -24,22 +40,27 @@ pub(super) async fn read_settings(
     topics: &SourceTopics,
     findings: &mut SyncFindings,
 ) -> MirrorResult<BTreeMap<String, Overrides>> {
-    let mut settings = BTreeMap::new();
-    for names in Vec::from_iter(topics.keys().cloned()).chunks(TOPICS_PER_REQUEST) {
-        for (name, configs) in source.each_config(ConfigOwner::Topic, names).await? {
-            match configs.map(MirroredSettings::of) {
-                Ok(MirroredSettings { copied, omitted }) => {
-                    omitted
-                        .into_iter()
-                        .for_each(|(setting, _)| findings.note(format!("{setting} is not copied"), &name));
-                    settings.insert(name, copied);
+    Ok(describe(source, topics, findings).await?.into_iter().map(|(name, it)| (name, it.values)).collect())
+}
+
+async fn describe(
+    source: &mut ClusterClient,
+    topics: &SourceTopics,
+    findings: &mut SyncFindings,
+) -> MirrorResult<BTreeMap<String, SourceSettings>> {
+    let mut described = BTreeMap::new();
+    for (name, settings) in SourceSettings::read(source, ConfigOwner::Topic, topics.keys()).await? {
+        match settings {
+            Ok(settings) => {
+                for (key, value) in &settings.omitted {
+                    findings.note(format!("{key}={value} is not copied"), &name);
                 }
-                Err(error) => findings.topic_failed(&name, item_error(&error, "DescribeConfigs")),
+                described.insert(name, settings);
             }
+            Err(error) => findings.topic_failed(&name, item_error(&error, "DescribeConfigs")),
         }
     }
-    settings.retain(|name, _| topics.contains_key(name));
-    Ok(settings)
+    Ok(described)
 }
 
 impl Mirror {
@@ -56,43 +77,12 @@ impl Mirror {
             && (names.matches(name) || fills_registry)
     }
 
-    /// The partitions that lack the first records of the source, given the `local` log start offsets. Segments differ
-    /// between the clusters, so records do not count that the source's retention may delete at any time.
-    pub(super) async fn missing_starts(
+    /// The topics that follow already, and those to add.
+    pub(super) fn followed_topics(
         &self,
-        source: &mut ClusterClient,
-        all: &SourceTopics,
-        mut local: BTreeMap<NamedPartition, Offset>,
-        findings: &mut SyncFindings,
-    ) -> MirrorResult<BTreeSet<NamedPartition>> {
-        let starts = source.source_offsets(all, OffsetAt::Start).await?;
-        local.retain(|place, own| starts.get(place).is_some_and(|start| start < own));
-        let topics = SourceTopics::from_iter(
-            local.keys().filter_map(|(name, _)| Some((name.clone(), all.get(name)?.clone()))),
-        );
-        for (name, own) in read_settings(source, &topics, findings).await? {
-            let settings = TopicConfig::resolve(&self.services.broker.config, &own);
-            let retention = TopicPolicy::of(&settings).retention;
-            if retention.bytes.is_some() {
-                findings
-                    .note("the source has older records, presumably beyond retention.bytes".into(), &name);
-                local.retain(|place, _| place.0 != name);
-            } else if let Some(retention_ms) = retention.ms {
-                let oldest = OffsetAt::Time(oldest_retained(self.services.broker.clock, retention_ms));
-                let retained =
-                    source.source_offsets(&[(name.clone(), topics[&name].clone())].into(), oldest).await?;
-                local.retain(|place, own| retained.get(place).is_none_or(|first| (0..*own).contains(first)));
-            }
-        }
-        Ok(local.into_keys().collect())
-    }
-
-    pub(super) async fn sync_topics(
-        &self,
-        source: &mut ClusterClient,
         all: &SourceTopics,
         findings: &mut SyncFindings,
-    ) -> MirrorResult<()> {
+    ) -> MirrorResult<SourceTopics> {
         let (definition, image, mut topics) = (self.definition()?, self.image(), all.clone());
         let names = definition.options.topics.compile()?;
         topics.retain(|name, topic| {
@@ -100,8 +90,7 @@ impl Mirror {
             if let Some(link) =
                 local.and_then(|it| it.mirror.as_ref()).filter(|link| link.mirror == self.name)
             {
-                let follows = matches!(link.state, MirrorState::Following | MirrorState::Promoting);
-                return follows && topic.error.is_none() && !link.is_replaced_by(topic.id);
+                return is_following(link) && topic.error.is_none() && !link.is_replaced_by(topic.id);
             }
             let is_wanted =
                 self.is_selected(&names, name, topic) && !definition.promoted_topics.contains(name);
@@ -113,10 +102,28 @@ impl Mirror {
             }
             is_wanted && local.is_none()
         });
-        let mut edits = vec![];
-        for (name, settings) in read_settings(source, &topics, findings).await? {
+        Ok(topics)
+    }
+
+    pub(super) async fn follow_topics(
+        &self,
+        source: &mut ClusterClient,
+        topics: &SourceTopics,
+        findings: &mut SyncFindings,
+    ) -> MirrorResult<()> {
+        let (described, mut edits) = (describe(source, topics, findings).await?, vec![]);
+        let (definition, image) = (self.definition()?, self.image());
+        for (name, described) in described {
             let SourceTopic { id, leaders, may_read, .. } = &topics[&name];
             let (partitions, local) = (leaders.len() as i32, image.topics.by_name(&name));
+            let last =
+                local.and_then(|it| it.mirror.as_ref()).map(|link| link.settings.clone()).unwrap_or_default();
+            let resource = ConfigResource::topic(&name);
+            let settings = self.next_copy(&definition.options, &resource, &described, &last);
+            let effective = if settings == last { overrides(&image, &resource) } else { settings.clone() };
+            if let Some(warning) = self.principal_warning(&effective) {
+                findings.note(warning.into(), &name);
+            }
             if let Err(why) =
                 self.authorize(&definition.owner, TOPIC_OPERATIONS, AclResourceType::Topic, &name)
             {
@@ -125,7 +132,7 @@ impl Mirror {
                 if local.partition_count() < partitions {
                     edits.push((name.clone(), MirrorEdit::Grow { topic: local.id, partitions }));
                 }
-                if local.mirror.as_ref().is_some_and(|link| link.settings != settings) {
+                if settings != last {
                     edits.push((name, MirrorEdit::Configure { topic: local.id, settings }));
                 }
             } else if *may_read {
@@ -142,23 +149,5 @@ impl Mirror {
             outcome.unwrap_or_else(|error| findings.topic_failed(name, error.message));
         }
         Ok(())
-    }
-}
-
-/// The timestamp from which retention must keep records. Never negative: in ListOffsets, such values are no times.
-fn oldest_retained(clock: Clock, retention_ms: u64) -> i64 {
-    clock.for_expiry(clock.now()).wall.unix_ms().saturating_sub_unsigned(retention_ms).max(0)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use common::testing::{START, guard_at_start};
-
-    #[tokio::test(start_paused = true)]
-    async fn a_clock_that_is_ahead_excuses_no_missing_records() {
-        let clock = guard_at_start().clock();
-        assert_eq!(oldest_retained(clock, 1000), START.wall.unix_ms() - 1000);
-        assert_eq!(oldest_retained(clock, u64::MAX), 0);
     }
 }

@@ -107,6 +107,7 @@ kinds! {
     33, 1, UncleanElection;
     34, 1, StoreLeaseChanged;
     35, 1, BackupsChanged;
+    36, 1, MirrorMemorySet;
 }
 
 /// Kind and version of a partition for which `is_at_rest` holds. The six lists at the end of version 4 are omitted.

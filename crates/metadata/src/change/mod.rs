@@ -23,7 +23,10 @@ pub use balancer::{BalancerMove, BalancerState};
 pub use broker::{BrokerEndpoint, BrokerRegistration, SupportedFeature};
 pub use codec::DecodeError;
 pub use config::{ConfigResource, ResourceKind};
-pub use mirror::{MirrorDefinition, MirrorSet, PartitionMirrorSet, TopicMirrorSet};
+pub use mirror::{
+    GroupCopy, MirrorDefinition, MirrorFact, MirrorMemory, MirrorMemorySet, MirrorSet, PartitionMirrorSet,
+    TopicMirrorSet,
+};
 pub use object_store::{StoreToken, TopicOrigin};
 pub use partition::{BackupRecovery, LogEnd, LogEndReport, PartitionImage, ReplicaPlacement};
 pub use quota::{ClientQuota, ClientQuotaRemoved};
@@ -95,6 +98,7 @@ pub enum Change {
     UncleanElection(UncleanElection),
     StoreLeaseChanged(Box<StoreLease>),
     BackupsChanged(Box<BackupCatalog>),
+    MirrorMemorySet(MirrorMemorySet),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -367,7 +367,7 @@ fn check_repeats<'a>(keys: impl Iterator<Item = &'a String>) -> ItemResult<()> {
     }
 }
 
-fn differences(resource: &ConfigResource, present: &Overrides, values: &Overrides) -> Vec<Change> {
+pub(super) fn differences(resource: &ConfigResource, present: &Overrides, values: &Overrides) -> Vec<Change> {
     let removed = present
         .keys()
         .filter(|key| !values.contains_key(*key))

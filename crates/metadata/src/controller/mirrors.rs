@@ -7,14 +7,16 @@ use super::draft::Draft;
 use super::leadership::changed;
 use super::topic_check::check_role;
 use super::{
-    ApiError, Command, CreateTopics, Decision, Inputs, ItemResult, NewPartitions, NewTopic, ReplaceConfigs,
-    ResourceValues,
+    ApiError, Command, CreateAcls, CreateTopics, Decision, Inputs, ItemResult, NewPartitions, NewTopic,
 };
-use crate::change::{Change, MirrorDefinition, MirrorSet, PartitionMirrorSet, TopicMirrorSet};
-use crate::features::has_format_4;
+use crate::change::{
+    AclBinding, Change, MirrorDefinition, MirrorFact, MirrorMemorySet, MirrorSet, PartitionMirrorSet,
+    TopicMirrorSet,
+};
+use crate::features::{has_format_4, has_format_5};
 use crate::image::{ConfigResource, MetadataImage, PartitionImage, TopicImage};
-use crate::principals::without_principals;
-use common::mirror::{MirrorEnd, MirrorEvent, MirrorState, PartitionMirror, TopicMirror};
+use crate::principals::{mirrored_principals, without_principals};
+use common::mirror::{MirrorComparison, MirrorEnd, MirrorEvent, MirrorState, PartitionMirror, TopicMirror};
 use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid};
 use config::{Overrides, TopicFeature};
 use serde::{Deserialize, Serialize};
@@ -76,6 +78,33 @@ pub enum MirrorEdit {
         topic: Uuid,
         ends: Vec<Offset>,
     },
+    /// This edit and the following ones need `drave.version` 7. `CancelFailback` undoes it.
+    BeginRejoin {
+        topic: Uuid,
+    },
+    /// Truncates each partition to its offset.
+    Rejoin {
+        topic: Uuid,
+        ends: Vec<Offset>,
+    },
+    RememberBrokers {
+        cluster: String,
+        brokers: Vec<String>,
+    },
+    RememberComparison(MirrorComparison),
+    RememberAclsFollowedAt(Option<i64>),
+    ConfigureGroup {
+        group: String,
+        settings: Overrides,
+    },
+    /// Makes the group's local settings the last copy.
+    AdoptGroup(String),
+    /// Removes the last copy of the group's settings.
+    ForgetGroup(String),
+    /// Also adds them to the last copy.
+    AddAcls(CreateAcls),
+    /// Also removes them from the last copy.
+    RemoveAcls(Vec<AclBinding>),
 }
 
 impl Command for EditMirror {
@@ -86,32 +115,34 @@ impl Command for EditMirror {
         if !has_format_4(image) {
             return Err(ErrorCode::UnsupportedVersion);
         }
-        let (mut draft, mut answers, mut promoted) = (Draft::new(image), vec![], vec![]);
+        let (mut draft, mut answers, mut switched) = (Draft::new(image), vec![], vec![]);
         for edit in &self.edits {
             let outcome = MirrorEditor { name: &self.name, image: draft.image() }.apply(edit, inputs);
-            if let (MirrorEdit::Promote { topic, .. }, Ok(_)) = (edit, &outcome) {
-                promoted.extend(image.topics.by_id(*topic).map(|topic| topic.name.clone()));
+            if let (MirrorEdit::Promote { topic, .. } | MirrorEdit::Rejoin { topic, .. }, Ok(_)) =
+                (edit, &outcome)
+            {
+                switched.push(*topic);
             }
             answers.push(outcome.map(|changes| draft.add(changes)));
         }
-        if let Some(old) = draft.image().mirrors.get(&self.name).filter(|_| !promoted.is_empty()) {
-            let mut new = Box::new(MirrorDefinition::clone(old));
-            new.promoted_topics.extend(promoted);
-            draft.add(vec![Change::MirrorSet(MirrorSet { name: self.name.clone(), definition: Some(new) })]);
+        if !switched.is_empty() {
+            // The topics of a deleted mirror can still fail over.
+            let changes = MirrorEditor { name: &self.name, image: draft.image() }.record_switches(&switched);
+            draft.add(changes.unwrap_or_default());
         }
         Ok((draft.into_changes(), answers))
     }
 }
 
-struct MirrorEditor<'a> {
-    name: &'a str,
-    image: &'a MetadataImage,
+pub(super) struct MirrorEditor<'a> {
+    pub name: &'a str,
+    pub image: &'a MetadataImage,
 }
 
-type Changes = ItemResult<Vec<Change>>;
+pub(super) type EditOutcome = ItemResult<Vec<Change>>;
 
 impl MirrorEditor<'_> {
-    fn apply(&self, edit: &MirrorEdit, inputs: &mut Inputs<'_>) -> Changes {
+    fn apply(&self, edit: &MirrorEdit, inputs: &mut Inputs<'_>) -> EditOutcome {
         use MirrorState::*;
         match edit {
             MirrorEdit::Define { old, new } => self.define(old.as_deref(), new.as_deref()),
@@ -146,32 +177,94 @@ impl MirrorEditor<'_> {
                     Some(TopicMirror { state: Rejoining, ..self.link(*source_topic, settings, inputs) }),
                 ))
             }
-            MirrorEdit::CancelFailback { topic } => Ok(transition(self.topic(*topic, &[Rejoining])?.0, None)),
-            MirrorEdit::FailBack { topic, ends } => {
+            MirrorEdit::CancelFailback { topic } => {
                 let (topic, link) = self.topic(*topic, &[Rejoining])?;
-                require(ends.len() == topic.partitions().len())?;
-                let partitions = topic.partitions().zip(ends).map(|(partition, end)| {
-                    (
-                        partition.index,
-                        PartitionMirror {
-                            truncation: Some((*end, next_epoch(partition))),
-                            ..Default::default()
-                        },
-                    )
-                });
-                Ok(transition(
-                    topic,
-                    Some(TopicMirror { state: Following, partitions: partitions.collect(), ..link.clone() }),
-                ))
+                let was_promoted = link.partitions.values().any(|it| it.promotion.is_some());
+                Ok(transition(topic, was_promoted.then(|| TopicMirror { state: FailedOver, ..link.clone() })))
             }
+            MirrorEdit::FailBack { topic, ends } => self.follow_again(*topic, ends, None),
+            _ if !has_format_5(self.image) => Err(ErrorCode::UnsupportedVersion.into()),
+            MirrorEdit::BeginRejoin { topic } => {
+                let (topic, link) = self.topic(*topic, &[Promoted, FailedOver, Rejoining])?;
+                self.definition()?;
+                check_role(&topic.name, TopicFeature::Mirror, self.image)?;
+                Ok(transition(topic, Some(TopicMirror { state: Rejoining, ..link.clone() })))
+            }
+            MirrorEdit::Rejoin { topic, ends } => {
+                self.follow_again(*topic, ends, Some(inputs.now.wall.unix_ms()))
+            }
+            MirrorEdit::RememberBrokers { cluster, brokers } => {
+                require(self.definition()?.source_cluster == *cluster)?;
+                self.remember(MirrorFact::Brokers(brokers.clone()))
+            }
+            MirrorEdit::RememberComparison(it) => self.remember(MirrorFact::Comparison(Some(it.clone()))),
+            MirrorEdit::RememberAclsFollowedAt(time) => self.remember(MirrorFact::AclsFollowedAt(*time)),
+            MirrorEdit::ConfigureGroup { group, settings } => self.configure_group(group, settings, inputs),
+            MirrorEdit::AdoptGroup(group) => self.adopt_group(group),
+            MirrorEdit::ForgetGroup(group) => self.remember(MirrorFact::Group(group.clone(), None)),
+            MirrorEdit::AddAcls(create) => self.add_acls(create, inputs),
+            MirrorEdit::RemoveAcls(acls) => self.remove_acls(acls),
         }
     }
 
-    fn definition(&self) -> ItemResult<&Arc<MirrorDefinition>> {
+    /// Truncates each partition to its end. In a rejoin, the records that remain are still the earlier copy, with its
+    /// losses.
+    fn follow_again(&self, id: Uuid, ends: &[Offset], rejoined_at: Option<i64>) -> EditOutcome {
+        let (topic, link) = self.topic(id, &[MirrorState::Rejoining])?;
+        require(ends.len() == topic.partitions().len())?;
+        let partitions = topic.partitions().zip(ends).map(|(partition, end)| {
+            let is_kept = rejoined_at.is_some() && *end > 0;
+            let kept = if is_kept { link.partition(partition.index) } else { PartitionMirror::default() };
+            let truncation = Some((*end, next_epoch(partition)));
+            (partition.index, PartitionMirror { truncation, diverged_at: None, promotion: None, ..kept })
+        });
+        let (state, since) = (MirrorState::Following, rejoined_at.unwrap_or(link.since));
+        let link = TopicMirror { state, since, partitions: partitions.collect(), ..link.clone() };
+        Ok(transition(topic, Some(link)))
+    }
+
+    /// Updates the definition after these topics were promoted or have rejoined.
+    fn record_switches(&self, topics: &[Uuid]) -> EditOutcome {
+        self.redefine(|definition| {
+            for topic in topics.iter().filter_map(|id| self.image.topics.by_id(*id)) {
+                if topic.is_read_only() {
+                    definition.promoted_topics.remove(&topic.name);
+                    definition.has_ended = false;
+                } else {
+                    definition.promoted_topics.insert(topic.name.clone());
+                }
+            }
+        })
+    }
+
+    pub(super) fn remember(&self, fact: MirrorFact) -> EditOutcome {
+        self.definition()?;
+        Ok(vec![Change::MirrorMemorySet(MirrorMemorySet { name: self.name.into(), fact })])
+    }
+
+    pub(super) fn redefine(&self, change: impl FnOnce(&mut MirrorDefinition)) -> EditOutcome {
+        let old = self.definition()?;
+        let mut new = Box::new(MirrorDefinition::clone(old));
+        change(&mut new);
+        if *new == **old {
+            return Ok(vec![]);
+        }
+        let is_moved =
+            new.source.bootstrap() != old.source.bootstrap() || new.source_cluster != old.source_cluster;
+        let forgotten = self.image.mirror_memory(self.name).filter(|_| is_moved);
+        let mut changes = forgotten.map_or(Ok(vec![]), |_| self.remember(MirrorFact::Brokers(vec![])))?;
+        if has_format_5(self.image) && new.source == old.source {
+            new.source.0.clear();
+        }
+        changes.push(Change::MirrorSet(MirrorSet { name: self.name.into(), definition: Some(new) }));
+        Ok(changes)
+    }
+
+    pub(super) fn definition(&self) -> ItemResult<&Arc<MirrorDefinition>> {
         self.image.mirrors.get(self.name).ok_or_else(outdated)
     }
 
-    fn topic(&self, id: Uuid, states: &[MirrorState]) -> ItemResult<(&TopicImage, &TopicMirror)> {
+    pub(super) fn topic(&self, id: Uuid, states: &[MirrorState]) -> ItemResult<(&TopicImage, &TopicMirror)> {
         let topic = self.image.topics.by_id(id).ok_or(ErrorCode::UnknownTopicId)?;
         let link =
             topic.mirror.as_deref().filter(|link| link.mirror == self.name && states.contains(&link.state));
@@ -189,8 +282,11 @@ impl MirrorEditor<'_> {
         }
     }
 
-    fn define(&self, old: Option<&MirrorDefinition>, new: Option<&MirrorDefinition>) -> Changes {
+    fn define(&self, old: Option<&MirrorDefinition>, new: Option<&MirrorDefinition>) -> EditOutcome {
         require([old, new].contains(&self.definition().ok().map(|present| &**present)))?;
+        if let Some(new) = new.filter(|_| self.definition().is_ok()) {
+            return self.redefine(|definition| definition.clone_from(new));
+        }
         let topics = self.image.topics.mirrored_by(self.name);
         if let Some((topic, _)) = topics.iter().find(|(topic, _)| new.is_none() && topic.is_read_only()) {
             let message = format!(
@@ -205,7 +301,13 @@ impl MirrorEditor<'_> {
         })])
     }
 
-    fn add_topic(&self, name: &str, partitions: i32, link: TopicMirror, inputs: &mut Inputs<'_>) -> Changes {
+    fn add_topic(
+        &self,
+        name: &str,
+        partitions: i32,
+        link: TopicMirror,
+        inputs: &mut Inputs<'_>,
+    ) -> EditOutcome {
         if self.image.topics.by_name(name).is_some_and(|it| self.topic(it.id, &[link.state]).is_ok()) {
             return Ok(vec![]);
         }
@@ -218,7 +320,7 @@ impl MirrorEditor<'_> {
             partitions,
             replication_factor: definition.options.replicas.unwrap_or(-1),
             assignments: vec![],
-            configs: as_values(link.settings.clone()),
+            configs: as_values(without_principals(&link.settings)),
         };
         let create = CreateTopics {
             topics: vec![topic],
@@ -229,32 +331,14 @@ impl MirrorEditor<'_> {
         inputs.seed = inputs.seed.wrapping_add(partitions as u64);
         let topic = answers.remove(0).1?.id;
         check_role(name, TopicFeature::Mirror, self.image)?;
+        let none = Overrides::new();
+        let principals = mirrored_principals(&link.settings, &none, &none, &link.settings);
+        self.replace_principals(&ConfigResource::topic(name), &principals, &mut changes);
         changes.push(Change::TopicMirrorSet(TopicMirrorSet { topic, link: Some(link) }));
         Ok(changes)
     }
 
-    fn configure(&self, id: Uuid, settings: &Overrides, inputs: &mut Inputs<'_>) -> Changes {
-        let (topic, link) = self.topic(id, &[MirrorState::Following, MirrorState::Promoting])?;
-        let resource = ConfigResource::topic(&topic.name);
-        let mut values =
-            self.image.configs.of(&resource).map(|own| without_principals(own)).unwrap_or_default();
-        values.retain(|key, _| settings.contains_key(key) || !link.settings.contains_key(key));
-        values.extend(
-            settings.clone().into_iter().filter(|(key, value)| link.settings.get(key) != Some(value)),
-        );
-        let replace = ReplaceConfigs {
-            resources: vec![ResourceValues { resource, values: as_values(values) }],
-            validate_only: false,
-            requester: Some(self.definition()?.owner.clone()),
-        };
-        let (mut changes, mut answers) = replace.decide(self.image, inputs)?;
-        answers.remove(0).1?;
-        let link = Some(TopicMirror { settings: settings.clone(), ..link.clone() });
-        changes.push(Change::TopicMirrorSet(TopicMirrorSet { topic: id, link }));
-        Ok(changes)
-    }
-
-    fn enter(&self, id: Uuid, state: MirrorState) -> Changes {
+    fn enter(&self, id: Uuid, state: MirrorState) -> EditOutcome {
         let (topic, link) = self.topic(id, &[MirrorState::Following, MirrorState::Promoting])?;
         Ok(transition(topic, Some(TopicMirror { state, ..link.clone() })))
     }
@@ -265,7 +349,7 @@ impl MirrorEditor<'_> {
         state: MirrorState,
         ends: &[(MirrorEnd, LeaderEpoch)],
         since: i64,
-    ) -> Changes {
+    ) -> EditOutcome {
         let (topic, link) = self.topic(id, &[MirrorState::Promoting])?;
         require(topic.partitions().map(|it| it.leader_epoch).eq(ends.iter().map(|(_, epoch)| *epoch)))?;
         let mut link = TopicMirror { state, since, ..link.clone() };
@@ -290,7 +374,7 @@ fn transition(topic: &TopicImage, link: Option<TopicMirror>) -> Vec<Change> {
     partitions.chain([Change::TopicMirrorSet(TopicMirrorSet { topic: topic.id, link })]).collect()
 }
 
-fn as_values(settings: Overrides) -> Vec<(String, Option<String>)> {
+pub(super) fn as_values(settings: Overrides) -> Vec<(String, Option<String>)> {
     settings.into_iter().map(|(key, value)| (key, Some(value))).collect()
 }
 

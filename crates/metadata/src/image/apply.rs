@@ -89,6 +89,7 @@ impl MetadataImage {
             Change::BackupsChanged(catalog) => self.backups = Arc::new((**catalog).clone()),
             Change::BalancerChanged(state) => self.balancer = Arc::new(state.clone()),
             Change::MirrorSet(set) => self.set_mirror(set),
+            Change::MirrorMemorySet(set) => return self.set_mirror_memory(set),
             Change::TopicMirrorSet(set) => return self.topics.set_mirror(set),
             Change::PartitionMirrorSet(set) => return self.topics.set_partition_mirror(set).is_some(),
             Change::UncleanElection(election) => return self.topics.set_unclean_election(election),

@@ -28,7 +28,9 @@ pub use super::change::{
     SupportedFeature,
 };
 
-use super::change::{BalancerState, DRAVE_VERSION, MirrorDefinition, MirrorSet, StoreToken};
+use super::change::{
+    BalancerState, DRAVE_VERSION, MirrorDefinition, MirrorMemory, MirrorMemorySet, MirrorSet, StoreToken,
+};
 use common::backup_catalog::BackupCatalog;
 use common::quota::QuotaRules;
 use common::store_lease::StoreLease;
@@ -65,14 +67,38 @@ pub struct MetadataImage {
     pub backups: Arc<BackupCatalog>,
     pub balancer: Arc<BalancerState>,
     pub mirrors: RedBlackTreeMapSync<String, Arc<MirrorDefinition>>,
+    /// An empty memory is absent.
+    pub mirror_memories: RedBlackTreeMapSync<String, MirrorMemory>,
 }
 
 impl MetadataImage {
     fn set_mirror(&mut self, MirrorSet { name, definition }: &MirrorSet) {
-        match definition.clone() {
-            Some(definition) => self.mirrors.insert_mut(name.clone(), definition.into()),
-            None => _ = self.mirrors.remove_mut(name),
+        let Some(mut definition) = definition.clone() else {
+            self.mirrors.remove_mut(name);
+            self.mirror_memories.remove_mut(name);
+            return;
+        };
+        if let Some(present) = self.mirrors.get(name).filter(|_| definition.source.0.is_empty()) {
+            definition.source = present.source.clone();
         }
+        self.mirrors.insert_mut(name.clone(), definition.into());
+    }
+
+    /// False if the mirror does not exist.
+    fn set_mirror_memory(&mut self, MirrorMemorySet { name, fact }: &MirrorMemorySet) -> bool {
+        let mut memory = self.mirror_memory(name).cloned().unwrap_or_default();
+        memory.set(fact.clone());
+        if memory == MirrorMemory::default() {
+            self.mirror_memories.remove_mut(name);
+        } else {
+            self.mirror_memories.insert_mut(name.clone(), memory);
+        }
+        self.mirrors.contains_key(name)
+    }
+
+    /// `None` until the mirror has remembered something.
+    pub fn mirror_memory(&self, name: &str) -> Option<&MirrorMemory> {
+        self.mirror_memories.get(name)
     }
 
     /// The finalised level of `drave.version`. It decides which changes the controller may write, and which commands it

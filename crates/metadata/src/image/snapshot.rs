@@ -108,6 +108,9 @@ impl MetadataImage {
                 definition: Some(Box::new((**definition).clone())),
             })
         });
+        let memories = self.mirror_memories.iter().flat_map(|(name, memory)| {
+            memory.facts().map(|fact| Change::MirrorMemorySet(MirrorMemorySet { name: name.clone(), fact }))
+        });
         cluster
             .into_iter()
             .chain(controller)
@@ -118,6 +121,7 @@ impl MetadataImage {
             .chain(backups)
             .chain(balancer)
             .chain(mirrors)
+            .chain(memories)
     }
 
     fn restorable_changes(&self) -> impl Iterator<Item = Change> + '_ {

@@ -146,7 +146,10 @@ pub(super) fn change(change: &Change, before: &MetadataImage, after: &MetadataIm
         }
         Change::DelegationTokenRemoved(gone) => format!("token {} removed", gone.id),
         Change::DeletionBegun(begun) => format!("topic {} deleted for now", topic(&begun.id)),
-        Change::MirrorSet(_) | Change::TopicMirrorSet(_) | Change::PartitionMirrorSet(_) => {
+        Change::MirrorSet(_)
+        | Change::TopicMirrorSet(_)
+        | Change::PartitionMirrorSet(_)
+        | Change::MirrorMemorySet(_) => {
             format!("{change:?}")
         }
         Change::BalancerChanged(state) => {

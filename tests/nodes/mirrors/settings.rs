@@ -1,0 +1,76 @@
+//! Group settings, ACLs and stored principals.
+
+use super::node;
+use crate::fixtures::mirrors::SMALL;
+use crate::fixtures::user::User;
+use crate::support::broker::Broker;
+use crate::support::process::wait_until;
+
+const AUTHORIZER: (&str, &str) =
+    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
+
+/// Everybody may use the resources that have no ACL.
+fn node_with_acls() -> (Broker, User) {
+    let settings = [AUTHORIZER, ("allow.everyone.if.no.acl.found", "true")];
+    let broker = Broker::start(&[&SMALL[..], &settings].concat());
+    let user = User::of(&broker.address());
+    (broker, user)
+}
+
+fn run_all(user: &User, commands: &[&str]) {
+    commands.iter().for_each(|command| _ = user.drave(command).ok());
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_settings_of_a_group_follow_before_it_starts_and_so_does_their_removal() {
+    let ((_source, old), (mut destination, new)) = (node(), node());
+    let settings = "config set group workers share.auto.offset.reset=earliest drave.share.filter=key=none";
+    run_all(&old, &["topic create jobs -p 1", settings]);
+    old.write("jobs", 0..3);
+    new.follow(&old);
+    new.await_text("config show group workers", "key=none");
+    destination.restart();
+    old.drave("config set group workers --reset drave.share.filter").ok();
+    new.await_copy(&old, "jobs");
+    new.await_success("mirror promote m --yes");
+    assert_eq!(new.drave("consume jobs --share workers -n 3").ok().lines().count(), 3);
+}
+
+#[test]
+#[ignore = "slow"]
+fn no_topic_is_added_while_the_acls_cannot_follow() {
+    let ((_source, old), (_destination, new)) = (node_with_acls(), node_with_acls());
+    let grant = "User:ANONYMOUS -a alter,cluster-action --on-cluster";
+    let denial = "User:ANONYMOUS -a describe --deny --on-cluster";
+    run_all(&old, &["topic create orders -p 1", &format!("acl add {grant}")]);
+    new.drave(&format!("mirror create m --from-bootstrap {} --acls --yes", old.address)).ok();
+    run_all(&old, &["acl add User:* -a all -t salaries", "acl add User:eve -a read --deny -t salaries"]);
+    run_all(
+        &old,
+        &[&format!("acl add {denial}"), "topic create salaries -p 1", "topic set orders segment.ms=77777"],
+    );
+    new.await_text("config show topic orders", "77777");
+    new.await_text("mirror show m", "no topic is added until the ACLs follow");
+    assert!(!new.drave("topic list").ok().contains("salaries"));
+    old.drave(&format!("acl delete {denial}")).ok();
+    wait_until("the topic is added", || new.drave("topic list").ok().contains("salaries"));
+    assert!(new.drave("acl list").ok().contains("User:eve"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn without_acls_a_source_lends_its_principal_only_for_what_the_owner_may_copy() {
+    let ((_source, old), (_destination, new)) = (node(), node_with_acls());
+    run_all(&new, &["topic create due -p 1", "acl add User:ANONYMOUS -a describe,read -t due"]);
+    run_all(&old, &["topic create due -p 1", "topic create later -p 1 --config drave.schedule.target=due"]);
+    new.drave(&format!("mirror create m --from-bootstrap {} --topic later --yes", old.address)).ok();
+    new.await_text("mirror show m", "wait until an authorized user sets their target again");
+    new.drave("mirror failover m --yes").ok();
+    new.drave("acl add User:ANONYMOUS -a write -t due").ok();
+    new.write("later", 0..1);
+    new.await_text("status", "a mirror has copied drave.schedule.target without the principal");
+    assert_eq!(new.values("due"), "");
+    new.drave("topic set later drave.schedule.target=due").ok();
+    wait_until("the record is delivered", || new.values("due") == "0");
+}
