@@ -204,7 +204,7 @@ impl DescribedConfig {
         inherited.and_then(|(_, _, value)| value.as_deref())
     }
 
-    fn of(config: &DescribeConfigsResourceResult) -> DescribedConfig {
+    pub(super) fn of(config: &DescribeConfigsResourceResult) -> DescribedConfig {
         let value = |value: &Option<StrBytes>| value.as_ref().map(ToString::to_string);
         let candidate = |synonym: &DescribeConfigsSynonym| {
             (ValueSource(synonym.source), synonym.name.to_string(), value(&synonym.value))

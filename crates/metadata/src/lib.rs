@@ -24,10 +24,12 @@ mod forward;
 mod golden;
 pub mod image;
 mod machine;
+pub mod merge;
 mod metadata;
 pub mod principals;
 #[cfg(any(test, feature = "testing"))]
 mod release_0_1;
+mod secrets;
 #[cfg(test)]
 mod tests;
 

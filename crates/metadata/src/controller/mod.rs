@@ -23,6 +23,7 @@ mod failed_logs;
 mod isr_policy;
 mod leadership;
 mod log_election;
+mod mirror_settings;
 mod mirrors;
 mod missed_commits;
 mod missing_logs;
