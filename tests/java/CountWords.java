@@ -1,5 +1,7 @@
+import java.io.IOException;
 import java.util.Properties;
 import org.apache.kafka.common.serialization.Serdes;
+import org.apache.kafka.common.utils.Utils;
 import org.apache.kafka.streams.KafkaStreams;
 import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.StreamsConfig;
@@ -12,10 +14,14 @@ import org.apache.kafka.streams.kstream.Repartitioned;
  *
  * <p>Arguments: bootstrap servers, group protocol, state directory. With {@code -Drepartition=true}, the records pass
  * through a repartition topic. With {@code -Dclose=true}, SIGTERM closes the application cleanly.
+ * {@code -Dclient=FILE} names a properties file with further settings, such as a login.
  */
 public final class CountWords {
-    public static void main(String[] args) throws InterruptedException {
+    public static void main(String[] args) throws InterruptedException, IOException {
         Properties config = new Properties();
+        if (System.getProperty("client") != null) {
+            config.putAll(Utils.loadProps(System.getProperty("client")));
+        }
         config.put(StreamsConfig.APPLICATION_ID_CONFIG, "count-words");
         config.put(StreamsConfig.BOOTSTRAP_SERVERS_CONFIG, args[0]);
         config.put(StreamsConfig.GROUP_PROTOCOL_CONFIG, args[1]);

@@ -15,6 +15,8 @@ pub const NODES: i32 = 3;
 const CLUSTER_ID: &str = "ZHJhdmUtdGVzdC1rYWZrYQ";
 /// From the client port of a node to its controller port.
 const CONTROLLER_PORT_DISTANCE: u16 = 100;
+/// From the client port of a node to its port with SASL.
+const SASL_PORT_DISTANCE: u16 = 200;
 
 /// Nodes are numbered from 1, and killed when this is dropped.
 pub struct LocalCluster {
@@ -29,14 +31,33 @@ pub struct LocalCluster {
 impl LocalCluster {
     /// Starts [`NODES`] nodes with these `key=value` pairs. Returns once they know each other.
     pub fn start(program: Option<&'static Path>, settings: &[&str]) -> LocalCluster {
-        let cluster = LocalCluster::of(program, NODES, |_| settings.join("\n"));
+        LocalCluster::of(program, NODES, |_| settings.join("\n")).await_brokers()
+    }
+
+    /// Like [`LocalCluster::start`], with the further listener CLIENTS, which requires SASL.
+    pub fn with_sasl(program: Option<&'static Path>, settings: &[&str]) -> LocalCluster {
+        let lines = |port| {
+            let (sasl, controller) = (port + SASL_PORT_DISTANCE, port + CONTROLLER_PORT_DISTANCE);
+            let advertised = format!("PLAINTEXT://127.0.0.1:{port},CLIENTS://127.0.0.1:{sasl}");
+            format!(
+                "listeners={advertised},CONTROLLER://127.0.0.1:{controller}
+advertised.listeners={advertised}
+listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,CLIENTS:SASL_PLAINTEXT
+{}",
+                settings.join("\n")
+            )
+        };
+        LocalCluster::of(program, NODES, lines).await_brokers()
+    }
+
+    fn await_brokers(self) -> LocalCluster {
         for node in 1..=NODES {
-            let mut wire = Wire::connect(&cluster.address(node));
+            let mut wire = Wire::connect(&self.address(node));
             wait_until("a node knows all brokers", || {
                 wire.call(12, &MetadataRequest::default()).brokers.len() == NODES as usize
             });
         }
-        cluster
+        self
     }
 
     /// `settings` returns the last lines of the configuration of the node with a client port.
@@ -45,7 +66,8 @@ impl LocalCluster {
         nodes: i32,
         settings: impl Fn(u16) -> String,
     ) -> LocalCluster {
-        let distances = (0..NODES as u16).flat_map(|nth| [nth, CONTROLLER_PORT_DISTANCE + nth]);
+        let distances =
+            (0..NODES as u16).flat_map(|nth| [nth, CONTROLLER_PORT_DISTANCE + nth, SASL_PORT_DISTANCE + nth]);
         let ports = Port::reserve_at(&Vec::from_iter(distances));
         let mut cluster =
             LocalCluster { running: BTreeMap::new(), program, nodes, folder: data_dir(), ports };
@@ -131,6 +153,11 @@ group.initial.rebalance.delay.ms=0
 
     pub fn address(&self, node: i32) -> String {
         format!("127.0.0.1:{}", self.port(node))
+    }
+
+    /// The address of the listener CLIENTS of [`LocalCluster::with_sasl`].
+    pub fn sasl_address(&self, node: i32) -> String {
+        format!("127.0.0.1:{}", self.port(node) + SASL_PORT_DISTANCE)
     }
 
     pub fn data(&self, node: i32) -> PathBuf {

@@ -10,6 +10,7 @@ mod kafka_recovery;
 mod kafka_tools;
 mod migration;
 mod mirror_from_kafka;
+mod secured_migration;
 mod setting_sources;
 pub mod streams_applications;
 mod tool_links;

@@ -7,6 +7,7 @@ use crate::support::local_cluster::LocalCluster;
 use crate::support::process::{Running, poll, wait_until};
 use crate::support::wire::{Wire, text};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::Path;
 use tempfile::TempDir;
 use transport::messages::metadata_response::MetadataResponseTopic;
@@ -20,7 +21,7 @@ pub const STREAMS: &str = "streams";
 const PART: usize = 5_000;
 const KEYS: usize = 7;
 /// The members of a killed instance are removed soon. Each task has a copy in another instance.
-const SETTINGS: [&str; 3] = [
+pub(super) const SETTINGS: [&str; 3] = [
     "group.streams.min.session.timeout.ms=15000",
     "group.streams.session.timeout.ms=15000",
     "group.streams.num.standby.replicas=1",
@@ -94,6 +95,21 @@ pub fn committed_counts(user: &User) -> BTreeMap<String, Vec<usize>> {
     counts
 }
 
+/// Writes a record for each number, with the keys in turn.
+pub(super) fn write_words(user: &User, numbers: Range<usize>) {
+    let lines: String = numbers.map(|number| format!("key-{}:word\n", number % KEYS)).collect();
+    user.run("drave", &["produce", "words", "--separator", ":"], &lines).ok();
+}
+
+/// Asserts that the counts of each key rise one by one to its share of the `written` records.
+pub(super) fn check_counts(counts: &BTreeMap<String, Vec<usize>>, written: usize) {
+    for key in 0..KEYS {
+        let expected = (0..written).filter(|number| number % KEYS == key).count();
+        let found = &counts[&format!("key-{key}")];
+        assert!(found.iter().copied().eq(1..=expected), "key-{key}: {} counts", found.len());
+    }
+}
+
 struct Story {
     cluster: LocalCluster,
     user: User,
@@ -119,9 +135,7 @@ impl Story {
     }
 
     fn write(&mut self) {
-        let numbers = self.written..self.written + PART;
-        let lines: String = numbers.map(|number| format!("key-{}:word\n", number % KEYS)).collect();
-        self.user.run("drave", &["produce", "words", "--separator", ":"], &lines).ok();
+        write_words(&self.user, self.written..self.written + PART);
         self.written += PART;
     }
 
@@ -136,11 +150,7 @@ impl Story {
             }
             counts.values().map(Vec::len).sum::<usize>() >= self.written
         });
-        for key in 0..KEYS {
-            let expected = (0..self.written).filter(|number| number % KEYS == key).count();
-            let found = &counts[&format!("key-{key}")];
-            assert!(found.iter().copied().eq(1..=expected), "key-{key}: {} counts", found.len());
-        }
+        check_counts(&counts, self.written);
     }
 
     /// Kills a node while the application counts, and starts it again afterwards.
