@@ -25,6 +25,8 @@ pub struct StoredPosition {
     pub offset: Offset,
     pub metadata: String,
     pub last_copy: Option<LastCopy>,
+    /// The time of the commit or of the last snapshot, in milliseconds since the epoch.
+    pub changed_at: i64,
 }
 
 impl LastCopy {

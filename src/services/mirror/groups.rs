@@ -23,6 +23,7 @@ use client::{ClusterClient, SourceGroup};
 use common::mirror::{MirrorState, MirroredTopic};
 use common::types::{Offset, TopicPartition, Uuid};
 use coordinator::mirrored::LastCopy;
+use metadata::MetadataImage;
 use metadata::change::{AclResourceType, Operation};
 use metadata::features::has_format_5;
 use plan::{
@@ -155,9 +156,7 @@ impl Mirror {
             }
         }
         // The members here keep the offsets that the source has deleted.
-        changes.retain(|key, change| {
-            *change == PositionChange::Remove && kept.contains(&key.group) && !local[key].is_superseded()
-        });
+        changes.retain(|key, change| *change == PositionChange::Remove && kept.contains(&key.group));
         changes.values_mut().for_each(|change| *change = PositionChange::Remember(None));
         for (group, error) in self.write_changes(&changes, &mut memory).await {
             findings.group_failed(&group, format!("its offsets cannot be stored: {error}"));
@@ -196,18 +195,21 @@ impl Mirror {
         Ok(())
     }
 
+    /// The time at which this mirror promoted the partition. A failback has none.
+    fn promoted_at(&self, image: &MetadataImage, at: TopicPartition) -> Option<i64> {
+        let link = image.topics.by_id(at.topic)?.mirror.as_ref()?;
+        let is_promoted = link.partitions.values().any(|it| it.promotion.is_some());
+        (is_promoted && link.mirror == self.name).then_some(link.since)
+    }
+
     /// Lets the source's progress replace the present one in these topics.
     pub(super) async fn adopt_groups(&self, topics: &BTreeSet<Uuid>) -> MirrorResult<()> {
         let mut memory = self.services.mirrors.progress.lock().await;
         let (image, names) = (self.image(), self.definition()?.options.groups.compile()?);
-        let is_rejoin = |at: TopicPartition| {
-            let link = image.topics.by_id(at.topic).and_then(|topic| topic.mirror.as_ref());
-            link.is_some_and(|link| link.partitions.values().any(|it| it.promotion.is_some()))
-        };
         let mut changes = PositionChanges::new();
         for (key, local) in memory.complete(self.stored_positions().await?) {
             if topics.contains(&key.at.topic) && names.matches(&key.group) {
-                let last_copy = local.superseded(is_rejoin(key.at));
+                let last_copy = local.superseded(self.promoted_at(&image, key.at));
                 changes.insert(key, PositionChange::Remember(Some(last_copy)));
             }
         }

@@ -86,9 +86,11 @@ fn a_rejoin_discards_the_progress_of_a_drill() {
     old.write("t", 2..4);
     new.follow(&old);
     await_offset(&new, "readers", "t", 2);
+    new.values("t --group analytics");
     new.drave("mirror failover m --yes").ok();
     assert_eq!([new.values("t --group readers"), new.values("t --group drill")], ["2 3", "0 1 2 3"]);
     new.drave("mirror rejoin m --yes").ok();
     await_offset(&new, "readers", "t", 2);
     wait_until("the drill's group is removed", || !new.drave("group show drill").out.contains("t\t0\t4"));
+    await_offset(&new, "analytics", "t", 4);
 }

@@ -15,6 +15,7 @@ impl GroupMachine {
         for (group, offsets) in self.saved_offsets() {
             found.extend(offsets.into_iter().map(|SavedOffset { at, offset, metadata }| StoredPosition {
                 last_copy: self.last_copy(&group, at),
+                changed_at: self.commit_at(&group, at).map_or(0, |(_, commit)| commit.committed_at.unix_ms()),
                 group: group.clone(),
                 at,
                 offset,

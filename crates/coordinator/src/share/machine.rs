@@ -201,13 +201,14 @@ impl ShareStateMachine {
     /// The first unfinished record of each share partition that has a start offset.
     pub fn stored_positions(&self) -> Vec<StoredPosition> {
         let position = |key: &SharePartitionKey| {
-            let ShareStateSnapshot { state, last_copy, .. } = &self.partitions.get(key)?.snapshot;
+            let ShareStateSnapshot { state, last_copy, created, .. } = &self.partitions.get(key)?.snapshot;
             Some(StoredPosition {
                 group: key.group.clone(),
                 at: key.partition,
                 offset: state.finished_end()?,
                 metadata: String::new(),
                 last_copy: *last_copy,
+                changed_at: created.unix_ms(),
             })
         };
         self.snapshots.values().filter_map(position).collect()

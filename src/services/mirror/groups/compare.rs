@@ -55,9 +55,7 @@ impl Deviation {
                 true,
                 "offsets exist only at the source; without them, auto.offset.reset=latest skips records",
             ),
-            Deviation::Removed => {
-                (ChangesBehaviour, true, "offsets that the source lacks have yet to be removed here")
-            }
+            Deviation::Removed => (ChangesBehaviour, true, "offsets that the source lacks are removed here"),
             Deviation::OwnAhead => (ChangesBehaviour, false, "it has read further here than at the source"),
             Deviation::OwnBehind => (RepeatsRecords, false, "its own offset here is behind the source's"),
             Deviation::OnlyHere => (
@@ -86,6 +84,7 @@ fn differences(source: &ProgressState, local: &ProgressState) -> Differences {
         groups: _,
         backlogs,
         logs: _,
+        redriven: _,
         with_members: _,
         in_transaction: _,
         unknown,
@@ -121,6 +120,12 @@ fn differences(source: &ProgressState, local: &ProgressState) -> Differences {
                 failures cannot be redriven";
             warn(DifferenceKind::ShareState, group, detail.into());
         }
+    }
+    for (group, count) in local.redriven.iter().filter(|(_, count)| **count > 0) {
+        let detail = format!(
+            "{count} redriven records wait only here, and are dropped; let the group finish them first"
+        );
+        found.push(MirrorDifference::new(SkipsRecords, DifferenceKind::ShareState, group, detail));
     }
     found.extend(shared.into_iter().map(|((effect, kind, is_lag, detail), groups)| {
         MirrorDifference::new(effect, kind, abridged(&groups), detail).lag_if(is_lag)
@@ -197,7 +202,7 @@ mod tests {
         let group = |offset| {
             (
                 ("g".to_owned(), false),
-                [(place(), LocalPosition { offset, metadata: String::new(), last_copy })].into(),
+                [(place(), LocalPosition { offset, last_copy, ..LocalPosition::default() })].into(),
             )
         };
         let groups = offset.map(group).into_iter().collect();
@@ -250,6 +255,12 @@ mod tests {
         assert!(
             found[0].subject == "workers" && found[0].detail.starts_with("5 redriven") && !found[0].is_lag
         );
+    }
+
+    #[test]
+    fn a_failback_lists_the_redriven_records_of_this_cluster() {
+        let local = ProgressState { redriven: [("workers".into(), 5)].into(), ..ProgressState::default() };
+        assert_eq!(effects(&ProgressState::default(), &local), [(SkipsRecords, false)]);
     }
 
     #[test]

@@ -20,11 +20,13 @@ pub(super) struct GroupPosition {
     pub metadata: String,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct LocalPosition {
     pub offset: Offset,
     pub metadata: String,
     pub last_copy: Option<LastCopy>,
+    /// In milliseconds since the epoch. 0 below `drave.version` 7.
+    pub changed_at: i64,
 }
 
 pub(super) type LocalPositions = BTreeMap<PositionKey, LocalPosition>;
@@ -69,14 +71,15 @@ impl LocalPosition {
         }
     }
 
-    /// A rejoin also gives up the groups that began in this cluster.
-    pub fn superseded(&self, is_rejoin: bool) -> LastCopy {
+    /// A rejoin passes the time of the promotion, and also gives up the offsets that were committed since.
+    pub fn superseded(&self, promoted_at: Option<i64>) -> LastCopy {
+        let is_from_drill = promoted_at.is_some_and(|time| self.changed_at >= time);
         let safe = match self.last_copy {
             Some(LastCopy::Copied(offset)) => Some(offset),
             Some(LastCopy::Superseded(offset)) => offset,
             None => None,
         };
-        LastCopy::Superseded(safe.map(|offset| offset.min(self.offset)).or(is_rejoin.then_some(0)))
+        LastCopy::Superseded(safe.map(|offset| offset.min(self.offset)).or(is_from_drill.then_some(0)))
     }
 
     /// A group that has moved here keeps its progress, also while its members restart, until the source overtakes it.
@@ -95,7 +98,7 @@ impl LocalPosition {
         }
     }
 
-    pub fn is_superseded(&self) -> bool {
+    fn is_superseded(&self) -> bool {
         matches!(self.last_copy, Some(LastCopy::Superseded(_)))
     }
 }
@@ -219,7 +222,7 @@ mod tests {
 
     fn local(own: Own) -> LocalPositions {
         let position =
-            |(offset, last_copy)| (key(), LocalPosition { offset, metadata: String::new(), last_copy });
+            |(offset, last_copy)| (key(), LocalPosition { offset, last_copy, ..LocalPosition::default() });
         own.map(position).into_iter().collect()
     }
 
@@ -291,6 +294,13 @@ mod tests {
             Plan::new(&source, &SafeOffsets::new(), &own, &logs).changes.remove(&key()),
             remember(None)
         );
+    }
+
+    #[test]
+    fn a_rejoin_spares_a_group_that_has_only_read_the_standby() {
+        let own = LocalPosition { offset: 9, changed_at: 1000, ..LocalPosition::default() };
+        let found = [Some(2000), Some(500), None].map(|promoted_at| own.superseded(promoted_at));
+        assert_eq!(found, [Superseded(None), Superseded(Some(0)), Superseded(None)]);
     }
 
     #[test]

@@ -1,9 +1,10 @@
 //! The progress of a cluster's groups in the compared topics.
 
-use super::plan::LocalPosition;
+use super::plan::{LocalPosition, PositionKey};
 use crate::services::mirror::compare::ComparisonScope;
 use crate::services::mirror::report::positions;
 use crate::services::mirror::{Mirror, MirrorResult, item_error};
+use crate::services::share_groups::share_offsets::counts;
 use client::{ClientError, ClusterClient, NamedPartition, ShareBacklog, SourceGroup};
 use common::types::{ErrorCode, Offset, TopicPartition};
 use metadata::controller::OFFSETS_TOPIC;
@@ -21,6 +22,8 @@ pub(in crate::services::mirror) struct ProgressState {
     pub(super) backlogs: BTreeMap<String, BTreeMap<NamedPartition, ShareBacklog>>,
     /// Only of this cluster.
     pub(super) logs: BTreeMap<NamedPartition, Range<Offset>>,
+    /// Only of this cluster, by share group: the redriven records that only their dead letters contain.
+    pub(super) redriven: BTreeMap<String, i64>,
     /// Only of the source: the groups with members, and those with offsets in an open transaction.
     pub(super) with_members: BTreeSet<String>,
     pub(super) in_transaction: BTreeSet<String>,
@@ -89,8 +92,11 @@ impl ProgressState {
                 for (place, (offset, metadata)) in
                     offsets.iter().filter(|(it, _)| scope.topics.contains_key(&it.0))
                 {
-                    let position =
-                        LocalPosition { offset: *offset, metadata: metadata.clone(), last_copy: None };
+                    let position = LocalPosition {
+                        offset: *offset,
+                        metadata: metadata.clone(),
+                        ..LocalPosition::default()
+                    };
                     positions.insert(place.clone(), position);
                 }
             }
@@ -121,19 +127,25 @@ impl ProgressState {
             let topic = image.topics.by_id(at.topic).filter(|_| ids.contains(&at.topic))?;
             Some((topic.name.clone(), at.partition))
         };
-        match mirror.local_positions().await {
-            Err(error) => state.incomplete = Some(error.to_string()),
-            Ok(local) => {
-                for (key, position) in
-                    local.into_iter().filter(|(key, _)| scope.group_names.matches(&key.group))
-                {
-                    let Some(place) = place(key.at) else { continue };
-                    state.groups.entry((key.group, key.is_share)).or_default().insert(place, position);
-                }
-            }
-        }
         for (at, log) in positions(&mirror.services, &ids).await {
             state.logs.extend(place(at).map(|place| (place, log.start..log.end)));
+        }
+        let local = mirror.local_positions().await.unwrap_or_else(|error| {
+            state.incomplete = Some(error.to_string());
+            BTreeMap::new()
+        });
+        for (PositionKey { group, is_share, at }, mut position) in local {
+            let Some(place) = place(at).filter(|_| scope.group_names.matches(&group)) else { continue };
+            // A writable topic is compared for the plan of a failback or a rejoin.
+            if image.topics.by_id(at.topic).is_some_and(|topic| !topic.is_read_only()) {
+                position.last_copy = Some(position.superseded(mirror.promoted_at(&image, at)));
+                if is_share && state.logs.get(&place).is_some_and(|log| position.offset < log.start) {
+                    let found = counts(&mirror.services, &group, vec![at]).await;
+                    *state.redriven.entry(group.clone()).or_default() +=
+                        found.get(&at).map_or(0, |it| it.redriven);
+                }
+            }
+            state.groups.entry((group, is_share)).or_default().insert(place, position);
         }
         Ok(state)
     }

@@ -83,8 +83,11 @@ impl Mirror {
             self.positions_without_copies().await?
         };
         let keyed = |is_share| {
-            move |StoredPosition { group, at, offset, metadata, last_copy }| {
-                (PositionKey { group, is_share, at }, LocalPosition { offset, metadata, last_copy })
+            move |StoredPosition { group, at, offset, metadata, last_copy, changed_at }| {
+                (
+                    PositionKey { group, is_share, at },
+                    LocalPosition { offset, metadata, last_copy, changed_at },
+                )
             }
         };
         Ok(offsets.into_iter().map(keyed(false)).chain(starts.into_iter().map(keyed(true))).collect())
@@ -93,8 +96,14 @@ impl Mirror {
     /// The committed offsets and the start offsets, by the steps that release 0.4.0 knows.
     async fn positions_without_copies(&self) -> BackupResult<(Vec<StoredPosition>, Vec<StoredPosition>)> {
         let (mut offsets, mut starts) = (vec![], vec![]);
-        let position =
-            |group, at, offset, metadata| StoredPosition { group, at, offset, metadata, last_copy: None };
+        let position = |group, at, offset, metadata| StoredPosition {
+            group,
+            at,
+            offset,
+            metadata,
+            last_copy: None,
+            changed_at: 0,
+        };
         let committed = self.read_all::<(String, Vec<SavedOffset>)>(OFFSETS_TOPIC, |partition| {
             BackupStep::ReadOffsets { partition }
         });

@@ -8,11 +8,11 @@ use crate::machine::{CoordinatorMachine, Ticket};
 use crate::mirrored::LastCopy::{self, Copied, Superseded};
 use common::types::{Offset, TopicPartition};
 
-/// The group `g` after the mirror has copied offset 5 of `t-0`.
+/// The group `g` after the mirror has copied offset 5 of `t1-0`.
 fn copied() -> (Driver, TopicPartition) {
     let mut driver = Driver::new(config());
-    driver.set_topics(&["t:1"]);
-    let at = TopicPartition { topic: driver.image.lock().topics.by_name("t").unwrap().id, partition: 0 };
+    driver.set_topics(&["t1:1"]);
+    let at = TopicPartition { topic: driver.image.lock().topics.by_name("t1").unwrap().id, partition: 0 };
     let offsets = vec![SavedOffset { at, offset: 5, metadata: String::new() }];
     let output = driver.machine.copy_offsets("g", offsets, Ticket::new(0), driver.now);
     append(&mut driver, output);
@@ -50,8 +50,8 @@ fn only_an_offset_that_equals_its_last_copy_is_removed() {
 fn only_a_failback_overrides_the_offset_of_an_open_transaction() {
     for (last_copy, expected) in [(Copied(3), 9), (Superseded(None), 5)] {
         let (mut driver, at) = copied();
-        let key = OffsetKey { group: "g".into(), topic: "t".into(), partition: 0 };
-        let mut value = driver.machine.offsets.get("g", "t", 0).unwrap().clone();
+        let key = OffsetKey { group: "g".into(), topic: "t1".into(), partition: 0 };
+        let mut value = driver.machine.offsets.get("g", "t1", 0).unwrap().clone();
         value.offset = 9;
         driver.machine.apply(&GroupEvent::PendingOffset { producer_id: 7, key, value });
         remember(&mut driver, at, last_copy);
