@@ -33,7 +33,7 @@ use client::{
 };
 use serde::Deserialize;
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
 use std::sync::Arc;
 use storage::batch::RawBatch;
@@ -57,6 +57,8 @@ pub struct ConsoleCommand {
     input: String,
     /// The user has seen the plan of the change, and wants it.
     pub is_confirmed: bool,
+    /// The consequences that came with the confirmed plan.
+    consequences: Option<BTreeSet<String>>,
 }
 
 #[derive(Debug, Parser)]
@@ -164,8 +166,12 @@ impl ConsoleCommand {
     async fn perform(self, cluster: &mut ClusterClient) -> Result<CommandOutcome, CommandError> {
         let program = ConsoleProgram::try_parse_from(self.words);
         let command = program.map_err(CommandError::from_parser)?.command;
-        let page =
-            CommandPage { is_confirmed: self.is_confirmed, input: self.input, ..CommandPage::default() };
+        let page = CommandPage {
+            is_confirmed: self.is_confirmed,
+            input: self.input,
+            consequences: self.consequences,
+            ..CommandPage::default()
+        };
         let mut screen = Screen::Page(page);
         let is_plan = match command.perform(cluster, &mut screen).await {
             Ok(()) => false,

@@ -80,6 +80,8 @@ const REMOTE: &[(&str, i32)] = &[
     ("drave mirror resume m", 3),
     ("drave mirror promote m", 3),
     ("drave mirror failover m", 3),
+    ("drave mirror rejoin m", 3),
+    ("drave mirror verify m", 3),
     ("drave mirror delete m", 3),
     ("drave schema add s int.avsc", 0),
     ("drave schema check s int.avsc", 0),

@@ -1,8 +1,14 @@
 //! Mirrors between real processes.
 
+mod commands;
 mod lifecycle;
+mod link;
 mod old_source;
+mod progress;
+mod records;
 mod security;
+mod settings;
+mod transitions;
 mod traps;
 
 use crate::fixtures::mirrors::SMALL;

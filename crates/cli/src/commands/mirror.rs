@@ -1,18 +1,21 @@
 //! `drave mirror`
 
 mod check;
+mod differences;
 mod options;
 mod tables;
+mod transitions;
+mod verify;
 
 use crate::operations::outages::retry_outages;
 use crate::operations::target::ClusterArgs;
-use crate::terminal::duration::duration_text;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::visible;
 use crate::terminal::screen::Screen;
 use clap::{Args, Subcommand};
 use client::ClusterClient;
 use common::mirror::*;
+use common::types::ErrorCode;
 use options::{MirrorOptionArgs, MirrorSourceArgs};
 
 #[derive(Clone, Debug, Args)]
@@ -38,13 +41,20 @@ enum MirrorAction {
         #[arg(long)]
         failback: bool,
         /// Skips the confirmation prompt
-        #[arg(long)]
+        #[arg(short, long)]
         yes: bool,
     },
     /// Lists the mirrors with their lag
     List,
     /// Shows the offsets and the lag of each partition, and why it has stopped
     Show { name: String },
+    /// Lists the differences from the source, and exits with 1 for any beyond lag and warnings
+    Verify {
+        name: String,
+        /// Also reads all records of both clusters, and compares them
+        #[arg(long)]
+        deep: bool,
+    },
     /// Changes the given options. Patterns replace the earlier ones, and apply to topics that are not mirrored yet
     Set {
         name: String,
@@ -52,27 +62,35 @@ enum MirrorAction {
         source: MirrorSourceArgs,
         #[command(flatten)]
         options: MirrorOptionArgs,
+        /// Adds the patterns to the earlier ones
+        #[arg(long)]
+        add: bool,
+        /// Skips the confirmation prompt
+        #[arg(short, long)]
+        yes: bool,
     },
     /// Stops copying. The topics stay read-only
     Pause { name: String },
-    /// Continues after a pause, and undoes an interrupted promotion or failback
+    /// Continues after a pause, and undoes an interrupted promotion, failback or rejoin
     Resume { name: String },
     /// Completes a planned move: verifies that nothing is missing, and makes the topics writable
-    Promote(PromotionArgs),
+    Promote(TransitionArgs),
     /// Makes the topics writable without the source. Records that have not arrived are missing
-    Failover(PromotionArgs),
+    Failover(TransitionArgs),
+    /// Ends a drill: discards what was written here since the failover or promotion, and follows the source again
+    Rejoin(TransitionArgs),
     /// Deletes a mirror and its credentials after the promotion. The topics stay
     Delete { name: String },
 }
 
 #[derive(Clone, Debug, Args)]
-struct PromotionArgs {
+struct TransitionArgs {
     name: String,
     /// Only the topics that match this regular expression; may be repeated
     #[arg(long, value_name = "pattern")]
     topic: Vec<String>,
     /// Skips the confirmation prompt
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
 }
 
@@ -100,9 +118,10 @@ impl MirrorArgs {
             List => {
                 return Ok(screen.show(tables::mirrors(&cluster.mirror(&MirrorRequest::Show(None)).await?))?);
             }
-            Promote(args) | Failover(args) => args.name.clone(),
+            Promote(args) | Failover(args) | Rejoin(args) => args.name.clone(),
             Create { name, .. }
             | Show { name }
+            | Verify { name, .. }
             | Set { name, .. }
             | Pause { name }
             | Resume { name }
@@ -118,22 +137,21 @@ impl MirrorArgs {
         }
         let present = command.options().await?;
         let (request, question) = match self.action {
+            Verify { deep, .. } => return command.verify(deep).await,
             Promote(args) => return command.promote(args, false).await,
             Failover(args) => return command.promote(args, true).await,
-            Set { source, options, .. } => (
-                MirrorChangeRequest::Set {
-                    source: source.read(command.screen)?,
-                    options: options.apply(present),
-                },
-                "Change this mirror?",
-            ),
+            Rejoin(args) => return command.rejoin(args).await,
+            Set { source, options, add, yes, .. } => {
+                let options = if add { options.added_to(&present) } else { options };
+                let source = source.read(command.screen)?;
+                return command.set(source, &present, options.apply(present.clone()), yes).await;
+            }
             Pause { .. } => (MirrorChangeRequest::Pause, "Stop copying until the mirror is resumed?"),
             Resume { .. } => (MirrorChangeRequest::Resume, "Continue copying?"),
             Delete { .. } => (MirrorChangeRequest::Delete, "Delete this mirror? Its topics stay."),
             _ => return command.show().await,
         };
-        command.screen.announce(question)?;
-        check_errors(&command.send(request).await?)
+        command.change(request, question).await
     }
 }
 
@@ -150,10 +168,18 @@ impl MirrorCommand<'_> {
     }
 
     async fn send(&mut self, request: MirrorChangeRequest) -> Result<MirrorReport, CommandError> {
-        Ok(self
-            .cluster
-            .mirror(&MirrorRequest::Change { name: self.name.clone(), order: Box::new(request) })
-            .await?)
+        self.ask(&MirrorRequest::Change { name: self.name.clone(), order: Box::new(request) }).await
+    }
+
+    async fn ask(&mut self, request: &MirrorRequest) -> Result<MirrorReport, CommandError> {
+        self.cluster.mirror(request).await.map_err(|error| match error.code() {
+            // The broker cannot parse a request that was added after its release.
+            Some(ErrorCode::InvalidRequest) => CommandError::Refused(
+                "the broker that supervises the mirrors runs an earlier release, which lacks this request: upgrade all nodes"
+                    .into(),
+            ),
+            _ => error.into(),
+        })
     }
 
     fn tell_all(&mut self, lines: &[String]) -> Result<(), CommandError> {
@@ -163,90 +189,52 @@ impl MirrorCommand<'_> {
     async fn show(&mut self) -> Result<(), CommandError> {
         let report = self.cluster.mirror(&MirrorRequest::Show(Some(self.name.clone()))).await?;
         let mut table = tables::partitions(&report);
-        report
-            .mirrors
-            .iter()
-            .filter(|it| it.name == self.name)
-            .flat_map(tables::heading)
-            .for_each(|line| table.add_heading(line));
+        if let Some(mirror) = report.mirrors.iter().find(|it| it.name == self.name) {
+            tables::heading(mirror, &report.topics).into_iter().for_each(|line| table.add_heading(line));
+            table.add_fact("state", tables::state(mirror).into());
+        }
         self.screen.show(table)?;
         self.tell_all(&report.notes)
     }
 
-    async fn create(&mut self, creation: MirrorCreation, yes: bool) -> Result<(), CommandError> {
-        let plan = self.send(MirrorChangeRequest::Create(creation.clone())).await?;
-        self.tell_all(&plan.notes)?;
-        check_errors(&plan)?;
-        self.screen.show(tables::plan(&plan))?;
-        let discarded = plan.plan.iter().map(|planned| planned.to_discard).sum();
-        let question = match discarded {
-            0 => "Mirror these topics, read-only?".into(),
-            _ => format!("Discard {discarded} records of this cluster for good, and mirror these topics?"),
-        };
-        self.screen.confirm(&question, yes)?;
-        self.screen.on_interrupt("the mirror may exist already: see drave mirror list");
-        check_errors(
-            &self
-                .send(MirrorChangeRequest::Create(MirrorCreation { confirmed: Some(discarded), ..creation }))
-                .await?,
-        )?;
-        Ok(self
-            .screen
-            .tell(format!("the mirror is running: follow it with drave mirror show {}", self.name))?)
-    }
-
-    async fn promote(
+    async fn set(
         &mut self,
-        PromotionArgs { topic: topics, yes, .. }: PromotionArgs,
-        is_failover: bool,
+        source: Option<MirrorSource>,
+        present: &MirrorOptions,
+        options: MirrorOptions,
+        yes: bool,
     ) -> Result<(), CommandError> {
-        let request = |is_confirmed| {
-            MirrorChangeRequest::Promote(MirrorPromotion {
-                topics: topics.clone(),
-                is_failover,
-                is_confirmed,
-            })
-        };
-        let is_confirmed =
-            if matches!(self.screen, Screen::Page(_)) { self.screen.is_confirmed() } else { yes };
-        if !is_confirmed {
-            let plan = self.send(request(false)).await?;
-            check_errors(&plan)?;
-            self.show_promotion(&plan, is_failover)?;
-            let risk = if is_failover {
-                "Records that have not arrived stay missing."
-            } else {
-                "All records have arrived."
-            };
-            self.screen.confirm(
-                &format!("{risk} Stop mirroring these topics for good, and make them writable?"),
-                yes,
-            )?;
+        if (&options.topics, &options.groups) != (&present.topics, &present.groups) {
+            options.topics.compile().and(options.groups.compile()).map_err(CommandError::Refused)?;
+            self.show_selection(present, &options).await?;
+            self.screen.confirm_on_terminal("Change the topics and groups that this mirror selects?", yes)?;
         }
-        self.screen.on_interrupt(&format!(
-            "the topics may be writable already: see drave mirror show {}",
-            self.name
-        ));
-        let mut report = self.send(request(true)).await?;
-        report.topics.retain(|topic| topic.link.state.is_writable());
-        if !report.topics.is_empty() || report.errors.is_empty() {
-            self.show_promotion(&report, is_failover)?;
-            self.screen.tell(format!("topics made writable: {}", report.topics.len()))?;
-        }
-        check_errors(&report)
+        self.change(MirrorChangeRequest::Set { source, options }, "Change this mirror?").await
     }
 
-    fn show_promotion(&mut self, report: &MirrorReport, is_failover: bool) -> Result<(), CommandError> {
-        self.screen.show(tables::ends(report))?;
-        let lag =
-            report.topics.iter().flat_map(|topic| topic.positions.values()).filter_map(|it| it.lag_ms).max();
-        if let Some(ms) =
-            lag.filter(|ms| *ms > 0 && is_failover && matches!(self.screen, Screen::Terminal(_)))
-        {
-            self.screen
-                .tell(format!("any number of records from the last {} can be missing", duration_text(ms)))?;
+    /// The lack of a plan does not prevent the change, which may be the one that restores the link to the source.
+    async fn show_selection(&mut self, old: &MirrorOptions, new: &MirrorOptions) -> Result<(), CommandError> {
+        let plan = match self.send(MirrorChangeRequest::PlanSet(new.clone())).await {
+            Err(CommandError::Refused(why)) => MirrorReport { errors: vec![why], ..MirrorReport::default() },
+            plan => plan?,
+        };
+        self.tell_all(&plan.notes)?;
+        if !plan.errors.is_empty() {
+            let why = plan.errors.join("; ");
+            self.tell_all(&[
+                format!("warning: cannot list the topics and groups that start or stop following: {why}"),
+                format!("until now: {}", tables::selection(old)),
+                format!("from now on: {}", tables::selection(new)),
+            ])?;
         }
-        self.tell_all(&[tables::warnings(report), report.notes.clone()].concat())
+        Ok(())
+    }
+
+    async fn change(&mut self, request: MirrorChangeRequest, question: &str) -> Result<(), CommandError> {
+        self.screen.announce(question)?;
+        let report = self.send(request).await?;
+        self.tell_all(&report.notes)?;
+        check_errors(&report)
     }
 }
 

@@ -36,6 +36,13 @@ pub fn is_stdout_closed() -> bool {
 }
 
 impl StandardStream {
+    pub fn is_terminal(self) -> bool {
+        match self {
+            StandardStream::Out => io::stdout().is_terminal(),
+            StandardStream::Error => io::stderr().is_terminal(),
+        }
+    }
+
     fn unless_closed(self, action: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> io::Result<()> {
         let outcome = match self {
             StandardStream::Out => action(&mut io::stdout()),
@@ -156,7 +163,7 @@ impl Table {
         Ok(String::from_utf8_lossy(&out).into_owned())
     }
 
-    fn write(&self, format: OutputFormat, out: &mut impl Write) -> io::Result<()> {
+    pub(super) fn write(&self, format: OutputFormat, out: &mut impl Write) -> io::Result<()> {
         if let Some(table) = self.without_remark(format) {
             return table.write(format, out);
         }

@@ -1,10 +1,11 @@
 //! The place where a command shows its results and asks its questions: a terminal, or a page of the console.
 
 use super::error::CommandError;
-use super::output::{OutputFormat, Table, stderr};
+use super::output::{OutputFormat, StandardStream, Table, stderr};
 use super::stop_signals::{on_interrupt, with_advice};
 use client::NamedPartition;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::io::{self, BufRead, IsTerminal, Write};
 
 #[derive(Debug)]
@@ -26,6 +27,8 @@ pub struct CommandPage {
     pub is_dangerous: bool,
     /// Partitions whose preferred leaders must be elected once they have moved.
     pub reassigned: Vec<NamedPartition>,
+    /// See [`Screen::bind_consent`]. The page receives them with the plan, and returns them with the confirmation.
+    pub consequences: Option<BTreeSet<String>>,
 }
 
 impl Screen {
@@ -35,6 +38,20 @@ impl Screen {
             Screen::Page(page) => page.tables.push(table),
         }
         Ok(())
+    }
+
+    /// Shows a second table, on standard error, so that scripts read rows of one shape.
+    pub fn show_aside(&mut self, table: Table) -> io::Result<()> {
+        match self {
+            Screen::Terminal(Some(OutputFormat::Json)) => table.write(OutputFormat::Json, &mut stderr()),
+            Screen::Terminal(_) => table.write(OutputFormat::Table, &mut stderr()),
+            Screen::Page(_) => self.show(table),
+        }
+    }
+
+    /// Whether only a person reads the stream, so that a long list may be cut short.
+    pub fn may_abridge(&self, stream: StandardStream) -> bool {
+        matches!(self, Screen::Terminal(None | Some(OutputFormat::Table))) && stream.is_terminal()
     }
 
     /// Shows a line that is no result.
@@ -81,14 +98,33 @@ impl Screen {
         yes: bool,
     ) -> Result<(), CommandError> {
         losses.iter().try_for_each(|loss| self.warn(format!("warning: {loss}")))?;
+        if losses.is_empty() { Ok(()) } else { self.confirm_on_terminal(question, yes) }
+    }
+
+    /// Asks a person, but lets a script continue. A page asks with [`Screen::announce`].
+    pub fn confirm_on_terminal(&mut self, question: &str, yes: bool) -> Result<(), CommandError> {
         match self {
-            Screen::Terminal(_) if !losses.is_empty() && io::stdin().is_terminal() => confirm(question, yes),
+            Screen::Terminal(_) if io::stdin().is_terminal() => confirm(question, yes),
             Screen::Terminal(_) => Ok(()),
             Screen::Page(page) => {
-                page.is_dangerous |= !losses.is_empty();
+                page.is_dangerous = true;
                 Ok(())
             }
         }
+    }
+
+    /// Refuses a confirmation if the change now has a consequence that its plan lacked. A page runs the command twice,
+    /// and so computes a second plan that its user does not see.
+    pub fn bind_consent(&mut self, consequences: BTreeSet<String>) -> Result<(), CommandError> {
+        let Screen::Page(page) = self else { return Ok(()) };
+        let agreed = page.consequences.take().filter(|_| page.is_confirmed);
+        if let Some(new) = agreed.and_then(|agreed| consequences.difference(&agreed).next().cloned()) {
+            return Err(CommandError::Refused(format!(
+                "Nothing was changed, because this plan is out of date: it lacks {new}. Cancel it, and start again."
+            )));
+        }
+        page.consequences = Some(consequences);
+        Ok(())
     }
 
     /// Ends a command whose output lacks a part. A page would hide the output after an error, so it gets a warning.
@@ -145,7 +181,11 @@ impl CommandPage {
     /// `is_plan`: the change waits for the consent of the user.
     pub fn into_json(self, is_plan: bool) -> Value {
         let tables: Vec<Value> = self.tables.into_iter().map(Table::into_json).collect();
-        json!({ "isPlan": is_plan, "isDangerous": self.is_dangerous, "lines": self.lines, "tables": tables })
+        let mut page = json!({ "isPlan": is_plan, "isDangerous": self.is_dangerous, "lines": self.lines, "tables": tables });
+        if let Some(consequences) = self.consequences.filter(|_| is_plan) {
+            page["consequences"] = json!(consequences);
+        }
+        page
     }
 }
 

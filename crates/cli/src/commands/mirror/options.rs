@@ -52,6 +52,24 @@ fn parse_throttle(text: &str) -> Result<u64, &'static str> {
 }
 
 impl MirrorOptionArgs {
+    /// Puts the present patterns before the given ones.
+    pub fn added_to(mut self, present: &MirrorOptions) -> MirrorOptionArgs {
+        for (present, include, exclude) in [
+            (&present.topics, &mut self.topic, &mut self.exclude_topic),
+            (&present.groups, &mut self.group, &mut self.exclude_group),
+        ] {
+            // An empty list selects all names, so a first pattern would narrow the selection.
+            if present.include.is_empty() {
+                include.clear();
+            }
+            for (present, given) in [(&present.include, include), (&present.exclude, exclude)] {
+                given.retain(|pattern| !present.contains(pattern));
+                *given = [present.as_slice(), given.as_slice()].concat();
+            }
+        }
+        self
+    }
+
     pub fn apply(self, mut options: MirrorOptions) -> MirrorOptions {
         for (present, given) in [
             (&mut options.topics.include, self.topic),

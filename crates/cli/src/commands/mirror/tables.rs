@@ -5,11 +5,15 @@ use common::mirror::*;
 
 const NO_LEADER: &str = "its leader here is not responding";
 
-fn each(topic: &MirroredTopic) -> impl Iterator<Item = (&MirroredTopic, i32, Option<&MirrorPosition>)> {
+pub fn each(topic: &MirroredTopic) -> impl Iterator<Item = (&MirroredTopic, i32, Option<&MirrorPosition>)> {
     (0..topic.partition_count).map(move |index| (topic, index, topic.positions.get(&index)))
 }
 
-fn state(mirror: &MirrorSummary) -> &'static str {
+fn is_stopped(position: Option<&MirrorPosition>) -> bool {
+    position.is_none_or(|it| it.stopped_by.is_some())
+}
+
+pub fn state(mirror: &MirrorSummary) -> &'static str {
     match (mirror.has_ended, mirror.is_paused) {
         (true, _) => "ended",
         (_, true) => "paused",
@@ -38,7 +42,7 @@ pub fn mirrors(report: &MirrorReport) -> Table {
             state(mirror).into(),
             (promoted.len() + copied.len()).into(),
             promoted.len().into(),
-            positions().filter(|it| it.is_none_or(|it| it.stopped_by.is_some())).count().into(),
+            positions().filter(|it| is_stopped(*it)).count().into(),
             positions().map(|it| it?.lag()).sum::<Option<i64>>().into(),
             positions().filter_map(|it| it?.lag_ms).max().into(),
         ]);
@@ -46,17 +50,26 @@ pub fn mirrors(report: &MirrorReport) -> Table {
     table
 }
 
-pub fn heading(mirror: &MirrorSummary) -> [String; 2] {
-    let MirrorOptions { topics, groups, copies_acls, throttle, .. } = &mirror.options;
+pub fn selection(MirrorOptions { topics, groups, .. }: &MirrorOptions) -> String {
     let [topics, groups] = [topics, groups].map(|NamePatterns { include, exclude }| {
         let all = if include.is_empty() { "all".into() } else { include.join(" ") };
         if exclude.concat().is_empty() { all } else { format!("{all} except {}", exclude.join(" ")) }
     });
+    format!("topics: {topics}; groups: {groups}")
+}
+
+pub fn heading(mirror: &MirrorSummary, topics: &[MirroredTopic]) -> [String; 2] {
+    let mut copied = topics.iter().filter(|topic| topic.link.state == MirrorState::Following).flat_map(each);
+    let state = match state(mirror) {
+        "following" if copied.any(|(.., position)| is_stopped(position)) => "stopped",
+        state => state,
+    };
+    let MirrorOptions { copies_acls, throttle, .. } = &mirror.options;
     let throttle = throttle.map_or("none".into(), |rate| format!("{}/s for each broker", bytes(rate)));
     let acls = if *copies_acls { "copied" } else { "not copied" };
     [
-        format!("source: {}; state: {}; throttle: {throttle}", mirror.bootstrap, state(mirror)),
-        format!("topics: {topics}; groups: {groups}; ACLs: {acls}"),
+        format!("source: {}; state: {state}; throttle: {throttle}", mirror.bootstrap),
+        format!("{}; ACLs: {acls}", selection(&mirror.options)),
     ]
     .map(|line| visible(&line))
 }
@@ -107,13 +120,26 @@ pub fn plan(report: &MirrorReport) -> Table {
     table
 }
 
-/// Contains no times, because the console confirms a plan only if it has not changed.
 pub fn ends(report: &MirrorReport) -> Table {
-    let mut table = Table::new(&["topic", "partition", "end", "last_seen_source_end", "known_missing"]);
+    let mut table = Table::with_remark(&[
+        "topic",
+        "partition",
+        "end",
+        "last_seen_source_end",
+        "known_missing",
+        "behind_ms",
+    ]);
     for (topic, index, position) in report.topics.iter().flat_map(each) {
         let [end, source_end, missing] =
             position.map_or([None; 3], |it| [Some(it.end), it.source_end, it.lag()]);
-        table.push([topic.name.as_str().into(), index.into(), end.into(), source_end.into(), missing.into()]);
+        table.push([
+            topic.name.as_str().into(),
+            index.into(),
+            end.into(),
+            source_end.into(),
+            missing.into(),
+            position.and_then(|it| it.lag_ms).into(),
+        ]);
     }
     table
 }

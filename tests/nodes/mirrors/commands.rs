@@ -1,0 +1,77 @@
+//! The output, prompts and exit statuses of `drave mirror`.
+
+use super::node;
+use crate::fixtures::mirrors::SMALL;
+use crate::fixtures::releases::releases;
+use crate::fixtures::user::User;
+use crate::support::cluster::{BOTH, Cluster};
+use serde_json::Value;
+
+#[test]
+fn verify_fails_for_a_mismatch_but_not_for_lag() {
+    let ((_source, old), (_destination, new)) = (node(), node());
+    old.drave("topic create orders -p 1").ok();
+    old.write("orders", 0..3);
+    new.follow(&old);
+    new.await_copy(&old, "orders");
+    new.drave("mirror pause m").ok();
+    old.write("orders", 3..5);
+    let behind = new.drave("mirror verify m --deep");
+    assert!(behind.status.success() && behind.err.contains("including the records"), "{behind}");
+    assert!(behind.out.lines().any(|row| row.starts_with("lag\t") && row.contains("orders")), "{behind}");
+    new.drave("topic set orders max.message.bytes=5000").ok();
+    let differing = new.drave("mirror verify m -o json");
+    let worst: Value = serde_json::from_str(differing.out.lines().next().unwrap()).unwrap();
+    assert_eq!([&worst["status"], &worst["kind"]], ["mismatch", "topic setting"]);
+    assert_eq!(differing.status.code(), Some(1), "{differing}");
+}
+
+#[test]
+fn the_transitions_of_a_drill_print_only_their_released_rows() {
+    let ((_source, old), (_destination, new)) = (node(), node());
+    old.drave("topic create orders -p 1").ok();
+    old.write("orders", 0..3);
+    new.drave(&format!("mirror create m --from-bootstrap {} -y", old.address)).ok();
+    new.await_copy(&old, "orders");
+    new.drave("topic set orders max.message.bytes=5000").ok();
+    let failover = new.drave("mirror failover m -y");
+    for text in ["max.message.bytes", "drave mirror rejoin m", "--failback"] {
+        assert!(failover.err.contains(text), "{text}: {failover}");
+    }
+    let rows = failover.ok();
+    assert!(rows.starts_with("orders\t0\t3\t") && rows.split(['\t', '\n']).count() == 6, "{rows}");
+    new.write("orders", 50..52);
+    new.refused("mirror rejoin m", "Discard 2 records");
+    assert_eq!(new.drave("mirror rejoin m -y").ok(), "orders\t1\t0\t2\n");
+}
+
+#[test]
+fn a_new_selection_is_planned_and_confirmed_only_on_a_terminal() {
+    let ((_source, old), (_destination, new)) = (node(), node());
+    old.drave("topic create orders cards logs").ok();
+    new.drave(&format!("mirror create m --from-bootstrap {} --exclude-topic cards -y", old.address)).ok();
+    let declined =
+        new.run("script", &["-qec", "drave mirror set m --exclude-topic logs", "/dev/null"], "n\n");
+    assert!(declined.out.contains("cards") && declined.out.contains("nothing was changed"), "{declined}");
+    new.drave("mirror set m --add --exclude-topic logs --exclude-topic cards --topic orders").ok();
+    assert!(new.drave("mirror show m -o table").ok().contains("topics: all except cards logs;"));
+    let replaced = new.drave("mirror set m --exclude-topic logs");
+    assert!(replaced.status.success() && replaced.err.contains("cards"), "{replaced}");
+}
+
+#[test]
+#[ignore = "slow, needs earlier releases"]
+fn a_broker_of_0_4_0_accepts_a_new_selection_and_refuses_the_later_commands() {
+    let ((_source, old), cluster) = (node(), Cluster::running(&releases()[3], &[BOTH], &SMALL));
+    let new = User::of(&cluster.bootstrap());
+    new.drave(&format!("mirror create m --from-bootstrap {} --exclude-topic cards -y", old.address)).ok();
+    let changed = new.drave("mirror set m --exclude-topic logs");
+    assert!(
+        changed.status.success() && changed.err.contains("until now: topics: all except cards"),
+        "{changed}"
+    );
+    assert!(new.drave("mirror show m -o table").ok().contains("all except logs"));
+    ["mirror verify m", "mirror rejoin m -y"]
+        .iter()
+        .for_each(|command| new.refused(command, "earlier release"));
+}
