@@ -1,4 +1,4 @@
-"""demo.py DRAVE PORT: three nodes with sample traffic, to look at the console. Runs until Ctrl-C.
+"""demo.py DRAVE PORT: three nodes with sample traffic and a mirror, to look at the console. Runs until Ctrl-C.
 
 Uses 30 ports from PORT on, and needs confluent-kafka.
 """
@@ -20,6 +20,7 @@ from confluent_kafka import Consumer, Producer
 
 DRAVE, PORT = sys.argv[1], int(sys.argv[2])
 CLIENT = {"bootstrap.servers": f"127.0.0.1:{PORT}"}
+SOURCE = f"127.0.0.1:{PORT + 5}"
 # Records per second, and options of `drave topic create`.
 TOPICS = {
     "orders": (40, "-p 6"),
@@ -50,6 +51,11 @@ def node(number, folder):
         controller.listener.names=CONTROLLER log.dirs={folder}/data{number} default.replication.factor=3
         min.insync.replicas=2 drave.http.listeners=127.0.0.1:{PORT + 20 + number}"""
     return [DRAVE, *(word for setting in settings.split() for word in ("--override", setting))]
+
+
+def source(folder):
+    settings = [f"listeners=PLAINTEXT://{SOURCE}", f"log.dirs={folder}/source", "drave.http.listeners="]
+    return [DRAVE, *(f"--override={setting}" for setting in settings)]
 
 
 def record(topic, number):
@@ -93,6 +99,10 @@ with contextlib.suppress(KeyboardInterrupt), tempfile.TemporaryDirectory() as fo
     for topic, (_, options) in TOPICS.items():
         subprocess.run(drave(f"topic create {topic} {options}"), check=True)
     subprocess.run(drave("config set group mailers errors.deadletterqueue.topic.name=dlq.emails"), check=True)
+    start(source(folder), "source.log")
+    for line in "ready --wait 60s", "topic create invoices -p 3":
+        subprocess.run([DRAVE, *line.split(), "--bootstrap", SOURCE], check=True)
+    subprocess.run(drave(f"mirror create legacy --from-bootstrap {SOURCE} --yes"), check=True)
     start(drave("consume emails --share mailers"), "mailers")
     print(re.search(r"console: (http\S+)", Path(folder, "log0").read_text())[1], flush=True)
     traffic()

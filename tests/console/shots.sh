@@ -7,7 +7,7 @@ profile=$(mktemp -d)
 trap 'rm -rf "$profile"' EXIT
 
 for page in overview topics topics/orders{,/produce,/consumers,/traffic,/partitions,/settings,/change} groups \
-  groups/analytics groups/mailers/dead-letters queues nodes nodes/1 backups access; do
+  groups/analytics groups/mailers/dead-letters queues nodes nodes/1 mirrors mirrors/legacy backups access; do
   for screen in "wide 1366,1000" "narrow 500,1000"; do
     for scheme in "dark 0" "light 1"; do
       timeout 60 chromium --headless --no-sandbox --hide-scrollbars --user-data-dir="$profile" --window-size="${screen#* }" \

@@ -26,9 +26,10 @@ export function submitted(className, submit, ...content) {
   return form;
 }
 
-function output({ lines, tables }) {
+function output({ lines, tables }, cells) {
   const line = (text) => (text.startsWith("warning") ? notice(text) : element("p", {}, ...withCode(text)));
-  return [...tables.flatMap((table) => [...table.heading.map(line), resultTable(table)]), ...lines.map(line)];
+  const withHeading = (table) => [...table.heading.map(line), resultTable(table, { cells })];
+  return [...tables.flatMap(withHeading), ...lines.map(line)];
 }
 
 /** A field that enables `confirm`, so that no second click or key press can confirm a dangerous change. */
@@ -46,10 +47,10 @@ function safeguard(confirm, name) {
  * Shows the plan of a command, and runs the command once it is confirmed. Of the options, `input` is a secret and
  * `records` are lines for standard input. The user has to type `name`, if there is one. `done` follows the change.
  * `warnings` returns further sentences for the plan. `subject` returns text that identifies what the change affects,
- * and must return the same at the confirmation.
+ * and must return the same at the confirmation. `cells` is the option of `resultTable`.
  */
 export async function change(title, words, how = {}) {
-  const { input = "", records = "", isDangerous = false, name, done, warnings, subject } = how;
+  const { input = "", records = "", isDangerous = false, name, done, warnings, subject, cells } = how;
   const planned = await subject?.();
   const options = { input: input || records };
   const plan = await run(words, options);
@@ -68,13 +69,13 @@ export async function change(title, words, how = {}) {
     // The node completes a confirmed change, so there is nothing left to cancel.
     close.disabled = true;
     dialog.oncancel = () => !close.disabled;
-    const outcome = await run(words, { ...options, isConfirmed: true }).finally(() => {
+    const outcome = await run(words, { ...options, isConfirmed: true, consequences: plan.consequences }).finally(() => {
       Object.assign(close, { disabled: false, textContent: "Close" });
     });
     replace(
       form,
       element("p", { role: "status", className: "good" }, "✓ Done"),
-      ...output(outcome),
+      ...output(outcome, cells),
       ...same,
       actions(close),
     );
@@ -86,7 +87,7 @@ export async function change(title, words, how = {}) {
   const form = submitted(
     "plan",
     perform,
-    ...output(plan),
+    ...output(plan, cells),
     ...same,
     isGuarded && safeguard(confirm, name),
     actions(close, plan.isPlan && confirm),

@@ -2,7 +2,7 @@
 
 import { activity, keepCurrent } from "./api.js";
 import { element, replace } from "./dom.js";
-import { byteRate, clock, compact, count, milliseconds, rate, size } from "./format.js";
+import { byteRate, clock, compact, count, duration, milliseconds, rate, size } from "./format.js";
 
 const MINUTE = 60_000;
 /** Pixels. */
@@ -30,6 +30,13 @@ export const CHARTS = {
     lines: { produced: (at) => at.rates.recordsIn, committed: (at) => at.consumed },
   },
   lag: { title: "Consumer lag", axis: compact, exact: count, lines: { records: (at) => at.lag } },
+  mirrorLag: { title: "Lag", axis: compact, exact: count, lines: { records: (at) => at.mirror?.records ?? null } },
+  mirrorAge: {
+    title: "Time since the copy was complete",
+    axis: (seconds) => `${compact(seconds)} s`,
+    exact: (seconds) => duration(seconds && 1000 * seconds),
+    lines: { "slowest partition": (at) => (at.mirror ? at.mirror.behindMs / 1000 : null) },
+  },
   latency: {
     title: "Request latency, p99 of the slowest node",
     axis: milliseconds,
@@ -123,7 +130,7 @@ function chart({ title, axis, exact = axis, lines }) {
   return figure;
 }
 
-/** Charts that keep themselves current. `scope` returns the topics and the group that they cover. */
+/** Charts that keep themselves current. `scope` returns the topics, the group and the mirror that they cover. */
 export function charts(kinds, scope = () => ({})) {
   const all = kinds.map(chart);
   const part = element("div", {}, element("div", { className: "charts" }, ...all));

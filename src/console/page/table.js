@@ -138,14 +138,18 @@ function resultColumn(name, rows) {
   return number(title, value, (text) => (unit && text >= 0 ? unit(text && Number(text)) : (text ?? "–")));
 }
 
-function named({ columns, rows }) {
+export function named({ columns, rows }) {
   return rows.map((row) => Object.fromEntries(columns.map((column, at) => [column, row[at]])));
 }
 
-/** The table of a command. `buttons` returns the buttons of a row, and `without` names columns to leave out. */
-export function resultTable(result, { buttons, without = [], ...options } = {}) {
+/**
+ * The table of a command. `buttons` returns the buttons of a row, and `without` names columns to leave out. `cells` has
+ * functions that show the values of some columns, by their names.
+ */
+export function resultTable(result, { buttons, without = [], cells = {}, ...options } = {}) {
   const rows = named(result);
-  const columns = result.columns.filter((name) => !without.includes(name)).map((name) => resultColumn(name, rows));
+  const column = (name) => ({ ...resultColumn(name, rows), ...(cells[name] && { show: cells[name], kind: "" }) });
+  const columns = result.columns.filter((name) => !without.includes(name)).map(column);
   const table = dataTable(buttons ? [...columns, buttonColumn(buttons)] : columns, options);
   table.set(rows);
   return table;

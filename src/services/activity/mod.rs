@@ -6,11 +6,12 @@ mod lag;
 pub mod report;
 mod traffic;
 
-use super::Services;
 use super::share_groups::share_offsets::share_lags;
+use super::{Services, mirror};
 use common::metrics::{Durations, REQUESTS, RecentTraffic, RequestKind};
 use kafka_protocol::messages::ApiKey;
 use lag::LagHistory;
+use report::MirrorLag;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +44,7 @@ pub struct ActivityHistory {
     pub traffic_window: Duration,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 struct NodeMinute {
     /// The time that the samples of this minute cover.
     seconds: f64,
@@ -52,6 +53,8 @@ struct NodeMinute {
     log_bytes: u64,
     /// Of the log directory with the least free space.
     free_bytes: Option<u64>,
+    /// By mirror, at the last sample.
+    mirrors: BTreeMap<String, MirrorLag>,
 }
 
 /// Keeps [`Services::activity`] up to date.
@@ -111,6 +114,11 @@ impl ActivityHistory {
         let current = self.minutes.entry(minute).or_default();
         current.seconds += elapsed.as_secs_f64();
         current.free_bytes = free_bytes;
+        current.mirrors.clear();
+        for copied in mirror::observe(services) {
+            let lag = current.mirrors.entry(copied.mirror).or_default();
+            *lag = lag.plus(MirrorLag { records: copied.position.lag(), behind_ms: copied.position.lag_ms });
+        }
         current.latency_ms = [0, 1].map(|api| {
             let times = self.latencies[1][api].since(&self.latencies[0][api]);
             (times.count() > 0).then(|| 1e3 * times.quantile(0.99))

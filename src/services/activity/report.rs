@@ -21,6 +21,9 @@ pub struct ActivityQuery {
     /// `None` selects all.
     pub topics: Option<BTreeSet<String>>,
     pub group: Option<String>,
+    /// Adds the lag of this mirror to the history.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mirror: Option<String>,
 }
 
 /// The resources that a query selects and its sender may describe.
@@ -122,6 +125,17 @@ pub struct HistoryPoint {
     fetch_ms: Option<f64>,
     log_bytes: Option<u64>,
     free_bytes: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mirror: Option<MirrorLag>,
+}
+
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct MirrorLag {
+    /// The sum over the partitions whose end at the source is known.
+    pub records: Option<i64>,
+    /// Of the partition that is furthest behind.
+    pub behind_ms: Option<u64>,
 }
 
 fn combine<T>(own: &mut Option<T>, other: Option<T>, both: impl FnMut(T, T) -> T) {
@@ -139,6 +153,13 @@ impl TrafficRates {
         self.records_out += other.records_out;
         self.bytes_in += other.bytes_in;
         self.bytes_out += other.bytes_out;
+    }
+}
+
+impl MirrorLag {
+    pub fn plus(mut self, other: MirrorLag) -> MirrorLag {
+        combine(&mut self.records, other.records, i64::saturating_add);
+        MirrorLag { behind_ms: self.behind_ms.max(other.behind_ms), ..self }
     }
 }
 
@@ -164,7 +185,7 @@ impl ActivityReport {
         let mut report = ActivityReport { history_start, ..ActivityReport::default() };
         match query.part {
             ActivityPart::Topics => report.add_topics(services, scope),
-            ActivityPart::History => report.add_history(&services.activity.lock(), scope),
+            ActivityPart::History => report.add_history(&services.activity.lock(), query, scope),
             ActivityPart::Groups => {
                 services.lag_wanted.notify_one();
                 let listed = services.groups.list(ListGroups { states: vec![], types: vec![] }).await;
@@ -263,13 +284,14 @@ impl ActivityReport {
         self.deliveries.retain(|group, _| scope.has_group(group));
     }
 
-    fn add_history(&mut self, history: &ActivityHistory, scope: &impl ActivityScope) {
+    fn add_history(&mut self, history: &ActivityHistory, query: &ActivityQuery, scope: &impl ActivityScope) {
         let has_cluster = scope.has_cluster();
         for (minute, node) in &history.minutes {
             let point = self.history.entry(minute * MINUTE_MS).or_default();
             if has_cluster {
                 [point.produce_ms, point.fetch_ms] = node.latency_ms;
                 (point.log_bytes, point.free_bytes) = (Some(node.log_bytes), node.free_bytes);
+                point.mirror = query.mirror.as_ref().and_then(|name| node.mirrors.get(name)).copied();
             }
         }
         let topics = history.traffic.counts.0.iter().filter(|(topic, _)| scope.has_topic(topic));
@@ -315,6 +337,7 @@ impl ActivityReport {
             combine(&mut point.fetch_ms, other.fetch_ms, f64::max);
             combine(&mut point.log_bytes, other.log_bytes, |a, b| a + b);
             combine(&mut point.free_bytes, other.free_bytes, u64::min);
+            combine(&mut point.mirror, other.mirror, MirrorLag::plus);
         }
     }
 }

@@ -4,7 +4,6 @@ use super::Site;
 use crate::console::metrics::commit;
 use crate::fixtures::schemas::REGISTRY;
 use crate::fixtures::user::User;
-use crate::support::broker::Broker;
 use crate::support::browser::ENTER;
 use serde_json::json;
 
@@ -96,23 +95,6 @@ fn users_get_rights_and_quotas() {
     site.browser.wait_for("User:al");
     site.change("Set a quota", &[("User", "al"), ("Limit", "10MB")]);
     site.browser.wait_for("10000000");
-}
-
-#[test]
-#[ignore = "slow, needs Chromium"]
-fn a_mirror_shows_its_lag_and_is_promoted() {
-    let site = Site::open();
-    let source = Broker::start(&[]);
-    let old = User::of(&source.address());
-    old.drave("topic create payments -p 1").ok();
-    old.write("payments", 0..3);
-    site.drave(&format!("mirror create main --from-bootstrap {} --yes", old.address));
-    site.go("mirrors");
-    site.await_row("main", &[("State", "following"), ("Lag", "0")]);
-    site.browser.choose("main");
-    site.await_row("payments", &[("Copied end", "3")]);
-    site.change("Promote", &[]);
-    site.await_row("payments", &[("State", "promoted")]);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 mod backups;
 mod changes;
 mod lists;
+mod mirrors;
 mod records;
 mod teams;
 
