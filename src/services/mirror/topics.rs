@@ -1,6 +1,6 @@
 //! Lets new topics, added partitions and topic settings follow the source.
 
-use super::settings::source::SourceSettings;
+use super::settings::source::ReportedSettings;
 use super::supervisor::SyncFindings;
 use super::{Mirror, MirrorResult, item_error, source_error};
 use crate::services::topics::configs::overrides;
@@ -47,9 +47,9 @@ async fn describe(
     source: &mut ClusterClient,
     topics: &SourceTopics,
     findings: &mut SyncFindings,
-) -> MirrorResult<BTreeMap<String, SourceSettings>> {
+) -> MirrorResult<BTreeMap<String, ReportedSettings>> {
     let mut described = BTreeMap::new();
-    for (name, settings) in SourceSettings::read(source, ConfigOwner::Topic, topics.keys()).await? {
+    for (name, settings) in ReportedSettings::read(source, ConfigOwner::Topic, topics.keys()).await? {
         match settings {
             Ok(settings) => {
                 for (key, value) in &settings.omitted {

@@ -1,6 +1,6 @@
 //! Lets the settings of groups follow the source. Those of share groups decide what happens to records.
 
-use super::source::SourceSettings;
+use super::source::ReportedSettings;
 use crate::services::mirror::supervisor::SyncFindings;
 use crate::services::mirror::topics::is_following;
 use crate::services::mirror::{Mirror, MirrorResult, item_error};
@@ -104,7 +104,7 @@ impl Mirror {
         if groups.is_partial {
             findings.note(UNLISTED.into(), "groups");
         }
-        for (name, settings) in SourceSettings::read(source, ConfigOwner::Group, groups.names()).await? {
+        for (name, settings) in ReportedSettings::read(source, ConfigOwner::Group, groups.names()).await? {
             let (is_required, subject) = (groups.required.contains(&name), format!("group {name}"));
             let outcome = match settings {
                 Ok(settings) => self.follow_group(&name, &settings, is_required, findings).await?,
@@ -129,7 +129,7 @@ impl Mirror {
     async fn follow_group(
         &self,
         name: &str,
-        settings: &SourceSettings,
+        settings: &ReportedSettings,
         is_required: bool,
         findings: &mut SyncFindings,
     ) -> MirrorResult<Result<(), String>> {

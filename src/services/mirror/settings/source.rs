@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 /// The settings of a topic or group at the source.
 #[derive(Debug, Default)]
-pub struct SourceSettings {
+pub struct ReportedSettings {
     /// Without the principals.
     pub values: Overrides,
     /// The overrides that are not copied.
@@ -24,18 +24,18 @@ pub struct SourceSettings {
     principals: Option<Overrides>,
 }
 
-impl SourceSettings {
+impl ReportedSettings {
     pub(in crate::services::mirror) async fn read(
         source: &mut ClusterClient,
         owner: ConfigOwner,
         names: impl IntoIterator<Item = &String>,
-    ) -> MirrorResult<BTreeMap<String, Result<SourceSettings, ClientError>>> {
+    ) -> MirrorResult<BTreeMap<String, Result<ReportedSettings, ClientError>>> {
         let names = Vec::from_iter(names.into_iter().cloned());
         let described = source.source_configs(owner, &names).await?.into_iter();
-        Ok(described.map(|(name, found)| (name, found.map(|it| SourceSettings::of(owner, it)))).collect())
+        Ok(described.map(|(name, found)| (name, found.map(|it| ReportedSettings::of(owner, it)))).collect())
     }
 
-    fn of(owner: ConfigOwner, SourceConfigs { configs, principals }: SourceConfigs) -> SourceSettings {
+    fn of(owner: ConfigOwner, SourceConfigs { configs, principals }: SourceConfigs) -> ReportedSettings {
         let own = configs.iter().filter(|it| it.source.is_own(owner, false));
         let mut omitted =
             Overrides::from_iter(own.map(|it| (it.name.clone(), it.value.clone().unwrap_or_default())));
@@ -49,7 +49,7 @@ impl SourceSettings {
             reported.filter(is_copied).collect()
         };
         omitted.retain(|key, _| !values.contains_key(key));
-        SourceSettings { values, omitted, principals: principals.as_ref().map(only_principals) }
+        ReportedSettings { values, omitted, principals: principals.as_ref().map(only_principals) }
     }
 
     /// The values with their principals. Whatever the source has failed to report keeps its `last` value.
@@ -70,7 +70,7 @@ impl Mirror {
         &self,
         options: &MirrorOptions,
         resource: &ConfigResource,
-        settings: &SourceSettings,
+        settings: &ReportedSettings,
         last: &Overrides,
     ) -> Overrides {
         let values = settings.after(last);
@@ -127,14 +127,14 @@ pub(super) mod tests {
     #[test]
     fn only_a_setting_that_the_source_reports_as_absent_is_removed() {
         let last = values("retention.ms=-1;compression.type=gzip;segment.ms=5");
-        let source = SourceSettings { omitted: values("compression.type=new"), ..Default::default() };
+        let source = ReportedSettings { omitted: values("compression.type=new"), ..Default::default() };
         assert_eq!(source.after(&last), values("retention.ms=-1;compression.type=gzip"));
     }
 
     #[test]
     fn a_source_that_stops_naming_a_principal_keeps_it_only_for_the_same_target() {
         let last = values("drave.schedule.target=a;drave.principal=::1 User:ann");
-        let silent = |text| SourceSettings { values: values(text), ..Default::default() };
+        let silent = |text| ReportedSettings { values: values(text), ..Default::default() };
         assert_eq!(silent("drave.schedule.target=a").after(&last), last);
         assert!(principals::is_unknown(&silent("drave.schedule.target=b").after(&last)));
         assert!(principals::is_unknown(&silent("drave.schedule.target=a").after(&Overrides::new())));

@@ -1,7 +1,7 @@
 //! Compares the settings of topics and groups, and their principals.
 
 use super::groups::{LOCAL_GROUP, UNLISTED, is_local_group};
-use super::source::SourceSettings;
+use super::source::ReportedSettings;
 use crate::services::backup::abridged;
 use crate::services::mirror::compare::{ComparisonScope, Differences};
 use crate::services::mirror::merge::{MergeStep, merge};
@@ -85,7 +85,7 @@ impl SettingsState {
         let image = mirror.image();
         let (mut values, is_failback) =
             (BTreeMap::new(), topics.keys().any(|name| awaits_failback(&image, &mirror.name, name)));
-        let mut add = |resource: ConfigResource, found: Option<Result<SourceSettings, _>>, is_optional| {
+        let mut add = |resource: ConfigResource, found: Option<Result<ReportedSettings, _>>, is_optional| {
             let why = match found {
                 Some(Ok(found)) => {
                     let next = mirror.next_copy(
@@ -111,12 +111,12 @@ impl SettingsState {
             ));
             Overrides::new()
         };
-        let mut found = SourceSettings::read(source, ConfigOwner::Topic, topics.keys()).await?;
+        let mut found = ReportedSettings::read(source, ConfigOwner::Topic, topics.keys()).await?;
         for name in topics.keys() {
             values.insert(name.clone(), add(ConfigResource::topic(name), found.remove(name), false));
         }
         let groups = mirror.select_groups(source, &options.groups.compile()?, &values).await?;
-        let mut found = SourceSettings::read(source, ConfigOwner::Group, groups.names()).await?;
+        let mut found = ReportedSettings::read(source, ConfigOwner::Group, groups.names()).await?;
         for name in groups.names() {
             add(ConfigResource::group(name), found.remove(name), groups.optional.contains(name));
         }
