@@ -149,6 +149,17 @@ impl ClusterClient {
         Ok(batches.into_iter().map(mark).collect())
     }
 
+    /// The first offset of the aborted transactions that begin below `offset`, and end there or later.
+    pub async fn aborted_across(
+        &mut self,
+        leader: i32,
+        place: &NamedPartition,
+        offset: i64,
+    ) -> Result<Option<i64>, ClientError> {
+        let aborted = self.fetch_partition(leader, place, offset, true).await?.1.aborted_transactions;
+        Ok(aborted.iter().flatten().map(|it| it.first_offset).filter(|first| *first < offset).min())
+    }
+
     async fn fetch_partition(
         &mut self,
         leader: i32,

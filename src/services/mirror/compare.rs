@@ -9,7 +9,7 @@ use super::settings::SettingsState;
 use super::topics::SourceTopics;
 use super::{Mirror, MirrorResult, check_cluster};
 use client::ClusterClient;
-use common::mirror::{MirrorDifference, MirrorOptions, NameMatcher, NamePatterns};
+use common::mirror::{MirrorDifference, MirrorOptions, MirroredTopic, NameMatcher, NamePatterns};
 
 pub(super) type Differences = Vec<MirrorDifference>;
 
@@ -29,7 +29,7 @@ pub(super) struct ClusterState {
     pub schemas: SchemaState,
 }
 
-pub(super) struct Comparison {
+pub(super) struct ClusterComparison {
     pub scope: ComparisonScope,
     pub source: ClusterState,
     pub local: ClusterState,
@@ -44,6 +44,18 @@ impl ComparisonScope {
     }
 }
 
+impl ClusterComparison {
+    /// Replaces the end offsets that the leaders last saw at the source.
+    pub fn update_source_ends(&self, topics: &mut [MirroredTopic]) {
+        for topic in topics {
+            let original = self.source.logs.topics.get(&topic.name);
+            for (index, log) in &mut topic.positions {
+                log.source_end = original.and_then(|it| it.partition(*index as usize)).map(|it| it.end);
+            }
+        }
+    }
+}
+
 /// Selects the topics of a command with `--topic`, or all.
 pub(super) fn chosen_topics(patterns: &[String]) -> Result<NameMatcher, String> {
     NamePatterns { include: patterns.to_vec(), exclude: vec![] }.compile()
@@ -55,7 +67,7 @@ impl Mirror {
         &self,
         source: &mut ClusterClient,
         chosen: &NameMatcher,
-    ) -> MirrorResult<Comparison> {
+    ) -> MirrorResult<ClusterComparison> {
         let (definition, mut all) = (self.definition()?, source.source_topics(None).await?);
         check_cluster(&definition, source)?;
         all.retain(|name, _| chosen.matches(name));
@@ -71,7 +83,7 @@ impl Mirror {
         &self,
         source: &mut ClusterClient,
         scope: ComparisonScope,
-    ) -> MirrorResult<Comparison> {
+    ) -> MirrorResult<ClusterComparison> {
         let local = ClusterState {
             progress: ProgressState::of_local(self, &scope).await?,
             logs: LogState::of_local(self, &scope).await,
@@ -86,7 +98,7 @@ impl Mirror {
             progress: ProgressState::of_source(self, source, &scope).await?,
             schemas: SchemaState::of_source(self, source, &scope).await?,
         };
-        Ok(Comparison { differences: differences(&source, &local, &scope), scope, source, local })
+        Ok(ClusterComparison { differences: differences(&source, &local, &scope), scope, source, local })
     }
 }
 

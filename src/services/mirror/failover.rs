@@ -40,7 +40,7 @@ impl Mirror {
     async fn plan_failover(&self, chosen: &NameMatcher, report: &mut MirrorReport) {
         let (mut fresh, mut found) = (None, vec![]);
         if let Ok(Ok(mut source)) = timeout(CONNECT_TIMEOUT, self.connect(None)).await {
-            fresh = timeout(COMPARE_TIMEOUT, self.current_differences(&mut source, chosen))
+            fresh = timeout(COMPARE_TIMEOUT, self.compare_explained(&mut source, chosen))
                 .await
                 .ok()
                 .and_then(Result::ok);
@@ -49,7 +49,13 @@ impl Mirror {
                 self.name
             )));
         }
-        found.extend(fresh.unwrap_or_else(|| self.last_known_differences(report)));
+        match fresh {
+            Some(comparison) => {
+                comparison.update_source_ends(&mut report.topics);
+                found.extend(comparison.differences);
+            }
+            None => found.extend(self.last_known_differences(report)),
+        }
         found.sort();
         found.dedup();
         for topic in &mut report.topics {

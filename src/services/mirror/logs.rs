@@ -2,11 +2,12 @@
 
 use super::compare::{ComparisonScope, Differences};
 use super::report::positions;
+use super::source_log::SourceLog;
 use super::supervisor::SyncFindings;
 use super::topics::{SourceTopics, read_settings};
 use super::{Mirror, MirrorResult};
 use crate::services::topics::configs;
-use client::{ClusterClient, OffsetAt};
+use client::{ClusterClient, OffsetAt, SourceTopic};
 use common::mirror::DifferenceEffect::*;
 use common::mirror::*;
 use common::seam::Clock;
@@ -22,7 +23,7 @@ pub(super) struct LogState {
 
 #[derive(Clone, Default)]
 pub(super) struct TopicLog {
-    /// `None` while a partition is offline. The source reports only `start`, `end` and `retained_from`.
+    /// `None` while a partition is offline. The source reports only its offsets and `is_compacted`.
     pub partitions: Vec<Option<MirrorPosition>>,
     /// The source's is read only where it can explain a difference.
     pub cleanup: Option<LogCleanup>,
@@ -62,6 +63,27 @@ impl LogCleanup {
 impl TopicLog {
     pub fn partition(&self, index: usize) -> Option<&MirrorPosition> {
         self.partitions.get(index)?.as_ref()
+    }
+
+    /// A source that has turned compaction off may have compacted the same records as the `local` copy.
+    async fn find_compaction(
+        &mut self,
+        source: &mut ClusterClient,
+        name: &str,
+        topic: &SourceTopic,
+        local: &TopicLog,
+    ) {
+        if self.cleanup.is_none_or(|it| it.tombstone_ms.is_some()) {
+            return;
+        }
+        for (index, (log, leader)) in self.partitions.iter_mut().zip(&topic.leaders).enumerate() {
+            if let (Some(log), Some((leader, _))) = (log, *leader)
+                && local.partition(index).is_some_and(|own| own.is_compacted)
+            {
+                let mut original = SourceLog { source, leader, place: (name.into(), index as i32) };
+                log.is_compacted = original.has_gap().await.unwrap_or(false);
+            }
+        }
     }
 
     fn needs_cleanup_of(&self, source: &TopicLog) -> bool {
@@ -121,7 +143,16 @@ impl LogState {
             }
             state.topics.insert(name.clone(), log);
         }
-        state.read_cleanup(mirror, source, &suspects).await.map(|()| state)
+        state.read_cleanup(mirror, source, &suspects).await?;
+        for (name, topic) in &suspects {
+            state
+                .topics
+                .entry(name.clone())
+                .or_default()
+                .find_compaction(source, name, topic, &local.topics[name])
+                .await;
+        }
+        Ok(state)
     }
 
     async fn read_cleanup(
@@ -232,7 +263,7 @@ pub(super) fn known_here(label: &str, log: Option<&MirrorPosition>, stored: &Par
     }
     for (producer, offset) in &log.open_transactions {
         let detail = format!(
-            "a transaction is open, of producer {producer} from offset {offset} on; a failover aborts it"
+            "a transaction is open; in a failover, that of producer {producer} from offset {offset} on is aborted"
         );
         found.push(
             MirrorDifference::new(LosesRecords, DifferenceKind::Transaction, label, detail).lag_if(true),
@@ -277,21 +308,22 @@ fn compare_removed(
             local.start - 1
         );
         Some(records(LosesRecords, label, detail))
-    } else if local.is_compacted && rules.is_some_and(|it| it.tombstone_ms.is_none()) {
+    } else if local.is_compacted && !source.is_compacted && rules.is_some_and(|it| it.tombstone_ms.is_none())
+    {
         Some(records(
             LosesRecords,
             label,
             format!("this cluster has compacted records that the source keeps; {REMEDY}"),
         ))
     } else if kept_from < source.start.min(local.end)
-        && !keeps_gap
         && !own_rules.is_some_and(|it| it.deletes_finished_records)
     {
         let detail = format!(
             "the source has deleted its records up to offset {}, which are still here",
             source.start - 1
         );
-        Some(records(ExposesRecords, label, detail).lag_if(true))
+        let remedy = if keeps_gap { format!("; {REMEDY}") } else { String::new() };
+        Some(records(ExposesRecords, label, detail + &remedy).lag_if(!keeps_gap))
     } else {
         None
     }
@@ -374,6 +406,13 @@ pub(super) mod tests {
                 MirrorPosition { is_compacted: true, ..log(0..9) },
                 vec![],
             ),
+            (
+                "compacted earlier",
+                MirrorPosition { is_compacted: true, ..log(0..9) },
+                plain,
+                MirrorPosition { is_compacted: true, ..log(0..9) },
+                vec![],
+            ),
             ("deleted at the source", log(5..9), plain, log(0..9), vec![(ExposesRecords, true)]),
             ("expired here", log(5..9), plain, expired(log(0..9)), vec![]),
             ("open", log(0..9), plain, MirrorPosition { open_transactions: vec![(7, 3)], ..log(0..9) }, lags),
@@ -388,7 +427,10 @@ pub(super) mod tests {
         let missed = PartitionMirror { may_lack_tombstones: true, ..Default::default() };
         assert_eq!(effects(source(0..9), log(0..9), missed), [(ExposesRecords, false)]);
         let overtaken = PartitionMirror { lost: Some(3..6), ..Default::default() };
-        assert_eq!(effects(source(6..9), log(0..9), overtaken), [(ChangesBehaviour, false)]);
+        assert_eq!(
+            effects(source(6..9), log(0..9), overtaken),
+            [(ChangesBehaviour, false), (ExposesRecords, false)]
+        );
         let offline = TopicLog { partitions: vec![None], ..Default::default() };
         assert_eq!(effects(offline, log(0..9), Default::default()), [(Warning, false)]);
     }

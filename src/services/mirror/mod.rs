@@ -15,6 +15,7 @@ mod failback;
 mod failover;
 mod fence;
 mod fetcher;
+mod fork;
 mod gaps;
 mod groups;
 mod link;

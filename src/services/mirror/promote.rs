@@ -5,10 +5,10 @@
 //! ```
 //! Until the last step, a failure returns the topics to the mirror.
 
-use super::compare::{ClusterState, Comparison, chosen_topics};
+use super::compare::{ClusterComparison, ClusterState, chosen_topics};
 use super::report::gather;
 use super::supervisor::SyncFindings;
-use super::{Mirror, MirrorResult};
+use super::{Mirror, MirrorError, MirrorResult};
 use client::ClusterClient;
 use common::mirror::*;
 use common::types::{Uuid, whole_match};
@@ -160,6 +160,10 @@ impl Promotion<'_> {
         let (mut following, mut findings) = (SyncFindings::default(), SyncFindings::default());
         let all = self.source.source_topics(None).await?;
         let outcome = self.mirror.follow(&mut self.source, &all, state, &mut following).await;
+        // The comparison can only warn of progress that this cluster cannot read.
+        if let (MirrorState::Promoting, Err(error @ MirrorError::Local(_))) = (state, &outcome) {
+            findings.failure = Some(format!("the final offsets cannot be copied: {error}"));
+        }
         following.ended(outcome);
         let comparison = self.mirror.compare_following(&mut self.source, &self.chosen).await?;
         self.check_source_is_idle(&comparison, &mut findings);
@@ -172,13 +176,8 @@ impl Promotion<'_> {
         for it in comparison.differences.iter().filter(|it| blocks(it, state)) {
             findings.topic_failed(&it.subject, it.detail.clone());
         }
-        for topic in &mut report.topics {
-            let ends = comparison.source.logs.topics.get(&topic.name);
-            for (index, log) in &mut topic.positions {
-                log.source_end = ends.and_then(|it| it.partition(*index as usize)).map(|it| it.end);
-            }
-        }
-        (report.notes, report.errors) = (findings.notes(), findings.errors());
+        comparison.update_source_ends(&mut report.topics);
+        (report.notes, report.errors) = ([findings.notes(), following.notes()].concat(), findings.errors());
         if report.errors.is_empty() {
             report.notes.extend(following.errors().iter().map(|why| format!("warning: {why}")));
         } else {
@@ -189,7 +188,11 @@ impl Promotion<'_> {
     }
 
     /// A comparison with a source that is still in use would be outdated at once.
-    fn check_source_is_idle(&self, Comparison { source, .. }: &Comparison, findings: &mut SyncFindings) {
+    fn check_source_is_idle(
+        &self,
+        ClusterComparison { source, .. }: &ClusterComparison,
+        findings: &mut SyncFindings,
+    ) {
         for (partition, why) in source.logs.moving_partitions(&self.earlier.logs) {
             findings.topic_failed(&partition, why.into());
         }

@@ -1,5 +1,6 @@
 //! Gathers the positions of mirrored partitions from their leaders.
 
+use super::status::describe_log;
 use super::{Mirror, MirrorResult};
 use crate::services::Services;
 use crate::services::leaders::leader_calls::{exchange_field, from_json, to_json};
@@ -48,7 +49,8 @@ pub fn local_positions(
 ) -> Vec<(TopicPartition, MirrorPosition)> {
     let (image, replicas) = (services.broker.metadata.image(), services.broker.replicas.all());
     let led = replicas.iter().filter(|it| topics.contains(&it.id().topic) && it.published_offsets().leads);
-    led.map(|it| (it.id(), with_status(services, &image, it.id(), it.describe_for_mirror()))).collect()
+    led.map(|it| (it.id(), with_status(services, &image, it.id(), describe_log(services, &image, it))))
+        .collect()
 }
 
 fn with_status(

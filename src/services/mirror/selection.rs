@@ -115,11 +115,11 @@ impl Mirror {
         for (name, topic) in &topics {
             let is_copied = image.topics.by_name(name).is_some_and(|it| it.is_read_only());
             let text = match [&before, &after].map(|names| self.is_selected(names, name, topic)) {
-                [false, true] if !is_copied => "this topic starts following",
+                [false, true] if !is_copied => "these topics start following",
                 [true, false] if is_copied => {
-                    "this topic is no longer selected; it follows until you delete it here"
+                    "these topics are no longer selected, but follow until you delete them here"
                 }
-                [true, false] => "this topic is no longer selected",
+                [true, false] => "these topics are no longer selected",
                 _ => continue,
             };
             findings.note(text.into(), name);
@@ -127,8 +127,8 @@ impl Mirror {
         let groups = Vec::from_iter(source.groups().await?.into_iter().map(|it| it.group));
         let (before, after) = (old.groups.compile()?, new.groups.compile()?);
         for group in groups.iter().filter(|group| before.matches(group) != after.matches(group)) {
-            let verb = if after.matches(group) { "starts" } else { "stops" };
-            findings.note(format!("this group {verb} following"), group);
+            let verb = if after.matches(group) { "start" } else { "stop" };
+            findings.note(format!("these groups {verb} following"), group);
         }
         note_unmatched("topic", &new.topics, &Vec::from_iter(topics.into_keys()), findings);
         note_unmatched("group", &new.groups, &groups, findings);
@@ -141,7 +141,7 @@ fn note_dropped(kind: &str, old: &NamePatterns, new: &NamePatterns, findings: &m
     {
         for pattern in old.iter().filter(|pattern| !pattern.is_empty() && !new.contains(pattern)) {
             findings.note(
-                format!("this {option}{kind} pattern is dropped, because the option replaces the list"),
+                format!("this {option}{kind} pattern is dropped, because the option replaces the list; --add keeps it"),
                 pattern,
             );
         }
@@ -206,7 +206,9 @@ mod tests {
         note_dropped("topic", &excluding(&["cards", "logs"]), &excluding(&["logs", "tmp"]), &mut findings);
         assert_eq!(
             findings.notes(),
-            ["cards: this --exclude-topic pattern is dropped, because the option replaces the list"]
+            [
+                "cards: this --exclude-topic pattern is dropped, because the option replaces the list; --add keeps it"
+            ]
         );
     }
 }

@@ -1,6 +1,6 @@
 //! `drave mirror verify`, and the last comparison, on which a failover relies once the source is lost.
 
-use super::compare::{Differences, chosen_topics};
+use super::compare::{ClusterComparison, Differences, chosen_topics};
 use super::problems::late_records;
 use super::report::gather;
 use super::status::GRACE_TIME;
@@ -20,7 +20,7 @@ const MAX_STORED: usize = 100;
 impl Mirror {
     pub(super) async fn verify(&self, report: &mut MirrorReport) -> MirrorResult<()> {
         let (mut source, mut findings) = (self.connect(None).await?, self.findings());
-        let mut found = self.current_differences(&mut source, &chosen_topics(&[])?).await?;
+        let mut found = self.compare_explained(&mut source, &chosen_topics(&[])?).await?.differences;
         let topics = source.source_topics(None).await?;
         self.find_late_records(&mut source, topics, &mut findings).await?;
         for problem in late_records(&self.image(), &self.name, &findings) {
@@ -46,19 +46,19 @@ impl Mirror {
     }
 
     /// The comparison, with the reasons why something does not follow.
-    pub(super) async fn current_differences(
+    pub(super) async fn compare_explained(
         &self,
         source: &mut ClusterClient,
         chosen: &NameMatcher,
-    ) -> MirrorResult<Differences> {
-        let mut found = self.compare_following(source, chosen).await?.differences;
-        explain(&mut found, &self.findings());
-        let definition = self.definition()?;
+    ) -> MirrorResult<ClusterComparison> {
+        let (mut comparison, definition) =
+            (self.compare_following(source, chosen).await?, self.definition()?);
+        explain(&mut comparison.differences, &self.findings());
         if definition.is_paused && !definition.has_ended {
-            found.push(self.warning("the mirror is paused, so its lag does not shrink"));
+            comparison.differences.push(self.warning("the mirror is paused, so its lag does not shrink"));
         }
-        found.sort();
-        Ok(found)
+        comparison.differences.sort();
+        Ok(comparison)
     }
 
     pub(super) fn warning(&self, detail: impl Into<String>) -> MirrorDifference {
@@ -79,7 +79,7 @@ impl Mirror {
         source: &mut ClusterClient,
     ) -> MirrorResult<MirrorComparison> {
         let at = self.now_ms();
-        let differences = self.current_differences(source, &chosen_topics(&[])?).await?;
+        let differences = self.compare_explained(source, &chosen_topics(&[])?).await?.differences;
         let mut lasting = Vec::from_iter(differences.iter().filter(|it| !it.is_lag).cloned());
         if lasting.len() > MAX_STORED {
             let omitted = lasting.split_off(MAX_STORED).len();

@@ -3,10 +3,12 @@
 use super::node;
 use crate::fixtures::mirrors::SMALL;
 use crate::fixtures::schemas::REGISTRY;
+use crate::fixtures::transaction_requests::Producer;
 use crate::fixtures::user::User;
 use crate::support::broker::Broker;
 use crate::support::cluster::Cluster;
 use crate::support::process::wait_until;
+use crate::support::wire::Wire;
 
 /// The commands of the manual's drill, without the program's name.
 fn drill() -> Vec<String> {
@@ -137,4 +139,21 @@ fn a_topic_that_the_source_creates_after_the_promotion_is_a_problem() {
     assert!(!new.drave("mirror verify m").status.success());
     new.drave("mirror delete m").ok();
     wait_until("the problem ends", || new.drave("status").status.success());
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_failback_counts_a_transaction_that_committed_only_in_the_old_cluster() {
+    let ((_source, old), (_destination, new)) = (node(), node());
+    old.drave("topic create t -p 1 -c retention.ms=-1").ok();
+    old.write("t", 0..2);
+    let mut wire = Wire::connect(&old.address);
+    let mut producer = Producer::start(&mut wire, "x");
+    assert_eq!((producer.add(3, "t"), producer.produce(9, "t", 0)), (0, 0));
+    new.follow(&old);
+    new.await_copy(&old, "t");
+    new.drave("mirror failover m --yes").ok();
+    old.write("t", 3..4);
+    let failback = format!("mirror create back --from-bootstrap {} --failback", new.address);
+    old.await_text(&failback, "offsets 2 to 2 contain transactions that the failover aborted");
 }

@@ -106,7 +106,8 @@ fn deleted_records_follow_unless_the_source_has_overtaken_the_mirror() {
         new.await_text("status", &format!("from offset 5 to {}", start - 1));
         assert_eq!(new.values("t"), expected);
     }
-    new.drave("mirror promote m --yes").ok();
+    new.refused("mirror promote m --yes", "up to offset 11, which are still here");
+    new.drave("mirror failover m --yes").ok();
     new.drave("check").ok();
 }
 
