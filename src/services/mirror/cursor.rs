@@ -215,9 +215,15 @@ impl MirrorCursor {
         }
         let (exposure, image) = (status.lock().exposed_for(self.now().wall), self.mirror.image());
         let link = image.topics.by_id(self.replica().id().topic).and_then(|topic| topic.mirror.as_deref());
-        let source =
-            link.map(|link| TopicConfig::resolve(&self.mirror.services.broker.config, &link.settings));
-        source.is_some_and(|it| exposure > millis(it.delete_retention_ms))
+        let Some(link) = link else { return false };
+        let retention_ms =
+            TopicConfig::resolve(&self.mirror.services.broker.config, &link.settings).delete_retention_ms;
+        // A failback or rejoin keeps records only within half of that time after the promotion. An older batch shows
+        // that the mirror lagged before.
+        let promoted_at = link.since.saturating_sub(retention_ms / 2).min(batches[0].header.max_timestamp);
+        let since_promotion =
+            self.stored.truncation.map(|_| self.now().wall.since(Wall::from_unix_ms(promoted_at)));
+        since_promotion.map_or(exposure, |time| time.min(exposure)) > millis(retention_ms)
     }
 
     /// Keeps the received markers from deciding transactions whose own markers are gone. See [`gaps`].

@@ -6,6 +6,9 @@ use common::types::{ErrorCode, Offset};
 use std::ops::Range;
 use storage::batch::BatchCursor;
 
+/// Compaction leaves most gaps among the oldest records.
+const MAX_READS_FOR_GAP: usize = 4;
+
 pub(super) struct SourceLog<'a> {
     pub source: &'a mut ClusterClient,
     pub leader: i32,
@@ -22,6 +25,24 @@ impl SourceLog<'_> {
         let mut found = self.source.each_offset(&[(self.place.clone(), self.leader)], at).await?;
         let found = found.remove(&self.place).unwrap_or(Err(ErrorCode::UnknownTopicOrPartition));
         Ok(found.map_err(|code| source_error(code, "Describe"))?)
+    }
+
+    /// Whether its first records show that the source has compacted the log, whatever its settings say now.
+    pub async fn has_gap(&mut self) -> MirrorResult<bool> {
+        let mut offsets = self.stable_offsets().await?;
+        for _ in 0..MAX_READS_FOR_GAP {
+            if offsets.is_empty() {
+                break;
+            }
+            for entry in self.read(offsets.start).await?.0 {
+                let header = *entry.map_err(|error| error.to_string())?.header();
+                if header.base_offset > offsets.start || header.count <= header.last_offset_delta {
+                    return Ok(true);
+                }
+                offsets.start = header.next_offset();
+            }
+        }
+        Ok(false)
     }
 
     /// Returns at least one batch, and the bytes of all. `from` must be below the last stable offset.

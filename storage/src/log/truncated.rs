@@ -31,7 +31,8 @@ const PRECAUTION: &str = ".precaution";
 pub enum CopyKind {
     /// The batches are committed, or follow damage.
     Reported,
-    /// They are above the checkpointed high watermark, like the uncommitted batches of any crash.
+    /// They are above the checkpointed high watermark, like the uncommitted batches of any crash, or a user has
+    /// discarded them.
     Precaution,
 }
 

@@ -48,8 +48,14 @@ pub(super) async fn read(
     let deadline = Instant::now() + TIMEOUT;
     loop {
         match read_at_leader(services, at, from).await {
-            Err(OffsetMovedToTieredStorage | OffsetOutOfRange | NotLeaderOrFollower | FencedLeaderEpoch)
-                if Instant::now() < deadline => {}
+            Err(
+                OffsetMovedToTieredStorage
+                | OffsetOutOfRange
+                | NotLeaderOrFollower
+                | FencedLeaderEpoch
+                | UnknownTopicId
+                | UnknownTopicOrPartition,
+            ) if Instant::now() < deadline => {}
             outcome => return outcome,
         }
         sleep(RETRY_INTERVAL).await;

@@ -60,7 +60,9 @@ impl Replica {
         }
         let tail = inner.log.tail_from(to).map_err(|error| self.storage_error(&mut inner, &error))?;
         drop(inner);
-        let kind = if is_committed { CopyKind::Reported } else { CopyKind::Precaution };
+        // The user has confirmed a failback.
+        let is_loss = is_committed && !matches!(cut, Truncation::Failback(_));
+        let kind = if is_loss { CopyKind::Reported } else { CopyKind::Precaution };
         let kept = tail.keep(self.id.topic, self.id.partition, now.wall, kind);
         kept.map_err(|error| self.storage_error(&mut self.inner.lock(), &error.into()))
     }
@@ -114,6 +116,9 @@ impl Replica {
             // Overlapping transactions could lead back to the log start, one truncation at a time.
             inner.inherited_compaction = None;
         }
+        // The replay of the producers does not know which markers are committed.
+        let high_watermark = inner.state.high_watermark();
+        inner.log.on_high_watermark(high_watermark);
         self.log_changed(&mut inner);
         if let Err(error) = done {
             inner.max_recovery_point = max_recovery_point;
