@@ -90,7 +90,8 @@ fn a_failover_lists_the_last_known_differences_also_after_a_restart() {
     new.follow(&old);
     new.await_copy(&old, "orders");
     ["topic delete orders --yes", "topic create orders -p 1"].iter().for_each(|it| _ = old.drave(it).ok());
-    assert!(new.drave("mirror verify m").failed().contains("difference"));
+    let verified = new.drave("mirror verify m");
+    assert!(!verified.status.success() && verified.out.contains("created again"), "{verified}");
     // The pass that creates this topic compares the clusters before the next one creates the other.
     for witness in ["first", "second"] {
         old.drave(&format!("topic create {witness} -p 1")).ok();
