@@ -22,6 +22,7 @@ mod sustained_load;
 mod swarm;
 mod tiering;
 mod timing;
+mod transitions;
 mod trouble;
 mod two_stops;
 mod wiped_voters;
@@ -86,7 +87,7 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 26] = [
+pub const SCENARIOS: [Scenario; 27] = [
     ("trouble", trouble::run),
     ("swarm", swarm::run),
     ("combined", combined::run),
@@ -108,6 +109,7 @@ pub const SCENARIOS: [Scenario; 26] = [
     ("balancing", balancing::run),
     ("schemas", schemas::run),
     ("mirroring", mirroring::run),
+    ("transitions", transitions::run),
     ("slow_links", slow_links::run),
     ("timing", timing::run),
     ("controllers", timing::run_controllers),

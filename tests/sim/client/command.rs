@@ -21,10 +21,8 @@ pub async fn run(client: &Client, line: &str) -> Result<Value, CommandError> {
 
 /// Does what `drave mirror create --from-config` does. The console cannot run that, because it reads no files.
 pub async fn create_mirror(client: &Client, name: &str, source: &Client) -> Result<(), CommandError> {
-    let mut properties = source.user.map(login).unwrap_or_default();
-    properties.insert("bootstrap.servers".to_owned(), bootstrap(source));
     let creation = MirrorCreation {
-        source: MirrorSource(properties),
+        source: mirror_source(source),
         options: MirrorOptions::default(),
         is_failback: false,
         confirmed: Some(0),
@@ -35,6 +33,12 @@ pub async fn create_mirror(client: &Client, name: &str, source: &Client) -> Resu
     };
     connect(client).await?.mirror(&request).await?;
     Ok(())
+}
+
+pub fn mirror_source(client: &Client) -> MirrorSource {
+    let mut properties = client.user.map(login).unwrap_or_default();
+    properties.insert("bootstrap.servers".to_owned(), bootstrap(client));
+    MirrorSource(properties)
 }
 
 /// Runs a job of `drave backup`, and fails if any part does. The console cannot restore.
@@ -56,7 +60,7 @@ async fn follow_job(client: &Client, operation: BackupOperation) -> Result<Backu
     Ok(report)
 }
 
-async fn connect(client: &Client) -> Result<ClusterClient, CommandError> {
+pub async fn connect(client: &Client) -> Result<ClusterClient, CommandError> {
     let bootstrap = ClientConfig::addresses(&bootstrap(client)).expect("valid addresses");
     let config = client.user.map(|user| ClientConfig::read(&login(user)).expect("valid properties"));
     Ok(ClusterClient::connect(&ClientConfig { bootstrap, ..config.unwrap_or_default() }).await?)

@@ -25,7 +25,7 @@ pub const COPIES: &str = "copies";
 pub const PARTITIONS: i32 = 2;
 const PRODUCE: i16 = 12;
 const INIT_PRODUCER_ID: i16 = 5;
-const TXN_OFFSET_COMMIT: i16 = 5;
+pub const TXN_OFFSET_COMMIT: i16 = 5;
 pub const END_TXN: i16 = 5;
 const FIND_COORDINATOR: i16 = 3;
 const OFFSET_FETCH: i16 = 7;
@@ -205,16 +205,7 @@ impl Copier {
     }
 
     async fn commit_position(&self, producer: i64, epoch: i16, position: i64) -> io::Result<()> {
-        let partition = TxnOffsetCommitRequestPartition::default().with_committed_offset(position);
-        let topic = TxnOffsetCommitRequestTopic::default()
-            .with_name(TopicName(text(COPIES)))
-            .with_partitions(vec![partition]);
-        let request = TxnOffsetCommitRequest::default()
-            .with_transactional_id(TransactionalId(text(&self.id)))
-            .with_producer_id(ProducerId(producer))
-            .with_producer_epoch(epoch)
-            .with_group_id(GroupId(text(&self.id)))
-            .with_topics(vec![topic]);
+        let request = position_request(&self.id, (producer, epoch), COPIES, position);
         let mut coordinator = self.coordinator(GROUP).await?;
         let answer = self.call(&mut coordinator, TXN_OFFSET_COMMIT, &request).await?;
         checked(answer.topics[0].partitions[0].error_code)
@@ -228,11 +219,7 @@ impl Copier {
         epoch: i16,
         committed: bool,
     ) -> io::Result<Identity> {
-        let request = EndTxnRequest::default()
-            .with_transactional_id(TransactionalId(text(&self.id)))
-            .with_producer_id(ProducerId(producer))
-            .with_producer_epoch(epoch)
-            .with_committed(committed);
+        let request = end_request(&self.id, (producer, epoch), committed);
         let answer = self.call(coordinator, END_TXN, &request).await?;
         checked(answer.error_code)?;
         Ok((answer.producer_id.0, answer.producer_epoch))
@@ -256,4 +243,31 @@ pub async fn init(coordinator: &mut Wire, id: &str, timeout_ms: i32) -> io::Resu
     let answer = coordinator.call(INIT_PRODUCER_ID, &request).await?;
     checked(answer.error_code)?;
     Ok((answer.producer_id.0, answer.producer_epoch))
+}
+
+/// For the first partition, in the group with the name of the transactional id.
+pub fn position_request(
+    id: &str,
+    (producer, epoch): Identity,
+    topic: &str,
+    position: i64,
+) -> TxnOffsetCommitRequest {
+    let partition = TxnOffsetCommitRequestPartition::default().with_committed_offset(position);
+    let topic = TxnOffsetCommitRequestTopic::default()
+        .with_name(TopicName(text(topic)))
+        .with_partitions(vec![partition]);
+    TxnOffsetCommitRequest::default()
+        .with_transactional_id(TransactionalId(text(id)))
+        .with_producer_id(ProducerId(producer))
+        .with_producer_epoch(epoch)
+        .with_group_id(GroupId(text(id)))
+        .with_topics(vec![topic])
+}
+
+pub fn end_request(id: &str, (producer, epoch): Identity, committed: bool) -> EndTxnRequest {
+    EndTxnRequest::default()
+        .with_transactional_id(TransactionalId(text(id)))
+        .with_producer_id(ProducerId(producer))
+        .with_producer_epoch(epoch)
+        .with_committed(committed)
 }

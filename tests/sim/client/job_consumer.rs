@@ -18,8 +18,8 @@ use tokio::time::sleep;
 
 const LIST_OFFSETS: i16 = 5;
 /// Timestamps of ListOffsets.
-const EARLIEST: i64 = -2;
-const LATEST: i64 = -1;
+pub const EARLIEST: i64 = -2;
+pub const LATEST: i64 = -1;
 /// The replica id of a consumer.
 const CONSUMER: BrokerId = BrokerId(-1);
 /// The longest time between two fetches, ms.
@@ -105,14 +105,16 @@ impl JobConsumer {
 
     async fn reset(&self, leader: &mut Wire) -> io::Result<i64> {
         let timestamp = if self.worker.rules().resets_to_earliest { EARLIEST } else { LATEST };
-        let partition =
-            ListOffsetsPartition::default().with_partition_index(self.partition).with_timestamp(timestamp);
-        let topic = ListOffsetsTopic::default()
-            .with_name(TopicName(text(self.topic)))
-            .with_partitions(vec![partition]);
-        let request = ListOffsetsRequest::default().with_replica_id(CONSUMER).with_topics(vec![topic]);
-        let answer = leader.call(LIST_OFFSETS, &request).await?;
-        let found = &answer.topics[0].partitions[0];
-        checked(found.error_code).map(|()| found.offset)
+        list_offset(leader, self.topic, self.partition, timestamp).await
     }
+}
+
+pub async fn list_offset(leader: &mut Wire, topic: &str, partition: i32, timestamp: i64) -> io::Result<i64> {
+    let partition = ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(timestamp);
+    let topic =
+        ListOffsetsTopic::default().with_name(TopicName(text(topic))).with_partitions(vec![partition]);
+    let request = ListOffsetsRequest::default().with_replica_id(CONSUMER).with_topics(vec![topic]);
+    let answer = leader.call(LIST_OFFSETS, &request).await?;
+    let found = &answer.topics[0].partitions[0];
+    checked(found.error_code).map(|()| found.offset)
 }

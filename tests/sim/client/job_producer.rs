@@ -7,7 +7,7 @@ use super::wire::{checked, text};
 use crate::invariants::jobs::{Job, JobId, SharedLedger, Status, TOPICS};
 use common::seam::Clock;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{EndTxnRequest, ProducerId, TransactionalId};
+use kafka_protocol::messages::TransactionalId;
 use std::io;
 use storage::batch::{BatchBuilder, ProducerFields};
 use storage::compress::Compression;
@@ -86,12 +86,8 @@ impl JobProducer {
         self.client.until_done(init).await
     }
 
-    async fn commit(&self, (id, epoch): Identity) -> io::Result<Status> {
-        let request = EndTxnRequest::default()
-            .with_transactional_id(TransactionalId(text(TRANSACTIONAL_ID)))
-            .with_producer_id(ProducerId(id))
-            .with_producer_epoch(epoch)
-            .with_committed(true);
+    async fn commit(&self, identity: Identity) -> io::Result<Status> {
+        let request = copier::end_request(TRANSACTIONAL_ID, identity, true);
         let mut coordinator = copier::coordinator(&self.client, TRANSACTIONAL_ID, TRANSACTION).await?;
         match ResponseError::try_from_code(coordinator.call(END_TXN, &request).await?.error_code) {
             None => Ok(Status::Acknowledged),

@@ -17,7 +17,7 @@ use transport::messages::{ShareAcknowledgeRequest, ShareAcknowledgeResponse, Sha
 
 pub const VERSION: i16 = 2;
 /// The epoch of the request that ends the session.
-const FINAL_EPOCH: i32 = -1;
+pub const FINAL_EPOCH: i32 = -1;
 /// How long a broker waits for records, ms: much shorter than a lock.
 const MAX_WAIT_MS: i32 = 200;
 /// The most records of a request, unless the broker delivers whole batches.

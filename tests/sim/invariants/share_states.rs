@@ -104,12 +104,21 @@ mod tests {
         let now = Wall::from_unix_ms(0);
         ShareStateEvent::Snapshot(
             key(),
-            ShareStateSnapshot { history: None, epoch: 0, state, created: now, written: now },
+            ShareStateSnapshot {
+                history: None,
+                last_copy: None,
+                outcomes: None,
+                epoch: 0,
+                state,
+                created: now,
+                written: now,
+            },
         )
     }
 
     fn update(leader_epoch: i32, start_offset: Option<Offset>) -> ShareStateEvent {
         let update = ShareStateUpdate {
+            outcomes: None,
             given_up: vec![],
             snapshot_epoch: 0,
             leader_epoch: LeaderEpoch(leader_epoch),

@@ -84,7 +84,7 @@ fn leader(world: &World) -> Option<usize> {
     Some(world.leader(common::types::TopicPartition { topic, partition: 0 })?.0)
 }
 
-fn schema_of(subject: &str) -> String {
+pub fn schema_of(subject: &str) -> String {
     format!(r#"{{"type":"fixed","name":"{subject}","size":1}}"#)
 }
 
@@ -120,7 +120,7 @@ pub async fn verify(client: &Client, acknowledged: &BTreeMap<u64, Vec<String>>) 
 }
 
 /// `None` after any error.
-async fn ask(client: &Client, node: Machine, method: &str, target: &str, body: Value) -> Option<Value> {
+pub async fn ask(client: &Client, node: Machine, method: &str, target: &str, body: Value) -> Option<Value> {
     let response =
         exchange(client, node, method, target, body).await.filter(|response| response["status"] == 200)?;
     serde_json::from_str(response["body"].as_str()?).ok()

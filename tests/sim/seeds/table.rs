@@ -66,6 +66,7 @@ seeds! {
     }
     mirrors {
         mirroring: seed_0, seed_1, seed_2, seed_3;
+        transitions: seed_0, seed_1, seed_2, seed_3;
     }
     schemas {
         schemas: seed_0, seed_1, seed_2, seed_3;

@@ -94,20 +94,6 @@ const EXTRA_FEATURES: [(Feature, u32); 8] = [
 const BASIC_ONE_IN: u32 = 4;
 const EXTRAS_SALT: u64 = 0x7377_005e;
 
-/// A known defect of the server. A plan that could show it loses a feature.
-struct Exclusion {
-    defect: &'static str,
-    applies: fn(&Plan) -> bool,
-    without: Feature,
-}
-
-/// Remove a row together with its defect.
-const EXCLUSIONS: &[Exclusion] = &[Exclusion {
-    defect: "a failover skips input, a failback deletes history, and a promotion drops redriven jobs and new topics",
-    applies: |_| true,
-    without: MirrorTransitions,
-}];
-
 #[derive(Debug)]
 pub struct Plan {
     nodes: usize,
@@ -130,12 +116,6 @@ impl Plan {
             if plan.has(TopicFsync) {
                 // A run has only about ten faults, and this feature needs a blackout.
                 plan.faults.extend(vec![FaultKind::Blackout; plan.faults.len().div_ceil(3)]);
-            }
-        }
-        for Exclusion { defect, applies, without } in EXCLUSIONS {
-            if plan.has(*without) && applies(&plan) {
-                tracing::info!("{without:?} is excluded: {defect}");
-                plan.features.retain(|feature| feature != without);
             }
         }
         plan
