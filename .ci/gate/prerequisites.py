@@ -109,6 +109,17 @@ def earlier_java_clients() -> None:
         raise Missing(f"{home} has no folder earlier-clients", home.is_relative_to(SHARED))
 
 
+def installed(variable: str) -> None:
+    """Checks a path to software of another project, which the gate does not install."""
+    path = os.environ.get(variable)
+    if not path:
+        raise Missing(f"{variable} is not set", False)
+    if not os.path.exists(path):
+        raise Missing(f"{variable}: {path} does not exist", True)
+    # Resolving a link would leave a virtual environment.
+    os.environ[variable] = os.path.abspath(path)
+
+
 def released_binary(release: str) -> str:
     return str(TARGET / f"drave-{release}")
 
@@ -162,13 +173,16 @@ PROVIDERS: dict[str, Callable[[], object]] = {
     **{f"Kafka {use}": kafka for use in ("tools", "broker", "cluster", "applications")},
     **{program: partial(debian, program) for program in DEBIAN_PROGRAMS},
     "Chromium": partial(debian, "chromium chromium-driver", "chromium", "chromedriver"),
+    "Confluent serializers": partial(installed, "DRAVE_CONFLUENT_JARS"),
     "Docker": docker,
     "Go client": partial(debian, "golang-go golang-github-shopify-sarama-dev", "go", SARAMA),
+    "Karapace": partial(installed, "DRAVE_KARAPACE"),
     "Kubernetes": partial(conda_directory, "DRAVE_KUBERNETES", "kubernetes", KUBERNETES),
     "Python clients": python_clients,
     "Python linters": python_linters,
     "S3 servers": s3_servers,
     "actionlint": partial(conda_program, "actionlint", "1.7"),
+    "axonops suite": partial(installed, "DRAVE_AXONOPS_SUITE"),
     "cargo-deny": partial(conda_program, "cargo-deny", "0.19"),
     "cargo-nextest": partial(conda_program, "cargo-nextest", "0.9"),
     "cases": partial(shared, "cases"),
@@ -190,6 +204,7 @@ WEIGHTS = {
     "Kafka broker": 3,
     "Kafka cluster": 4,
     "Kafka tools": 2,
+    "Karapace": 2,
     "Python clients": 1,
     "S3 servers": 2,
     # `cargo install` from a clone compiles on all cores.
