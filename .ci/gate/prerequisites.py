@@ -139,6 +139,11 @@ def earlier_releases() -> None:
         os.environ["DRAVE_RELEASED"] = ":".join(map(released_binary, RELEASES))
 
 
+def protobuf_files() -> None:
+    installed("DRAVE_PROTO_FILES")
+    os.environ["PATH"] += ":" + conda("protoc", "'libprotobuf>=5'")
+
+
 def docker() -> None:
     if shell("docker info && { docker compose version || docker-compose version; }").status:
         raise Missing("there is no Docker engine with Compose", IS_CI)
@@ -178,6 +183,7 @@ PROVIDERS: dict[str, Callable[[], object]] = {
     "Go client": partial(debian, "golang-go golang-github-shopify-sarama-dev", "go", SARAMA),
     "Karapace": partial(installed, "DRAVE_KARAPACE"),
     "Kubernetes": partial(conda_directory, "DRAVE_KUBERNETES", "kubernetes", KUBERNETES),
+    "Protobuf files": protobuf_files,
     "Python clients": python_clients,
     "Python linters": python_linters,
     "S3 servers": s3_servers,

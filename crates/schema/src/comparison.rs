@@ -17,7 +17,8 @@ pub(crate) struct SchemaComparison {
     findings: Vec<String>,
     /// Unlike the findings, it has no limit.
     failures: usize,
-    is_trial: bool,
+    /// The failures before the current trial, if there is one.
+    trial_start: Option<usize>,
     path: String,
     depth: usize,
     steps: usize,
@@ -29,7 +30,7 @@ impl SchemaComparison {
     /// `kind` is the name that Confluent's registry uses, for which users search.
     pub fn report(&mut self, kind: &str, advice: Arguments<'_>) {
         self.failures += 1;
-        if !self.is_trial && self.findings.len() < MAX_FINDINGS {
+        if self.trial_start.is_none() && self.findings.len() < MAX_FINDINGS {
             let place = self.path.strip_prefix('.').unwrap_or("the top level");
             self.findings.push(abridged(format!("{kind} at {place}: {advice}")));
         }
@@ -46,9 +47,16 @@ impl SchemaComparison {
         self.steps > MAX_STEPS
     }
 
+    /// A trial ends at its first failure.
+    fn is_decided(&self) -> bool {
+        self.trial_start.is_some_and(|failures| self.failures > failures)
+    }
+
     /// Compares a part. An empty name adds nothing to the path.
     pub fn within(&mut self, name: &str, compare: impl FnOnce(&mut Self)) {
-        if self.spend(if self.depth < MAX_DEPTH { 1 + name.len() / 100 } else { MAX_STEPS }) {
+        if self.spend(if self.depth < MAX_DEPTH { 1 + name.len() / 100 } else { MAX_STEPS })
+            && !self.is_decided()
+        {
             let len = self.path.len();
             if !name.is_empty() {
                 self.path.extend([".", &name[..name.floor_char_boundary(MAX_SHOWN_NAME_BYTES)]]);
@@ -63,7 +71,7 @@ impl SchemaComparison {
     /// Compares types that can be recursive.
     pub fn once(&mut self, pair: (usize, usize), compare: impl FnOnce(&mut Self)) {
         let (known, failures) = (self.assumed.len(), self.failures);
-        if self.assumed.insert(pair) {
+        if !self.is_decided() && self.assumed.insert(pair) {
             self.within("", compare);
         }
         // Later results may rest on the assumption.
@@ -74,9 +82,13 @@ impl SchemaComparison {
 
     /// Whether an alternative is compatible. Reports nothing.
     pub fn passes(&mut self, compare: impl FnOnce(&mut Self)) -> bool {
-        let (failures, was_trial) = (self.failures, std::mem::replace(&mut self.is_trial, true));
+        if self.is_decided() {
+            self.spend(1);
+            return false;
+        }
+        let (failures, outer) = (self.failures, self.trial_start.replace(self.failures));
         self.within("", compare);
-        self.is_trial = was_trial;
+        self.trial_start = outer;
         std::mem::replace(&mut self.failures, failures) == failures
     }
 

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 /// Precedes the metadata and the rule set, and stands for `true`.
 const PRESENT: [u8; 1] = [1];
-const RULE_LISTS: [&str; 3] = ["migrationRules", "domainRules", "encodingRules"];
+pub(crate) const RULE_LISTS: [&str; 3] = ["migrationRules", "domainRules", "encodingRules"];
 const RULE_FIELDS: [&str; 11] =
     ["name", "doc", "kind", "mode", "type", "tags", "params", "expr", "onSuccess", "onFailure", "disabled"];
 

@@ -6,6 +6,7 @@
 
 mod avro;
 mod comparison;
+mod decimal;
 mod guid;
 mod json;
 mod ordered_json;

@@ -4,10 +4,19 @@ use crate::avro::AvroSchema;
 use crate::comparison::SchemaComparison;
 use crate::json::JsonSchema;
 use crate::protobuf::ProtobufSchema;
-use crate::{SchemaImports, SchemaResult, SchemaType, invalid};
+use crate::{SchemaImports, SchemaResult, SchemaSource, SchemaType, invalid};
+use md5::{Digest, Md5};
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::sync::OnceLock;
 
 pub struct ParsedSchema {
     format: Format,
+    form: TextForm,
+    /// A hash of the names and texts of its references.
+    references: [u8; 16],
+    /// The exact one and the lossy one.
+    identities: [OnceLock<String>; 2],
     /// The size of its text, including references.
     pub text_bytes: usize,
 }
@@ -29,8 +38,18 @@ pub(crate) enum TextForm {
     Normalized,
 }
 
+impl SchemaSource {
+    /// The text for clients. The GUID depends on the stored one.
+    pub(crate) fn readable_text(&self) -> Cow<'_, str> {
+        match self.kind {
+            SchemaType::Protobuf => ProtobufSchema::readable_text(&self.text),
+            SchemaType::Avro | SchemaType::Json => Cow::Borrowed(&self.text),
+        }
+    }
+}
+
 impl ParsedSchema {
-    /// No reference of `imports` may be missing.
+    /// No reference of `imports` may be missing. Tolerates what other registries accept.
     pub fn new(imports: &SchemaImports) -> SchemaResult<ParsedSchema> {
         ParsedSchema::with_text(imports, TextForm::Canonical).map(|(parsed, _)| parsed)
     }
@@ -48,7 +67,42 @@ impl ParsedSchema {
             SchemaType::Protobuf => ProtobufSchema::parse(text, files, form)
                 .map(|(it, text)| (Format::Protobuf(it.into()), text))?,
         };
-        Ok((ParsedSchema { format, text_bytes: imports.bytes }, text))
+        let mut hash = Md5::new();
+        for part in BTreeSet::from_iter(files).into_iter().flat_map(|(name, text)| [name, text]) {
+            hash = hash.chain_update(part.len().to_be_bytes()).chain_update(part);
+        }
+        let (references, identities) = (hash.finalize().into(), Default::default());
+        Ok((ParsedSchema { format, form, references, identities, text_bytes: imports.bytes }, text))
+    }
+
+    /// Refuses what is tolerated only in the schemas of another registry.
+    pub(crate) fn check_new(&self) -> SchemaResult<()> {
+        let flaw = match &self.format {
+            Format::Avro(schema) => schema.flaw.clone(),
+            Format::Json(_) => None,
+            Format::Protobuf(schema) => schema.flaw.clone(),
+        };
+        flaw.map_or(Ok(()), Err)
+    }
+
+    /// Whether both are the same schema, whatever their layout and their order of keys. They need the same form.
+    pub fn matches(&self, stored: &ParsedSchema) -> bool {
+        self.identity(false) == stored.identity(false)
+    }
+
+    /// Whether `stored` is what releases up to 0.4.0 made of this schema: they rounded numbers and dropped some options.
+    pub(crate) fn matches_lossy_copy(&self, stored: &ParsedSchema) -> bool {
+        self.identity(true) == stored.identity(false)
+    }
+
+    fn identity(&self, is_lossy: bool) -> &str {
+        self.identities[usize::from(is_lossy)].get_or_init(|| match &self.format {
+            Format::Avro(schema) => schema.identity(is_lossy),
+            Format::Json(schema) => format!("{:?}{}", self.references, schema.written.identity(is_lossy)),
+            Format::Protobuf(schema) => {
+                format!("{:?}{}", self.references, schema.identity(self.form, is_lossy))
+            }
+        })
     }
 
     /// Returns JSON. `suffix` is the rest of the header that contains the schema id, if the id is not in the value.

@@ -1,9 +1,10 @@
 //! Avro's schema resolution. As in Java, it ignores namespaces and logical types.
 
-use super::AvroType::{Array, Bytes, Double, Float, Int, Long, Map, Named, Text, Union};
+use super::AvroType::{Array, Boolean, Bytes, Double, Float, Int, Long, Map, Named, Null, Text, Union};
 use super::{AvroSchema, AvroType, Definition, Field, split_name};
 use crate::comparison::SchemaComparison;
 use indexmap::IndexMap;
+use serde_json::Value;
 
 struct Resolution<'a> {
     reader: &'a AvroSchema,
@@ -13,6 +14,40 @@ struct Resolution<'a> {
 impl AvroSchema {
     pub fn check_reads(&self, writer: &AvroSchema, cx: &mut SchemaComparison) {
         Resolution { reader: self, writer }.types(&self.root, &writer.root, cx);
+    }
+
+    fn has_valid_default(&self, field: &Field, cx: &mut SchemaComparison) -> bool {
+        let text = field.default.as_ref().filter(|text| cx.spend(text.len() / 16));
+        text.and_then(|text| serde_json::from_str(text).ok())
+            .is_some_and(|it| self.fits(&field.kind, &it, cx))
+    }
+
+    /// Any branch of a union will do, although the specification once required the first.
+    fn fits(&self, kind: &AvroType, value: &Value, cx: &mut SchemaComparison) -> bool {
+        let mut fits = false;
+        cx.within("", |cx| {
+            fits = match (kind.stored(), value) {
+                (Null, Value::Null) | (Boolean, Value::Bool(_)) | (Bytes | Text, Value::String(_)) => true,
+                (Int | Long | Float | Double, Value::Number(_)) => true,
+                (Float | Double, Value::String(text)) => text.parse::<f64>().is_ok(),
+                (Array(kind), Value::Array(items)) => items.iter().all(|it| self.fits(kind, it, cx)),
+                (Map(kind), Value::Object(members)) => members.values().all(|it| self.fits(kind, it, cx)),
+                (Union(branches), _) => branches.iter().any(|it| self.fits(it, value, cx)),
+                (Named(place), _) => match (&self.named[*place].definition, value) {
+                    (Definition::Fixed(..), Value::String(_)) => true,
+                    (Definition::Enum { symbols, .. }, Value::String(symbol)) => symbols.contains(symbol),
+                    (Definition::Record(fields), Value::Object(members)) => {
+                        fields.iter().all(|(name, field)| match members.get(name) {
+                            Some(member) => self.fits(&field.kind, member, cx),
+                            None => self.has_valid_default(field, cx),
+                        })
+                    }
+                    _ => false,
+                },
+                _ => false,
+            }
+        });
+        fits
     }
 }
 
@@ -104,7 +139,13 @@ impl Resolution<'_> {
         cx.spend(field.aliases.len());
         match [name].into_iter().chain(&field.aliases).find_map(|name| writer.get(name)) {
             Some(written) => self.types(&field.kind, &written.kind, cx),
-            None if field.default.is_some() => {}
+            None if self.reader.has_valid_default(field, cx) => {}
+            None if field.default.is_some() => cx.report(
+                "READER_FIELD_MISSING_DEFAULT_VALUE",
+                format_args!(
+                    "the writer lacks this field, and its default does not fit its type; correct the default"
+                ),
+            ),
             None => cx.report(
                 "READER_FIELD_MISSING_DEFAULT_VALUE",
                 format_args!(

@@ -1,5 +1,6 @@
 //! Avro's logical types: decimals, UUIDs, dates and times.
 
+use crate::decimal::Decimal;
 use crate::ordered_json::JsonMembers;
 use chrono::{DateTime, NaiveDate, NaiveDateTime, NaiveTime, SecondsFormat};
 use num_bigint::{BigInt, Sign};
@@ -84,10 +85,11 @@ impl LogicalType {
         let LogicalType::Decimal { precision, scale } = self else {
             return Some(text.parse::<Uuid>().ok()?.as_bytes().into());
         };
-        let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-        let fraction = Some(fraction.trim_end_matches('0')).filter(|it| it.len() <= scale)?;
+        let Decimal { is_negative, digits, exponent } = Decimal::parse(text)?;
+        let zeros =
+            usize::try_from(exponent + scale as i64).ok().filter(|it| *it <= 4 * MAX_DECIMAL_BYTES)?;
         let number: BigInt =
-            whole.parse::<BigInt>().and(format!("{whole}{fraction:0<scale$}").parse()).ok()?;
+            format!("{}0{digits}{}", if is_negative { "-" } else { "" }, "0".repeat(zeros)).parse().ok()?;
         let bytes = number.to_signed_bytes_be();
         let padding = len.map_or(0, |len| len.min(MAX_DECIMAL_BYTES).saturating_sub(bytes.len()));
         let sign = if number.sign() == Sign::Minus { 0xff } else { 0 };

@@ -4,9 +4,12 @@
 mod compatibility;
 mod decode;
 mod encode;
+mod identity;
 mod logical;
 mod parse;
 
+use crate::SchemaError;
+use crate::ordered_json::OrderedJson;
 use indexmap::{IndexMap, IndexSet};
 use logical::LogicalType;
 
@@ -15,6 +18,10 @@ pub(crate) struct AvroSchema {
     root: AvroType,
     /// By full name.
     named: IndexMap<String, NamedType>,
+    /// The canonical form of each reference, and then of the schema itself.
+    files: Vec<OrderedJson>,
+    /// Why it is acceptable only from another registry.
+    pub flaw: Option<SchemaError>,
 }
 
 #[derive(Clone, PartialEq)]

@@ -31,15 +31,19 @@ impl AvroSchema {
         imports: &[(String, String)],
         form: TextForm,
     ) -> SchemaResult<(AvroSchema, String)> {
-        let mut parser =
-            Parser { schema: AvroSchema { root: AvroType::Null, named: IndexMap::new() }, form, imported: 0 };
+        let schema = AvroSchema { root: AvroType::Null, named: IndexMap::new(), files: vec![], flaw: None };
+        let mut parser = Parser { schema, form, imported: 0 };
         for (name, text) in imports {
-            let parsed = OrderedJson::parse(text).and_then(|json| parser.read(json, ""));
-            parsed.map_err(|error| invalid(format!("reference {name}: {error}")))?;
+            let parsed = OrderedJson::parse_commented(text).and_then(|json| parser.read(json, ""));
+            let (_, json) = parsed.map_err(|error| invalid(format!("reference {name}: {error}")))?;
+            parser.schema.files.push(json);
             parser.imported = parser.schema.named.len();
         }
-        let (root, json) = parser.read(OrderedJson::parse(text)?, "")?;
-        Ok((AvroSchema { root, ..parser.schema }, json.to_string()))
+        parser.schema.flaw = None;
+        let (root, json) = parser.read(OrderedJson::parse_commented(text)?, "")?;
+        let text = json.to_string();
+        parser.schema.files.push(json);
+        Ok((AvroSchema { root, ..parser.schema }, text))
     }
 }
 
@@ -48,8 +52,10 @@ impl Parser {
         match json {
             OrderedJson::Object(_) => self.complex(Attributes::of(json)?, namespace),
             OrderedJson::Array(branches) => self.union(branches, namespace),
-            OrderedJson::Scalar(name) => self
-                .by_name(name.as_str().ok_or_else(|| invalid(format!("{name} is not a type")))?, namespace),
+            name => {
+                let text = name.scalar().as_str();
+                self.by_name(text.ok_or_else(|| invalid(format!("{name} is not a type")))?, namespace)
+            }
         }
     }
 
@@ -123,7 +129,7 @@ impl Parser {
                 "a name is reserved, or longer than {MAX_NAME_BYTES} bytes: {name}"
             )));
         }
-        object.write("name", checked_name(simple)?.into());
+        object.write("name", self.checked_name(simple)?.into());
         if namespace != outer {
             object.write("namespace", namespace.into());
         }
@@ -139,7 +145,7 @@ impl Parser {
             )));
         }
         self.schema.named[place].definition = match kind {
-            "enum" => enumeration(&mut object)?,
+            "enum" => self.enumeration(&mut object)?,
             "fixed" => fixed(&mut object)?,
             _ => self.record(&mut object, namespace)?,
         };
@@ -154,7 +160,7 @@ impl Parser {
             let mut object = Attributes::of(json)?;
             let name = object.text("name")?;
             let field = self.field(&mut object, namespace).map_err(|error| error.in_field(&name))?;
-            if fields.insert(checked_name(&name)?.to_owned(), field).is_some() {
+            if fields.insert(self.checked_name(&name)?.to_owned(), field).is_some() {
                 return Err(invalid("it is defined twice").in_field(&name));
             }
             written.push(OrderedJson::Object(object.written));
@@ -192,21 +198,38 @@ impl Parser {
         }
         Ok(aliases)
     }
-}
 
-fn enumeration(object: &mut Attributes) -> SchemaResult<Definition> {
-    let list = object.list("symbols")?;
-    let symbols = texts(&list)?;
-    symbols.iter().try_for_each(|symbol| checked_name(symbol).map(drop))?;
-    if symbols.len() < list.len() {
-        return Err(invalid("an enum lists a symbol twice"));
-    }
-    object.write("symbols", OrderedJson::Array(list));
-    match object.text("default") {
-        Ok(default) if !symbols.contains(&default) => {
-            Err(invalid(format!("the default {default} is not a symbol")))
+    fn checked_name<'a>(&mut self, name: &'a str) -> SchemaResult<&'a str> {
+        if name.starts_with(|c: char| !c.is_numeric())
+            && name.chars().all(|c| c == '_' || c.is_alphanumeric())
+            && name.len() <= MAX_NAME_BYTES
+        {
+            return Ok(name);
         }
-        default => Ok(Definition::Enum { symbols, has_default: default.is_ok() }),
+        let flaw = invalid(format!(
+            "invalid name {name:?}: use letters, digits and underscores, and do not begin with a digit"
+        ));
+        if name.len() > MAX_NAME_BYTES {
+            return Err(flaw);
+        }
+        self.schema.flaw.get_or_insert(flaw);
+        Ok(name)
+    }
+
+    fn enumeration(&mut self, object: &mut Attributes) -> SchemaResult<Definition> {
+        let list = object.list("symbols")?;
+        let symbols = texts(&list)?;
+        symbols.iter().try_for_each(|symbol| self.checked_name(symbol).map(drop))?;
+        if symbols.len() < list.len() {
+            return Err(invalid("an enum lists a symbol twice"));
+        }
+        object.write("symbols", OrderedJson::Array(list));
+        match object.text("default") {
+            Ok(default) if !symbols.contains(&default) => {
+                Err(invalid(format!("the default {default} is not a symbol")))
+            }
+            default => Ok(Definition::Enum { symbols, has_default: default.is_ok() }),
+        }
     }
 }
 
@@ -275,18 +298,7 @@ fn texts(items: &[OrderedJson]) -> SchemaResult<IndexSet<String>> {
     items.iter().map(text).collect()
 }
 
-fn checked_name(name: &str) -> SchemaResult<&str> {
-    let is_valid =
-        name.starts_with(|c: char| !c.is_numeric()) && name.chars().all(|c| c == '_' || c.is_alphanumeric());
-    if is_valid && name.len() <= MAX_NAME_BYTES {
-        return Ok(name);
-    }
-    Err(invalid(format!(
-        "invalid name {name:?}: use letters, digits and underscores, and do not begin with a digit"
-    )))
-}
-
-fn full_name(name: &str, namespace: &str) -> String {
+pub(super) fn full_name(name: &str, namespace: &str) -> String {
     if name.contains('.') || namespace.is_empty() {
         name.trim_start_matches('.').to_owned()
     } else {

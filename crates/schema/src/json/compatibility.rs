@@ -6,7 +6,7 @@ use super::{JsonSchema, containers};
 use crate::comparison::SchemaComparison;
 use serde_json::Value;
 use std::cmp::Ordering::{self, Greater, Less};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The type, the keyword, its name in findings, and the direction in which it becomes stricter.
 const BOUNDS: [(&str, &str, &str, Ordering); 12] = [
@@ -97,8 +97,11 @@ fn typed(name: &str, reader: Subschema<'_>, writer: Subschema<'_>, cx: &mut Sche
     };
     for (_, keyword, kind, stricter) in BOUNDS.into_iter().filter(|bound| bound.0 == name) {
         let (read, written) = both(keyword);
-        if read.as_f64().is_some_and(|read| written.as_f64().is_none_or(|it| read.total_cmp(&it) == stricter))
-        {
+        // The same digits can differ in their last bits if one version was stored rounded.
+        let tolerance = if read.is_f64() && written.is_f64() { 4.0 * f64::EPSILON } else { 0.0 };
+        let is_stricter =
+            |read: f64, it: f64| read.total_cmp(&it) == stricter && (read - it).abs() > it.abs() * tolerance;
+        if read.as_f64().is_some_and(|read| written.as_f64().is_none_or(|it| is_stricter(read, it))) {
             refuse(keyword, kind, if stricter == Less { "DECREASED" } else { "INCREASED" });
         }
     }
@@ -146,34 +149,75 @@ fn combined(
             "SUM_TYPE_NARROWED",
             format_args!("the reader has fewer alternatives; keep them as they were"),
         );
-    } else if cx.spend(reader.len() * writer.len()) {
-        let readers_of = |written| {
-            (0..reader.len()).filter(|it| cx.passes(|cx| shapes(&reader[*it], written, cx))).collect()
-        };
-        let (edges, mut partners) = (Vec::from_iter(writer.iter().map(readers_of)), vec![None; reader.len()]);
-        let pairs =
-            (0..writer.len()).filter(|it| pair(*it, &edges, &mut partners, &mut vec![false; reader.len()]));
-        if pairs.count() < reader.len().min(writer.len()) {
-            cx.report(
-                "COMBINED_TYPE_SUBSCHEMAS_CHANGED",
-                format_args!("a part has no compatible counterpart; keep it as it was"),
-            );
-            if reader.len() == writer.len() {
-                reader
-                    .iter()
-                    .zip(writer)
-                    .for_each(|(read, written)| cx.within("", |cx| shapes(read, written, cx)));
-            }
+    } else if count_pairs(reader, writer, cx) < reader.len().min(writer.len()) {
+        cx.report(
+            "COMBINED_TYPE_SUBSCHEMAS_CHANGED",
+            format_args!("a part has no compatible counterpart; keep it as it was"),
+        );
+        if reader.len() == writer.len() {
+            reader
+                .iter()
+                .zip(writer)
+                .for_each(|(read, written)| cx.within("", |cx| shapes(read, written, cx)));
         }
     }
 }
 
-/// Finds a reader for one part of the writer, along an augmenting path of the bipartite matching.
-fn pair(part: usize, edges: &[Vec<usize>], partners: &mut [Option<usize>], tried: &mut [bool]) -> bool {
-    let free = edges[part].iter().find(|reader| partners[**reader].is_none());
-    let found = free.into_iter().chain(&edges[part]).find(|&&reader| {
-        !std::mem::replace(&mut tried[reader], true)
-            && partners[reader].is_none_or(|it| pair(it, edges, partners, tried))
-    });
-    found.map(|reader| partners[*reader] = Some(part)).is_some()
+/// A bipartite matching between the parts of a writer and those of a reader.
+struct Pairing<'a> {
+    reader: &'a [Shape<'a>],
+    writer: &'a [Shape<'a>],
+    /// The readers of each part of the writer, once they are needed.
+    edges: Vec<Option<Vec<usize>>>,
+    /// The part of the writer for each part of the reader.
+    partners: Vec<Option<usize>>,
+}
+
+/// Most parts have a counterpart with the same text or in the same position, which spares comparing all pairs.
+fn count_pairs(reader: &[Shape<'_>], writer: &[Shape<'_>], cx: &mut SchemaComparison) -> usize {
+    let text = |part: &Shape<'_>, cx: &mut SchemaComparison| match part {
+        Shape::Whole(part) if cx.spend(1) => {
+            Some(part.value.to_string()).filter(|it| cx.spend(it.len() / 64))
+        }
+        _ => None,
+    };
+    let by_text =
+        BTreeMap::from_iter(reader.iter().zip(0..).filter_map(|(it, nth)| Some((text(it, cx)?, nth))));
+    let mut pairing =
+        Pairing { reader, writer, edges: vec![None; writer.len()], partners: vec![None; reader.len()] };
+    let mut unpaired = vec![];
+    for (nth, written) in writer.iter().enumerate() {
+        let likely = text(written, cx).and_then(|text| by_text.get(&text).copied()).unwrap_or(nth);
+        if pairing.partners.get(likely) == Some(&None) && cx.passes(|cx| shapes(&reader[likely], written, cx))
+        {
+            pairing.partners[likely] = Some(nth);
+        } else {
+            unpaired.push(nth);
+        }
+    }
+    for part in unpaired {
+        if cx.spend(reader.len()) {
+            pairing.pair(part, &mut vec![false; reader.len()], cx);
+        }
+    }
+    pairing.partners.iter().flatten().count()
+}
+
+impl Pairing<'_> {
+    /// Finds a reader for one part of the writer, along an augmenting path.
+    fn pair(&mut self, part: usize, tried: &mut [bool], cx: &mut SchemaComparison) -> bool {
+        let (reader, written) = (self.reader, &self.writer[part]);
+        if !cx.spend(reader.len()) {
+            return false;
+        }
+        let readers =
+            || (0..reader.len()).filter(|it| cx.passes(|cx| shapes(&reader[*it], written, cx))).collect();
+        let edges = self.edges[part].get_or_insert_with(readers).clone();
+        let free = edges.iter().copied().find(|reader| self.partners[*reader].is_none());
+        let found = free.into_iter().chain(edges).find(|&reader| {
+            !std::mem::replace(&mut tried[reader], true)
+                && self.partners[reader].is_none_or(|it| self.pair(it, tried, cx))
+        });
+        found.map(|reader| self.partners[reader] = Some(part)).is_some()
+    }
 }

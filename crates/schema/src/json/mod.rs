@@ -2,6 +2,7 @@
 
 mod compatibility;
 mod containers;
+mod patterns;
 mod shape;
 
 use crate::ordered_json::OrderedJson;
@@ -25,6 +26,15 @@ pub(crate) struct JsonSchema {
     documents: Vec<(Url, Value)>,
     /// The document and the JSON pointer for each reference name, `$id` and anchor.
     targets: BTreeMap<Url, (usize, String)>,
+    pub written: OrderedJson,
+}
+
+/// A `$ref`.
+struct Link {
+    document: usize,
+    written: String,
+    /// Within a nested `$id`: the JSON pointer of the link, and its absolute form.
+    scoped: Option<(String, Url)>,
 }
 
 impl JsonSchema {
@@ -33,8 +43,9 @@ impl JsonSchema {
         imports: &[(String, String)],
         form: TextForm,
     ) -> SchemaResult<(JsonSchema, String)> {
-        let ordered = OrderedJson::parse(text)?;
-        let (mut schema, mut links) = (JsonSchema { documents: vec![], targets: BTreeMap::new() }, vec![]);
+        let written = OrderedJson::parse(text)?;
+        let (mut schema, mut links) =
+            (JsonSchema { documents: vec![], targets: BTreeMap::new(), written }, vec![]);
         let mut base = Url::parse(BASE).map_err(invalid)?;
         for (name, text) in
             [("", text)].into_iter().chain(imports.iter().map(|(name, text)| (&**name, &**text)))
@@ -46,29 +57,39 @@ impl JsonSchema {
             let own = id_of(&value).and_then(|id| joined(&url, id)).filter(|id| !id.cannot_be_a_base());
             let own = own.unwrap_or(url.clone());
             schema.targets.insert(url, (schema.documents.len(), String::new()));
-            schema.index(&value, &own, "", &mut links)?;
+            schema.index(&value, [&own; 2], "", &mut links)?;
             schema.documents.push((own, value));
             base.clone_from(&schema.documents[0].0);
         }
-        if let Some((_, link)) =
-            links.iter().find(|(document, link)| schema.resolve(*document, link).is_none())
-        {
-            return Err(invalid(format!(
-                "cannot resolve $ref {link}: define it, or add a reference with that name"
-            )));
+        links.into_iter().try_for_each(|link| schema.bind(link))?;
+        if form == TextForm::Normalized {
+            schema.written.sort_keys();
         }
-        let text =
-            if form == TextForm::Normalized { schema.root().value.to_string() } else { ordered.to_string() };
+        let text = schema.written.to_string();
         Ok((schema, text))
     }
 
-    /// Checks the keywords of a subschema, and collects its ids and links.
+    /// Many generated schemas have nested ids, but links that are relative to the document. Those resolve too.
+    fn bind(&mut self, Link { document, written, scoped }: Link) -> SchemaResult<()> {
+        if let Some((at, url)) = scoped.filter(|(_, url)| self.resolve(document, url.as_str()).is_some())
+            && let Some(link) = self.documents[document].1.pointer_mut(&at)
+        {
+            *link = url.as_str().into();
+        } else if self.resolve(document, &written).is_none() {
+            return Err(invalid(format!(
+                "cannot resolve $ref {written}: define it, or add a reference with that name"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Checks the keywords of a subschema, and collects its ids and links. `scope` is the nearest enclosing `$id`.
     fn index(
         &mut self,
         value: &Value,
-        base: &Url,
+        [base, scope]: [&Url; 2],
         at: &str,
-        links: &mut Vec<(usize, String)>,
+        links: &mut Vec<Link>,
     ) -> SchemaResult<()> {
         let (keywords, document) = match value {
             _ if at.len() > MAX_LOCATION_BYTES => {
@@ -79,18 +100,28 @@ impl JsonSchema {
             _ => return Err(invalid(format!("#{at} must be an object or a boolean"))),
         };
         let anchors = ["$anchor", "$dynamicAnchor"].map(|key| Some(format!("#{}", value[key].as_str()?)));
-        for url in
-            anchors.iter().flatten().map(|it| &**it).chain(id_of(value)).filter_map(|it| joined(base, it))
-        {
+        let own = id_of(value).filter(|_| !at.is_empty()).and_then(|id| joined(scope, id));
+        let own = own.filter(|url| url.fragment().is_none());
+        let scope = own.as_ref().unwrap_or(scope);
+        let scoped = anchors.iter().flatten().filter_map(|it| joined(scope, it)).chain(own.clone());
+        let names = anchors.iter().flatten().map(|it| &**it).chain(id_of(value));
+        for url in scoped.chain(names.filter_map(|it| joined(base, it))) {
             self.targets.entry(url).or_insert((document, at.into()));
         }
-        links.extend(value["$ref"].as_str().map(|link| (document, link.into())));
+        if let Some(link) = value["$ref"].as_str() {
+            let url = (scope != base).then(|| joined(scope, link)).flatten();
+            links.push(Link {
+                document,
+                written: link.into(),
+                scoped: url.map(|url| (format!("{at}/$ref"), url)),
+            });
+        }
         for (keyword, value) in keywords {
             if !is_valid(keyword, value) {
                 return Err(invalid(format!("#{at}/{keyword} cannot be {value} in JSON Schema")));
             }
             for (path, child) in children(keyword, value) {
-                self.index(child, base, &format!("{at}/{keyword}{path}"), links)?;
+                self.index(child, [base, scope], &format!("{at}/{keyword}{path}"), links)?;
             }
         }
         Ok(())
@@ -123,7 +154,7 @@ impl JsonSchema {
     }
 
     pub fn into_encoder(mut self) -> SchemaResult<ValueEncoder> {
-        self.documents.iter_mut().for_each(|(_, document)| remove_fractional_multiples(document));
+        self.documents.iter_mut().for_each(|(_, document)| adapt_to_validator(document));
         let (mut compiler, mut compiled) = (boon::Compiler::new(), boon::Schemas::new());
         compiler.set_default_draft(boon::Draft::V7);
         // The default loader reads files.
@@ -144,13 +175,14 @@ impl JsonSchema {
     }
 }
 
-/// The validator divides binary fractions, by which 19.99 is no multiple of 0.01.
-fn remove_fractional_multiples(schema: &mut Value) {
+fn adapt_to_validator(schema: &mut Value) {
     match schema {
-        Value::Array(items) => items.iter_mut().for_each(remove_fractional_multiples),
+        Value::Array(items) => items.iter_mut().for_each(adapt_to_validator),
         Value::Object(members) => {
+            patterns::split_look_ahead(members);
+            // The validator divides binary fractions, by which 19.99 is no multiple of 0.01.
             members.retain(|keyword, value| keyword != "multipleOf" || !value.is_f64());
-            members.values_mut().for_each(remove_fractional_multiples);
+            members.values_mut().for_each(adapt_to_validator);
         }
         _ => {}
     }

@@ -1,6 +1,7 @@
 //! Confluent's rules for Protobuf. Fields are matched by number, and messages by name.
 
 use super::ProtobufSchema;
+use super::names::original;
 use super::print::type_name;
 use crate::comparison::SchemaComparison;
 use prost_reflect::{Cardinality, FieldDescriptor, Kind, MessageDescriptor, OneofDescriptor};
@@ -38,7 +39,7 @@ fn messages(reader: &MessageDescriptor, writer: &MessageDescriptor, cx: &mut Sch
     let address = |message: &MessageDescriptor| message.full_name().as_ptr().addr();
     cx.once((address(reader), address(writer)), |cx| {
         for read in reader.fields() {
-            cx.within(read.name(), |cx| match writer.get_field(read.number()) {
+            cx.within(original(read.name()), |cx| match writer.get_field(read.number()) {
                 Some(written) => fields(&read, &written, cx),
                 None if read.cardinality() != Cardinality::Required => {}
                 None => {
@@ -73,7 +74,7 @@ fn removed_members(reader: &MessageDescriptor, written: &OneofDescriptor, cx: &m
     if survives && let Some(field) = written.fields().find(|it| !is_kept(it)) {
         cx.report(
             "ONEOF_FIELD_REMOVED",
-            format_args!("the reader lacks the member {}; keep it", field.name()),
+            format_args!("the reader lacks the member {}; keep it", original(field.name())),
         );
     }
 }

@@ -1,21 +1,27 @@
 //! Protocol Buffers, on `protox-parse` and `prost-reflect`. A schema is text, or a `FileDescriptorProto` in Base64.
 
 mod compatibility;
+mod interpret;
 mod known_files;
+mod names;
 mod option_lists;
+mod option_values;
 mod options;
 mod print;
+mod resolved;
 mod values;
 
 use crate::parsed::TextForm;
-use crate::{SchemaResult, invalid};
+use crate::{SchemaError, SchemaResult, invalid};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use prost_reflect::prost::Message;
 use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
 use prost_reflect::{DescriptorPool, FileDescriptor};
+use std::borrow::Cow;
 
 /// The name that Confluent's clients give to the file of a subject.
 const ROOT_FILE: &str = "default";
+const META_FILE: &str = "confluent/meta.proto";
 /// The pool repeats a scope in the full name of each element within it.
 const MAX_SCOPE_BYTES: usize = 500;
 /// Of each kind in one message or enum. Some checks compare all pairs.
@@ -25,6 +31,9 @@ pub(crate) struct ProtobufSchema {
     /// With relative type names and uninterpreted options.
     written: FileDescriptorProto,
     linked: FileDescriptor,
+    is_from_descriptor: bool,
+    /// Why it is acceptable only from another registry.
+    pub flaw: Option<SchemaError>,
 }
 
 impl ProtobufSchema {
@@ -42,43 +51,68 @@ impl ProtobufSchema {
             }
         }
         let schema = add_file(&mut pool, ROOT_FILE, text)?;
-        let mut file = schema.written.clone();
-        if form == TextForm::Normalized {
-            let mut written = options::take(&mut file);
-            file = schema.linked.file_descriptor_proto().clone();
-            options::visit(&mut file, &mut |path, options| {
-                *options = written.remove(path).unwrap_or_default()
-            });
-        }
-        Ok((schema, print::file(&file, form)))
+        let text = match form {
+            TextForm::Canonical => print::file(&schema.written),
+            TextForm::Normalized => print::resolved_file(&schema.resolved(), form),
+        };
+        Ok((schema, text))
     }
 
-    pub fn serialized(&self) -> String {
-        BASE64_STANDARD.encode(self.linked.encode_to_vec())
+    /// Releases up to 0.4.0 stored each structured option with a space after every token.
+    pub fn readable_text(text: &str) -> Cow<'_, str> {
+        let is_affected =
+            text.starts_with("syntax = \"proto") && (text.contains("= { ") || text.contains("= [ "));
+        if is_affected { option_values::readable(text) } else { text.into() }
     }
 
     pub fn has_field(&self, name: &str) -> bool {
-        self.linked.messages().any(|message| message.get_field_by_name(name).is_some())
+        self.linked.messages().any(|message| message.fields().any(|it| names::original(it.name()) == name))
     }
 }
 
 fn add_file(pool: &mut DescriptorPool, name: &str, text: &str) -> SchemaResult<ProtobufSchema> {
-    let printed =
-        BASE64_STANDARD.decode(text.trim()).ok().map(|bytes| descriptor_as_text(pool, &bytes)).transpose()?;
-    let mut written = parse_text(name, printed.as_deref().unwrap_or(text))?;
+    let descriptor = BASE64_STANDARD.decode(text.trim()).ok();
+    let printed = descriptor.map(|bytes| descriptor_as_text(pool, name, &bytes)).transpose()?;
+    let (mut written, is_from_descriptor) =
+        (parse_text(name, printed.as_deref().unwrap_or(text))?, printed.is_some());
     written.source_code_info = None;
     check_limits(&written)?;
+    written.message_type.iter_mut().for_each(move_map_entries_last);
     if let Some(linked) = well_known_file(&written) {
-        return Ok(ProtobufSchema { written, linked });
+        return Ok(ProtobufSchema { written, linked, is_from_descriptor, flaw: None });
     }
-    add_known_imports(pool, &written)?;
     let mut file = written.clone();
+    add_known_imports(pool, &file)?;
+    if lacks_meta_import(&mut file, pool) {
+        file.dependency.push(META_FILE.into());
+        add_known_imports(pool, &file)?;
+    }
     options::keep_essential(&mut file);
+    let flaw = names::separate(&mut file, pool);
     pool.add_file_descriptor_proto(file).map_err(invalid)?;
-    Ok(ProtobufSchema {
-        written,
-        linked: pool.get_file_by_name(name).ok_or_else(|| invalid("invalid file name"))?,
-    })
+    let linked = pool.get_file_by_name(name).ok_or_else(|| invalid("invalid file name"))?;
+    Ok(ProtobufSchema { written, linked, is_from_descriptor, flaw })
+}
+
+/// Each declared message then has the same position in the descriptor as in the text.
+fn move_map_entries_last(message: &mut DescriptorProto) {
+    message.nested_type.sort_by_key(print::is_map_entry);
+    message.nested_type.iter_mut().for_each(move_map_entries_last);
+}
+
+/// Java clients honour tags even if the file does not import their definition, so the others must see them too.
+fn lacks_meta_import(file: &mut FileDescriptorProto, pool: &DescriptorPool) -> bool {
+    let mut is_used = false;
+    options::visit(file, &mut |_, all| {
+        let mut names =
+            all.iter().flat_map(|option| &option.name).map(|it| it.name_part.trim_start_matches('.'));
+        is_used |= names.any(|name| name.starts_with("confluent.") && name.ends_with("_meta"));
+    });
+    is_used
+        && file.package() != "confluent"
+        && file.dependency.iter().all(|name| name != META_FILE)
+        && (pool.get_file_by_name(META_FILE).is_some()
+            || pool.get_message_by_name("confluent.Meta").is_none())
 }
 
 /// Serializers register such a file if it declares the type of their records. The built-in definition applies, because
@@ -97,16 +131,33 @@ fn parse_text(name: &str, text: &str) -> SchemaResult<FileDescriptorProto> {
             invalid(format!("line {}: {error}", 1 + before.filter(|byte| *byte == b'\n').count()))
         })
     };
-    parse(text).or_else(|_| parse(&option_lists::wrap(text)))
+    let parse = |text: &str| parse(text).or_else(|_| parse(&option_lists::wrap(text)));
+    if !text.contains('\r') {
+        return parse(text);
+    }
+    // The parser ends a comment only at a line feed. A carriage return may also be part of a string.
+    let has_one_line = !text.trim_end().contains('\n');
+    parse(&text.replace("\r\n", "\n").replace('\r', "\n"))
+        .or_else(|error| if has_one_line && text.contains("//") { Err(error) } else { parse(text) })
 }
 
-fn descriptor_as_text(pool: &mut DescriptorPool, bytes: &[u8]) -> SchemaResult<String> {
+fn descriptor_as_text(pool: &mut DescriptorPool, name: &str, bytes: &[u8]) -> SchemaResult<String> {
     let mut file =
         FileDescriptorProto::decode(bytes).map_err(|_| invalid("expected the text of a .proto file"))?;
     check_limits(&file)?;
     add_known_imports(pool, &file)?;
-    options::uninterpret(&mut file, bytes, pool)?;
-    Ok(print::file(&file, TextForm::Canonical))
+    let mut print = |pool: &DescriptorPool| {
+        options::uninterpret(&mut file, &options::decode_file(bytes, pool)?);
+        Ok(print::file(&file))
+    };
+    let text = print(pool)?;
+    if !text.contains("extend ") {
+        return Ok(text);
+    }
+    // The file may use options that it defines itself.
+    let mut with_own = pool.clone();
+    add_file(&mut with_own, name, &text)?;
+    print(&with_own)
 }
 
 fn check_limits(file: &FileDescriptorProto) -> SchemaResult<()> {

@@ -1,5 +1,6 @@
 //! Confluent's registry accepts and stores `option (tags) = ["a", "b"]`, whereas `protoc` permits lists only within
-//! braces. Such a list passes through the parser as a message with one field.
+//! braces. Such a list passes through the parser as a message with one field. So does `-inf`, which only the
+//! parser refuses. It also needs a range in `extensions 5 [a = 1]`.
 
 use regex::Regex;
 use std::sync::LazyLock;
@@ -16,10 +17,10 @@ static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
 
 /// Keeps the line numbers.
 pub(super) fn wrap(text: &str) -> String {
-    let (mut wrapped, mut copied, mut depth, mut previous) = (String::new(), 0, 0, "");
+    let (mut wrapped, mut copied, mut depth, mut previous) = (String::new(), 0, 0, [""; 3]);
     for token in TOKEN.find_iter(text).filter(|token| !token.as_str().starts_with('/')) {
         match (token.as_str(), depth) {
-            ("[", 0) if previous == "=" => {
+            ("[", 0) if previous[2] == "=" => {
                 wrapped.extend([&text[copied..token.start()], "{", FIELD]);
                 (copied, depth) = (token.start(), 1);
             }
@@ -27,11 +28,20 @@ pub(super) fn wrap(text: &str) -> String {
                 wrapped.extend([&text[copied..token.end()], "}"]);
                 (copied, depth) = (token.end(), 0);
             }
+            (name @ ("inf" | "nan"), 0) if matches!(previous, [option, "=", "-"] if option != "default") => {
+                let sign = text[..token.start()].rfind('-').unwrap_or(copied).max(copied);
+                wrapped.extend([&text[copied..sign], "{", FIELD, &text[sign..token.start()], name, "}"]);
+                copied = token.end();
+            }
+            ("[", 0) if matches!(previous[1], "extensions" | ",") && previous[2].parse::<u32>().is_ok() => {
+                wrapped.extend([&text[copied..token.start()], " to ", previous[2]]);
+                copied = token.start();
+            }
             ("[", 1..) => depth += 1,
             ("]", 2..) => depth -= 1,
             _ => {}
         }
-        previous = token.as_str();
+        previous = [previous[1], previous[2], token.as_str()];
     }
     wrapped + &text[copied..]
 }

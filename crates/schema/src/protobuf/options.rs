@@ -1,6 +1,7 @@
 //! Options are kept as they were written. As in Confluent's registry, their definitions need not be imported.
 
-use super::option_lists;
+use super::option_values::{float, readable};
+use super::{names, option_lists};
 use crate::{SchemaResult, invalid};
 use prost_reflect::prost_types::uninterpreted_option::NamePart;
 use prost_reflect::prost_types::{
@@ -13,7 +14,8 @@ use std::collections::BTreeMap;
 const ESSENTIAL: [&str; 3] = ["allow_alias", "map_entry", "packed"];
 
 /// The lists and positions that lead from a file to one of its elements.
-type ElementPath = [(&'static str, usize)];
+pub(super) type ElementPath = [(&'static str, usize)];
+pub(super) type OptionsByElement = BTreeMap<Box<ElementPath>, Vec<UninterpretedOption>>;
 type Visitor<'a> = &'a mut dyn FnMut(&ElementPath, &mut Vec<UninterpretedOption>);
 
 /// Visits the elements in a list of `$owner`. The types of descriptors have no common trait.
@@ -51,7 +53,7 @@ fn visit_enum(enumeration: &mut EnumDescriptorProto, path: &ElementPath, visitor
     visit_list!(enumeration.value, path, visitor);
 }
 
-pub(super) fn take(file: &mut FileDescriptorProto) -> BTreeMap<Box<ElementPath>, Vec<UninterpretedOption>> {
+pub(super) fn take(file: &mut FileDescriptorProto) -> OptionsByElement {
     let mut taken = BTreeMap::new();
     visit(file, &mut |path, options| {
         taken.extend((!options.is_empty()).then(|| (path.into(), std::mem::take(options))))
@@ -63,27 +65,26 @@ pub(super) fn keep_essential(file: &mut FileDescriptorProto) {
     visit(file, &mut |_, options| options.retain(|option| ESSENTIAL.contains(&&*name(option))));
 }
 
-/// Gives a compiled file the options that its text had. `encoded` also contains the custom ones.
-pub(super) fn uninterpret(
-    file: &mut FileDescriptorProto,
-    encoded: &[u8],
-    pool: &DescriptorPool,
-) -> SchemaResult<()> {
+/// Unlike a `FileDescriptorProto`, the result includes the custom options that `pool` defines.
+pub(super) fn decode_file(encoded: &[u8], pool: &DescriptorPool) -> SchemaResult<DynamicMessage> {
     let kind = pool.get_message_by_name("google.protobuf.FileDescriptorProto");
-    let root =
-        DynamicMessage::decode(kind.ok_or_else(|| invalid("no descriptors"))?, encoded).map_err(invalid)?;
+    DynamicMessage::decode(kind.ok_or_else(|| invalid("no descriptors"))?, encoded).map_err(invalid)
+}
+
+/// Gives a file the options of its compiled form, as its text would have them.
+pub(super) fn uninterpret(file: &mut FileDescriptorProto, compiled: &DynamicMessage) {
     visit(file, &mut |path, options| {
         let element = path
             .iter()
-            .try_fold(&root, |it, (list, nth)| member(it, list)?.as_list()?.get(*nth)?.as_message());
+            .try_fold(compiled, |it, (list, nth)| member(it, list)?.as_list()?.get(*nth)?.as_message());
         let set = element.and_then(|element| member(element, "options")?.as_message()).map(assignments);
-        *options = Vec::from_iter(set.into_iter().flatten().map(|(name, value)| UninterpretedOption {
-            name: vec![name],
-            identifier_value: Some(value),
-            ..UninterpretedOption::default()
-        }));
+        *options = Vec::from_iter(set.into_iter().flatten().map(|(name, value)| assigned(name, value)));
     });
-    Ok(())
+}
+
+/// `value` is printed as it is.
+pub(super) fn assigned(name: NamePart, value: String) -> UninterpretedOption {
+    UninterpretedOption { name: vec![name], identifier_value: Some(value), ..UninterpretedOption::default() }
 }
 
 fn member<'a>(message: &'a DynamicMessage, name: &str) -> Option<&'a Value> {
@@ -92,7 +93,7 @@ fn member<'a>(message: &'a DynamicMessage, name: &str) -> Option<&'a Value> {
 
 /// The fields that are set, in the text format. A repeated field appears once for each value.
 fn assignments(message: &DynamicMessage) -> Vec<(NamePart, String)> {
-    let part = |name: &str, is_extension| NamePart { name_part: name.into(), is_extension };
+    let part = |name: &str, is_extension| NamePart { name_part: names::original(name).into(), is_extension };
     let fields = message.fields().map(|(field, value)| (part(field.name(), false), field.kind(), value));
     let extensions =
         message.extensions().map(|(field, value)| (part(field.full_name(), true), field.kind(), value));
@@ -114,13 +115,19 @@ fn literals(value: &Value, kind: &Kind) -> Vec<String> {
         }
         Value::Message(message) => {
             let members =
-                assignments(message).into_iter().map(|(name, it)| format!("{} : {it} ", name.name_part));
+                assignments(message).into_iter().map(|(NamePart { name_part, is_extension }, it)| {
+                    if is_extension {
+                        format!("[ {name_part} ] : {it} ")
+                    } else {
+                        format!("{name_part} : {it} ")
+                    }
+                });
             format!("{{ {}}}", String::from_iter(members))
         }
         Value::EnumNumber(number) => kind
             .as_enum()
             .and_then(|it| it.get_value(*number))
-            .map_or(number.to_string(), |it| it.name().into()),
+            .map_or(number.to_string(), |it| names::original(it.name()).into()),
         Value::String(text) => quoted(text),
         Value::Bytes(bytes) => quoted(bytes),
         Value::Bool(value) => value.to_string(),
@@ -128,12 +135,12 @@ fn literals(value: &Value, kind: &Kind) -> Vec<String> {
         Value::I64(value) => value.to_string(),
         Value::U32(value) => value.to_string(),
         Value::U64(value) => value.to_string(),
-        Value::F32(value) => value.to_string(),
-        Value::F64(value) => value.to_string(),
+        Value::F32(value) => float(*value),
+        Value::F64(value) => float(*value),
     }]
 }
 
-fn name(option: &UninterpretedOption) -> String {
+pub(super) fn name(option: &UninterpretedOption) -> String {
     let part =
         |it: &NamePart| if it.is_extension { format!("({})", it.name_part) } else { it.name_part.clone() };
     Vec::from_iter(option.name.iter().map(part)).join(".")
@@ -141,6 +148,10 @@ fn name(option: &UninterpretedOption) -> String {
 
 /// `name = value`
 pub(super) fn text(option: &UninterpretedOption) -> String {
+    format!("{} = {}", name(option), value_text(option))
+}
+
+pub(super) fn value_text(option: &UninterpretedOption) -> String {
     let values = [
         option.identifier_value.clone(),
         option.positive_int_value.map(|number| number.to_string()),
@@ -148,10 +159,11 @@ pub(super) fn text(option: &UninterpretedOption) -> String {
         option.double_value.map(|number| format!("{number:?}").to_lowercase()),
         option.string_value.as_ref().map(quoted),
         option.aggregate_value.as_ref().map(|members| {
-            option_lists::unwrap(members).map_or_else(|| format!("{{ {members} }}"), Into::into)
+            let text = option_lists::unwrap(members).map_or_else(|| format!("{{ {members} }}"), Into::into);
+            readable(&text).into()
         }),
     ];
-    format!("{} = {}", name(option), values.into_iter().flatten().next().unwrap_or_default())
+    values.into_iter().flatten().next().unwrap_or_default()
 }
 
 pub(super) fn quoted(bytes: impl AsRef<[u8]>) -> String {

@@ -16,6 +16,8 @@ type InlineTypes<'a> = BTreeMap<&'a str, &'a DescriptorProto>;
 
 struct Printer {
     is_normalized: bool,
+    /// Every field has a JSON name, even if its text had none.
+    is_resolved: bool,
     is_proto3: bool,
 }
 
@@ -25,9 +27,20 @@ macro_rules! options_of {
     };
 }
 
-pub(super) fn file(file: &FileDescriptorProto, form: TextForm) -> String {
-    let printer =
-        Printer { is_normalized: form == TextForm::Normalized, is_proto3: file.syntax() == "proto3" };
+pub(super) fn file(file: &FileDescriptorProto) -> String {
+    print(file, TextForm::Canonical, false)
+}
+
+pub(super) fn resolved_file(file: &FileDescriptorProto, form: TextForm) -> String {
+    print(file, form, true)
+}
+
+fn print(file: &FileDescriptorProto, form: TextForm, is_resolved: bool) -> String {
+    let printer = Printer {
+        is_normalized: form == TextForm::Normalized,
+        is_resolved,
+        is_proto3: file.syntax() == "proto3",
+    };
     let syntax = quoted(Some(file.syntax()).filter(|name| !name.is_empty()).unwrap_or("proto2"));
     let package =
         file.package.iter().filter(|name| !name.is_empty()).map(|name| format!("package {name};\n"));
@@ -57,8 +70,7 @@ impl Printer {
     ) -> InlineTypes<'a> {
         let groups =
             Vec::from_iter(fields.filter(|field| field.r#type() == Type::Group).map(simple_type_name));
-        let is_map =
-            |it: &DescriptorProto| is_map_entry(it) && (self.is_normalized || options_of!(it).is_empty());
+        let is_map = |it: &DescriptorProto| is_map_entry(it) && options_of!(it).is_empty();
         types
             .iter()
             .filter(|it| is_map(it) || groups.contains(&it.name()))
@@ -96,8 +108,12 @@ impl Printer {
                 &sections([self.statements(options_of!(oneof)), members(Some(nth))]),
             )
         }));
-        let reserved = message.reserved_range.iter().map(|it| (it.start(), it.end().saturating_sub(1)));
-        let extensible = message.extension_range.iter().map(|it| (it.start(), it.end().saturating_sub(1)));
+        let reserved =
+            message.reserved_range.iter().map(|it| (it.start(), it.end().saturating_sub(1), vec![]));
+        let extensible = message
+            .extension_range
+            .iter()
+            .map(|it| (it.start(), it.end().saturating_sub(1), self.options(options_of!(it))));
         sections([
             self.ranges("reserved", reserved, MAX_FIELD_NUMBER)
                 + &self.reserved_names(&message.reserved_name),
@@ -127,7 +143,7 @@ impl Printer {
             _ => format!("default = {value}"),
         }));
         let json_name =
-            field.json_name.as_ref().filter(|it| !self.is_normalized || **it != camel_case(field.name()));
+            field.json_name.as_ref().filter(|it| !self.is_resolved || **it != camel_case(field.name()));
         settings.extend(json_name.map(|name| format!("json_name = {}", quoted(name))));
         let (name, number) = (field.name(), format!("{}{}", field.number(), bracketed(&settings)));
         let entry_name = camel_case(&format!("_{name}Entry"));
@@ -161,8 +177,11 @@ impl Printer {
         let values = values.iter().map(|(_, it)| {
             format!("{} = {}{};\n", it.name(), it.number(), bracketed(&self.options(options_of!(it))))
         });
-        let reserved =
-            self.ranges("reserved", kind.reserved_range.iter().map(|it| (it.start(), it.end())), i32::MAX);
+        let reserved = self.ranges(
+            "reserved",
+            kind.reserved_range.iter().map(|it| (it.start(), it.end(), vec![])),
+            i32::MAX,
+        );
         let body = [
             reserved,
             self.reserved_names(&kind.reserved_name),
@@ -191,13 +210,17 @@ impl Printer {
         )
     }
 
-    fn ranges(&self, keyword: &str, inclusive: impl Iterator<Item = (i32, i32)>, max: i32) -> String {
-        let line = |(first, last)| match last {
-            _ if last == first => format!("{keyword} {first};\n"),
-            _ if last == max => format!("{keyword} {first} to max;\n"),
-            _ => format!("{keyword} {first} to {last};\n"),
+    /// Each range is inclusive, and has its options.
+    fn ranges(&self, keyword: &str, all: impl Iterator<Item = (i32, i32, Vec<String>)>, max: i32) -> String {
+        let line = |(first, last, options): (_, _, Vec<_>)| {
+            let range = match last {
+                _ if last == first => format!("{first}"),
+                _ if last == max => format!("{first} to max"),
+                _ => format!("{first} to {last}"),
+            };
+            format!("{keyword} {range}{};\n", bracketed(&options))
         };
-        self.sorted(inclusive, |range| *range).into_iter().map(line).collect()
+        self.sorted(all, |range| (range.0, range.1)).into_iter().map(line).collect()
     }
 
     fn reserved_names(&self, names: &[String]) -> String {
@@ -244,7 +267,7 @@ fn simple_type_name(field: &FieldDescriptorProto) -> &str {
     field.type_name().rsplit('.').next().unwrap_or_default()
 }
 
-fn camel_case(name: &str) -> String {
+pub(super) fn camel_case(name: &str) -> String {
     let pairs = name.chars().zip([' '].into_iter().chain(name.chars())).filter(|(c, _)| *c != '_');
     pairs.map(|(c, before)| if before == '_' { c.to_ascii_uppercase() } else { c }).collect()
 }

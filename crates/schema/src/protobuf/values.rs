@@ -1,7 +1,7 @@
 //! Messages as JSON. A value begins with the positions that lead to its message type in the file.
 
-use super::ProtobufSchema;
 use super::print::is_map_entry;
+use super::{ProtobufSchema, names};
 use crate::{MAX_VALUE_DEPTH, SchemaResult, TOO_DEEP, ValueEncoder, invalid};
 use prost_reflect::prost::Message;
 use prost_reflect::prost_types::DescriptorProto;
@@ -32,7 +32,7 @@ impl ProtobufSchema {
             .skip_default_fields(false);
         let mut json = serde_json::Serializer::new(BoundedText(vec![]));
         message.serialize_with_options(&mut json, &options).map_err(invalid)?;
-        String::from_utf8(json.into_inner().0).map_err(invalid)
+        String::from_utf8(json.into_inner().0).map(names::restore_in_json).map_err(invalid)
     }
 
     fn read_type(&self, input: &mut &[u8]) -> Option<MessageDescriptor> {

@@ -3,7 +3,12 @@
 use super::*;
 use SchemaType::{Avro, Json, Protobuf};
 
-fn encode(kind: SchemaType, text: &str, message: Option<&str>, json: &str) -> SchemaResult<Vec<u8>> {
+pub(super) fn encode(
+    kind: SchemaType,
+    text: &str,
+    message: Option<&str>,
+    json: &str,
+) -> SchemaResult<Vec<u8>> {
     let (mut bytes, encode) = parse(kind, text).into_encoder(message)?;
     encode(json, &mut bytes).map(|()| bytes)
 }

@@ -62,6 +62,17 @@ fn hostile_schemas_are_refused() {
 }
 
 #[test]
+fn hostile_options_are_not_expanded() {
+    let nested = format!("(a) = {}{}", "{ a ".repeat(5000), "}".repeat(5000));
+    let long_path = format!("(a){} = 1", ".a".repeat(5000));
+    let long_key = format!("(a) = {{ {}: [{}1] }}", "a".repeat(5000), "1,".repeat(5000));
+    for option in [nested, long_path, long_key] {
+        let (_, text) = try_parse(Protobuf, &format!("option {option};"), TextForm::Normalized).unwrap();
+        assert!(text.len() < 2 * option.len());
+    }
+}
+
+#[test]
 fn a_comparison_gives_up_instead_of_exhausting_the_stack() {
     let link = |nth: usize| format!(r##""{nth}":{{"items":{{"$ref":"#/$defs/{}"}}}},"##, nth + 1);
     let chain = format!(

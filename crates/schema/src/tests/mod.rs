@@ -1,11 +1,14 @@
 mod compatibility;
 mod formats;
 mod limits;
+mod real_files;
 mod registry;
+mod round_trip;
+mod tolerance;
 
 use crate::comparison::SchemaComparison;
 use crate::parsed::TextForm;
-use crate::{ParsedSchema, SchemaImports, SchemaResult, SchemaSource, SchemaType};
+use crate::{ParsedSchema, SchemaImports, SchemaReference, SchemaResult, SchemaSource, SchemaType};
 
 const AVRO_ORDER: &str = r#"{"type": "record", "name": "Order", "namespace": "shop", "fields": [
     {"name": "id", "type": "long"},
@@ -32,8 +35,24 @@ const JSON_ORDER: &str = r##"{"type": "object", "required": ["id"], "additionalP
     "sizes": {"items": [{"$ref": "#/definitions/size"}]}}, "definitions": {"size": {"not": {"pattern": "a"}}}}"##;
 
 fn try_parse(kind: SchemaType, text: &str, form: TextForm) -> SchemaResult<(ParsedSchema, String)> {
-    let mut imports = SchemaImports::of(SchemaSource { kind, text: text.into(), ..SchemaSource::default() })?;
-    assert_eq!(imports.next_missing(), None);
+    parse_with(kind, text, &[], form)
+}
+
+/// Each of `files` is a name and a text, and follows those that it needs.
+fn parse_with(
+    kind: SchemaType,
+    text: &str,
+    files: &[(&str, &str)],
+    form: TextForm,
+) -> SchemaResult<(ParsedSchema, String)> {
+    let source = |text: &str| SchemaSource { kind, text: text.into(), ..SchemaSource::default() };
+    let reference = |name: &str| SchemaReference { name: name.into(), subject: name.into(), version: 1 };
+    let references = files.iter().map(|(name, _)| reference(name)).collect();
+    let mut imports = SchemaImports::of(SchemaSource { references, ..source(text) })?;
+    while let Some(missing) = imports.next_missing() {
+        let (_, text) = files.iter().find(|(name, _)| *name == missing.name).unwrap();
+        imports.add(missing.name, source(text))?;
+    }
     ParsedSchema::with_text(&imports, form)
 }
 
